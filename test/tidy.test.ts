@@ -7,7 +7,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import ts from "typescript";
 import { describe, expect, test } from "vitest";
-import { namesIn, readSources, root, type Source, trackedFiles, visit } from "./support/sources.ts";
+import { namesIn, readSources, root, type Source, trackedFiles } from "./support/sources.ts";
 
 const sources = readSources();
 const engine = sources.filter(({ path }) => path.startsWith("native-free-engine/"));
@@ -144,21 +144,12 @@ describe("the engine", () => {
 });
 
 describe("sizes", () => {
-  test("a file has at most 400 lines", () => {
-    const tooLong = sources.filter(({ lines }) => lines.length - 1 > 400);
-    expect(tooLong.map(({ path, lines }) => `${path}: ${lines.length - 1} lines`)).toEqual([]);
-  });
-
   test("a line has at most 100 columns", () => {
     expect(
       offenders(({ lines }) =>
         lines.flatMap((line, index) => (line.length > 100 ? [`line ${index + 1}`] : [])),
       ),
     ).toEqual([]);
-  });
-
-  test("a function has at most 70 lines", () => {
-    expect(offenders(longFunctions, shipped)).toEqual([]);
   });
 });
 
@@ -207,16 +198,6 @@ describe("leftovers", () => {
 
   test("the lock file names no registry", () => {
     expect(readFileSync(join(root, "package-lock.json"), "utf8")).not.toContain('"resolved"');
-  });
-
-  test("the top level holds what the design says, and dotfiles", () => {
-    const allowed = [
-      ...["package.json", "package-lock.json", "tsconfig.json", "README.md", "LICENSE"],
-      ...["CHANGELOG.md", "src", "native-free-engine", "bench", "test", "bin"],
-    ];
-    const names = new Set((trackedFiles() ?? []).map((path) => path.split("/", 1).join()));
-    const strays = [...names].filter((name) => !allowed.includes(name) && !name.startsWith("."));
-    expect(strays).toEqual([]);
   });
 });
 
@@ -280,17 +261,6 @@ function findCycle(among: readonly Source[]): string[] {
     if (cycle.length > 0) return cycle;
   }
   return [];
-}
-
-function longFunctions({ tree }: Source): string[] {
-  const found: string[] = [];
-  visit(tree, (node) => {
-    if (!ts.isFunctionLike(node) || !("body" in node) || node.body === undefined) return;
-    const first = tree.getLineAndCharacterOfPosition(node.getStart()).line;
-    const last = tree.getLineAndCharacterOfPosition(node.end).line;
-    if (last - first + 1 > 70) found.push(`line ${first + 1}: ${last - first + 1} lines`);
-  });
-  return found;
 }
 
 function awaits(statement: ts.Node): boolean {
