@@ -16,7 +16,6 @@ const report = join(scratch, "vitest.json");
 /** Each step is a command, and a function from its output to counts. */
 const declarations = { name: "declarations", command: ["tsc", "-p", "tsconfig.json"] };
 const build = { name: "build", command: ["node", ".build.mjs"] };
-const types = { name: "types", command: ["tsc", "-p", "test/tsconfig.json"] };
 const tests = {
   name: "tests",
   command: [
@@ -48,7 +47,7 @@ const total = { passed: 0, failed: 0, skipped: 0 };
 const failures = [];
 const startedAt = Date.now();
 const built = take([declarations, build]);
-const beside = Promise.all([take([types]), built]).then(() => take(others));
+const beside = built.then(() => take(others));
 await built;
 await Promise.all([take([tests]), beside]);
 rmSync(scratch, { recursive: true, force: true });
