@@ -100,8 +100,20 @@ export function statusText(found: Status): string {
     String(node.weight),
     owned === 0 ? "-" : `${((100 * node.partitions) / owned).toFixed(1)}%`,
     count(node.hints),
+    // Nodes of release 0.1.0 answer `status` without versions.
+    node.version ?? "-",
   ]);
-  const heads = ["id", "address", "state", "dc", "rack", "weight", "owns", "hints for it"];
+  const heads = [
+    "id",
+    "address",
+    "state",
+    "dc",
+    "rack",
+    "weight",
+    "owns",
+    "hints for it",
+    "version",
+  ];
   return `${head}${table(heads, rows)}${concerns(found)
     .map((line) => `${line}\n`)
     .join("")}`;
@@ -125,6 +137,12 @@ function concerns(found: Status): string[] {
   }
   if (underReplicated > 0) {
     lines.push(`! ${plural(underReplicated, "partition")} with fewer than ${n} live owners`);
+  }
+  if (nodes.some(({ protocol }) => (protocol ?? 0) > found.clusterProtocol)) {
+    const until = "until every member is up and upgraded";
+    lines.push(
+      `  upgrade in progress: the cluster uses protocol ${found.clusterProtocol} ${until}`,
+    );
   }
   if (hintsPending === 1) lines.push("! 1 hint waits for its owner");
   if (hintsPending > 1) lines.push(`! ${count(hintsPending)} hints wait for their owners`);

@@ -112,10 +112,24 @@ export function commandOf({ request: { command }, tries }: Call, leftMs: number)
       return { kind, key, r, strict, deadlineMs, trace };
     }
     case "put": {
-      const { kind, key, context, value, ttlMs, w, strict, trace } = command;
+      const { kind, key, context, value, ttlMs, expiresAt, olderSiblings, w, strict, trace } =
+        command;
       const { at, nonce, retried } = command.operation;
       const operation = { at, nonce, retried: retried || tries > 0 };
-      return { kind, key, context, value, ttlMs, operation, w, strict, deadlineMs, trace };
+      return {
+        kind,
+        key,
+        context,
+        value,
+        ttlMs,
+        expiresAt,
+        olderSiblings,
+        operation,
+        w,
+        strict,
+        deadlineMs,
+        trace,
+      };
     }
     default:
       return { ...command, deadlineMs };

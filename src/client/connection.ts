@@ -4,12 +4,15 @@
  * dropped; when the connection ends, whoever waits on it is told. It is used from when the node
  * has told the ring, so that nothing is ever sent into another cluster.
  */
+
 import { assert } from "../../native-free-engine/base/assert.ts";
+import { failed } from "../core/failure.ts";
 import { deadlineMsMax } from "../core/limits.ts";
 import type { ClientMessage, Command, Message, Result } from "../core/message.ts";
 import { NumberTable } from "../core/number-table.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { decodeFrame, FrameWriter } from "../core/wire/codec.ts";
+import { versionRequiredByCommand } from "../core/wire/extensions.ts";
 import type { KeepAlive } from "../runtime/keep-alive.ts";
 import { type DialTls, dial, type Socket } from "../runtime/sockets.ts";
 import { Window } from "./window.ts";
@@ -44,7 +47,8 @@ export class Connection {
   readonly address: string;
   readonly #parts: ConnectionParts;
   readonly #waiters = new NumberTable<Waiter>();
-  readonly #frame = new FrameWriter();
+  /** Replaced when the connection opens and its protocol version is known. */
+  #frame = new FrameWriter();
   readonly #socket: Socket;
   readonly #window = new Window();
   #last = 0;
@@ -74,6 +78,7 @@ export class Connection {
       tls: parts.tls,
       onOpen: () => {
         this.#isOpen = true;
+        this.#frame = new FrameWriter(this.#socket.version);
         this.#openedAt = performance.now();
         parts.keepAlive.add(this.#socket);
         this.#queue({ kind: "watch-ring" });
@@ -114,9 +119,16 @@ export class Connection {
   /** The number by which `forget` knows it. */
   send(command: Command, token: Uint8Array | undefined, waiter: Waiter): number {
     this.#last = (this.#last % 0xffffffff) + 1;
-    this.#queue({ kind: "request", request: this.#last, command, token });
-    this.#waiters.add(this.#last, waiter);
-    return this.#last;
+    const request = this.#last;
+    if (versionRequiredByCommand(command) <= this.#frame.version) {
+      this.#queue({ kind: "request", request, command, token });
+    } else {
+      // The node was rolled back while the cluster protocol rose. The call tries another node.
+      const result = failed("NOT_READY", `${this.address} runs an older Everwrite; upgrade it`);
+      setImmediate(() => this.#take({ kind: "result", request, result, token: undefined }));
+    }
+    this.#waiters.add(request, waiter);
+    return request;
   }
 
   forget(request: number): void {
@@ -177,7 +189,7 @@ export class Connection {
       this.mutedAt = 0;
       this.avoidUntil = 0;
     }
-    const frame = decodeFrame(bytes);
+    const frame = decodeFrame(bytes, this.#socket.version);
     if (frame.kind === "invalid") {
       this.refuse(`${this.address} sent a frame that cannot be read: ${frame.why}`);
       return;

@@ -77,6 +77,8 @@ export type StoreWork =
       readonly key: Key;
       readonly context: CausalContext;
       readonly change: Change;
+      /** Applied before `change`, with the same context and in the same record. */
+      readonly olderChanges?: readonly Change[] | undefined;
       readonly targets: readonly NodeId[];
       /** The write is refused if it would make more siblings than this, or more bytes of them. */
       readonly siblingsMax: number;

@@ -16,6 +16,9 @@ export const siblingsMax = 64;
  * cut make apart must still fit into one record of the engine (16 MiB) when they meet.
  */
 export const siblingBytesMax = 4 << 20;
+/** Limits of `putSiblings`, which must accept any sibling set that replication can produce. */
+export const siblingSetMax = 512;
+export const siblingSetBytesMax = 16 << 20;
 export const contextBytesMax = 8 << 10;
 /** One frame on the wire, also a batch of messages. */
 export const frameBytesMax = 80 << 20;
@@ -41,6 +44,8 @@ export const deadlineMsMin = 10;
 export const deadlineMsMax = 60_000;
 /** Ten years. */
 export const ttlMsMax = 10 * 365 * 86_400_000;
+/** The latest absolute expiry time: 48 bits of milliseconds. */
+export const expiresAtMax = 2 ** 48 - 1;
 /** Requests that one node coordinates at a time; beyond it a client is told to come back. */
 export const requestsMax = 4_096;
 /**

@@ -331,6 +331,10 @@ export type Command =
       readonly value: Uint8Array | undefined;
       /** 0: never expires. Absent: as its bucket says. */
       readonly ttlMs: number | undefined;
+      /** Absolute expiry time, 0 for never. Overrides `ttlMs`. Needs protocol 2. */
+      readonly expiresAt?: Millis | undefined;
+      /** Written atomically as siblings of `value`, oldest first. Needs protocol 2. */
+      readonly olderSiblings?: readonly ExpiringValue[] | undefined;
       readonly operation: Operation;
       readonly w: number | undefined;
       readonly strict: boolean;
@@ -354,6 +358,12 @@ export type Command =
       readonly deadlineMs: number;
     };
 
+export interface ExpiringValue {
+  readonly value: Uint8Array;
+  /** 0 means never. */
+  readonly expiresAt: Millis;
+}
+
 export type Result =
   | {
       readonly kind: "found";
@@ -365,6 +375,8 @@ export type Result =
       readonly degraded: boolean;
       /** For each value when it was written, by its coordinator's clock, and by which actor. */
       readonly written: readonly { readonly time: Millis; readonly actor: Actor }[];
+      /** The expiry time of each value, 0 for never. Absent in protocol 1. */
+      readonly expiries?: readonly Millis[] | undefined;
       readonly trace: string | undefined;
     }
   | {

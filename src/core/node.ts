@@ -22,11 +22,12 @@ import { Coordinator } from "./quorum/coordinator.ts";
 import type { Random } from "./random.ts";
 import { Replica } from "./replica.ts";
 import { Ring } from "./ring/ring.ts";
-import type { RingState } from "./ring/ring-state.ts";
+import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
 import { type MembersView, Standing, standingDefaults } from "./standing.ts";
 import { Exchanges, exchangeDefaults } from "./sync/exchange.ts";
 import { isTransfer, Relocation } from "./transfer/relocation.ts";
 import type { RingView } from "./views.ts";
+import { versionRequiredByCommand } from "./wire/extensions.ts";
 import { decodeRing, encodeRing } from "./wire/ring.ts";
 
 export interface NodeOptions {
@@ -221,6 +222,9 @@ export class Node implements Out {
     } else if (state === "joining") {
       const message = `node ${this.#self} waits to be let in: ask a member to commit its plan`;
       answer(failed("NOT_READY", message));
+    } else if (versionRequiredByCommand(command) > clusterProtocolOf(this.#ring.state)) {
+      const problem = `node ${this.#self} has not switched to the protocol that the request needs`;
+      answer(failed("NOT_READY", `${problem}; retry when every member is upgraded`));
     } else if (command.kind === "admin") this.#admin.request(now, command, by, answer);
     else this.#coordinator.request(now, command, answer);
   }

@@ -61,17 +61,22 @@ function attempt(address: string, { command, dialler, ahead }: Attempt): Promise
       tls: dialler.tls(),
       headers: { ...hello, ...proof.headers },
       onOpen: (headers) => {
-        if (proof.isAnswered(headers)) for (const bytes of frameOf(command)) socket.send(bytes);
+        if (proof.isAnswered(headers))
+          for (const bytes of frameOf(command, socket.version)) socket.send(bytes);
         else settle(failed("PEER_AUTH_FAILED", `${address} did not prove to be a node of ours`));
       },
-      onMessage: (bytes) => settle(answerIn(bytes) ?? failed("FRAME_INVALID", "no answer at all")),
+      onMessage: (bytes) =>
+        settle(answerIn(bytes, socket.version) ?? failed("FRAME_INVALID", "no answer at all")),
       onClose: (why, code, clock) => settle(failed(code ?? "CONNECTION_LOST", why), clock),
     });
   });
 }
 
-function frameOf({ name, timeoutMs, arguments: given }: AskedCommand): readonly Uint8Array[] {
-  const frame = new FrameWriter();
+function frameOf(
+  { name, timeoutMs, arguments: given }: AskedCommand,
+  version: number,
+): readonly Uint8Array[] {
+  const frame = new FrameWriter(version);
   // The node gives up a little earlier, so that its reason arrives in time.
   const deadlineMs = Math.ceil(0.9 * timeoutMs);
   frame.add({
@@ -83,8 +88,8 @@ function frameOf({ name, timeoutMs, arguments: given }: AskedCommand): readonly 
   return frame.take();
 }
 
-function answerIn(bytes: Uint8Array): AnswerToAsk | undefined {
-  const frame = decodeFrame(bytes);
+function answerIn(bytes: Uint8Array, version: number): AnswerToAsk | undefined {
+  const frame = decodeFrame(bytes, version);
   if (frame.kind === "invalid") return failed("FRAME_INVALID", frame.why);
   for (const message of frame.messages) {
     if (message.kind !== "result") continue;

@@ -60,7 +60,7 @@ export class ClientLink {
     this.#parts = parts;
     const { socket, turn } = parts;
     const bytesMax = Number.POSITIVE_INFINITY;
-    this.#outbox = new Outbox({ socket, turn, bytesMax, frame: new FrameWriter() });
+    this.#outbox = new Outbox({ socket, turn, bytesMax, frame: new FrameWriter(socket.version) });
   }
 
   get inFlight(): number {
@@ -96,11 +96,12 @@ export class ClientLink {
 
   onMessage(bytes: Uint8Array): void {
     if (this.#isClosed) return;
-    const frame = decodeFrame(bytes);
+    const frame = decodeFrame(bytes, this.#parts.socket.version);
     if (frame.kind === "invalid") {
       this.#end(1002, `FRAME_INVALID at byte ${frame.at}: ${frame.why}`);
       return;
     }
+    for (const reply of frame.rejections ?? []) this.send(reply);
     for (const message of frame.messages) {
       const why = this.#parts.receive(message);
       if (why !== undefined) this.#end(1002, `FRAME_INVALID: ${why}`);

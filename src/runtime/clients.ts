@@ -300,16 +300,42 @@ const maybe = { applied: "maybe" } as const;
  * path, and all who read the copy take longer too.
  */
 function withContext(put: PutCommand, { context, fastest }: Seen): PutCommand {
-  const { kind, key, value, ttlMs, operation, w, strict, deadlineMs, trace } = put;
-  return { kind, key, context, fastest, value, ttlMs, operation, w, strict, deadlineMs, trace };
+  const {
+    kind,
+    key,
+    value,
+    ttlMs,
+    expiresAt,
+    olderSiblings,
+    operation,
+    w,
+    strict,
+    deadlineMs,
+    trace,
+  } = put;
+  return {
+    kind,
+    key,
+    context,
+    fastest,
+    value,
+    ttlMs,
+    expiresAt,
+    olderSiblings,
+    operation,
+    w,
+    strict,
+    deadlineMs,
+    trace,
+  };
 }
 
 function withoutContext(result: Found | Stored): Result {
   const { kind, fastest, trace } = result;
   const context = emptyContext;
   if (kind === "stored") return { kind, context, fastest, acks: result.acks, trace };
-  const { values, degraded, written } = result;
-  return { kind, values, context, fastest, degraded, written, trace };
+  const { values, degraded, written, expiries } = result;
+  return { kind, values, context, fastest, degraded, written, expiries, trace };
 }
 
 function nameOf({ principal }: Pass, remote: string): string {

@@ -5,7 +5,7 @@
  */
 import type { NodeId } from "../core/ids.ts";
 import type { Lane } from "../core/message.ts";
-import type { RingState } from "../core/ring/ring-state.ts";
+import { protocolMismatch, type RingState } from "../core/ring/ring-state.ts";
 import type { Refusal } from "./refusal.ts";
 import type { Headers } from "./sockets.ts";
 
@@ -109,6 +109,12 @@ export function refusalOfHello(
     return { status: 403, code: "NODE_UNKNOWN", message };
   }
   return undefined;
+}
+
+/** Refuses a peer that negotiated a protocol older than the cluster protocol. */
+export function refusalOfVersion(version: number, ring: RingState): Refusal | undefined {
+  const message = protocolMismatch(ring, version);
+  return message === undefined ? undefined : { status: 400, code: "PROTOCOL_UNSUPPORTED", message };
 }
 
 function integerOf(header: unknown): number | undefined {

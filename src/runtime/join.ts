@@ -2,9 +2,11 @@
  * Being let into a cluster: a node with an empty directory asks the nodes it was told of, one after
  * the other, until one lets it in or says why never. It never founds a cluster instead.
  */
+
 import { setTimeout as sleep } from "node:timers/promises";
 import type { NodeId } from "../core/ids.ts";
 import type { Candidate } from "../core/message.ts";
+import { protocolVersionMax } from "../core/protocol-version.ts";
 import { checkRing } from "../core/ring/check-ring.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { decodeRing } from "../core/wire/ring.ts";
@@ -118,7 +120,13 @@ async function askSeed(
   check(ring);
   const letIn = {
     name: "join",
-    arguments: { ...candidate, clock: Math.floor(now()), attempt, stage },
+    arguments: {
+      ...candidate,
+      clock: Math.floor(now()),
+      attempt,
+      stage,
+      protocol: protocolVersionMax,
+    },
     timeoutMs: attemptMs,
   };
   const answer = await ask(seed, letIn, gate);

@@ -4,7 +4,9 @@
  * for an absent peer would only grow. Only before the first connection it waits a moment: a node
  * that was just let in is given work at once, and opens its door some milliseconds later.
  */
+
 import type { Message } from "../core/message.ts";
+import { protocolVersionMax } from "../core/protocol-version.ts";
 import type { FrameWriter } from "../core/wire/codec.ts";
 import { addressHeader } from "./handshake.ts";
 import type { KeepAlive } from "./keep-alive.ts";
@@ -24,10 +26,18 @@ export interface LaneParts {
   /** `ahead`: by how much the peer's clock is ahead of this one's, as it said in a refusal. */
   prove(hello: Headers, ahead: number): Proof;
   now(): number;
-  newFrame(): FrameWriter;
+  /** The oldest protocol version that the peer may select. */
+  versionMin(): number;
+  newFrame(version: number): FrameWriter;
   /** It broke, or an attempt failed: `code` is the peer's, if it refused. */
   onDown(why: string, code: string | undefined): void;
   onUp(headers: Readonly<Record<string, unknown>>): void;
+}
+
+/** Messages queued before the protocol version is known. `sizer` only measures their size. */
+interface EarlyMessages {
+  readonly messages: Message[];
+  readonly sizer: FrameWriter;
 }
 
 const pauseMsMin = 20;
@@ -42,7 +52,7 @@ export class LaneLink {
   #socket: Socket | undefined;
   #outbox: Outbox | undefined;
   /** What waits for the first connection; undefined once that came, or is not to be expected. */
-  #early: FrameWriter | undefined;
+  #early: EarlyMessages | undefined;
   readonly #earlyUntil = performance.now() + earlyMsMax;
   #timer: NodeJS.Timeout | undefined;
   #pauseMs = pauseMsMin;
@@ -53,7 +63,7 @@ export class LaneLink {
 
   constructor(parts: LaneParts) {
     this.#parts = parts;
-    this.#early = parts.newFrame();
+    this.#early = { messages: [], sizer: parts.newFrame(protocolVersionMax) };
     this.#dial();
   }
 
@@ -90,7 +100,10 @@ export class LaneLink {
 
   #waits(message: Message): boolean {
     const early = this.#early;
-    return early !== undefined && early.bytesHeld < this.#parts.bytesMax && early.add(message);
+    if (early === undefined || early.sizer.bytesHeld >= this.#parts.bytesMax) return false;
+    if (!early.sizer.add(message)) return false;
+    early.messages.push(message);
+    return true;
   }
 
   #dial(): void {
@@ -102,6 +115,7 @@ export class LaneLink {
     const socket = dial({
       address,
       protocol: "peer",
+      versionMin: this.#parts.versionMin(),
       tls: this.#parts.tls(),
       headers: { ...hello, [addressHeader]: this.#parts.ownAddress, ...proof.headers },
       onOpen: (headers) => {
@@ -111,7 +125,8 @@ export class LaneLink {
           this.#lost(`${address} did not prove to be a node of ours`, "PEER_AUTH_FAILED");
           return;
         }
-        const frame = this.#early ?? this.#parts.newFrame();
+        const frame = this.#parts.newFrame(socket.version);
+        for (const message of this.#early?.messages ?? []) frame.add(message);
         this.#early = undefined;
         this.#outbox = new Outbox({ turn, socket, bytesMax, frame });
         this.#outbox.flush();

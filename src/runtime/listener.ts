@@ -28,6 +28,7 @@ import {
   handshakeMsMax,
   type Protocol,
   type SocketEvents,
+  type Subprotocol,
   subprotocols,
   Upgrades,
   type Socket as WebSocket,
@@ -36,6 +37,8 @@ import { Turnstile, turnstileLimits } from "./turnstile.ts";
 
 export interface Incoming extends Knock {
   readonly protocol: Protocol;
+  /** The negotiated protocol version. */
+  readonly version: number;
 }
 
 export type Admission =
@@ -61,7 +64,6 @@ export interface Listener {
 }
 
 const connectionsMaxDefault = 10_000;
-const protocols: readonly Protocol[] = ["peer", "client"];
 
 const greeting =
   "This is a node of an Everwrite cluster. It speaks WebSocket, not plain HTTP:\n" +
@@ -90,14 +92,11 @@ export function listen(options: ListenOptions): Promise<Listener> {
   const turnstile = new Turnstile(turnstileLimits[https === undefined ? "clear" : "tls"]);
   beginInTurns(server, lobby, turnstile);
   const onBroken = (address: string): void => turnstile.regret(networkOf(address));
-  const upgrades = {
-    peer: new Upgrades("peer", onBroken),
-    client: new Upgrades("client", onBroken),
-  };
+  const upgrades = new Map(subprotocols.map((one) => [one, new Upgrades(one, onBroken)]));
   server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
     socket.on("error", () => socket.destroy());
-    const protocol = protocolOf(request);
-    const verdict = typeof protocol === "string" ? judge(options, request, protocol) : protocol;
+    const subprotocol = negotiate(request);
+    const verdict = "code" in subprotocol ? subprotocol : judge(options, request, subprotocol);
     if ("code" in verdict) {
       const { delayMs = 0 } = verdict;
       if (delayMs === 0) refuse(socket, verdict);
@@ -109,7 +108,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
       turnstile.welcome(networkOf(request.socket.remoteAddress ?? ""));
       return verdict.attach(opened);
     };
-    upgrades[verdict.protocol].accept({ request, socket, head }, { ...verdict, attach });
+    upgrades.get(verdict.subprotocol)?.accept({ request, socket, head }, { ...verdict, attach });
   });
   return new Promise((resolve, reject) => {
     server.once("error", (error) => reject(unavailable(options, error)));
@@ -130,8 +129,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
           server.closeAllConnections();
           turnstile.close();
           lobby.close();
-          upgrades.peer.terminate();
-          upgrades.client.terminate();
+          for (const each of upgrades.values()) each.terminate();
           return stopped;
         },
       });
@@ -192,12 +190,13 @@ function nameOf({ remoteAddress, remotePort }: Socket): string {
 function judge(
   { admit }: ListenOptions,
   request: IncomingMessage,
-  protocol: Protocol,
-): Refusal | (Admitted & { readonly protocol: Protocol }) {
+  subprotocol: Subprotocol,
+): Refusal | (Admitted & { readonly subprotocol: Subprotocol }) {
+  const { protocol, version } = subprotocol;
   const { headers, socket } = request;
   const remote = socket.remoteAddress ?? "";
-  const admission = admit({ protocol, headers, remote, shown: shownBy(socket) });
-  return admission.kind === "refused" ? admission : { ...admission, protocol };
+  const admission = admit({ protocol, version, headers, remote, shown: shownBy(socket) });
+  return admission.kind === "refused" ? admission : { ...admission, subprotocol };
 }
 
 function shownBy(socket: Socket): Shown | undefined {
@@ -213,16 +212,16 @@ function offered(request: IncomingMessage): readonly string[] {
   return header.split(",").map((name) => name.trim());
 }
 
-/** What holds for everyone; the rest is for the node itself to judge. */
-function protocolOf(request: IncomingMessage): Protocol | Refusal {
+/** Selects the newest subprotocol that both sides support. */
+function negotiate(request: IncomingMessage): Subprotocol | Refusal {
   if (request.headers.origin !== undefined) {
     const message = "web pages may not connect: the request has an Origin";
     return { status: 403, code: "ORIGIN_REFUSED", message };
   }
   const names = offered(request);
-  const protocol = protocols.find((known) => names.includes(subprotocols[known]));
-  if (protocol !== undefined) return protocol;
-  const known = Object.values(subprotocols).join(" and ");
+  const selected = subprotocols.find(({ name }) => names.includes(name));
+  if (selected !== undefined) return selected;
+  const known = subprotocols.map(({ name }) => name).join(", ");
   const other = JSON.stringify(names.join(", ").slice(0, 64));
   const message = `this node speaks ${known}, not ${other}`;
   return { status: 400, code: "PROTOCOL_UNSUPPORTED", message };

@@ -3,15 +3,18 @@
  * any other goes on where it was, without waiting for anybody. What is found out is durable before
  * the node first speaks as a member.
  */
+
 import type { Engine } from "../../native-free-engine/index.ts";
 import { nDefault, partitionsDefault } from "../core/limits.ts";
 import { foundRing } from "../core/members/founding.ts";
 import type { Candidate } from "../core/message.ts";
+import { protocolVersionMax, savedRingVersion } from "../core/protocol-version.ts";
 import { checkRing } from "../core/ring/check-ring.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { decodeRing, encodeRing } from "../core/wire/ring.ts";
 import { ClusterError } from "../errors.ts";
 import { metaKey } from "../store/keyspace.ts";
+import { ringWrites } from "../store/store-format.ts";
 import { ask } from "./ask.ts";
 import { invalidConfig, type Settings } from "./config.ts";
 import type { Dialler } from "./gate.ts";
@@ -89,6 +92,10 @@ export async function resume(parts: MembershipParts, known: Identity): Promise<M
     throw new ClusterError("IDENTITY_MISMATCH", `${settings.data}: ${Buffer.from(rival)}`);
   }
   const bytes = await engine.get(metaKey(ringName));
+  if (bytes !== undefined && savedRingVersion(bytes) > protocolVersionMax) {
+    const problem = `${settings.data} uses cluster protocol ${savedRingVersion(bytes)}`;
+    throw new ClusterError("FORMAT_TOO_NEW", `${problem}; start it with a newer Everwrite`);
+  }
   const ring = bytes === undefined ? undefined : decodeRing(bytes);
   if (ring === undefined || checkRing(ring).length > 0) {
     throw new ClusterError("CORRUPTION", `${settings.data}: the record of the ring is damaged`);
@@ -128,7 +135,7 @@ async function settle(
   await engine.batch(
     [
       { type: "put", key: metaKey(identityName), value: encodeIdentity(identity) },
-      { type: "put", key: metaKey(ringName), value: encodeRing(ring) },
+      ...ringWrites(encodeRing(ring)),
       { type: "del", key: metaKey(joiningName) },
     ],
     { sync: true },

@@ -6,7 +6,7 @@
 import type { MacKey } from "../core/context-token.ts";
 import type { NodeId } from "../core/ids.ts";
 import type { Lane, Message } from "../core/message.ts";
-import type { RingState } from "../core/ring/ring-state.ts";
+import { clusterProtocolOf, type RingState } from "../core/ring/ring-state.ts";
 import { decodeFrame, FrameWriter, laneOf } from "../core/wire/codec.ts";
 import { parseAddress } from "./address.ts";
 import type { Dialler, Grounds, Knock, PeerVerdict } from "./gate.ts";
@@ -16,6 +16,7 @@ import {
   encodeHello,
   type Hello,
   refusalOfHello,
+  refusalOfVersion,
   skewMsMax,
 } from "./handshake.ts";
 import type { KeepAlive } from "./keep-alive.ts";
@@ -115,7 +116,9 @@ export class Peers {
     for (const [id, address] of wanted) if (parseAddress(address)) this.#dial(id, address);
     // Who belongs to it no more may not have heard so, and nobody dials it to say so any more.
     const { self } = this.#parts;
-    this.#incoming.judgeAgain((hello) => refusalOfHello(hello, { ring, self }));
+    this.#incoming.judgeAgain(
+      (hello, version) => refusalOfHello(hello, { ring, self }) ?? refusalOfVersion(version, ring),
+    );
   }
 
   send(to: NodeId, message: Message): void {
@@ -138,6 +141,7 @@ export class Peers {
     if (verdict?.kind === "refused") return verdict;
     const refusal =
       refusalOfHello(hello, { ring, self }) ??
+      refusalOfVersion(incoming.version, ring) ??
       (hello && (this.#refusalOfName(hello, verdict?.name) ?? this.#incoming.refusalOf(hello)));
     if (refusal !== undefined) {
       log.warn("peer.refused", { remote, node: hello?.node, why: refusal.message });
@@ -159,7 +163,7 @@ export class Peers {
         for (const lane of lanes) this.#peers.get(admitted.node)?.links[lane].hurry();
         return {
           onMessage: (bytes) => {
-            const why = this.#receive(admitted.node, bytes);
+            const why = this.#receive(admitted.node, bytes, incoming.version);
             if (why === undefined) return;
             log.error("peer.frame-invalid", { node: admitted.node, why });
             socket.close(1002, why.slice(0, 120));
@@ -196,10 +200,11 @@ export class Peers {
   }
 
   /** Why the frame is none of ours; undefined when all of it was delivered. */
-  #receive(from: NodeId, bytes: Uint8Array): string | undefined {
-    const frame = decodeFrame(bytes);
+  #receive(from: NodeId, bytes: Uint8Array, version: number): string | undefined {
+    const frame = decodeFrame(bytes, version);
     if (frame.kind === "invalid") return `at byte ${frame.at}: ${frame.why}`;
     if (frame.clusterTag !== this.#clusterTag) return "a frame of another cluster";
+    for (const reply of frame.rejections ?? []) this.send(from, reply);
     for (const message of frame.messages) {
       if (this.#isClosed) return undefined;
       switch (message.kind) {
@@ -245,7 +250,8 @@ export class Peers {
         hello: () => this.#hello(id, lane),
         prove: (hello, ahead) => gate.prove(hello, ahead),
         now,
-        newFrame: () => new FrameWriter(() => this.#mark()),
+        versionMin: () => clusterProtocolOf(this.#ring),
+        newFrame: (version) => new FrameWriter(version, () => this.#mark()),
         onUp: (headers) => {
           const hello = decodeHello(headers);
           if (hello !== undefined) this.#compareClocks(id, hello.clock);

@@ -3,11 +3,19 @@
  * many pieces. Nothing here throws at its user or emits an event that somebody must handle: a
  * connection ends with one call of `onClose`, which says why.
  */
+
 import type { IncomingMessage } from "node:http";
 import { createRequire } from "node:module";
 import type { Duplex } from "node:stream";
 import type * as Ws from "ws";
-import { contextBytesMax, frameBytesAim, frameBytesMax, valueBytesMax } from "../core/limits.ts";
+import {
+  contextBytesMax,
+  frameBytesAim,
+  frameBytesMax,
+  siblingSetBytesMax,
+  valueBytesMax,
+} from "../core/limits.ts";
+import { protocolVersionMax } from "../core/protocol-version.ts";
 import { readRefusal } from "./refusal.ts";
 import { type DialFailure, dialFailureOf } from "./tls-failure.ts";
 
@@ -19,6 +27,8 @@ export type Protocol = "peer" | "client";
 export type Headers = Readonly<Record<string, string>>;
 
 export interface Socket {
+  /** The negotiated protocol version. Valid once the connection is open. */
+  readonly version: number;
   /** Bytes that were sent but have not left this process. */
   readonly bufferedBytes: number;
   /** The bytes belong to the socket from now on. Dropped unless the connection is open. */
@@ -56,6 +66,8 @@ export interface DialTls {
 export interface DialOptions extends SocketEvents {
   readonly address: string;
   readonly protocol: Protocol;
+  /** The oldest protocol version to offer. Default 1. */
+  readonly versionMin?: number;
   readonly headers: Headers;
   /** Without it the connection is in the clear. */
   readonly tls?: DialTls | undefined;
@@ -63,10 +75,20 @@ export interface DialOptions extends SocketEvents {
   onOpen(headers: Readonly<Record<string, unknown>>): void;
 }
 
-export const subprotocols: Readonly<Record<Protocol, string>> = {
-  peer: "everwrite.peer.1",
-  client: "everwrite.client.1",
-};
+export interface Subprotocol {
+  readonly name: string;
+  readonly protocol: Protocol;
+  readonly version: number;
+}
+
+/** The supported WebSocket subprotocols in order of preference: newest version first. */
+export const subprotocols: readonly Subprotocol[] = (["peer", "client"] as const).flatMap(
+  (protocol) =>
+    Array.from({ length: protocolVersionMax }, (_, age) => {
+      const version = protocolVersionMax - age;
+      return { name: `everwrite.${protocol}.${version}`, protocol, version };
+    }),
+);
 
 /** A frame of requests is cut at about frameBytesAim, so one message more may be in it. */
 export const requestFrameBytesMax = frameBytesAim + valueBytesMax + contextBytesMax + 8192;
@@ -79,13 +101,20 @@ const fragmentsMax = 4;
 /** Up to here a frame is copied behind its header; two bytes hold its length. */
 const wholeBytesMax = 16 << 10;
 
-/** Received in so many pieces at most, which the smallest usual packet just allows. */
-const chunksMax = { peer: 1 << 16, client: 1 << 12 } as const;
+/** The largest frame, and enough network reads to receive it in packets of the usual size. */
+function receiveLimits({ protocol, version }: Subprotocol): Record<string, number> {
+  if (protocol === "peer") return { maxPayload: frameBytesMax, maxBufferedChunks: 1 << 16 };
+  if (version === 1) return { maxPayload: requestFrameBytesMax, maxBufferedChunks: 1 << 12 };
+  return { maxPayload: requestFrameBytesMax + siblingSetBytesMax, maxBufferedChunks: 1 << 14 };
+}
 
 export function dial(options: DialOptions): Socket {
-  const { address, protocol, headers, tls } = options;
+  const { address, protocol, headers, tls, versionMin = 1 } = options;
+  const offered = subprotocols
+    .filter((one) => one.protocol === protocol && one.version >= versionMin)
+    .map(({ name }) => name);
   const scheme = tls === undefined ? "ws" : "wss";
-  const socket = new WebSocket(`${scheme}://${address}/`, subprotocols[protocol], {
+  const socket = new WebSocket(`${scheme}://${address}/`, offered, {
     headers,
     ...(tls === undefined ? {} : { ...tls, minVersion: "TLSv1.3", rejectUnauthorized: true }),
     perMessageDeflate: false,
@@ -134,19 +163,18 @@ export class Upgrades {
   readonly #onBroken: (address: string) => void;
 
   /** `onBroken`: somebody who was let in from there broke the rules, and is sent away. */
-  constructor(protocol: Protocol, onBroken: (address: string) => void) {
+  constructor(subprotocol: Subprotocol, onBroken: (address: string) => void) {
     this.#onBroken = onBroken;
     const limits = {
-      maxPayload: protocol === "peer" ? frameBytesMax : requestFrameBytesMax,
+      ...receiveLimits(subprotocol),
       maxFragments: fragmentsMax,
-      maxBufferedChunks: chunksMax[protocol],
     };
     this.#server = new WebSocketServer({
       ...limits,
       noServer: true,
       clientTracking: false,
       perMessageDeflate: false,
-      handleProtocols: () => subprotocols[protocol],
+      handleProtocols: () => subprotocol.name,
     });
     this.#server.on("headers", (lines, request) => {
       for (const [name, value] of Object.entries(this.#answers.get(request) ?? {})) {
@@ -232,6 +260,10 @@ class Connection implements Socket {
       // The system's own messages often name the address already.
       this.end(why.includes(remote) ? why : `${remote}: ${why}`, failure?.code);
     });
+  }
+
+  get version(): number {
+    return subprotocols.find(({ name }) => name === this.#socket.protocol)?.version ?? 1;
   }
 
   get bufferedBytes(): number {

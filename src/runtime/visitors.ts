@@ -62,11 +62,12 @@ export class Visitors {
   }
 
   /** Who would be refused by now dials again, and so hears why. */
-  judgeAgain(refusalOf: (hello: Hello) => Refusal | undefined): void {
+  judgeAgain(refusalOf: (hello: Hello, version: number) => Refusal | undefined): void {
     for (const { hello, sockets } of this.#visitors.values()) {
-      const refusal = refusalOf(hello);
-      if (refusal === undefined) continue;
-      for (const socket of sockets.values()) socket.close(1008, refusal.code);
+      for (const socket of sockets.values()) {
+        const refusal = refusalOf(hello, socket.version);
+        if (refusal !== undefined) socket.close(1008, refusal.code);
+      }
     }
   }
 

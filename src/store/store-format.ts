@@ -2,13 +2,18 @@
  * The mark of a store in an engine: a record of meta that says of which version its records are.
  * It tells a node's directory from a database that a program embeds.
  */
+
 import type { Engine } from "../../native-free-engine/index.ts";
+import { savedRingVersion } from "../core/protocol-version.ts";
 import { ClusterError } from "../errors.ts";
 import { kindMeta, metaKey } from "./keyspace.ts";
 
 const name = "store";
 const mark = "everwrite-store";
-const version = 2;
+/** The store version under cluster protocol 1, which release 0.1.0 reads. */
+const versionMin = 2;
+/** The store version under cluster protocol 2. Only the saved ring differs. */
+const versionMax = 3;
 
 export type Format =
   | { readonly kind: "store" }
@@ -22,7 +27,7 @@ export async function formatOf(engine: Engine): Promise<Format> {
   if (found !== undefined) {
     const [first, second] = new TextDecoder().decode(found).split(" ");
     if (first !== mark) return { kind: "other" };
-    if (second === String(version)) return { kind: "store" };
+    if (second === String(versionMin) || second === String(versionMax)) return { kind: "store" };
     return { kind: "other-version", version: `${second}` };
   }
   // Records of meta may come before the mark: the runtime saves who the node is, and its ring.
@@ -42,7 +47,7 @@ export async function isNodeDirectory(engine: Engine): Promise<boolean> {
 export async function checkFormat(engine: Engine): Promise<void> {
   const format = await formatOf(engine);
   if (format.kind === "empty") {
-    await engine.put(metaKey(name), `${mark} ${version}`, { sync: true });
+    await engine.put(metaKey(name), `${mark} ${versionMin}`, { sync: true });
   } else if (format.kind === "other") {
     throw new ClusterError(
       "DATA_DIR_INVALID",
@@ -52,10 +57,22 @@ export async function checkFormat(engine: Engine): Promise<void> {
   } else if (format.kind === "other-version") throw refusalOf(format.version);
 }
 
+/**
+ * The writes that save an encoded ring, for one atomic batch. They set the store version too, so a
+ * release that cannot decode the ring reports FORMAT_TOO_NEW instead of CORRUPTION.
+ */
+export function ringWrites(ring: Uint8Array): Parameters<Engine["batch"]>[0] {
+  const version = savedRingVersion(ring) === 1 ? versionMin : versionMax;
+  return [
+    { type: "put", key: metaKey("ring"), value: ring },
+    { type: "put", key: metaKey(name), value: `${mark} ${version}` },
+  ];
+}
+
 /** Why a store of another version is not read. */
 export function refusalOf(found: string): ClusterError {
-  const message = `the store is of version ${found}, this program reads ${version}`;
-  if (!(Number(found) < version)) return new ClusterError("FORMAT_TOO_NEW", message);
+  const message = `the store has version ${found}; this release reads ${versionMin}-${versionMax}`;
+  if (!(Number(found) < versionMin)) return new ClusterError("FORMAT_TOO_NEW", message);
   const advice = "export its data with the version that wrote it, and import that into a new one";
   return new ClusterError("DATA_DIR_INVALID", `${message} and none before it: ${advice}`);
 }

@@ -27,7 +27,7 @@ import { keyIn, metaKey, own, rangeOfPartition } from "./keyspace.ts";
 import { Answers, type Done, failureOf, isFatal, StoreError } from "./outcomes.ts";
 import { Pages } from "./pages.ts";
 import { Recount } from "./recount.ts";
-import { checkFormat } from "./store-format.ts";
+import { checkFormat, ringWrites } from "./store-format.ts";
 import { Trees } from "./trees.ts";
 import { Writes } from "./writes.ts";
 
@@ -295,7 +295,9 @@ export class Store {
    */
   async #saveMeta({ name, bytes }: Work<"save-meta">): Promise<StoreOutcome> {
     try {
-      await this.#engine.put(metaKey(name), bytes, { sync: true, frees: true });
+      const options = { sync: true, frees: true };
+      if (name === "ring") await this.#engine.batch(ringWrites(bytes), options);
+      else await this.#engine.put(metaKey(name), bytes, options);
     } catch (error) {
       this.#failed(error);
       throw error;

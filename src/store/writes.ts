@@ -6,6 +6,7 @@ import { digestOf, isSameHash } from "../core/clock/digest.ts";
 import { type Floor, stripped, withoutStale } from "../core/clock/floor.ts";
 import { truncate } from "../core/clock/vector.ts";
 import {
+  type Change,
   isEmpty,
   isOldNews,
   merge,
@@ -38,6 +39,7 @@ export interface WritesParts {
   readonly vectorEntriesMax: number | undefined;
 }
 
+const noChanges: readonly Change[] = [];
 const ownOnly: readonly NodeId[] = [own];
 /** What stand-ins keep is of no partition of theirs: it counts as older than every round. */
 const anyRound = 0;
@@ -127,7 +129,7 @@ export class Writes {
 
   #coordinate(line: Line, work: Work<"write">, done: Done): void {
     const { answers, floors, incarnations, partitions, vectorEntriesMax } = this.#parts;
-    const { key, context, change, targets } = work;
+    const { key, context, change, olderChanges = noChanges, targets } = work;
     const copies = targets.length === 0 ? ownOnly : targets;
     if (targets.length > 0) this.#checkRoom(targets);
     const partition = partitionOf(key, partitions);
@@ -136,10 +138,15 @@ export class Writes {
     // Others take what goes out under this round as free of what the round removes.
     const current = targets.length === 0 ? stripped(held, floor) : held;
     const round = targets.length === 0 ? floor.round : anyRound;
-    const written = write(current, context, incarnations.next(partition, targets), change);
+    let base = current;
+    for (const older of olderChanges) {
+      base = write(base, context, incarnations.next(partition, targets), older).versions;
+    }
+    const written = write(base, context, incarnations.next(partition, targets), change);
     let { versions } = written;
     const siblings = versions.siblings.length;
-    if (siblings > 1 && siblings > current.siblings.length) {
+    // A write that leaves only its own values is exempt, so any exported set can be imported.
+    if (siblings > 1 + olderChanges.length && siblings > current.siblings.length) {
       const bytes = versions.siblings.reduce((sum, { value }) => sum + value.length, 0);
       if (siblings > work.siblingsMax || bytes > work.siblingBytesMax) {
         answers.give(done, { kind: "too-many-siblings", siblings, bytes });

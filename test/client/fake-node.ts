@@ -21,6 +21,7 @@ export function found(...values: readonly string[]): Result {
     context: none,
     fastest: 1,
     degraded: false,
+    expiries: values.map(() => 0),
     written: values.map((_, i) => ({ time: i, actor: "0123456789abcdef" })),
     trace: undefined,
   };
@@ -144,7 +145,7 @@ export class FakeNode {
   }
 
   #receive(socket: Socket, bytes: Uint8Array): void {
-    const frame = decodeFrame(bytes);
+    const frame = decodeFrame(bytes, socket.version);
     if (frame.kind === "invalid") throw new Error(frame.why);
     for (const message of frame.messages) {
       if (message.kind === "watch-ring" && this.tellsRing) {
@@ -169,7 +170,7 @@ function usual(command: Command): Result {
 }
 
 function send(socket: Socket, message: ClientMessage): void {
-  const frame = new FrameWriter();
+  const frame = new FrameWriter(socket.version);
   frame.add(message);
   for (const bytes of frame.take()) socket.send(bytes);
 }

@@ -38,7 +38,7 @@ function judge(bytes: Uint8Array): Frame {
     expect(frame.why).not.toBe("");
     return frame;
   }
-  const writer = new FrameWriter(() => frame);
+  const writer = new FrameWriter(1, () => frame);
   for (const message of frame.messages) writer.add(message);
   const [again = bytes.subarray(0, headerBytes)] = writer.take();
   // Commands do not carry tokens, and text may come in only one form: all bytes are accounted for.
@@ -115,7 +115,11 @@ describe("what a writer of ours never writes", () => {
 
   test("another version of the protocol", () => {
     const frame = judge(Uint8Array.from([2, ...headerOf().slice(1)]));
-    expect(frame).toEqual({ kind: "invalid", at: 0, why: "version 2, where this is 1" });
+    expect(frame).toEqual({
+      kind: "invalid",
+      at: 0,
+      why: "frame version 2 on a version 1 connection",
+    });
   });
 
   test("a flag that means nothing yet", () => {

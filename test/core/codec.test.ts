@@ -44,7 +44,7 @@ describe("round trips", () => {
       fc.property(anyRing, (state) => {
         const bytes = encodeRing(state);
         expect(decodeRing(bytes)).toEqual(state);
-        expect(decodeRing(bytes.with(0, 2))).toBeUndefined();
+        expect(decodeRing(bytes.with(0, 3))).toBeUndefined();
         expect(decodeRing(bytes.subarray(0, -1))).toBeUndefined();
       }),
       { seed, numRuns: 60 },
@@ -132,7 +132,7 @@ describe("frames", () => {
 
   test("say the cluster and the epoch of their sender", () => {
     let epoch = 7;
-    const writer = new FrameWriter(() => ({ clusterTag: 0xdeadbeef, epoch }));
+    const writer = new FrameWriter(1, () => ({ clusterTag: 0xdeadbeef, epoch }));
     writer.add({ kind: "ring-ask" });
     const [first = new Uint8Array(0)] = writer.take();
     expect(decodeFrame(first)).toMatchObject({ clusterTag: 0xdeadbeef, epoch: 7 });

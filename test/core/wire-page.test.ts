@@ -164,7 +164,7 @@ const examples: Readonly<Record<string, Message>> = {
 };
 
 function frameOf(...messages: readonly Message[]): Uint8Array {
-  const writer = new FrameWriter(() => mark);
+  const writer = new FrameWriter(1, () => mark);
   for (const message of messages) writer.add(message);
   return writer.take()[0] ?? new Uint8Array(0);
 }

@@ -65,7 +65,7 @@ function judgeFrame(bytes: Uint8Array): boolean {
 }
 
 let mark: Mark = { clusterTag: 0, epoch: 0 };
-const writer = new FrameWriter(() => mark);
+const writer = new FrameWriter(1, () => mark);
 
 function frameOf(messages: readonly Message[]): Uint8Array {
   mark = { clusterTag: 0x12345678, epoch: 7 };

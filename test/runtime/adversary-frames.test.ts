@@ -188,7 +188,7 @@ test("a node that proved itself and sends what is no frame is cut off", async ()
     });
     const headers = { ...hello, ...prove(hello, secrets, Date.now()).headers };
     const { status, socket, closed } = await knock(node.address, {
-      ...{ protocol: "everwrite.peer.1", headers },
+      ...{ protocol: "everwrite.peer.2", headers },
     });
     expect(status).toBe(101);
     socket.write(frameOf(payload));

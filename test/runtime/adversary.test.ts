@@ -18,7 +18,7 @@ import type { DialTls, Headers } from "../../src/runtime/sockets.ts";
 import { ClosedTown } from "../support/closed-town.ts";
 import { frameOf, type KnockOptions, knock, newAddress } from "../support/knock.ts";
 
-const peer = "everwrite.peer.1";
+const peer = "everwrite.peer.2";
 const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text));
 
 const town = new ClosedTown();

@@ -117,7 +117,7 @@ export class ClosedWorld {
   knock(
     { address }: Pick<RunningNode, "address">,
     options: {
-      readonly protocol?: "everwrite.client.1" | "everwrite.peer.1";
+      readonly protocol?: "everwrite.client.1" | "everwrite.peer.2";
       readonly headers?: Readonly<Record<string, string>>;
       readonly tls?: object | undefined;
     } = {},

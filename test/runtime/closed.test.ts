@@ -132,7 +132,7 @@ describe("a node that does not prove to be one of the cluster", () => {
     const hello = encodeHello(newcomersHello(Date.now()));
     const ca = world.authority.certificate;
     const knock = (tls: object) =>
-      world.knock(first, { protocol: "everwrite.peer.1", headers: hello, tls });
+      world.knock(first, { protocol: "everwrite.peer.2", headers: hello, tls });
     const wrong = {
       none: { ca },
       clients: world.clientTls("bob", "admin"),
@@ -167,7 +167,7 @@ describe("a node that does not prove to be one of the cluster", () => {
     world.later(() => gate.close());
     const hello = encodeHello(newcomersHello(Date.now()));
     const headers = { ...hello, ...gate.prove(hello, 0).headers };
-    const knock = { protocol: "everwrite.peer.1", headers } as const;
+    const knock = { protocol: "everwrite.peer.2", headers } as const;
     expect(await world.knock(node, knock)).toMatchObject({ status: 101 });
     expect(await world.knock(node, knock)).toMatchObject({ status: 403, code: "PEER_AUTH_FAILED" });
   });

@@ -103,7 +103,7 @@ export function knock(
     clock: Date.now(),
     ...hello,
   };
-  const socket = new WebSocket(`ws://${address}/`, "everwrite.peer.1", {
+  const socket = new WebSocket(`ws://${address}/`, "everwrite.peer.2", {
     headers: encodeHello(whole),
   });
   closers.push(() => socket.terminate());

@@ -264,7 +264,7 @@ test("a member whose clock is wrong is served, and reported", async () => {
 
 describe("a peer that sends nonsense loses that connection, and nothing else", () => {
   const framed = (message: Message): Uint8Array => {
-    const frame = new FrameWriter(() => ({ clusterTag: 0x01234567, epoch: 1 }));
+    const frame = new FrameWriter(1, () => ({ clusterTag: 0x01234567, epoch: 1 }));
     frame.add(message);
     return frame.take()[0] as Uint8Array;
   };

@@ -1,6 +1,8 @@
 /** What a world begins with. */
+
 import type { CleanupTuning } from "../../src/core/cleanup/cleanup.ts";
 import type { NodeId } from "../../src/core/ids.ts";
+import { protocolVersionMax } from "../../src/core/protocol-version.ts";
 import { plan } from "../../src/core/ring/planner.ts";
 import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
 
@@ -15,6 +17,8 @@ export interface WorldOptions {
   readonly r?: number;
   readonly w?: number;
   readonly partitions?: number;
+  /** The cluster protocol at the start. Default: the newest. */
+  readonly protocol?: number;
   readonly weather?: Weather;
   /** What a sync of a disk takes at most. */
   readonly diskMsMax?: number;
@@ -32,12 +36,12 @@ export function filledOptions(options: WorldOptions): Required<WorldOptions> {
   const dcOf = (): string => "dc1";
   const usual = { n: 3, r: 2, w: 2, partitions: 16, weather: calm, diskMsMax: 0 };
   const engine = { memtableBytes: 256 << 10, tickMs: 50 };
-  return { ...usual, ...engine, cleanup: {}, dcOf, ...options };
+  return { ...usual, ...engine, cleanup: {}, protocol: protocolVersionMax, dcOf, ...options };
 }
 
 /** Founded with everybody at once: every world begins in the middle of its life. */
 export function foundedRing(options: Required<WorldOptions>): RingState {
-  const { nodes, n, partitions, dcOf } = options;
+  const { nodes, n, partitions, dcOf, protocol } = options;
   const members = Array.from({ length: nodes }, (_, i): Member => {
     const id = i + 1;
     const address = `n${id}:7400`;
@@ -45,6 +49,6 @@ export function foundedRing(options: Required<WorldOptions>): RingState {
   });
   const nobody = Array.from({ length: partitions }, () => []);
   const owners = plan(members, n, nobody);
-  const changes = { moves: [], buckets: [], staged: [] };
+  const changes = { moves: [], buckets: [], staged: [], ...(protocol > 1 && { protocol }) };
   return { clusterId, generation: 1, epoch: 1, n, members, owners, ...changes };
 }

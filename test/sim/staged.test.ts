@@ -11,7 +11,7 @@ const comer = { address: "somewhere:1", dc: "dc1", rack: "rack1", weight: 1, sta
 test("a node that waits, and is away, stops no clean-up round", async () => {
   const world = new World({ seed: 41, nodes: 3, cleanup: quick });
   await world.start();
-  await world.admin(1, "join", comer);
+  await world.admin(1, "join", { ...comer, protocol: 2 });
   expect(world.ringOf(1).staged).toHaveLength(1);
   for (const key of ["a", "b", "c"]) {
     await put(world, 1, key, "old");

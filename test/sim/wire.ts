@@ -1,6 +1,8 @@
 /** What passes between the nodes of a world: every message crosses as bytes, also the smallest. */
+
 import type { NodeId } from "../../src/core/ids.ts";
 import type { Message } from "../../src/core/message.ts";
+import { protocolVersionMax } from "../../src/core/protocol-version.ts";
 import { decodeFrame, FrameWriter } from "../../src/core/wire/codec.ts";
 import type { Network } from "./network.ts";
 import type { Timeline } from "./timeline.ts";
@@ -14,7 +16,7 @@ export interface WireParts {
 
 export class Wire {
   readonly #parts: WireParts;
-  readonly #writer = new FrameWriter();
+  readonly #writer = new FrameWriter(protocolVersionMax);
 
   constructor(parts: WireParts) {
     this.#parts = parts;
@@ -33,7 +35,7 @@ export class Wire {
     for (const bytes of this.#writer.take()) {
       trace.frame(timeline.now, way, bytes);
       network.send(from, to, bytes, (arrived) => {
-        const frame = decodeFrame(arrived);
+        const frame = decodeFrame(arrived, protocolVersionMax);
         if (frame.kind === "invalid") throw new Error(`a frame of ours is invalid: ${frame.why}`);
         for (const each of frame.messages) deliver(each);
       });

@@ -227,7 +227,7 @@ export class World {
     deadlineMs = 10_000,
   ): Promise<NodeId> {
     const address = `newcomer-${++this.#joined}:7400`;
-    const candidate = { address, dc: "dc1", rack: "r1", weight: 1, ...more };
+    const candidate = { address, dc: "dc1", rack: "r1", weight: 1, protocol: 2, ...more };
     const told = await this.admin(via, "join", candidate, deadlineMs);
     const { id, ring } = told as { id: NodeId; ring: RingState };
     if (this.#hosts.has(id)) throw new Error(`node ${id} is there already`);

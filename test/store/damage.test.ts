@@ -89,7 +89,7 @@ describe("closing", () => {
 describe("opening", () => {
   test.each([
     [1, "DATA_DIR_INVALID"],
-    [3, "FORMAT_TOO_NEW"],
+    [4, "FORMAT_TOO_NEW"],
   ])("the store of another version is refused: %d is %s", async (version, code) => {
     const opened = await openStore();
     await closeStore(opened);

@@ -2,6 +2,7 @@
  * The commands of operators: each takes JSON and answers JSON. What concerns the whole cluster is
  * asked of every live node at that moment (survey.ts); what changes the ring goes through an epoch.
  */
+
 import type { CleanupReport } from "../cleanup/cleanup.ts";
 import type { Out } from "../event.ts";
 import { failed } from "../failure.ts";
@@ -26,6 +27,7 @@ import {
   type Repaired,
 } from "./forms.ts";
 import { type Answer, type Given, type MembershipParts, membershipCommands } from "./membership.ts";
+import { ProtocolUpgrade } from "./protocol-upgrade.ts";
 import { answerQuestion, keyFromHex, timeLeftIn, timeLeftOf } from "./report.ts";
 import { statusOf } from "./status.ts";
 import { Surveys } from "./survey.ts";
@@ -63,6 +65,7 @@ export interface AdminParts extends Omit<MembershipParts, "reports" | "announce"
 export class Admin {
   readonly #parts: AdminParts;
   readonly #surveys: Surveys;
+  readonly #protocolUpgrade: ProtocolUpgrade;
   readonly #epochWaits: EpochWaits;
   readonly #commands: Readonly<Record<string, RunWhole>>;
   #now: Millis = 0;
@@ -79,6 +82,7 @@ export class Admin {
         else this.#answer(question, then);
       },
     });
+    this.#protocolUpgrade = new ProtocolUpgrade(parts, this.#surveys);
     const membership = {
       ...parts,
       ring: () => parts.ring(),
@@ -149,6 +153,7 @@ export class Admin {
     this.#now = now;
     this.#surveys.tick(now);
     this.#epochWaits.tick();
+    this.#protocolUpgrade.tick(now);
   }
 
   /** Until every live node has answered, or taken too long. */

@@ -100,8 +100,10 @@ export function isHexKey(value: unknown): value is string {
 
 function isStateReport(value: unknown): value is StateReport {
   if (!isObject(value)) return false;
-  const { diskFull, hasForgottenVotes, hints, roots, timeLeftMs } = value;
+  const { diskFull, hasForgottenVotes, hints, roots, timeLeftMs, version, protocol } = value;
   return (
+    (version === undefined || (typeof version === "string" && /^[\w.+-]{1,64}$/.test(version))) &&
+    (protocol === undefined || Number.isInteger(protocol)) &&
     typeof diskFull === "boolean" &&
     haveCounts(value, ["epoch", "rebuilding", "catchingUp", "bytes"]) &&
     typeof hasForgottenVotes === "boolean" &&

@@ -3,6 +3,7 @@
  * an epoch, taken back (abort), or forced where no majority is left. Each answers with the epoch
  * in which it is in force.
  */
+
 import { failed } from "../failure.ts";
 import type { Millis, NodeId } from "../ids.ts";
 import { stagedMax } from "../limits.ts";
@@ -10,6 +11,7 @@ import { admit, applied } from "../members/changes.ts";
 import { abort, commitStaged, stage, stageJoin } from "../members/staging.ts";
 import type { Candidate, Failed, Result } from "../message.ts";
 import type { RingState, StagedChange } from "../ring/ring-state.ts";
+import { protocolMismatch } from "../ring/ring-state.ts";
 import { type ForceParts, forceRing } from "./force.ts";
 import { planIdOf, planOf, sizesOf } from "./plan.ts";
 
@@ -93,7 +95,11 @@ function join(
   }
   const { address } = candidate;
   const isLive = (node: NodeId): boolean => parts.liveness.isLive(node);
+  const { protocol } = given;
   const change: RingChange = (state) => {
+    // Checked inside the proposal, because the cluster protocol may rise during the join.
+    const mismatch = protocolMismatch(state, typeof protocol === "number" ? protocol : 1);
+    if (mismatch !== undefined) return failed("PROTOCOL_UNSUPPORTED", mismatch);
     const holders = state.members.filter((one) => one.address === address && one.state !== "left");
     const owning = new Set(state.owners.flat());
     // Let in before, and the answer did not reach it: it owns nothing, and never spoke.

@@ -2,11 +2,13 @@
  * What one node says of itself when an operator's command asks (survey): small, plain JSON, put
  * together from its own data at that moment and never from gossip, so that "all agree" is true.
  */
+
 import type { Out, StoreOutcome } from "../event.ts";
 import type { Millis, NodeId, Partition } from "../ids.ts";
 import type { Key } from "../key.ts";
 import { keyOf } from "../key.ts";
 import type { Hash, Standing } from "../message.ts";
+import { protocolVersionMax, releaseVersion } from "../protocol-version.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { movesUnderWay } from "../ring/under-way.ts";
 import type { TransferReport } from "../transfer/transfers.ts";
@@ -21,6 +23,9 @@ export type Question =
   | { readonly ask: "versions"; readonly bucket: string; readonly key: string };
 
 export interface StateReport {
+  /** The release and the newest protocol of the node. Release 0.1.0 reports neither. */
+  readonly version?: string;
+  readonly protocol?: number;
   readonly epoch: number;
   /** It was put back from an old copy, and has no vote until all others have told it theirs. */
   readonly hasForgottenVotes: boolean;
@@ -86,6 +91,8 @@ function reportState(
     waiting -= 1;
     if (waiting > 0) return;
     answer({
+      version: releaseVersion,
+      protocol: protocolVersionMax,
       epoch: ring.state.epoch,
       hasForgottenVotes: parts.hasForgottenVotes(),
       hints,

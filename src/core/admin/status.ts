@@ -3,7 +3,8 @@
  * said of itself just now, so `rootsAgree` compares real roots and not rumours.
  */
 import type { Millis, NodeId, Partition } from "../ids.ts";
-import type { Member, RingState } from "../ring/ring-state.ts";
+import { firstRelease } from "../protocol-version.ts";
+import { clusterProtocolOf, type Member, type RingState } from "../ring/ring-state.ts";
 import { movesUnderWay } from "../ring/under-way.ts";
 import { lockOf } from "./force.ts";
 import { countOf } from "./plan.ts";
@@ -17,6 +18,10 @@ export interface NodeStatus {
   readonly weight: number;
   readonly state: Member["state"];
   readonly live: boolean;
+  /** The Everwrite release that the node runs; null if the node did not answer. */
+  readonly version: string | null;
+  /** The newest protocol version that the node supports; null if the node did not answer. */
+  readonly protocol: number | null;
   /** It was put back from an old copy, and has no vote on members until others told it its own. */
   readonly hasForgottenVotes: boolean;
   /** Its disk is full: it serves reads and deletions, and takes no other write. */
@@ -29,6 +34,8 @@ export interface NodeStatus {
 export interface Status {
   readonly clusterId: string;
   readonly epoch: number;
+  /** The protocol version in use. It rises once every member supports a newer one. */
+  readonly clusterProtocol: number;
   readonly nodes: readonly NodeStatus[];
   readonly n: number;
   readonly r: number;
@@ -85,6 +92,7 @@ export function statusOf(input: StatusInput): Status {
   return {
     clusterId: state.clusterId,
     epoch: state.epoch,
+    clusterProtocol: clusterProtocolOf(state),
     nodes: present.map(({ id, address, dc, rack, weight, state: role }) => ({
       id,
       address,
@@ -93,6 +101,7 @@ export function statusOf(input: StatusInput): Status {
       weight,
       state: role === "member" && isJoining(state, id, owned) ? "joining" : role,
       live: isLive(id),
+      ...versionsIn(reports.get(id)),
       hasForgottenVotes: reports.get(id)?.hasForgottenVotes === true,
       diskFull: reports.get(id)?.diskFull === true,
       partitions: owned.get(id) ?? 0,
@@ -111,6 +120,12 @@ export function statusOf(input: StatusInput): Status {
     rootsAgree: owning.every(({ id }) => reports.has(id)) && differing.length === 0,
     differing,
   };
+}
+
+function versionsIn(report: StateReport | undefined): Pick<NodeStatus, "version" | "protocol"> {
+  if (report === undefined) return { version: null, protocol: null };
+  const { version = firstRelease.version, protocol = firstRelease.protocol } = report;
+  return { version, protocol };
 }
 
 /** A data centre has to have n live owners of each partition as soon as it has a member. */

@@ -1,4 +1,5 @@
 /** The first epoch of a cluster: one member, which owns everything. */
+import { protocolVersionMax } from "../protocol-version.ts";
 import type { Member, RingState } from "../ring/ring-state.ts";
 
 export interface Founding {
@@ -14,6 +15,6 @@ export function foundRing({ clusterId, member, n, partitions }: Founding): RingS
   const owners = Array.from({ length: partitions }, () => [member.id]);
   return {
     ...{ clusterId, generation: 1, epoch: 1, n, members: [member], owners },
-    ...{ moves: [], buckets: [], staged: [] },
+    ...{ moves: [], buckets: [], staged: [], protocol: protocolVersionMax },
   };
 }

@@ -4,13 +4,13 @@
  * once `w` copies are durable; after that the write goes on until each owner has its copy, or a
  * hint is kept for it.
  */
-import { type CausalContext, emptyContext } from "../clock/versions.ts";
+import { type CausalContext, type Change, emptyContext } from "../clock/versions.ts";
 import type { StoreOutcome } from "../event.ts";
 import { failed } from "../failure.ts";
 import { mayKeepHints } from "../hint-addresses.ts";
 import type { Millis, NodeId, RequestId } from "../ids.ts";
 import { siblingBytesMax, siblingsMax } from "../limits.ts";
-import type { Command, ReplicaMessage, Result } from "../message.ts";
+import type { Command, ExpiringValue, ReplicaMessage, Result } from "../message.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import { Copies } from "./copies.ts";
 import { type Defaults, defaultsOf } from "./defaults.ts";
@@ -123,17 +123,18 @@ export class Put implements Flight {
   }
 
   #write(now: Millis, targets: readonly NodeId[], isOwnerAway: boolean): void {
-    const { key, context = emptyContext, operation, value } = this.#command;
+    const { key, context = emptyContext, operation, value, olderSiblings } = this.#command;
     const ttlMs = this.#command.ttlMs ?? this.#defaults.ttlMs;
-    const expiresAt = ttlMs === 0 ? 0 : Math.ceil(now + ttlMs);
+    const expiresAt = this.#command.expiresAt ?? (ttlMs === 0 ? 0 : Math.ceil(now + ttlMs));
     // A retry may come after writes that saw its first copy: were each to replace the other, both
     // would be gone.
     const isFirst = this.#command.context === undefined && !operation.retried;
-    const replacesAll = isFirst && this.#defaults.resolver === "lww";
+    const replacesAll = isFirst && this.#defaults.resolver === "lww" && !olderSiblings?.length;
     const time = Math.floor(now);
     const change = { operation, time, expiresAt, value, isOwnerAway, replacesAll };
+    const olderChanges = olderSiblings && changesBefore(change, olderSiblings);
     this.#parts.out.store(
-      { kind: "write", key, context, change, targets, siblingsMax, siblingBytesMax },
+      { kind: "write", key, context, change, olderChanges, targets, siblingsMax, siblingBytesMax },
       (outcome, at) => this.#stored(at, outcome),
     );
   }
@@ -230,6 +231,19 @@ export class Put implements Flight {
     this.isOver = true;
     this.#parts.table.over(this.id);
   }
+}
+
+/**
+ * Gives each sibling an operation ID derived from that of the request, so a retry applies once, and
+ * a write time 1 ms before that of the next sibling, so last-write-wins keeps their order.
+ */
+function changesBefore(newest: Change, siblings: readonly ExpiringValue[]): Change[] {
+  const { at, nonce, retried } = newest.operation;
+  return siblings.map(({ value, expiresAt }, i) => {
+    const age = siblings.length - i;
+    const operation = { at, nonce: (nonce + age) >>> 0, retried };
+    return { ...newest, operation, time: newest.time - age, value, expiresAt };
+  });
 }
 
 function described({ present, copies, kept }: Placement, partition: number): string {

@@ -5,11 +5,12 @@ import {
   bucketBytesMax,
   deadlineMsMax,
   deadlineMsMin,
+  expiresAtMax,
   keyBytesMax,
   ttlMsMax,
   valueBytesMax,
 } from "../limits.ts";
-import type { Command, Failed } from "../message.ts";
+import type { Command, ExpiringValue, Failed } from "../message.ts";
 
 /** The commands on data, which a coordinator takes. */
 export type DataCommand = Command & { readonly kind: "get" | "put" | "scan" };
@@ -34,7 +35,9 @@ export function refusalOf(command: DataCommand, bounds: Bounds): Failed | undefi
         refusedKey(command.key) ??
         refusedQuorum("w", command.w, bounds.n) ??
         refusedValue(command.value) ??
-        refusedTtl(command.ttlMs)
+        refusedTtl(command.ttlMs) ??
+        refusedExpiry(command.expiresAt) ??
+        refusedSiblings(command.olderSiblings)
       );
     default:
       return refusedPage(command, bounds.partitions);
@@ -66,6 +69,17 @@ function refusedValue(value: Uint8Array | undefined): Failed | undefined {
 function refusedTtl(ttlMs: number | undefined): Failed | undefined {
   if (ttlMs === undefined || (ttlMs >= 0 && ttlMs <= ttlMsMax)) return undefined;
   return failed("TTL_INVALID", `ttl must be 0..${ttlMsMax} ms (ten years), got ${ttlMs}`);
+}
+
+function refusedExpiry(expiresAt: number | undefined): Failed | undefined {
+  if (expiresAt === undefined || expiresAt <= expiresAtMax) return undefined;
+  return failed("TTL_INVALID", `expiry time is ${expiresAt}, over the limit of ${expiresAtMax}`);
+}
+
+function refusedSiblings(siblings: readonly ExpiringValue[] | undefined): Failed | undefined {
+  return siblings
+    ?.map(({ value, expiresAt }) => refusedValue(value) ?? refusedExpiry(expiresAt))
+    .find((refusal) => refusal !== undefined);
 }
 
 function refusedPage(

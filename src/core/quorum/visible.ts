@@ -39,6 +39,7 @@ export function foundOf(
     fastest,
     degraded,
     written: shown.map(({ time, dot }) => ({ time, actor: dot.actor })),
+    expiries: shown.map(({ expiresAt }) => expiresAt),
     trace,
   };
 }

@@ -5,7 +5,8 @@
  */
 import type { NodeId } from "../ids.ts";
 import { bucketBytesMax, bucketsMax, membersMax, nMax, stagedMax, ttlMsMax } from "../limits.ts";
-import type { Member, RingState } from "./ring-state.ts";
+import { protocolVersionMax } from "../protocol-version.ts";
+import { clusterProtocolOf, type Member, type RingState } from "./ring-state.ts";
 
 const partitionsMax = 1 << 12;
 const weightMax = 100;
@@ -19,6 +20,10 @@ export function checkRing(state: RingState): string[] {
   if (!isCounter(generation)) faults.push(`${generation} is no generation`);
   if (!isCounter(epoch)) faults.push(`${epoch} is no epoch`);
   if (!isCounter(n) || n > nMax) faults.push(`n is ${n}, not 1 to ${nMax}`);
+  const { protocol } = state;
+  if (protocol !== undefined && !(protocol >= 2 && protocol <= protocolVersionMax)) {
+    faults.push(`cluster protocol ${protocol} is not supported`);
+  }
   const { length } = owners;
   if (length < 2 || length > partitionsMax || (length & (length - 1)) !== 0) {
     faults.push(`${length} partitions are no power of two from 2 to ${partitionsMax}`);
@@ -40,6 +45,7 @@ export function checkSuccessor(before: RingState, after: RingState): string[] {
   claim(after.clusterId === before.clusterId, `it is of cluster ${after.clusterId}`);
   claim(after.generation === before.generation, `it is of generation ${after.generation}`);
   claim(after.epoch === before.epoch + 1, `epoch ${after.epoch} does not follow ${before.epoch}`);
+  claim(clusterProtocolOf(after) >= clusterProtocolOf(before), "the protocol would be downgraded");
   claim(after.n === before.n, `n would become ${after.n}`);
   claim(after.owners.length === before.owners.length, "the number of partitions would change");
   const next = new Map(after.members.map((member) => [member.id, member]));

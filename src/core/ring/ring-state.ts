@@ -66,6 +66,20 @@ export interface RingState {
   readonly buckets: readonly BucketRecord[];
   /** In the order in which they were proposed. */
   readonly staged: readonly StagedChange[];
+  /** The protocol version that every member supports. Absent means 1. It never decreases. */
+  readonly protocol?: number;
+}
+
+export function clusterProtocolOf(state: RingState): number {
+  return state.protocol ?? 1;
+}
+
+/** Explains why a node that supports protocols up to `version` cannot be a member, if it cannot. */
+export function protocolMismatch(state: RingState, version: number): string | undefined {
+  const required = clusterProtocolOf(state);
+  if (version >= required) return undefined;
+  const problem = `the cluster uses protocol ${required} and the node supports only ${version}`;
+  return `${problem}; upgrade Everwrite on that node`;
 }
 
 /** All but those that have left; who waits to be let in is among them. */

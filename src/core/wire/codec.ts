@@ -3,7 +3,9 @@
  * A frame is a header and messages, each behind its length. Decoding gives a message or says what
  * is wrong and where: it never throws, and never believes a count that the bytes cannot hold.
  */
+
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
+import { failed } from "../failure.ts";
 import { frameBytesAim, frameBytesMax } from "../limits.ts";
 import type {
   ClientMessage,
@@ -13,14 +15,16 @@ import type {
   TransferMessage,
   TreeMessage,
 } from "../message.ts";
+import { protocolVersionMax } from "../protocol-version.ts";
 import { readCleanup, writeCleanup } from "./cleanup.ts";
 import { readClient, writeClient } from "./client.ts";
 import { readEpoch, writeEpoch } from "./epoch.ts";
+import { readExtensions, versionRequiredBy, writeExtensions } from "./extensions.ts";
 import { readGossip, readSurvey, writeGossip, writeSurvey } from "./gossip.ts";
 import { readHint, writeHint } from "./hint.ts";
 import { readKeys, writeKeys } from "./keys.ts";
 import { kinds } from "./kinds.ts";
-import { Malformed, Reader } from "./reader.ts";
+import { Malformed, Reader, Unsupported } from "./reader.ts";
 import { readReplica, writeReplica } from "./replica.ts";
 import { readTransfer, writeTransfer } from "./transfer.ts";
 import { readTree, writeTree } from "./tree.ts";
@@ -45,11 +49,13 @@ export type Frame =
       readonly clusterTag: number;
       readonly epoch: number;
       readonly messages: readonly Message[];
+      /** Error replies to the requests in the frame that this release does not understand. */
+      readonly rejections?: readonly Message[];
     }
   /** `at` is the offset in the frame where nothing made sense any more. */
   | { readonly kind: "invalid"; readonly at: number; readonly why: string };
 
-const version = 1;
+const knownKinds: ReadonlySet<number> = new Set(Object.values(kinds));
 const lengthBytes = 4;
 /** More than fit into a frame of the usual size. */
 const messagesMax = 1 << 14;
@@ -65,14 +71,16 @@ const last: {
 
 /** Gathers messages into frames of about frameBytesAim. */
 export class FrameWriter {
+  readonly version: number;
   readonly #mark: () => Mark;
   readonly #writer = new Writer(1024);
   #messages = 0;
   #full: Uint8Array[] = [];
   #fullBytes = 0;
 
-  /** The mark is asked for when a frame begins. */
-  constructor(mark: () => Mark = () => unmarked) {
+  /** `version` is the protocol version of the connection. `mark` is called once per frame. */
+  constructor(version = 1, mark: () => Mark = () => unmarked) {
+    this.version = version;
     this.#mark = mark;
   }
 
@@ -80,16 +88,20 @@ export class FrameWriter {
     return this.#fullBytes + this.#writer.at;
   }
 
-  /** False when no frame can hold the message: it is not added, for nobody could read it. */
+  /** Returns false and adds nothing if the message is too long or needs a newer protocol. */
   add(message: Message): boolean {
+    const version = this.version;
+    if (version < protocolVersionMax && versionRequiredBy(message) > version) return false;
     const writer = this.#writer;
     if (writer.at === 0) this.#begin();
     const start = writer.at;
     try {
-      if (last.message === message && last.frame !== undefined) this.#copy(last.frame);
+      const source = last.message === message ? last.frame : undefined;
+      if (source !== undefined && source.version === version) this.#copy(source);
       else {
         writer.u32(0);
         writeMessage(writer, message);
+        if (version > 1) writeExtensions(writer, message);
       }
     } catch (error) {
       writer.at = this.#messages === 0 ? 0 : start;
@@ -120,7 +132,7 @@ export class FrameWriter {
 
   #begin(): void {
     const writer = this.#writer;
-    writer.u8(version);
+    writer.u8(this.version);
     writer.u8(0);
     const { clusterTag, epoch } = this.#mark();
     writer.u32(clusterTag);
@@ -147,35 +159,60 @@ export class FrameWriter {
   }
 }
 
-export function decodeFrame(bytes: Uint8Array): Frame {
+/** `versionMax` is the protocol version of the connection. */
+export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
   const reader = new Reader(bytes);
   const messages: Message[] = [];
+  const rejections: Message[] = [];
   try {
     if (bytes.length > frameBytesMax) reader.fail(`a frame of ${bytes.length} bytes`);
-    const spoken = reader.u8();
-    if (spoken !== version) reader.fail(`version ${spoken}, where this is ${version}`, 0);
+    const version = reader.u8();
+    if (version < 1 || version > versionMax) {
+      reader.fail(`frame version ${version} on a version ${versionMax} connection`, 0);
+    }
     reader.below(1, "flag");
     const clusterTag = reader.u32();
     const epoch = reader.u32();
     let at = reader.at;
-    while (at < bytes.length) {
+    for (let count = 0; at < bytes.length; count++) {
       reader.enter(bytes, at, bytes.length);
       const length = reader.u32();
       const start = at + lengthBytes;
       const rest = bytes.length - start;
-      if (length > rest || messages.length === messagesMax) {
+      if (length > rest || count === messagesMax) {
         reader.fail(`a message of ${length} bytes, where ${rest} remain`, at);
       }
       at = start + length;
       reader.enter(bytes, start, at);
-      messages.push(readMessage(reader));
-      reader.finish();
+      const code = reader.u8();
+      if (version > 1 && !knownKinds.has(code)) continue;
+      try {
+        const message = readMessage(reader, code);
+        if (version > 1) readExtensions(reader, message);
+        reader.finish();
+        messages.push(message);
+      } catch (error) {
+        if (version === 1 || !(error instanceof Unsupported)) throw error;
+        reader.enter(bytes, start + 1, at);
+        const reply = rejectionOf(reader, code, error);
+        if (reply !== undefined) rejections.push(reply);
+      }
     }
-    return { kind: "frame", clusterTag, epoch, messages };
+    const frame = { kind: "frame", clusterTag, epoch, messages } as const;
+    return rejections.length === 0 ? frame : { ...frame, rejections };
   } catch (error) {
     if (error instanceof Malformed) return { kind: "invalid", at: error.place, why: error.message };
     throw error;
   }
+}
+
+/** The reply to an unsupported message, if it carries a command. Both kinds start with an ID. */
+function rejectionOf(reader: Reader, code: number, error: Unsupported): Message | undefined {
+  if (code !== kinds.request && code !== kinds.forward) return undefined;
+  const request = reader.varint();
+  const result = failed("PROTOCOL_UNSUPPORTED", `${error.message}; upgrade Everwrite on the node`);
+  if (code === kinds.forward) return { kind: "forward-reply", request, result };
+  return { kind: "result", request, result, token: undefined };
 }
 
 function writeMessage(writer: Writer, message: Message): void {
@@ -267,8 +304,7 @@ function writeUpkeep(writer: Writer, message: Upkeep): void {
 }
 
 /** The high digit of the kind is the group; each group refuses the kinds that it has not. */
-function readMessage(reader: Reader): Message {
-  const code = reader.u8();
+function readMessage(reader: Reader, code: number): Message {
   switch (code >> 4) {
     case 0:
       return readReplica(reader, code);

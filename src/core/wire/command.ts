@@ -2,7 +2,7 @@
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Command } from "../message.ts";
 import { readBucket, readNamedKey, writeNamedKey } from "./key.ts";
-import type { Reader } from "./reader.ts";
+import { type Reader, Unsupported } from "./reader.ts";
 import { readContext, readOperation, writeContext } from "./versions.ts";
 import type { Writer } from "./writer.ts";
 
@@ -75,7 +75,7 @@ export function readCommand(reader: Reader): Command {
       return { kind: "admin", name, arguments: reader.text(), deadlineMs: reader.varint() };
     }
     default:
-      return reader.fail(`${code} is no command`);
+      throw new Unsupported(reader.place, `unknown command ${code}`);
   }
 }
 

@@ -21,6 +21,9 @@ export class Malformed extends Error {
   }
 }
 
+/** A command or a required field that only a newer release understands. */
+export class Unsupported extends Malformed {}
+
 const slabBytes = 16 << 10;
 const sharedBytesMax = 2 << 10;
 let slab = new Uint8Array(slabBytes);
@@ -159,7 +162,7 @@ export class Reader {
 
   /** Bytes that stay what they are when the frame is gone. */
   block(): Uint8Array {
-    const length = this.#length();
+    const length = this.length();
     if (length === 0) return none;
     if (!this.#isOwned) this.#own();
     const { bytes, at } = this;
@@ -169,7 +172,7 @@ export class Reader {
 
   text(): string {
     const start = this.place;
-    const length = this.#length();
+    const length = this.length();
     if (length === 0) return "";
     const end = this.at + length;
     try {
@@ -181,7 +184,8 @@ export class Reader {
     }
   }
 
-  #length(): number {
+  /** Reads a length prefix and checks that the message has that many bytes left. */
+  length(): number {
     const start = this.place;
     const length = this.varint();
     const rest = this.end - this.at;

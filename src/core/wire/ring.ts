@@ -2,8 +2,10 @@
  * A ring state in bytes, on the wire and as a node saves it. What is checked here is its form; that
  * owners are distinct members and the like is checked by whoever takes it into force.
  */
+
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { bucketsMax, membersMax, stagedMax } from "../limits.ts";
+import { protocolVersionMax } from "../protocol-version.ts";
 import type {
   BucketRecord,
   Member,
@@ -12,12 +14,10 @@ import type {
   RingState,
   StagedChange,
 } from "../ring/ring-state.ts";
+import { clusterProtocolOf } from "../ring/ring-state.ts";
 import { Malformed, Reader } from "./reader.ts";
 import { readNodes, writeNodes } from "./replica.ts";
 import { Writer } from "./writer.ts";
-
-/** A saved ring outlives the program that saved it. */
-const savedVersion = 1;
 
 const states: readonly Member["state"][] = ["member", "leaving", "left", "joining"];
 const resolvers: readonly Resolver[] = ["siblings", "lww", "union", "counter"];
@@ -30,9 +30,10 @@ const weightMax = 100;
 const memberBytesMin = 13;
 const bucketBytesMin = 5;
 
+/** A saved ring starts with its cluster protocol version, which is also its format version. */
 export function encodeRing(state: RingState): Uint8Array {
   const writer = new Writer(2048);
-  writer.u8(savedVersion);
+  writer.u8(clusterProtocolOf(state));
   writeRing(writer, state);
   return writer.bytes.slice(0, writer.at);
 }
@@ -41,10 +42,11 @@ export function encodeRing(state: RingState): Uint8Array {
 export function decodeRing(bytes: Uint8Array): RingState | undefined {
   const reader = new Reader(bytes);
   try {
-    if (reader.u8() !== savedVersion) return undefined;
+    const protocol = reader.u8();
+    if (protocol < 1 || protocol > protocolVersionMax) return undefined;
     const state = readRing(reader);
     reader.finish();
-    return state;
+    return protocol === 1 ? state : Object.assign(state, { protocol });
   } catch (error) {
     if (error instanceof Malformed) return undefined;
     throw error;

@@ -1,0 +1,58 @@
+/**
+ * Raises the cluster protocol version once every member supports a newer one. The voter with the
+ * lowest ID polls the members and commits the version in an epoch. A member that is down blocks the
+ * upgrade, because it may restart with the old release.
+ */
+import type { Millis, NodeId } from "../ids.ts";
+import { votersOf } from "../members/proposer.ts";
+import { firstRelease, protocolVersionMax } from "../protocol-version.ts";
+import { clusterProtocolOf, presentIn, type RingState } from "../ring/ring-state.ts";
+import { isAnswerTo } from "./forms.ts";
+import type { MembershipParts } from "./membership.ts";
+import type { StateReport } from "./report.ts";
+import type { Surveys } from "./survey.ts";
+
+type UpgradeParts = Pick<MembershipParts, "ring" | "propose">;
+
+/** Also the timeout of a poll and of a proposal, so an upgrade never rests on old reports. */
+const pollIntervalMs = 2_000;
+
+export class ProtocolUpgrade {
+  readonly #parts: UpgradeParts;
+  readonly #surveys: Surveys;
+  #now: Millis = 0;
+  #nextPollAt: Millis = 0;
+
+  constructor(parts: UpgradeParts, surveys: Surveys) {
+    this.#parts = parts;
+    this.#surveys = surveys;
+  }
+
+  tick(now: Millis): void {
+    this.#now = now;
+    const { state, self } = this.#parts.ring();
+    if (clusterProtocolOf(state) >= protocolVersionMax || now < this.#nextPollAt) return;
+    this.#nextPollAt = now + pollIntervalMs;
+    if (self !== Math.min(...votersOf(state))) return;
+    const question = { ask: "state", partitions: [] };
+    const survey = { question, timeoutMs: pollIntervalMs, isAnswer: isAnswerTo.state };
+    this.#surveys.ask(now, survey, (reports) => {
+      const change = (current: RingState): RingState => withCommonProtocol(current, reports);
+      // The next poll repeats a proposal that failed.
+      if (change(state) !== state) this.#parts.propose(this.#now, change, () => {}, pollIntervalMs);
+    });
+  }
+}
+
+/** Returns the next epoch with the newest protocol that all members reported, or `state` itself. */
+export function withCommonProtocol(
+  state: RingState,
+  reports: ReadonlyMap<NodeId, Pick<StateReport, "protocol">>,
+): RingState {
+  const supported = presentIn(state).map(
+    (id) => reports.get(id)?.protocol ?? firstRelease.protocol,
+  );
+  const protocol = Math.min(...supported);
+  if (protocol <= clusterProtocolOf(state)) return state;
+  return { ...state, epoch: state.epoch + 1, protocol };
+}

@@ -1,0 +1,15 @@
+/** The release and protocol versions of this build. */
+
+/** Equals `version` in package.json; a test checks it. */
+export const releaseVersion = "0.2.0";
+
+/** The newest protocol version. Every version from 1 up to this one is supported. */
+export const protocolVersionMax = 2;
+
+/** The versions of a node that does not report any. */
+export const firstRelease = { version: "0.1.0", protocol: 1 } as const;
+
+/** The cluster protocol version of a ring encoded by `encodeRing`. */
+export function savedRingVersion(bytes: Uint8Array): number {
+  return bytes[0] ?? 0;
+}
