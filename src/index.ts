@@ -39,8 +39,10 @@ export type {
   GetOptions,
   NamedBucket,
   PutOptions,
+  PutSiblingsOptions,
   ScanOptions,
   Session,
+  SiblingInput,
   Stored,
   TlsOptions,
 } from "./client/api.ts";

@@ -82,7 +82,20 @@ export interface PutOptions extends CallOptions {
    * for never. Default: as its bucket says, and never where that says nothing.
    */
   readonly ttlMs?: number | undefined;
+  /**
+   * The expiry time in milliseconds since 1970, or Infinity for never; an alternative to `ttlMs`.
+   * The write fails with PROTOCOL_UNSUPPORTED until the cluster uses protocol 2.
+   */
+  readonly expiresAt?: number | undefined;
 }
+
+export interface SiblingInput {
+  readonly value: BytesInput;
+  /** The expiry time in milliseconds since 1970. Default: never. */
+  readonly expiresAt?: number | undefined;
+}
+
+export type PutSiblingsOptions = Omit<PutOptions, "ttlMs" | "expiresAt">;
 
 export interface DeleteOptions extends CallOptions {
   /** Without one, the delete reads first and deletes what it saw. */
@@ -105,6 +118,11 @@ export interface Found {
   readonly degraded?: boolean | undefined;
   /** For each value, when it was written by its coordinator's clock, and by which actor. */
   readonly written: readonly { readonly time: number; readonly actor: string }[];
+  /**
+   * The expiry time of each value in milliseconds since 1970, Infinity for never. Undefined if a
+   * node of release 0.1.0 answered a `get`.
+   */
+  readonly expiries?: readonly number[] | undefined;
   /** Where the request went and when, as JSON, if asked for. */
   readonly trace?: string | undefined;
 }
@@ -131,16 +149,36 @@ export interface Bucket {
   put(key: BytesInput, object: BytesInput, options?: PutOptions): Promise<Stored>;
   delete(key: BytesInput, options?: DeleteOptions): Promise<Stored>;
   /**
-   * Reads, merges and writes, again until no sibling is left: the loop of every careful client.
-   * Where others write at the same time, `merge` is called again, and then what it made before is
-   * among the values. With a resolver, of the call or the bucket, it gets one value where that
-   * makes one of all.
-   * CONFLICT when others keep on writing.
+   * Reads the key, passes its values to `merge` and writes the result. The key keeps its expiry
+   * time unless the options set one.
+   *
+   * The change is applied exactly once if a resolver applies (the `resolve` option or the
+   * bucket's), or if the result is a built-in CRDT. With a resolver, `merge` receives at most one
+   * value, and concurrent updates remain siblings until the next read resolves them.
+   *
+   * Otherwise `update` repeats until no sibling is left, so `merge` may run again on its own result
+   * and must be idempotent. It rejects with CONFLICT after 16 rounds.
    */
   update(
     key: BytesInput,
     merge: (values: Uint8Array[]) => BytesInput,
     options?: GetOptions & PutOptions,
+  ): Promise<Stored>;
+  /**
+   * Adds the integer `by` (default 1) to the PN-Counter at the key, exactly once, and returns the
+   * total that this call saw. Concurrent calls may return the same total. An absent key is 0;
+   * any other value is INVALID_ARGUMENT. The counter grows by about 20 bytes per client.
+   */
+  increment(key: BytesInput, by?: number, options?: GetOptions & PutOptions): Promise<number>;
+  /**
+   * Atomically writes up to 512 values, 16 MiB in total, as siblings of each other, oldest first.
+   * The bucket's TTL does not apply. The returned context covers the last value only. Rejects with
+   * PROTOCOL_UNSUPPORTED until the cluster uses protocol 2.
+   */
+  putSiblings(
+    key: BytesInput,
+    siblings: readonly SiblingInput[],
+    options?: PutSiblingsOptions,
   ): Promise<Stored>;
   /** In the order of the keys, under one deadline. */
   getMany(keys: readonly BytesInput[], options?: GetOptions): Promise<Found[]>;

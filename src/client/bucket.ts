@@ -1,6 +1,9 @@
 /** The verbs of a client, on the keys of one bucket. */
 import type { Operation } from "../core/clock/operations.ts";
 import type { Key } from "../core/key.ts";
+import type { ExpiringValue } from "../core/message.ts";
+import { clusterProtocolOf } from "../core/ring/ring-state.ts";
+import { ClusterError } from "../errors.ts";
 import type {
   BytesInput,
   CallOptions,
@@ -9,8 +12,10 @@ import type {
   GetOptions,
   NamedBucket,
   PutOptions,
+  PutSiblingsOptions,
   ScanOptions,
   Session,
+  SiblingInput,
   Stored,
 } from "./api.ts";
 import type { Request } from "./call.ts";
@@ -18,12 +23,15 @@ import type { Calls } from "./calls.ts";
 import type { Answer } from "./connection.ts";
 import { deadlineAfter } from "./deadline.ts";
 import { foundFrom, resolvedAs, resolvedBy, storedFrom } from "./found.ts";
+import type { Increments } from "./increment.ts";
 import {
   checkOptions,
   contextFrom,
+  expiryFrom,
   keyFrom,
   listFrom,
   quorumFrom,
+  siblingsFrom,
   signalFrom,
   timeoutFrom,
   ttlFrom,
@@ -31,15 +39,14 @@ import {
 } from "./input.ts";
 import { inLanes } from "./lanes.ts";
 import { resolverOf } from "./resolve/bucket-resolver.ts";
-import { type ScanParts, scanAll } from "./scan.ts";
+import { scanAll } from "./scan.ts";
 import { ClusterSession } from "./session.ts";
-import type { Turns } from "./turns.ts";
-import { readOptions, update } from "./update.ts";
+import { type ReadWriter, readOptions, Update, type UpdateParts } from "./update.ts";
 
-export interface BucketParts extends ScanParts {
+export interface BucketParts extends UpdateParts {
   readonly calls: Calls;
   readonly timeoutMs: number;
-  readonly turns: Turns;
+  readonly increments: Increments;
   newOperation(): Operation;
 }
 
@@ -81,11 +88,24 @@ export class ClusterBucket implements NamedBucket {
     merge: (values: Uint8Array[]) => BytesInput,
     options: GetOptions & PutOptions = {},
   ): Promise<Stored> {
-    const { bytes } = keyFrom(this.#name, key);
-    const name = `${this.#name}\0${Buffer.from(bytes).toString("latin1")}`;
-    const { turns } = this.#parts;
-    const timeoutMs = this.#timeoutOf(options);
-    return update(this, { key: bytes, merge, options, timeoutMs, name, turns });
+    return this.#newUpdate(this, key, options).run(merge);
+  }
+
+  async increment(key: BytesInput, by = 1, options: GetOptions & PutOptions = {}): Promise<number> {
+    return this.#parts.increments.add(this.#newUpdate(this, key, options), by);
+  }
+
+  async putSiblings(
+    key: BytesInput,
+    siblings: readonly SiblingInput[],
+    options: PutSiblingsOptions = {},
+  ): Promise<Stored> {
+    checkOptions("putSiblings", options);
+    const older = siblingsFrom(siblings);
+    const newest = older.pop()!;
+    const expiring = { ...options, expiresAt: newest.expiresAt || Number.POSITIVE_INFINITY };
+    const request = this.#writing(keyFrom(this.#name, key), newest.value, expiring, older);
+    return storedFrom(await this.#parts.calls.run(request));
   }
 
   async getMany(keys: readonly BytesInput[], options: GetOptions = {}): Promise<Found[]> {
@@ -100,8 +120,14 @@ export class ClusterBucket implements NamedBucket {
   }
 
   session(token?: string): Session {
-    const { timeoutMs, ring } = this.#parts;
-    return new ClusterSession({ bucket: this, timeoutMs, n: () => ring()?.n ?? 1 }, token);
+    const { timeoutMs, ring, increments } = this.#parts;
+    const newUpdate = this.#newUpdate.bind(this);
+    const n = (): number => ring()?.n ?? 1;
+    return new ClusterSession({ bucket: this, timeoutMs, n, increments, newUpdate }, token);
+  }
+
+  #newUpdate(target: ReadWriter, key: BytesInput, options: GetOptions & PutOptions): Update {
+    return new Update(this.#parts, target, keyFrom(this.#name, key), options);
   }
 
   async #get(key: Key, options: GetOptions): Promise<Found> {
@@ -132,7 +158,12 @@ export class ClusterBucket implements NamedBucket {
     };
   }
 
-  #writing(key: Key, value: Uint8Array | undefined, options: PutOptions): Request {
+  #writing(
+    key: Key,
+    value: Uint8Array | undefined,
+    options: PutOptions,
+    olderSiblings?: readonly ExpiringValue[],
+  ): Request {
     const context = contextFrom(options.context);
     return {
       command: {
@@ -141,6 +172,8 @@ export class ClusterBucket implements NamedBucket {
         context: undefined,
         value,
         ttlMs: ttlFrom(options.ttlMs),
+        expiresAt: this.#expiryOf(options),
+        olderSiblings,
         operation: this.#parts.newOperation(),
         w: quorumFrom("w", options.w),
         strict: options.strict === true,
@@ -153,6 +186,17 @@ export class ClusterBucket implements NamedBucket {
       timeoutMs: this.#timeoutOf(options),
       signal: signalFrom(options.signal),
     };
+  }
+
+  #expiryOf({ expiresAt, ttlMs }: PutOptions): number | undefined {
+    if (expiresAt === undefined) return undefined;
+    if (ttlMs !== undefined) {
+      throw new ClusterError("INVALID_ARGUMENT", "pass either ttlMs or expiresAt, not both");
+    }
+    const ring = this.#parts.ring();
+    if (ring !== undefined && clusterProtocolOf(ring) >= 2) return expiryFrom(expiresAt);
+    const problem = "expiresAt and putSiblings need cluster protocol 2";
+    throw new ClusterError("PROTOCOL_UNSUPPORTED", `${problem}; upgrade every node, or use ttlMs`);
   }
 
   #timeoutOf({ timeoutMs }: CallOptions): number {

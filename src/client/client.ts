@@ -18,14 +18,17 @@ import type {
   GetOptions,
   NamedBucket,
   PutOptions,
+  PutSiblingsOptions,
   ScanOptions,
   Session,
+  SiblingInput,
   Stored,
 } from "./api.ts";
 import { type BucketParts, ClusterBucket } from "./bucket.ts";
 import { Calls } from "./calls.ts";
 import { parseEndpoints } from "./endpoints.ts";
 import { unexpected } from "./found.ts";
+import { Increments } from "./increment.ts";
 import {
   checkBucket,
   checkOptions,
@@ -88,6 +91,7 @@ class ClusterClient implements Client {
       ring: () => this.#pool.ring,
       newOperation,
       turns: new Turns(),
+      increments: new Increments(),
     };
     this.#whole = new ClusterBucket("", this.#parts);
   }
@@ -138,6 +142,18 @@ class ClusterClient implements Client {
     options?: GetOptions & PutOptions,
   ): Promise<Stored> {
     return this.#whole.update(key, merge, options);
+  }
+
+  increment(key: BytesInput, by?: number, options?: GetOptions & PutOptions): Promise<number> {
+    return this.#whole.increment(key, by, options);
+  }
+
+  putSiblings(
+    key: BytesInput,
+    siblings: readonly SiblingInput[],
+    options?: PutSiblingsOptions,
+  ): Promise<Stored> {
+    return this.#whole.putSiblings(key, siblings, options);
   }
 
   getMany(keys: readonly BytesInput[], options?: GetOptions): Promise<Found[]> {

@@ -21,7 +21,8 @@ export function foundFrom({ result, token }: Answer): Found {
 export function foundIn({ siblings }: Versions): Found {
   const values = siblings.map(({ value }) => value);
   const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
-  const parts = { values, written, degraded: false, trace: undefined };
+  const expiries = siblings.map(({ expiresAt }) => expiresAt);
+  const parts = { values, written, expiries, degraded: false, trace: undefined };
   return new FoundValues(parts, new Context(noBytes));
 }
 
@@ -30,10 +31,13 @@ export function resolvedBy(
   found: Found,
   resolve: ((values: Uint8Array[]) => BytesInput) | undefined,
 ): Found {
-  const { values, written, context, degraded, trace } = found;
+  const { values, written, expiries, context, degraded, trace } = found;
   if (resolve === undefined || values.length < 2) return found;
   const merged = bytesOf(resolve([...values]), "resolved value");
-  return new FoundValues({ values, written, degraded: degraded === true, trace, merged }, context);
+  return new FoundValues(
+    { values, written, expiries, degraded: degraded === true, trace, merged },
+    context,
+  );
 }
 
 /** The same where a bucket's resolver makes one of them; as they are where it makes none. */
@@ -74,6 +78,7 @@ class FoundValues implements Found {
   readonly written: Found["written"];
   readonly degraded: boolean;
   readonly trace: string | undefined;
+  readonly #expiries: Found["expiries"];
   readonly #merged: Uint8Array | undefined;
 
   constructor(
@@ -82,6 +87,7 @@ class FoundValues implements Found {
       readonly written: Found["written"];
       readonly degraded: boolean;
       readonly trace: string | undefined;
+      readonly expiries?: Found["expiries"];
       readonly merged?: Uint8Array;
     },
     context: Context,
@@ -91,7 +97,12 @@ class FoundValues implements Found {
     this.degraded = parts.degraded;
     this.trace = parts.trace;
     this.context = context;
+    this.#expiries = parts.expiries;
     this.#merged = parts.merged;
+  }
+
+  get expiries(): Found["expiries"] {
+    return this.#expiries?.map((expiresAt) => expiresAt || Number.POSITIVE_INFINITY);
   }
 
   get merged(): Uint8Array | undefined {

@@ -1,4 +1,5 @@
 /** What callers pass in, checked before anything is sent; a wrong type is a `TypeError`. */
+
 import { types } from "node:util";
 import { describe, loneSurrogateAt } from "../../native-free-engine/base/text.ts";
 import { type Key, keyOf } from "../core/key.ts";
@@ -8,11 +9,15 @@ import {
   deadlineMsDefault,
   deadlineMsMax,
   deadlineMsMin,
+  expiresAtMax,
   keyBytesMax,
   nMax,
+  siblingSetBytesMax,
+  siblingSetMax,
   ttlMsMax,
   valueBytesMax,
 } from "../core/limits.ts";
+import type { ExpiringValue } from "../core/message.ts";
 import { faultOfBucketName } from "../core/ring/buckets.ts";
 import { asciiOf, copyOf } from "../core/slab.ts";
 import { ClusterError } from "../errors.ts";
@@ -25,6 +30,7 @@ import type {
   GetOptions,
   PutOptions,
   ScanOptions,
+  SiblingInput,
 } from "./api.ts";
 import { Context } from "./context.ts";
 import { tlsFrom } from "./tls.ts";
@@ -36,7 +42,13 @@ type NamesOf<T> = Readonly<Record<keyof T, true>>;
 
 const ofCalls: NamesOf<CallOptions> = { timeoutMs: true, signal: true, strict: true, trace: true };
 const ofGets: NamesOf<GetOptions> = { ...ofCalls, r: true, resolve: true };
-const ofPuts: NamesOf<PutOptions> = { ...ofCalls, context: true, w: true, ttlMs: true };
+const ofPuts: NamesOf<PutOptions> = {
+  ...ofCalls,
+  context: true,
+  w: true,
+  ttlMs: true,
+  expiresAt: true,
+};
 const ofDeletes: NamesOf<DeleteOptions> = { ...ofCalls, context: true, w: true };
 const ofScans: NamesOf<ScanOptions> = { prefix: true, limit: true, timeoutMs: true, signal: true };
 const ofConnect: NamesOf<ConnectOptions> = {
@@ -54,6 +66,7 @@ const optionsOf = {
   getMany: ofGets,
   put: ofPuts,
   delete: ofDeletes,
+  putSiblings: ofDeletes,
   update: { ...ofGets, ...ofPuts },
   scan: ofScans,
   admin: ofCalls,
@@ -216,4 +229,28 @@ export function ttlFrom(given: number | undefined): number | undefined {
     "ttlMs is above 0 and at most ten years in milliseconds, or Infinity for never, not " +
     String(given);
   throw new ClusterError("TTL_INVALID", message);
+}
+
+/** Converts an expiry time to its wire form, in which 0 means never. */
+export function expiryFrom(given: number | undefined): number {
+  if (given === undefined || given === Number.POSITIVE_INFINITY) return 0;
+  if (Number.isFinite(given) && given > 0 && given <= expiresAtMax) return Math.ceil(given);
+  const expected = "milliseconds since 1970, or Infinity for never";
+  throw new ClusterError("TTL_INVALID", `expiresAt must be ${expected}, got ${String(given)}`);
+}
+
+export function siblingsFrom(given: readonly SiblingInput[]): ExpiringValue[] {
+  if (!Array.isArray(given) || given.length === 0) {
+    const expected = "a non-empty array of { value, expiresAt }";
+    throw new ClusterError("INVALID_ARGUMENT", `siblings must be ${expected}`);
+  }
+  const siblings = given.map(({ value, expiresAt }) => ({
+    value: valueFrom(value),
+    expiresAt: expiryFrom(expiresAt),
+  }));
+  const bytes = siblings.reduce((sum, { value }) => sum + value.length, 0);
+  if (siblings.length <= siblingSetMax && bytes < siblingSetBytesMax) return siblings;
+  const limit = `the limit of ${siblingSetMax} siblings and ${siblingSetBytesMax} bytes`;
+  const problem = `${siblings.length} siblings of ${bytes} bytes exceed ${limit}`;
+  throw new ClusterError("TOO_MANY_SIBLINGS", `${problem}; merge some of them first`);
 }

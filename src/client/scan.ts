@@ -1,5 +1,5 @@
 /** A scan of all data: partition after partition, in pages, each read from r replicas. */
-import type { Key } from "../core/key.ts";
+import { type Key, partitionOf } from "../core/key.ts";
 import { partitionsDefault } from "../core/limits.ts";
 import type { Result } from "../core/message.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
@@ -90,4 +90,30 @@ async function* pages(
       page = page.next === undefined ? undefined : await ask(partition, page.next);
     }
   }
+}
+
+/** Finds one key by scanning its partition, which is far slower than a `get`. */
+export async function scanForKey(
+  { calls, ring }: ScanParts,
+  key: Key,
+  { remainingMs, signal }: { remainingMs(): number; readonly signal: AbortSignal | undefined },
+): Promise<Found | undefined> {
+  const partition = partitionOf(key, ring()?.owners.length ?? partitionsDefault);
+  const { bucket, bytes: prefix } = key;
+  let after: Key | undefined;
+  do {
+    const { result } = await calls.run({
+      command: { kind: "scan", partition, after, limit: pageKeys, bucket, prefix, deadlineMs: 0 },
+      place: key,
+      token: undefined,
+      preferred: 0,
+      timeoutMs: remainingMs(),
+      signal,
+    });
+    if (result.kind !== "page") throw unexpected(result);
+    const entry = result.entries.find((one) => one.key.bytes.length === prefix.length);
+    if (entry !== undefined) return foundIn(entry.versions);
+    after = result.next;
+  } while (after !== undefined);
+  return undefined;
 }

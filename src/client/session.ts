@@ -14,16 +14,18 @@ import type {
   Found,
   GetOptions,
   PutOptions,
+  PutSiblingsOptions,
   ScanOptions,
   Session,
+  SiblingInput,
   Stored,
 } from "./api.ts";
 import { Context } from "./context.ts";
 import { deadlineAfter } from "./deadline.ts";
+import type { Increments } from "./increment.ts";
 import { bytesOf, checkOptions, listFrom, timeoutFrom } from "./input.ts";
 import { inLanes } from "./lanes.ts";
-import { Turns } from "./turns.ts";
-import { readOptions, update } from "./update.ts";
+import { type ReadWriter, readOptions, type Update } from "./update.ts";
 
 /** Keys that a session remembers; beyond it the longest unused is forgotten. */
 const keysMax = 10_000;
@@ -33,13 +35,15 @@ export interface SessionParts {
   readonly timeoutMs: number;
   /** Copies of each key: a read of all of them decides. */
   n(): number;
+  readonly increments: Increments;
+  /** An update that reads and writes through `session`, so it never builds on an older value. */
+  newUpdate(session: ReadWriter, key: BytesInput, options: GetOptions & PutOptions): Update;
 }
 
 export class ClusterSession implements Session {
   readonly #parts: SessionParts;
   /** By key in hex: what was seen, none of it included in another. */
   readonly #seen = new Map<string, readonly Context[]>();
-  readonly #turns = new Turns();
 
   constructor(parts: SessionParts, token?: string) {
     this.#parts = parts;
@@ -87,11 +91,21 @@ export class ClusterSession implements Session {
     merge: (values: Uint8Array[]) => BytesInput,
     options: GetOptions & PutOptions = {},
   ): Promise<Stored> {
-    // Through the session's own verbs: what is merged is never older than what it has seen.
-    const timeoutMs = this.#timeoutOf(options);
+    return this.#parts.newUpdate(this, key, options).run(merge);
+  }
+
+  async increment(key: BytesInput, by = 1, options: GetOptions & PutOptions = {}): Promise<number> {
+    return this.#parts.increments.add(this.#parts.newUpdate(this, key, options), by);
+  }
+
+  async putSiblings(
+    key: BytesInput,
+    siblings: readonly SiblingInput[],
+    options?: PutSiblingsOptions,
+  ): Promise<Stored> {
     const bytes = bytesOf(key, "key");
-    const turns = this.#turns;
-    return update(this, { key: bytes, merge, options, timeoutMs, name: nameOf(bytes), turns });
+    const stored = await this.#parts.bucket.putSiblings(bytes, siblings, options);
+    return this.#remember(nameOf(bytes), stored);
   }
 
   async getMany(keys: readonly BytesInput[], options: GetOptions = {}): Promise<Found[]> {

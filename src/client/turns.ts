@@ -1,36 +1,45 @@
 /**
- * Updates of one key by one client, one after the other. Together each would leave a sibling for
- * the others to merge, and they theirs, at the same pace and without an end.
+ * Serializes one client's updates of a key. Concurrent updates would create siblings, and two
+ * changes to a CRDT under the same writer name would merge into one.
  */
+import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
+import { abortedBy } from "./call.ts";
 
 interface Turn {
-  /** What is taken in turns. */
   readonly name: string;
-  /** So long it waits for others at most; then it goes on beside them. */
+  /** The longest wait for earlier updates of the key. */
   readonly waitMs: number;
-  /** Ends the wait as well: whoever goes on will notice. */
   readonly signal: AbortSignal | undefined;
 }
 
 export class Turns {
+  /** By name: settles when all updates queued so far have ended. */
   readonly #last = new Map<string, Promise<void>>();
   readonly #aborts = new AbortWatch<() => void>((go) => go());
 
-  async take<T>({ name, waitMs, signal }: Turn, act: () => Promise<T>): Promise<T> {
+  take<T>(turn: Turn, act: () => Promise<T>): Promise<T> {
+    const { name } = turn;
     const before = this.#last.get(name);
-    let end = (): void => undefined;
-    const mine = new Promise<void>((resolve) => {
-      end = resolve;
+    const result = before === undefined ? act() : this.#wait(turn, before).then(act);
+    // An update that gives up waiting must not let its successor overtake `before`.
+    const last = Promise.allSettled([before, result]).then(() => {
+      if (this.#last.get(name) === last) this.#last.delete(name);
     });
-    this.#last.set(name, mine);
-    try {
-      if (before !== undefined) await this.pause(waitMs, signal, before);
-      return await act();
-    } finally {
-      end();
-      if (this.#last.get(name) === mine) this.#last.delete(name);
-    }
+    this.#last.set(name, last);
+    return result;
+  }
+
+  async #wait({ waitMs, signal }: Turn, before: Promise<void>): Promise<void> {
+    let isFree = false;
+    const freed = before.then(() => {
+      isFree = true;
+    });
+    await this.pause(waitMs, signal, freed);
+    if (isFree) return;
+    if (signal?.aborted) throw abortedBy(signal, "no");
+    const problem = `earlier updates of this key took more than ${Math.round(waitMs)} ms`;
+    throw new ClusterError("OVERLOADED", `${problem}; start fewer at once, or raise timeoutMs`);
   }
 
   /** Until the time has passed, the signal is aborted, or `sooner` is fulfilled. */

@@ -1,8 +1,11 @@
 /** Sessions: what one has seen it sees again, however few replicas a read asks. */
+
 import { describe, expect, test } from "vitest";
 import type { Bucket, Found, GetOptions, PutOptions } from "../../src/client/api.ts";
 import { Context } from "../../src/client/context.ts";
 import { ClusterSession } from "../../src/client/session.ts";
+import { Turns } from "../../src/client/turns.ts";
+import { Update } from "../../src/client/update.ts";
 import {
   contextOf,
   merge,
@@ -58,7 +61,14 @@ class Replicas {
     if (need > 3 - this.away) throw new ClusterError("QUORUM_UNAVAILABLE", "too few");
     const versions = this.held.slice(0, need).reduce(merge);
     const values = versions.siblings.map(({ value }) => value);
-    return { values, value: values[0], written: [], context: sealed(contextOf(versions)) };
+    const expiries = values.map(() => Infinity);
+    return {
+      values,
+      value: values[0],
+      expiries,
+      written: [],
+      context: sealed(contextOf(versions)),
+    };
   }
 }
 
@@ -68,7 +78,10 @@ function sealed(context: Parameters<typeof sealContext>[0]["context"]): Context 
 }
 
 function session(replicas: Replicas, token?: string): ClusterSession {
-  return new ClusterSession({ bucket: replicas.bucket, n: () => 3, timeoutMs: 5000 }, token);
+  const parts = { timeoutMs: 5000, ring: () => undefined, turns: new Turns() };
+  const newUpdate = (own, key, options) =>
+    new Update(parts, own, keyOf("", Buffer.from(key)), options);
+  return new ClusterSession({ ...parts, bucket: replicas.bucket, n: () => 3, newUpdate }, token);
 }
 
 describe("a session", () => {

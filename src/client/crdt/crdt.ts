@@ -7,6 +7,8 @@
  *       const cart = fromSiblings(orSet, values) ?? orSet.empty;
  *       return orSet.encode(orSet.add(cart, "milk"));
  *     });
+ *
+ * `update` recognizes these types and applies the change exactly once.
  */
 
 export interface Crdt<State> {

@@ -1,0 +1,57 @@
+/**
+ * Exact increments of PN-Counters. A counter merges by taking the maximum per writer, so a writer
+ * that builds on a stale read of its own total loses increments. The client therefore remembers the
+ * totals that it wrote, and takes a new writer name whenever a read shows different ones.
+ */
+import { ClusterError } from "../errors.ts";
+import { fromSiblings } from "./crdt/crdt.ts";
+import { type PnCounter, pnCounter } from "./crdt/pn-counter.ts";
+import type { Update } from "./update.ts";
+
+/** Counters remembered per client. Forgetting one only adds a writer entry to its value. */
+const countersMax = 100_000;
+
+export class Increments {
+  /** By bucket and key, least recently used first. */
+  readonly #written = new Map<string, { readonly writer: string; readonly totals: string }>();
+
+  async add(update: Update, by: number): Promise<number> {
+    if (!Number.isSafeInteger(by)) {
+      throw new ClusterError("INVALID_ARGUMENT", `an increment must be an integer, got ${by}`);
+    }
+    let counter = pnCounter.empty;
+    const change = (values: Uint8Array[]): Uint8Array => {
+      const current = fromSiblings(pnCounter, values);
+      if (current === undefined) {
+        const remedy = "delete it first, or use another key";
+        throw new ClusterError(
+          "INVALID_ARGUMENT",
+          `the key's value is not a PN-Counter; ${remedy}`,
+        );
+      }
+      counter = this.#added(update.name, current, by);
+      return pnCounter.encode(counter);
+    };
+    await update.run(change, true);
+    return pnCounter.value(counter);
+  }
+
+  #added(name: string, current: PnCounter, by: number): PnCounter {
+    const last = this.#written.get(name);
+    const isCurrent = last !== undefined && last.totals === totalsOf(current, last.writer);
+    const writer = isCurrent ? last.writer : newWriterName();
+    const counter = pnCounter.add(current, { by, writer });
+    this.#written.delete(name);
+    this.#written.set(name, { writer, totals: totalsOf(counter, writer) });
+    if (this.#written.size > countersMax) this.#written.delete(this.#written.keys().next().value!);
+    return counter;
+  }
+}
+
+function totalsOf({ up, down }: PnCounter, writer: string): string {
+  return `${up.get(writer)} ${down.get(writer)}`;
+}
+
+function newWriterName(): string {
+  return Buffer.from(crypto.getRandomValues(new Uint8Array(9))).toString("base64url");
+}

@@ -1,0 +1,140 @@
+/** `update`, `increment` and `putSiblings` on a real three-node cluster. */
+import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { Increments } from "../../src/client/increment.ts";
+import { Turns } from "../../src/client/turns.ts";
+import { type Client, fromSiblings, pnCounter } from "../../src/index.ts";
+import { OpenWorld } from "../runtime/open-world.ts";
+import { text } from "./fake-node.ts";
+
+const world = new OpenWorld();
+const patient = { timeoutMs: 60_000 };
+const clients = [];
+let client: Client;
+
+const totalOf = (values) => pnCounter.value(fromSiblings(pnCounter, values));
+const addOne = (writer) => (values) =>
+  pnCounter.encode(pnCounter.add(fromSiblings(pnCounter, values), { by: 1, writer }));
+
+beforeAll(async () => {
+  const first = await world.start("n1");
+  for (const name of ["n2", "n3"]) await world.start(name, { join: [first.address] });
+  client = await world.connect(first);
+  await client.createBucket("counters", { resolver: "counter" });
+  await client.createBucket("sessions", { resolver: "lww", ttlMs: 3_600_000 });
+  const isSettled = async () => (await client.admin("status")).transfers === 0;
+  await vi.waitUntil(isSettled, { timeout: 120_000, interval: 50 });
+  while (clients.length < 80) clients.push(await world.connect(first));
+});
+
+afterAll(() => world.close());
+
+const resolve = (values) => pnCounter.encode(fromSiblings(pnCounter, values));
+
+test.each([
+  ["a bucket resolver", "counters", {}, 50],
+  ["a bucket resolver and more clients than the sibling limit", "counters", {}, 80],
+  ["the resolve option", "plain", { resolve }, 50],
+  ["no resolver", "plain", {}, 50],
+])("concurrent CRDT updates count exactly with %s", async (key, bucket, options, count) => {
+  const update = (one, i) =>
+    one.bucket(bucket).update(key, addOne(`${i}`), { ...options, ...patient });
+  await Promise.all(clients.slice(0, count).flatMap((one, i) => [update(one, i), update(one, i)]));
+  expect(totalOf((await client.bucket(bucket).get(key)).values)).toBe(2 * count);
+});
+
+test("a client and its sessions can share a writer name", async () => {
+  const bucket = client.bucket("counters");
+  const targets = [bucket, bucket.session(), bucket.session()];
+  await Promise.all(targets.map((target) => target.update("shared", addOne("w"), patient)));
+  expect(totalOf((await bucket.get("shared")).values)).toBe(3);
+});
+
+test("increment counts exactly and refuses other values", async () => {
+  const add = (one) => [one.increment("hits", 3, patient), one.increment("hits", -1, patient)];
+  await Promise.all(clients.slice(0, 10).flatMap(add));
+  expect(await client.increment("hits")).toBe(21);
+  await client.put("name", "Ada");
+  await expect(client.increment("name")).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+  await expect(client.increment("hits", 0.5)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+  expect(text((await client.get("name")).value)).toBe("Ada");
+});
+
+test("increment loses nothing after a stale read", async () => {
+  const increments = new Increments();
+  const written = [];
+  const readingFirst = (count) => ({
+    name: "key",
+    run: async (change) => written.push(change(written.slice(0, count))),
+  });
+  for (const count of [0, 1, 1]) await increments.add(readingFirst(count), 1);
+  expect(totalOf(written)).toBe(3);
+  expect(fromSiblings(pnCounter, written).up.size).toBe(2);
+});
+
+test("an update that stops waiting neither runs nor lets the next one overtake", async () => {
+  const turns = new Turns();
+  const order = [];
+  let finish = () => {};
+  const take = (waitMs, act) => turns.take({ name: "key", waitMs }, act);
+  const first = take(
+    1,
+    () =>
+      new Promise((done) => {
+        finish = done;
+      }),
+  );
+  const second = take(1, async () => order.push("second"));
+  const third = take(60_000, async () => order.push("third"));
+  await expect(second).rejects.toMatchObject({ code: "OVERLOADED", applied: "no" });
+  await new Promise(setImmediate);
+  order.push("first");
+  void finish();
+  await Promise.all([first, third]);
+  expect(order).toEqual(["first", "third"]);
+});
+
+test.each(["plain", "sessions"])(
+  "update keeps the expiry unless it sets one (%s)",
+  async (name) => {
+    const bucket = client.bucket(name);
+    const expiryAfterUpdate = async (options) => {
+      await bucket.session().update("ttl", () => "2", options);
+      return (await bucket.get("ttl")).expiries[0];
+    };
+    await bucket.put("ttl", "1", { ttlMs: 600_000 });
+    const [expiresAt] = (await bucket.get("ttl")).expiries;
+    expect(expiresAt).toBeLessThan(Date.now() + 601_000);
+    expect(await expiryAfterUpdate()).toBe(expiresAt);
+    expect(await expiryAfterUpdate({ expiresAt: expiresAt + 5 })).toBe(expiresAt + 5);
+    expect(await expiryAfterUpdate({ ttlMs: Infinity })).toBe(Infinity);
+    expect(await expiryAfterUpdate()).toBe(Infinity);
+    await bucket.delete("ttl");
+    expect(Number.isFinite(await expiryAfterUpdate())).toBe(name === "sessions");
+  },
+);
+
+test("update keeps the latest expiry of siblings, or the winner's under lww", async () => {
+  const soon = Date.now() + 600_000;
+  const siblings = [
+    { value: "z", expiresAt: soon + 9 },
+    { value: "a", expiresAt: soon },
+  ];
+  for (const [name, expected] of [
+    ["plain", soon + 9],
+    ["sessions", soon],
+  ]) {
+    const bucket = client.bucket(name);
+    await bucket.putSiblings("two", siblings);
+    await bucket.update("two", () => "merged");
+    expect((await bucket.get("two")).expiries).toEqual([expected]);
+  }
+});
+
+test("putSiblings stores a set over the limits of put, but cannot add to one", async () => {
+  const siblings = Array.from({ length: 70 }, (_, i) => ({ value: Buffer.alloc(80_000, i) }));
+  await client.putSiblings("large", siblings, { ...patient, w: 3 });
+  const { values } = await client.get("large", patient);
+  expect(values.map((value) => value[0])).toEqual(siblings.map((_, i) => i));
+  const added = client.putSiblings("large", siblings.slice(0, 2), patient);
+  await expect(added).rejects.toMatchObject({ code: "TOO_MANY_SIBLINGS" });
+});

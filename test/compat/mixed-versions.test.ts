@@ -1,0 +1,55 @@
+/** The current code beside a node and a client of the released commit. */
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import { afterAll, expect, onTestFinished, test, vi } from "vitest";
+import { releaseVersion } from "../../src/core/protocol-version.ts";
+import { connect } from "../../src/index.ts";
+import { OpenWorld } from "../runtime/open-world.ts";
+import { buildReleased } from "./released.mjs";
+
+const released = await import(pathToFileURL(join(buildReleased(), "dist/src/index.js")).href);
+const world = new OpenWorld();
+afterAll(() => world.close());
+
+async function owned(opening) {
+  const opened = await opening;
+  onTestFinished(() => opened.close());
+  return opened;
+}
+
+const startReleased = (name, more) =>
+  owned(released.startNode({ data: world.path(name), listen: "127.0.0.1:0", ...more }));
+
+test("a cluster switches to protocol 2 when its last released node is upgraded", async () => {
+  const old = await startReleased("n1", { partitions: 4 });
+  const client = await owned(connect(old.address, { timeoutMs: 30_000 }));
+  await client.put("session", "1", { ttlMs: 600_000 });
+  await client.update("session", () => "2");
+  const unsupported = { code: "PROTOCOL_UNSUPPORTED" };
+  await expect(client.putSiblings("k", [{ value: "v" }])).rejects.toMatchObject(unsupported);
+
+  const second = await world.start("n2", { join: [old.address] });
+  const statusIs = (expected) =>
+    vi.waitFor(
+      async () => {
+        const direct = await second.client({ routing: "any" });
+        expect(await direct.admin("status").finally(() => direct.close())).toMatchObject(expected);
+      },
+      { timeout: 120_000, interval: 100 },
+    );
+  await statusIs({
+    clusterProtocol: 1,
+    nodes: [{ version: "0.1.0" }, { version: releaseVersion }],
+  });
+
+  await old.close();
+  const upgraded = await world.start("n1", { listen: old.address, partitions: 4 });
+  await statusIs({ clusterProtocol: 2, transfers: 0 });
+  expect((await client.get("session")).expiries[0]).toBeLessThan(Date.now() + 630_000);
+  const oldClient = await owned(released.connect(old.address));
+  expect(Buffer.from((await oldClient.get("session")).value).toString()).toBe("2");
+
+  await expect(startReleased("n3", { join: [old.address] })).rejects.toMatchObject(unsupported);
+  await upgraded.close();
+  await expect(startReleased("n1")).rejects.toMatchObject({ code: "FORMAT_TOO_NEW" });
+});
