@@ -38,7 +38,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 /** kvctl's doors: the client, a node, the engine, and looks into directories. */
 const seenByKvctl = new RegExp(
   [
-    "^bin/|^src/client/|^src/(index|serve|errors|core/limits|runtime/tokens)\\.ts",
+    "^bin/|^src/client/|^src/(index|serve|errors|settings-text|core/limits|runtime/tokens)\\.ts",
     "^src/store/(node-directory|store-format|distrust)\\.ts",
     "^native-free-engine/(index|inspect|base/make-directory)\\.ts",
   ].join("|"),
@@ -108,7 +108,7 @@ describe("imports", () => {
   test("a client loads neither the engine nor a server's parts", () => {
     const loaded = loadedWith("src/client/client.ts");
     const heavy = /^(native-free-engine\/(?!base\/)|src\/(store|core\/(quorum|sync|members))\/)/;
-    const servers = /^src\/runtime\/(?!(sockets|refusal|tls-failure|keep-alive)\.ts)/;
+    const servers = /^src\/runtime\/(?!(address|sockets|refusal|tls-failure|keep-alive)\.ts)/;
     expect(loaded.filter((path) => heavy.test(path) || servers.test(path))).toEqual([
       // A small file that base/ stands on.
       "native-free-engine/errors.ts",

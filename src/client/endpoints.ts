@@ -1,5 +1,6 @@
 /** Addresses as people write them: `HOST:PORT`, several with commas or as a list. */
 import { ClusterError } from "../errors.ts";
+import { hasPortAsHost } from "../runtime/address.ts";
 
 export const portDefault = 7400;
 
@@ -15,6 +16,12 @@ export function parseEndpoints(given: string | readonly string[]): readonly stri
 
 /** `HOST`, `HOST:PORT` or `[IPv6]:PORT`, with the port filled in. */
 export function parseEndpoint(text: string): string {
+  if (hasPortAsHost(text)) {
+    throw new ClusterError(
+      "INVALID_ARGUMENT",
+      `endpoint ${JSON.stringify(text)} has no host; write HOST:PORT, such as 127.0.0.1:7400`,
+    );
+  }
   const match = /^(\[[0-9a-fA-F:.]+\]|[^:[\]\s/@?#\\]+)(?::(\d{1,5}))?$/.exec(text);
   const port = match?.[2] === undefined ? portDefault : Number(match[2]);
   if (match === null || port < 1 || port > 65_535 || !URL.canParse(`ws://${match[1]}:${port}/`)) {

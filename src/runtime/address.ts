@@ -17,7 +17,20 @@ export function parseAddress(text: string): Address | undefined {
   const host = match?.[1] ?? match?.[2];
   const port = Number(match?.[3]);
   const isWrong = host === undefined || port > 65_535 || text.length > addressLengthMax;
-  return isWrong || !URL.canParse(`ws://${text}/`) ? undefined : { host, port };
+  return isWrong || !URL.canParse(`ws://${text}/`) || hasPortAsHost(text)
+    ? undefined
+    : { host, port };
+}
+
+/**
+ * Detects a port number in the host position, as in `7400` or `7400:7400`. URL parsers and
+ * getaddrinfo read 7400 as the IPv4 address 0.0.28.232, and 0.0.0.0/8 contains no hosts.
+ */
+export function hasPortAsHost(address: string): boolean {
+  if (/^\d+$/.test(address)) return true;
+  if (!URL.canParse(`ws://${address}/`)) return false;
+  const { hostname } = new URL(`ws://${address}/`);
+  return /^0(\.\d+){3}$/.test(hostname) && !isWildcard(hostname);
 }
 
 export function formatAddress({ host, port }: Address): string {

@@ -23,6 +23,7 @@ import { decodeRing, encodeRing } from "../core/wire/ring.ts";
 import { ClusterError } from "../errors.ts";
 import { distrust } from "../store/distrust.ts";
 import { metaKey } from "../store/keyspace.ts";
+import { parseAddress } from "./address.ts";
 import { copyFiles, lookAt, moveInPlace, oddEntryIn, removeDirectory } from "./checkpoint-files.ts";
 import { prepareDirectory } from "./files.ts";
 import { encodeIdentity, type Identity, identityName } from "./identity.ts";
@@ -54,6 +55,11 @@ interface Past {
 
 /** Throws CHECKPOINT_INVALID or DATA_DIR_NOT_EMPTY, and leaves nothing behind. */
 export async function restoreNode(options: RestoreOptions): Promise<Restored> {
+  for (const [id, address] of options.addresses ?? []) {
+    if (parseAddress(address) !== undefined) continue;
+    const message = `the address of node ${id} must be HOST:PORT, got ${JSON.stringify(address)}`;
+    throw new ClusterError("INVALID_ARGUMENT", message);
+  }
   const data = resolve(options.data);
   refuseFull(data);
   await checkCheckpoint(options.checkpoint);
