@@ -26,7 +26,7 @@ const entries = [
 const wholes = {
   // Not kvctl.ts, which would run for whoever wants the others.
   kvctl: /^bin\/(?!kvctl)[^/]+$/,
-  base: /^native-free-engine\/(errors|base\/.+)\.ts$|^src\/(index|store\/store-format)\.ts$/,
+  base: /^native-free-engine\/(errors|base\/.+)\.ts$|^src\/(index|settings-text|store\/store-format)\.ts$/,
   threads: /^native-free-engine\/compaction\/thread-entry\.ts$/,
   engine: /^native-free-engine\/index\.ts$/,
   client: /^src\/client\/client\.ts$/,

@@ -1,6 +1,6 @@
 /** Files of kvctl besides databases: the only file here that touches the file system. */
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
-import { open, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { existsSync, fstatSync, mkdtempSync, rmSync, statSync } from "node:fs";
+import { chmod, chown, open, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { CommandError } from "./exit.ts";
@@ -59,28 +59,40 @@ export async function readAll(path: string, bytesMax: number): Promise<Uint8Arra
   return Buffer.concat(parts);
 }
 
+/** The size of standard input if it is a regular file, otherwise 0. */
+export function stdinFileBytes(): number {
+  const stat = fstatSync(0);
+  // Files in sysfs occupy no blocks and report a size larger than their content.
+  return stat.isFile() && stat.blocks > 0 ? stat.size : 0;
+}
+
+type Decoder = (bytes: Buffer) => string;
+
 /** The text of a small file. */
-export async function readText(path: string | URL): Promise<string> {
+export async function readText(
+  path: string | URL,
+  decode: Decoder = (bytes) => bytes.toString("utf8"),
+): Promise<string> {
   try {
-    return await readFile(path, "utf8");
+    return decode(await readFile(path));
   } catch (cause) {
     throw unreadable(String(path), cause);
   }
 }
 
-/** A file with a secret, which nobody but its owner may be able to read or change. */
-export async function readSecret(path: string): Promise<string> {
+/** Reads a secret. Only the owner may write the file, and only the owner and group may read it. */
+export async function readSecret(path: string, decode: Decoder): Promise<string> {
   const file = await open(path).catch((error: unknown) => {
     throw unreadable(path, error);
   });
   try {
     const { mode, size } = await file.stat();
     if (size > secretBytesMax) throw new Error(`it has more than ${secretBytesMax} bytes`);
-    if (process.platform !== "win32" && (mode & 0o066) !== 0) {
+    if (process.platform !== "win32" && (mode & 0o026) !== 0) {
       const message = `${path} is mode 0${(mode & 0o777).toString(8)}, but it holds a secret`;
       throw new CommandError("INSECURE_PERMISSIONS", `${message}: chmod 600 ${path}`);
     }
-    return await file.readFile("utf8");
+    return decode(await file.readFile());
   } catch (error) {
     throw error instanceof CommandError ? error : unreadable(path, error);
   } finally {
@@ -120,6 +132,12 @@ export async function writeSecret(path: string, content: string): Promise<void> 
   const beside = `${path}.${process.pid}.new`;
   await writeNewFile(beside, content, { mode: 0o600 });
   try {
+    // A node that reads the file through its group would otherwise miss a token revocation.
+    const old = statSync(path, { throwIfNoEntry: false });
+    if (old !== undefined && (old.mode & 0o040) !== 0) {
+      await chown(beside, -1, old.gid);
+      await chmod(beside, 0o640);
+    }
     await rename(beside, path);
   } catch (cause) {
     await removeFile(beside);

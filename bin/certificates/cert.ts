@@ -4,6 +4,7 @@
  */
 import { X509Certificate } from "node:crypto";
 import { join } from "node:path";
+import { decodePem } from "../../src/settings-text.ts";
 import { CommandError, exits, usage } from "../exit.ts";
 import { exists, makePrivateDirectory, readText, removeFile, writeNewFile } from "../files.ts";
 import type { Invocation } from "../invocation.ts";
@@ -109,7 +110,10 @@ async function issueInto(invocation: Invocation, stem: string, holder: Holder) {
   }
   await refuseExisting(files);
   const pair = issue(
-    { certificate: await readText(authority.certificate), key: await readText(authority.key) },
+    {
+      certificate: await readText(authority.certificate, decodePem),
+      key: await readText(authority.key, decodePem),
+    },
     holder,
     validFor(days),
   );

@@ -1,9 +1,10 @@
 /**
  * With what kvctl proves itself to a cluster, and whom it believes there: from flags, else from the
- * environment. Secrets come from files only their owner can read, never from arguments, which every
+ * environment. Secrets come from files with restricted access, never from arguments, which every
  * user of the machine can list.
  */
 import type { ConnectOptions } from "../../src/client/api.ts";
+import { decodePem, decodeSettings, secretLines } from "../../src/settings-text.ts";
 import { CommandError, usage } from "../exit.ts";
 import { readSecret, readText } from "../files.ts";
 import type { Invocation } from "../invocation.ts";
@@ -33,9 +34,9 @@ export async function credentialsOf({
     token: textOf(token),
     tls: isAsked
       ? {
-          ca: ca === undefined ? undefined : await readText(ca),
-          cert: cert === undefined ? undefined : await readText(cert),
-          key: key === undefined ? undefined : await readSecret(key),
+          ca: ca === undefined ? undefined : await readText(ca, decodePem),
+          cert: cert === undefined ? undefined : await readText(cert, decodePem),
+          key: key === undefined ? undefined : await readSecret(key, decodePem),
         }
       : undefined,
   };
@@ -48,7 +49,9 @@ function isHere(endpoints: string): boolean {
 }
 
 async function readToken(path: string): Promise<string> {
-  const token = (await readSecret(path)).trim();
+  const text = (await readSecret(path, decodeSettings)).trim();
+  // A file of one word is the token, even if that word begins with #.
+  const token = /\s/.test(text) ? secretLines(text).join("\n") : text;
   if (/^[\x21-\x7e]{1,512}$/.test(token) && !token.startsWith("{")) return token;
   throw new CommandError("FILE", `${path} does not hold one token and nothing else`, {
     hint: "the token is what kvctl token create printed; the file with the hashes is the nodes'",

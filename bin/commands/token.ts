@@ -4,6 +4,7 @@
  */
 import { createHash, randomBytes } from "node:crypto";
 import type { TokenEntry } from "../../src/runtime/tokens.ts";
+import { decodeSettings } from "../../src/settings-text.ts";
 import { CommandError, exits, usage } from "../exit.ts";
 import { exists, readSecret, removeFile, writeNewFile, writeSecret } from "../files.ts";
 import type { Invocation } from "../invocation.ts";
@@ -73,7 +74,7 @@ async function create(invocation: Invocation): Promise<number> {
 async function list(invocation: Invocation): Promise<number> {
   const path = pathOf(invocation);
   if (!exists(path)) throw missing(path);
-  const book = await parse(path, await readSecret(path));
+  const book = await parse(path, await readSecret(path, decodeSettings));
   const tokens = book.map(({ name, role, scopes, expires, certificate }) => ({
     name,
     role,
@@ -140,7 +141,7 @@ function endOf(given: unknown): string | undefined {
 
 async function read(path: string): Promise<readonly Line[]> {
   if (!exists(path)) return [];
-  const text = await readSecret(path);
+  const text = await readSecret(path, decodeSettings);
   await parse(path, text);
   return (JSON.parse(text) as { readonly tokens: readonly Line[] }).tokens;
 }

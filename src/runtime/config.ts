@@ -154,6 +154,10 @@ export function gatherConfig(sources: {
   for (const field of Object.keys(rules) as Field[]) {
     const name = `EVERWRITE_${field.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()}`;
     const text = sources.environment?.[name];
+    // Node replaces invalid UTF-8 in the environment with U+FFFD.
+    if (text?.includes("\ufffd") && sources.flags?.[field] === undefined) {
+      throw invalidConfig([`${name} is not valid UTF-8, or contains U+FFFD; convert it to UTF-8`]);
+    }
     if (text !== undefined && text !== "") gathered[field] = readers[field]?.(text) ?? text;
   }
   for (const [flag, value] of Object.entries(sources.flags ?? {})) {

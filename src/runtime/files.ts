@@ -5,13 +5,14 @@
 import { chmodSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { makeDirectory } from "../../native-free-engine/base/make-directory.ts";
 import { ClusterError } from "../errors.ts";
+import { decodeSettings } from "../settings-text.ts";
 import { invalidConfig } from "./config.ts";
 import { parseStrictJson } from "./strict-json.ts";
 
 /** Enough for the tables of the engine and a few hundred connections. */
 const openFilesMin = 1024;
-/** Bits by which others than the owner may read, or write. */
-const othersRead = 0o044;
+/** Group read is allowed: Kubernetes mounts secrets with mode 0440 under `fsGroup`. */
+const worldRead = 0o004;
 const othersWrite = 0o022;
 const others = 0o077;
 const fileBytesMax = 4 << 20;
@@ -55,18 +56,18 @@ export function readConfigFile(path: string): Readonly<Record<string, unknown>> 
 }
 
 /** A file with a secret in it. Throws CONFIG_INVALID, or INSECURE_PERMISSIONS. */
-export function readSecretFile(path: string): string {
-  const text = readSettingFile(path);
-  refuseOpenFile(path, { bits: othersRead | othersWrite, why: "it holds secrets" });
+export function readSecretFile(path: string, decode = decodeSettings): string {
+  const text = readSettingFile(path, decode);
+  refuseOpenFile(path, { bits: worldRead | othersWrite, why: "it holds secrets" });
   return text;
 }
 
 /** A file that a setting names. Throws CONFIG_INVALID when it cannot be read. */
-export function readSettingFile(path: string): string {
+export function readSettingFile(path: string, decode = decodeSettings): string {
   try {
     const { size } = statSync(path);
     if (size > fileBytesMax) throw new Error(`it has ${size} bytes, more than ${fileBytesMax}`);
-    return readFileSync(path, "utf8");
+    return decode(readFileSync(path));
   } catch (error) {
     throw invalidConfig([`${path}: ${error instanceof Error ? error.message : error}`]);
   }
@@ -86,12 +87,8 @@ function refuseOpenFile(
   path: string,
   { bits, why }: { readonly bits: number; readonly why: string },
 ): void {
-  const { mode: all, uid } = statSync(path);
-  const mode = all & 0o777;
-  // What an orchestrator hands over is root's, and readable through a group of the process's own.
-  const isHandedOver = uid === 0 && process.getuid?.() !== 0;
-  const wrong = isHandedOver ? bits & ~0o040 : bits;
-  if (process.platform === "win32" || (mode & wrong) === 0) return;
+  const mode = statSync(path).mode & 0o777;
+  if (process.platform === "win32" || (mode & bits) === 0) return;
   const digits = mode.toString(8).padStart(4, "0");
   const message = `${path} is mode ${digits}, but ${why}: chmod 600 ${path}`;
   throw new ClusterError("INSECURE_PERMISSIONS", message);

@@ -6,6 +6,7 @@
  * time, and the dialler signs that one when it tries again.
  */
 import { createHash, createHmac, randomBytes, timingSafeEqual } from "node:crypto";
+import { secretLines } from "../settings-text.ts";
 import type { Headers } from "./sockets.ts";
 
 export const nonceHeader = "everwrite-nonce";
@@ -22,10 +23,9 @@ export type PeerSecrets = readonly [Buffer, ...Buffer[]];
 
 const secretBytesMin = 16;
 
-/** One secret a line; undefined when one is too short, or there is none. */
+/** One secret per line, comments skipped; undefined when one is too short, or there is none. */
 export function parseSecrets(text: string): PeerSecrets | undefined {
-  const lines = text.split(/\r?\n/).map((line) => line.trim());
-  const [first, ...others] = lines.filter((line) => line !== "").map((line) => Buffer.from(line));
+  const [first, ...others] = secretLines(text).map((line) => Buffer.from(line));
   if (first === undefined) return undefined;
   const all = [first, ...others];
   if (all.some(({ length }) => length < secretBytesMin)) return undefined;

@@ -6,6 +6,7 @@
 import { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
 import { ClusterError } from "../errors.ts";
+import { decodePem } from "../settings-text.ts";
 import { invalidConfig, type NodeConfig } from "./config.ts";
 import { markOfFile, readSecretFile, readSettingFile } from "./files.ts";
 import type { Log } from "./log.ts";
@@ -138,9 +139,9 @@ export class ProtectionFiles {
     readonly tlsCa: string | undefined;
   }): readonly Part[] {
     const { tlsCert, tlsKey, tlsCa } = paths;
-    const cert = readSettingFile(tlsCert);
-    const key = readSecretFile(tlsKey);
-    const ca = tlsCa === undefined ? undefined : readSettingFile(tlsCa);
+    const cert = readSettingFile(tlsCert, decodePem);
+    const key = readSecretFile(tlsKey, decodePem);
+    const ca = tlsCa === undefined ? undefined : readSettingFile(tlsCa, decodePem);
     checkTls({ cert, key, ca }, paths);
     this.#warnOfEnd(tlsCert, new X509Certificate(cert));
     const before = this.#current.tls;
@@ -159,7 +160,8 @@ function readSecrets(path: string): PeerSecrets {
   const secrets = parseSecrets(readSecretFile(path));
   if (secrets !== undefined) return secrets;
   throw invalidConfig([
-    `${path} must hold a secret of at least 16 characters, or several, one a line`,
+    `${path} must hold a secret of at least 16 characters, or several, one a line; ` +
+      "comments, such as lines that begin with #, do not count (kvctl token secret writes one)",
   ]);
 }
 

@@ -9,6 +9,11 @@ const depthMax = 64;
 
 /** Throws a SyntaxError that says what is wrong. */
 export function parseStrictJson(text: string): unknown {
+  // A JSON string cannot span lines, so this never matches valid JSON.
+  const comment = text.split("\n").findIndex((line) => /^\s*(#|\/[/*])/.test(line));
+  if (comment >= 0) {
+    throw new SyntaxError(`line ${comment + 1} is a comment, which JSON does not allow; remove it`);
+  }
   const value: unknown = JSON.parse(text);
   const field = doubledField(text);
   if (field === undefined) return value;

@@ -21,6 +21,7 @@ import { ProofJudge, parseSecrets, prove } from "../../src/runtime/peer-proof.ts
 import type { RunningNode } from "../../src/runtime/server.ts";
 import { parseStrictJson } from "../../src/runtime/strict-json.ts";
 import { parseTokens } from "../../src/runtime/tokens.ts";
+import { secretLines } from "../../src/settings-text.ts";
 import { ClosedTown } from "../support/closed-town.ts";
 import { mutate } from "../support/fuzz.ts";
 import { newAddress, openSocket } from "../support/knock.ts";
@@ -106,8 +107,7 @@ test("a mutated token file gives nobody more than it says, or is refused", async
 
 test("mutated secrets are secrets or none, and never short ones", async () => {
   await each(`${"s".repeat(43)}\n${"t".repeat(20)}\n`, (mutated) => {
-    const lines = mutated.split(/\r?\n/).map((line) => line.trim());
-    const longEnough = lines.filter((line) => line !== "");
+    const longEnough = secretLines(mutated);
     const isGood =
       longEnough.length > 0 && longEnough.every((line) => Buffer.from(line).length >= 16);
     expect(parseSecrets(mutated) !== undefined).toBe(isGood);

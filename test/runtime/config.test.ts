@@ -194,7 +194,7 @@ describe("files", () => {
     expect(() => prepareDirectory(path)).toThrow(/mode 0755.*chmod 700/);
   });
 
-  test.each([0o640, 0o604, 0o620, 0o602, 0o777])("a secret of mode %o is refused", (mode) => {
+  test.each([0o660, 0o604, 0o620, 0o602, 0o777])("a secret of mode %o is refused", (mode) => {
     const path = join(base, "secret");
     writeFileSync(path, "text");
     chmodSync(path, mode);
