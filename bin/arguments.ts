@@ -1,8 +1,8 @@
 /** What arguments and options mean that several verbs take, on a directory or on a cluster. */
-import { decodeArgument, encodingOf } from "./bytes.ts";
+import { decodeArgument, encodingOf, quote } from "./bytes.ts";
 import type { Format } from "./entry-lines.ts";
-import { usage } from "./exit.ts";
-import { readAll } from "./files.ts";
+import { CommandError, usage } from "./exit.ts";
+import { readAll, stdinFileBytes } from "./files.ts";
 import type { Invocation } from "./invocation.ts";
 
 export function keyOf({ args, options }: Invocation): Uint8Array {
@@ -11,7 +11,7 @@ export function keyOf({ args, options }: Invocation): Uint8Array {
 
 /** From the argument, or raw from a file or standard input. */
 export async function readValue(
-  { args, options }: Invocation,
+  { args, options, valueSyntax }: Invocation,
   valueBytesMax: number,
 ): Promise<Uint8Array> {
   const argument = args[1];
@@ -20,13 +20,45 @@ export async function readValue(
     if (argument !== undefined) throw usage("give either VALUE or --file, not both");
     return readAll(file, valueBytesMax);
   }
-  if (argument !== undefined && argument !== "-") {
+  if (argument !== undefined && (argument !== "-" || valueSyntax?.isLiteral)) {
     return decodeArgument(argument, encodingOf(options), "value");
   }
   if (argument === undefined && process.stdin.isTTY) {
     throw usage("which value?", "give VALUE, --file F, or - to read standard input");
   }
-  return readAll("-", valueBytesMax);
+  const fileBytes = stdinFileBytes();
+  const value = await readAll("-", valueBytesMax);
+  const word = valueSyntax?.ambiguousWord;
+  // In `while read …; done < file`, the shell has already consumed the start of the file.
+  if (word === undefined || (value.length > 0 && value.length >= fileBytes)) return value;
+  const state = value.length === 0 ? "empty" : "a partly read file";
+  throw usage(
+    `${quote(word)} may be meant as data, because standard input is ${state}`,
+    "to store it, write put -- KEY VALUE; to store standard input, write put -- KEY",
+  );
+}
+
+/**
+ * Node replaces invalid UTF-8 in arguments and environment variables with U+FFFD, so two different
+ * directories or buckets would get the same name. Messages omit the text, which may be a token.
+ */
+export function rejectInvalidUtf8({ db, endpoints, args, options }: Invocation): void {
+  const check = (name: string, value: unknown): void => {
+    if (!String(value).includes("\ufffd")) return;
+    throw new CommandError("KEY_ENCODING", `${name} is not valid UTF-8, or contains U+FFFD`, {
+      hint: "convert it to UTF-8; give binary keys and values with --hex or --base64",
+    });
+  };
+  check("--db or KVCTL_DB", db);
+  check("--endpoints or KVCTL_ENDPOINTS", endpoints);
+  for (const [index, text] of args.entries()) check(`argument ${index + 1}`, text);
+  for (const [name, value] of Object.entries(options)) {
+    check(`--${name.replace(/[A-Z]/g, "-$&").toLowerCase()}`, value);
+  }
+  if (!endpoints) return;
+  for (const name of ["DC", "TOKEN", "TLS_CA", "TLS_CERT", "TLS_KEY"]) {
+    check(`KVCTL_${name}`, process.env[`KVCTL_${name}`]);
+  }
 }
 
 export function formatOf(options: Invocation["options"]): Format {

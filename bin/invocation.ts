@@ -3,12 +3,21 @@ import type { Engine } from "../native-free-engine/index.ts";
 import { usage } from "./exit.ts";
 import type { Output } from "./output.ts";
 
+/** What the position of the words says about the value of a put. */
+export interface ValueSyntax {
+  /** The value follows `--`, so `-` is data and does not name stdin. */
+  readonly isLiteral: boolean;
+  /** A word that makes put read stdin but may be meant as data: `put k -`, `put --sync v`. */
+  readonly ambiguousWord: string | undefined;
+}
+
 export interface Invocation {
   /** The argument of --db. */
   readonly db: string | undefined;
   /** The argument of --endpoints: nodes of a cluster. */
   readonly endpoints: string | undefined;
   readonly args: readonly (string | undefined)[];
+  readonly valueSyntax?: ValueSyntax | undefined;
   readonly options: Readonly<Record<string, unknown>>;
   readonly output: Output;
   /**

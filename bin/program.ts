@@ -5,12 +5,22 @@
  */
 import { createRequire } from "node:module";
 import type * as Commander from "commander";
+import { rejectInvalidUtf8 } from "./arguments.ts";
+import {
+  hasOption,
+  normalizedArguments,
+  rejectAmbiguousOptions,
+  separatorHint,
+  startsWithVersion,
+  tokenize,
+  valueSyntaxOf,
+} from "./command-line.ts";
 import { commands } from "./commands.ts";
 import { describeFailure, exits, usage } from "./exit.ts";
 import { readText } from "./files.ts";
-import type { Invocation, Run } from "./invocation.ts";
+import type { Invocation, Run, ValueSyntax } from "./invocation.ts";
 import { createOutput, type Output, type Streams } from "./output.ts";
-import type { CommandSpec } from "./specs/spec.ts";
+import { type CommandSpec, globalOptions } from "./specs/spec.ts";
 
 // Required, since Node searches all of an imported CommonJS file for what it exports: 6 ms.
 const { Command, CommanderError, Option } = createRequire(import.meta.url)(
@@ -19,35 +29,36 @@ const { Command, CommanderError, Option } = createRequire(import.meta.url)(
 
 /** Resolves with the exit code. */
 export async function runProgram(argv: readonly string[], streams: Streams): Promise<number> {
+  const line = tokenize(argv);
   // Before commander has looked at the options: it may have to print what is wrong with them.
-  const output = createOutput({ json: argv.includes("--json"), streams });
+  const output = createOutput({ json: hasOption(line, "--json"), streams });
   const end = { code: exits.ok as number };
   try {
-    const [first] = argv;
     const reader = readerIn(argv);
-    if (first === "--version" || first === "-V") await printVersion(output);
+    if (startsWithVersion(line)) await printVersion(output);
     else if (reader !== undefined) end.code = await finish(reader.spec, { ...reader, output });
-    else await makeProgram(output, end).parseAsync(argv, { from: "user" });
+    else {
+      rejectAmbiguousOptions(line);
+      const program = makeProgram({ output, end, valueSyntax: valueSyntaxOf(line) });
+      await program.parseAsync(normalizedArguments(line), { from: "user" });
+    }
     return end.code;
   } catch (error) {
     return await finishFailed(error, output);
   }
 }
 
-function makeProgram(output: Output, end: { code: number }): Commander.Command {
+interface ProgramContext {
+  readonly output: Output;
+  readonly end: { code: number };
+  readonly valueSyntax: ValueSyntax;
+}
+
+function makeProgram(context: ProgramContext): Commander.Command {
+  const { output } = context;
   const program = new Command("kvctl")
     .description("Everwrite on the command line: an embedded database, or a cluster")
     .usage("(--db DIR | -e HOST:PORT,…) <command> [arguments]")
-    .addOption(new Option("--db <dir>", "the directory of a database").env("KVCTL_DB"))
-    .addOption(new Option("-e, --endpoints <list>", "nodes of a cluster").env("KVCTL_ENDPOINTS"))
-    .option("--token-file <file>", "-e: a file with the token that nodes want (KVCTL_TOKEN)")
-    .option("--tls", "-e: speak TLS, and believe the authorities that the system knows")
-    .option("--tls-ca <file>", "-e: speak TLS, and believe this authority (KVCTL_TLS_CA)")
-    .option("--tls-cert <file>", "-e: a certificate to show to nodes (KVCTL_TLS_CERT)")
-    .option("--tls-key <file>", "-e: its key (KVCTL_TLS_KEY)")
-    .option("--dc <name>", "-e: ask nodes of this data centre while there are any (KVCTL_DC)")
-    .option("--json", "print results, messages of failure included, as JSON")
-    .option("-V, --version", "print the version")
     .helpOption("-h, --help", "explain a command, with examples")
     .addHelpText("after", exitCodesText)
     .showSuggestionAfterError()
@@ -58,14 +69,20 @@ function makeProgram(output: Output, end: { code: number }): Commander.Command {
       // With --json even a usage error is JSON, printed where all failures are.
       outputError: () => {},
     });
-  for (const spec of commands) addCommand(program, spec, { output, end });
+  for (const [flags, meaning] of globalOptions) {
+    const option = new Option(flags, meaning);
+    if (option.long === "--db") option.env("KVCTL_DB");
+    if (option.long === "--endpoints") option.env("KVCTL_ENDPOINTS");
+    program.addOption(option);
+  }
+  for (const spec of commands) addCommand(program, spec, context);
   return program;
 }
 
 function addCommand(
   program: Commander.Command,
   spec: CommandSpec,
-  { output, end }: { readonly output: Output; readonly end: { code: number } },
+  { output, end, valueSyntax }: ProgramContext,
 ): void {
   const command = program
     .command(spec.name)
@@ -79,8 +96,9 @@ function addCommand(
   );
   command.action(async () => {
     const { db: _, endpoints: __, ...options } = command.optsWithGlobals();
+    if (options["version"] === true) return printVersion(output);
     const place = placeOf(program);
-    end.code = await finish(spec, { ...place, options, args: command.args, output });
+    end.code = await finish(spec, { ...place, options, args: command.args, valueSyntax, output });
   });
 }
 
@@ -98,6 +116,7 @@ interface Request {
   readonly endpoints: unknown;
   readonly options: Readonly<Record<string, unknown>>;
   readonly args: readonly string[];
+  readonly valueSyntax?: ValueSyntax;
   readonly output: Output;
 }
 
@@ -117,18 +136,20 @@ async function finish(spec: CommandSpec, request: Request): Promise<number> {
 }
 
 async function run(command: Run, request: Request): Promise<number> {
-  const { db, endpoints, options, args, output } = request;
+  const { db, endpoints, options, args, valueSyntax, output } = request;
   let stop: (() => void) | undefined;
   const invocation: Invocation = {
     db: typeof db === "string" ? db : undefined,
     endpoints: typeof endpoints === "string" ? endpoints : undefined,
     args,
+    valueSyntax,
     options,
     output,
     onInterrupt: (listener) => {
       stop = listener;
     },
   };
+  rejectInvalidUtf8(invocation);
   // The engine is made to be killed at any moment, so most commands need no farewell.
   const interrupt = (): void => {
     if (stop === undefined) process.exit(exits.interrupted);
@@ -166,7 +187,9 @@ async function exitCodesOf(error: unknown): Promise<Readonly<Record<string, { ex
 function fromCommander(error: unknown): unknown {
   if (!(error instanceof CommanderError)) return error;
   const said = error.message.replace(/^error: /, "").replace(/\n\(Did (.*)\)$/s, "; did $1");
-  return usage(said, "kvctl COMMAND --help shows examples");
+  const hint = "kvctl COMMAND --help shows examples";
+  const mayBeData = /unknownOption|missingArgument/i.test(error.code);
+  return usage(said, mayBeData ? `${hint}; ${separatorHint}` : hint);
 }
 
 async function printVersion(output: Output): Promise<void> {

@@ -38,7 +38,7 @@ export const entryCommands: readonly CommandSpec[] = [
     summary: "store a value under a key",
     arguments: [
       ["<key>", "the key"],
-      ["[value]", "the value; - or nothing reads standard input"],
+      ["[value]", "the value; - or nothing reads standard input; literal after --"],
     ],
     options: [
       ["--file <f>", "take the value from this file"],
@@ -53,6 +53,7 @@ export const entryCommands: readonly CommandSpec[] = [
       "kvctl --db data put photo --file photo.jpg",
       "kvctl --db data put session:9 open --ttl 1h",
       "kvctl --db data put --hex 00ff c0ffee",
+      "kvctl --db data put -- flag --verbose",
     ],
     load: async () => (await import("../commands/entries.ts")).put,
   },

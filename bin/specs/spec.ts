@@ -15,6 +15,20 @@ export interface CommandSpec {
 
 export type OptionSpec = readonly [flags: string, meaning: string];
 
+/** Accepted before or after any command. */
+export const globalOptions: readonly OptionSpec[] = [
+  ["--db <dir>", "the directory of a database"],
+  ["-e, --endpoints <list>", "nodes of a cluster"],
+  ["--token-file <file>", "-e: a file with the token that nodes want (KVCTL_TOKEN)"],
+  ["--tls", "-e: speak TLS, and believe the authorities that the system knows"],
+  ["--tls-ca <file>", "-e: speak TLS, and believe this authority (KVCTL_TLS_CA)"],
+  ["--tls-cert <file>", "-e: a certificate to show to nodes (KVCTL_TLS_CERT)"],
+  ["--tls-key <file>", "-e: its key (KVCTL_TLS_KEY)"],
+  ["--dc <name>", "-e: ask nodes of this data centre while there are any (KVCTL_DC)"],
+  ["--json", "print results, messages of failure included, as JSON"],
+  ["-V, --version", "print the version"],
+];
+
 export const encodings: readonly OptionSpec[] = [
   ["--hex", "keys and values in arguments and lines are hex"],
   ["--base64", "keys and values in arguments and lines are base64"],
