@@ -33,7 +33,7 @@ class Replicas {
     const refuse = (): never => expect.unreachable("not of these tests");
     return {
       get: async (_key, options) => this.#get(options),
-      put: async (_key, object, options) => this.put(2, String(object), options),
+      put: async (_key, object, options) => this.put(2, text(object), options),
       delete: async (_key, options) => this.put(2, undefined, options),
       ...{ update: refuse, getMany: refuse, scan: refuse },
     };
