@@ -23,9 +23,6 @@ export async function destroyOn(disk: Disk, directory: string): Promise<void> {
   } finally {
     await lock.release();
   }
-  for (const name of disk.listSync(directory)) {
-    if (parseName(name).kind === "lock") disk.removeSync(`${directory}/${name}`);
-  }
   try {
     disk.removeDirectorySync(directory);
   } catch (error) {

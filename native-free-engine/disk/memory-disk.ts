@@ -14,7 +14,7 @@ import type { Clock } from "../clock.ts";
 import { EngineError } from "../errors.ts";
 import { systemClock } from "../system-clock.ts";
 import type { Disk, DiskFile, DiskLock, OpenMode } from "./disk.ts";
-import { type LockHolder, lockedError } from "./locked.ts";
+import { type LockHolder, lockedError } from "./lock-record.ts";
 import { Directory } from "./memory-directory.ts";
 import {
   type Fault,

@@ -1,329 +1,574 @@
 /**
- * The single-writer lock of a database directory. Node has no flock, so three things together:
+ * The single-writer lock of a database directory. Node has no flock(), so it takes three steps:
  *
- * 1. A registry of this thread, shared by all copies of this module, for the message.
- * 2. On Linux a listening abstract socket named after the directory's device and inode. Only one
- *    process in a network namespace can have it, and the kernel frees it when that process dies,
- *    however it dies. Nobody talks over it.
- * 3. The file LOCK with a record of the holder: what a refusal quotes, and the guard where there
- *    are no such sockets or the holder is in another namespace or on another host. A holder in a
- *    container listens at a socket in the directory too, by which other containers tell whether it
- *    lives.
- *
- * The lock is never the file's inode, so removing the file releases nothing that others wait on:
- * the holder removes it while it still has the socket, and a leftover is taken over by rename, in
- * which only one can succeed.
+ * 1. Take a kernel lock, which is released when the process dies. macOS and Windows can open a
+ *    file exclusively. Linux has abstract sockets, which cover only one network namespace.
+ * 2. On Linux, listen on a uniquely named liveness socket in the directory, then probe all others.
+ *    Of two contenders, the one that listens later always finds the other, in any container.
+ * 3. Create the LOCK file, replacing that of a dead holder. Its record names the holder in errors.
+ *    It also excludes 0.1.0, other hosts, and processes that could not take steps 1 and 2.
  */
 import { randomUUID } from "node:crypto";
 import fs from "node:fs";
-import type net from "node:net";
+import net from "node:net";
 import os from "node:os";
-import { dirname, resolve } from "node:path";
+import { join } from "node:path";
 import { EngineError } from "../errors.ts";
 import { systemClock } from "../system-clock.ts";
 import type { DiskLock } from "./disk.ts";
 import {
   decodeLockRecord,
+  type Evidence,
   encodeLockRecord,
-  judge,
+  holderLiveness,
+  isLivenessSocketName,
+  type Liveness,
+  type LockHolder,
   type LockRecord,
-  type Witness,
+  lockedError,
+  type SocketState,
 } from "./lock-record.ts";
-import { closeSocket, isAnswering, listen, showLife } from "./lock-socket.ts";
-import { type LockHolder, lockedError } from "./locked.ts";
 
 const registryKey = Symbol.for("everwrite.locks");
-/** What a holder needs at most between making its file and filling it. */
-const settleMs = 25;
-const attemptsMax = 8;
+const pollIntervalMs = 25;
+/** Polls before a contender that neither wins nor withdraws is reported as the holder. */
+const contenderPollsMax = 80;
+/** Time allowed between creating and writing LOCK, which 0.1.0 does in two steps. */
+const emptyFileGraceMs = 1000;
+const takeoverAttemptsMax = 8;
 const recordBytesMax = 4096;
-/** Of the machine itself, where process ids are those that everybody sees; fixed in Linux. */
-const machinesPids = "pid:[4026531836]";
+/** Size of `sun_path` on Linux. */
+const socketAddressBytes = 108;
+/** The host's PID namespace, which contains every process. Its number is a kernel constant. */
+const rootPidNamespace = "pid:[4026531836]";
+/** O_EXLOCK | O_NONBLOCK. */
+const macExclusiveFlags = 0x20 | 0x4;
+/** UV_FS_O_EXLOCK | UV_FS_O_TEMPORARY: no sharing, delete on close. */
+const windowsExclusiveFlags = 0x10000000 | 0x40;
+/** Linux statfs() types of the file systems that only one kernel can mount at a time. */
+const localFileSystems = Object.values({
+  bcachefs: 0xca451a4e,
+  btrfs: 0x9123683e,
+  ecryptfs: 0xf15f,
+  exfat: 0x2011bab0,
+  ext: 0xef53,
+  f2fs: 0xf2f52010,
+  fat: 0x4d44,
+  jffs2: 0x72b6,
+  jfs: 0x3153464a,
+  nilfs: 0x3434,
+  ntfs3: 0x7366746e,
+  overlay: 0x794c7630,
+  ramfs: 0x858458f6,
+  reiserfs: 0x52654973,
+  tmpfs: 0x01021994,
+  ubifs: 0x24051905,
+  xfs: 0x58465342,
+  zfs: 0x2fc12fc1,
+});
 
+/** Rejects with LOCKED, DIRECTORY_INVALID or IO. */
 export async function lockDirectory(directory: string): Promise<DiskLock> {
-  const identity = identify(directory);
-  const held = registry();
-  const holder = held.get(identity);
-  if (holder !== undefined) throw lockedError(directory, holder);
-  const path = resolve(directory, "LOCK");
-  const draft = describeSelf();
-  held.set(identity, { ...draft, isSelf: true });
-  let socket: net.Server | undefined;
-  let life: net.Server | undefined;
+  let lock: DirectoryLock | undefined;
   try {
-    socket = await takeSocket(identity, directory, path);
-    const name = `LOCK-${draft.nonce}`;
-    const isContained = draft.pids !== "" && draft.pids !== machinesPids;
-    if (isContained) life = await showLife(directory, name);
-    const namespace = socket === undefined ? "" : namespaceOf("net");
-    const record = { ...draft, namespace, socket: life === undefined ? "" : name };
-    await takeFile(directory, path, record, socket !== undefined);
-  } catch (error) {
-    await closeSocket(life);
-    await closeSocket(socket);
-    held.delete(identity);
-    throw error;
-  }
-  let released: Promise<void> | undefined;
-  return {
-    release: () => {
-      released ??= release(path, draft.nonce, [life, socket]).then(
-        () => void held.delete(identity),
-      );
-      return released;
-    },
-  };
-}
-
-/** The same directory by whatever path; device and inode are too wide for numbers on Windows. */
-function identify(directory: string): string {
-  let stat: fs.BigIntStats;
-  try {
-    stat = fs.statSync(directory, { bigint: true });
+    lock = new DirectoryLock(directory);
+    await lock.acquire();
+    return lock;
   } catch (cause) {
-    throw new EngineError("DIRECTORY_INVALID", `${directory} cannot be locked: ${prose(cause)}`, {
-      cause,
-    });
-  }
-  if (stat.isDirectory()) return `${stat.dev}:${stat.ino}`;
-  throw new EngineError("DIRECTORY_INVALID", `${directory} is not a directory`);
-}
-
-function registry(): Map<string, LockHolder> {
-  const scope = globalThis as { [registryKey]?: Map<string, LockHolder> };
-  scope[registryKey] ??= new Map();
-  return scope[registryKey];
-}
-
-function describeSelf(): LockRecord {
-  return {
-    pid: process.pid,
-    startTime: startTimeOf(process.pid) ?? "",
-    bootId: bootId(),
-    namespace: "",
-    pids: namespaceOf("pid"),
-    socket: "",
-    hostname: os.hostname(),
-    since: systemClock.now(),
-    nonce: randomUUID(),
-  };
-}
-
-/** undefined where the system has no such sockets; throws LOCKED when it is taken. */
-async function takeSocket(
-  identity: string,
-  directory: string,
-  path: string,
-): Promise<net.Server | undefined> {
-  if (process.platform !== "linux") return undefined;
-  try {
-    return await listen(`\0everwrite:${identity}`);
-  } catch (error) {
-    // A sandbox may forbid sockets; then the file has to do.
-    if (codeOf(error) !== "EADDRINUSE") return undefined;
-  }
-  throw lockedError(directory, await socketHolder(path));
-}
-
-/** Who has the socket, going by the file, which the holder may just be writing. */
-async function socketHolder(path: string): Promise<LockHolder | undefined> {
-  for (let attempt = 1; attempt <= 3; attempt++) {
-    const record = decodeLockRecord(readText(path) ?? "");
-    const verdict = record && judge(record, await witnessOf(record, path, ""));
-    if (record !== undefined && verdict === "alive") return holderOf(record);
-    await systemClock.sleep(settleMs);
-  }
-  return undefined;
-}
-
-async function takeFile(
-  directory: string,
-  path: string,
-  record: LockRecord,
-  hasSocket: boolean,
-): Promise<void> {
-  const namespace = hasSocket ? namespaceOf("net") : "";
-  let isTakenOver = false;
-  for (let attempt = 1; attempt <= attemptsMax; attempt++) {
-    if (makeFile(directory, path, record, hasSocket)) {
-      if (!isTakenOver) return;
-      // Another may have judged the same leftover and now have set our file aside instead.
-      await systemClock.sleep(settleMs);
-      if (isOurs(path, record.nonce)) return;
-    }
-    const found = readText(path);
-    if (found === undefined) continue;
-    const leftover = await refuseIfHeld(directory, path, found, namespace);
-    if (readText(path) !== found) continue;
-    // Nobody else does so at the same time where all need the socket that this one has.
-    isTakenOver = !hasSocket || leftover?.namespace !== namespace;
-    setAside(path, found, record.nonce);
-    if (leftover !== undefined && leftover.socket !== "") {
-      fs.rmSync(resolve(directory, leftover.socket), { force: true });
-    }
-  }
-  throw lockedError(directory, undefined, `; ${path} changes all the time`);
-}
-
-/** False when there is one already. The file is complete, or empty for a moment. */
-function makeFile(
-  directory: string,
-  path: string,
-  record: LockRecord,
-  hasSocket: boolean,
-): boolean {
-  try {
-    fs.writeFileSync(path, encodeLockRecord(record), { flag: "wx", mode: 0o644 });
-    return true;
-  } catch (cause) {
-    const code = codeOf(cause);
-    if (code === "EEXIST") return false;
-    // The socket holds without the file, and a full disk must be open to be emptied.
-    if (hasSocket && (code === "ENOSPC" || code === "EDQUOT")) return true;
-    const isReadOnly = code === "EACCES" || code === "EPERM" || code === "EROFS";
-    const isInvalid = isReadOnly || code === "ENOENT" || code === "ENOTDIR";
+    await lock?.release();
+    if (cause instanceof EngineError) throw cause;
+    const isReadOnly = hasCode(cause, "EACCES", "EPERM", "EROFS");
+    const isInvalid = isReadOnly || hasCode(cause, "ENOENT", "ENOTDIR", "ELOOP", "ENAMETOOLONG");
+    const reason = cause instanceof Error ? cause.message : String(cause);
     const advice = isReadOnly ? "; open it readOnly, or make the directory writable" : "";
-    const message = `${directory} cannot be locked: ${prose(cause)}${advice}`;
+    const message = `${directory} cannot be locked: ${reason}${advice}`;
     throw new EngineError(isInvalid ? "DIRECTORY_INVALID" : "IO", message, { cause });
   }
 }
 
-/** Returns when the file is a leftover; what it says, if anything. */
-async function refuseIfHeld(
-  directory: string,
-  path: string,
-  text: string,
-  namespace: string,
-): Promise<LockRecord | undefined> {
-  const record = decodeLockRecord(text);
-  if (record === undefined) {
-    // Either its writer died in the middle or is in the middle, which takes no time: if the file
-    // has changed after a pause, the caller looks at it again.
-    await systemClock.sleep(settleMs);
-    return undefined;
-  }
-  const verdict = judge(record, await witnessOf(record, path, namespace));
-  if (verdict === "dead") return record;
-  const holder = holderOf(record);
-  const where = verdict === "unknowable" ? `on ${record.hostname} ` : "";
-  const advice = `; if no process ${where}uses it any more, remove ${path} and open it again`;
-  throw lockedError(directory, holder, holder.isSelf ? "" : advice);
-}
+class DirectoryLock implements DiskLock {
+  /** The path as the caller gave it, for messages. */
+  readonly #displayPath: string;
+  readonly #directory: string;
+  readonly #lockPath: string;
+  readonly #temporaryPath: string;
+  /** Device and inode, which are the same for every path to the directory. */
+  readonly #identity: string;
+  /** Run in reverse order on release. */
+  readonly #cleanups: (() => unknown)[] = [];
+  #socketDirectory: string;
+  #self: LockRecord;
+  #holdsUnpaddedName = false;
+  #released: Promise<void> | undefined;
 
-/** Removes the file, unless it is no longer what was judged. */
-function setAside(path: string, judged: string, nonce: string): void {
-  const aside = `${path}.${nonce}`;
-  try {
-    fs.renameSync(path, aside);
-  } catch (error) {
-    if (codeOf(error) === "ENOENT") return;
-    throw new EngineError("IO", `${path} is a leftover, but stays: ${prose(error)}`, {
-      cause: error,
+  constructor(directory: string) {
+    const stat = fs.statSync(directory, { bigint: true });
+    if (!stat.isDirectory()) {
+      throw new EngineError("DIRECTORY_INVALID", `${directory} is not a directory`);
+    }
+    this.#identity = `${stat.dev}:${stat.ino}`;
+    this.#displayPath = directory;
+    // The native call fails on some Windows drives.
+    this.#directory =
+      ifAvailable(() => fs.realpathSync.native(directory)) ?? fs.realpathSync(directory);
+    this.#socketDirectory = this.#directory;
+    this.#self = newRecord(this.#directory);
+    this.#lockPath = join(this.#directory, "LOCK");
+    this.#temporaryPath = join(this.#directory, `LOCK-${this.#self.nonce}.tmp`);
+  }
+
+  async acquire(): Promise<void> {
+    this.#register();
+    if (process.platform === "linux") {
+      this.#shortenSocketDirectory();
+      await this.#bindAbstractSockets();
+      await this.#createLivenessSocket();
+    } else await this.#openExclusively();
+
+    const contenders = await this.#findContenders();
+    // The lowest name waits and the others withdraw, so that a race has a winner.
+    if (contenders.some((name) => name < this.#self.livenessSocket)) throw await this.#refusal();
+    await this.#waitForWithdrawal(contenders);
+    // A previous holder may have removed our socket as stale between bind() and listen().
+    if ((await this.#probe(this.#self.livenessSocket)) === "missing") throw await this.#refusal();
+
+    if (await this.#publishRecord()) {
+      // 0.1.0 skips step 2, and may have displaced our record while removing a stale one.
+      await this.#waitForWithdrawal(await this.#findContenders());
+      if (!this.#ownsRecord()) await systemClock.sleep(pollIntervalMs);
+      if (!this.#ownsRecord()) throw await this.#refusal();
+    }
+    await this.#removeStaleSockets();
+  }
+
+  release(): Promise<void> {
+    this.#released ??= this.#runCleanups();
+    return this.#released;
+  }
+
+  async #runCleanups(): Promise<void> {
+    for (const cleanup of this.#cleanups.reverse()) {
+      try {
+        await cleanup();
+      } catch {
+        // The next holder removes what is left, as it would after a crash.
+      }
+    }
+  }
+
+  /** Rejects a second open in this thread. All copies of the package share the registry. */
+  #register(): void {
+    const scope = globalThis as { [registryKey]?: Map<string, LockHolder> };
+    scope[registryKey] ??= new Map();
+    const registry = scope[registryKey];
+    const holder = registry.get(this.#identity);
+    if (holder !== undefined) throw lockedError(this.#displayPath, holder);
+    registry.set(this.#identity, { ...this.#self, isSelf: true });
+    this.#cleanups.push(() => registry.delete(this.#identity));
+  }
+
+  // Step 1: the kernel lock.
+
+  /**
+   * Node 20 pads an abstract name with zeros and Node 22 does not (nodejs/node#50889). Every
+   * version can bind the padded name. The unpadded name excludes 0.1.0 on Node 22 and later.
+   */
+  async #bindAbstractSockets(): Promise<void> {
+    const name = `\0everwrite:${this.#identity}`;
+    if (!(await this.#listen(name.padEnd(socketAddressBytes, "\0")))) return;
+    this.#self = { ...this.#self, kernelLock: namespaceOf("net") };
+    if (Number.parseInt(process.versions.node, 10) >= 22) {
+      this.#holdsUnpaddedName = await this.#listen(name);
+    }
+  }
+
+  async #openExclusively(): Promise<void> {
+    const { platform } = process;
+    if (platform !== "darwin" && platform !== "win32") return;
+    const { O_CREAT, O_RDWR } = fs.constants;
+    const [path, flags] =
+      platform === "darwin"
+        ? [this.#directory, macExclusiveFlags]
+        : [`${this.#lockPath}.exclusive`, windowsExclusiveFlags | O_CREAT | O_RDWR];
+    const tryOpen = (): "opened" | "busy" | "unsupported" => {
+      try {
+        this.#open(path, flags);
+        return "opened";
+      } catch (error) {
+        rethrowShortage(error);
+        return hasCode(error, "EAGAIN", "EBUSY") ? "busy" : "unsupported";
+      }
+    };
+    const result = tryOpen();
+    if (result === "busy") throw await this.#refusal();
+    // A file system may ignore the flag, so rely on it only if a second open fails.
+    if (result === "opened" && tryOpen() === "busy") {
+      this.#self = { ...this.#self, kernelLock: platform };
+    }
+  }
+
+  /** Opens a descriptor that is closed on release. */
+  #open(path: string, flags: number): number {
+    const descriptor = fs.openSync(path, flags);
+    this.#cleanups.push(() => fs.closeSync(descriptor));
+    return descriptor;
+  }
+
+  /** Listens until release. Returns false if the sandbox or file system forbids the socket. */
+  async #listen(path: string): Promise<boolean> {
+    const server = net.createServer((connection) => connection.destroy()).unref();
+    try {
+      await new Promise<void>((resolve, reject) => {
+        // The handler stays attached to ignore failed accepts, which do not affect the lock.
+        server.on("error", reject);
+        // Without `exclusive`, node:cluster workers would share the primary's socket.
+        server.listen({ path, exclusive: true }, resolve);
+      });
+    } catch (error) {
+      if (hasCode(error, "EADDRINUSE")) throw await this.#refusal();
+      rethrowShortage(error);
+      return false;
+    }
+    // Closing the server also removes its socket file.
+    this.#cleanups.push(() => new Promise((resolve) => server.close(resolve)));
+    return true;
+  }
+
+  // Step 2: liveness sockets.
+
+  /** Addresses the directory by descriptor, so that a path of any length fits in `sun_path`. */
+  #shortenSocketDirectory(): void {
+    const path = `/proc/self/fd/${this.#open(this.#directory, fs.constants.O_RDONLY)}`;
+    if (ifAvailable(() => fs.existsSync(path))) this.#socketDirectory = path;
+  }
+
+  /** Returns undefined if Node would truncate the address. */
+  #socketAddress(name: string): string | undefined {
+    const path = join(this.#socketDirectory, name);
+    return Buffer.byteLength(path) < socketAddressBytes ? path : undefined;
+  }
+
+  async #createLivenessSocket(): Promise<void> {
+    const name = `LOCK-${this.#self.nonce}`;
+    const path = this.#socketAddress(name);
+    if (path === undefined || !(await this.#listen(path))) return;
+    // Connecting needs write permission, and the next holder may run as another user.
+    ifAvailable(() => fs.chmodSync(path, 0o666));
+    this.#self = { ...this.#self, livenessSocket: name };
+  }
+
+  async #probe(name: string): Promise<SocketState> {
+    const path = this.#socketAddress(name);
+    if (name === "" || path === undefined) return "unknown";
+    const socket = new net.Socket();
+    try {
+      await new Promise<void>((resolve, reject) => {
+        socket.on("error", reject).connect({ path }, resolve);
+      });
+      return "listening";
+    } catch (error) {
+      rethrowShortage(error);
+      // The backlog of a paused holder fills up.
+      if (hasCode(error, "EAGAIN")) return "listening";
+      if (hasCode(error, "ENOENT")) return "missing";
+      return hasCode(error, "ECONNREFUSED") ? "refused" : "unknown";
+    } finally {
+      socket.destroy();
+    }
+  }
+
+  #otherSockets(): string[] {
+    const names = fs.readdirSync(this.#directory).filter(isLivenessSocketName);
+    return names.filter((name) => name !== this.#self.livenessSocket);
+  }
+
+  /** Returns the socket names of the other processes that hold the lock or are acquiring it. */
+  async #findContenders(): Promise<string[]> {
+    const contenders: string[] = [];
+    for (const name of this.#otherSockets()) {
+      if ((await this.#probe(name)) === "listening") contenders.push(name);
+    }
+    if (process.platform === "linux" && !this.#holdsUnpaddedName) {
+      // Node 20 can neither bind nor connect to the unpadded name, but /proc lists it.
+      const sockets = abstractSockets("self", this.#identity) ?? [];
+      if (sockets.some((entry) => !entry.endsWith("@"))) contenders.push("unpadded");
+    }
+    return contenders;
+  }
+
+  /** Throws LOCKED if one of the contenders wins or does not withdraw in time. */
+  async #waitForWithdrawal(contenders: readonly string[]): Promise<void> {
+    let remaining = contenders;
+    for (let poll = 0; remaining.length > 0; poll++) {
+      const holder = await this.#liveHolder();
+      if (holder !== undefined || poll === contenderPollsMax) {
+        throw lockedError(this.#displayPath, holder);
+      }
+      await systemClock.sleep(pollIntervalMs);
+      const current = await this.#findContenders();
+      remaining = remaining.filter((name) => current.includes(name));
+    }
+  }
+
+  async #removeStaleSockets(): Promise<void> {
+    for (const name of this.#otherSockets()) {
+      if ((await this.#probe(name)) !== "refused") continue;
+      for (const file of [`${name}.tmp`, name]) {
+        ifAvailable(() => fs.unlinkSync(join(this.#directory, file)));
+      }
+    }
+  }
+
+  // Step 3: the LOCK file.
+
+  /** Returns false if the disk is full and the lock is held without a record. */
+  async #publishRecord(): Promise<boolean> {
+    const { livenessSocket, kernelLock } = this.#self;
+    const isExclusive = (process.platform === "linux" ? livenessSocket : kernelLock) !== "";
+    this.#cleanups.push(() => {
+      if (this.#ownsRecord()) fs.unlinkSync(this.#lockPath);
     });
+    for (let attempt = 0; attempt < takeoverAttemptsMax; attempt++) {
+      const existing = readLockFile(this.#lockPath);
+      if (existing !== undefined) {
+        await this.#rejectUnlessStale(existing);
+        this.#removeStaleRecord(existing);
+      }
+      try {
+        this.#createRecord();
+      } catch (error) {
+        if (hasCode(error, "EEXIST")) continue;
+        // A database on a full disk must still open, so that data can be deleted.
+        if (isExclusive && hasCode(error, "ENOSPC", "EDQUOT")) return false;
+        throw error;
+      }
+      // Let a concurrent takeover finish before the caller verifies the record.
+      if (!isExclusive) await systemClock.sleep(pollIntervalMs);
+      return true;
+    }
+    throw lockedError(this.#displayPath, undefined, `; ${this.#lockPath} keeps changing`);
   }
-  try {
-    if (readText(aside) !== judged) fs.linkSync(aside, path);
-  } catch {
-    // There is a new file by now: whoever was set aside finds that out when it looks again.
+
+  /** 0.1.0 takes over an empty or unreadable LOCK, so link a complete, readable file into place. */
+  #createRecord(): void {
+    try {
+      fs.writeFileSync(this.#temporaryPath, encodeLockRecord(this.#self), { flag: "wx" });
+      ifAvailable(() => fs.chmodSync(this.#temporaryPath, 0o644));
+      linkOrCopy(this.#temporaryPath, this.#lockPath);
+    } finally {
+      fs.rmSync(this.#temporaryPath, { force: true });
+    }
   }
-  fs.rmSync(aside, { force: true });
+
+  async #rejectUnlessStale(text: string): Promise<void> {
+    const record = decodeLockRecord(text);
+    if (record === undefined) {
+      const modified = fs.statSync(this.#lockPath, { throwIfNoEntry: false })?.mtimeMs ?? 0;
+      const graceMs = emptyFileGraceMs - Math.max(0, systemClock.now() - modified);
+      if (text === "" && graceMs > 0) await systemClock.sleep(graceMs);
+      return;
+    }
+    if (holderLiveness(record, this.#self, await this.#evidence(record)) === "dead") return;
+    const holder = this.#holderOf(record);
+    const advice = `; if that process no longer uses it, remove ${this.#lockPath} and try again`;
+    throw lockedError(this.#displayPath, holder, holder.isSelf ? "" : advice);
+  }
+
+  /** Renames before deleting, so that a record published in the meantime can be put back. */
+  #removeStaleRecord(stale: string): void {
+    if (readLockFile(this.#lockPath) !== stale) return;
+    let isStale = false;
+    try {
+      fs.renameSync(this.#lockPath, this.#temporaryPath);
+      try {
+        isStale = readLockFile(this.#temporaryPath) === stale;
+      } finally {
+        if (!isStale) linkOrCopy(this.#temporaryPath, this.#lockPath);
+      }
+    } catch (error) {
+      if (!hasCode(error, "ENOENT", "EEXIST")) throw error;
+    } finally {
+      fs.rmSync(this.#temporaryPath, { force: true });
+    }
+  }
+
+  #readRecord(): LockRecord | undefined {
+    return decodeLockRecord(readLockFile(this.#lockPath) ?? "");
+  }
+
+  #ownsRecord(): boolean {
+    return this.#readRecord()?.nonce === this.#self.nonce;
+  }
+
+  async #evidence(record: LockRecord): Promise<Evidence> {
+    const socket = await this.#probe(record.livenessSocket || record.socket);
+    const { pids, hostname } = this.#self;
+    // Linux reuses a namespace number only after all its processes have exited.
+    if (record.pids === "" ? record.hostname === hostname : record.pids === pids) {
+      return { socket, process: processLiveness(record) };
+    }
+    const shouldSearch =
+      (socket === "unknown" || socket === "missing") && pids === rootPidNamespace;
+    const isInOtherNetwork = ![namespaceOf("net"), ""].includes(
+      record.namespace || record.kernelLock,
+    );
+    if (!shouldSearch || !isInOtherNetwork) return { socket, process: "unknown" };
+    return { socket, process: containerLiveness(record.pid, this.#identity) };
+  }
+
+  async #liveHolder(): Promise<LockHolder | undefined> {
+    const record = ifAvailable(() => this.#readRecord());
+    if (record === undefined || record.nonce === this.#self.nonce) return undefined;
+    const liveness = holderLiveness(record, this.#self, await this.#evidence(record));
+    return liveness === "alive" ? this.#holderOf(record) : undefined;
+  }
+
+  /** Builds the LOCKED error, waiting briefly for the winner's record. */
+  async #refusal(): Promise<EngineError> {
+    let holder = await this.#liveHolder();
+    for (let poll = 0; holder === undefined && poll < 2; poll++) {
+      await systemClock.sleep(pollIntervalMs);
+      holder = await this.#liveHolder();
+    }
+    return lockedError(this.#displayPath, holder);
+  }
+
+  #holderOf(record: LockRecord): LockHolder {
+    const fields = ["pid", "startTime", "pids", "bootId"] as const;
+    return { ...record, isSelf: fields.every((field) => record[field] === this.#self[field]) };
+  }
 }
 
-async function release(
-  path: string,
-  nonce: string,
-  sockets: readonly (net.Server | undefined)[],
-): Promise<void> {
-  try {
-    if (isOurs(path, nonce)) fs.unlinkSync(path);
-  } catch {
-    // A leftover names a process that is gone, or whose socket is free: nobody is kept out by it.
-  }
-  for (const socket of sockets) await closeSocket(socket);
+function newRecord(directory: string): LockRecord {
+  return {
+    pid: process.pid,
+    startTime: isProcForeign() ? "" : processStat(process.pid).startTime,
+    bootId: readProc("sys/kernel/random/boot_id")?.trim() ?? "",
+    pids: namespaceOf("pid"),
+    hostname: os.hostname(),
+    since: systemClock.now(),
+    nonce: randomUUID(),
+    kernelLock: "",
+    livenessSocket: "",
+    isRemote: !ifAvailable(() => isLocal(directory)),
+    namespace: "",
+    socket: "",
+  };
 }
 
-function isOurs(path: string, nonce: string): boolean {
-  return decodeLockRecord(readText(path) ?? "")?.nonce === nonce;
+function isLocal(realPath: string): boolean {
+  // A mapped network drive resolves to a UNC path.
+  if (process.platform === "win32") return !realPath.startsWith("\\\\");
+  const { type } = fs.statfsSync(realPath, { bigint: true });
+  if (process.platform === "linux") return localFileSystems.includes(Number(type & 0xffffffffn));
+  // Other systems have no fixed type numbers.
+  return type === fs.statfsSync("/", { bigint: true }).type;
 }
 
-/** undefined when there is no file; what cannot be read reads as empty. */
-function readText(path: string): string | undefined {
+/** Returns undefined if the file is absent. A read error throws: it says nothing of the holder. */
+function readLockFile(path: string): string | undefined {
   let descriptor: number;
   try {
     descriptor = fs.openSync(path, "r");
   } catch (error) {
-    return codeOf(error) === "ENOENT" ? undefined : "";
+    if (hasCode(error, "ENOENT")) return undefined;
+    throw error;
   }
   try {
-    const bytes = new Uint8Array(recordBytesMax);
-    const length = fs.readSync(descriptor, bytes, 0, recordBytesMax, 0);
-    return new TextDecoder().decode(bytes.subarray(0, length));
-  } catch {
-    return "";
+    const bytes = Buffer.alloc(recordBytesMax);
+    return bytes.toString("utf8", 0, fs.readSync(descriptor, bytes, 0, recordBytesMax, 0));
   } finally {
     fs.closeSync(descriptor);
   }
 }
 
-function holderOf(record: LockRecord): LockHolder {
-  const { pid, hostname, since } = record;
-  const isHere = record.pids === namespaceOf("pid") && record.bootId === bootId();
-  const isSelf = isHere && pid === process.pid && record.startTime === (startTimeOf(pid) ?? "");
-  return { pid, hostname, since, isSelf };
-}
-
-/** `namespace`: of the kernel lock that this process holds, or "". */
-async function witnessOf(
-  { pids: theirs, socket }: LockRecord,
-  path: string,
-  namespace: string,
-): Promise<Witness> {
-  const pids = namespaceOf("pid");
-  const isAsked = socket !== "" && theirs !== pids;
-  const isAnswered = isAsked ? await isAnswering(dirname(path), socket) : undefined;
-  return { hostname: os.hostname(), bootId: bootId(), namespace, pids, isAnswered, startTimeOf };
-}
-
-function bootId(): string {
-  return systemFile("/proc/sys/kernel/random/boot_id").trim();
-}
-
-/** "" where the system has none. */
-function namespaceOf(what: "net" | "pid"): string {
+/** Fails with EEXIST if the target exists. Copies on file systems without hard links. */
+function linkOrCopy(source: string, target: string): void {
   try {
-    return fs.readlinkSync(`/proc/self/ns/${what}`);
-  } catch {
-    return "";
-  }
-}
-
-function startTimeOf(pid: number): string | undefined {
-  try {
-    process.kill(pid, 0);
+    fs.linkSync(source, target);
   } catch (error) {
-    // Not being allowed to signal a process proves that there is one.
-    if (codeOf(error) === "ESRCH") return undefined;
+    if (hasCode(error, "EEXIST")) throw error;
+    fs.writeFileSync(target, fs.readFileSync(source), { flag: "wx", mode: 0o644 });
   }
-  // The name in the second field may hold blanks and brackets; after it come state (3) to start
-  // time (22). A zombie holds nothing any more.
-  const stat = systemFile(`/proc/${pid}/stat`);
-  const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-  return fields[0] === "Z" || fields[0] === "X" ? undefined : (fields[19] ?? "");
 }
 
-/** "" where the system has no such file. */
-function systemFile(path: string): string {
+/** Looks for the holder in this PID namespace. */
+function processLiveness(record: LockRecord): Liveness {
   try {
-    return fs.readFileSync(path, "latin1");
-  } catch {
-    return "";
+    process.kill(record.pid, 0);
+  } catch (error) {
+    // EPERM means that the process exists.
+    if (hasCode(error, "ESRCH")) return "dead";
+  }
+  if (isProcForeign()) return "unknown";
+  const { isZombie, startTime } = processStat(record.pid);
+  const isReused = startTime !== "" && record.startTime !== "" && startTime !== record.startTime;
+  return isZombie || isReused ? "dead" : "alive";
+}
+
+/** True if /proc belongs to another PID namespace, so that its PIDs name other processes. */
+function isProcForeign(): boolean {
+  const pid = ifAvailable(() => fs.readlinkSync("/proc/self"));
+  return pid !== undefined && Number(pid) !== process.pid;
+}
+
+function processStat(pid: number): { isZombie: boolean; startTime: string } {
+  // Field 2, the command, may contain spaces. Field 3 is the state and field 22 the start time.
+  const stat = readProc(`${pid}/stat`) ?? "";
+  const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
+  return { isZombie: fields[0] === "Z" || fields[0] === "X", startTime: fields[19] ?? "" };
+}
+
+/**
+ * Looks from the host for a holder in a container that has no liveness socket, such as 0.1.0 with
+ * a long path. A live holder has `innerPid` in its container and still binds the abstract socket.
+ */
+function containerLiveness(innerPid: number, identity: string): Liveness {
+  const ownSockets = abstractSockets("self", identity);
+  // The hidepid mount option hides the processes of other users, including PID 1.
+  if (ownSockets === undefined || !readProc("1/status")?.includes("NSpid:")) return "unknown";
+  for (const pid of fs.readdirSync("/proc").filter((name) => /^\d+$/.test(name))) {
+    const match = /^NSpid:.*\t(\d+)$/m.exec(readProc(`${pid}/status`) ?? "");
+    if (Number(match?.[1]) !== innerPid) continue;
+    const sockets = abstractSockets(pid, identity);
+    if (sockets === undefined && !processStat(Number(pid)).isZombie) return "unknown";
+    if (sockets?.some((entry) => !ownSockets.includes(entry))) return "alive";
+  }
+  return "dead";
+}
+
+/** Lists a directory's abstract sockets in a process's network namespace. "@" is a zero byte. */
+function abstractSockets(pid: string, identity: string): string[] | undefined {
+  const table = readProc(`${pid}/net/unix`);
+  if (table === undefined) return undefined;
+  return table.match(new RegExp(` \\d+ @everwrite:${identity}@*$`, "gm")) ?? [];
+}
+
+function namespaceOf(kind: "net" | "pid"): string {
+  return ifAvailable(() => fs.readlinkSync(`/proc/self/ns/${kind}`)) ?? "";
+}
+
+function readProc(path: string): string | undefined {
+  return ifAvailable(() => fs.readFileSync(`/proc/${path}`, "latin1"));
+}
+
+/** Returns undefined if the platform, the file system or permissions do not allow the call. */
+function ifAvailable<T>(call: () => T): T | undefined {
+  try {
+    return call();
+  } catch (error) {
+    rethrowShortage(error);
+    return undefined;
   }
 }
 
-function codeOf(error: unknown): string | undefined {
-  return error instanceof Error ? (error as NodeJS.ErrnoException).code : undefined;
+/** A resource shortage fails the open. Treating it as a missing feature would weaken the lock. */
+function rethrowShortage(error: unknown): void {
+  if (hasCode(error, "EMFILE", "ENFILE", "ENOMEM", "ENOBUFS")) throw error;
 }
 
-function prose(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
+/** Avoids `instanceof Error`, which is false for Node's own errors inside a vm context. */
+function hasCode(error: unknown, ...codes: string[]): boolean {
+  if (typeof error !== "object" || error === null || !("code" in error)) return false;
+  return codes.includes(String(error.code));
 }

@@ -1,122 +1,83 @@
-/**
- * Who may take over whose lock: every case, without a process or a file.
- */
+/** The takeover rules and the encoding of a lock record. */
 import { expect, test } from "vitest";
 import {
   decodeLockRecord,
+  type Evidence,
   encodeLockRecord,
-  judge,
+  holderLiveness,
+  type Liveness,
   type LockRecord,
-  type Witness,
 } from "../../native-free-engine/disk/lock-record.ts";
 
-const record: LockRecord = {
+const socket = "LOCK-01234567-89ab-cdef-0123-456789abcdef";
+const required = {
   pid: 42,
   startTime: "1000",
   bootId: "boot",
   namespace: "",
-  pids: "pid:1",
-  socket: "",
   hostname: "host",
   since: 1.7e12,
   nonce: "nonce",
 };
+const defaults = { pids: "", socket: "", kernelLock: "", livenessSocket: "", isRemote: false };
+const record: LockRecord = { ...required, ...defaults };
+const self = { ...record, kernelLock: "net:1" };
+const noEvidence: Evidence = { socket: "unknown", process: "unknown" };
+const otherHost = { hostname: "other", bootId: "other" };
+const withSocket = { livenessSocket: socket };
 
-function witness(change: Partial<Witness> & { startTime?: string | undefined } = {}): Witness {
-  const startTime = "startTime" in change ? change.startTime : "1000";
-  return {
-    hostname: "host",
-    bootId: "boot",
-    namespace: "",
-    pids: "pid:1",
-    isAnswered: undefined,
-    startTimeOf: (pid) => (pid === record.pid ? startTime : undefined),
-    ...change,
-  };
-}
-
-test("the process that wrote it, still running, holds it", () => {
-  expect(judge(record, witness())).toBe("alive");
+test.each<[string, Liveness, Partial<LockRecord>, Partial<Evidence>]>([
+  ["no evidence", "unknown", {}, {}],
+  ["a running process", "alive", {}, { process: "alive" }],
+  ["no process and another hostname", "dead", { hostname: "other" }, { process: "dead" }],
+  ["a listening socket", "alive", otherHost, { socket: "listening", process: "dead" }],
+  ["a closed socket", "dead", withSocket, { socket: "refused", process: "alive" }],
+  ["a missing socket", "dead", withSocket, { socket: "missing" }],
+  ["a deleted socket", "alive", withSocket, { socket: "missing", process: "alive" }],
+  ["a free kernel lock", "dead", { kernelLock: "net:1" }, { process: "alive" }],
+  ["a kernel lock in another namespace", "unknown", { kernelLock: "net:2" }, {}],
+  ["a 0.1.0 record and a running process", "alive", { namespace: "net:1" }, { process: "alive" }],
+  ["a 0.1.0 record and a free kernel lock", "dead", { namespace: "net:1" }, {}],
+  ["another boot ID and hostname", "dead", otherHost, { process: "alive" }],
+  ["another boot ID on a network mount", "dead", { bootId: "other", isRemote: true }, {}],
+  ["no boot ID", "alive", { bootId: "" }, { process: "alive" }],
+])("a holder with %s is %s", (_name, expected, holder, evidence) => {
+  expect(holderLiveness({ ...record, ...holder }, self, { ...noEvidence, ...evidence })).toBe(
+    expected,
+  );
 });
 
-test("a process that is gone, or another one of that number, does not", () => {
-  expect(judge(record, witness({ startTime: undefined }))).toBe("dead");
-  expect(judge(record, witness({ startTime: "1001" }))).toBe("dead");
+test("local evidence is ignored for another host if either side uses a network mount", () => {
+  const holder = { ...self, ...otherHost, ...withSocket };
+  const evidence: Evidence = { socket: "refused", process: "dead" };
+  expect(holderLiveness({ ...holder, isRemote: true }, self, evidence)).toBe("unknown");
+  expect(holderLiveness(holder, { ...self, isRemote: true }, evidence)).toBe("unknown");
 });
 
-test("an unknown start time counts for the holder", () => {
-  expect(judge(record, witness({ startTime: "" }))).toBe("alive");
-  expect(judge({ ...record, startTime: "" }, witness())).toBe("alive");
+test("older and newer records decode", () => {
+  expect(decodeLockRecord(JSON.stringify({ ...required, future: 1 }))).toEqual(record);
 });
 
-test("nothing survives a reboot, but an unknown boot proves none", () => {
-  expect(judge(record, witness({ bootId: "next" }))).toBe("dead");
-  expect(judge({ ...record, bootId: "" }, witness())).toBe("alive");
-  expect(judge(record, witness({ bootId: "" }))).toBe("alive");
-});
-
-test("about another host nothing is known, whatever its numbers look like", () => {
-  const away = { ...record, hostname: "other" };
-  for (const startTime of [undefined, "", "1000", "1001"]) {
-    expect(judge(away, witness({ startTime }))).toBe("unknowable");
-    expect(judge(away, witness({ startTime, bootId: "next" }))).toBe("unknowable");
-  }
-});
-
-test("whoever got the kernel's lock knows that its last holder in that namespace is dead", () => {
-  const held = { ...record, namespace: "net:1" };
-  expect(judge(held, witness({ namespace: "net:1" }))).toBe("dead");
-  expect(judge({ ...held, hostname: "old name" }, witness({ namespace: "net:1" }))).toBe("dead");
-  expect(judge(held, witness({ namespace: "net:2" }))).toBe("alive");
-  expect(judge(held, witness())).toBe("alive");
-  // A namespace's number means nothing on another machine or after a reboot.
-  const away = { ...held, hostname: "other", bootId: "its own" };
-  expect(judge(away, witness({ namespace: "net:1" }))).toBe("unknowable");
-  expect(judge({ ...held, bootId: "" }, witness({ namespace: "net:1", bootId: "" }))).toBe("alive");
-});
-
-test("in another container process ids mean others: only an answer tells", () => {
-  for (const hostname of ["host", "other"]) {
-    for (const startTime of [undefined, "1000", "1001"]) {
-      const seen = (isAnswered: boolean | undefined): string =>
-        judge(record, witness({ hostname, startTime, pids: "pid:2", isAnswered }));
-      expect([seen(true), seen(false), seen(undefined)]).toEqual(["alive", "dead", "unknowable"]);
-    }
-  }
-  // After a reboot nothing of it lives, whoever asks.
-  const next = { pids: "pid:2", bootId: "next", isAnswered: undefined };
-  expect(judge(record, witness(next))).toBe("dead");
-});
-
-test("a record of an earlier version has no namespace of process ids, and counts", () => {
-  const { pids: _pids, socket: _socket, ...earlier } = record;
-  const read = decodeLockRecord(JSON.stringify(earlier));
-  expect(read).toEqual({ ...earlier, pids: "", socket: "" });
-  expect(judge(read ?? record, witness())).toBe("alive");
-  expect(judge(read ?? record, witness({ startTime: undefined }))).toBe("dead");
-});
-
-test("a damaged record names no file but a socket of a lock", () => {
-  const socket = "LOCK-01234567-89ab-cdef-0123-456789abcdef";
-  expect(decodeLockRecord(encodeLockRecord({ ...record, socket }))?.socket).toBe(socket);
+test.each(["socket", "livenessSocket"] as const)("%s can only name a lock socket", (field) => {
+  expect(decodeLockRecord(encodeLockRecord({ ...record, [field]: socket }))?.[field]).toBe(socket);
   for (const name of ["CURRENT", "LOCK", `../${socket}`, `${socket}/`, "LOCK-"]) {
-    expect(decodeLockRecord(encodeLockRecord({ ...record, socket: name }))).toBeUndefined();
+    expect(decodeLockRecord(encodeLockRecord({ ...record, [field]: name }))).toBeUndefined();
   }
 });
 
-test("a record comes back as it was written, and nothing else passes for one", () => {
+test("a record round-trips, and truncated or mistyped records are rejected", () => {
   expect(decodeLockRecord(encodeLockRecord(record))).toEqual(record);
   const text = encodeLockRecord(record).trim();
   for (let length = 0; length < text.length; length++) {
     expect(decodeLockRecord(text.slice(0, length))).toBeUndefined();
   }
   for (const key of Object.keys(record)) {
-    const isOptional = key === "pids" || key === "socket";
+    const isOptional = key in defaults;
     for (const wrong of [
       isOptional ? 1 : undefined,
       null,
       {},
-      true,
+      [],
       key === "pid" || key === "since" ? "1" : 1,
     ]) {
       expect(decodeLockRecord(JSON.stringify({ ...record, [key]: wrong }))).toBeUndefined();

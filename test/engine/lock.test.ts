@@ -1,139 +1,59 @@
-/**
- * One writer per directory: among calls, threads and processes, however the holder ends.
- * The processes run the lock's own sources, translated into a scratch directory.
- */
-import { type ChildProcess, spawn, spawnSync } from "node:child_process";
+/** One writer per directory, across threads, processes, containers, Node versions and releases. */
+import { spawn, spawnSync } from "node:child_process";
+import cluster from "node:cluster";
 import { once } from "node:events";
 import fs from "node:fs";
 import os from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
+import { createInterface } from "node:readline";
+import { pathToFileURL } from "node:url";
 import { Worker } from "node:worker_threads";
-import ts from "typescript";
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import { decodeLockRecord, encodeLockRecord } from "../../native-free-engine/disk/lock-record.ts";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { destroyOn } from "../../native-free-engine/destroy.ts";
+import type { LockRecord } from "../../native-free-engine/disk/lock-record.ts";
+import { nodeDisk } from "../../native-free-engine/disk/node-disk.ts";
 import { lockDirectory } from "../../native-free-engine/disk/node-lock.ts";
+// @ts-expect-error: a script without type declarations.
+import { buildReleased } from "../compat/released.mjs";
+// @ts-expect-error: a script without type declarations.
+import { cachedNode, lockTestVersions } from "../support/nodes.mjs";
 import { coded } from "./disk-texts.ts";
 
-const engine = fileURLToPath(new URL("../../native-free-engine/", import.meta.url));
-const sources = [
-  "disk/node-lock",
-  "disk/lock-record",
-  "disk/lock-socket",
-  "disk/locked",
-  "errors",
-  "system-clock",
-];
-
-/** Locks, tells what came of it in one line, and releases when told to. */
-const actor = `
-import cluster from "node:cluster";
-import { isMainThread, parentPort, workerData } from "node:worker_threads";
-import { lockDirectory } from "./disk/node-lock.js";
-const [directory, mode] = isMainThread ? process.argv.slice(2) : workerData;
-if (mode.includes("socketless")) Object.defineProperty(process, "platform", { value: "darwin" });
-const tell = (said) => {
-  if (!isMainThread) parentPort.postMessage(said);
-  else process.stdout.write(JSON.stringify(said) + "\\n");
-};
-if (mode.includes("cluster") && cluster.isPrimary) {
-  cluster.fork();
-  cluster.fork();
-} else {
-  try {
-    const lock = await lockDirectory(directory);
-    tell({ code: "HELD", message: "" });
-    const end = async () => {
-      await lock.release();
-      if (isMainThread) process.exit();
-      parentPort.close();
-    };
-    if (!isMainThread) parentPort.once("message", end);
-    else if (cluster.isWorker) process.once("message", end);
-    else if (!mode.includes("idle")) process.stdin.once("data", end);
-  } catch (error) {
-    tell({ code: error.code, message: error.message });
-    if (cluster.isWorker) process.disconnect();
-  }
+const root = join(import.meta.dirname, "../..");
+const childScript = join(root, "test/support/lock-child.mjs");
+const versions: string[] = lockTestVersions;
+const { platform } = process;
+const isLinux = platform === "linux";
+const isRoot = process.getuid?.() === 0;
+const unshareFlags = [isRoot ? "-pfnum" : "-rpfnum", "--kill-child", "--mount-proc"];
+const hasContainers = spawnSync("unshare", [...unshareFlags, "true"]).status === 0;
+const isOnHost = isLinux && fs.readlinkSync("/proc/self/ns/pid") === "pid:[4026531836]";
+const skipVersions =
+  process.env.CI !== "true" && !versions.every((version) => fs.existsSync(cachedNode(version)));
+if (skipVersions) {
+  process.stderr.write("Skipping lock tests across Node versions: run `npm run install-nodes`.\n");
 }
-`;
-
-interface Said {
-  readonly code: string;
-  readonly message: string;
-}
+if (!hasContainers) process.stderr.write("Skipping lock tests in containers: `unshare` failed.\n");
 
 let scratch: string;
 let directory: string;
-let made = 0;
-let children: ChildProcess[] = [];
-let workers: Worker[] = [];
-
-beforeAll(() => {
-  scratch = fs.mkdtempSync(join(os.tmpdir(), "everwrite-lock-"));
-  // Another user has to get at the sources.
-  fs.chmodSync(scratch, 0o755);
-  fs.mkdirSync(join(scratch, "disk"));
-  for (const source of sources) {
-    const compilerOptions = {
-      module: ts.ModuleKind.ESNext,
-      target: ts.ScriptTarget.ES2022,
-      verbatimModuleSyntax: true,
-    };
-    const text = fs.readFileSync(`${engine}${source}.ts`, "utf8");
-    const { outputText } = ts.transpileModule(text, { compilerOptions });
-    const script = outputText.replace(/(from "\.[^"]*)\.ts"/g, '$1.js"');
-    fs.writeFileSync(join(scratch, `${source}.js`), script);
-  }
-  fs.writeFileSync(join(scratch, "package.json"), '{ "type": "module" }');
-  fs.writeFileSync(join(scratch, "actor.js"), actor);
-});
+const cleanups: (() => unknown)[] = [];
 
 beforeEach(() => {
-  directory = join(scratch, `db${made++}`);
-  fs.mkdirSync(directory);
+  scratch = fs.realpathSync(fs.mkdtempSync(join(os.tmpdir(), "everwrite-lock-")));
+  fs.chmodSync(scratch, 0o755);
+  useDirectory("db");
 });
 
 afterEach(async () => {
-  for (const child of children) child.kill("SIGKILL");
-  await Promise.all(workers.map((worker) => worker.terminate()));
-  children = [];
-  workers = [];
+  vi.restoreAllMocks();
+  Object.defineProperty(process, "platform", { value: platform });
+  await Promise.all(cleanups.splice(0).map((cleanup) => cleanup()));
+  fs.rmSync(scratch, { recursive: true, force: true });
 });
 
-afterAll(() => fs.rmSync(scratch, { recursive: true, force: true }));
-
-function lockPath(): string {
-  return join(directory, "LOCK");
-}
-
-async function startProcess(
-  mode: string,
-  within: readonly string[] = [],
-  uid?: number,
-): Promise<[ChildProcess, Said]> {
-  const [command = "", ...words] = [
-    ...within,
-    ...[process.execPath, join(scratch, "actor.js"), directory, mode],
-  ];
-  const child = spawn(command, words, {
-    stdio: ["pipe", "pipe", "inherit"],
-    ...(uid === undefined ? {} : { uid, gid: uid }),
-  });
-  children.push(child);
-  const [line] = await once(child.stdout ?? child, "data");
-  return [child, JSON.parse(`${line}`.split("\n")[0] ?? "")];
-}
-
-async function startThread(mode: string): Promise<[Worker, Said]> {
-  const worker = new Worker(join(scratch, "actor.js"), { workerData: [directory, mode] });
-  workers.push(worker);
-  const [said] = await once(worker, "message");
-  return [worker, said];
-}
-
 describe("in one process", () => {
-  test("a second lock is refused, by whatever path, until the first is released", async () => {
+  test("a second lock is refused through any path until the first is released", async () => {
     const lock = await lockDirectory(directory);
     const alias = `${directory}-alias`;
     fs.symlinkSync(directory, alias);
@@ -142,217 +62,379 @@ describe("in one process", () => {
       await expect(lockDirectory(path)).rejects.toThrow(`this very process (${process.pid})`);
     }
     await lock.release();
-    await (await lockDirectory(alias)).release();
+    await expectLockable();
   });
 
-  test("of locks asked for at once, one is had", async () => {
-    const asked = await Promise.allSettled(
-      Array.from({ length: 5 }, () => lockDirectory(directory)),
-    );
-    const had = asked.filter((one) => one.status === "fulfilled");
-    expect(had.length).toBe(1);
-    await had[0]?.value.release();
+  test("one of five concurrent calls succeeds", async () => {
+    const calls = Array.from({ length: 5 }, () => lockDirectory(directory));
+    const winners = (await Promise.allSettled(calls)).filter((call) => call.status === "fulfilled");
+    expect(winners).toHaveLength(1);
+    await winners[0]?.value.release();
   });
 
-  test("releasing twice is fine, and the second takes nothing from the next holder", async () => {
+  test("a second release does not affect the next holder", async () => {
     const lock = await lockDirectory(directory);
     await lock.release();
-    expect(fs.existsSync(lockPath())).toBe(false);
-    const next = await lockDirectory(directory);
+    cleanups.push(await hold());
     await lock.release();
-    expect(fs.existsSync(lockPath())).toBe(true);
+    expect(readRecord()).toMatchObject({ pid: process.pid, hostname: os.hostname() });
     await expect(lockDirectory(directory)).rejects.toThrow(coded("LOCKED"));
-    await next.release();
   });
 
-  test("the file tells who holds the lock", async () => {
-    const lock = await lockDirectory(directory);
-    const record = decodeLockRecord(fs.readFileSync(lockPath(), "utf8"));
-    expect(record).toMatchObject({ pid: process.pid, hostname: os.hostname() });
-    await lock.release();
+  test("destroy keeps the record of the next holder", async () => {
+    const lock = async () => ({ release: async () => void cleanups.push(await hold()) });
+    await destroyOn({ ...nodeDisk(), lock }, directory);
+    expect(readRecord().pid).toBe(process.pid);
   });
 
-  test("what is no directory cannot be locked", async () => {
+  test("a path that is not a directory is rejected", async () => {
     fs.writeFileSync(join(directory, "file"), "");
     for (const path of ["none", "file", "file/none"]) {
-      const locking = lockDirectory(join(directory, path));
-      await expect(locking).rejects.toThrow(coded("DIRECTORY_INVALID"));
+      await expect(lockDirectory(join(directory, path))).rejects.toThrow(
+        coded("DIRECTORY_INVALID"),
+      );
     }
+  });
+
+  test("damaged records are replaced", async () => {
+    for (const text of ["", "\0\0\0\0", "{", "null", '{"pid":1}', "x".repeat(10_000)]) {
+      fs.writeFileSync(lockPath(), text);
+      fs.utimesSync(lockPath(), 0, 0);
+      await expectLockable();
+    }
+  });
+
+  test("a record that cannot be read is not replaced", async () => {
+    fs.writeFileSync(lockPath(), "{");
+    vi.spyOn(fs, "readSync").mockImplementation(() => fail("EIO"));
+    await expect(lockDirectory(directory)).rejects.toThrow(coded("IO"));
+    expect(lockFiles()).toEqual(["LOCK"]);
+  });
+
+  test("a descriptor shortage fails the open, and a retry succeeds", async () => {
+    vi.spyOn(fs, "readFileSync").mockImplementationOnce(() => fail("EMFILE"));
+    await expect(lockDirectory(directory)).rejects.toThrow(coded("IO"));
+    await expectLockable();
+  });
+
+  test("hard links are not required", async () => {
+    vi.spyOn(fs, "linkSync").mockImplementation(() => fail("EPERM"));
+    await expectLockable();
   });
 });
 
-for (const mode of ["sockets", "socketless"]) {
-  describe(`between processes, ${mode}`, () => {
-    const { platform } = process;
-    beforeEach(() => {
-      if (mode === "socketless") Object.defineProperty(process, "platform", { value: "darwin" });
-    });
-    afterEach(() => {
-      Object.defineProperty(process, "platform", { value: platform });
-    });
+describe.runIf(isLinux)("takeover", () => {
+  const noSockets = { kernelLock: "", livenessSocket: "" };
+  const otherHost = { hostname: "elsewhere", bootId: "another boot", pid: 7 };
 
-    test("the refusal names the holder, and its killing frees the lock at once", async () => {
-      const [child, said] = await startProcess(mode);
-      expect(said.code).toBe("HELD");
-      const refusal = await lockDirectory(directory).catch((error: unknown) => error);
-      expect(refusal).toMatchObject({ code: "LOCKED" });
-      expect(`${refusal}`).toContain(`process ${child.pid} on ${os.hostname()} has had it open`);
-      child.kill("SIGKILL");
-      await once(child, "exit");
-      expect(fs.existsSync(lockPath())).toBe(true);
-      const lock = await lockDirectory(directory);
-      expect(fs.readdirSync(directory).length - socketsIn(directory).length).toBe(1);
-      await lock.release();
-    });
-
-    test("another process is refused while this one holds the lock", async () => {
-      const lock = await lockDirectory(directory);
-      const [, said] = await startProcess(mode);
-      expect(said.code).toBe("LOCKED");
-      expect(said.message).toContain(`process ${process.pid} on`);
-      await lock.release();
-      const [child, then] = await startProcess(mode);
-      expect(then.code).toBe("HELD");
-      child.stdin?.write("release\n");
-      await once(child, "exit");
-      expect(fs.readdirSync(directory)).toEqual([]);
-    });
-
-    test("of threads that find a leftover together, one takes it over", async () => {
-      const boot = { bootId: "an earlier boot", namespace: "" };
-      writeRecord({ ...boot, hostname: os.hostname(), pid: process.pid });
-      const all = await Promise.all(Array.from({ length: 4 }, () => startThread(mode)));
-      const codes = all.map(([, said]) => said.code).sort();
-      expect(codes).toEqual(["HELD", "LOCKED", "LOCKED", "LOCKED"]);
-    });
-
-    test("leftovers of the dead, of another boot and of nobody keep no one out", async () => {
-      const hostname = os.hostname();
-      const own = await ownRecord();
-      const leftovers = [
-        "",
-        "\0\0\0\0",
-        "{",
-        "null",
-        '{"pid":1}',
-        "x".repeat(10_000),
-        encodeLockRecord({ ...own, pid: 2 ** 30 }),
-        encodeLockRecord({ ...own, bootId: "an earlier boot", pid: process.pid }),
-        encodeLockRecord({ ...own, startTime: "1", namespace: "another" }),
-      ];
-      for (const leftover of leftovers) {
-        fs.writeFileSync(lockPath(), leftover);
-        const lock = await lockDirectory(directory);
-        expect(decodeLockRecord(fs.readFileSync(lockPath(), "utf8"))).toMatchObject({ hostname });
-        await lock.release();
-        expect(fs.readdirSync(directory)).toEqual([]);
-      }
-    });
-
-    test("a holder on another host is believed, and the way out is named", async () => {
-      writeRecord({ hostname: "elsewhere", bootId: "its boot", namespace: "", pid: 7 });
-      for (let attempt = 1; attempt <= 2; attempt++) {
-        const refusal = await lockDirectory(directory).catch((error: unknown) => error);
-        expect(refusal).toMatchObject({ code: "LOCKED" });
-        expect(`${refusal}`).toContain("process 7 on elsewhere");
-        expect(`${refusal}`).toContain(`remove ${lockPath()}`);
-      }
-      fs.unlinkSync(lockPath());
-      await (await lockDirectory(directory)).release();
-    });
-  });
-}
-
-/** The command line of a process in a container of that host name. */
-const container = (hostname: string): readonly string[] => [
-  ...["unshare", "--uts", "--net", "--pid", "--ipc", "--mount", "--fork", "--kill-child"],
-  ...["--mount-proc", "sh", "-c", `hostname ${hostname} && exec "$@"`, "sh"],
-];
-const [unshare = "", ...contained] = container("try");
-const isContainable = spawnSync(unshare, [...contained, "true"]).status === 0;
-
-describe.skipIf(!isContainable)("between containers, which the machine has to allow", () => {
-  test("one has it, whatever they are called, and another once the first was killed", async () => {
-    const [child, said] = await startProcess("sockets", container("app"));
-    expect(said.code).toBe("HELD");
-    for (const hostname of ["app", "other"]) {
-      const [, then] = await startProcess("sockets", container(hostname));
-      expect(then).toMatchObject({ code: "LOCKED" });
-      expect(then.message).toContain("on app has had it open");
+  test("without sockets, the PID and start time decide", async () => {
+    for (const change of [{ pid: 2 ** 30 }, { startTime: "1" }, { bootId: "another boot" }]) {
+      await leaveRecord({ ...noSockets, ...change });
+      await expectLockable();
     }
+    await leaveRecord({ ...noSockets, namespace: fs.readlinkSync("/proc/self/ns/net") });
     await expect(lockDirectory(directory)).rejects.toThrow(coded("LOCKED"));
+  });
+
+  test("a new hostname and boot ID need no manual step on a local file system", async () => {
+    await leaveRecord(otherHost);
+    await expectLockable();
+  });
+
+  test("on NFS another host keeps the lock, and the error names the file to remove", async () => {
+    await leaveRecord(otherHost);
+    const stats = fs.statfsSync(directory, { bigint: true });
+    vi.spyOn(fs, "statfsSync").mockReturnValue({ ...stats, type: 0x6969n });
+    await expect(lockDirectory(directory)).rejects.toThrow("process 7 on elsewhere");
+    await expect(lockDirectory(directory)).rejects.toThrow(`remove ${lockPath()}`);
+    fs.unlinkSync(lockPath());
+    await expectLockable();
+  });
+
+  test("a copy of an open directory is not locked", async () => {
+    cleanups.push(await hold());
+    const original = lockPath();
+    useDirectory("copy");
+    fs.copyFileSync(original, lockPath());
+    await expectLockable();
+  });
+
+  test.each([
+    ["darwin", 0x20, "EAGAIN"],
+    ["win32", 0x10000000, "EBUSY"],
+  ])("on mocked %s the exclusive open outranks PID and hostname", async (name, flag, busyCode) => {
+    Object.defineProperty(process, "platform", { value: name });
+    vi.spyOn(fs, "statfsSync").mockReturnValue(fs.statfsSync("/", { bigint: true }));
+    const { openSync, closeSync } = fs;
+    let exclusive: number | undefined;
+    vi.spyOn(fs, "openSync").mockImplementation((path, flags, mode) => {
+      if (typeof flags !== "number" || (flags & flag) === 0) return openSync(path, flags, mode);
+      if (exclusive !== undefined) fail(busyCode);
+      exclusive = openSync(directory, "r");
+      return exclusive;
+    });
+    vi.spyOn(fs, "closeSync").mockImplementation((descriptor) => {
+      if (descriptor === exclusive) exclusive = undefined;
+      closeSync(descriptor);
+    });
+    for (const hostname of [os.hostname(), "renamed"]) {
+      await leaveRecord({ hostname, bootId: "", startTime: "" });
+      await expectLockable();
+    }
+    const descriptor = fs.openSync(directory, flag);
+    await expect(lockDirectory(directory)).rejects.toThrow(coded("LOCKED"));
+    fs.closeSync(descriptor);
+  });
+});
+
+describe("between processes and threads", () => {
+  test("another process is refused while this one holds the lock", async () => {
+    const release = await hold();
+    const child = start();
+    expect(await child.open()).toBe("LOCKED");
+    await release();
+    expect(await child.open()).toBe("OK");
+  });
+
+  test("the error names the holder, and SIGKILL frees the lock", async () => {
+    const child = start();
+    expect(await child.open()).toBe("OK");
+    await expect(lockDirectory(directory)).rejects.toThrow(`${child.pid} on ${os.hostname()}`);
+    await child.kill();
+    await expectLockable();
+  });
+
+  test("terminating a worker thread frees its lock", async () => {
+    const worker = new Worker(childScript, { argv: [engineUrl(root)] });
+    cleanups.push(() => worker.terminate());
+    worker.postMessage(["open", directory]);
+    expect(await once(worker, "message")).toMatchObject([{ code: "OK" }]);
+    await expect(lockDirectory(directory)).rejects.toThrow(`this very process (${process.pid})`);
+    await worker.terminate();
+    await expectLockable();
+  });
+
+  test("node:cluster workers exclude each other", async () => {
+    cluster.setupPrimary({ exec: childScript, args: [engineUrl(root), directory], execArgv: [] });
+    const workers = [cluster.fork(), cluster.fork()];
+    for (const worker of workers) cleanups.push(() => worker.process.kill("SIGKILL"));
+    const replies = await Promise.all(workers.map((worker) => once(worker, "message")));
+    expect(replies.map(([reply]) => reply.code).sort()).toEqual(["LOCKED", "OK"]);
+  });
+
+  test("the lock does not keep a process running", async () => {
+    const child = start();
+    expect(await child.open()).toBe("OK");
+    expect(await child.end()).toEqual([0, null]);
+    await expectLockable();
+  });
+
+  test("an unwritable directory is rejected with a remedy", async () => {
+    const child = start();
+    // Load every module before giving up root.
+    await child.send("open", join(scratch, "other"));
+    if (isRoot) await child.send("setUser", "65534");
+    fs.chmodSync(directory, 0o555);
+    const { code, message } = await child.send("open", directory);
+    expect(code).toBe("DIRECTORY_INVALID");
+    expect(message).toMatch(/EACCES.*open it readOnly/);
+  });
+});
+
+describe.runIf(hasContainers)("between containers", () => {
+  test.each(["crash", "end"] as const)(
+    "a long path reopens after the holder's %s",
+    async (exit) => {
+      useDirectory("long".repeat(40));
+      for (const container of ["first", "second"]) {
+        const child = start({ container });
+        expect(await child.open()).toBe("OK");
+        await expect(lockDirectory(directory)).rejects.toThrow(`process 1 on ${container}`);
+        await child[exit]();
+      }
+      await expectLockable();
+    },
+  );
+
+  test("a reused PID namespace number does not hide a crash", async () => {
+    const child = start({ container: "app" });
+    expect(await child.open()).toBe("OK");
+    await child.crash();
+    writeRecord({ ...readRecord(), pids: fs.readlinkSync("/proc/self/ns/pid") });
+    await expectLockable();
+  });
+
+  test("a holder on a full disk excludes containers without a record", async () => {
+    vi.spyOn(fs, "writeFileSync").mockImplementation(() => fail("ENOSPC"));
+    cleanups.push(await hold());
+    expect(lockFiles()).not.toContain("LOCK");
+    expect(await start({ container: "app" }).open()).toBe("LOCKED");
+  });
+
+  test("a contender paused during a takeover is not overtaken", async () => {
+    await leaveRecord({ bootId: "another boot" });
+    const child = start({ container: "app" });
+    const gate = join(scratch, "gate");
+    await child.send("pauseBeforeRename", gate);
+    const opening = child.open();
+    await vi.waitUntil(() => fs.existsSync(gate), { timeout: 60_000 });
+    await expect(lockDirectory(directory)).rejects.toThrow(coded("LOCKED"));
+    fs.unlinkSync(gate);
+    expect(await opening).toBe("OK");
+  });
+
+  test.runIf(isOnHost)(
+    "the host detects the crash of a 0.1.0 container with no socket",
+    async () => {
+      useDirectory("long".repeat(20));
+      const child = start({ container: "app", isReleased: true });
+      expect(await child.open()).toBe("OK");
+      await expect(lockDirectory(directory)).rejects.toThrow(coded("LOCKED"));
+      await child.crash();
+      await expectLockable();
+    },
+  );
+
+  test("0.1.0 is refused through a path that it would truncate", async () => {
+    expect(await start({ container: "app" }).open()).toBe("OK");
+    const contender = start({ isReleased: true });
+    for (const length of [102, 103, 106, 107, 108]) {
+      const alias = directory.padEnd(length, "x");
+      fs.symlinkSync(directory, alias);
+      expect(await contender.send("open", alias)).toMatchObject({ code: "LOCKED" });
+    }
+  });
+});
+
+describe.skipIf(skipVersions)("across Node 20, 22 and 24 and release 0.1.0", () => {
+  /** Starts each Node version on the host and, if possible, in a container. */
+  function startAll(isReleased: boolean) {
+    return versions.flatMap((version) => [
+      start({ version, isReleased }),
+      ...(hasContainers ? [start({ version, isReleased, container: "app" })] : []),
+    ]);
+  }
+
+  test("every holder excludes every contender, and its crash frees the lock", async () => {
+    const current = startAll(false);
+    const released = startAll(true);
+    const all = [...current, ...released];
+    for (const holder of all) {
+      expect(await holder.open(), holder.name).toBe("OK");
+      // 0.1.0 does not exclude itself across Node versions.
+      const contenders = released.includes(holder) ? current : all;
+      for (const contender of contenders) {
+        expect(await contender.open(), `${contender.name} against ${holder.name}`).toBe("LOCKED");
+      }
+      await holder.send("close");
+    }
+    for (const holder of all) {
+      expect(await holder.open(), holder.name).toBe("OK");
+      await holder.crash();
+      await expectLockable();
+    }
+  });
+
+  test("a race to replace a stale record has exactly one winner", async () => {
+    const current = startAll(false);
+    const groups = [current, ...startAll(true).map((released) => [released, ...current])];
+    for (const group of [...groups, ...groups.map((members) => members.toReversed())]) {
+      fs.writeFileSync(lockPath(), "{");
+      const codes = await Promise.all(group.map((child) => child.open()));
+      expect(codes.filter((code) => code !== "LOCKED")).toEqual(["OK"]);
+      await group[codes.indexOf("OK")]?.send("close");
+      expect(lockFiles()).toEqual([]);
+    }
+  });
+
+  test("0.1.0 opens a directory after the current release crashes", async () => {
+    const holder = start({ version: "20" });
+    expect(await holder.open()).toBe("OK");
+    await holder.kill();
+    expect(await start({ version: "22", isReleased: true }).open()).toBe("OK");
+  });
+});
+
+/** Starts a child process. `container` is the hostname of a new container to run it in. */
+function start(options: { version?: string; isReleased?: boolean; container?: string } = {}) {
+  const { version, isReleased, container } = options;
+  const node = version === undefined ? process.execPath : cachedNode(version);
+  if (!fs.existsSync(node)) throw new Error(`${node} is missing; run \`npm run install-nodes\``);
+  const args = [childScript, engineUrl(isReleased ? buildReleased() : root)];
+  const shell = ["sh", "-c", `hostname ${container} && exec "$@"`, "sh"];
+  const child =
+    container === undefined
+      ? spawn(node, args)
+      : spawn("unshare", [...unshareFlags, ...shell, node, ...args]);
+  child.stderr.on("data", (data) => process.stderr.write(data));
+  const name = JSON.stringify(options);
+  const closed = once(child, "close");
+  const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
+  async function send(...request: string[]): Promise<{ code: string; message: string }> {
+    child.stdin.write(`${JSON.stringify(request)}\n`);
+    const line = await lines.next();
+    if (line.done) throw new Error(`child ${name} exited without a reply`);
+    return JSON.parse(line.value);
+  }
+  function kill() {
     child.kill("SIGKILL");
-    await once(child, "exit");
-    expect(socketsIn(directory)).toHaveLength(1);
-    const [next, then] = await startProcess("sockets", container("next"));
-    expect(then.code).toBe("HELD");
-    next.stdin?.write("release\n");
-    await once(next, "exit");
-    expect(fs.readdirSync(directory)).toEqual([]);
-  });
-});
-
-function socketsIn(directory: string): string[] {
-  return fs.readdirSync(directory).filter((name) => name.startsWith("LOCK-"));
+    return closed;
+  }
+  function end(input = "") {
+    child.stdin.end(input);
+    return closed;
+  }
+  cleanups.push(kill);
+  const open = async () => (await send("open", directory)).code;
+  return { name, pid: child.pid, send, open, kill, end, crash: () => end('["crash"]\n') };
 }
 
-test("threads exclude each other, and a terminated one lets go", async () => {
-  const [worker, said] = await startThread("sockets");
-  expect(said.code).toBe("HELD");
-  await expect(lockDirectory(directory)).rejects.toThrow(`this very process (${process.pid})`);
-  await worker.terminate();
-  await (await lockDirectory(directory)).release();
-});
+function engineUrl(checkout: string): string {
+  return pathToFileURL(join(checkout, "dist/native-free-engine/index.js")).href;
+}
 
-test("the workers of a cluster exclude each other", async () => {
-  const child = spawn(process.execPath, [join(scratch, "actor.js"), directory, "cluster"], {
-    stdio: ["pipe", "pipe", "inherit"],
-  });
-  children.push(child);
-  let output = "";
-  child.stdout.on("data", (data) => {
-    output += data;
-  });
-  while (output.split("\n").length < 3) await once(child.stdout, "data");
-  const codes = output
-    .trim()
-    .split("\n")
-    .map((line) => JSON.parse(line).code);
-  expect(codes.sort()).toEqual(["HELD", "LOCKED"]);
-});
+function useDirectory(name: string): void {
+  directory = join(scratch, name);
+  fs.mkdirSync(directory);
+}
 
-test("a lock keeps no process alive", async () => {
-  const [child, said] = await startProcess("idle");
-  expect(said.code).toBe("HELD");
-  const [code] = child.exitCode === null ? await once(child, "exit") : [child.exitCode];
-  expect(code).toBe(0);
-  await (await lockDirectory(directory)).release();
-});
+function lockPath(): string {
+  return join(directory, "LOCK");
+}
 
-test("a directory without the right to write is refused with a reason", async () => {
-  fs.chmodSync(directory, 0o555);
-  const isRoot = process.getuid?.() === 0;
-  const [, said] = await startProcess("sockets", [], isRoot ? 65534 : undefined);
-  expect(said.code).toBe("DIRECTORY_INVALID");
-  expect(said.message).toContain("EACCES");
-  expect(said.message).toContain("open it readOnly");
-});
+function lockFiles(): string[] {
+  return fs.readdirSync(directory).filter((name) => name.startsWith("LOCK"));
+}
 
-async function ownRecord() {
+function readRecord(): LockRecord {
+  return JSON.parse(fs.readFileSync(lockPath(), "utf8"));
+}
+
+function writeRecord(record: LockRecord): void {
+  fs.writeFileSync(lockPath(), JSON.stringify(record));
+}
+
+/** Takes the lock and returns the function that releases it. */
+async function hold(): Promise<() => Promise<void>> {
   const lock = await lockDirectory(directory);
-  const record = decodeLockRecord(fs.readFileSync(lockPath(), "utf8"));
-  await lock.release();
-  if (record === undefined) throw new Error("a holder's record cannot be decoded");
-  return record;
+  return () => lock.release();
 }
 
-function writeRecord(about: {
-  hostname: string;
-  bootId: string;
-  namespace: string;
-  pid: number;
-}): void {
-  const unknown = { pids: "", socket: "", startTime: "" };
-  const record = { ...about, ...unknown, since: 0, nonce: "leftover" };
-  fs.writeFileSync(lockPath(), encodeLockRecord(record));
+/** Leaves a modified record of this process in the unlocked directory. */
+async function leaveRecord(change: Partial<LockRecord>): Promise<void> {
+  const release = await hold();
+  const record = readRecord();
+  await release();
+  writeRecord({ ...record, ...change });
+}
+
+async function expectLockable(): Promise<void> {
+  const release = await hold();
+  expect(readRecord().pid).toBe(process.pid);
+  await release();
+  expect(lockFiles()).toEqual([]);
+}
+
+function fail(code: string): never {
+  throw Object.assign(new Error(code), { code });
 }

@@ -214,7 +214,7 @@ async function judgeDatabase(
 function drawTexts(): Draw {
   const lock = {
     ...{ pid: 5, startTime: "1", bootId: "b", namespace: "n", pids: "p", socket: "" },
-    ...{ hostname: "h", since: 7 },
+    ...{ hostname: "h", since: 7, kernelLock: "n", livenessSocket: "", isRemote: false },
   };
   const table = {
     ...{ level: 1, number: 7, bytes: 4096, entries: 9, tombstones: 1, minSequence: 64 },
