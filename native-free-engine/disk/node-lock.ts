@@ -67,7 +67,7 @@ const localFileSystems = Object.values({
   zfs: 0x2fc12fc1,
 });
 
-/** Rejects with LOCKED, DIRECTORY_INVALID or IO. */
+/** Rejects with LOCKED, DIRECTORY_INVALID, DISK_FULL or IO. */
 export async function lockDirectory(directory: string): Promise<DiskLock> {
   let lock: DirectoryLock | undefined;
   try {
@@ -82,6 +82,7 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
     const reason = cause instanceof Error ? cause.message : String(cause);
     const advice = isReadOnly ? "; open it readOnly, or make the directory writable" : "";
     const message = `${directory} cannot be locked: ${reason}${advice}`;
+    if (hasCode(cause, "ENOSPC", "EDQUOT")) throw new EngineError("DISK_FULL", message, { cause });
     throw new EngineError(isInvalid ? "DIRECTORY_INVALID" : "IO", message, { cause });
   }
 }
@@ -94,6 +95,8 @@ class DirectoryLock implements DiskLock {
   readonly #temporaryPath: string;
   /** Device and inode, which are the same for every path to the directory. */
   readonly #identity: string;
+  /** True if another user can write to the directory, and so needs access to the lock files. */
+  readonly #isShared: boolean;
   /** Run in reverse order on release. */
   readonly #cleanups: (() => unknown)[] = [];
   #socketDirectory: string;
@@ -107,6 +110,7 @@ class DirectoryLock implements DiskLock {
       throw new EngineError("DIRECTORY_INVALID", `${directory} is not a directory`);
     }
     this.#identity = `${stat.dev}:${stat.ino}`;
+    this.#isShared = (stat.mode & 0o022n) !== 0n || Number(stat.uid) !== process.geteuid?.();
     this.#displayPath = directory;
     // The native call fails on some Windows drives.
     this.#directory =
@@ -252,8 +256,8 @@ class DirectoryLock implements DiskLock {
     const name = `LOCK-${this.#self.nonce}`;
     const path = this.#socketAddress(name);
     if (path === undefined || !(await this.#listen(path))) return;
-    // Connecting needs write permission, and the next holder may run as another user.
-    ifAvailable(() => fs.chmodSync(path, 0o666));
+    // Connecting needs write permission.
+    if (this.#isShared) ifAvailable(() => fs.chmodSync(path, 0o666));
     this.#self = { ...this.#self, livenessSocket: name };
   }
 
@@ -352,8 +356,8 @@ class DirectoryLock implements DiskLock {
   /** 0.1.0 takes over an empty or unreadable LOCK, so link a complete, readable file into place. */
   #createRecord(): void {
     try {
-      fs.writeFileSync(this.#temporaryPath, encodeLockRecord(this.#self), { flag: "wx" });
-      ifAvailable(() => fs.chmodSync(this.#temporaryPath, 0o644));
+      fs.writeFileSync(this.#temporaryPath, encodeLockRecord(this.#self), { mode: 0o644 });
+      if (this.#isShared) ifAvailable(() => fs.chmodSync(this.#temporaryPath, 0o644));
       linkOrCopy(this.#temporaryPath, this.#lockPath);
     } finally {
       fs.rmSync(this.#temporaryPath, { force: true });

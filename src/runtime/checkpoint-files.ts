@@ -3,6 +3,7 @@ import {
   closeSync,
   constants,
   copyFileSync,
+  type Dirent,
   fsyncSync,
   lstatSync,
   openSync,
@@ -59,15 +60,21 @@ export function removeDirectory(path: string): void {
   }
 }
 
+/** Lists a directory without the lock's socket, which a crashed process leaves behind. */
+function dataEntries(directory: string): Dirent[] {
+  const entries = readdirSync(directory, { withFileTypes: true });
+  return entries.filter((entry) => !(entry.isSocket() && entry.name.startsWith("LOCK-")));
+}
+
 /** The name of an entry that is no plain file; undefined when all of them are. */
 export function oddEntryIn(directory: string): string | undefined {
-  return readdirSync(directory, { withFileTypes: true }).find((entry) => !entry.isFile())?.name;
+  return dataEntries(directory).find((entry) => !entry.isFile())?.name;
 }
 
 /** Copied, and not linked: what is copied stays what it is, whatever becomes of the copy. */
 export function copyFiles(from: string, to: string): void {
   makeClosedDirectory(to);
-  for (const name of readdirSync(from)) {
+  for (const { name } of dataEntries(from)) {
     copyFileSync(join(from, name), join(to, name), constants.COPYFILE_FICLONE);
     syncPath(join(to, name));
   }

@@ -13,7 +13,7 @@ import { destroyOn } from "../../native-free-engine/destroy.ts";
 import type { LockRecord } from "../../native-free-engine/disk/lock-record.ts";
 import { nodeDisk } from "../../native-free-engine/disk/node-disk.ts";
 import { lockDirectory } from "../../native-free-engine/disk/node-lock.ts";
-// @ts-expect-error: a script without type declarations.
+import { copyFiles, oddEntryIn } from "../../src/runtime/checkpoint-files.ts";
 import { buildReleased } from "../compat/released.mjs";
 // @ts-expect-error: a script without type declarations.
 import { cachedNode, lockTestVersions } from "../support/nodes.mjs";
@@ -151,11 +151,12 @@ describe.runIf(isLinux)("takeover", () => {
     await expectLockable();
   });
 
-  test("a copy of an open directory is not locked", async () => {
+  test("restore skips the lock socket, and its copy is not locked", async () => {
     cleanups.push(await hold());
-    const original = lockPath();
-    useDirectory("copy");
-    fs.copyFileSync(original, lockPath());
+    const original = directory;
+    expect(oddEntryIn(original)).toBeUndefined();
+    directory = join(scratch, "copy");
+    copyFiles(original, directory);
     await expectLockable();
   });
 
@@ -262,6 +263,20 @@ describe.runIf(hasContainers)("between containers", () => {
     await child.crash();
     writeRecord({ ...readRecord(), pids: fs.readlinkSync("/proc/self/ns/pid") });
     await expectLockable();
+  });
+
+  test.runIf(isRoot)("another user takes over from a crashed container", async () => {
+    fs.chmodSync(directory, 0o777);
+    const [holder, next] = [start({ container: "app" }), start({ container: "next" })];
+    await next.send("open", join(scratch, "other"));
+    await next.send("setUser", "65534");
+    expect(await holder.open()).toBe("OK");
+    expect(await next.open()).toBe("LOCKED");
+    await holder.crash();
+    for (const name of fs.readdirSync(directory)) {
+      if (!name.startsWith("LOCK")) fs.chmodSync(join(directory, name), 0o666);
+    }
+    expect(await next.open()).toBe("OK");
   });
 
   test("a holder on a full disk excludes containers without a record", async () => {
