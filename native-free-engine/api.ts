@@ -71,6 +71,8 @@ export type BatchOperation =
       readonly key: BytesInput;
       readonly value: BytesInput;
       readonly ttlMs?: number | undefined;
+      /** Absolute expiry time in Unix milliseconds, instead of `ttlMs`. May be in the past. */
+      readonly expiresAtMs?: number | undefined;
     }
   | { readonly type: "del"; readonly key: BytesInput };
 
@@ -88,6 +90,8 @@ export interface ScanOptions extends Range, ReadOptions {
   readonly limit?: number | undefined;
   /** `false` yields empty values and reads less. Default true. */
   readonly values?: boolean | undefined;
+  /** `true` sets `expiresAtMs` on each pair that expires. Default false. */
+  readonly expiries?: boolean | undefined;
   /**
    * For scans that nobody waits for. The first after many writes has to put these in order, 40 ms
    * of work for a full memtable: with `true` it rests in between, so that other calls hardly
@@ -96,7 +100,10 @@ export interface ScanOptions extends Range, ReadOptions {
   readonly patient?: boolean | undefined;
 }
 
-export type Pair = [key: Uint8Array, value: Uint8Array];
+export type Pair = [key: Uint8Array, value: Uint8Array] & {
+  /** Expiry time in Unix milliseconds. Set only by scans with `expiries: true`. */
+  expiresAtMs?: number;
+};
 
 /**
  * Entries in key order, of one instant: the state when the scan was made.

@@ -17,3 +17,16 @@ export function expiryOf(ttlMs: number, now: number): number {
   }
   return Math.ceil(now + ttlMs);
 }
+
+/** SSTables store expiry times in 48 bits. */
+const expiryMax = 2 ** 48 - 1;
+
+export function absoluteExpiryOf(expiresAtMs: number): number {
+  if (Number.isInteger(expiresAtMs) && expiresAtMs > 0 && expiresAtMs <= expiryMax) {
+    return expiresAtMs;
+  }
+  throw new EngineError(
+    "TTL_INVALID",
+    `expiresAtMs is ${String(expiresAtMs)}, it must be whole Unix milliseconds, 1 to ${expiryMax}`,
+  );
+}

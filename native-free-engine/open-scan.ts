@@ -37,6 +37,7 @@ export function openScan(
     limit,
     reverse,
     values: options.values !== false,
+    expiries: options.expiries === true,
     turn: parts.turn,
     isPatient: options.patient === true,
     onClose: () => {

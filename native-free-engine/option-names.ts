@@ -17,6 +17,7 @@ export const scanNames: NamesOf<ScanOptions> = {
   reverse: true,
   limit: true,
   values: true,
+  expiries: true,
   patient: true,
 };
 

@@ -6,7 +6,7 @@
  */
 import type { Pair, Scan } from "./api.ts";
 import { compareBytes } from "./base/bytes.ts";
-import { atEnd, blocked } from "./cursor.ts";
+import { atEnd, blocked, kindExpiring } from "./cursor.ts";
 import { EngineError } from "./errors.ts";
 import { register, takeKey } from "./key-register.ts";
 import type { Turn } from "./turn.ts";
@@ -45,6 +45,7 @@ export interface ScanParts {
   readonly reverse: boolean;
   readonly limit: number;
   readonly values: boolean;
+  readonly expiries: boolean;
   readonly turn: Turn;
   readonly isPatient: boolean;
   /** Lets go of the view. Called once. */
@@ -197,6 +198,9 @@ export class EngineScan implements Scan {
         break;
       }
       const pair = this.#pairOf(walk.current);
+      if (this.#parts.expiries && walk.current.kind === kindExpiring) {
+        pair.expiresAtMs = walk.current.expiry;
+      }
       pairs.push(pair);
       bytes += pair[1].length;
       // Behind the last entry of its limit nobody asks where the walk would be.

@@ -36,6 +36,8 @@ export type EntryShown = Pick<
   | "suffixLength"
   | "valueAt"
   | "valueLength"
+  | "kind"
+  | "expiry"
   | "stable"
 >;
 

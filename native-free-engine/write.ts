@@ -5,7 +5,7 @@ import { batchBytesMax, keyBytesMax, valueBytesMax } from "./base/limits.ts";
 import { describe, utf8Bytes } from "./base/text.ts";
 import { kindExpiring, kindTombstone, kindValue } from "./cursor.ts";
 import { EngineError } from "./errors.ts";
-import { expiryOf } from "./expiry.ts";
+import { absoluteExpiryOf, expiryOf } from "./expiry.ts";
 import { keyTooLarge } from "./key-register.ts";
 import { operationBytes } from "./log/operation.ts";
 
@@ -27,7 +27,13 @@ export function writeOf(operation: BatchOperation, now: number): Write {
   if (operation?.type !== "put") {
     throw new TypeError('a batch operation must have type "put" or "del"');
   }
-  const { key, value, ttlMs } = operation;
+  const { key, value, ttlMs, expiresAtMs } = operation;
+  if (expiresAtMs !== undefined) {
+    if (ttlMs !== undefined) {
+      throw new EngineError("TTL_INVALID", "set either ttlMs or expiresAtMs, not both");
+    }
+    return { kind: kindExpiring, key, value, expiry: absoluteExpiryOf(expiresAtMs) };
+  }
   if (ttlMs === undefined) return { kind: kindValue, key, value, expiry: 0 };
   return { kind: kindExpiring, key, value, expiry: expiryOf(ttlMs, now) };
 }
