@@ -34,7 +34,8 @@ export function decodeArgument(text: string, encoding: Encoding, what: string): 
 /** undefined when it is not of that encoding, to the last character. */
 export function decode(text: string, encoding: "hex" | "base64"): Uint8Array | undefined {
   if (encoding === "hex") {
-    return /^([0-9a-f]{2})*$/i.test(text) ? Buffer.from(text, "hex") : undefined;
+    // A repeated group would overflow the regular expression stack on the largest values.
+    return text.length % 2 === 0 && !/[^0-9a-f]/i.test(text) ? Buffer.from(text, "hex") : undefined;
   }
   const bytes = Buffer.from(text, "base64");
   const canonical = text.replace(/-/g, "+").replace(/_/g, "/").replace(/=+$/, "");
@@ -65,6 +66,12 @@ export function quote(text: string): string {
   const short = text.length > 64 ? `${text.slice(0, 64)}…` : text;
   // JSON has escaped the backslash and most control characters already.
   return JSON.stringify(short).replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, escapeCharacter);
+}
+
+/** Names a key, and its bucket if it has one, in an error message. */
+export function describeKey(key: string | Uint8Array, bucket = ""): string {
+  const name = `key "${show(typeof key === "string" ? Buffer.from(key) : key)}"`;
+  return bucket === "" ? name : `${name} in bucket ${quote(bucket)}`;
 }
 
 /** Control characters, marks that turn the direction of text, and the backslash itself. */

@@ -2,10 +2,12 @@
  * Entries as lines of text, both ways: what `export` writes, `import` reads back to the same
  * bytes. NDJSON has one object a line, {"key":"…","value":"…"}; keys or values that are not UTF-8
  * stand in "keyBase64" and "valueBase64" instead. Siblings of a cluster are a list, in "values" or
- * "valuesBase64". TSV has key TAB value, without any escapes.
+ * "valuesBase64". "expiresAt" and "bucket" are optional, and a line with "settings" and no key
+ * creates a bucket. TSV has key TAB value, without any escapes.
  */
 import type { BatchOperation } from "../native-free-engine/index.ts";
-import { decode, type Encoding, encode, quote, show, textOf } from "./bytes.ts";
+import { expiresAtMax } from "../src/core/limits.ts";
+import { decode, describeKey, type Encoding, encode, quote, show, textOf } from "./bytes.ts";
 import { CommandError } from "./exit.ts";
 import { sourceOfMember } from "./json-member.ts";
 
@@ -34,8 +36,20 @@ export interface Problem {
 export type EntryLine = Extract<BatchOperation, { type: "put" }> & {
   /** More values of the key, where it has several. */
   readonly siblings?: readonly (string | Uint8Array)[];
+  /** For each value, Unix milliseconds or null for never. Absent: the bucket's TTL applies. */
+  readonly expiries?: readonly (number | null)[];
+  readonly bucket?: string;
+  /** The line was exported from a node's directory. Set only together with `bucket`. */
+  readonly isFromNode?: boolean;
 };
-type Parse = (line: string) => EntryLine | Problem | undefined;
+
+/** A bucket to create. The cluster validates the name and the settings. */
+export interface SettingsLine {
+  readonly bucket: string;
+  readonly settings: object;
+}
+
+type Parse = (line: string) => EntryLine | SettingsLine | Problem | undefined;
 
 /** A parser of lines of that form; it gives undefined for a blank line. */
 export function lineParser(form: LineForm, limits: Limits): Parse {
@@ -56,10 +70,15 @@ export function lineParser(form: LineForm, limits: Limits): Parse {
   };
   const parse: Parse = (line) => {
     const found = fields(line);
-    if (found === undefined || "problem" in found) return found;
+    if (found === undefined || "problem" in found || "settings" in found) return found;
     const key = read("key", found.key, found.keyBase64);
     if (isProblem(key)) return key;
     if (key.length < keyMin) return { problem: "the key is empty" };
+    const values = readValues(key, found);
+    const entry = "problem" in values ? values : withMetadata(values, found);
+    return "problem" in entry ? { problem: `${entry.problem} (${describeKey(key)})` } : entry;
+  };
+  const readValues = (key: string | Uint8Array, found: Fields): EntryLine | Problem => {
     const value = read("value", found.value, found.valueBase64);
     if (isProblem(value)) return value;
     const others = found.siblings ?? [];
@@ -122,6 +141,39 @@ interface Fields extends Value {
   readonly key?: string | undefined;
   readonly keyBase64?: string | undefined;
   readonly siblings?: readonly Value[];
+  readonly expiresAt?: unknown;
+  readonly bucket?: unknown;
+  readonly versions?: unknown;
+}
+
+/** Validates the line's bucket and expiry times, and adds them to the entry. */
+function withMetadata(plain: EntryLine, fields: Fields): EntryLine | Problem {
+  const { bucket = "", expiresAt, versions } = fields;
+  if (typeof bucket !== "string") return { problem: '"bucket" is not a string' };
+  const entry = bucket === "" ? plain : { ...plain, bucket, isFromNode: versions !== undefined };
+  if (expiresAt === undefined) return entry;
+  const count = 1 + (entry.siblings?.length ?? 0);
+  const expiries: unknown[] = Array.isArray(expiresAt) ? expiresAt : Array(count).fill(expiresAt);
+  if (expiries.length !== count) {
+    return { problem: `"expiresAt" needs one time per value: ${count}, got ${expiries.length}` };
+  }
+  if (expiries.every(isExpiry)) return { ...entry, expiries };
+  return { problem: `"expiresAt" must be null or whole Unix milliseconds, 1 to ${expiresAtMax}` };
+}
+
+function isExpiry(time: unknown): time is number | null {
+  if (typeof time !== "number") return time === null;
+  return Number.isInteger(time) && time > 0 && time <= expiresAtMax;
+}
+
+function settingsOf(bucket: unknown, settings: unknown): SettingsLine | Problem {
+  if (typeof bucket !== "string" || bucket === "")
+    return { problem: '"settings" needs a "bucket" name' };
+  const isObject = typeof settings === "object" && settings !== null && !Array.isArray(settings);
+  if (isObject && Object.values(settings).every((value) => typeof value !== "object")) {
+    return { bucket, settings };
+  }
+  return { problem: '"settings" must be an object with r, w, resolver and ttlMs' };
 }
 
 function fieldsOfTsv(line: string): Fields | Problem | undefined {
@@ -132,7 +184,7 @@ function fieldsOfTsv(line: string): Fields | Problem | undefined {
   return { key: text.slice(0, tab), value: text.slice(tab + 1) };
 }
 
-function fieldsOfJson(line: string): Fields | Problem | undefined {
+function fieldsOfJson(line: string): Fields | SettingsLine | Problem | undefined {
   let parsed: unknown;
   try {
     parsed = JSON.parse(line);
@@ -144,7 +196,11 @@ function fieldsOfJson(line: string): Fields | Problem | undefined {
   if (typeof parsed !== "object" || parsed === null || Array.isArray(parsed)) {
     return { problem: `not a JSON object: ${quote(line)}` };
   }
-  const { key, value, keyBase64, valueBase64 } = parsed as Record<string, unknown>;
+  const { key, value, keyBase64, valueBase64, expiresAt, bucket, settings, versions } =
+    parsed as Record<string, unknown>;
+  if (settings !== undefined && key === undefined && keyBase64 === undefined) {
+    return settingsOf(bucket, settings);
+  }
   for (const [name, field] of [
     ["key", key],
     ["keyBase64", keyBase64],
@@ -156,7 +212,7 @@ function fieldsOfJson(line: string): Fields | Problem | undefined {
       return { problem: `"${name}" is not a string but ${quote(found)}` };
     }
   }
-  const fields = { key, keyBase64, valueBase64 } as Fields;
+  const fields = { key, keyBase64, valueBase64, expiresAt, bucket, versions } as Fields;
   if (value === undefined && valueBase64 === undefined) return { ...fields, ...listedIn(parsed) };
   if (value === undefined || typeof value === "string") return { ...fields, value };
   return { ...fields, value: sourceOfMember(line, "value") };

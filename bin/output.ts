@@ -92,6 +92,14 @@ export function createOutput({ json, streams }: OutputOptions): Output {
   };
 }
 
+/** Prints a warning on stderr; with --json as `{"warning": …}`. */
+export function warn(
+  output: Output,
+  warning: { readonly code: string; readonly message: string; readonly buckets?: string[] },
+): void {
+  output.note(output.json ? JSON.stringify({ warning }) : `warning: ${warning.message}`);
+}
+
 /** So many characters of a line; colours take no room. */
 function cutTo(columns: number, line: string): string {
   let left = columns;

@@ -2,18 +2,32 @@
  * Many puts into a cluster, a bounded number of them in flight. Unless blind, each is written over
  * what is there. Two lines with one key keep their order: the second waits for the first.
  */
-import type { Bucket } from "../../src/client/api.ts";
-import { nameOfBytes } from "../bytes.ts";
+import type { Bucket, Client, PutOptions } from "../../src/client/api.ts";
+import { checkBucket } from "../../src/client/input.ts";
+import { siblingBytesMax, siblingsMax } from "../../src/core/limits.ts";
+import { ClusterError, isClusterError } from "../../src/errors.ts";
+import type { BucketRecord } from "../../src/index.ts";
+import { describeKey, nameOfBytes, quote } from "../bytes.ts";
+import type { EntryLine, Problem, SettingsLine } from "../entry-lines.ts";
 
 const putsInFlight = 256;
+/** Bounds memory, and keeps large entries from timing out behind each other. */
+const bytesInFlight = 8 << 20;
+/** Errors that mean the settings are unacceptable, rather than that the cluster failed. */
+const badSettings = ["BUCKET_EXISTS", "INVALID_ARGUMENT", "QUORUM_INVALID", "TTL_INVALID"];
 
-interface Put {
-  readonly key: string | Uint8Array;
+interface Sibling {
   readonly value: string | Uint8Array;
-  readonly siblings?: readonly (string | Uint8Array)[];
+  readonly expiresAt: number | undefined;
+}
+
+interface Counts {
+  imported: number;
+  expired: number;
 }
 
 interface WriterOptions {
+  readonly onlyBucket: string | undefined;
   readonly isBlind: boolean;
   readonly r: number | undefined;
   readonly w: number | undefined;
@@ -21,47 +35,84 @@ interface WriterOptions {
 }
 
 export class ClusterWriter {
-  readonly #bucket: Bucket;
-  readonly #done: { imported: number };
+  readonly onlyBucket: string | undefined;
+  readonly #client: Client;
+  readonly #done: Counts;
   readonly #options: WriterOptions;
   readonly #flying = new Map<string, Promise<void>>();
+  #buckets: Promise<readonly BucketRecord[]> | undefined;
   #inFlight = 0;
+  #bytes = 0;
   #roomMade: (() => void) | undefined;
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(bucket: Bucket, done: { imported: number }, options: WriterOptions) {
-    this.#bucket = bucket;
+  constructor(client: Client, done: Counts, options: WriterOptions) {
+    if (options.onlyBucket !== undefined) checkBucket(options.onlyBucket);
+    this.onlyBucket = options.onlyBucket;
+    this.#client = client;
     this.#done = done;
     this.#options = options;
   }
 
+  checkBucketName(name: string): Problem | undefined {
+    try {
+      checkBucket(name);
+      return undefined;
+    } catch (error) {
+      if (!isClusterError(error)) throw error;
+      return { problem: error.message };
+    }
+  }
+
+  /** Never changes an existing bucket: its other keys depend on its resolver and quorums. */
+  async createBucket({ bucket, settings }: SettingsLine): Promise<Problem | undefined> {
+    await this.finish();
+    // Creating needs the admin role. Comparing first lets a write token fill existing buckets.
+    const known: Record<string, unknown> = { ...(await this.#settingsOf(bucket)) };
+    const isSame = Object.entries(settings).every(([name, value]) => known[name] === value);
+    if (known["name"] === bucket && isSame) return undefined;
+    try {
+      await this.#client.createBucket(bucket, settings);
+    } catch (error) {
+      const subject = `cannot create bucket ${quote(bucket)}`;
+      if (!isClusterError(error) || !badSettings.includes(error.code)) throw about(subject, error);
+      const remedy = error.code === "BUCKET_EXISTS" ? "; change it with kvctl bucket set" : "";
+      return { problem: `${subject}: ${error.message}${remedy}` };
+    }
+    this.#buckets = undefined;
+    return undefined;
+  }
+
   /** True when the caller is to wait for `settled` before it adds more. */
-  add(put: Put): boolean {
-    const name = nameOfBytes(put.key);
+  add(put: EntryLine): boolean {
+    const bucket = this.onlyBucket ?? put.bucket ?? "";
+    const name = `${bucket}\0${nameOfBytes(put.key)}`;
+    const bytes = bytesOf(valuesOf(put));
     const before = this.#flying.get(name);
     this.#inFlight += 1;
+    this.#bytes += bytes;
     const written = (before ?? Promise.resolve())
-      .then(() => this.#write(put))
-      .then(
-        () => {
-          this.#done.imported += 1;
-        },
-        (error: unknown) => {
-          this.#failure ??= { error };
-        },
-      );
+      .then(async () => {
+        if (this.#failure !== undefined) return;
+        await this.#write(bucket, put);
+        this.#done.imported += 1;
+      })
+      .catch((error: unknown) => {
+        this.#failure ??= { error: about(describeKey(put.key, bucket), error) };
+      });
     const settled = written.then(() => {
       if (this.#flying.get(name) === settled) this.#flying.delete(name);
       this.#inFlight -= 1;
+      this.#bytes -= bytes;
       this.#roomMade?.();
     });
     this.#flying.set(name, settled);
-    return this.#inFlight >= putsInFlight || this.#failure !== undefined;
+    return this.#isFull || this.#failure !== undefined;
   }
 
   /** Resolves when there is room for another; rejects when one has failed. */
   async settled(): Promise<void> {
-    while (this.#inFlight >= putsInFlight) {
+    while (this.#isFull) {
       await new Promise<void>((resolve) => {
         this.#roomMade = resolve;
       });
@@ -74,13 +125,91 @@ export class ClusterWriter {
     if (this.#failure !== undefined) throw this.#failure.error;
   }
 
-  async #write({ key, value, siblings = [] }: Put): Promise<void> {
-    if (this.#failure !== undefined) return;
+  get #isFull(): boolean {
+    return this.#inFlight >= putsInFlight || this.#bytes >= bytesInFlight;
+  }
+
+  async #settingsOf(bucket: string): Promise<BucketRecord | undefined> {
+    if (bucket === "") return undefined;
+    this.#buckets ??= this.#client.buckets();
+    return (await this.#buckets).find(({ name }) => name === bucket);
+  }
+
+  async #write(name: string, entry: EntryLine): Promise<void> {
+    const { key, value, expiries } = entry;
     const { isBlind, r, w, strict } = this.#options;
-    const context = isBlind ? undefined : (await this.#bucket.get(key, { r, strict })).context;
-    // None of them supersedes another, because the context is older than all.
-    for (const each of [value, ...siblings]) {
-      await this.#bucket.put(key, each, { context, w, strict });
+    const bucket = name === "" ? this.#client : this.#client.bucket(name);
+    const found = isBlind ? undefined : await bucket.get(key, { r, strict });
+    const options = { context: found?.context, w, strict };
+    if (entry.siblings === undefined && typeof expiries?.[0] !== "number") {
+      const ttlMs = expiries === undefined ? undefined : Number.POSITIVE_INFINITY;
+      await bucket.put(key, value, { ...options, ttlMs });
+      return;
+    }
+    const settings = await this.#settingsOf(name);
+    const siblings = liveSiblings(entry, settings, Date.now());
+    if (siblings.length === 0) {
+      // The same outcome as importing the entry just before it expired.
+      if (found !== undefined && found.values.length > 0) await bucket.delete(key, options);
+      this.#done.expired += 1;
+      return;
+    }
+    try {
+      await bucket.putSiblings(key, siblings, options);
+    } catch (error) {
+      if (!isClusterError(error, "PROTOCOL_UNSUPPORTED")) throw error;
+      // Separate puts get their coordinators' timestamps, which could change the lww winner.
+      const kept = settings?.resolver === "lww" ? siblings.slice(-1) : siblings;
+      await putSeparately(bucket, key, kept, options);
     }
   }
+}
+
+/** The values that a read at `now` would return, oldest first. */
+function liveSiblings(entry: EntryLine, bucket: BucketRecord | undefined, now: number): Sibling[] {
+  const byDefault = bucket === undefined || bucket.ttlMs === 0 ? undefined : now + bucket.ttlMs;
+  let live: Sibling[] = [];
+  for (const [i, value] of valuesOf(entry).entries()) {
+    const expiresAt = entry.expiries === undefined ? byDefault : (entry.expiries[i] ?? undefined);
+    if (expiresAt === undefined || expiresAt > now) live.push({ value, expiresAt });
+    // Under last-write-wins, an expired value still hides all older ones.
+    else if (bucket?.resolver === "lww") live = [];
+  }
+  return live;
+}
+
+/** For clusters with 0.1.0 nodes. Refuses an oversized set before writing any of it. */
+async function putSeparately(
+  bucket: Bucket,
+  key: string | Uint8Array,
+  siblings: readonly Sibling[],
+  options: PutOptions,
+): Promise<void> {
+  const bytes = bytesOf(siblings.map(({ value }) => value));
+  if (siblings.length > siblingsMax || bytes > siblingBytesMax) {
+    throw new ClusterError(
+      "TOO_MANY_SIBLINGS",
+      `${siblings.length} siblings of ${bytes} bytes exceed the limit of 0.1.0 nodes ` +
+        `(${siblingsMax} siblings, ${siblingBytesMax} bytes); upgrade every node and import again`,
+    );
+  }
+  // None of them supersedes another, because the context is older than all.
+  for (const { value, expiresAt = Number.POSITIVE_INFINITY } of siblings) {
+    await bucket.put(key, value, { ...options, ttlMs: Math.max(1, expiresAt - Date.now()) });
+  }
+}
+
+function valuesOf({ value, siblings = [] }: EntryLine): (string | Uint8Array)[] {
+  return [value, ...siblings];
+}
+
+function bytesOf(values: readonly (string | Uint8Array)[]): number {
+  return values.reduce((sum, value) => sum + Buffer.byteLength(value), 0);
+}
+
+/** The same error, with its subject in front of the message. */
+function about(subject: string, cause: unknown): unknown {
+  if (!isClusterError(cause)) return cause;
+  const { code, message, applied } = cause;
+  return new ClusterError(code, `${subject}: ${message}`, { applied, cause });
 }

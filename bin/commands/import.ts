@@ -3,17 +3,24 @@
  * which several are in flight, in the order of the file: of two lines with one key the later one
  * wins. What stands before a bad line, an interrupt or a failure is kept.
  */
+import type { Engine } from "../../native-free-engine/index.ts";
 import { formatOf } from "../arguments.ts";
 import { BatchWriter } from "../batch-writer.ts";
-import { encodingOf } from "../bytes.ts";
+import { describeKey, encodingOf, quote } from "../bytes.ts";
 import { writeDirectory } from "../directory.ts";
-import { type EntryLine, type Limits, lineParser } from "../entry-lines.ts";
+import {
+  type EntryLine,
+  type Limits,
+  lineParser,
+  type Problem,
+  type SettingsLine,
+} from "../entry-lines.ts";
 import { CommandError, exits, usage } from "../exit.ts";
 import { type Input, openInput } from "../files.ts";
 import { inUtf8 } from "../input-encoding.ts";
 import { type Invocation, isForCluster } from "../invocation.ts";
 import { linesOf } from "../line-reader.ts";
-import type { Output } from "../output.ts";
+import { type Output, warn } from "../output.ts";
 import { bar, createProgress } from "../progress.ts";
 import { count, duration, plural, rate, size } from "../units.ts";
 
@@ -24,6 +31,10 @@ interface Imported {
   lines: number;
   imported: number;
   skipped: number;
+  /** Imported entries whose values had all expired. Their keys end up absent. */
+  expired: number;
+  /** Entries from a node's directory that were written outside the bucket they name. */
+  redirected: number;
   bytes: number;
   interrupted: boolean;
 }
@@ -37,7 +48,15 @@ export async function importEntries(invocation: Invocation): Promise<number> {
   const form = { format: formatOf(options), encoding: encodingOf(options) };
   const limits = await limitsFor(invocation);
   const input = await openInput(args[0] ?? "-");
-  const progress: Imported = { lines: 0, imported: 0, skipped: 0, bytes: 0, interrupted: false };
+  const progress: Imported = {
+    lines: 0,
+    imported: 0,
+    skipped: 0,
+    expired: 0,
+    redirected: 0,
+    bytes: 0,
+    interrupted: false,
+  };
   invocation.onInterrupt(() => {
     progress.interrupted = true;
     input.stop();
@@ -62,6 +81,10 @@ export async function importEntries(invocation: Invocation): Promise<number> {
 
 /** Where entries go: a database in batches, or a cluster one by one. */
 interface Writer {
+  /** Set if all entries go to one key space: the name given to --bucket, or "" for --db. */
+  readonly onlyBucket: string | undefined;
+  checkBucketName?(name: string): Problem | undefined;
+  createBucket?(line: SettingsLine): Promise<Problem | undefined>;
   /** True when the caller is to wait for `settled` before it adds more. */
   add(entry: EntryLine): boolean;
   settled(): Promise<void>;
@@ -74,25 +97,65 @@ async function withWriter(
   use: (writer: Writer) => Promise<void>,
 ): Promise<void> {
   if (!isForCluster(invocation)) {
-    return writeDirectory(invocation, "create", (engine) => use(new BatchWriter(engine, progress)));
+    return writeDirectory(invocation, "create", (engine) => use(engineWriter(engine, progress)));
   }
-  const { bucketOf, quorumOf, withClient } = await import("../cluster/connection.ts");
+  const { quorumOf, withClient } = await import("../cluster/connection.ts");
   const { ClusterWriter } = await import("../cluster/writer.ts");
   const isBlind = invocation.options["blind"] === true;
-  const options = { isBlind, ...quorumOf(invocation) };
+  const { bucket } = invocation.options;
+  const onlyBucket = typeof bucket === "string" ? bucket : undefined;
+  const options = { isBlind, onlyBucket, ...quorumOf(invocation) };
   return withClient(
     invocation,
-    (client) => use(new ClusterWriter(bucketOf(client, invocation), progress, options)),
+    (client) => use(new ClusterWriter(client, progress, options)),
     "aware",
   );
+}
+
+function engineWriter(engine: Engine, progress: Imported): Writer {
+  const batches = new BatchWriter(engine, progress);
+  return {
+    onlyBucket: "",
+    add: (entry) => {
+      const expiresAtMs = entry.expiries?.[0] ?? undefined;
+      if (expiresAtMs === undefined) return batches.add(entry);
+      if (expiresAtMs <= Date.now()) progress.expired += 1;
+      return batches.add({ ...entry, expiresAtMs });
+    },
+    settled: () => batches.settled(),
+    finish: () => batches.finish(),
+  };
+}
+
+/** Refuses to merge buckets into one key space, where equal keys would overwrite each other. */
+function bucketProblem(
+  line: EntryLine | SettingsLine,
+  writer: Writer,
+  progress: Imported,
+): Problem | undefined {
+  const { bucket } = line;
+  const { onlyBucket } = writer;
+  if (bucket === undefined || bucket === onlyBucket) return undefined;
+  if (onlyBucket === undefined) return writer.checkBucketName?.(bucket);
+  if ("key" in line && line.isFromNode) {
+    // 0.1.0 exported such lines and imported them this way, so they only get a warning.
+    progress.redirected += 1;
+    return undefined;
+  }
+  const what = "key" in line ? describeKey(line.key, bucket) : `bucket ${quote(bucket)}`;
+  const why =
+    onlyBucket === ""
+      ? "an embedded database has no buckets; export one bucket at a time with --bucket"
+      : `--bucket is ${quote(onlyBucket)}; omit --bucket to restore every bucket`;
+  return { problem: `cannot import ${what}: ${why}` };
 }
 
 /** A cluster takes shorter keys and values than an embedded database, and no empty key. */
 async function limitsFor(invocation: Invocation): Promise<Limits> {
   if (isForCluster(invocation)) {
     const limits = await import("../../src/core/limits.ts");
-    const { keyBytesMax, valueBytesMax, siblingBytesMax } = limits;
-    return { keyBytesMin: 1, keyBytesMax, valueBytesMax, siblingBytesMax };
+    const { keyBytesMax, valueBytesMax, siblingSetBytesMax } = limits;
+    return { keyBytesMin: 1, keyBytesMax, valueBytesMax, siblingBytesMax: siblingSetBytesMax };
   }
   const { keyBytesMax, valueBytesMax } = await import("../../native-free-engine/index.ts");
   return { keyBytesMax, valueBytesMax };
@@ -124,10 +187,12 @@ async function copyLines(
         progress.lines += 1;
         const entry = typeof line === "string" ? job.parse(line) : line;
         if (entry === undefined) continue;
-        if ("problem" in entry) {
-          if (!job.skips) throw badLine(progress.lines, entry.problem);
-          noteSkipped(progress, entry.problem, output);
-        } else if (writer.add(entry)) await writer.settled();
+        let bad = "problem" in entry ? entry : bucketProblem(entry, writer, progress);
+        if (bad === undefined && "settings" in entry) bad = await writer.createBucket?.(entry);
+        if (bad !== undefined) {
+          if (!job.skips) throw badLine(progress.lines, bad.problem);
+          noteSkipped(progress, bad.problem, output);
+        } else if ("key" in entry && writer.add(entry)) await writer.settled();
       }
       shown.update(() => progressLine(progress, job.input.bytes, performance.now() - started));
       if (progress.interrupted) break;
@@ -176,13 +241,21 @@ function progressLine(progress: Imported, bytes: number | undefined, ms: number)
 }
 
 async function report(progress: Imported, ms: number, output: Output): Promise<void> {
-  const { interrupted, lines, imported, skipped, bytes } = progress;
+  const { interrupted, lines, imported, skipped, expired, redirected, bytes } = progress;
+  if (redirected > 0) {
+    const message =
+      `ignored the bucket name of ${plural(redirected, "entry", "entries")}, so equal keys ` +
+      "overwrote each other; import with -e and without --bucket to keep buckets apart";
+    warn(output, { code: "BUCKET_NAMES_OMITTED", message });
+  }
   if (output.json) {
-    await output.result({ imported, skipped, lines, bytes, ms: Math.round(ms), interrupted }, "");
+    const result = { imported, skipped, lines, bytes, ms: Math.round(ms), interrupted };
+    await output.result(expired === 0 ? result : { ...result, expired }, "");
     return;
   }
   const skips = skipped === 0 ? "" : `, skipped ${plural(skipped, "line")}`;
-  const what = `${plural(imported, "entry", "entries")}${skips}`;
+  const expiries = expired === 0 ? "" : ` (${count(expired)} already expired)`;
+  const what = `${plural(imported, "entry", "entries")}${expiries}${skips}`;
   const pace = `${duration(ms)}, ${rate(imported, ms)}`;
   output.note(`${interrupted ? "interrupted: kept" : "imported"} ${what} in ${pace}`);
 }

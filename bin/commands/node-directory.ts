@@ -4,11 +4,11 @@
  */
 import type { Engine } from "../../native-free-engine/index.ts";
 import { NodeDirectory, type UserEntry } from "../../src/store/node-directory.ts";
-import { formatOf, keyOf, limitOf } from "../arguments.ts";
+import { keyOf, limitOf } from "../arguments.ts";
 import { decodeArgument, encodingOf, show } from "../bytes.ts";
 import { entryLine } from "../cluster/entry-line.ts";
-import { formatEntry } from "../entry-lines.ts";
 import { CommandError, exits, usage } from "../exit.ts";
+import { ExportFormatter, jsonLine, settingsLine } from "../export-formatter.ts";
 import type { Invocation } from "../invocation.ts";
 
 const chunkCharacters = 64 << 10;
@@ -68,24 +68,23 @@ async function scan(invocation: Invocation, directory: NodeDirectory): Promise<n
 
 /** Lines that are the same bytes wherever replicas agree. */
 async function exportEntries(invocation: Invocation, directory: NodeDirectory): Promise<number> {
-  const { options } = invocation;
-  const form = { format: formatOf(options), encoding: encodingOf(options) };
-  await printAll(invocation, directory, (entry) => {
-    if (form.format === "ndjson") return lineOf(entry, options);
-    if (entry.values.length === 1) return formatEntry(entry.key, entry.values[0], form);
-    throw new CommandError("CONFLICT", `TSV has no place for siblings of ${show(entry.key)}`, {
-      exit: exits.conflict,
-      hint: "use --format ndjson",
-    });
-  });
+  const { options, output } = invocation;
+  const formatter = new ExportFormatter(invocation);
+  if (options["allBuckets"] === true) {
+    await output.write(directory.buckets.map(settingsLine).join(""));
+  }
+  await printAll(invocation, directory, (entry) => formatter.line(withSiblings(entry)));
+  formatter.warnOfLosses();
   return exits.ok;
 }
 
-/** Members of a named bucket say so; `import` reads a key with one value back. */
-function lineOf({ bucket, key, values, versions }: UserEntry, options: Options): string {
-  const line = entryLine(key, values, encodingOf(options)).replace(/\}\n$/, "");
-  const named = bucket === "" ? "" : `,"bucket":${JSON.stringify(bucket)}`;
-  return `${line}${named},"versions":${JSON.stringify(versions)}}\n`;
+function lineOf(entry: UserEntry, options: Options): string {
+  return jsonLine(withSiblings(entry), encodingOf(options));
+}
+
+function withSiblings({ bucket, key, values, expiries, versions }: UserEntry) {
+  const siblings = values.map((value, i) => ({ value, expiresAt: expiries[i] }));
+  return { bucket, key, siblings, versions };
 }
 
 type Options = Invocation["options"];

@@ -1,10 +1,11 @@
 /** scan and export: entries in the order of their keys' bytes. */
 import type { Engine, ScanOptions } from "../../native-free-engine/index.ts";
-import { formatOf, limitOf } from "../arguments.ts";
+import { limitOf } from "../arguments.ts";
 import { decodeArgument, type Encoding, encode, encodingOf, show } from "../bytes.ts";
 import { readDirectory } from "../directory.ts";
 import { formatEntry } from "../entry-lines.ts";
 import { exits, usage } from "../exit.ts";
+import { ExportFormatter } from "../export-formatter.ts";
 import { type Invocation, isForCluster } from "../invocation.ts";
 import { createProgress } from "../progress.ts";
 import { plural, rate } from "../units.ts";
@@ -32,24 +33,25 @@ export async function scan(invocation: Invocation): Promise<number> {
 /** What `import` reads back, to the byte. */
 export async function exportEntries(invocation: Invocation): Promise<number> {
   if (isForCluster(invocation)) {
-    return (await import("../cluster/scan.ts")).exportEntries(invocation);
+    return (await import("../cluster/export.ts")).exportEntries(invocation);
   }
   const { options, output } = invocation;
-  const form = { format: formatOf(options), encoding: encodingOf(options) };
-  const range = rangeOf(options);
+  const formatter = new ExportFormatter(invocation);
+  const range = { ...rangeOf(options), expiries: true };
   return readDirectory(invocation, "export", async (engine) => {
     const started = performance.now();
     const progress = createProgress(output);
     let done = 0;
-    await printAll(engine, invocation, range, (key, value) => {
+    await printAll(engine, invocation, range, (key, value, expiresAt) => {
       done += 1;
       if (done % pairsAtOnce === 0 && !output.isTerminal) {
         const ms = performance.now() - started;
         progress.update(() => `exported ${plural(done, "entry", "entries")}, ${rate(done, ms)}`);
       }
-      return formatEntry(key, value, form);
+      return formatter.line({ key, siblings: [{ value, expiresAt }] });
     });
     progress.finish();
+    formatter.warnOfLosses();
     return exits.ok;
   });
 }
@@ -91,11 +93,11 @@ async function printAll(
   engine: Engine,
   { output }: Invocation,
   options: ScanOptions,
-  format: (key: Uint8Array, value: Uint8Array) => string,
+  format: (key: Uint8Array, value: Uint8Array, expiresAt: number | undefined) => string,
 ): Promise<number> {
   let text = "";
-  for await (const [key, value] of engine.scan(options)) {
-    text += format(key, value);
+  for await (const pair of engine.scan(options)) {
+    text += format(pair[0], pair[1], pair.expiresAtMs);
     if (text.length < chunkCharacters) continue;
     await output.write(text);
     text = "";

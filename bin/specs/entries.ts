@@ -105,10 +105,13 @@ export const entryCommands: readonly CommandSpec[] = [
   {
     name: "export",
     summary: "write entries so that import reads them back; in key order with --db",
-    options: [format, ...range, ...order, bucket, timeout, ...encodings],
+    options: [
+      ["--all-buckets", "include every bucket and its settings"],
+      ...[format, ...range, ...order, bucket, timeout, ...encodings],
+    ],
     examples: [
       "kvctl --db data export > backup.ndjson",
-      "kvctl -e localhost:7400 export > backup.ndjson",
+      "kvctl -e localhost:7400 export --all-buckets > backup.ndjson",
       "kvctl --db data export --format tsv --prefix user:",
     ],
     load: async () => (await import("../commands/scan.ts")).exportEntries,

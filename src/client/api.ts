@@ -143,6 +143,30 @@ export interface ScanOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+export interface ExportOptions extends ScanOptions {
+  /** The named bucket to read. Absent: the default bucket. */
+  readonly bucket?: string | undefined;
+  /** Read every bucket in one pass, including those never created. Excludes `bucket`. */
+  readonly allBuckets?: boolean | undefined;
+}
+
+export interface ExportedEntry {
+  /** "" is the default bucket. */
+  readonly bucket: string;
+  readonly key: Uint8Array;
+  /** Oldest first, as `putSiblings` takes them. No resolver is applied. */
+  readonly siblings: readonly ExportedSibling[];
+}
+
+export interface ExportedSibling {
+  readonly value: Uint8Array;
+  /** Unix milliseconds; undefined if the value never expires. */
+  readonly expiresAt: number | undefined;
+  /** Write time and actor, as in `Found.written`. */
+  readonly time: number;
+  readonly actor: string;
+}
+
 /** The verbs, on the keys of one bucket. */
 export interface Bucket {
   get(key: BytesInput, options?: GetOptions): Promise<Found>;
@@ -212,6 +236,16 @@ export interface Client extends Bucket, AsyncDisposable {
   setBucket(name: string, properties: BucketProperties, options?: CallOptions): Promise<void>;
   /** Every bucket that was created, by name. */
   buckets(options?: CallOptions): Promise<readonly BucketRecord[]>;
+  /**
+   * Like `scan`, but yields every sibling with its expiry time. `allBuckets` fails with FORBIDDEN
+   * for a token limited to prefixes, and with PROTOCOL_UNSUPPORTED if the coordinator runs 0.1.0.
+   */
+  exportEntries(options?: ExportOptions): AsyncIterable<ExportedEntry>;
+  /**
+   * Sorted names of the buckets that hold a value, created or not; "" is the default bucket.
+   * Scans all data, and fails like `exportEntries` with `allBuckets`.
+   */
+  bucketsWithData(options?: Omit<ScanOptions, "limit">): Promise<string[]>;
   /**
    * The same verbs, where each read shows at least what this session has read and written of the
    * key before, or fails with SESSION_NOT_SATISFIED. A token continues a session elsewhere. It

@@ -137,7 +137,7 @@ export function commandOf({ request: { command }, tries }: Call, leftMs: number)
 }
 
 export function mayChange({ request: { command } }: Call): boolean {
-  return command.kind === "put" || command.kind === "admin";
+  return command.kind === "put" || (command.kind === "admin" && command.name !== "scan-buckets");
 }
 
 export function lostOf(call: Call, message: string): Failed {

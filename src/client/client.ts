@@ -14,6 +14,8 @@ import type {
   Client,
   ConnectOptions,
   DeleteOptions,
+  ExportedEntry,
+  ExportOptions,
   Found,
   GetOptions,
   NamedBucket,
@@ -38,6 +40,7 @@ import {
   timeoutFrom,
 } from "./input.ts";
 import { Pool } from "./pool.ts";
+import { bucketsWithData, exportEntries } from "./scan.ts";
 import { Turns } from "./turns.ts";
 
 /**
@@ -190,6 +193,14 @@ class ClusterClient implements Client {
   async buckets(options?: CallOptions): Promise<readonly BucketRecord[]> {
     const answer = await this.admin("bucket-list", {}, options);
     return (answer as { readonly buckets: readonly BucketRecord[] }).buckets;
+  }
+
+  exportEntries(options: ExportOptions = {}): AsyncIterable<ExportedEntry> {
+    return exportEntries(this.#parts, options);
+  }
+
+  bucketsWithData(options: Omit<ScanOptions, "limit"> = {}): Promise<string[]> {
+    return bucketsWithData(this.#parts, options);
   }
 
   session(token?: string): Session {

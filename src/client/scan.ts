@@ -1,12 +1,22 @@
 /** A scan of all data: partition after partition, in pages, each read from r replicas. */
+
+import { oldestFirst } from "../core/clock/last-write.ts";
 import { type Key, partitionOf } from "../core/key.ts";
 import { partitionsDefault } from "../core/limits.ts";
-import type { Result } from "../core/message.ts";
+import type { Command, Entry, Result } from "../core/message.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
-import type { Found, ScanOptions } from "./api.ts";
+import { ClusterError, isClusterError } from "../errors.ts";
+import type { ExportedEntry, ExportOptions, Found, ScanOptions } from "./api.ts";
 import type { Calls } from "./calls.ts";
 import { foundIn, resolvedAs, unexpected } from "./found.ts";
-import { checkOptions, limitFrom, prefixFrom, signalFrom, timeoutFrom } from "./input.ts";
+import {
+  checkBucket,
+  checkOptions,
+  limitFrom,
+  prefixFrom,
+  signalFrom,
+  timeoutFrom,
+} from "./input.ts";
 import { resolverOf } from "./resolve/bucket-resolver.ts";
 
 const pageKeys = 500;
@@ -21,7 +31,10 @@ export interface ScanParts {
 }
 
 interface Scan {
-  readonly bucket: string;
+  /** Undefined: all buckets. */
+  readonly bucket: string | undefined;
+  /** Of all buckets: return one entry per bucket and page, without values. */
+  readonly namesOnly?: true;
   readonly prefix: Uint8Array;
   readonly limit: number;
   readonly timeoutMs: number;
@@ -34,14 +47,74 @@ export function scanAll(
   bucket: string,
   options: ScanOptions,
 ): AsyncGenerator<[key: Uint8Array, found: Found]> {
+  return pages(parts, scanOf(parts, bucket, options), ({ key, versions }) => [
+    key.bytes,
+    resolvedAs(foundIn(versions), resolverOf(parts.ring(), bucket)),
+  ]);
+}
+
+export function exportEntries(
+  parts: ScanParts,
+  { bucket, allBuckets, ...options }: ExportOptions,
+): AsyncGenerator<ExportedEntry> {
+  if (bucket !== undefined) {
+    checkBucket(bucket);
+    if (allBuckets)
+      throw new ClusterError("INVALID_ARGUMENT", "set bucket or allBuckets, not both");
+  }
+  const scan = scanOf(parts, allBuckets ? undefined : (bucket ?? ""), options);
+  return pages(parts, scan, ({ key, versions }) => ({
+    bucket: key.bucket,
+    key: key.bytes,
+    siblings: oldestFirst(versions.siblings).map(({ value, expiresAt, time, dot }) => ({
+      value,
+      expiresAt: expiresAt === 0 ? undefined : expiresAt,
+      time,
+      actor: dot.actor,
+    })),
+  }));
+}
+
+export async function bucketsWithData(parts: ScanParts, options: ScanOptions): Promise<string[]> {
+  const scan: Scan = { ...scanOf(parts, undefined, options), namesOnly: true };
+  const names = new Set<string>();
+  for await (const name of pages(parts, scan, ({ key }) => key.bucket)) names.add(name);
+  return [...names].sort();
+}
+
+function scanOf(parts: ScanParts, bucket: string | undefined, options: ScanOptions): Scan {
   checkOptions("scan", options);
-  return pages(parts, {
+  return {
     bucket,
     prefix: prefixFrom(options.prefix),
     limit: limitFrom(options.limit),
     timeoutMs: timeoutFrom(options.timeoutMs, parts.timeoutMs),
     signal: signalFrom(options.signal),
-  });
+  };
+}
+
+function commandOf(scan: Scan, partition: number, after: Key | undefined, limit: number): Command {
+  const { bucket, prefix, namesOnly } = scan;
+  if (bucket !== undefined) {
+    return { kind: "scan", partition, after, limit, bucket, prefix, deadlineMs: 0 };
+  }
+  const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
+  const cursor = after && { bucket: after.bucket, key: hex(after.bytes) };
+  const args = { partition, after: cursor, limit, prefix: hex(prefix), namesOnly };
+  return { kind: "admin", name: "scan-buckets", arguments: JSON.stringify(args), deadlineMs: 0 };
+}
+
+/** A 0.1.0 node reports an unknown admin command as INVALID_ARGUMENT. */
+function rethrowPageError(cause: unknown): never {
+  if (
+    !isClusterError(cause, "INVALID_ARGUMENT") ||
+    !cause.message.includes("there is no command")
+  ) {
+    throw cause;
+  }
+  const message =
+    "a node is too old to scan all buckets; upgrade it or connect to an upgraded node";
+  throw new ClusterError("PROTOCOL_UNSUPPORTED", message, { cause });
 }
 
 /**
@@ -49,10 +122,12 @@ export function scanAll(
  * room. Where partitions are short it is the way there that takes long: a whole scan of 600 keys
  * then takes a quarter of the time.
  */
-async function* pages(
+async function* pages<T>(
   { calls, ring }: ScanParts,
-  { bucket, prefix, limit, timeoutMs, signal }: Scan,
-): AsyncGenerator<[key: Uint8Array, found: Found]> {
+  scan: Scan,
+  convert: (entry: Entry) => T,
+): AsyncGenerator<T> {
+  const { limit, timeoutMs, signal } = scan;
   const partitions = ring()?.owners.length ?? partitionsDefault;
   // One that is to end early asks for nothing that it may not need.
   const aheadMax = limit === Number.POSITIVE_INFINITY ? partitionsAhead : 1;
@@ -61,14 +136,16 @@ async function* pages(
   let asked = 0;
   const ask = async (partition: number, after: Key | undefined): Promise<Page> => {
     const limit = Math.min(left, pageKeys);
-    const { result } = await calls.run({
-      command: { kind: "scan", partition, after, limit, bucket, prefix, deadlineMs: 0 },
-      place: { high: partition * (0x100000000 / partitions) },
-      token: undefined,
-      preferred: 0,
-      timeoutMs,
-      signal,
-    });
+    const { result } = await calls
+      .run({
+        command: commandOf(scan, partition, after, limit),
+        place: { high: partition * (0x100000000 / partitions) },
+        token: undefined,
+        preferred: 0,
+        timeoutMs,
+        signal,
+      })
+      .catch(rethrowPageError);
     if (result.kind !== "page") throw unexpected(result);
     return result;
   };
@@ -82,8 +159,8 @@ async function* pages(
     }
     let page = await ahead.shift();
     while (page !== undefined) {
-      for (const { key, versions } of page.entries) {
-        yield [key.bytes, resolvedAs(foundIn(versions), resolverOf(ring(), bucket))];
+      for (const entry of page.entries) {
+        yield convert(entry);
         left -= 1;
         if (left === 0) return;
       }

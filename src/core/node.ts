@@ -143,6 +143,7 @@ export class Node implements Out {
       expectForced: (generation) => this.#epochs.expectForced(generation),
       transfers: () => this.#relocation.report(),
       cleanup: () => this.#cleanup.report(),
+      scan: (now, command, answer) => this.#coordinator.request(now, command, answer),
       repair: (_now, done) => this.#exchanges.exchangeNow(done),
       ...whole,
     });

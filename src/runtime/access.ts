@@ -52,6 +52,10 @@ export function refusalOfCommand(principal: Principal, command: Command): Failed
       }
       // Its answer holds the keys of contexts: they are for nodes, whoever the client is.
       if (command.name === "join") return forbidden("only a node that proves to be one may join");
+      if (command.name === "scan-buckets") {
+        if (principal.scopes === undefined) return undefined;
+        return forbidden(`${name} is limited to key prefixes and may not scan all buckets`);
+      }
       if (role === "admin" || forEverybody.has(command.name)) return undefined;
       return forbidden(`${name} has the role ${role}, and ${command.name} is for admin`);
     }

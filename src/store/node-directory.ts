@@ -4,11 +4,16 @@
  * operations it remembers) is not shown, so replicas that agree look the same to the byte.
  */
 import type { Engine } from "../../native-free-engine/index.ts";
+import { oldestFirst } from "../core/clock/last-write.ts";
 import type { Versions } from "../core/clock/versions.ts";
 import { type Key, keyOf } from "../core/key.ts";
+import { withoutHidden } from "../core/quorum/visible.ts";
+import { bucketIn } from "../core/ring/buckets.ts";
+import type { BucketRecord } from "../core/ring/ring-state.ts";
+import { decodeRing } from "../core/wire/ring.ts";
 import { ClusterError } from "../errors.ts";
 import { ActorTable } from "./actor-table.ts";
-import { copyKey, keyIn, kindData, own, rangeOfKind } from "./keyspace.ts";
+import { copyKey, keyIn, kindData, metaKey, own, rangeOfKind } from "./keyspace.ts";
 import { decodeRecord } from "./record.ts";
 import { formatOf, refusalOf } from "./store-format.ts";
 
@@ -16,8 +21,10 @@ import { formatOf, refusalOf } from "./store-format.ts";
 export interface UserEntry {
   readonly bucket: string;
   readonly key: Uint8Array;
-  /** Siblings, in the order of their dots. */
+  /** Siblings, in the order of their dots; oldest first in a last-write-wins bucket. */
   readonly values: readonly Uint8Array[];
+  /** Expiry time of each value in Unix milliseconds; undefined for never. */
+  readonly expiries: readonly (number | undefined)[];
   /**
    * Causal past and present in one line: the vector, the dots beyond it, the dots of the values;
    * `actor:counter,…` each, with a semicolon between them.
@@ -28,6 +35,8 @@ export interface UserEntry {
 const pairsAtOnce = 500;
 
 export class NodeDirectory {
+  /** Bucket settings from the last ring that the node saved. */
+  readonly buckets: readonly BucketRecord[];
   readonly #engine: Engine;
   readonly #actors: ActorTable;
   readonly #now: number;
@@ -36,10 +45,19 @@ export class NodeDirectory {
   static async open(engine: Engine, now: number): Promise<NodeDirectory> {
     const format = await formatOf(engine);
     if (format.kind === "other-version") throw refusalOf(format.version);
-    return new NodeDirectory(engine, await ActorTable.load(engine), now);
+    const saved = await engine.get(metaKey("ring"));
+    const buckets = saved === undefined ? [] : decodeRing(saved)?.buckets;
+    if (buckets === undefined) throw damage("a ring that cannot be decoded");
+    return new NodeDirectory(engine, await ActorTable.load(engine), now, buckets);
   }
 
-  private constructor(engine: Engine, actors: ActorTable, now: number) {
+  private constructor(
+    engine: Engine,
+    actors: ActorTable,
+    now: number,
+    buckets: readonly BucketRecord[],
+  ) {
+    this.buckets = buckets;
     this.#engine = engine;
     this.#actors = actors;
     this.#now = now;
@@ -73,12 +91,13 @@ export class NodeDirectory {
   #entryOf({ bucket, bytes }: Key, record: Uint8Array): UserEntry {
     const decoded = decodeRecord(record, this.#actors);
     if (decoded.kind === "invalid") throw damage(decoded.why);
-    const { versions } = decoded;
-    const present = versions.siblings.filter(
-      ({ expiresAt }) => expiresAt === 0 || expiresAt > this.#now,
-    );
+    const resolver = bucketIn(this, bucket)?.resolver ?? "siblings";
+    let { versions } = decoded;
+    if (resolver === "lww") versions = { ...versions, siblings: oldestFirst(versions.siblings) };
+    const present = withoutHidden(versions, { now: this.#now, resolver }).siblings;
+    const expiries = present.map(({ expiresAt }) => (expiresAt === 0 ? undefined : expiresAt));
     const values = present.map(({ value }) => value);
-    return { bucket, key: bytes, values, versions: lineOf(versions) };
+    return { bucket, key: bytes, values, expiries, versions: lineOf(versions) };
   }
 }
 

@@ -42,7 +42,7 @@ describe("an entry as a line", () => {
         const line = formatEntry(key, value, form);
         const parsed = lineParser(form, limits)(line.slice(0, -1));
         expect(parsed, `${line} (seed ${seed})`).toMatchObject({ type: "put" });
-        if (!parsed || "problem" in parsed) continue;
+        if (!parsed || !("key" in parsed)) continue;
         expect([bytesOf(parsed.key), bytesOf(parsed.value)]).toEqual([
           bytesOf(key),
           bytesOf(value),
@@ -63,7 +63,7 @@ describe("an entry as a line", () => {
         continue;
       }
       const parsed = tsv(line.slice(0, -1));
-      if (!parsed || "problem" in parsed) throw new Error(`${line} (seed ${seed})`);
+      if (!parsed || !("key" in parsed)) throw new Error(`${line} (seed ${seed})`);
       expect([bytesOf(parsed.key), bytesOf(parsed.value)]).toEqual([bytesOf(key), bytesOf(value)]);
     }
     expect(refused).toBeGreaterThan(10);

@@ -54,7 +54,7 @@ function drawLines(): Draw {
     const line = mutateText(random, lineSamples[format]);
     return textTrial(line, () => {
       const entry = lineParser({ format, encoding }, limits)(line);
-      if (entry === undefined) return false;
+      if (entry === undefined || "settings" in entry) return false;
       if ("problem" in entry) {
         if (entry.problem === "") throw new Error("no reason is given");
         return false;
@@ -65,7 +65,7 @@ function drawLines(): Draw {
       // What was taken can be written as a line that says the same.
       const written = formatEntry(key, value, plain);
       const again = lineParser(plain, limits)(written.slice(0, -1));
-      if (again === undefined || "problem" in again) throw new Error(`written as ${written}`);
+      if (again === undefined || !("key" in again)) throw new Error(`written as ${written}`);
       expectSame(Buffer.from(again.key), key);
       expectSame(Buffer.from(again.value), value);
       return true;

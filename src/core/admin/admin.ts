@@ -8,6 +8,7 @@ import type { Out } from "../event.ts";
 import { failed } from "../failure.ts";
 import type { Millis, NodeId } from "../ids.ts";
 import type { Command, Failed, Result, SurveyMessage } from "../message.ts";
+import type { ScanCommand } from "../quorum/scan.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import type { TransferReport } from "../transfer/transfers.ts";
 import type { StandingView } from "../views.ts";
@@ -29,6 +30,7 @@ import {
 import { type Answer, type Given, type MembershipParts, membershipCommands } from "./membership.ts";
 import { ProtocolUpgrade } from "./protocol-upgrade.ts";
 import { answerQuestion, keyFromHex, timeLeftIn, timeLeftOf } from "./report.ts";
+import { scanBuckets } from "./scan-buckets.ts";
 import { statusOf } from "./status.ts";
 import { Surveys } from "./survey.ts";
 
@@ -58,6 +60,7 @@ export interface AdminParts extends Omit<MembershipParts, "reports" | "announce"
   expectForced(generation: number): void;
   transfers(): readonly TransferReport[];
   cleanup(): CleanupReport;
+  scan(now: Millis, command: ScanCommand, answer: Answer): void;
   /** Compares every partition that this node holds with its other holders, now. */
   repair(now: Millis, done: (outcome: Repaired) => void): void;
 }
@@ -102,6 +105,8 @@ export class Admin {
       sizes: (now, command, _given, answer) => this.#tellSizes(now, command, answer),
       transfers: (now, command, _given, answer) => this.#transfers(now, command, answer),
       cleanup: (now, command, _given, answer) => this.#cleanup(now, command, answer),
+      "scan-buckets": (now, { deadlineMs }, given, answer) =>
+        scanBuckets(given, deadlineMs, (command, done) => parts.scan(now, command, done), answer),
       ...membershipCommands(membership),
       ...bucketCommands({
         ...membership,

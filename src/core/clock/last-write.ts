@@ -24,6 +24,11 @@ export function isLaterSibling(a: Sibling, b: Sibling): boolean {
   return isLater(writeOf(a), writeOf(b));
 }
 
+/** Sorted so that the last-write-wins winner comes last. */
+export function oldestFirst(siblings: readonly Sibling[]): Sibling[] {
+  return [...siblings].sort((a, b) => Number(isLaterSibling(a, b)) - Number(isLaterSibling(b, a)));
+}
+
 /**
  * From then on a sibling hides nothing: it has expired, and so have all that are older. 0 means
  * never. Whether the older are hidden is for the bucket to say, and may change; so it is kept in

@@ -14,6 +14,8 @@ export interface PageWish extends Seen {
   readonly bucket: string;
   readonly prefix: Uint8Array;
   readonly limit: number;
+  /** If set, the page covers all buckets, and this replaces `bucket` and `resolver`. */
+  readonly resolverOf?: ((bucket: string) => Seen["resolver"]) | undefined;
 }
 
 export interface Page {
@@ -43,7 +45,8 @@ export function pageOf(lists: readonly Listed[], wish: PageWish): Page {
       versions = merge(versions, twin.versions);
     }
     last = first.key;
-    const visible = withoutHidden(versions, wish);
+    const resolver = wish.resolverOf?.(first.key.bucket) ?? wish.resolver;
+    const visible = withoutHidden(versions, { now: wish.now, resolver });
     if (visible.siblings.length > 0 && isWanted(first.key, wish)) {
       shown.push({ key: first.key, versions: visible });
     }
@@ -63,6 +66,7 @@ function reachOf(lists: readonly Listed[]): Key | undefined {
 }
 
 function isWanted({ bucket, bytes }: Key, wish: PageWish): boolean {
-  if (bucket !== wish.bucket || bytes.length < wish.prefix.length) return false;
+  if (wish.resolverOf === undefined && bucket !== wish.bucket) return false;
+  if (bytes.length < wish.prefix.length) return false;
   return wish.prefix.every((byte, at) => bytes[at] === byte);
 }

@@ -10,7 +10,11 @@ import { pageOf } from "./page.ts";
 import type { Answer, Flight, FlightParts } from "./parts.ts";
 import { readersOf } from "./placement.ts";
 
-export type ScanCommand = Command & { readonly kind: "scan" };
+export type ScanCommand = Command & {
+  readonly kind: "scan";
+  /** Ignore `bucket` and return keys of all buckets. Set by `scan-buckets`; never on the wire. */
+  readonly allBuckets?: true;
+};
 type ListReply = ReplicaMessage & { readonly kind: "list-reply" };
 
 /** Keys of one page at most; its bytes are bounded by the replicas. */
@@ -48,11 +52,11 @@ export class Scan implements Flight {
 
   start(now: Millis): Millis {
     const { liveness } = this.#parts;
-    const { bucket, partition, deadlineMs } = this.#command;
+    const { partition, deadlineMs } = this.#command;
     const ring = this.#parts.ring();
     this.#startedAt = now;
     this.#owners = readersOf({ ring, partition, liveness, strict: true }).nodes;
-    this.#need = Math.min(defaultsOf(this.#parts, bucket).r, ring.near(partition).length);
+    this.#need = Math.min(this.#readQuorum(), ring.near(partition).length);
     if (this.#owners.length < this.#need) this.#giveUp("QUORUM_UNAVAILABLE", "can be reached");
     while (!this.isOver && this.#next < this.#need) this.#askNext(now);
     return now + Math.min(lookMs, deadlineMs);
@@ -88,13 +92,24 @@ export class Scan implements Flight {
 
   hurry(_now: Millis): void {}
 
+  /** A scan of all buckets uses the largest r, so it sees writes to buckets with a low w. */
+  #readQuorum(): number {
+    const { r } = defaultsOf(this.#parts, this.#command.bucket);
+    if (!this.#command.allBuckets) return r;
+    return Math.max(r, ...this.#parts.ring().state.buckets.map((bucket) => bucket.r));
+  }
+
   #settle(now: Millis): void {
     if (this.isOver) return;
     const counted = this.#asked.filter(({ reply }) => counts(reply)).length;
     if (counted >= this.#need) {
       const lists = this.#asked.flatMap(({ reply }) => (isUsable(reply) ? [reply] : []));
       const { resolver } = defaultsOf(this.#parts, this.#command.bucket);
-      this.#reply({ kind: "page", ...pageOf(lists, { ...this.#command, now, resolver }) });
+      const resolverOf = this.#command.allBuckets
+        ? (bucket: string) => defaultsOf(this.#parts, bucket).resolver
+        : undefined;
+      const page = pageOf(lists, { ...this.#command, now, resolver, resolverOf });
+      this.#reply({ kind: "page", ...page });
       return;
     }
     let expected = this.#asked.filter((lister) => isExpected(lister)).length;

@@ -1,0 +1,92 @@
+/** export of a cluster: one bucket, or all buckets with their settings. Not a snapshot. */
+import type { Client, ExportedSibling } from "../../src/client/api.ts";
+import { resolvers } from "../../src/client/resolve/resolver.ts";
+import { valueBytesMax } from "../../src/core/limits.ts";
+import { isClusterError } from "../../src/errors.ts";
+import type { BucketRecord } from "../../src/index.ts";
+import { quote } from "../bytes.ts";
+import { exits } from "../exit.ts";
+import { ExportFormatter, settingsLine } from "../export-formatter.ts";
+import type { Invocation } from "../invocation.ts";
+import { warn } from "../output.ts";
+import { createProgress } from "../progress.ts";
+import { plural, rate } from "../units.ts";
+import { timeoutOf, withClient } from "./connection.ts";
+import { printLines, scanOptionsOf } from "./scan.ts";
+
+export async function exportEntries(invocation: Invocation): Promise<number> {
+  const { options, output } = invocation;
+  const formatter = new ExportFormatter(invocation);
+  const range = scanOptionsOf(invocation);
+  const allBuckets = options["allBuckets"] === true;
+  const bucket = typeof options["bucket"] === "string" ? options["bucket"] : undefined;
+  const run = async (client: Client): Promise<void> => {
+    const created = await client.buckets({ timeoutMs: timeoutOf(invocation) });
+    const settings = created.find(({ name }) => name === bucket);
+    const started = performance.now();
+    const progress = createProgress(output);
+    let done = 0;
+    if (allBuckets) await output.write(created.map(settingsLine).join(""));
+    await printLines(output, client.exportEntries({ ...range, bucket, allBuckets }), (entry) => {
+      done += 1;
+      progress.update(() => {
+        const pace = rate(done, performance.now() - started);
+        return `exported ${plural(done, "entry", "entries")}, ${pace}`;
+      });
+      if (allBuckets) return formatter.line(entry);
+      const siblings = resolved(entry.siblings, settings, formatter.isTsv);
+      return formatter.line({ key: entry.key, siblings, hasBucketTtl: (settings?.ttlMs ?? 0) > 0 });
+    }).finally(() => progress.finish());
+    if (output.isClosed) return;
+    formatter.warnOfLosses();
+    if (!allBuckets) await warnOfOmittedBuckets(invocation, client, created, bucket ?? "");
+  };
+  // With "any" the named nodes coordinate, so one upgraded node is enough for --all-buckets.
+  await withClient(invocation, run, allBuckets ? "any" : "aware");
+  return exits.ok;
+}
+
+/**
+ * An export of one bucket has no settings, so it applies the bucket's resolver. Siblings stay
+ * separate if merging would lose an expiry time or produce a value too large to import.
+ */
+function resolved(
+  siblings: readonly ExportedSibling[],
+  settings: BucketRecord | undefined,
+  isTsv: boolean,
+): readonly Pick<ExportedSibling, "value" | "expiresAt">[] {
+  const resolver = settings?.resolver ?? "siblings";
+  if (resolver === "siblings" || siblings.length < 2) return siblings;
+  if (resolver === "lww") return siblings.slice(-1);
+  const expiresAt = siblings.find((sibling) => sibling.expiresAt !== undefined)?.expiresAt;
+  if (!isTsv && siblings.some((sibling) => sibling.expiresAt !== expiresAt)) return siblings;
+  const value = resolvers[resolver](siblings);
+  return value === undefined || value.length > valueBytesMax ? siblings : [{ value, expiresAt }];
+}
+
+async function warnOfOmittedBuckets(
+  invocation: Invocation,
+  client: Client,
+  created: readonly BucketRecord[],
+  exported: string,
+): Promise<void> {
+  const { options, output } = invocation;
+  const names = new Set(created.map(({ name }) => name));
+  try {
+    // Finding buckets that were never created takes a full scan, which --limit asks to avoid.
+    if (options["limit"] === undefined) {
+      const found = await client.bucketsWithData({ timeoutMs: timeoutOf(invocation) });
+      for (const name of found) names.add(name);
+    }
+  } catch (error) {
+    if (!isClusterError(error)) throw error;
+    const message = `other buckets may hold data that was not exported: ${error.message}`;
+    warn(output, { code: "BUCKETS_NOT_LISTED", message });
+  }
+  names.delete(exported);
+  if (names.size === 0) return;
+  const buckets = [...names].sort();
+  const list = buckets.map((name) => (name === "" ? "the default bucket" : quote(name))).join(", ");
+  const message = `buckets not exported: ${list}; use --all-buckets for a full backup`;
+  warn(output, { code: "BUCKETS_OMITTED", message, buckets });
+}

@@ -1,0 +1,58 @@
+/**
+ * The `scan-buckets` command: one page of a partition across all buckets, including those that
+ * were never created. Replicas receive ordinary list requests, so only the coordinator has to
+ * support the command.
+ */
+import { noVersions } from "../clock/versions.ts";
+import { failed } from "../failure.ts";
+import type { Millis } from "../ids.ts";
+import type { Entry } from "../message.ts";
+import type { ScanCommand } from "../quorum/scan.ts";
+import { isBucket, isHexKey, isObject } from "./forms.ts";
+import type { Answer, Given } from "./membership.ts";
+import { keyFromHex } from "./report.ts";
+
+/** Runs the scan. With `namesOnly` the page has one entry per bucket and no values. */
+export function scanBuckets(
+  { partition, limit, after, prefix = "", namesOnly }: Given,
+  deadlineMs: Millis,
+  scan: (command: ScanCommand, answer: Answer) => void,
+  answer: Answer,
+): void {
+  if (
+    typeof partition !== "number" ||
+    typeof limit !== "number" ||
+    !(prefix === "" || isHexKey(prefix)) ||
+    !(after === undefined || isCursor(after))
+  ) {
+    const optional = "optionally prefix (hex) and after ({bucket, key in hex})";
+    answer(failed("INVALID_ARGUMENT", `scan-buckets takes partition, limit and ${optional}`));
+    return;
+  }
+  const command: ScanCommand = {
+    kind: "scan",
+    allBuckets: true,
+    bucket: "",
+    partition,
+    after: after === undefined ? undefined : keyFromHex(after.bucket, after.key),
+    prefix: keyFromHex("", prefix).bytes,
+    limit,
+    deadlineMs,
+  };
+  scan(command, (result) => {
+    if (result.kind !== "page" || namesOnly !== true) answer(result);
+    else answer({ ...result, entries: onePerBucket(result.entries) });
+  });
+}
+
+function isCursor(value: unknown): value is { readonly bucket: string; readonly key: string } {
+  return isObject(value) && isBucket(value["bucket"]) && isHexKey(value["key"]);
+}
+
+function onePerBucket(entries: readonly Entry[]): Entry[] {
+  const first = new Map<string, Entry>();
+  for (const { key } of entries) {
+    if (!first.has(key.bucket)) first.set(key.bucket, { key, versions: noVersions });
+  }
+  return [...first.values()];
+}
