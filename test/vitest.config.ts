@@ -10,6 +10,7 @@ import { BaseSequencer, type TestSpecification } from "vitest/node";
 
 /** Those that take longest begin first, so that none of them is left over at the end. */
 const longest = [
+  "compat/surface",
   ...["runtime/membership", "engine/damage/flips", "demo/cluster-demo", "nemesis/nemesis"],
   ...["sim/sim", "sim/sim-other-half", "fuzz/first-half", "fuzz/second-half"],
   ...["engine/kill", "cli/cluster", "sim/sameness", "engine/crash/crash-again"],

@@ -1,0 +1,242 @@
+/** The current build opens the data that write-fixtures.mjs wrote with the released commit. */
+import { chmodSync, cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import net from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import type { Bucket, Client, DescribedVersions, NodeConfig, Status } from "../../src/index.ts";
+import { Build, waitFor, waitForConvergence } from "./build.mjs";
+import { freePorts } from "./ports.mjs";
+
+const build = new Build();
+const everwrite = await build.import();
+const fixtures = join(import.meta.dirname, "fixtures");
+const binary = "\x00\xff\n\x80";
+
+// The fixtures were written just after midnight on 2020-01-01, with TTLs of one day.
+const beforeExpiry = "2020-01-01T23:00:00Z";
+const dates = [
+  { date: beforeExpiry, expired: false },
+  { date: "2020-01-02T01:00:00Z", expired: true },
+];
+
+// Cleanup runs in reverse order, so the mocks stay in place until every node has closed.
+beforeEach(() => {
+  onTestFinished(() => void vi.restoreAllMocks());
+});
+
+describe.each(dates)("on $date", ({ date, expired }) => {
+  test.each(["engine-closed", "engine-killed", "engine-checkpoint"])(
+    "%s has all its entries, also after a write and a compaction",
+    async (name) => {
+      setClock(date);
+      const directory = copyFixture(name);
+      expect(await everwrite.verifyEngine(directory)).toMatchObject({ ok: true, problems: [] });
+      await expectEngine(directory, engineContent(expired));
+      // Worker threads would not see the mocked clock.
+      const engine = await everwrite.openEngine(directory, { workers: false });
+      expect(engine.stats().recovery.entries).toBe(name === "engine-closed" ? 0 : 5);
+      await engine.put("none/2", "upgraded");
+      await engine.compact();
+      await engine.close();
+      await expectEngine(directory, { ...engineContent(expired), "none/2": "upgraded" });
+    },
+  );
+
+  test("node directories keep their buckets, siblings, tombstones, hints and TTLs", async () => {
+    setClock(date);
+    const start = await prepareCluster();
+    const { address } = await start(1);
+    await start(2);
+    const client = await connect(address);
+    await expect
+      .poll(() => client.admin("status"), { timeout: 120_000 })
+      .toMatchObject({ hintsPending: 2, nodes: [{ live: true }, { live: true }, { hints: 2 }] });
+    const { replicas } = (await client.admin("versions", {
+      bucket: "",
+      key: Buffer.from("hinted-delete").toString("hex"),
+    })) as { replicas: { versions: DescribedVersions }[] };
+    expect(replicas.map(({ versions }) => versions.isTombstone)).toEqual([true, true]);
+
+    await start(3);
+    await waitForConvergence(client);
+    const { "hinted-delete": _, ...kept } = clusterContent(expired);
+    await expectBucket(client, { ...kept, hinted: ["written while node 3 was down"] });
+    await expectNamedBuckets(client, expired);
+
+    // A session token and a context that the release issued are still valid.
+    const session = client.session(readFileSync(join(fixtures, "session.txt"), "utf8"));
+    expect(texts((await session.get("siblings")).values)).toEqual(["left", "right"]);
+    const context = everwrite.Context.parse(readFileSync(join(fixtures, "context.txt"), "utf8"));
+    await client.put("siblings", "merged", { context });
+    expect(texts((await client.get("siblings", { r: 3 })).values)).toEqual(["merged"]);
+  });
+});
+
+test("a cluster checkpoint restores at new addresses", async () => {
+  setClock(beforeExpiry);
+  const checkpoints = copyFixture("cluster-checkpoint");
+  const ports = await freePorts(3);
+  const addresses = new Map(ports.map((port, index) => [index + 1, `127.0.0.1:${port}`]));
+  for (const [id, listen] of addresses) {
+    const data = temporaryDirectory();
+    const checkpoint = join(checkpoints, `node-${id}`);
+    await everwrite.restoreNode({ checkpoint, data, whole: "restored", addresses });
+    await startNode({ data, listen });
+  }
+  const client = await connect([...addresses.values()].join());
+  // Without a repair, restored nodes converge only after their scheduled anti-entropy round.
+  await waitFor("the restored nodes to rebuild", async () => {
+    await client.admin("repair");
+    const { rebuilding, rootsAgree } = (await client.admin("status")) as Status;
+    return rebuilding === 0 && rootsAgree;
+  });
+  await expectBucket(client, clusterContent(false));
+  await expectNamedBuckets(client, false);
+});
+
+// Released exports carry no expiry times, so these tests run on the real clock.
+test.each([
+  ["engine.ndjson", []],
+  ["engine.tsv", ["--format", "tsv", "--hex"]],
+])("the export %s imports into an engine", async (name, flags) => {
+  const directory = temporaryDirectory();
+  await build.output(["--db", directory, "import", join(fixtures, "exports", name), ...flags]);
+  await expectEngine(directory, engineContent(false));
+});
+
+test("a cluster export imports with its siblings", async () => {
+  const { address } = await startNode({ data: temporaryDirectory(), listen: "127.0.0.1:0" });
+  await build.output(["-e", address, "import", join(fixtures, "exports/cluster.ndjson")]);
+  await expectBucket(await connect(address), clusterContent(false));
+});
+
+function engineContent(expired: boolean): Record<string, string> {
+  const content: Record<string, string> = { [binary]: binary, empty: "" };
+  for (const codec of ["none", "values", "deflate"]) {
+    // none/0 and none/1 were deleted.
+    for (let index = codec === "none" ? 2 : 0; index < 40; index++) {
+      content[`${codec}/${index}`] = `value ${index} of 40;`.repeat(8);
+    }
+  }
+  content["none/2"] = "overwritten";
+  return expired ? content : { ...content, "ttl/table": "one day", "ttl/wal": "one day" };
+}
+
+/** The default bucket before node 3 stopped. key/1 was deleted. */
+function clusterContent(expired: boolean): Record<string, string[]> {
+  const content: Record<string, string[]> = {
+    [binary]: [binary],
+    empty: [""],
+    siblings: ["left", "right"],
+    "hinted-delete": ["deleted while node 3 was down"],
+    "key/0": ["overwritten"],
+  };
+  for (let index = 2; index < 20; index++) content[`key/${index}`] = [`value ${index}`];
+  return expired ? content : { ...content, ttl: ["one day"] };
+}
+
+/** Checks point reads as well as a scan, because only they depend on filters and key hashes. */
+async function expectEngine(directory: string, expected: Record<string, string>): Promise<void> {
+  const engine = await everwrite.openEngine(directory, { readOnly: true });
+  try {
+    const scanned: Record<string, string> = {};
+    for await (const [key, value] of engine.scan()) scanned[text(key)] = text(value);
+    expect(scanned).toEqual(expected);
+    const values = await engine.getMany(Object.keys(expected).map(bytes));
+    expect(values.map((value) => value && text(value))).toEqual(Object.values(expected));
+  } finally {
+    await engine.close();
+  }
+}
+
+async function expectBucket(bucket: Bucket, expected: Record<string, string[]>): Promise<void> {
+  const scanned: Record<string, string[]> = {};
+  for await (const [key, { values }] of bucket.scan()) scanned[text(key)] = texts(values);
+  expect(scanned).toEqual(expected);
+  const found = await bucket.getMany(Object.keys(expected).map(bytes), { r: 3 });
+  expect(found.map(({ values }) => texts(values))).toEqual(Object.values(expected));
+}
+
+async function expectNamedBuckets(client: Client, expired: boolean): Promise<void> {
+  const { fromSiblings, orSet, pnCounter } = everwrite;
+  expect(await client.buckets()).toMatchObject([
+    { name: "counters", resolver: "counter", ttlMs: 0, r: 0, w: 0 },
+    { name: "sessions", resolver: "lww", ttlMs: 86_400_000, r: 1, w: 3 },
+  ]);
+  const temporary = expired ? {} : { temporary: ["bucket TTL"] };
+  await expectBucket(client.bucket("sessions"), { permanent: ["no TTL"], ...temporary });
+  const visits = await client.bucket("counters").get("visits");
+  expect(pnCounter.value(pnCounter.decode(visits.value!)!)).toBe(42);
+  const cart = await client.bucket("implicit").get("cart");
+  expect(orSet.items(fromSiblings(orSet, cart.values)!)).toEqual(["left", "right"]);
+}
+
+/**
+ * Copies the node directories and returns a function that starts one node. The directories are
+ * bound to ports 27401 to 27403, which may be in use. Each node advertises its recorded port but
+ * listens on a free one, and this process redirects its outgoing connections.
+ */
+async function prepareCluster() {
+  const directory = copyFixture("cluster");
+  const ports = await freePorts(3);
+  const original = net.connect;
+  vi.spyOn(net, "connect").mockImplementation((...args: unknown[]) => {
+    const options = args[0] as net.TcpNetConnectOpts;
+    return original({ ...options, port: ports[Number(options.port) - 27_401]! });
+  });
+  return (id: number) =>
+    startNode({
+      data: join(directory, `node-${id}`),
+      listen: `127.0.0.1:${ports[id - 1]}`,
+      advertise: `127.0.0.1:${27_400 + id}`,
+    });
+}
+
+async function startNode(config: NodeConfig) {
+  const node = await everwrite.startNode(config);
+  onTestFinished(() => node.close());
+  return node;
+}
+
+async function connect(endpoints: string): Promise<Client> {
+  const client = await everwrite.connect(endpoints, { timeoutMs: 60_000 });
+  onTestFinished(() => client.close());
+  return client;
+}
+
+/** Sets the wall clock of this thread to `date` and lets it run on. */
+function setClock(date: string): void {
+  const realNow = Date.now;
+  const offsetMs = Date.parse(date) - realNow();
+  vi.spyOn(Date, "now").mockImplementation(() => realNow() + offsetMs);
+}
+
+/** Git does not store permissions, so the copy gets owner-only ones. */
+function copyFixture(name: string): string {
+  const directory = temporaryDirectory();
+  cpSync(join(fixtures, name), directory, { recursive: true });
+  for (const entry of readdirSync(directory, { recursive: true, withFileTypes: true })) {
+    chmodSync(join(entry.parentPath, entry.name), entry.isDirectory() ? 0o700 : 0o600);
+  }
+  return directory;
+}
+
+function temporaryDirectory(): string {
+  const directory = mkdtempSync(join(tmpdir(), "everwrite-compat-"));
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  return directory;
+}
+
+/** Latin-1 maps every byte to one character, so binary data compares exactly. */
+function text(value: Uint8Array): string {
+  return Buffer.from(value).toString("latin1");
+}
+
+function texts(values: readonly Uint8Array[]): string[] {
+  return values.map(text).sort();
+}
+
+function bytes(value: string): Uint8Array {
+  return Buffer.from(value, "latin1");
+}

@@ -1,0 +1,44 @@
+/** Collects the public surface of a build as lines of the form `section path: name name …`. */
+import { collectCluster, collectEmbedded, collectHelp, collectSettings } from "./cli-surface.mjs";
+import { collectTypes } from "./type-surface.mjs";
+
+const collectors = {
+  runtime: collectRuntime,
+  types: collectTypes,
+  errors: collectErrors,
+  help: collectHelp,
+  embedded: collectEmbedded,
+  cluster: collectCluster,
+  settings: collectSettings,
+};
+
+export const sections = Object.keys(collectors);
+
+export async function collectSurface(build, section) {
+  const paths = new Map();
+  await collectors[section](build, (path, name) => {
+    paths.set(path, (paths.get(path) ?? new Set()).add(name));
+  });
+  return [...paths].map(([path, names]) => `${path}: ${[...names].sort().join(" ")}`).sort();
+}
+
+async function collectRuntime(build, record) {
+  for (const entry of Object.keys(build.manifest.exports)) record("runtime entry points", entry);
+  for (const entry of [".", "./engine", "./level"]) {
+    for (const [name, value] of Object.entries(await build.import(entry))) {
+      record(`runtime ${build.manifest.name}${entry.slice(1)}`, `${name}=${typeof value}`);
+    }
+  }
+}
+
+async function collectErrors(build, record) {
+  const { clusterCodes, engineCodes } = await build.import();
+  const explained = JSON.parse(await build.output(["explain", "--json"]));
+  const kvctl = Object.fromEntries(explained.map((entry) => [entry.code, entry]));
+  for (const [registry, codes] of Object.entries({ clusterCodes, engineCodes, kvctl })) {
+    for (const [code, entry] of Object.entries(codes)) {
+      record(`errors ${code}`, `${registry}(exit=${entry.exit},applied=${entry.applied})`);
+      for (const field of Object.keys(entry)) record(`errors ${registry} fields`, field);
+    }
+  }
+}

@@ -1,0 +1,134 @@
+/**
+ * Writes fixtures/ with the released commit: `node test/compat/write-fixtures.mjs`.
+ * fixtures.test.ts states the expected content independently.
+ */
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { basename, join } from "node:path";
+import { Build, waitFor, waitForConvergence } from "./build.mjs";
+import { buildReleased } from "./released.mjs";
+
+const dayMs = 86_400_000;
+const binary = Uint8Array.of(0, 255, 10, 128);
+
+// A fixed date in the past lets tests check TTLs on both sides of their expiry in any year.
+const offsetMs = Date.parse("2020-01-01T00:00:00Z") - Date.now();
+const realNow = Date.now;
+Date.now = () => realNow() + offsetMs;
+const clockShift = `const{now}=Date;Date.now=()=>now()+${offsetMs}`;
+const env = { NODE_OPTIONS: `--import=data:text/javascript,${clockShift}` };
+
+const released = new Build(buildReleased());
+const { connect, openEngine, orSet, pnCounter, startNode } = await released.import();
+
+if (process.argv[2] === "--kill") {
+  await writeEngine("engine-killed");
+  process.kill(process.pid, "SIGKILL");
+} else {
+  const scratch = mkdtempSync(join(tmpdir(), "everwrite-fixtures-"));
+  process.on("exit", () => rmSync(scratch, { recursive: true, force: true }));
+  process.chdir(scratch);
+  await writeEngines();
+  await writeCluster();
+  const fixtures = join(import.meta.dirname, "fixtures");
+  rmSync(fixtures, { recursive: true, force: true });
+  // Lock files identify this machine and process. They are not data.
+  const filter = (path) => !basename(path).startsWith("LOCK");
+  cpSync(scratch, fixtures, { recursive: true, filter });
+}
+
+async function writeEngines() {
+  const engine = await writeEngine("engine-closed");
+  await engine.checkpoint("engine-checkpoint");
+  await engine.close();
+  const killed = spawnSync(process.execPath, [import.meta.filename, "--kill"], {
+    stdio: "inherit",
+  });
+  assert.equal(killed.signal, "SIGKILL");
+  await writeExport("engine.ndjson", ["--db", "engine-closed", "export"]);
+  await writeExport("engine.tsv", ["--db", "engine-closed", "export", "--format", "tsv", "--hex"]);
+}
+
+/** Writes one SSTable per codec and leaves more writes in the WAL. Returns the open engine. */
+async function writeEngine(directory) {
+  const options = { memtableBytes: 65_536, workers: false };
+  for (const compression of ["none", "values", "deflate"]) {
+    const engine = await openEngine(directory, { ...options, compression });
+    for (let index = 0; index < 40; index++) {
+      await engine.put(`${compression}/${index}`, `value ${index} of 40;`.repeat(8));
+    }
+    if (compression === "deflate") {
+      await engine.delete("none/0");
+      await engine.put("ttl/table", "one day", { ttlMs: dayMs });
+    }
+    await engine.flush();
+    if (compression === "none") await engine.compact();
+    await engine.close();
+  }
+  const engine = await openEngine(directory, options);
+  await engine.batch([
+    { type: "del", key: "none/1" },
+    { type: "put", key: "none/2", value: "overwritten" },
+    { type: "put", key: binary, value: binary },
+    { type: "put", key: "empty", value: "" },
+  ]);
+  await engine.put("ttl/wal", "one day", { ttlMs: dayMs, sync: true });
+  return engine;
+}
+
+async function writeCluster() {
+  const nodes = [];
+  for (const id of [1, 2, 3]) {
+    const membership = id === 1 ? { partitions: 8 } : { join: [nodes[0].address] };
+    const settings = { data: `cluster/node-${id}`, backups: ".", memtableBytes: 65_536 };
+    nodes.push(await startNode({ ...settings, ...membership, listen: `127.0.0.1:2740${id}` }));
+  }
+  const client = await connect(nodes[0].address);
+  await waitForConvergence(client);
+  await writeKeys(client);
+  await waitForConvergence(client);
+  const { missing } = await client.admin("checkpoint", { name: "cluster-checkpoint" });
+  assert.deepEqual(missing, []);
+  await writeExport("cluster.ndjson", ["-e", nodes[0].address, "export"]);
+
+  // Applications store these tokens, so they must stay valid as well.
+  const session = client.session();
+  const { context } = await session.get("siblings");
+  writeFileSync("context.txt", String(context));
+  writeFileSync("session.txt", session.token);
+
+  await nodes[2].close();
+  await waitFor("node 3 to be down", async () => !(await client.admin("status")).nodes[2].live);
+  await client.put("hinted", "written while node 3 was down");
+  await client.delete("hinted-delete");
+  await waitFor("two hints", async () => (await client.admin("status")).hintsPending === 2);
+  await client.close();
+  for (const node of nodes.slice(0, 2)) await node.close();
+}
+
+async function writeKeys(client) {
+  for (let index = 0; index < 20; index++) await client.put(`key/${index}`, `value ${index}`);
+  await client.put(binary, binary);
+  await client.put("empty", "");
+  await client.put("ttl", "one day", { ttlMs: dayMs });
+  await client.put("hinted-delete", "deleted while node 3 was down");
+  await client.update("key/0", () => "overwritten");
+  await client.delete("key/1");
+  await client.createBucket("sessions", { resolver: "lww", ttlMs: dayMs, r: 1, w: 3 });
+  await client.createBucket("counters", { resolver: "counter" });
+  await client.bucket("sessions").put("temporary", "bucket TTL");
+  await client.bucket("sessions").put("permanent", "no TTL", { ttlMs: Infinity });
+  for (const writer of ["left", "right"]) {
+    await client.put("siblings", writer);
+    const counter = pnCounter.add(pnCounter.empty, { by: 21, writer });
+    await client.bucket("counters").put("visits", pnCounter.encode(counter));
+    await client.bucket("implicit").put("cart", orSet.encode(orSet.add(orSet.empty, writer)));
+  }
+}
+
+async function writeExport(name, args) {
+  mkdirSync("exports", { recursive: true });
+  writeFileSync(join("exports", name), await released.output(args, { env }));
+}
