@@ -1,0 +1,174 @@
+/**
+ * `npm run upgrade`: upgrades three released nodes one at a time under load from old and new
+ * clients, rolls one back on the way, and verifies every acknowledged write.
+ */
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { appendFileSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { Build, waitFor, waitForConvergence } from "../compat/build.mjs";
+import { freePorts } from "../compat/ports.mjs";
+import { buildReleased } from "../compat/released.mjs";
+import { expiryTimes, Load } from "./upgrade-load.mjs";
+
+if (process.argv.length > 2) {
+  console.error("usage: npm run upgrade (it takes no arguments)");
+  process.exit(2);
+}
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(130));
+
+const builds = { old: new Build(buildReleased()), new: new Build() };
+const directory = mkdtempSync(join(tmpdir(), "everwrite-upgrade-"));
+const secretFile = join(directory, "peer.secret");
+const addresses = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
+/** Running nodes by id. */
+const nodes = new Map();
+const clients = {};
+
+try {
+  await run();
+  rmSync(directory, { recursive: true });
+  log("upgrade passed");
+} catch (error) {
+  console.error(error);
+  for (const id of nodes.keys()) await stop(id, "SIGKILL");
+  console.error(`upgrade failed; node data and logs are in ${directory}`);
+  process.exit(1);
+}
+
+async function run() {
+  log("start three nodes of the release");
+  await builds.old.output(["token", "secret", secretFile]);
+  for (const id of [1, 2, 3]) await start(id, "old");
+  await waitUntilHealthy();
+  for (const [name, build] of Object.entries(builds)) {
+    clients[name] = await (await build.import()).connect(addresses, { timeoutMs: 20_000 });
+  }
+  await Load.prepare(clients.old);
+  const load = new Load(clients);
+  await waitFor("load on the release", load.progress(20));
+
+  // SIGKILL makes each version replay a WAL that the other version wrote.
+  for (const [action, id, version, signal] of [
+    ["upgrade", 1, "new", "SIGTERM"],
+    ["upgrade", 2, "new", "SIGKILL"],
+    ["roll back", 1, "old", "SIGKILL"],
+    ["upgrade", 3, "new", "SIGTERM"],
+    ["upgrade", 1, "new", "SIGTERM"],
+    ["restart", 2, "new", "SIGKILL"],
+  ]) {
+    log(`${action} node ${id} (${signal})`);
+    await stop(id, signal);
+    await waitFor(`load without node ${id}`, load.progress(10));
+    await start(id, version);
+    log(`  node ${id} runs ${builds[version].manifest.version}`);
+    await waitUntilHealthy();
+    log(`  node ${id} has caught up`);
+    await waitFor(`load with node ${id}`, load.progress(20));
+    await checkVersions();
+    await checkUpdateKeepsTtl();
+  }
+
+  await checkLateRollback();
+  await load.stop();
+  await waitForConvergence(clients.new);
+  log(`verified ${await load.verify()} keys with both clients`);
+  log("completed operations:", load.completed);
+  log("failed operations:", load.failed);
+  await checkOldKvctl();
+  for (const client of Object.values(clients)) await client.close();
+  for (const id of nodes.keys()) await stop(id, "SIGTERM");
+}
+
+function log(...parts) {
+  console.log(`${process.uptime().toFixed(0).padStart(4)} s `, ...parts);
+}
+
+async function start(id, version) {
+  const flags = ["--data", join(directory, `node-${id}`), "--listen", addresses[id - 1]];
+  if (id > 1) flags.push("--join", addresses[0]);
+  // Small memtables make both versions flush and compact during the run.
+  const env = { EVERWRITE_PARTITIONS: "16", EVERWRITE_MEMTABLE_BYTES: "65536" };
+  const node = await builds[version].serve([...flags, "--peer-secret-file", secretFile], { env });
+  nodes.set(id, { ...node, version });
+}
+
+async function stop(id, signal) {
+  const { code, stderr } = await nodes.get(id).stop(signal);
+  nodes.delete(id);
+  appendFileSync(join(directory, `node-${id}.log`), stderr);
+  if (signal === "SIGTERM") assert.equal(code, 0, `node ${id} exited ${code}`);
+}
+
+function kvctl(version, ...args) {
+  return builds[version].output(["-e", addresses.join(), ...args]);
+}
+
+/** Waits, as an operator would, until the next node can be stopped. */
+function waitUntilHealthy() {
+  return kvctl("new", "status", "--wait", "2m");
+}
+
+function isUpgraded() {
+  return [...nodes.values()].every(({ version }) => version === "new");
+}
+
+/** Every new node reports each member's version, and protocol 2 only once all are upgraded. */
+async function checkVersions() {
+  const expected = [1, 2, 3].map((id) => {
+    const { version } = nodes.get(id);
+    return { id, version: builds[version].manifest.version, protocol: version === "new" ? 2 : 1 };
+  });
+  for (const { address } of [...nodes.values()].filter(({ version }) => version === "new")) {
+    await waitFor(`the versions in the status of ${address}`, async () => {
+      const args = ["-e", address, "status", "--json"];
+      const status = JSON.parse((await builds.new.kvctl(args)).stdout);
+      if (!isUpgraded()) assert.equal(status.clusterProtocol, 1);
+      else if (status.clusterProtocol !== 2) return false;
+      if (status.nodes.some(({ version }) => version === null)) return false;
+      const actual = status.nodes.map(({ id, version, protocol }) => ({ id, version, protocol }));
+      assert.deepEqual(actual, expected);
+      return true;
+    });
+  }
+}
+
+/** Uses several keys, so that both old and new nodes coordinate. */
+async function checkUpdateKeepsTtl() {
+  const options = { w: 3, strict: true };
+  for (let count = 0; count < 8; count++) {
+    const key = randomUUID();
+    await clients.old.bucket("ttl").put(key, "first", { ...options, ttlMs: 3_600_000 });
+    const [before] = await expiryTimes(clients.new, "ttl", key);
+    const startedAt = Date.now();
+    await clients.new.bucket("ttl").update(key, () => "second", options);
+    // Protocol 1 carries a relative TTL, which adds the request's latency and the clock skew.
+    const toleranceMs = isUpgraded() ? 0 : Date.now() - startedAt + 250;
+    for (const after of await expiryTimes(clients.new, "ttl", key)) {
+      assert(Math.abs(after - before) <= toleranceMs, `update moved expiry ${before} to ${after}`);
+    }
+  }
+}
+
+/** After the switch to protocol 2, the release refuses a node's directory and leaves it usable. */
+async function checkLateRollback() {
+  log("try to roll back node 3 after the upgrade");
+  await stop(3, "SIGTERM");
+  await assert.rejects(start(3, "old"), /FORMAT_TOO_NEW/);
+  await start(3, "new");
+  await waitUntilHealthy();
+}
+
+async function checkOldKvctl() {
+  await kvctl("old", "bucket", "create", "after", "--ttl", "1h");
+  const run = (...args) => kvctl("old", ...args, "--bucket", "after");
+  await run("put", "key", "value", "--w", "3");
+  assert.equal(await run("get", "key"), "value");
+  assert.deepEqual(JSON.parse(await run("export")), { key: "key", value: "value" });
+  for (const command of ["locate", "versions"]) await run(command, "key");
+  await run("del", "key", "--w", "3");
+  assert.equal(await run("scan", "--count"), "0\n");
+  for (const command of ["status", "ring", "plan", "hints", "repair"]) await kvctl("old", command);
+  log("the released kvctl works on the upgraded cluster");
+}
