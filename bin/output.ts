@@ -26,6 +26,12 @@ export interface Output {
   /** Lines on stderr that replace those drawn before; none removes them. Where it can redraw. */
   draw(lines: readonly string[]): void;
   fail(failure: Failure): void;
+  /** Sends further data, notes and failures to the sink of each stream's descriptor. */
+  redirect(sinkOf: (descriptor: number) => Sink): void;
+}
+
+interface Sink {
+  write(data: string | Uint8Array): void;
 }
 
 /** Those of the process, or what a test reads. */
@@ -35,6 +41,7 @@ export interface Streams {
 }
 
 interface Stream extends NodeJS.WritableStream {
+  readonly fd?: number;
   readonly isTTY?: boolean;
   readonly columns?: number;
 }
@@ -53,7 +60,10 @@ export function createOutput({ json, streams }: OutputOptions): Output {
   });
   // A message that nobody can read is lost; the exit code still tells.
   stderr.on("error", () => {});
+  let dataSink: Sink | undefined;
+  let messages: Sink = stderr;
   const write = (data: string | Uint8Array): Promise<void> => {
+    if (dataSink !== undefined) return Promise.resolve(dataSink.write(data));
     if (state.failure !== undefined) return Promise.reject(state.failure);
     if (state.isClosed || stdout.write(data)) return Promise.resolve();
     return drained(stdout, state);
@@ -72,7 +82,7 @@ export function createOutput({ json, streams }: OutputOptions): Output {
       const data = json ? `${JSON.stringify(value)}\n` : text;
       return data === "" ? Promise.resolve() : write(data);
     },
-    note: (text) => void stderr.write(`${text}\n`),
+    note: (text) => void messages.write(`${text}\n`),
     redraw: (text) => {
       if (canRedraw) stderr.write(`\r${text}\u001b[K`);
     },
@@ -84,10 +94,14 @@ export function createOutput({ json, streams }: OutputOptions): Output {
       const cut = lines.map((line) => `${cutTo((stderr.columns ?? 80) - 1, line)}\n`);
       stderr.write(`${up}\u001b[J${cut.join("")}`);
     },
+    redirect: (sinkOf) => {
+      if (stdout.fd !== undefined) dataSink = sinkOf(stdout.fd);
+      if (stderr.fd !== undefined) messages = sinkOf(stderr.fd);
+    },
     fail: (failure) => {
       const { exit: _, ...said } = failure;
-      if (json) stderr.write(`${JSON.stringify({ error: said })}\n`);
-      else stderr.write(`${inWords(failure)}\n`);
+      if (json) messages.write(`${JSON.stringify({ error: said })}\n`);
+      else messages.write(`${inWords(failure)}\n`);
     },
   };
 }

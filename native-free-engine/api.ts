@@ -39,6 +39,11 @@ export interface EngineOptions {
   readonly memtableBytes?: number;
   /** Most bytes of the block cache. Default: an eighth of memory, at most 104 MiB. */
   readonly cacheBytes?: number;
+  /**
+   * Descriptor budget, at least 14. Default 1000. All but 10 are for reading tables. Worker
+   * threads and the files of a running compaction are not counted.
+   */
+  readonly maxOpenFiles?: number;
   /** Default `auto`. What is there keeps its codec until it is merged. */
   readonly compression?: Compression;
   /**
@@ -107,7 +112,7 @@ export type Pair = [key: Uint8Array, value: Uint8Array] & {
 
 /**
  * Entries in key order, of one instant: the state when the scan was made.
- * Keys and values are views of larger buffers: one kept value can pin 128 KiB, so copy what you
+ * Keys and values are views of larger buffers: one kept value can pin 64 KiB, so copy what you
  * keep for long. One call at a time; a scan that was not read to its end must be closed.
  */
 export interface Scan extends AsyncIterable<Pair> {

@@ -4,6 +4,7 @@
  * run at a time, the latter perhaps in parts; each change of the version is appended, synced, and
  * then installed.
  */
+
 import { assert } from "./base/assert.ts";
 import type { Clock } from "./clock.ts";
 import type { Commit } from "./commit.ts";
@@ -17,8 +18,9 @@ import {
   pressure,
 } from "./compaction/pick.ts";
 import type { Workers } from "./compaction/workers.ts";
+import type { DescriptorCache } from "./disk/descriptor-cache.ts";
 import { type DiskSpace, isNoRoom } from "./disk-space.ts";
-import { coded, EngineError } from "./errors.ts";
+import { coded, EngineError, isShortage, shortageError } from "./errors.ts";
 import { tableName } from "./files.ts";
 import type { ManifestChain } from "./manifest-chain.ts";
 import type { SpareBuffers } from "./memtable-buffers.ts";
@@ -26,6 +28,7 @@ import { MergeRoom } from "./merge-room.ts";
 import { codecAt, type Settings } from "./options.ts";
 import { Quiet } from "./quiet.ts";
 import type { Segment } from "./segment.ts";
+import { ShortageRetries } from "./shortage-retries.ts";
 import type { Tails } from "./table/tail.ts";
 import { type OpenTables, TableSet } from "./table-set.ts";
 import type { Tree } from "./tree.ts";
@@ -38,6 +41,8 @@ const rateAtFirst = 100_000;
 const rateWeight = 0.3;
 /** Other failures of a flush or compaction are tried once more: the inputs are all still there. */
 const triesMax = 2;
+/** A write restarts work that a shortage paused at least this long ago. */
+const resumeAfterMs = 500;
 
 export interface BackgroundParts {
   readonly directory: string;
@@ -49,6 +54,7 @@ export interface BackgroundParts {
   readonly space: DiskSpace;
   readonly commit: () => Commit;
   readonly files: OpenTables;
+  readonly descriptors: DescriptorCache;
   /** Absent where the database was opened to read: then there is no background work. */
   readonly manifest: ManifestChain | undefined;
   readonly takeNumber: () => number;
@@ -81,6 +87,10 @@ export class Background {
   #draining = false;
   /** The full disk that ended flushing meanwhile. */
   #noRoom: { readonly error: unknown } | undefined;
+  readonly #retries: Record<Job["kind"], ShortageRetries>;
+  /** The shortage that paused each kind of job. No timer runs meanwhile: the process can exit. */
+  readonly #pausedBy = new Map<Job["kind"], unknown>();
+  #pausedAt = 0;
   #idleAsked = false;
   #failure: Error | undefined;
   #pressure = 0;
@@ -90,6 +100,10 @@ export class Background {
 
   constructor(parts: BackgroundParts) {
     this.#parts = parts;
+    this.#retries = {
+      flush: new ShortageRetries(parts.clock),
+      compaction: new ShortageRetries(parts.clock),
+    };
     this.#quiet = new Quiet(parts);
     this.#room = new MergeRoom(parts.space);
   }
@@ -121,12 +135,24 @@ export class Background {
     return Math.max(compacting, (2 * filled) / this.#flushRate);
   }
 
+  /** Restarts work that was paused by a shortage of descriptors or threads. */
+  onWritten(): void {
+    if (this.#pausedBy.size === 0 || this.#since(this.#pausedAt) < resumeAfterMs) return;
+    this.flushSoon();
+    this.compactSoon();
+  }
+
   /** A segment was sealed: flush it when its turn comes. */
   flushSoon(): void {
     if (this.#flushing !== undefined || this.#stopping) return;
     if (this.#failure !== undefined || this.#noRoom !== undefined) return;
+    this.#pausedBy.delete("flush");
     this.#flushing = this.#flushAll().finally(() => {
       this.#flushing = undefined;
+      if (this.#pausedBy.has("flush")) {
+        this.#parts.commit().refuseHeld(shortageError(this.#pausedBy.get("flush")));
+        return;
+      }
       // One may have been sealed between the last look and this moment.
       if (this.#parts.tree.sealed.length > 0) this.flushSoon();
     });
@@ -136,8 +162,10 @@ export class Background {
   compactSoon(): void {
     if (this.#compacting !== undefined || this.#manual > 0) return;
     if (this.#draining || this.#failure !== undefined) return;
+    this.#pausedBy.delete("compaction");
     this.#compacting = this.#compactAll().finally(() => {
       this.#compacting = undefined;
+      if (this.#pausedBy.has("compaction")) return;
       this.#askIdle();
       // A flush may have ended between the last look and this moment.
       if (this.#nextPlan() !== undefined) this.compactSoon();
@@ -176,6 +204,7 @@ export class Background {
       if (this.#noRoom !== undefined) throw this.#noRoom.error;
       this.flushSoon();
       await this.#flushing;
+      if (this.#pausedBy.has("flush")) throw this.#pausedBy.get("flush");
     }
     if (this.#failure !== undefined) throw this.#failure;
   }
@@ -218,6 +247,7 @@ export class Background {
         await this.#flushOne(segment);
         tries = 1;
       } catch (error) {
+        if (this.#pauseOnShortage("flush", error)) return;
         if (!(await this.#mayRetry(error, tries))) return;
         tries += 1;
       }
@@ -263,6 +293,7 @@ export class Background {
         await this.#carryOut(plan);
         tries = 1;
       } catch (error) {
+        if (this.#pauseOnShortage("compaction", error)) return;
         if (this.#draining || !(await this.#mayRetry(error, tries))) return;
         tries += 1;
       }
@@ -326,11 +357,26 @@ export class Background {
   }
 
   async #run(job: Job): Promise<JobResult> {
-    try {
-      return await this.#parts.workers.run(job);
-    } catch (error) {
-      throw coded(error, job.kind);
+    const retries = this.#retries[job.kind];
+    for (;;) {
+      try {
+        const result = await this.#parts.workers.run(job);
+        retries.reset();
+        return result;
+      } catch (error) {
+        if (!isShortage(error)) throw coded(error, job.kind);
+        // A failed job removes its outputs, so it can run again with the same file numbers.
+        this.#parts.descriptors.shrink();
+        if (this.#stopping || !(await retries.wait())) throw coded(error, job.kind);
+      }
     }
+  }
+
+  #pauseOnShortage(kind: Job["kind"], error: unknown): boolean {
+    if (!isShortage(error)) return false;
+    this.#pausedBy.set(kind, error);
+    this.#pausedAt = this.#parts.clock.elapsed();
+    return true;
   }
 
   #jobBase(level: number) {

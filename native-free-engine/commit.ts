@@ -6,13 +6,15 @@
  * Writes are never refused for being too many: when flush or compaction is behind, promises
  * settle later (in proportion), and when no memtable has room they wait in order.
  */
+
 import type { BatchOperation } from "./api.ts";
 import type { Clock } from "./clock.ts";
 import { type Deferred, defer } from "./deferred.ts";
-import type { EngineError } from "./errors.ts";
+import { type EngineError, shortageError } from "./errors.ts";
 import { sealRecord, typeGroup, typeSeal } from "./log/record.ts";
 import { LogSyncs, type SyncSteps } from "./log-syncs.ts";
 import type { Segment } from "./segment.ts";
+import { ShortageRetries } from "./shortage-retries.ts";
 import { SyncPace } from "./sync-pace.ts";
 import type { Turn } from "./turn.ts";
 import { boundOf, checkBatch, copyOf, type Write, writeOf } from "./write.ts";
@@ -29,6 +31,8 @@ export interface CommitSteps extends SyncSteps {
   active(): Segment;
   /** Seals the active segment and starts one with room for that many bytes, if there may be one. */
   rotate(bytes: number): boolean;
+  /** Closes cached table descriptors during a shortage. */
+  releaseDescriptors(): void;
   /** Operations below this sequence may be read. */
   publish(sequence: number): void;
   /** Milliseconds by which each byte is to be held back: 0 while no one is behind. */
@@ -60,6 +64,8 @@ export class Commit {
   readonly #clock: Clock;
   readonly #turn: Turn;
   readonly #syncs: LogSyncs;
+  readonly #retries: ShortageRetries;
+  #logRetry: Promise<void> | undefined;
   #group: Group | undefined;
   #scheduled = false;
   #writing: Promise<void> | undefined;
@@ -78,6 +84,7 @@ export class Commit {
     this.#steps = parts.steps;
     this.#clock = parts.clock;
     this.#turn = parts.turn;
+    this.#retries = new ShortageRetries(parts.clock);
     this.#syncs = new LogSyncs({
       pace: new SyncPace(),
       onFailure: (error) => this.fail(error),
@@ -92,6 +99,11 @@ export class Commit {
 
   get userBytes(): number {
     return this.#userBytes;
+  }
+
+  /** Pending while held writes wait for a descriptor for the next log. Never rejects. */
+  get logRetry(): Promise<void> | undefined {
+    return this.#logRetry;
   }
 
   get hasHeldWrites(): boolean {
@@ -259,6 +271,27 @@ export class Commit {
   }
 
   #hasRoom(bytes: number): boolean {
+    return this.#fitsMemtable(bytes) && (this.#steps.active().log.exists || this.#createLog());
+  }
+
+  /** A write cannot be removed from the memtable, so its log must be open before it is added. */
+  #createLog(): boolean {
+    try {
+      this.#steps.active().log.create();
+      this.#retries.reset();
+      return true;
+    } catch (shortage) {
+      this.#steps.releaseDescriptors();
+      this.#logRetry ??= this.#retries.wait().then((mayRetry) => {
+        this.#logRetry = undefined;
+        if (mayRetry) this.roomMade();
+        else this.refuseHeld(shortageError(shortage));
+      });
+      return false;
+    }
+  }
+
+  #fitsMemtable(bytes: number): boolean {
     if (this.#steps.active().memtable.fits(bytes)) return true;
     if (!this.flushGroup() || this.#failure !== undefined) return false;
     // A new memtable starts small: asking again lets it grow.

@@ -19,8 +19,7 @@ export const blocked = 2;
  * `bytes[prefixAt, +prefixLength]` followed by `bytes[suffixAt, +suffixLength]`; the value is
  * `bytes[valueAt, +valueLength]`. `head` is headOf() of the key behind its first `skip` bytes
  * (`skip` is given when the cursor is made; all keys that will be compared share those bytes), so
- * that most comparisons are of two numbers. A value may be kept as a view of `bytes` only where
- * `stable` says that the buffer is never written again.
+ * that most comparisons are of two numbers.
  */
 export interface Cursor {
   state: number;
@@ -37,7 +36,6 @@ export interface Cursor {
   /** Absolute expiry in milliseconds, 0 for never. */
   expiry: number;
   head: number;
-  readonly stable: boolean;
   /** To the first entry, the last one, or the first at or after a key. */
   first(): void;
   last(): void;

@@ -3,6 +3,7 @@
  * fills the active segment (segments.ts) that background.ts flushes when it is full; a point read
  * goes to reader.ts, a scan to open-scan.ts. Async methods never throw: they reject.
  */
+
 import type {
   BatchOperation,
   BytesInput,
@@ -16,6 +17,7 @@ import type {
   Snapshot,
   WriteOptions,
 } from "./api.ts";
+import { absolutePath } from "./base/absolute-path.ts";
 import { describe } from "./base/text.ts";
 import { checkpoint } from "./checkpoint.ts";
 import type { SnapshotMark } from "./compaction/job.ts";
@@ -220,7 +222,7 @@ export class LsmEngine implements Engine {
     this.#checkWritable();
     this.#parts.space.admit("fills");
     try {
-      await checkpoint(this.#parts, directory);
+      await checkpoint(this.#parts, absolutePath(directory));
     } catch (error) {
       throw coded(error, "checkpoint");
     }

@@ -86,3 +86,21 @@ export function coded(error: unknown, what: string): unknown {
   const said = error instanceof Error ? error.message : String(error);
   return new EngineError("IO", `${what} failed: ${said}`, { cause: error });
 }
+
+/** Node's code for a worker thread that could not start. */
+export const workerStartCode = "ERR_WORKER_INIT_FAILED";
+
+/** Whether a descriptor or thread was unavailable. No write is in doubt, so a retry is safe. */
+export function isShortage(error: unknown): boolean {
+  const { code, cause } = (error ?? {}) as { code?: unknown; cause?: unknown };
+  if (code === "IO" || code === "WORKER") return isShortage(cause);
+  return code === "EMFILE" || code === "ENFILE" || code === workerStartCode;
+}
+
+/** The error for a write that was rejected during a shortage. */
+export function shortageError(cause: unknown): EngineError {
+  const reason = cause instanceof Error ? cause.message : String(cause);
+  const remedy = "retry later, or raise the limit on open files (ulimit -n) or threads (ulimit -u)";
+  const code = isEngineError(cause, "WORKER") ? "WORKER" : "IO";
+  return new EngineError(code, `write rejected: ${reason}; ${remedy}`, { cause, applied: "no" });
+}

@@ -3,9 +3,11 @@
  * cluster is pulled in, the thread pool only by who may write, and what is rarely asked for
  * (verify, salvage, destroy) only when it is: kvctl starts for a single get.
  */
+
 import { randomBytes } from "node:crypto";
 import { totalmem } from "node:os";
 import type { Engine, EngineOptions } from "./api.ts";
+import { absolutePath } from "./base/absolute-path.ts";
 import { hasThreads, loadThreads, threadWorkers } from "./compaction/thread-workers.ts";
 import { inlineWorkers } from "./compaction/workers.ts";
 import { nodeDisk } from "./disk/node-disk.ts";
@@ -13,6 +15,7 @@ import { openOn } from "./open.ts";
 import type { Identity } from "./recovery.ts";
 import type { SalvageReport } from "./salvage.ts";
 import { systemClock } from "./system-clock.ts";
+import { loadFilterPackage } from "./table/filter.ts";
 import type { VerifyReport } from "./verify.ts";
 
 export type {
@@ -51,21 +54,27 @@ export type { VerifyProblem, VerifyReport } from "./verify.ts";
  * not what was written, and the other codes of `engineCodes`.
  */
 export async function openEngine(location: string, options: EngineOptions = {}): Promise<Engine> {
+  const directory = absolutePath(location);
   const disk = nodeDisk();
   const inline = options?.workers === false || options?.readOnly === true || !hasThreads(disk);
   const workers = inline ? inlineWorkers(disk, systemClock) : threadWorkers();
-  const opened = openOn({ disk, clock: systemClock, workers }, location, options, {
+  const opened = openOn({ disk, clock: systemClock, workers }, directory, options, {
     memoryBytes: process.constrainedMemory?.() || totalmem(),
     newIdentity,
   });
-  const [engine] = await Promise.all([opened, inline ? undefined : loadThreads()]);
+  // Load what flushes need now: Node caches an import that failed during a descriptor shortage.
+  // If loading fails here, the first flush reports it.
+  const load = inline ? loadFilterPackage : loadThreads;
+  const loaded = options?.readOnly === true ? undefined : load().catch(() => {});
+  const [engine] = await Promise.all([opened, loaded]);
   return engine;
 }
 
 /** Reads every byte of a database and checks it, without changing anything. */
 export async function verifyEngine(location: string): Promise<VerifyReport> {
+  const directory = absolutePath(location);
   const { verifyOn } = await import("./verify.ts");
-  return verifyOn(nodeDisk(), location);
+  return verifyOn(nodeDisk(), directory);
 }
 
 /**
@@ -73,14 +82,16 @@ export async function verifyEngine(location: string): Promise<VerifyReport> {
  * moved to `lost/` and reported; values are never invented.
  */
 export async function salvageEngine(location: string): Promise<SalvageReport> {
+  const directory = absolutePath(location);
   const { salvageOn } = await import("./salvage.ts");
-  return salvageOn(nodeDisk(), systemClock, location, newIdentity);
+  return salvageOn(nodeDisk(), systemClock, directory, newIdentity);
 }
 
 /** Removes a database: its own files, and the directory if nothing else is in it. */
 export async function destroyEngine(location: string): Promise<void> {
+  const directory = absolutePath(location);
   const { destroyOn } = await import("./destroy.ts");
-  return destroyOn(nodeDisk(), location);
+  return destroyOn(nodeDisk(), directory);
 }
 
 function newIdentity(): Identity {

@@ -4,7 +4,7 @@
  * private methods become calls of the engine. Reads call the engine synchronously, so that they
  * see the state at the call whatever is written while they settle.
  */
-import { resolve } from "node:path";
+
 import {
   type AbstractIterator,
   type AbstractIteratorOptions,
@@ -14,6 +14,8 @@ import {
   type Transcoder,
 } from "abstract-level";
 import type { Engine, BatchOperation as EngineOperation } from "./api.ts";
+import { absolutePath } from "./base/absolute-path.ts";
+import { isEngineError } from "./errors.ts";
 import { destroyEngine, openEngine, type SalvageReport, salvageEngine } from "./index.ts";
 import { type EntryOptions, EntryReader } from "./level/entry-reader.ts";
 import { levelError, notOpen, rethrow } from "./level/errors.ts";
@@ -121,13 +123,16 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
   VDefault
 > {
   readonly #location: string;
+  readonly #directory: string;
   #engine: Engine | undefined;
   /** Operations of several steps, which close() lets finish. */
   readonly #running = new Set<Promise<unknown>>();
 
   constructor(location: string, options?: DatabaseOptions<KDefault, VDefault> | undefined) {
     refuseNoLocation(location);
+    const directory = absolutePath(location);
     super(manifest, options);
+    this.#directory = directory;
     this.#location = location;
   }
 
@@ -165,7 +170,8 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
 
   /** A consistent copy in a new directory, made of links where the file system can. */
   async checkpoint(directory: string): Promise<void> {
-    return this.#whenOpen((engine) => engine.checkpoint(directory));
+    const target = absolutePath(directory);
+    return this.#whenOpen((engine) => engine.checkpoint(target));
   }
 
   /** Numbers under LevelDB's names for them, the empty string for others. */
@@ -180,19 +186,26 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
   /** Removes a closed database: its own files, and the directory if nothing else is in it. */
   static async destroy(location: string): Promise<void> {
     refuseNoLocation(location);
-    await destroyEngine(resolve(location)).catch(rethrow);
+    await destroyEngine(location).catch(rethrow);
   }
 
   /** Makes a damaged, closed database openable again with everything that can still be read. */
   static async repair(location: string): Promise<SalvageReport> {
     refuseNoLocation(location);
-    return salvageEngine(resolve(location)).catch(rethrow);
+    return salvageEngine(location).catch(rethrow);
   }
 
   async _open(options: OpenOptions): Promise<void> {
-    // Absolute, so that process.chdir() does not move the database.
-    const directory = resolve(this.#location);
-    this.#engine = await openEngine(directory, engineOptionsOf(options)).catch(rethrow);
+    try {
+      this.#engine = await openEngine(this.#directory, engineOptionsOf(options));
+    } catch (error) {
+      if (options.multithreading && isEngineError(error, "LOCKED")) {
+        error.message +=
+          "; the multithreading option is not supported: write from one thread, " +
+          "and open with readOnly: true in the others";
+      }
+      throw levelError(error);
+    }
   }
 
   async _close(): Promise<void> {

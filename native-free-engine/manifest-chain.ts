@@ -4,7 +4,7 @@
  */
 import { switchCurrent } from "./current.ts";
 import type { Disk } from "./disk/disk.ts";
-import type { EngineError } from "./errors.ts";
+import { type EngineError, isShortage } from "./errors.ts";
 import { manifestName, pathIn } from "./files.ts";
 import { ManifestWriter } from "./manifest.ts";
 import type { ManifestState } from "./manifest-state.ts";
@@ -61,12 +61,25 @@ export class ManifestChain {
     const before = this.#current;
     const place = { disk: this.#disk, directory: this.#directory };
     const number = this.#takeNumber();
-    const next = await ManifestWriter.create({ ...place, number, state: this.#state() });
-    await switchCurrent(this.#disk, this.#directory, number);
+    let next: ManifestWriter | undefined;
+    try {
+      next = await ManifestWriter.create({ ...place, number, state: this.#state() });
+      await switchCurrent(this.#disk, this.#directory, number);
+    } catch (error) {
+      next?.close();
+      if (!isShortage(error)) throw error;
+      // A shortage can only occur before CURRENT is renamed. The next edit tries again.
+      this.#remove(number);
+      return;
+    }
     this.#current = next;
     before.close();
+    this.#remove(before.number);
+  }
+
+  #remove(number: number): void {
     try {
-      this.#disk.removeSync(pathIn(this.#directory, manifestName(before.number)));
+      this.#disk.removeSync(pathIn(this.#directory, manifestName(number)));
     } catch {
       // The next open removes what could not be removed now.
     }

@@ -25,8 +25,6 @@ export class MemtableCursor implements Cursor {
   sequence = 0;
   expiry = 0;
   head = 0;
-  /** The arena may be reused once its flush is done, so values must be copied. */
-  readonly stable = false;
   readonly #memtable: Memtable;
   readonly #words: Int32Array;
   readonly #order: MemtableOrder;

@@ -3,7 +3,13 @@
  * constants (blocks of 256 bytes, a cache of one byte) through `Tuning`; users cannot.
  */
 import type { Codec, Compression, Durability, EngineOptions } from "./api.ts";
-import { cacheBytesMax, memtableBytesMax, memtableBytesMin } from "./base/limits.ts";
+import {
+  cacheBytesMax,
+  memtableBytesMax,
+  memtableBytesMin,
+  openFilesMax,
+  openFilesMin,
+} from "./base/limits.ts";
 import { describe } from "./base/text.ts";
 import type { LevelLimits } from "./compaction/pick.ts";
 import { EngineError } from "./errors.ts";
@@ -16,6 +22,7 @@ export interface Settings {
   readonly durability: Durability;
   readonly memtableBytes: number;
   readonly cacheBytes: number;
+  readonly maxOpenFiles: number;
   readonly compression: "auto" | readonly Codec[];
   readonly workers: boolean;
   readonly tuning: Tuning;
@@ -41,10 +48,12 @@ const names: Readonly<Record<keyof EngineOptions, true>> = {
   durability: true,
   memtableBytes: true,
   cacheBytes: true,
+  maxOpenFiles: true,
   compression: true,
   workers: true,
 };
 const codecs: readonly Codec[] = ["none", "values", "deflate"];
+const defaultOpenFiles = 1000;
 const defaultMemtableBytes = 16 << 20;
 /**
  * It holds a million entries of 16 and 100 bytes, and with it 10 million are loaded and read in
@@ -103,6 +112,10 @@ export function settingsOf(
     durability: oneOf("durability", options.durability ?? "os", ["os", "interval", "sync"]),
     memtableBytes,
     cacheBytes,
+    maxOpenFiles: integer("maxOpenFiles", options.maxOpenFiles, defaultOpenFiles, {
+      min: openFilesMin,
+      max: openFilesMax,
+    }),
     compression: compressionOf(options.compression ?? "auto"),
     workers: flag("workers", options.workers, true),
     tuning: { ...defaultTuning(memtableBytes), ...tuning },

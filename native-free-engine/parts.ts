@@ -2,11 +2,15 @@
  * The parts of an open engine, put together. Each part gets the few functions it needs; this file
  * alone knows them all.
  */
+
 import { Background } from "./background.ts";
+import { reservedFiles } from "./base/limits.ts";
 import type { Clock } from "./clock.ts";
 import { Commit } from "./commit.ts";
 import type { Workers } from "./compaction/workers.ts";
+import { DescriptorCache } from "./disk/descriptor-cache.ts";
 import type { Disk, DiskLock } from "./disk/disk.ts";
+import { forwardTo } from "./disk/disk.ts";
 import { ReadPace } from "./disk/read-pace.ts";
 import { DiskSpace } from "./disk-space.ts";
 import { ManifestChain } from "./manifest-chain.ts";
@@ -45,6 +49,7 @@ interface State extends World {
   readonly cache: BlockCache;
   readonly pace: ReadPace;
   readonly files: OpenTables;
+  readonly descriptors: DescriptorCache;
   readonly tree: Tree;
   readonly snapshots: Snapshots;
   readonly spare: SpareBuffers;
@@ -112,10 +117,15 @@ function stateOf(
   place: { readonly directory: string; readonly settings: Settings },
   recovered: Recovered,
 ): State {
-  const { disk, clock } = world;
+  const { clock } = world;
   const turn = new Turn(clock);
   const { directory, settings } = place;
   const { hashSeed } = recovered.identity;
+  const descriptors = new DescriptorCache(world.disk, clock, settings.maxOpenFiles - reservedFiles);
+  const disk: Disk = {
+    ...forwardTo(world.disk),
+    openSync: (path, mode) => descriptors.openSync(path, mode),
+  };
   const cache = new BlockCache(settings.cacheBytes);
   const pace = new ReadPace(clock, { startsSlow: true });
   const files = new OpenTables({ disk, directory, hashSeed, cache, pace });
@@ -137,7 +147,9 @@ function stateOf(
     scans: new Set(),
     takeNumber: () => nextFile++,
     nextFile: () => nextFile,
+    descriptors,
     ...world,
+    disk,
     ...place,
   };
 }
@@ -156,6 +168,7 @@ function writePathOf(state: State, manifest: ManifestChain | undefined): WritePa
     commit: () => commit,
     onWritten: () => {
       space.onWritten();
+      background.onWritten();
       syncSoon?.();
     },
     prepareFlush: () => workers.prepare(),

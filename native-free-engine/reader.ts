@@ -4,10 +4,11 @@
  * it says that the key was deleted. All of it is synchronous while what it needs is in memory or
  * comes quickly from the page cache; a disk that has proved slow is read asynchronously.
  */
+
+import { copyOut } from "./base/copy-out.ts";
 import { hash32 } from "./base/hash.ts";
 import type { Clock } from "./clock.ts";
 import type { SnapshotMark } from "./compaction/job.ts";
-import { copyOut } from "./copy-out.ts";
 import { kindExpiring, kindTombstone } from "./cursor.ts";
 import type { ReadPace } from "./disk/read-pace.ts";
 import { copyOfKey, register, takeKey } from "./key-register.ts";

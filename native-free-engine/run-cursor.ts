@@ -84,10 +84,6 @@ export class RunCursor implements Cursor {
     return this.#inner.head;
   }
 
-  get stable(): boolean {
-    return this.#inner.stable;
-  }
-
   first(): void {
     this.#forward = true;
     this.#enter(0, toFirst);
@@ -222,7 +218,6 @@ const nowhere: Cursor = {
   sequence: 0,
   expiry: 0,
   head: 0,
-  stable: true,
   first: () => {},
   last: () => {},
   seek: () => {},

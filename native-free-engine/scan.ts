@@ -4,22 +4,16 @@
  * slow, it waits for asynchronous reads instead. The walk begins with the first batch, because a
  * large memtable that nobody has scanned yet has to be put in order before, in slices too.
  */
+
 import type { Pair, Scan } from "./api.ts";
 import { compareBytes } from "./base/bytes.ts";
+import { allocateOut, copyOut } from "./base/copy-out.ts";
 import { atEnd, blocked, kindExpiring } from "./cursor.ts";
 import { EngineError } from "./errors.ts";
 import { register, takeKey } from "./key-register.ts";
 import type { Turn } from "./turn.ts";
 import type { EntryShown, Walk } from "./walk.ts";
 
-/**
- * Keys, and values that cannot be views, are packed into buffers of this size. Scans share them, as
- * gets share theirs (copy-out.ts): with own ones, 5,000 scans of 50 entries took 8 major
- * collections, and 1 with these.
- */
-const packBytes = 32 << 10;
-let pack = new Uint8Array(0);
-let packed = 0;
 /** A scan that yields little still makes cursors and seeks: as much work as so many gets. */
 const unitsPerCall = 8;
 /** As much work as makes the turn look at the clock. */
@@ -29,7 +23,6 @@ const entriesPerLook = 64;
 /** A loop over entries gets up to so many at a time, and no more once they hold that many bytes. */
 const entriesPerChunk = 1024;
 const bytesPerChunk = 1 << 20;
-const nothing = new Uint8Array(0);
 
 export interface ScanBounds {
   /** First key that belongs to the scan; absent for the very first. */
@@ -57,6 +50,8 @@ export class EngineScan implements Scan {
   #walk: Walk | undefined;
   /** Where the walk will begin, when it was told before there was one. */
   #sought: Uint8Array | undefined;
+  /** The value of every entry in a keys-only scan. */
+  readonly #noValue = allocateOut(0);
   #left: number;
   #started = false;
   #busy = false;
@@ -217,34 +212,13 @@ export class EngineScan implements Scan {
   }
 
   #pairOf(cursor: EntryShown): Pair {
-    const keyLength = cursor.prefixLength + cursor.suffixLength;
-    const copied = cursor.stable || !this.#parts.values ? 0 : cursor.valueLength;
-    if (packed + keyLength + copied > pack.length) newPack(keyLength + copied);
-    const into = pack;
-    const { bytes, prefixAt, suffixAt } = cursor;
-    let at = packed;
-    for (let i = 0; i < cursor.prefixLength; i++) into[at++] = bytes[prefixAt + i]!;
-    for (let i = 0; i < cursor.suffixLength; i++) into[at++] = bytes[suffixAt + i]!;
-    const key = new Uint8Array(into.buffer, packed, keyLength);
-    packed = at;
-    return [key, this.#parts.values ? this.#valueOf(cursor) : nothing];
+    const { bytes, prefixAt, prefixLength, suffixAt, suffixLength } = cursor;
+    const key = allocateOut(prefixLength + suffixLength);
+    for (let i = 0; i < prefixLength; i++) key[i] = bytes[prefixAt + i]!;
+    for (let i = 0; i < suffixLength; i++) key[prefixLength + i] = bytes[suffixAt + i]!;
+    if (!this.#parts.values) return [key, this.#noValue];
+    return [key, copyOut(bytes, cursor.valueAt, cursor.valueLength)];
   }
-
-  #valueOf(cursor: EntryShown): Uint8Array {
-    const { bytes, valueAt, valueLength } = cursor;
-    const at = bytes.byteOffset + valueAt;
-    if (cursor.stable) return new Uint8Array(bytes.buffer, at, valueLength);
-    const value = new Uint8Array(pack.buffer, packed, valueLength);
-    value.set(new Uint8Array(bytes.buffer, at, valueLength));
-    packed += valueLength;
-    return value;
-  }
-}
-
-function newPack(atLeast: number): void {
-  // Not zeroed: every byte that is handed out is written first.
-  pack = new Uint8Array(Buffer.allocUnsafeSlow(Math.max(packBytes, atLeast)).buffer);
-  packed = 0;
 }
 
 function compareTo(cursor: EntryShown, key: Uint8Array): number {

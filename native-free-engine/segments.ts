@@ -2,8 +2,10 @@
  * Segments: a memtable and its log, made, filled, sealed and let go of in order. This is what the
  * commit path sees of the engine (`CommitSteps`).
  */
+
 import type { Background } from "./background.ts";
 import type { Commit, CommitSteps } from "./commit.ts";
+import type { DescriptorCache } from "./disk/descriptor-cache.ts";
 import type { Disk } from "./disk/disk.ts";
 import { logName } from "./files.ts";
 import { Log } from "./log/log.ts";
@@ -23,6 +25,7 @@ export interface SegmentParts {
   readonly hashSeed: number;
   readonly tree: Tree;
   readonly files: OpenTables;
+  readonly descriptors: DescriptorCache;
   readonly takeNumber: () => number;
   readonly background: () => Background;
   readonly commit: () => Commit;
@@ -67,8 +70,10 @@ export class Segments implements CommitSteps {
       tree.active = this.#next(full, bytes);
       return true;
     }
-    if (tree.sealed.length >= settings.tuning.sealedMax) return false;
-    return this.sealActive(bytes);
+    if (tree.sealed.length < settings.tuning.sealedMax) return this.sealActive(bytes);
+    // Flushing may have been paused by a shortage.
+    this.#parts.background().flushSoon();
+    return false;
   }
 
   /** Seals the active segment whatever waits already; false when its log has failed. */
@@ -84,6 +89,10 @@ export class Segments implements CommitSteps {
     background().flushSoon();
     this.#parts.onSealed();
     return true;
+  }
+
+  releaseDescriptors(): void {
+    this.#parts.descriptors.shrink();
   }
 
   publish(sequence: number): void {

@@ -7,7 +7,7 @@ import type { Background } from "./background.ts";
 import type { Commit } from "./commit.ts";
 import type { Workers } from "./compaction/workers.ts";
 import type { DiskLock } from "./disk/disk.ts";
-import { EngineError } from "./errors.ts";
+import { EngineError, isShortage, shortageError } from "./errors.ts";
 import { fileHeaderBytes } from "./log/record.ts";
 import type { ManifestChain } from "./manifest-chain.ts";
 import type { EngineScan } from "./scan.ts";
@@ -38,6 +38,7 @@ export async function shutDown(
     while (commit.hasHeldWrites && background.failure === undefined) {
       // Where no room can be made for them, they are refused, and what was taken is kept.
       await background.flushed().catch((cause) => commit.refuseHeld(noRoom(cause)));
+      await commit.logRetry;
       await commit.settled();
     }
     await background.stop();
@@ -62,6 +63,7 @@ export async function shutDown(
 }
 
 function noRoom(cause: unknown): EngineError {
+  if (isShortage(cause)) return shortageError(cause);
   const said = "the engine was closed while the write waited for room on a full disk";
   return new EngineError("DISK_FULL", said, { cause });
 }

@@ -38,7 +38,6 @@ export type EntryShown = Pick<
   | "valueLength"
   | "kind"
   | "expiry"
-  | "stable"
 >;
 
 /** Entries that are passed without showing one, before the walk pauses: under a millisecond. */
@@ -260,7 +259,6 @@ function copyEntry(from: Cursor, to: Captured): void {
   to.sequence = from.sequence;
   to.expiry = from.expiry;
   to.head = from.head;
-  to.stable = from.stable;
 }
 
 function emptyEntry(): Captured {
@@ -272,6 +270,5 @@ function emptyEntry(): Captured {
     kind: 0,
     sequence: 0,
     expiry: 0,
-    stable: true,
   };
 }

@@ -3,6 +3,7 @@
  * is loaded when it is first used, so that a client loads neither the engine nor a server's parts,
  * and an embedded engine nothing of the cluster. What stands here at once is small: errors, types.
  */
+import { absolutePath, withAbsolutePaths } from "../native-free-engine/base/absolute-path.ts";
 import type {
   Engine,
   EngineOptions,
@@ -10,6 +11,7 @@ import type {
   VerifyReport,
 } from "../native-free-engine/index.ts";
 import type { Client, ConnectOptions } from "./client/api.ts";
+import { pathSettings } from "./path-settings.ts";
 import type { NodeConfig } from "./runtime/config.ts";
 import type { Restored, RestoreOptions } from "./runtime/restore.ts";
 import type { RunningNode } from "./runtime/server.ts";
@@ -76,8 +78,9 @@ export type { RunningNode } from "./runtime/server.ts";
  * Resolves once it serves.
  */
 export async function startNode(config: NodeConfig): Promise<RunningNode> {
+  const resolved = withAbsolutePaths(config, pathSettings);
   const { startNode: start } = await import("./runtime/server.ts");
-  return start(config);
+  return start(resolved);
 }
 
 /** Connects to a cluster through any of its nodes, `HOST:PORT` each, with commas or as a list. */
@@ -91,30 +94,35 @@ export async function connect(
 
 /** Makes a node's directory of a checkpoint; for that node, or for a whole cluster (`whole`). */
 export async function restoreNode(options: RestoreOptions): Promise<Restored> {
+  const resolved = withAbsolutePaths(options, ["checkpoint", "data"]);
   const { restoreNode: restore } = await import("./runtime/restore.ts");
-  return restore(options);
+  return restore(resolved);
 }
 
 /** As in "everwrite/engine": opens a database directory of this process alone. */
 export async function openEngine(location: string, options?: EngineOptions): Promise<Engine> {
+  const directory = absolutePath(location);
   const { openEngine: open } = await import("../native-free-engine/index.ts");
-  return open(location, options);
+  return open(directory, options);
 }
 
 /** Reads every byte of a database and checks it, without changing anything. */
 export async function verifyEngine(location: string): Promise<VerifyReport> {
+  const directory = absolutePath(location);
   const { verifyEngine: verify } = await import("../native-free-engine/index.ts");
-  return verify(location);
+  return verify(directory);
 }
 
 /** Makes a damaged database openable again with everything that can still be read. */
 export async function salvageEngine(location: string): Promise<SalvageReport> {
+  const directory = absolutePath(location);
   const { salvageEngine: salvage } = await import("../native-free-engine/index.ts");
-  return salvage(location);
+  return salvage(directory);
 }
 
 /** Removes a database: its own files, and the directory if nothing else is in it. */
 export async function destroyEngine(location: string): Promise<void> {
+  const directory = absolutePath(location);
   const { destroyEngine: destroy } = await import("../native-free-engine/index.ts");
-  return destroy(location);
+  return destroy(directory);
 }

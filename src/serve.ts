@@ -3,6 +3,8 @@ import { gatherConfig, type NodeConfig } from "./runtime/config.ts";
 import { readConfigFile } from "./runtime/files.ts";
 import { type RunningNode, startNode } from "./runtime/server.ts";
 
+export { logSink } from "./runtime/log-sink.ts";
+
 export interface ServeSources {
   /** The path of a file that holds one JSON object. */
   readonly file: string | undefined;

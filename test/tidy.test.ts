@@ -30,6 +30,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
     "native-free-engine/disk/node-disk.ts",
     "native-free-engine/disk/node-lock.ts",
     "src/runtime/files.ts",
+    "src/runtime/log-sink.ts",
     "src/runtime/checkpoint-files.ts",
   ],
   "node:zlib": ["native-free-engine/table/codec.ts"],
@@ -99,7 +100,7 @@ describe("imports", () => {
   });
 
   test("the package's door begins with what is small, and loads the rest when it is used", () => {
-    const ours = /^src\/((index|errors)\.ts|client\/(context\.ts|crdt\/|resolve\/))/;
+    const ours = /^src\/((index|errors|path-settings)\.ts|client\/(context\.ts|crdt\/|resolve\/))/;
     const below = /^(native-free-engine\/(errors\.ts|base\/)|src\/core\/clock\/last-write\.ts)/;
     const loaded = loadedWith("src/index.ts");
     expect(loaded.filter((path) => !ours.test(path) && !below.test(path))).toEqual([]);
@@ -138,7 +139,8 @@ describe("the engine", () => {
 
   test("kvctl prints through one file", () => {
     const printers = ["console", "process.stdout", "process.stderr"];
-    const others = shipped.filter(({ path }) => path !== "bin/output.ts");
+    const writers = ["bin/output.ts", "src/runtime/log-sink.ts"];
+    const others = shipped.filter(({ path }) => !writers.includes(path));
     expect(offendingNames(printers, others)).toEqual([]);
   });
 });

@@ -8,7 +8,9 @@ export async function serve(invocation: Invocation): Promise<number> {
   // Whatever the node writes holds data or secrets, and is for its owner alone.
   process.umask(0o077);
   calmCompiler();
-  const { serveNode } = await import("../../src/serve.ts");
+  const { logSink, serveNode } = await import("../../src/serve.ts");
+  // A full or blocked stdout or stderr must not stop the node or delay its exit.
+  output.redirect(logSink);
   const { config, json: _, ...flags } = options;
   const file = typeof config === "string" ? config : undefined;
   const node = await serveNode({ file, environment: process.env, flags });

@@ -19,6 +19,11 @@ export const cacheBytesMax = 1 << 30;
 export const levelCount = 7;
 /** Tables kept open at once; the least recently used is closed first. */
 export const openTablesMax = 512;
+/** Range of the `maxOpenFiles` option. */
+export const openFilesMin = 14;
+export const openFilesMax = 1 << 20;
+/** The part of `maxOpenFiles` reserved for logs, the manifest and the lock, as in LevelDB. */
+export const reservedFiles = 10;
 
 assert(keyBytesMax + valueBytesMax < batchBytesMax, "one entry must fit into one batch");
 assert(batchBytesMax < 2 ** 31, "an offset in a log must stay a small integer");

@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import type { Piscina } from "piscina";
 import { assert } from "../base/assert.ts";
 import type { Disk } from "../disk/disk.ts";
-import { EngineError } from "../errors.ts";
+import { EngineError, workerStartCode } from "../errors.ts";
 import type { Job, JobResult } from "./job.ts";
 import { lookMs, StallGuard } from "./stall-guard.ts";
 import type { Reply, Task } from "./thread-entry.ts";
@@ -77,11 +77,10 @@ export function hasThreads({ existsSync }: Pick<Disk, "existsSync">): boolean {
 
 /**
  * Loads what starts threads. Nothing else happens for tens of milliseconds, better spent while a
- * database opens than amid the writes that fill the first memtable. A failure waits for the job
- * that cannot do without.
+ * database opens than amid the writes that fill the first memtable.
  */
 export async function loadThreads(): Promise<void> {
-  await import("piscina").catch(() => {});
+  await import("piscina");
 }
 
 /** A handle for one engine. */
@@ -154,6 +153,7 @@ async function startPool(onEnd: () => void): Promise<Pool> {
     threads = new Piscina({
       filename,
       name: "runTask" satisfies keyof typeof import("./thread-entry.ts"),
+      ...withoutPreloads(),
       minThreads: 1,
       maxThreads: 1,
       // A job makes few objects: more room for young ones only makes the thread larger, by 27 MiB.
@@ -173,8 +173,18 @@ async function startPool(onEnd: () => void): Promise<Pool> {
     return guarded(threads);
   } catch (cause) {
     await threads?.destroy().catch(() => {});
-    throw threadError(cause);
+    // Without descriptors, module loading also fails with unrelated codes (MODULE_NOT_FOUND).
+    const error = new Error(cause instanceof Error ? cause.message : String(cause), { cause });
+    throw threadError(Object.assign(error, { code: workerStartCode }));
   }
+}
+
+/** Keeps the application's `--require`, `--import` and NODE_OPTIONS out of worker threads. */
+function withoutPreloads(): { execArgv?: string[]; env?: Record<string, string> } {
+  // Under Yarn Plug'n'Play, a thread cannot resolve any package without Yarn's preload.
+  if (process.versions["pnp"] !== undefined) return {};
+  const inherited = ["--no-addons", "--preserve-symlinks"];
+  return { execArgv: process.execArgv.filter((flag) => inherited.includes(flag)), env: {} };
 }
 
 async function ping(threads: Piscina): Promise<void> {

@@ -5,6 +5,7 @@
  * The durability contract, which every implementation keeps and the crash tests enforce:
  * - bytes written are visible to reads at once, durable only after `sync` of that file resolves;
  * - a name made, renamed or removed is durable only after `syncDirectory` of its directory;
+ * - syncing a directory locked through this disk never fails for lack of descriptors;
  * - `close` makes nothing durable;
  * - after a failed `sync` nobody knows which bytes are durable, and a second `sync` proves nothing;
  * - a write may be short: it returns how many bytes it took, and callers go on from there.
@@ -64,6 +65,26 @@ export interface Disk {
    * LOCKED that names the holder (process id, host, since when).
    */
   lock(directory: string): Promise<DiskLock>;
+}
+
+/** A plain object that forwards every call, for wrappers that override a few methods. */
+export function forwardTo(disk: Disk): Disk {
+  return {
+    openSync: (path, mode) => disk.openSync(path, mode),
+    listSync: (directory) => disk.listSync(directory),
+    isEmptySync: (directory) => disk.isEmptySync(directory),
+    existsSync: (path) => disk.existsSync(path),
+    renameSync: (from, to) => disk.renameSync(from, to),
+    linkSync: (from, to) => disk.linkSync(from, to),
+    removeSync: (path) => disk.removeSync(path),
+    remove: (path) => disk.remove(path),
+    removeDirectorySync: (directory) => disk.removeDirectorySync(directory),
+    freeBytes: (directory) => disk.freeBytes(directory),
+    lock: (directory) => disk.lock(directory),
+    makeDirectorySync: (directory) => disk.makeDirectorySync(directory),
+    syncDirectorySync: (directory) => disk.syncDirectorySync(directory),
+    syncDirectory: (directory) => disk.syncDirectory(directory),
+  };
 }
 
 /** Writes all of it, whatever the number of short writes that takes. */

@@ -5,7 +5,7 @@
  * the name of a commit log durable. So after one failure each later sync of that directory fails,
  * whoever asks, until the database is opened again or the directory made anew.
  */
-import type { Disk } from "./disk.ts";
+import { type Disk, forwardTo } from "./disk.ts";
 
 export function withFinalSyncs(disk: Disk): Disk {
   const failures = new Map<string, unknown>();
@@ -21,6 +21,7 @@ export function withFinalSyncs(disk: Disk): Disk {
     throw error;
   };
   return {
+    ...forwardTo(disk),
     syncDirectorySync(directory) {
       check(directory);
       try {
@@ -35,10 +36,6 @@ export function withFinalSyncs(disk: Disk): Disk {
       // One that was under way when another failed has proved nothing either.
       check(directory);
     },
-    openSync: (path, mode) => disk.openSync(path, mode),
-    listSync: (directory) => disk.listSync(directory),
-    isEmptySync: (directory) => disk.isEmptySync(directory),
-    existsSync: (path) => disk.existsSync(path),
     makeDirectorySync(directory) {
       disk.makeDirectorySync(directory);
       // One that is empty, new or not, holds none of the names that are in doubt.
@@ -46,12 +43,5 @@ export function withFinalSyncs(disk: Disk): Disk {
         failures.delete(directory);
       }
     },
-    renameSync: (from, to) => disk.renameSync(from, to),
-    linkSync: (from, to) => disk.linkSync(from, to),
-    removeSync: (path) => disk.removeSync(path),
-    remove: (path) => disk.remove(path),
-    removeDirectorySync: (directory) => disk.removeDirectorySync(directory),
-    freeBytes: (directory) => disk.freeBytes(directory),
-    lock: (directory) => disk.lock(directory),
   };
 }

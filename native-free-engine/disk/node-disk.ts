@@ -5,10 +5,12 @@
  * A descriptor is closed only after the asynchronous calls that use it have come back: the system
  * hands a freed number to the next open, and a late write would land in somebody else's file.
  */
+
 import fs from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { promisify } from "node:util";
 import { makeDirectory } from "../base/make-directory.ts";
+import { isShortage } from "../errors.ts";
 import type { Disk, DiskFile, DiskLock, OpenMode } from "./disk.ts";
 import { lockDirectory } from "./node-lock.ts";
 
@@ -24,8 +26,15 @@ const asyncOpen = promisify(fs.open);
 const asyncSync = promisify(fs.fsync);
 const asyncStatfs = promisify(fs.statfs);
 
-/** The disk of this machine. It has no state, so every caller may have its own. */
+/** The disk of this machine. */
 export function nodeDisk(): Disk {
+  // One descriptor per locked directory. A failed sync is final, so it must not depend on `open`.
+  const reserved = new Map<string, number>();
+  const syncReserved = (directory: string, error: unknown): void => {
+    const descriptor = reserved.get(directory);
+    if (descriptor === undefined || !isShortage(error)) throw error;
+    syncDescriptor(descriptor);
+  };
   return {
     openSync: (path, mode) => new NodeFile(path, fs.openSync(path, flags[mode], dataMode)),
     listSync: listFiles,
@@ -37,13 +46,43 @@ export function nodeDisk(): Disk {
     removeSync: (path) => fs.unlinkSync(path),
     remove: (path) => asyncUnlink(path),
     removeDirectorySync: (directory) => fs.rmdirSync(directory),
-    syncDirectorySync,
-    syncDirectory,
+    syncDirectorySync(directory) {
+      try {
+        syncDirectorySync(directory);
+      } catch (error) {
+        syncReserved(directory, error);
+      }
+    },
+    syncDirectory: (directory) =>
+      syncDirectory(directory).catch((error) => syncReserved(directory, error)),
     freeBytes: async (directory) => {
       const system = await asyncStatfs(directory);
       return system.bavail * system.bsize;
     },
-    lock: (directory): Promise<DiskLock> => lockDirectory(directory),
+    lock: (directory) => lockAndReserve(directory, reserved),
+  };
+}
+
+async function lockAndReserve(directory: string, reserved: Map<string, number>): Promise<DiskLock> {
+  const lock = await lockDirectory(directory);
+  if (isWindows) return lock;
+  let descriptor: number | undefined;
+  try {
+    descriptor = fs.openSync(directory, "r");
+  } catch (error) {
+    await lock.release();
+    throw error;
+  }
+  reserved.set(directory, descriptor);
+  return {
+    async release() {
+      if (descriptor !== undefined) {
+        reserved.delete(directory);
+        fs.closeSync(descriptor);
+        descriptor = undefined;
+      }
+      await lock.release();
+    },
   };
 }
 
@@ -218,11 +257,17 @@ function syncDirectorySync(directory: string): void {
   if (isWindows) return;
   const descriptor = fs.openSync(join(directory, "."), "r");
   try {
+    syncDescriptor(descriptor);
+  } finally {
+    fs.closeSync(descriptor);
+  }
+}
+
+function syncDescriptor(descriptor: number): void {
+  try {
     fs.fsyncSync(descriptor);
   } catch (error) {
     if (!isUnsupported(error)) throw error;
-  } finally {
-    fs.closeSync(descriptor);
   }
 }
 

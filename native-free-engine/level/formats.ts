@@ -43,10 +43,7 @@ export function showFound(format: FormatName): ShowFound {
   }
 }
 
-/**
- * From bytes of a scan, which are views of what it read ahead: one value kept would keep 128 KiB,
- * and one written into would come back changed when the iterator seeks to it again.
- */
+/** From bytes of a scan. They are copied, so that one retained value does not pin a 64 KiB slab. */
 export function showShared(format: FormatName): Show {
   switch (format) {
     case "utf8":

@@ -22,7 +22,13 @@ import type {
   Transcoder,
 } from "abstract-level";
 import type { Compression, Durability, EngineOptions } from "../api.ts";
-import { cacheBytesMax, memtableBytesMax, memtableBytesMin } from "../base/limits.ts";
+import {
+  cacheBytesMax,
+  memtableBytesMax,
+  memtableBytesMin,
+  openFilesMax,
+  openFilesMin,
+} from "../base/limits.ts";
 
 export interface OpenOptions extends AbstractOpenOptions {
   /** `true` stands for deflate on all levels, `false` for none. Default `auto`. */
@@ -35,11 +41,12 @@ export interface OpenOptions extends AbstractOpenOptions {
   readOnly?: boolean | undefined;
   /** When a write without `sync` is acknowledged. Default `os`. */
   durability?: Durability | undefined;
-  /** No effect: one instance of one thread holds a database. */
+  /** Not supported: a second open for writing fails with LEVEL_LOCKED, also in another thread. */
   multithreading?: boolean | undefined;
-  /** No effect, as for the three below: the engine chooses. */
-  blockSize?: number | undefined;
+  /** Descriptor budget; see `EngineOptions.maxOpenFiles`. */
   maxOpenFiles?: number | undefined;
+  /** No effect, as for the two below: the engine chooses. */
+  blockSize?: number | undefined;
   blockRestartInterval?: number | undefined;
   maxFileSize?: number | undefined;
 }
@@ -97,7 +104,7 @@ export type ValueIteratorOptions<K, V> = AbstractValueIteratorOptions<K, V> &
 /** Sizes beyond what the engine allows are brought into its range, as LevelDB does. */
 export function engineOptionsOf(options: OpenOptions): EngineOptions {
   const { createIfMissing, errorIfExists, readOnly, durability } = options;
-  const { compression, cacheSize, writeBufferSize } = options;
+  const { compression, cacheSize, writeBufferSize, maxOpenFiles } = options;
   return {
     ...(createIfMissing !== undefined && { createIfMissing }),
     ...(errorIfExists !== undefined && { errorIfExists }),
@@ -105,6 +112,9 @@ export function engineOptionsOf(options: OpenOptions): EngineOptions {
     ...(durability !== undefined && { durability }),
     ...(compression !== undefined && { compression: compressionOf(compression) }),
     ...(cacheSize !== undefined && { cacheBytes: within(cacheSize, 0, cacheBytesMax) }),
+    // Other values, such as RocksDB's -1 for "unlimited", select the default.
+    ...(typeof maxOpenFiles === "number" &&
+      maxOpenFiles > 0 && { maxOpenFiles: within(maxOpenFiles, openFilesMin, openFilesMax) }),
     ...(writeBufferSize !== undefined && {
       memtableBytes: within(writeBufferSize, memtableBytesMin, memtableBytesMax),
     }),

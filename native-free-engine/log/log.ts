@@ -6,7 +6,7 @@
  */
 import { assert } from "../base/assert.ts";
 import { type Disk, type DiskFile, writeFullySync } from "../disk/disk.ts";
-import { EngineError } from "../errors.ts";
+import { EngineError, isShortage } from "../errors.ts";
 
 /**
  * Space is written with zeros ahead of the records once writes are synced, so that most
@@ -56,6 +56,20 @@ export class Log {
 
   get failure(): EngineError | undefined {
     return this.#failure;
+  }
+
+  /**
+   * Creates the file before the first write is accepted. Throws only for a descriptor shortage,
+   * which leaves the log usable. The write reports any other failure.
+   */
+  create(): void {
+    if (this.#failure !== undefined) return;
+    try {
+      this.#open();
+    } catch (cause) {
+      if (isShortage(cause)) throw cause;
+      this.#poison("write", cause);
+    }
   }
 
   /** Hands the arena's bytes up to `end` to the operating system. */

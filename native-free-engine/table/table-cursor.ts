@@ -51,7 +51,6 @@ export class TableCursor implements Cursor {
   sequence = 0;
   expiry = 0;
   head = 0;
-  readonly stable = true;
   readonly #reader: BlockReader;
   readonly #index: KeyIndex;
   readonly #skip: number;

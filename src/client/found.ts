@@ -1,4 +1,5 @@
 /** What a read found, and the one place where several values are a conflict. */
+import { copyAllOut } from "../../native-free-engine/base/copy-out.ts";
 import type { Versions } from "../core/clock/versions.ts";
 import type { Result } from "../core/message.ts";
 import { ClusterError } from "../errors.ts";
@@ -13,7 +14,7 @@ const noBytes = new Uint8Array(0);
 /** Throws INTERNAL when the node answered something else than was asked. */
 export function foundFrom({ result, token }: Answer): Found {
   if (result.kind !== "found") throw unexpected(result);
-  const context = new Context(token ?? noBytes, result.fastest);
+  const context = new Context(copyAllOut(token ?? noBytes), result.fastest);
   return new FoundValues(result, context);
 }
 
@@ -23,7 +24,7 @@ export function foundIn({ siblings }: Versions): Found {
   const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
   const expiries = siblings.map(({ expiresAt }) => expiresAt);
   const parts = { values, written, expiries, degraded: false, trace: undefined };
-  return new FoundValues(parts, new Context(noBytes));
+  return new FoundValues(parts, new Context(copyAllOut(noBytes)));
 }
 
 /** Where there are several values, `value` is what the caller makes of them. */
@@ -63,7 +64,7 @@ export function mergedValues(found: Found): readonly Uint8Array[] {
 
 export function storedFrom({ result, token }: Answer): Stored {
   if (result.kind !== "stored") throw unexpected(result);
-  const context = new Context(token ?? noBytes, result.fastest);
+  const context = new Context(copyAllOut(token ?? noBytes), result.fastest);
   const { acks, trace } = result;
   return trace ? { context, acks, trace } : { context, acks };
 }
@@ -92,13 +93,14 @@ class FoundValues implements Found {
     },
     context: Context,
   ) {
-    this.values = parts.values;
+    // Decoded values are unaligned views of a buffer that other replies share.
+    this.values = parts.values.map(copyAllOut);
     this.written = parts.written;
     this.degraded = parts.degraded;
     this.trace = parts.trace;
     this.context = context;
     this.#expiries = parts.expiries;
-    this.#merged = parts.merged;
+    this.#merged = parts.merged && copyAllOut(parts.merged);
   }
 
   get expiries(): Found["expiries"] {

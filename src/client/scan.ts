@@ -1,5 +1,6 @@
 /** A scan of all data: partition after partition, in pages, each read from r replicas. */
 
+import { copyAllOut } from "../../native-free-engine/base/copy-out.ts";
 import { oldestFirst } from "../core/clock/last-write.ts";
 import { type Key, partitionOf } from "../core/key.ts";
 import { partitionsDefault } from "../core/limits.ts";
@@ -48,7 +49,7 @@ export function scanAll(
   options: ScanOptions,
 ): AsyncGenerator<[key: Uint8Array, found: Found]> {
   return pages(parts, scanOf(parts, bucket, options), ({ key, versions }) => [
-    key.bytes,
+    copyAllOut(key.bytes),
     resolvedAs(foundIn(versions), resolverOf(parts.ring(), bucket)),
   ]);
 }
@@ -65,7 +66,7 @@ export function exportEntries(
   const scan = scanOf(parts, allBuckets ? undefined : (bucket ?? ""), options);
   return pages(parts, scan, ({ key, versions }) => ({
     bucket: key.bucket,
-    key: key.bytes,
+    key: copyAllOut(key.bytes),
     siblings: oldestFirst(versions.siblings).map(({ value, expiresAt, time, dot }) => ({
       value,
       expiresAt: expiresAt === 0 ? undefined : expiresAt,

@@ -3,8 +3,10 @@
  * nodes, and what the core took notice of. A count costs a look into a map, some 10 ns a message;
  * how much a request costs in messages can be told of any cluster for that.
  */
+
 import type { EngineStats } from "../../native-free-engine/index.ts";
 import type { NodeId } from "../core/ids.ts";
+import { droppedLogLines } from "./log-sink.ts";
 
 type Tally = Map<string, number>;
 
@@ -46,6 +48,7 @@ export function statsOf(node: NodeId, stats: EngineStats, counts: Counts) {
     uptimeMs: Math.round(1000 * process.uptime()),
     cpuMs: Math.round((user + system) / 1000),
     residentBytes: process.memoryUsage.rss(),
+    droppedLogLines: droppedLogLines(),
     ...counts.all(),
     engine,
   };

@@ -2,8 +2,10 @@
  * Logs: one line on stderr with the name of what happened, JSON for programs, words on a terminal.
  * Embedded nodes are silent unless asked. pino is loaded only where something is logged.
  */
+
 import { isatty } from "node:tty";
 import { lineForPeople } from "./log-line.ts";
+import { logSink } from "./log-sink.ts";
 
 export type LogLevel = "silent" | "error" | "warn" | "info" | "debug";
 
@@ -30,8 +32,7 @@ const stderr = 2;
 export async function openLog(level: LogLevel): Promise<Log> {
   if (level === "silent") return silentLog;
   const { pino } = await import("pino");
-  // Nothing may be lost when the process ends, and there are few lines.
-  const lines = pino.destination({ fd: stderr, sync: true });
+  const lines = logSink(stderr);
   const inWords = { write: (line: string) => lines.write(lineForPeople(line)) };
   const logger = pino(
     {
@@ -43,6 +44,7 @@ export async function openLog(level: LogLevel): Promise<Log> {
     },
     isatty(stderr) ? inWords : lines,
   );
+  lines.onRecovered = (dropped) => logger.error({ lines: dropped }, "log.dropped");
   return {
     debug: (event, fields) => logger.debug({ ...fields }, event),
     info: (event, fields) => logger.info({ ...fields }, event),

@@ -2,7 +2,9 @@
  * A node from its settings to its end: opens the directory, founds a cluster, joins one or goes on
  * in the one it belongs to, and serves until it is closed. What fails on the way is undone.
  */
+import { withAbsolutePaths } from "../../native-free-engine/base/absolute-path.ts";
 import type { ClusterError } from "../errors.ts";
+import { pathSettings } from "../path-settings.ts";
 import { type Address, formatAddress, parseAddress } from "./address.ts";
 import { checkConfig, listenDefault, type NodeConfig, type Settings } from "./config.ts";
 import { Door } from "./door.ts";
@@ -25,7 +27,7 @@ export type { RunningNode } from "./running.ts";
  * ClusterError and leaves nothing open.
  */
 export async function startNode(config: NodeConfig): Promise<RunningNode> {
-  const settings = await checkConfig(config);
+  const settings = await checkConfig(withAbsolutePaths(config, pathSettings));
   const log = await openLog(settings.logLevel);
   const clock = new NodeClock();
   const opened: { close(): Promise<void> }[] = [];

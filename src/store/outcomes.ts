@@ -1,4 +1,5 @@
 /** How the store answers: never within the call that asked, and failures as values. */
+import { isShortage } from "../../native-free-engine/errors.ts";
 import { isEngineError } from "../../native-free-engine/index.ts";
 import type { StoreOutcome } from "../core/event.ts";
 import { ClusterError } from "../errors.ts";
@@ -34,7 +35,7 @@ export function failureOf(error: unknown): Failure {
 
 /** Whether the engine will take no more writes until the node starts again. */
 export function isFatal(error: unknown): boolean {
-  if (error instanceof StoreError) return false;
+  if (error instanceof StoreError || isShortage(error)) return false;
   const harmless = ["CLOSED", "DISK_FULL", "KEY_TOO_LARGE", "VALUE_TOO_LARGE", "BATCH_TOO_LARGE"];
   return !(isEngineError(error) && harmless.includes(error.code));
 }

@@ -29,7 +29,6 @@ export class ArrayCursor implements Cursor {
   sequence = 0;
   expiry = 0;
   head = 0;
-  readonly stable = true;
   /** Moves made, to see that a walk does no more of them than it must. */
   moves = 0;
   readonly #entries: readonly Entry[];

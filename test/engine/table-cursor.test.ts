@@ -56,7 +56,6 @@ describe("random moves agree with a sorted array", () => {
         skip,
         mayRead: () => mood === 0 || (mood === 1 && random(2) > 0),
       });
-      expect(cursor.stable).toBe(true);
       let at = -1;
       for (let step = 0; step < 600; step++) {
         at = move(cursor, entries, at, random);

@@ -1,0 +1,45 @@
+/**
+ * Keys and values returned to the application are copies, aligned to 8 bytes. Small ones share
+ * 64 KiB slabs: a separate buffer for 100 bytes costs about 250 ns, a place in a slab about 90.
+ * Like Node's Buffer pool, slabs are untransferable: a transfer would empty every other value.
+ */
+import { markAsUntransferable } from "node:worker_threads";
+
+const slabBytes = 64 << 10;
+/** From here on a value gets a buffer of its own, so that keeping it pins nothing else. */
+const ownBytes = 4 << 10;
+
+let slab = new ArrayBuffer(0);
+let slabView = new Uint8Array(slab);
+let used = 0;
+
+/** A copy of `bytes[at, at + length)`. */
+export function copyOut(bytes: Uint8Array, at: number, length: number): Uint8Array {
+  const copy = allocateOut(length);
+  copy.set(new Uint8Array(bytes.buffer, bytes.byteOffset + at, length));
+  return copy;
+}
+
+/** A copy of all of `bytes`. */
+export function copyAllOut(bytes: Uint8Array): Uint8Array {
+  const copy = allocateOut(bytes.length);
+  copy.set(bytes);
+  return copy;
+}
+
+/** Uninitialized memory for one key or value. The caller must overwrite every byte. */
+export function allocateOut(length: number): Uint8Array {
+  if (length >= ownBytes) return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
+  // Also replaces a slab that was detached despite the mark: its length is then 0.
+  if (used + length >= slabView.length) newSlab();
+  const place = used;
+  used += (length + 7) & ~7;
+  return new Uint8Array(slab, place, length);
+}
+
+function newSlab(): void {
+  slab = Buffer.allocUnsafeSlow(slabBytes).buffer as ArrayBuffer;
+  markAsUntransferable(slab);
+  slabView = new Uint8Array(slab);
+  used = 0;
+}

@@ -1,0 +1,10 @@
+/** The settings of a node that name a file or directory. */
+export const pathSettings = [
+  "data",
+  "backups",
+  "tlsCert",
+  "tlsKey",
+  "tlsCa",
+  "peerSecretFile",
+  "tokenFile",
+] as const;

@@ -1,0 +1,96 @@
+/**
+ * Writes lines to stdout or stderr without blocking, throwing or keeping the process alive. While
+ * the destination is full, closed or blocked, lines are buffered up to a limit, then dropped.
+ */
+import { constants, fstatSync, openSync, writeSync } from "node:fs";
+
+const bufferBytesMax = 1 << 20;
+const retryMs = 50;
+
+export class LogSink {
+  /** Lines dropped since the process started. */
+  dropped = 0;
+  /** Called with the number of newly dropped lines once the destination accepts writes again. */
+  onRecovered: ((dropped: number) => void) | undefined;
+  readonly #write: (bytes: Uint8Array) => number;
+  readonly #buffer: Uint8Array[] = [];
+  #bufferBytes = 0;
+  #reported = 0;
+  #retry: NodeJS.Timeout | undefined;
+
+  /** `write` returns the number of bytes written, or throws. */
+  constructor(write: (bytes: Uint8Array) => number) {
+    this.#write = write;
+  }
+
+  write(line: string | Uint8Array): void {
+    const bytes = Buffer.from(line);
+    if (this.#bufferBytes + bytes.length > bufferBytesMax) this.dropped += 1;
+    else {
+      this.#buffer.push(bytes);
+      this.#bufferBytes += bytes.length;
+    }
+    this.flush();
+  }
+
+  /** Writes as much as the destination accepts now, and schedules a retry for the rest. */
+  flush(): void {
+    for (let line = this.#buffer[0]; line !== undefined; line = this.#buffer[0]) {
+      const written = this.#tryWrite(line);
+      this.#bufferBytes -= written;
+      if (written < line.length) {
+        this.#buffer[0] = line.subarray(written);
+        this.#retry ??= setTimeout(() => {
+          this.#retry = undefined;
+          this.flush();
+        }, retryMs).unref();
+        return;
+      }
+      this.#buffer.shift();
+    }
+    const unreported = this.dropped - this.#reported;
+    this.#reported = this.dropped;
+    if (unreported > 0) this.onRecovered?.(unreported);
+  }
+
+  #tryWrite(bytes: Uint8Array): number {
+    try {
+      return this.#write(bytes);
+    } catch {
+      // EAGAIN, ENOSPC and even EPIPE can pass: a named pipe may get a new reader.
+      return 0;
+    }
+  }
+}
+
+const sinks = new Map<number, LogSink>();
+
+/** The sink of stdout (1) or stderr (2). It is shared, so partial lines never interleave. */
+export function logSink(descriptor: number): LogSink {
+  const existing = sinks.get(descriptor);
+  if (existing !== undefined) return existing;
+  const target = nonBlocking(descriptor);
+  const sink = new LogSink((bytes) => writeSync(target, bytes));
+  process.once("exit", () => sink.flush());
+  sinks.set(descriptor, sink);
+  return sink;
+}
+
+export function droppedLogLines(): number {
+  return [...sinks.values()].reduce((sum, sink) => sum + sink.dropped, 0);
+}
+
+/** Asynchronous writes are no alternative: a blocked thread-pool write prevents process exit. */
+function nonBlocking(descriptor: number): number {
+  try {
+    // Creating Node's stream puts a pipe or socket into non-blocking mode.
+    const { isTTY } = descriptor === 1 ? process.stdout : process.stderr;
+    if (!isTTY && !fstatSync(descriptor).isFIFO()) return descriptor;
+    // Terminals stay blocking, and a process that shares the pipe can reset its mode.
+    // On Linux, reopening gives this process a mode of its own.
+    const { O_WRONLY, O_NONBLOCK, O_NOCTTY } = constants;
+    return openSync(`/proc/self/fd/${descriptor}`, O_WRONLY | O_NONBLOCK | O_NOCTTY);
+  } catch {
+    return descriptor;
+  }
+}
