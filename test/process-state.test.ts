@@ -56,6 +56,7 @@ describe.runIf(process.platform === "linux")("process state", () => {
     ["writes resume after an inline flush had no descriptor", "shortage 2 inline", 128],
     ["close rejects writes that wait for a descriptor", "closeInShortage", 128],
     ["a node resumes writes after a descriptor shortage", "nodeShortage", 1024],
+    ["a token file replaced during a shortage is reloaded afterwards", "reloadInShortage", 1024],
     ["reads honor maxOpenFiles", "manyTables 20", 64],
     ["reads close cached tables on EMFILE", "manyTables 1000", 64],
     ["the lock error says that multithreading is unsupported", "multithreading", 128],

@@ -68,8 +68,9 @@ export function readSettingFile(path: string, decode = decodeSettings): string {
     const { size } = statSync(path);
     if (size > fileBytesMax) throw new Error(`it has ${size} bytes, more than ${fileBytesMax}`);
     return decode(readFileSync(path));
-  } catch (error) {
-    throw invalidConfig([`${path}: ${error instanceof Error ? error.message : error}`]);
+  } catch (cause) {
+    const reason = cause instanceof Error ? cause.message : cause;
+    throw new ClusterError("CONFIG_INVALID", `${path}: ${reason}`, { cause });
   }
 }
 

@@ -3,8 +3,10 @@
  * They are read at the start, where a bad one is the end of it, and again whenever one changes:
  * then a bad one is logged, and what was good stays in force.
  */
+
 import { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
+import { isShortage } from "../../native-free-engine/errors.ts";
 import { ClusterError } from "../errors.ts";
 import { decodePem } from "../settings-text.ts";
 import { invalidConfig, type NodeConfig } from "./config.ts";
@@ -87,7 +89,8 @@ export class ProtectionFiles {
     clearInterval(this.#timer);
   }
 
-  #reload({ paths, load }: Watched): readonly Part[] {
+  #reload(watched: Watched): readonly Part[] {
+    const { paths, load } = watched;
     try {
       const parts = load();
       this.#log.info("protection.reloaded", { paths, parts });
@@ -95,6 +98,8 @@ export class ProtectionFiles {
     } catch (error) {
       const why = error instanceof Error ? error.message : String(error);
       this.#log.error("protection.kept", { paths, why });
+      // Retry at the next check, or a token revoked during a descriptor shortage would stay valid.
+      if (error instanceof Error && isShortage(error.cause)) watched.marks = "";
       return [];
     }
   }

@@ -4,10 +4,14 @@
  * since then are not in it, and add themselves. Damage ends neither: it is told, and the rest goes
  * on.
  */
+
+import { setTimeout } from "node:timers/promises";
+import { isShortage } from "../../native-free-engine/errors.ts";
 import {
   type Engine,
   isEngineError,
   type Pair,
+  type Scan,
   type Snapshot,
 } from "../../native-free-engine/index.ts";
 import { digestOf } from "../core/clock/digest.ts";
@@ -37,6 +41,7 @@ export interface RecountParts {
 
 /** Few, so that what is done with them between two turns of the loop takes well under 1 ms. */
 const pairsAtOnce = 128;
+const shortageRetryMs = 100;
 
 export class Recount {
   readonly #parts: RecountParts;
@@ -103,7 +108,23 @@ export class Recount {
   }
 
   async #each(range: KeyRange, snapshot: Snapshot, onPair: (pair: Pair) => void): Promise<void> {
-    const scan = this.#parts.engine.scan({ ...range, snapshot });
+    let last: Uint8Array | undefined;
+    while (!this.#isStopped) {
+      const rest = last === undefined ? range : { gt: last, lt: range.lt };
+      try {
+        return await this.#drain(this.#parts.engine.scan({ ...rest, snapshot }), (pair) => {
+          last = pair[0];
+          onPair(pair);
+        });
+      } catch (error) {
+        // A descriptor shortage is not damage: continue after the last counted key.
+        if (!isShortage(error)) throw error;
+        await setTimeout(shortageRetryMs);
+      }
+    }
+  }
+
+  async #drain(scan: Scan, onPair: (pair: Pair) => void): Promise<void> {
     try {
       while (!this.#isStopped) {
         const pairs = await scan.nextMany(pairsAtOnce);

@@ -54,6 +54,31 @@ describe("a record that cannot be", () => {
   });
 });
 
+test("a descriptor shortage in the startup scan is not reported as damage", async () => {
+  const { engine, store: first } = await openStore();
+  await coordinate(first, cart, change("milk"));
+  const root = { kind: "tree", level: "root", parents: [], partition } as const;
+  await first.ready();
+  const expected = await ask(first, root);
+  await first.close();
+  const openScan = engine.scan.bind(engine);
+  let failures = 3;
+  vi.spyOn(engine, "scan").mockImplementation((options) => {
+    const scan = openScan(options);
+    if (options?.snapshot !== undefined && failures-- > 0) {
+      vi.spyOn(scan, "nextMany").mockRejectedValue({ code: "IO", cause: { code: "EMFILE" } });
+    }
+    return scan;
+  });
+  const onDamage = vi.fn();
+  const store = await Store.open({ engine, partitions, newActor, onDamage });
+  await store.ready();
+  expect(onDamage).not.toHaveBeenCalled();
+  expect(await ask(store, root)).toEqual(expected);
+  await store.close();
+  await engine.close();
+});
+
 describe("an engine that fails", () => {
   test("is told once, and every write says what became of it", async () => {
     const onFatal = vi.fn();

@@ -2,8 +2,11 @@
  * Scenarios that change process-wide state, run against the built package in an empty directory:
  * `node process-state.mjs SCENARIO [ARGUMENT]`. See test/process-state.test.ts.
  */
+
 import assert from "node:assert/strict";
-import { closeSync, mkdirSync, openSync, readdirSync, readlinkSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { closeSync, mkdirSync, openSync, readdirSync, readlinkSync, renameSync } from "node:fs";
+import { join } from "node:path";
 import * as engine from "../../dist/native-free-engine/index.js";
 import { EverwriteLevel } from "../../dist/native-free-engine/level.js";
 import * as everwrite from "../../dist/src/index.js";
@@ -179,6 +182,25 @@ const scenarios = {
       if (isStored) assert.equal((await client.get(`k${i}`)).value.length, value.length);
     }
     await client.close();
+    await node.close();
+  },
+
+  async reloadInShortage() {
+    const kvctl = join(import.meta.dirname, "../../dist/bin/kvctl.js");
+    const [revoked, token] = ["tokens", "next"].map((file) => {
+      const args = [kvctl, "token", "create", "--role", "admin", "--token-file", file];
+      return execFileSync(process.execPath, args, { encoding: "utf8" }).trim();
+    });
+    const node = await everwrite.startNode({ ...nodeConfig, tokenFile: "tokens" });
+    const held = [];
+    exhaust(held);
+    renameSync("next", "tokens");
+    process.chdir("n1");
+    node.reload();
+    for (const descriptor of held) closeSync(descriptor);
+    node.reload();
+    await (await node.client({ token })).close();
+    await assert.rejects(node.client({ token: revoked }));
     await node.close();
   },
 
