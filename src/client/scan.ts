@@ -68,7 +68,7 @@ export function exportEntries(
     bucket: key.bucket,
     key: copyAllOut(key.bytes),
     siblings: oldestFirst(versions.siblings).map(({ value, expiresAt, time, dot }) => ({
-      value,
+      value: copyAllOut(value),
       expiresAt: expiresAt === 0 ? undefined : expiresAt,
       time,
       actor: dot.actor,
