@@ -22,6 +22,11 @@ import { resolverOf } from "./resolve/bucket-resolver.ts";
 
 const pageKeys = 500;
 const partitionsAhead = 8;
+/**
+ * A replica drops replies while its 8 MiB bulk queue is full, which one large sibling set can
+ * cause. The pages requested alongside that set then time out, and must not fail a whole export.
+ */
+const exportRetries = 2;
 
 type Page = Result & { readonly kind: "page" };
 
@@ -36,6 +41,8 @@ interface Scan {
   readonly bucket: string | undefined;
   /** Of all buckets: return one entry per bucket and page, without values. */
   readonly namesOnly?: true;
+  /** How many times a page that timed out is requested again. Default 0. */
+  readonly retries?: number;
   readonly prefix: Uint8Array;
   readonly limit: number;
   readonly timeoutMs: number;
@@ -64,7 +71,7 @@ export function exportEntries(
       throw new ClusterError("INVALID_ARGUMENT", "set bucket or allBuckets, not both");
   }
   const scan = scanOf(parts, allBuckets ? undefined : (bucket ?? ""), options);
-  return pages(parts, scan, ({ key, versions }) => ({
+  return pages(parts, { ...scan, retries: exportRetries }, ({ key, versions }) => ({
     bucket: key.bucket,
     key: copyAllOut(key.bytes),
     siblings: oldestFirst(versions.siblings).map(({ value, expiresAt, time, dot }) => ({
@@ -77,7 +84,11 @@ export function exportEntries(
 }
 
 export async function bucketsWithData(parts: ScanParts, options: ScanOptions): Promise<string[]> {
-  const scan: Scan = { ...scanOf(parts, undefined, options), namesOnly: true };
+  const scan: Scan = {
+    ...scanOf(parts, undefined, options),
+    namesOnly: true,
+    retries: exportRetries,
+  };
   const names = new Set<string>();
   for await (const name of pages(parts, scan, ({ key }) => key.bucket)) names.add(name);
   return [...names].sort();
@@ -150,6 +161,23 @@ async function* pages<T>(
     if (result.kind !== "page") throw unexpected(result);
     return result;
   };
+  // Retries run when the page is needed, one at a time, so they do not fill the queue again.
+  const read = async (
+    partition: number,
+    after?: Key,
+    prefetched?: Promise<Page>,
+  ): Promise<Page> => {
+    let pending = prefetched ?? ask(partition, after);
+    for (let retries = scan.retries ?? 0; retries > 0; retries--) {
+      try {
+        return await pending;
+      } catch (error) {
+        if (!isClusterError(error, "READ_TIMEOUT")) throw error;
+        pending = ask(partition, after);
+      }
+    }
+    return pending;
+  };
   for (let partition = 0; partition < partitions && left > 0; partition++) {
     const end = Math.min(partitions, partition + aheadMax);
     for (; asked < end && (asked === partition || calls.hasRoomToSpare); asked++) {
@@ -158,14 +186,14 @@ async function* pages<T>(
       first.catch(() => undefined);
       ahead.push(first);
     }
-    let page = await ahead.shift();
+    let page: Page | undefined = await read(partition, undefined, ahead.shift());
     while (page !== undefined) {
       for (const entry of page.entries) {
         yield convert(entry);
         left -= 1;
         if (left === 0) return;
       }
-      page = page.next === undefined ? undefined : await ask(partition, page.next);
+      page = page.next === undefined ? undefined : await read(partition, page.next);
     }
   }
 }

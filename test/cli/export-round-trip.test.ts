@@ -7,6 +7,7 @@ import { openEngine } from "../../native-free-engine/index.ts";
 import type { Client } from "../../src/client/api.ts";
 import { ClusterBucket } from "../../src/client/bucket.ts";
 import { Admin } from "../../src/core/admin/admin.ts";
+import { failed } from "../../src/core/failure.ts";
 import { ClusterError } from "../../src/errors.ts";
 import { ClosedWorld } from "../runtime/closed-world.ts";
 import { kvctlHere, newDatabase, type Ran, scratch } from "./run-kvctl.ts";
@@ -354,4 +355,22 @@ test("on a node without scan-buckets, --all-buckets fails and a plain export war
     code: 0,
     stderr: expect.stringContaining("too old"),
   });
+});
+
+test("export retries a page that timed out twice, then fails", async () => {
+  const { client, run } = await newCluster();
+  await client.put("k", "v");
+  let timeouts = 2;
+  const { request } = Admin.prototype;
+  const spy = vi.spyOn(Admin.prototype, "request");
+  spy.mockImplementation(function (this: Admin, now, command, by, reply) {
+    const isLost = command.arguments.includes('"partition":1,') && timeouts-- > 0;
+    if (isLost) reply(failed("READ_TIMEOUT", "a reply was dropped"));
+    else request.call(this, now, command, by, reply);
+  });
+  onTestFinished(() => spy.mockRestore());
+  const stdout = '{"key":"k","value":"v"}\n';
+  expect(await run("export", "--all-buckets")).toMatchObject({ code: 0, stdout });
+  timeouts = 3;
+  expect((await run("export", "--all-buckets")).stderr).toContain("(READ_TIMEOUT)");
 });
