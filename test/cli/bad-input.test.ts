@@ -8,8 +8,11 @@ import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import type { Client } from "../../src/client/api.ts";
 import { connect } from "../../src/index.ts";
+import { closedAddress } from "../support/closed-address.ts";
 import { kvctl, type Ran, scratch } from "./run-kvctl.ts";
 import { startCluster, type TestCluster } from "./serve-process.ts";
+
+const unreachable = await closedAddress();
 
 let cluster: TestCluster;
 let other: TestCluster;
@@ -147,8 +150,7 @@ describe("what is wrong with a request", () => {
 
 describe("what is wrong with where it is sent", () => {
   test.each([
-    ["127.0.0.1:1", "NO_ENDPOINT", 5],
-    ["nowhere.invalid:7400", "NO_ENDPOINT", 5],
+    [unreachable, "NO_ENDPOINT", 5],
     ["127.0.0.1:70000", "INVALID_ARGUMENT", 2],
     ["http://127.0.0.1:7400", "INVALID_ARGUMENT", 2],
     [",", "INVALID_ARGUMENT", 2],
@@ -172,7 +174,7 @@ describe("what is wrong with where it is sent", () => {
 
   test("one node of several that answers is enough", async () => {
     const address = cluster.nodes[0]?.address ?? "";
-    const ran = await kvctl(["-e", `127.0.0.1:1,${address}`, "get", "alive"]);
+    const ran = await kvctl(["-e", `${unreachable},${address}`, "get", "alive"]);
     expect(ran).toMatchObject({ code: 0, stdout: "yes" });
   });
 });

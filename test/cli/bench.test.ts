@@ -3,8 +3,11 @@ import { spawn } from "node:child_process";
 import { mkdirSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { closedAddress } from "../support/closed-address.ts";
 import { kvctl, kvctlPath, scratch } from "./run-kvctl.ts";
 import { startCluster, type TestCluster } from "./serve-process.ts";
+
+const unreachable = await closedAddress();
 
 describe("kvctl -e … bench", () => {
   let cluster: TestCluster;
@@ -44,7 +47,7 @@ describe("kvctl -e … bench", () => {
 
   test("a cluster that is not there is unreachable, and a wrong word a mistake", async () => {
     expect((await run("bench", "z")).code).toBe(2);
-    const nowhere = await kvctl(["bench", "-e", "127.0.0.1:1", "a"]);
+    const nowhere = await kvctl(["bench", "-e", unreachable, "a"]);
     expect(nowhere).toMatchObject({ code: 5, stdout: "" });
   });
 });

@@ -2,8 +2,11 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { closedAddress } from "../support/closed-address.ts";
 import { kvctlHere, scratch } from "./run-kvctl.ts";
 import { startCluster, type TestCluster } from "./serve-process.ts";
+
+const unreachable = await closedAddress();
 
 let cluster: TestCluster;
 
@@ -180,7 +183,7 @@ describe("operators", () => {
     expect(Object.keys(status).sort()).toEqual(
       [
         ...["clusterId", "epoch", "nodes", "n", "r", "w", "hintsPending", "transfers"],
-        ...["underReplicated", "rebuilding", "rootsAgree", "membershipLock"],
+        ...["underReplicated", "rebuilding", "rootsAgree", "membershipLock", "clusterProtocol"],
       ].sort(),
     );
     expect(status).toMatchObject({ n: 3, r: 2, w: 2, transfers: 0, underReplicated: 0 });
@@ -193,6 +196,8 @@ describe("operators", () => {
       expect(node).toEqual({
         id: expect.any(Number),
         address: expect.any(String),
+        version: expect.stringMatching(/^\d+\.\d+\.\d+/),
+        protocol: 2,
         dc: "dc1",
         rack: "rack1",
         weight: 1,
@@ -305,7 +310,7 @@ describe("with nodes away", () => {
     expect(await run("status", "--wait", "1s")).toMatchObject({ code: 9 });
     // Where nobody is at home yet, it looks again until the time is over.
     const begunAt = performance.now();
-    const nowhere = ["-e", "127.0.0.1:1", "status", "--timeout", "100ms"];
+    const nowhere = ["-e", unreachable, "status", "--timeout", "100ms"];
     expect((await kvctlHere([...nowhere, "--wait", "2s"])).code).toBe(5);
     expect(performance.now() - begunAt).toBeGreaterThan(2_000);
     const text = (await run("status")).stdout;

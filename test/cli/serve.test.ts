@@ -3,8 +3,12 @@ import { spawn } from "node:child_process";
 import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, describe, expect, test } from "vitest";
+import { closedAddress } from "../support/closed-address.ts";
 import { kvctl, kvctlHere, kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
 import { type ServeProcess, serve } from "./serve-process.ts";
+
+const unreachable = await closedAddress();
+const alsoUnreachable = await closedAddress();
 
 const running: ServeProcess[] = [];
 
@@ -157,11 +161,11 @@ describe("what serve refuses to start with", () => {
   });
 
   test("seeds that nobody answers at", async () => {
-    const args = ["--data", join(scratch(), "n1"), "--join", "127.0.0.1:1,127.0.0.1:2"];
+    const args = ["--data", join(scratch(), "n1"), "--join", `${unreachable},${alsoUnreachable}`];
     const listen = ["--listen", "127.0.0.1:0"];
     const said = await refused([...args, ...listen], { EVERWRITE_JOIN_MS_MAX: "50" });
     expect(said).toMatchObject({ exit: 5, code: "SEED_UNREACHABLE" });
-    expect(said.message).toMatch(/127\.0\.0\.1:1.*127\.0\.0\.1:2/);
+    expect(said.message).toMatch(new RegExp(`${unreachable}.*${alsoUnreachable}`));
   });
 
   test("another n than the cluster was founded with, or another cluster's directory", async () => {

@@ -8,7 +8,10 @@ import type { Command } from "../../src/core/message.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { clientLimits } from "../../src/runtime/client-link.ts";
 import { ringOf, until } from "../runtime/wires.ts";
+import { closedAddress } from "../support/closed-address.ts";
 import { FakeNode, found, stored, text } from "./fake-node.ts";
+
+const unreachable = await closedAddress();
 
 const closers: (() => unknown)[] = [];
 const strays: unknown[] = [];
@@ -155,7 +158,7 @@ describe("members", () => {
 
   test("in a large cluster are dialled when they are needed, not all at once", async () => {
     const [a, b, c] = (await nodes(3)) as [FakeNode, FakeNode, FakeNode];
-    const strangers = Array.from({ length: 30 }, (_, i) => `127.0.0.1:${i + 1}`);
+    const strangers = await Promise.all(Array.from({ length: 30 }, closedAddress));
     const owners = [
       [1, 2],
       [1, 2],
@@ -370,7 +373,7 @@ test("refusals of a handshake are told in the node's own words", async () => {
   const { openPort } = await import("../runtime/wires.ts");
   const port = await openPort();
   closers.push(() => port.listener.close());
-  const addresses = [port.address, "127.0.0.1:1"];
+  const addresses = [port.address, unreachable];
   await expect(open(addresses, { timeoutMs: 1_000 })).rejects.toMatchObject({
     code: "NO_ENDPOINT",
     applied: "no",

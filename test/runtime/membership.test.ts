@@ -5,7 +5,10 @@ import type { Client } from "../../src/client/api.ts";
 import type { NodeConfig } from "../../src/runtime/config.ts";
 import { isNewAndAlone } from "../../src/runtime/rival.ts";
 import type { RunningNode } from "../../src/runtime/server.ts";
+import { closedAddress } from "../support/closed-address.ts";
 import { OpenWorld } from "./open-world.ts";
+
+const unreachable = await closedAddress();
 
 let world: OpenWorld;
 
@@ -126,7 +129,7 @@ describe("a node that only proposes to join", () => {
     const second = await start("n2", { join: [first.address], stage: true });
     expect([second.id, second.state]).toEqual([2, "joining"]);
     // Who asks it to be let in hears what it said, and not that nobody is there.
-    const asked = start("n3", { join: ["127.0.0.1:1", second.address], joinMsMax: 0 });
+    const asked = start("n3", { join: [unreachable, second.address], joinMsMax: 0 });
     const message = expect.stringContaining("node 2 waits to be let in");
     await expect(asked).rejects.toMatchObject({ code: "NOT_READY", message });
     const visitor = await connect(second).catch((error: unknown) => error);

@@ -7,8 +7,12 @@ import type { NodeConfig } from "../../src/runtime/config.ts";
 import { identityName } from "../../src/runtime/identity.ts";
 import type { RunningNode } from "../../src/runtime/server.ts";
 import { metaKey } from "../../src/store/keyspace.ts";
+import { closedAddress } from "../support/closed-address.ts";
 import { OpenWorld } from "./open-world.ts";
 import { until } from "./wires.ts";
+
+const unreachable = await closedAddress();
+const alsoUnreachable = await closedAddress();
 
 let world: OpenWorld;
 
@@ -188,11 +192,11 @@ describe("a node that cannot start says why, and leaves nothing open", () => {
   }
 
   test("nobody to join: every seed is named, and no cluster is founded", async () => {
-    const seeds = ["127.0.0.1:1", "127.0.0.1:2"];
+    const seeds = [unreachable, alsoUnreachable];
     for (let round = 0; round < 2; round++) {
       expect(await refusal({ data: "a", join: seeds, joinMsMax: 0 })).toMatchObject({
         code: "SEED_UNREACHABLE",
-        message: expect.stringMatching(/127\.0\.0\.1:1.*ECONNREFUSED.*127\.0\.0\.1:2/),
+        message: expect.stringMatching(`${unreachable}.*ECONNREFUSED.*${alsoUnreachable}`),
       });
     }
   });
@@ -236,7 +240,7 @@ describe("a node that cannot start says why, and leaves nothing open", () => {
   test("another address than the one that others know", async () => {
     const first = await start("a");
     await first.close();
-    expect(await refusal({ data: "a", advertise: "127.0.0.1:9" })).toMatchObject({
+    expect(await refusal({ data: "a", advertise: unreachable })).toMatchObject({
       code: "IDENTITY_MISMATCH",
       message: expect.stringContaining(first.address),
     });
@@ -251,7 +255,7 @@ describe("a node that cannot start says why, and leaves nothing open", () => {
       message: expect.stringContaining(other.clusterId),
     });
     // A seed that is not there is not waited for.
-    await start("a", { join: ["127.0.0.1:1"] });
+    await start("a", { join: [unreachable] });
   });
 
   test("a port that is taken", async () => {
@@ -275,7 +279,7 @@ describe("a node that cannot start says why, and leaves nothing open", () => {
 });
 
 describe("letting a node in", () => {
-  const candidate = { dc: "dc1", rack: "rack1", weight: 1 };
+  const candidate = { dc: "dc1", rack: "rack1", weight: 1, protocol: 2 };
   const asked = (more: object) => ({
     name: "join",
     arguments: { ...candidate, attempt: "one", clock: Date.now(), ...more },
@@ -284,7 +288,7 @@ describe("letting a node in", () => {
 
   test("a clock that is far off is refused, and says by how much", async () => {
     const node = await start("a");
-    const address = "127.0.0.1:9";
+    const address = unreachable;
     for (const [skew, word] of [
       [300_000, "ahead"],
       [-300_000, "behind"],
@@ -296,7 +300,7 @@ describe("letting a node in", () => {
 
   test("a newcomer whose answer was lost gets the same number, however it asks again", async () => {
     const node = await start("a");
-    const address = "127.0.0.1:9";
+    const address = unreachable;
     const [first, same] = await Promise.all([
       ask(node.address, asked({ address })),
       ask(node.address, asked({ address })),
@@ -307,16 +311,16 @@ describe("letting a node in", () => {
     const other = await ask(node.address, asked({ address, attempt: "two" }));
     expect(other).toMatchObject({ kind: "answer", json: { id: 2 } });
     // It owns nothing yet, so it is not waited for either when somebody else comes.
-    const third = await ask(node.address, asked({ address: "127.0.0.1:8", attempt: "three" }));
+    const third = await ask(node.address, asked({ address: alsoUnreachable, attempt: "three" }));
     expect(third).toMatchObject({ kind: "answer", json: { id: 3 } });
   });
 
   test.each([
     [{ address: "nowhere" }],
     [{ address: "127.0.0.1:0" }],
-    [{ address: "127.0.0.1:9", clock: "now" }],
-    [{ address: "127.0.0.1:9", attempt: "x".repeat(65) }],
-    [{ address: "127.0.0.1:9", weight: -1 }],
+    [{ address: unreachable, clock: "now" }],
+    [{ address: unreachable, attempt: "x".repeat(65) }],
+    [{ address: unreachable, weight: -1 }],
   ])("%j is no way to ask", async (wrong) => {
     const node = await start("a");
     expect(await ask(node.address, asked(wrong))).toMatchObject({ code: "INVALID_ARGUMENT" });
