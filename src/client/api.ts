@@ -46,7 +46,11 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined;
   /** Cancels the wait. A write may take effect nevertheless, as the error's `applied` says. */
   readonly signal?: AbortSignal | undefined;
-  /** Only owners count, no stand-ins: with r + w > n a read then sees every acknowledged write. */
+  /**
+   * Count only owners towards the quorum, not fallback nodes. With r + w > n, a strict read sees
+   * every strict write acknowledged in its data centre. For the conditions during membership
+   * changes, see "Strict quorums" in src/README.md.
+   */
   readonly strict?: boolean | undefined;
   /** Ask for the time line of the request; see `Found.trace`. */
   readonly trace?: boolean | undefined;

@@ -17,6 +17,8 @@ export type Event =
       readonly kind: "message";
       readonly now: Millis;
       readonly from: NodeId;
+      /** The sender's epoch, from the frame header. Absent in a node's messages to itself. */
+      readonly epoch?: number | undefined;
       readonly message: Message;
     }
   | {

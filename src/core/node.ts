@@ -167,7 +167,7 @@ export class Node implements Out {
     const { now } = event;
     switch (event.kind) {
       case "message":
-        this.#receive(now, event.from, event.message);
+        this.#receive(now, event.from, event.message, event.epoch ?? 0);
         break;
       case "stored":
         this.#stored(now, event.ticket, event.outcome);
@@ -230,7 +230,7 @@ export class Node implements Out {
     else this.#coordinator.request(now, command, answer);
   }
 
-  #receive(now: Millis, from: NodeId, message: Message): void {
+  #receive(now: Millis, from: NodeId, message: Message, epoch: number): void {
     const isEpoch = message.kind === "ring" || message.kind === "ring-ask";
     if (!this.#ring.isMember(from) && !isEpoch) {
       this.notice({ kind: "refused", what: message.kind, why: `node ${from} is no member` });
@@ -241,10 +241,10 @@ export class Node implements Out {
     if (from !== this.#self) this.#liveness.heard(from, now);
     if (isCleanup(message)) this.#cleanup.receive(now, from, message);
     else if (isTransfer(message)) this.#relocation.receive(now, from, message);
-    else this.#dispatch(now, from, message);
+    else this.#dispatch(now, from, message, epoch);
   }
 
-  #dispatch(now: Millis, from: NodeId, message: OtherMessage): void {
+  #dispatch(now: Millis, from: NodeId, message: OtherMessage, epoch: number): void {
     switch (message.kind) {
       case "write":
         if (message.relay.length > 0) this.#coordinator.receive(now, from, message);
@@ -257,6 +257,10 @@ export class Node implements Out {
         return;
       case "read-reply":
       case "write-reply":
+        // A strict request cannot count this reply until the sender's ring is installed here.
+        if (this.#coordinator.defer({ from, epoch, message })) this.#epochs.seen(now, from, epoch);
+        else this.#coordinator.receive(now, from, message);
+        return;
       case "list-reply":
       case "forward":
       case "forward-reply":
@@ -390,6 +394,7 @@ export class Node implements Out {
     this.#effects.push({ kind: "ring", state });
     this.notice({ kind: "epoch", epoch: state.epoch, why: "decided" });
     this.#standing.ringChanged(now);
+    this.#coordinator.deliverDeferred(now);
   }
 
   /** An actor vouches for an unbroken hold. */

@@ -64,8 +64,8 @@ export class Driver {
     this.#ticker.stop();
   }
 
-  message(from: NodeId, message: Message): void {
-    this.#inbox.push({ kind: "message", now: this.#now(), from, message });
+  message(from: NodeId, message: Message, epoch?: number): void {
+    this.#inbox.push({ kind: "message", now: this.#now(), from, epoch, message });
   }
 
   request(id: RequestId, command: Command, by: string): void {

@@ -44,7 +44,7 @@ export interface PeersParts {
   readonly log: Log;
   readonly gate: PeerGate;
   now(): number;
-  deliver(from: NodeId, message: Message): void;
+  deliver(from: NodeId, message: Message, epoch: number): void;
   /** A member refuses this node: it does not know it, or not any more. */
   doubted(by: NodeId, address: string): void;
   /** A member of another cluster, which proved itself if it has to, takes this node for theirs. */
@@ -101,6 +101,8 @@ export class Peers {
 
   /** Dials new members and those that moved; hangs up on those that left. */
   setRing(ring: RingState): void {
+    // Open frames carry the old epoch. Strict quorums rely on a reply never understating its epoch.
+    this.flush();
     this.#ring = ring;
     this.#clusterTag = tagOf(ring);
     const wanted = new Map(
@@ -218,7 +220,7 @@ export class Peers {
           this.#parts.contextKeys(message.keys);
           break;
         default:
-          this.#parts.deliver(from, message);
+          this.#parts.deliver(from, message, frame.epoch);
       }
     }
     return undefined;

@@ -186,7 +186,7 @@ export class Running implements RunningNode {
       self: identity.id,
       started: identity.started,
       now,
-      deliver: (from, message) => this.#driver.message(from, message),
+      deliver: (from, message, epoch) => this.#driver.message(from, message, epoch),
       doubted: (by, at) => void this.#belonging.doubted(by, at),
       claimed: (claim) => void this.#giveWay(claim, stop),
       linkChanged: (peer, up) => {

@@ -45,6 +45,8 @@ export function leftBy(ring: RingState, node: number): RingState {
 export interface Started {
   readonly peers: Peers;
   readonly received: { readonly from: number; readonly message: Message }[];
+  /** The frame epoch of each received message. */
+  readonly epochs: number[];
   readonly links: string[];
   /** Members that refused this node as one that they do not know. */
   readonly doubts: number[];
@@ -62,6 +64,7 @@ export function start(
   } = {},
 ): Started {
   const received: { from: number; message: Message }[] = [];
+  const epochs: number[] = [];
   const links: string[] = [];
   const doubts: number[] = [];
   const claims: Claim[] = [];
@@ -78,7 +81,10 @@ export function start(
     log,
     gate: more.gate ?? openGate,
     now: more.now ?? Date.now,
-    deliver: (from, message) => received.push({ from, message }),
+    deliver: (from, message, epoch) => {
+      received.push({ from, message });
+      epochs.push(epoch);
+    },
     linkChanged: (peer, up) => links.push(`${peer} ${up ? "up" : "down"}`),
     contextKeys: () => undefined,
     doubted: (by) => doubts.push(by),
@@ -90,7 +96,7 @@ export function start(
     peers.close();
     keepAlive.stop();
   });
-  return { peers, received, links, doubts, claims };
+  return { peers, received, epochs, links, doubts, claims };
 }
 
 /** A connection of a stranger who knows the protocol: the HTTP status, or 101 once open. */

@@ -34,6 +34,18 @@ test("messages of all lanes arrive, with who sent them, once the link is up", as
   expect(first.received).toEqual([{ from: 2, message: ping(4) }]);
 });
 
+test("each message arrives with the epoch in which it was sent", async () => {
+  const world = await portsFor(2);
+  const [first, second] = [start(world, 1), start(world, 2)];
+  await until(() => first.links.includes("2 up"));
+  const { epoch } = world.ring;
+  first.peers.send(2, survey(1));
+  first.peers.setRing({ ...world.ring, epoch: epoch + 1 });
+  first.peers.send(2, survey(2));
+  await until(() => second.received.length === 2);
+  expect(second.epochs).toEqual([epoch, epoch + 1]);
+});
+
 test("order is kept within a lane, across many frames", async () => {
   const world = await portsFor(2);
   const [first, second] = [start(world, 1), start(world, 2)];

@@ -27,13 +27,16 @@ export class Answers {
   readonly wrongs: string[] = [];
   readonly #durability: Durability;
   readonly #attempts = new Map<string, Attempts>();
-  readonly #strict = new Set<string>();
+  /** For each acknowledged strict write, the node that the client sent it to. */
+  readonly #strict = new Map<string, NodeId>();
+  readonly #isFar: (from: NodeId, to: NodeId) => boolean;
   /** Asked and not answered, by node. */
   readonly #open = new Map<NodeId, number>();
-  /** Strict reads promise something only while owners stay, and what they had. */
-  isSteady = true;
+  /** False once a disk is lost or a data centre has fewer than n owners. Moves leave it true. */
+  checksStrictReads = true;
 
-  constructor(durability: Durability) {
+  constructor(durability: Durability, isFar: (from: NodeId, to: NodeId) => boolean) {
+    this.#isFar = isFar;
     this.#durability = durability;
   }
 
@@ -48,11 +51,11 @@ export class Answers {
     this.#open.set(node, open);
     if (open > 2 * requestsMax) this.wrongs.push(`${open} requests wait at node ${node}`);
     if (command.kind === "put") this.#attemptsOf(command.operation).asked += 1;
-    const before = this.#strictOf(command);
+    const before = this.#strictOf(node, command);
     return (result) => {
       this.#open.set(node, (this.#open.get(node) ?? 1) - 1);
       if (command.kind === "get") this.#read(command.key, result, before);
-      if (command.kind === "put") this.#wrote(command, result);
+      if (command.kind === "put") this.#wrote(node, command, result);
     };
   }
 
@@ -88,7 +91,7 @@ export class Answers {
         this.wrongs.push(`${nameOf(key)}: the context of a read does not cover its value ${value}`);
       }
     }
-    if (!this.isSteady || before.length === 0) return;
+    if (!this.checksStrictReads || before.length === 0) return;
     // What a floor has covered meanwhile is followed no longer.
     const still = new Set(this.#durability.acknowledgedOf(key));
     for (const { value, key: name } of before.filter((one) => still.has(one))) {
@@ -99,7 +102,7 @@ export class Answers {
     }
   }
 
-  #wrote(command: Put, result: Result): void {
+  #wrote(node: NodeId, command: Put, result: Result): void {
     const attempts = this.#attemptsOf(command.operation);
     if (result.kind === "failed" && result.applied === "no") attempts.refused += 1;
     if (result.kind !== "stored") return;
@@ -120,14 +123,17 @@ export class Answers {
       this.wrongs.push(`${nameOf(key)}: the context of the write of ${text} does not cover it`);
     }
     this.#durability.acknowledged(key, text, result.acks);
-    if (command.strict) this.#strict.add(`${nameOf(key)}=${text}`);
+    if (command.strict) this.#strict.set(`${nameOf(key)}=${text}`, node);
   }
 
-  /** Strict writes of the key that were acknowledged before. */
-  #strictOf(command: Command): readonly Tracked[] {
+  /** Strict writes of the key that were already acknowledged in the data centre of `node`. */
+  #strictOf(node: NodeId, command: Command): readonly Tracked[] {
     if (command.kind !== "get" || !command.strict) return [];
     const all = this.#durability.acknowledgedOf(command.key);
-    return all.filter(({ key, value }) => this.#strict.has(`${key}=${value}`));
+    return all.filter(({ key, value }) => {
+      const writer = this.#strict.get(`${key}=${value}`);
+      return writer !== undefined && !this.#isFar(writer, node);
+    });
   }
 
   #attemptsOf(operation: OperationName): Attempts {

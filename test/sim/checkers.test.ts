@@ -276,7 +276,7 @@ describe("what clients are told", () => {
     expect(watch.wrongs.join()).toMatch(/acknowledged that nobody made/);
   });
 
-  test("a strict read behind a strict write, unless owners have changed", () => {
+  test("a strict read behind a strict write, unless a disk was lost", () => {
     const [steady, moving] = [newWatch(), newWatch()];
     for (const watch of [steady, moving]) {
       const versions = coordinate(watch, 1, "milk");

@@ -4,6 +4,7 @@
  */
 
 import { failingDisks, foreignDisks, fullDisks, oldDisks, rot, slowDisks } from "./faults/disk.ts";
+import { moveCuts } from "./faults/moves.ts";
 import {
   bridges,
   cuts,
@@ -68,5 +69,6 @@ function allKinds(operator: Operator): readonly Kind[] {
     ...[oldDisks(operator), foreignDisks(operator)],
     ...[rot(operator, "rot"), rot(operator, "misdirected")],
     ...new Upheaval(operator).kinds,
+    moveCuts(),
   ];
 }

@@ -1,16 +1,18 @@
 /**
- * Strict quorums (r + w > n, owners only) among crashes, cuts, standstill and loss, while owners
- * stay who they are: whoever reads after an acknowledgement knows of what was acknowledged. The
- * watch judges each answer; here is only who asks.
+ * Strict quorums (r + w > n, owners only) under crashes, network partitions, pauses and message
+ * loss, with and without partition moves. This file generates the requests; answers.ts checks that
+ * each read sees all earlier acknowledged writes.
  */
 import { expect, test } from "vitest";
 import { type Random, seededRandom } from "../../src/core/random.ts";
+import { moveCuts } from "./faults/moves.ts";
 import { cuts } from "./faults/network.ts";
 import { blackouts, crashes, freezes } from "./faults/process.ts";
 import { rough } from "./network.ts";
 import { Operator } from "./operator.ts";
 import { makeTrouble, settle } from "./trouble.ts";
 import { findUnrest } from "./unrest.ts";
+import { Upheaval } from "./upheaval.ts";
 import { keyFrom } from "./workload.ts";
 import { World } from "./world.ts";
 
@@ -32,7 +34,8 @@ async function ask(world: World, random: Random, name: string): Promise<"read" |
   return stored?.kind === "stored" ? "wrote" : "no";
 }
 
-test.each([seed, seed + 1])("strict reads know of strict writes, seed %i", async (own) => {
+/** Starts five nodes and four clients that send strict requests for 20 s. */
+async function startWorkload(own: number) {
   // What a clean-up strips is known no longer to contexts, and would look forgotten.
   const cleanup = { intervalMs: 1e9 };
   const world = new World({ seed: own, nodes: 5, diskMsMax: 3, cleanup });
@@ -50,13 +53,33 @@ test.each([seed, seed + 1])("strict reads know of strict writes, seed %i", async
     };
     void loop();
   }
+  return { world, counts };
+}
+
+test.each([seed, seed + 1])("strict reads know of strict writes, seed %i", async (own) => {
+  const { world, counts } = await startWorkload(own);
   const operator = new Operator();
   const kinds = [crashes(operator, 3), blackouts(operator), cuts, freezes];
   const done = await makeTrouble(world, { seed: own, ms: 20_000, kinds });
   await settle(world, 60_000);
   expect(world.watch.wrongs, [`SEED=${own}`, ...done].join("\n")).toEqual([]);
-  expect(world.watch.answers.isSteady).toBe(true);
+  expect(world.watch.answers.checksStrictReads).toBe(true);
   expect(await findUnrest(world)).toEqual([]);
   expect(counts.read, JSON.stringify(counts)).toBeGreaterThan(50);
   expect(counts.wrote).toBeGreaterThan(50);
+});
+
+const seeds = Array.from({ length: Number(process.env["SEEDS"] ?? 4) }, (_, i) => seed + i);
+
+test.each(seeds)("strict reads see strict writes while partitions move, seed %i", async (own) => {
+  const { world, counts } = await startWorkload(own);
+  const operator = new Operator();
+  const changes = new Upheaval(operator).kinds.filter(({ name }) => name !== "lose");
+  // Other faults delay moves, so only half of the seeds have them.
+  const others = own % 2 === 0 ? [crashes(operator, 3), cuts] : [];
+  const kinds = [...changes, moveCuts(), ...others];
+  const done = await makeTrouble(world, { seed: own, ms: 30_000, kinds });
+  expect(world.watch.wrongs, [`SEED=${own}`, ...done].join("\n")).toEqual([]);
+  expect(world.watch.answers.checksStrictReads).toBe(true);
+  expect(counts.wrote).toBeGreaterThan(10);
 });

@@ -45,7 +45,7 @@ export class Watch {
       const rows = [...this.#rings.values()].map(({ owners }) => owners[partition]?.length ?? 0);
       return rows.length === 0 ? Number.POSITIVE_INFINITY : Math.max(...rows);
     });
-    this.answers = new Answers(this.durability);
+    this.answers = new Answers(this.durability, parts.isFar);
   }
 
   /** Everything that was seen up to now. */
@@ -67,7 +67,7 @@ export class Watch {
   /** What was on the node's disk is gone, older, or hurt. */
   lost(node: NodeId): void {
     this.durability.destroyed(node);
-    this.answers.isSteady = false;
+    this.answers.checksStrictReads = false;
   }
 
   stored(node: NodeId, work: StoreWork, outcome: StoreOutcome): void {
@@ -134,7 +134,7 @@ export class Watch {
     const text = JSON.stringify(state);
     const known = this.#epochs.get(name);
     this.#epochs.set(name, known ?? text);
-    if (this.#epochs.size > 1) this.answers.isSteady = false;
+    if (known === undefined && hasSmallDataCentre(state)) this.answers.checksStrictReads = false;
     if (known !== undefined && known !== text) {
       this.#wrongs.push(`epoch ${name} has another state at node ${node}: ${known} and ${text}`);
     }
@@ -157,6 +157,12 @@ export class Watch {
       }
     }
   }
+}
+
+/** Whether some data centre has fewer than n owners of a partition. */
+function hasSmallDataCentre({ members, owners, n }: RingState): boolean {
+  const dcs = new Set(members.map(({ dc }) => dc));
+  return owners.some((row) => row.length < n * dcs.size);
 }
 
 function count<T>(counts: Map<T, number>, item: T): void {

@@ -16,7 +16,12 @@ export interface WireParts {
 
 export class Wire {
   readonly #parts: WireParts;
-  readonly #writer = new FrameWriter(protocolVersionMax);
+  /** The epoch of the node that is sending. */
+  #epoch = 0;
+  readonly #writer = new FrameWriter(protocolVersionMax, () => ({
+    clusterTag: 0,
+    epoch: this.#epoch,
+  }));
 
   constructor(parts: WireParts) {
     this.#parts = parts;
@@ -24,20 +29,21 @@ export class Wire {
 
   /** `deliver` is called for each copy that arrives, and there may be none. */
   send(
-    way: { readonly from: NodeId; readonly to: NodeId },
+    way: { readonly from: NodeId; readonly to: NodeId; readonly epoch: number },
     message: Message,
-    deliver: (message: Message) => void,
+    deliver: (message: Message, epoch: number) => void,
   ): void {
     const { timeline, network, trace } = this.#parts;
     const { from, to } = way;
     trace.say(timeline.now, from, () => `sends ${to} ${JSON.stringify(message).slice(0, 200)}`);
+    this.#epoch = way.epoch;
     this.#writer.add(message);
     for (const bytes of this.#writer.take()) {
       trace.frame(timeline.now, way, bytes);
       network.send(from, to, bytes, (arrived) => {
         const frame = decodeFrame(arrived, protocolVersionMax);
         if (frame.kind === "invalid") throw new Error(`a frame of ours is invalid: ${frame.why}`);
-        for (const each of frame.messages) deliver(each);
+        for (const each of frame.messages) deliver(each, frame.epoch);
       });
     }
   }

@@ -363,9 +363,9 @@ export class World {
   #post(from: NodeId, to: NodeId, message: Message): void {
     const target = this.#hosts.get(to);
     if (target === undefined) return;
-    this.#wire.send({ from, to }, message, (arrived) => {
+    this.#wire.send({ from, to, epoch: this.ringOf(from).epoch }, message, (arrived, epoch) => {
       if (target.life === undefined) return;
-      this.#driver.step(target, target.life, { kind: "message", from, message: arrived });
+      this.#driver.step(target, target.life, { kind: "message", from, epoch, message: arrived });
     });
   }
 

@@ -31,6 +31,13 @@ const startsKept = 4_096;
 const retryMsMin = 20;
 const retryMsSpread = 80;
 
+interface Reply {
+  readonly from: NodeId;
+  /** The replica's epoch when it sent the reply. */
+  readonly epoch: number;
+  readonly message: ReplicaMessage;
+}
+
 export class Coordinator {
   readonly #parts: FlightParts;
   readonly #flights = new NumberTable<Flight>();
@@ -42,6 +49,8 @@ export class Coordinator {
   readonly #starts = new Float64Array(startsKept);
   readonly #forwarded: Forwarded;
   readonly #pace = new Pace();
+  /** Replies to unanswered strict requests, waiting for this node to install their epoch. */
+  #deferred: Reply[] = [];
   #unanswered = 0;
   #lastId: RequestId;
   #now: Millis = 0;
@@ -88,7 +97,32 @@ export class Coordinator {
     else if (message.kind === "read-reply") this.#timeLate(now, from, message.request);
   }
 
+  /**
+   * Holds back a reply to a strict request if the replica is in a newer epoch, and returns true if
+   * it did. The partition may have moved in that epoch, and a quorum of its former owners need not
+   * intersect a quorum of its current owners. The coordinator makes this check because replica
+   * requests carry no strict flag, and non-strict requests must succeed with an outdated ring.
+   */
+  defer(reply: Reply): boolean {
+    if (reply.epoch <= this.#parts.ring().state.epoch) return false;
+    const flight = this.#flights.get(reply.message.request);
+    if (flight?.isStrict !== true || flight.isAnswered) return false;
+    this.#deferred.push(reply);
+    return true;
+  }
+
+  /** Delivers the deferred replies whose epoch is installed or whose request has been answered. */
+  deliverDeferred(now: Millis): void {
+    if (this.#deferred.length === 0) return;
+    const replies = this.#deferred;
+    this.#deferred = [];
+    for (const reply of replies) {
+      if (!this.defer(reply)) this.receive(now, reply.from, reply.message);
+    }
+  }
+
   tick(now: Millis): void {
+    this.deliverDeferred(now);
     this.#pace.tick(now);
     this.#advance(now);
   }

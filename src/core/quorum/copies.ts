@@ -6,9 +6,18 @@ import type { Versions } from "../clock/versions.ts";
 import type { Millis, NodeId, RequestId } from "../ids.ts";
 import type { Key } from "../key.ts";
 import type { ReplicaMessage } from "../message.ts";
+import type { RingView } from "../views.ts";
 import { judgeJointly, type Tally, type Verdict } from "./judge.ts";
 import type { FlightParts } from "./parts.ts";
-import { type Copy, inFuture, inPresent, type Placement, standIn, tallyOf } from "./placement.ts";
+import {
+  type Copy,
+  inFuture,
+  inPresent,
+  type Placement,
+  standIn,
+  tallyOf,
+  updateOwners,
+} from "./placement.ts";
 import type { Trace } from "./trace.ts";
 
 /** What the write has made of the key. */
@@ -42,17 +51,28 @@ export class Copies {
   #keeping = 0;
   /** No stand-in is asked any more: what is missing becomes hints. */
   #isClosed = false;
+  /** The ring that the placement's owner sets come from. */
+  #ring: RingView;
 
   constructor(parts: FlightParts, own: Copy, options: CopiesOptions) {
     this.#parts = parts;
     this.own = own;
     this.#options = options;
+    this.#ring = options.placement.surroundings.ring;
   }
 
   verdict(): Verdict {
     const { placement, w } = this.#options;
     const present = tallyOf(placement, inPresent, w) ?? noTally;
     return judgeJointly(present, tallyOf(placement, inFuture, w));
+  }
+
+  /** Strict writes only: after an epoch change, counts the quorum among that epoch's owners. */
+  reroute(): void {
+    const ring = this.#parts.ring();
+    if (ring === this.#ring || this.written === undefined) return;
+    this.#ring = ring;
+    for (const copy of updateOwners(this.#options.placement, ring)) this.#send(copy, this.written);
   }
 
   /** The set of owners that is short of acknowledgements, in words: "1 of 2 acks". */

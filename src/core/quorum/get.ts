@@ -2,21 +2,27 @@
  * One read in flight. It asks as many replicas as it needs, one for the whole and the others for
  * digests; the dead, the slow and those whose word does not count are replaced by the next. Where
  * digests differ it fetches and merges all of them. After the answer it repairs who is behind.
+ *
+ * While the partition moves, a strict read needs r replies from the present owners and r from the
+ * future owners: the move may already have finished in an epoch that this node has not seen.
  */
 import { isEmpty, noVersions, type Versions } from "../clock/versions.ts";
 import { failed } from "../failure.ts";
 import type { Millis, NodeId, RequestId } from "../ids.ts";
 import type { Command, Hash, ReplicaMessage, Result } from "../message.ts";
+import { unionOf } from "../ring/check-ring.ts";
 import type { RingView } from "../views.ts";
 import { defaultsOf } from "./defaults.ts";
 import type { Answer, Flight, FlightParts } from "./parts.ts";
-import { type Readers, readersOf, standInsOf } from "./placement.ts";
+import { hasSameQuorums, type Readers, readersOf, standInsOf } from "./placement.ts";
 import { Trace } from "./trace.ts";
 import { foundOf } from "./visible.ts";
 import {
   type Asked,
   askedOf,
   type Count,
+  countReplies,
+  countStrictVotes,
   countVotes,
   digestIn,
   emptyDigest,
@@ -31,6 +37,7 @@ type ReadReply = ReplicaMessage & { readonly kind: "read-reply" };
 /** How often a slow read looks at its peers; and how long it waits to repair after its answer. */
 const lookMs = 50;
 const repairWaitMs = 1_000;
+const noNodes: readonly NodeId[] = [];
 
 export class Get implements Flight {
   readonly id: RequestId;
@@ -44,6 +51,10 @@ export class Get implements Flight {
   /** Readers before this one have been asked. */
   #next = 0;
   #need = 0;
+  #owners = noNodes;
+  /** The second half of a joint quorum; empty unless the read is strict and the partition moves. */
+  #futureOwners = noNodes;
+  #futureNeed = 0;
   #startedAt: Millis = 0;
   /** When another replica is asked, if the budget allows; 0 once that is decided. */
   #hedgeAt: Millis = 0;
@@ -64,6 +75,10 @@ export class Get implements Flight {
     this.#answer = answer;
   }
 
+  get isStrict(): boolean {
+    return this.#command.strict;
+  }
+
   start(now: Millis): Millis {
     const { liveness, standing, tuning, hedges } = this.#parts;
     const { key, strict, trace, deadlineMs } = this.#command;
@@ -72,7 +87,9 @@ export class Get implements Flight {
     const owners = ring.near(partition);
     this.#ring = ring;
     this.#startedAt = now;
-    this.#need = Math.min(this.#command.r ?? defaultsOf(this.#parts, key.bucket).r, owners.length);
+    this.#owners = owners;
+    const r = this.#command.r ?? defaultsOf(this.#parts, key.bucket).r;
+    this.#need = Math.min(r, owners.length);
     const isSelfLast = standing.of(partition) === "rebuilding";
     this.#readers = readersOf({ ring, partition, liveness, strict, isSelfLast, turn: key.low });
     if (trace) this.#trace = new Trace(now);
@@ -81,6 +98,11 @@ export class Get implements Flight {
     if (this.#readers.reachable < this.#need) {
       this.#giveUp("QUORUM_UNAVAILABLE", "can be reached", owners);
       return now;
+    }
+    const future = strict ? ring.nearFuture(partition) : undefined;
+    if (future !== undefined) {
+      this.#startJoint(now, future, r);
+      return now + Math.min(deadlineMs, lookMs);
     }
     let slowestMs = 0;
     while (this.#next < this.#need) {
@@ -94,7 +116,7 @@ export class Get implements Flight {
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
-    if (message.kind !== "read-reply" || this.isOver) return;
+    if (message.kind !== "read-reply" || this.isOver || this.#restartIfMoved(now)) return;
     const asked = this.#asked.find(({ node }) => node === from);
     if (asked === undefined || asked.state === "answered") return;
     if (message.failure === undefined && asked.wantsFull && message.versions === undefined) return;
@@ -108,6 +130,7 @@ export class Get implements Flight {
       if (now - this.#answeredAt >= repairWaitMs) this.hurry(now);
       return now + repairWaitMs;
     }
+    if (this.#restartIfMoved(now)) return now;
     const deadlineAt = this.#startedAt + this.#command.deadlineMs;
     this.#look(now);
     if (!this.isAnswered && now >= deadlineAt) this.#expire(now);
@@ -118,6 +141,53 @@ export class Get implements Flight {
 
   hurry(_now: Millis): void {
     if (this.isAnswered) this.#end();
+  }
+
+  /** Queries all live owners of both sets at once, so a joint read needs no hedging. */
+  #startJoint(now: Millis, future: readonly NodeId[], r: number): void {
+    const { liveness, self } = this.#parts;
+    this.#futureOwners = future;
+    this.#futureNeed = Math.min(r, future.length);
+    this.#trace?.add(now, self, `joint quorum: future owners ${future.join(" ")}`);
+    const live = future.filter((node) => liveness.isLive(node));
+    if (live.length < this.#futureNeed) {
+      this.#failFutureQuorum(now, "QUORUM_UNAVAILABLE", "can be reached", live.length);
+      return;
+    }
+    const nodes = unionOf(this.#readers.nodes, live);
+    this.#readers = { ...this.#readers, nodes };
+    while (this.#next < nodes.length) this.#askNext(now, true);
+  }
+
+  /** Replaces a strict read with a new one if its owners have changed. Returns true if it ended. */
+  #restartIfMoved(now: Millis): boolean {
+    if (!this.isStrict || this.isAnswered || this.#ring === undefined) return false;
+    const ring = this.#parts.ring();
+    const partition = ring.partitionOf(this.#command.key);
+    if (hasSameQuorums(this.#ring, ring, partition)) return false;
+    const deadlineMs = Math.max(1, Math.ceil(this.#startedAt + this.#command.deadlineMs - now));
+    this.isAnswered = true;
+    this.#parts.table.answered();
+    this.#end();
+    this.#parts.table.coordinate(now, { ...this.#command, deadlineMs }, this.#answer);
+    return true;
+  }
+
+  #count(): Count {
+    return this.isStrict ? countStrictVotes(this.#asked, this.#owners) : countVotes(this.#asked);
+  }
+
+  /** Rebuilding future owners count: the present owners cover all writes before the switch. */
+  #hasFutureQuorum(): boolean {
+    if (this.#futureNeed === 0) return true;
+    return countReplies(this.#asked, this.#futureOwners) >= this.#futureNeed;
+  }
+
+  #failFutureQuorum(now: Millis, code: string, why: string, got: number): void {
+    const problem = `${got} of ${this.#futureNeed} required future owners ${why}`;
+    const move = `the partition is moving to nodes ${this.#futureOwners.join(", ")}`;
+    this.#reply(now, failed(code, `${problem} (${move}); retry, or read without strict`));
+    this.#end();
   }
 
   #take(now: Millis, asked: Asked, message: ReadReply): void {
@@ -139,21 +209,22 @@ export class Get implements Flight {
 
   #settle(now: Millis): void {
     this.#fetchUnknown(now);
-    let count = countVotes(this.#asked);
-    if (count.strong >= this.#need) {
+    let count = this.#count();
+    if (count.strong >= this.#need && this.#hasFutureQuorum()) {
       this.#succeed(now, false);
       return;
     }
     while (count.strong + count.expected < this.#need && this.#askNext(now, !this.#hasFull())) {
-      count = countVotes(this.#asked);
+      count = this.#count();
     }
     if (count.waiting === 0) this.#conclude(now, count, "QUORUM_UNAVAILABLE", "answered");
   }
 
   /** Nobody is left to ask: the weak votes count now, or it was not enough. */
   #conclude(now: Millis, { strong, weak }: Count, code: string, why: string): void {
-    if (strong + weak >= this.#need) this.#succeed(now, true);
-    else this.#giveUp(code, why, []);
+    if (strong + weak < this.#need) this.#giveUp(code, why, []);
+    else if (this.#hasFutureQuorum()) this.#succeed(now, true);
+    else this.#failFutureQuorum(now, code, why, countReplies(this.#asked, this.#futureOwners));
   }
 
   #expire(now: Millis): void {
@@ -161,7 +232,7 @@ export class Get implements Flight {
     for (const { state, node } of this.#asked) {
       if (state === "waiting") this.#parts.liveness.missed(node, now);
     }
-    this.#conclude(now, countVotes(this.#asked), "READ_TIMEOUT", why);
+    this.#conclude(now, this.#count(), "READ_TIMEOUT", why);
   }
 
   /** Digests that differ from all that is known: their replicas are asked for the whole. */
@@ -324,7 +395,7 @@ export class Get implements Flight {
       else if (state === "waiting") reasons.push(`node ${node} no answer`);
       else if (isOwner && standing !== "current") reasons.push(`node ${node} ${standing}`);
     }
-    const { strong, weak } = countVotes(this.#asked);
+    const { strong, weak } = this.#count();
     const got = owners.length > 0 ? this.#readers.reachable : strong + weak;
     const whom = this.#command.strict ? "owners" : "replicas";
     const whose = reasons.length === 0 ? "" : ` (${reasons.join(", ")})`;

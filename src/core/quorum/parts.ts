@@ -83,6 +83,8 @@ export interface Flight {
   readonly id: RequestId;
   readonly isAnswered: boolean;
   readonly isOver: boolean;
+  /** Set by strict reads and writes, which must not count replies from a newer epoch. */
+  readonly isStrict?: boolean;
   /** Returns when it wants to be woken. */
   start(now: Millis): Millis;
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void;

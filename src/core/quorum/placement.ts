@@ -8,7 +8,7 @@
  * their copies by far.ts, and are asked only when no owner is left here.
  */
 import type { NodeId, Partition } from "../ids.ts";
-import { unionOf } from "../ring/check-ring.ts";
+import { isSameSet, unionOf } from "../ring/check-ring.ts";
 import type { LivenessView, RingView } from "../views.ts";
 import type { Tally } from "./judge.ts";
 
@@ -40,8 +40,8 @@ export interface Placement {
   /** Nodes that may still step in, best first; undefined until the first is needed. */
   spare: NodeId[] | undefined;
   readonly surroundings: Surroundings;
-  readonly present: readonly NodeId[];
-  readonly future: readonly NodeId[];
+  present: readonly NodeId[];
+  future: readonly NodeId[];
 }
 
 export interface Surroundings {
@@ -101,6 +101,32 @@ export function placeCopies(surroundings: Surroundings): Placement {
     }
   }
   return placement;
+}
+
+/** Whether both rings count the partition's quorums among the same nodes. */
+export function hasSameQuorums(a: RingView, b: RingView, partition: Partition): boolean {
+  if (a === b) return true;
+  return (
+    isSameSet(a.near(partition), b.near(partition)) &&
+    isSameSet(a.nearFuture(partition) ?? [], b.nearFuture(partition) ?? [])
+  );
+}
+
+/**
+ * Switches a strict write to the owner sets of `ring`. Copies on former owners stop counting.
+ * Returns the copies added for new owners, which the caller must send.
+ */
+export function updateOwners(placement: Placement, ring: RingView): readonly Copy[] {
+  const { copies, surroundings } = placement;
+  const { partition } = surroundings;
+  placement.present = ring.near(partition);
+  placement.future = ring.nearFuture(partition) ?? [];
+  for (const copy of copies) if (copy.isHolder) copy.sets = setsOf(placement, copy.node);
+  const added = unionOf(placement.present, placement.future)
+    .filter((node) => !copies.some((copy) => copy.node === node))
+    .map((node) => copyOf(placement, node, true));
+  copies.push(...added);
+  return added;
 }
 
 /** Owners that this node's own ring does not name yet. */

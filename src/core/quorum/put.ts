@@ -50,6 +50,10 @@ export class Put implements Flight {
     this.#w = command.w ?? this.#defaults.w;
   }
 
+  get isStrict(): boolean {
+    return this.#command.strict;
+  }
+
   start(now: Millis): Millis {
     const { liveness, self } = this.#parts;
     const { key, strict, trace, deadlineMs } = this.#command;
@@ -174,6 +178,7 @@ export class Put implements Flight {
     const copies = this.#copies;
     if (copies === undefined || this.isOver) return;
     if (!this.isAnswered) {
+      if (this.isStrict) copies.reroute();
       const verdict = copies.verdict();
       if (verdict === "met") this.#succeed(now, copies);
       else if (verdict === "impossible") this.#expire("and no other replica can be reached");

@@ -70,7 +70,7 @@ export interface Count {
   readonly waiting: number;
 }
 
-export function countVotes(asked: readonly Asked[]): Count {
+export function countVotes(asked: readonly Asked[], weigh = voteOf): Count {
   let strong = 0;
   let weak = 0;
   let expected = 0;
@@ -82,7 +82,7 @@ export function countVotes(asked: readonly Asked[]): Count {
     } else if (each.state === "starting") {
       waiting += 1;
     } else if (each.state === "answered") {
-      const vote = voteOf(each);
+      const vote = weigh(each);
       // A digest counts once someone has sent what it stands for.
       if (!isKnown(each, asked)) expected += Number(vote === "strong");
       else if (vote === "strong") strong += 1;
@@ -90,6 +90,25 @@ export function countVotes(asked: readonly Asked[]): Count {
     }
   }
   return { strong, weak, expected, waiting };
+}
+
+/**
+ * Counts the votes of a strict read among the present `owners`. A rebuilding owner may hold an old
+ * version and lack an acknowledged one, so it counts only after every owner has replied.
+ */
+export function countStrictVotes(asked: readonly Asked[], owners: readonly NodeId[]): Count {
+  return countVotes(asked, (each) => {
+    if (!each.isOwner) return "none";
+    if (each.standing !== "rebuilding") return voteOf(each);
+    return countReplies(asked, owners) === owners.length ? voteOf(each) : "none";
+  });
+}
+
+/** How many of `nodes` have replied with versions, or with the digest of known versions. */
+export function countReplies(asked: readonly Asked[], nodes: readonly NodeId[]): number {
+  return asked.filter(
+    (each) => each.state === "answered" && nodes.includes(each.node) && isKnown(each, asked),
+  ).length;
 }
 
 /** Some replica has sent the versions that this digest stands for. */

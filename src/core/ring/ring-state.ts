@@ -60,7 +60,7 @@ export interface RingState {
   readonly members: readonly Member[];
   /** For each partition its owners, first in the preference list first. Q entries. */
   readonly owners: readonly (readonly NodeId[])[];
-  /** Partitions on their way to other owners: writes go to both sets, reads to the present one. */
+  /** Moving partitions. Writes and strict reads use both owner sets, other reads the present. */
   readonly moves: readonly Move[];
   /** Sorted by name. */
   readonly buckets: readonly BucketRecord[];
