@@ -11,7 +11,7 @@
  * - it is at least 3 %.
  *
  * Where no code changed, a table of forty rows is then without a single alarm in nineteen of twenty
- * comparisons (test/bench.test.ts counts them); mere ranges would give four alarms in each.
+ * comparisons (test/bench/bench.test.ts counts them); mere ranges would give four alarms in each.
  */
 import { spreadOf } from "./measurement.ts";
 

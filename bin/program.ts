@@ -5,7 +5,8 @@
  */
 import { createRequire } from "node:module";
 import type * as Commander from "commander";
-import { rejectInvalidUtf8 } from "./arguments.ts";
+import { commands } from "./commands.ts";
+import { rejectInvalidUtf8 } from "./lib/arguments.ts";
 import {
   hasOption,
   normalizedArguments,
@@ -14,12 +15,11 @@ import {
   startsWithVersion,
   tokenize,
   valueSyntaxOf,
-} from "./command-line.ts";
-import { commands } from "./commands.ts";
-import { describeFailure, exits, usage } from "./exit.ts";
-import { readText } from "./files.ts";
-import type { Invocation, Run, ValueSyntax } from "./invocation.ts";
-import { createOutput, type Output, type Streams } from "./output.ts";
+} from "./lib/command-line.ts";
+import { describeFailure, exits, usage } from "./lib/exit.ts";
+import { readText } from "./lib/files.ts";
+import type { Invocation, Run, ValueSyntax } from "./lib/invocation.ts";
+import { createOutput, type Output, type Streams } from "./lib/output.ts";
 import { type CommandSpec, globalOptions } from "./specs/spec.ts";
 
 // Required, since Node searches all of an imported CommonJS file for what it exports: 6 ms.

@@ -3,13 +3,21 @@
  * a second name; what is in memory is written out as the logs that it is the image of. Writers go
  * on meanwhile: the copy is of the moment at which the active segment was sealed.
  */
-import { switchCurrent } from "./current.ts";
-import { type Disk, writeFullySync } from "./disk/disk.ts";
+
+import {
+  currentName,
+  logName,
+  manifestName,
+  pathIn,
+  tableName,
+  temporarySuffix,
+} from "./base/file-names.ts";
+import type { EngineParts } from "./components.ts";
+import { type Disk, writeFullySync } from "./env/disk.ts";
 import { EngineError } from "./errors.ts";
-import { currentName, logName, manifestName, pathIn, tableName, temporarySuffix } from "./files.ts";
-import { ManifestWriter } from "./manifest.ts";
-import type { EngineParts } from "./parts.ts";
-import type { Version } from "./version.ts";
+import { switchCurrent } from "./manifest/current.ts";
+import { ManifestWriter } from "./manifest/manifest.ts";
+import type { Version } from "./manifest/version.ts";
 
 /** Bytes of a log written between two turns of the loop. */
 const sliceBytes = 1 << 20;

@@ -1,7 +1,8 @@
 /** Removing a database: files that are ours, then the directory if nothing else is left in it. */
-import type { Disk } from "./disk/disk.ts";
-import { currentName, parseName } from "./files.ts";
-import { refuseLevelDb } from "./leveldb.ts";
+
+import { currentName, parseName } from "./base/file-names.ts";
+import type { Disk } from "./env/disk.ts";
+import { refuseLevelDb } from "./recovery/foreign-database.ts";
 
 /** Takes the lock first, so a database in use is refused. An absent one is fine. */
 export async function destroyOn(disk: Disk, directory: string): Promise<void> {

@@ -18,14 +18,17 @@ import type {
   WriteOptions,
 } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
+import { kindExpiring, kindTombstone, kindValue } from "./base/cursor.ts";
+import { expiryOf } from "./base/expiry.ts";
 import { describe } from "./base/text.ts";
 import { checkpoint } from "./checkpoint.ts";
 import type { SnapshotMark } from "./compaction/job.ts";
-import { pickRange } from "./compaction/pick.ts";
-import { kindExpiring, kindTombstone, kindValue } from "./cursor.ts";
+import { pickRange } from "./compaction/picker.ts";
+import type { EngineParts } from "./components.ts";
 import { coded, EngineError } from "./errors.ts";
-import { expiryOf } from "./expiry.ts";
-import { approximateBytes, openScan } from "./open-scan.ts";
+import { approximateBytes, openScan } from "./iterator/open-scan.ts";
+import { boundsOf } from "./iterator/range.ts";
+import { type KeyBounds, overlaps } from "./manifest/version.ts";
 import {
   putNames,
   rangeNames,
@@ -34,11 +37,8 @@ import {
   scanNames,
   writeNames,
 } from "./option-names.ts";
-import type { EngineParts } from "./parts.ts";
-import { boundsOf } from "./range.ts";
+import type { TableMeta } from "./sstable/table-info.ts";
 import { statsOf } from "./stats.ts";
-import type { TableMeta } from "./table/meta.ts";
-import { type KeyBounds, overlaps } from "./version.ts";
 
 const nothing = new Uint8Array(0);
 /** Given by nobody, so that there is nothing to look for in it. */

@@ -10,13 +10,13 @@ import type { Engine, EngineOptions } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
 import { hasThreads, loadThreads, threadWorkers } from "./compaction/thread-workers.ts";
 import { inlineWorkers } from "./compaction/workers.ts";
-import { nodeDisk } from "./disk/node-disk.ts";
+import { nodeDisk } from "./env/node-disk.ts";
+import { systemClock } from "./env/system-clock.ts";
 import { openOn } from "./open.ts";
-import type { Identity } from "./recovery.ts";
-import type { SalvageReport } from "./salvage.ts";
-import { systemClock } from "./system-clock.ts";
-import { loadFilterPackage } from "./table/filter.ts";
-import type { VerifyReport } from "./verify.ts";
+import type { Identity } from "./recovery/recovery.ts";
+import type { SalvageReport } from "./repair/salvage.ts";
+import type { VerifyReport } from "./repair/verify.ts";
+import { loadFilterPackage } from "./sstable/bloom-filter.ts";
 
 export type {
   BatchOperation,
@@ -45,8 +45,8 @@ export {
   isEngineError,
   type Place,
 } from "./errors.ts";
-export type { SalvageReport } from "./salvage.ts";
-export type { VerifyProblem, VerifyReport } from "./verify.ts";
+export type { SalvageReport } from "./repair/salvage.ts";
+export type { VerifyProblem, VerifyReport } from "./repair/verify.ts";
 
 /**
  * Opens a database directory, making it unless told not to. Rejects with LOCKED while another
@@ -73,7 +73,7 @@ export async function openEngine(location: string, options: EngineOptions = {}):
 /** Reads every byte of a database and checks it, without changing anything. */
 export async function verifyEngine(location: string): Promise<VerifyReport> {
   const directory = absolutePath(location);
-  const { verifyOn } = await import("./verify.ts");
+  const { verifyOn } = await import("./repair/verify.ts");
   return verifyOn(nodeDisk(), directory);
 }
 
@@ -83,7 +83,7 @@ export async function verifyEngine(location: string): Promise<VerifyReport> {
  */
 export async function salvageEngine(location: string): Promise<SalvageReport> {
   const directory = absolutePath(location);
-  const { salvageOn } = await import("./salvage.ts");
+  const { salvageOn } = await import("./repair/salvage.ts");
   return salvageOn(nodeDisk(), systemClock, directory, newIdentity);
 }
 

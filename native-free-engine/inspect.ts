@@ -3,14 +3,14 @@
  * opening the database. Damage does not stop it: what is readable is shown, and where it is not.
  */
 import { basename } from "node:path";
+import { manifestName, parseName } from "./base/file-names.ts";
 import { loadHash } from "./base/hash.ts";
-import { parseCurrent } from "./current.ts";
-import { type Disk, readWhole } from "./disk/disk.ts";
-import { nodeDisk } from "./disk/node-disk.ts";
-import { manifestName, parseName } from "./files.ts";
-import type { DescribedDamage } from "./inspect-entry.ts";
-import { type DescribedRecords, describeRecords } from "./inspect-records.ts";
-import { type DescribedTable, describeTableFile } from "./inspect-table.ts";
+import { type Disk, readWhole } from "./env/disk.ts";
+import { nodeDisk } from "./env/node-disk.ts";
+import { parseCurrent } from "./manifest/current.ts";
+import type { DescribedDamage } from "./repair/inspect-entry.ts";
+import { type DescribedRecords, describeRecords } from "./repair/inspect-records.ts";
+import { type DescribedTable, describeTableFile } from "./repair/inspect-table.ts";
 
 export interface DescribedCurrent {
   readonly kind: "current";

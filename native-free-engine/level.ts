@@ -13,13 +13,9 @@ import {
   type AbstractValueIterator,
   type Transcoder,
 } from "abstract-level";
-import type { Engine, BatchOperation as EngineOperation } from "./api.ts";
-import { absolutePath } from "./base/absolute-path.ts";
-import { isEngineError } from "./errors.ts";
-import { destroyEngine, openEngine, type SalvageReport, salvageEngine } from "./index.ts";
-import { type EntryOptions, EntryReader } from "./level/entry-reader.ts";
-import { levelError, notOpen, rethrow } from "./level/errors.ts";
-import { bytesOf, copyOf, type Shown, showFound } from "./level/formats.ts";
+import { type EntryOptions, EntryReader } from "./abstract-level/entry-reader.ts";
+import { levelError, notOpen, rethrow } from "./abstract-level/errors.ts";
+import { bytesOf, copyOf, type Shown, showFound } from "./abstract-level/formats.ts";
 import {
   type BatchOperation,
   type BatchOptions,
@@ -37,9 +33,9 @@ import {
   type StartEndOptions,
   type ValueIteratorOptions,
   type WriteOptions,
-} from "./level/options.ts";
-import { propertyOf } from "./level/properties.ts";
-import { clearRange, hasMany } from "./level/ranges.ts";
+} from "./abstract-level/options.ts";
+import { propertyOf } from "./abstract-level/properties.ts";
+import { clearRange, hasMany } from "./abstract-level/ranges.ts";
 import {
   type Operation,
   putOf,
@@ -50,20 +46,24 @@ import {
   refuseNoBounds,
   refuseNoLocation,
   writeOf,
-} from "./level/requests.ts";
+} from "./abstract-level/requests.ts";
 import {
   type ChainedBatch,
   LevelBatch,
   LevelIterator,
   LevelSnapshot,
   snapshotIn,
-} from "./level/resources.ts";
+} from "./abstract-level/resources.ts";
+import type { Engine, BatchOperation as EngineOperation } from "./api.ts";
+import { absolutePath } from "./base/absolute-path.ts";
+import { isEngineError } from "./errors.ts";
+import { destroyEngine, openEngine, type SalvageReport, salvageEngine } from "./index.ts";
 
 export type { AbstractSnapshot as Snapshot } from "abstract-level";
+export { type LevelCode, LevelError } from "./abstract-level/errors.ts";
+export type * from "./abstract-level/options.ts";
+export type { ChainedBatch } from "./abstract-level/resources.ts";
 export type { SalvageReport } from "./index.ts";
-export { type LevelCode, LevelError } from "./level/errors.ts";
-export type * from "./level/options.ts";
-export type { ChainedBatch } from "./level/resources.ts";
 export type Iterator<TDatabase, K, V> = AbstractIterator<TDatabase, K, V>;
 export type KeyIterator<TDatabase, K> = AbstractKeyIterator<TDatabase, K>;
 export type ValueIterator<TDatabase, K, V> = AbstractValueIterator<TDatabase, K, V>;

@@ -1,17 +1,17 @@
 /** Opening an engine on given ports: the door's work, without the choice of a real disk. */
 import type { EngineOptions } from "./api.ts";
+import { parseName } from "./base/file-names.ts";
 import { loadHash } from "./base/hash.ts";
-import { namedWorkers } from "./compaction/named-workers.ts";
-import type { Disk } from "./disk/disk.ts";
-import { withFinalSyncs } from "./disk/final-syncs.ts";
-import { isNoRoom, mebibytes } from "./disk-space.ts";
+import { namedWorkers } from "./compaction/syncing-workers.ts";
+import { assemble, type World } from "./components.ts";
 import { LsmEngine } from "./engine.ts";
+import { withFinalSyncs } from "./env/directory-sync-guard.ts";
+import type { Disk } from "./env/disk.ts";
 import { EngineError, isEngineError } from "./errors.ts";
-import { parseName } from "./files.ts";
-import { refuseLevelDb } from "./leveldb.ts";
 import { type Settings, settingsOf, type Tuning } from "./options.ts";
-import { assemble, type World } from "./parts.ts";
-import { findDatabase, type Identity, recover, recoverReadOnly } from "./recovery.ts";
+import { refuseLevelDb } from "./recovery/foreign-database.ts";
+import { findDatabase, type Identity, recover, recoverReadOnly } from "./recovery/recovery.ts";
+import { isNoRoom, mebibytes } from "./write/disk-space.ts";
 
 /** What a test may choose besides. */
 export interface OpenContext {

@@ -11,7 +11,7 @@ import {
   openFilesMin,
 } from "./base/limits.ts";
 import { describe } from "./base/text.ts";
-import type { LevelLimits } from "./compaction/pick.ts";
+import type { LevelLimits } from "./compaction/picker.ts";
 import { EngineError } from "./errors.ts";
 import { refuseUnknown } from "./option-names.ts";
 

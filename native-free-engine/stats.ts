@@ -1,7 +1,7 @@
 /** The engine's numbers, gathered from the parts that count them. */
 import type { EngineStats, LevelStats } from "./api.ts";
-import type { EngineParts } from "./parts.ts";
-import type { TableMeta } from "./table/meta.ts";
+import type { EngineParts } from "./components.ts";
+import type { TableMeta } from "./sstable/table-info.ts";
 
 export function statsOf(parts: EngineParts): EngineStats {
   const { tree, segments, background, cache, commit, settings, snapshots, scans, space } = parts;

@@ -12,9 +12,9 @@ import type {
 } from "../native-free-engine/index.ts";
 import type { Client, ConnectOptions } from "./client/api.ts";
 import { pathSettings } from "./path-settings.ts";
-import type { NodeConfig } from "./runtime/config.ts";
-import type { Restored, RestoreOptions } from "./runtime/restore.ts";
-import type { RunningNode } from "./runtime/server.ts";
+import type { NodeConfig } from "./server/config/config.ts";
+import type { Restored, RestoreOptions } from "./server/operations/restore.ts";
+import type { RunningNode } from "./server/server.ts";
 
 export {
   type EngineCode,
@@ -69,9 +69,9 @@ export {
   clusterCodes,
   isClusterError,
 } from "./errors.ts";
-export type { NodeConfig } from "./runtime/config.ts";
-export type { Restored, RestoreOptions } from "./runtime/restore.ts";
-export type { RunningNode } from "./runtime/server.ts";
+export type { NodeConfig } from "./server/config/config.ts";
+export type { Restored, RestoreOptions } from "./server/operations/restore.ts";
+export type { RunningNode } from "./server/server.ts";
 
 /**
  * Starts a node: founds a cluster, joins one, or goes on in the one that its directory belongs to.
@@ -79,7 +79,7 @@ export type { RunningNode } from "./runtime/server.ts";
  */
 export async function startNode(config: NodeConfig): Promise<RunningNode> {
   const resolved = withAbsolutePaths(config, pathSettings);
-  const { startNode: start } = await import("./runtime/server.ts");
+  const { startNode: start } = await import("./server/server.ts");
   return start(resolved);
 }
 
@@ -95,7 +95,7 @@ export async function connect(
 /** Makes a node's directory of a checkpoint; for that node, or for a whole cluster (`whole`). */
 export async function restoreNode(options: RestoreOptions): Promise<Restored> {
   const resolved = withAbsolutePaths(options, ["checkpoint", "data"]);
-  const { restoreNode: restore } = await import("./runtime/restore.ts");
+  const { restoreNode: restore } = await import("./server/operations/restore.ts");
   return restore(resolved);
 }
 

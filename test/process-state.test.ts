@@ -16,7 +16,7 @@ import { createInterface } from "node:readline";
 import { promisify } from "node:util";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { connect } from "../src/index.ts";
-import { LogSink } from "../src/runtime/log-sink.ts";
+import { LogSink } from "../src/server/logging/log-sink.ts";
 
 const script = join(import.meta.dirname, "support/process-state.mjs");
 const kvctl = join(import.meta.dirname, "../dist/bin/kvctl.js");

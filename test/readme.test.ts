@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { exits } from "../bin/exit.ts";
+import { exits } from "../bin/lib/exit.ts";
 import { engineCodes } from "../native-free-engine/errors.ts";
 import { clusterCodes } from "../src/errors.ts";
 import { root } from "./support/sources.ts";

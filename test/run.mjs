@@ -32,7 +32,7 @@ const others = [
   { name: "package", command: ["publint", "--strict", "--pack", "npm"] },
   {
     name: "abstract-level suite",
-    command: ["node", "--no-addons", "test/level/run.mjs"],
+    command: ["node", "--no-addons", "test/engine/abstract-level/run.mjs"],
     count: countLevel,
   },
   {

@@ -11,24 +11,35 @@ import { BaseSequencer, type TestSpecification } from "vitest/node";
 /** Those that take longest begin first, so that none of them is left over at the end. */
 const longest = [
   "compat/surface",
-  ...["runtime/membership", "engine/damage/flips", "demo/cluster-demo", "nemesis/nemesis"],
-  ...["sim/sim", "sim/sim-other-half", "fuzz/first-half", "fuzz/second-half"],
-  ...["engine/kill", "cli/cluster", "sim/sameness", "engine/crash/crash-again"],
-  ...["runtime/checkpoint", "engine/damage/truncations", "engine/crash/disk-errors"],
-  ...["engine/crash/crash", "runtime/server", "package", "cli/membership", "cli/bad-input"],
-  ...["cli/kvctl", "cli/checkpoint", "cli/serve", "engine/model", "engine/crash/second-crash"],
-  ...["cli/closed-cluster", "engine/power-cut", "runtime/lobby", "cli/care", "client/cluster"],
-  ...["runtime/reload", "cli/demo", "runtime/context-keys"],
+  ...["server/membership/membership", "engine/repair/flips", "cli/cluster-demo", "nemesis/nemesis"],
+  ...["simulator/sim", "simulator/sim-other-half", "fuzz/first-half", "fuzz/second-half"],
+  ...["engine/kill", "cli/cluster", "simulator/sameness", "crash/crash-again"],
+  ...["server/operations/checkpoint", "engine/repair/truncations", "crash/disk-errors"],
+  ...["crash/crash", "server/server", "package", "cli/membership", "cli/bad-input"],
+  ...["cli/kvctl", "cli/checkpoint", "cli/serve", "engine/model", "crash/second-crash"],
+  ...[
+    "cli/closed-cluster",
+    "engine/power-cut",
+    "server/listener/pending-connections",
+    "cli/care",
+    "client/cluster",
+  ],
+  ...["server/auth/reload", "cli/demo", "server/auth/context-keys"],
 ];
 
 /** Folders whose tests leave nothing behind in their process … */
-const tidy = ["core", "store", "client", "engine", "runtime", "cli", "sim"];
+const tidy = ["core", "store", "client", "engine", "server", "transport", "cli", "simulator"];
 
 /** … but these: they measure or count what a whole process does, or replace what others import. */
 const apart = [
-  ...["cli/commit-seen", "engine/hash"],
-  ...["engine/crash/", "engine/fairness", "engine/level-process", "engine/lock"],
-  ...["engine/threads", "runtime/adversary-f", "runtime/node-store", "sim/tripwire"],
+  ...["cli/commit-seen", "engine/base/hash"],
+  ...["engine/env/fairness", "engine/abstract-level/level-process", "engine/env/lock"],
+  ...[
+    "engine/compaction/threads",
+    "server/adversary-f",
+    "server/data-directory",
+    "simulator/tripwire",
+  ],
 ];
 
 /**

@@ -1,6 +1,6 @@
 /**
  * How many bytes beside its value a key takes in a node's record: after writes, and once a clean-up
- * round has shown that nobody needs the past any more (src/store/RECORDS.md).
+ * round has shown that nobody needs the past any more (docs/formats/node.md).
  */
 import { connect, openEngine } from "../../src/index.ts";
 import { withScratch } from "../cleanup.ts";

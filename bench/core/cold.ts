@@ -4,10 +4,10 @@
  * reads go on at once and the others queue behind them.
  */
 import { threadWorkers } from "../../native-free-engine/compaction/thread-workers.ts";
-import type { Disk, DiskFile } from "../../native-free-engine/disk/disk.ts";
-import { nodeDisk } from "../../native-free-engine/disk/node-disk.ts";
+import type { Disk, DiskFile } from "../../native-free-engine/env/disk.ts";
+import { nodeDisk } from "../../native-free-engine/env/node-disk.ts";
+import { systemClock } from "../../native-free-engine/env/system-clock.ts";
 import { openOn } from "../../native-free-engine/open.ts";
-import { systemClock } from "../../native-free-engine/system-clock.ts";
 import { drive } from "../drive.ts";
 import { keyOf, scattered, Values } from "../keys.ts";
 import { Latencies } from "../latency.ts";

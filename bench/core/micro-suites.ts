@@ -3,18 +3,19 @@
  * bytes, blocks of 4 KiB. Each call of a case does a thousand operations (or one on a large
  * block), because a nanosecond is less than the cost of calling.
  */
+
+import { kindValue } from "../../native-free-engine/base/cursor.ts";
 import { checksum, hash32, loadHash } from "../../native-free-engine/base/hash.ts";
-import { kindValue } from "../../native-free-engine/cursor.ts";
-import { readRecord, recordHeaderBytes, sealRecord } from "../../native-free-engine/log/record.ts";
-import { Memtable } from "../../native-free-engine/memtable.ts";
-import { searchBlock } from "../../native-free-engine/table/block.ts";
-import { BlockBuilder } from "../../native-free-engine/table/block-builder.ts";
+import { emptyFound } from "../../native-free-engine/base/lookup-result.ts";
+import { Memtable } from "../../native-free-engine/memtable/memtable.ts";
+import { searchBlock } from "../../native-free-engine/sstable/block.ts";
+import { BlockBuilder } from "../../native-free-engine/sstable/block-builder.ts";
 import {
   buildFilter,
   loadFilterPackage,
   mayContain,
-} from "../../native-free-engine/table/filter.ts";
-import { emptyFound } from "../../native-free-engine/table/found.ts";
+} from "../../native-free-engine/sstable/bloom-filter.ts";
+import { readRecord, recordHeaderBytes, sealRecord } from "../../native-free-engine/wal/record.ts";
 import { keyOf, missingKeyOf, scattered, Values } from "../keys.ts";
 import type { MicroCase, MicroSuite } from "../suite.ts";
 

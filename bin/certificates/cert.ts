@@ -5,9 +5,9 @@
 import { X509Certificate } from "node:crypto";
 import { join } from "node:path";
 import { decodePem } from "../../src/settings-text.ts";
-import { CommandError, exits, usage } from "../exit.ts";
-import { exists, makePrivateDirectory, readText, removeFile, writeNewFile } from "../files.ts";
-import type { Invocation } from "../invocation.ts";
+import { CommandError, exits, usage } from "../lib/exit.ts";
+import { exists, makePrivateDirectory, readText, removeFile, writeNewFile } from "../lib/files.ts";
+import type { Invocation } from "../lib/invocation.ts";
 import {
   checkName,
   createAuthority,

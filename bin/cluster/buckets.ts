@@ -1,10 +1,10 @@
 /** bucket create, list and set: named key spaces and their properties. */
 import type { BucketProperties, Client } from "../../src/client/api.ts";
 import type { BucketRecord } from "../../src/index.ts";
-import { CommandError, exits, usage } from "../exit.ts";
-import type { Invocation } from "../invocation.ts";
-import { table } from "../table.ts";
-import { parseDuration } from "../units.ts";
+import { CommandError, exits, usage } from "../lib/exit.ts";
+import type { Invocation } from "../lib/invocation.ts";
+import { table } from "../lib/table.ts";
+import { parseDuration } from "../lib/units.ts";
 import { timeoutOf, withClient } from "./connection.ts";
 
 const resolvers: readonly BucketRecord["resolver"][] = ["siblings", "lww", "union", "counter"];

@@ -2,9 +2,9 @@
 import type { Bucket, Client } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import { Context } from "../../src/client/context.ts";
-import { CommandError, usage } from "../exit.ts";
-import type { Invocation } from "../invocation.ts";
-import { parseTimeout } from "../units.ts";
+import { CommandError, usage } from "../lib/exit.ts";
+import type { Invocation } from "../lib/invocation.ts";
+import { parseTimeout } from "../lib/units.ts";
 import { credentialsOf } from "./credentials.ts";
 
 /**

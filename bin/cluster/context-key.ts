@@ -1,6 +1,6 @@
 /** rotate-context-key: contexts get a new key; those that the last one sealed are still taken. */
-import { exits } from "../exit.ts";
-import type { Invocation } from "../invocation.ts";
+import { exits } from "../lib/exit.ts";
+import type { Invocation } from "../lib/invocation.ts";
 import { askNode, withClient } from "./connection.ts";
 
 export async function rotateContextKey(invocation: Invocation): Promise<number> {

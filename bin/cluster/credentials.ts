@@ -5,9 +5,9 @@
  */
 import type { ConnectOptions } from "../../src/client/api.ts";
 import { decodePem, decodeSettings, secretLines } from "../../src/settings-text.ts";
-import { CommandError, usage } from "../exit.ts";
-import { readSecret, readText } from "../files.ts";
-import type { Invocation } from "../invocation.ts";
+import { CommandError, usage } from "../lib/exit.ts";
+import { readSecret, readText } from "../lib/files.ts";
+import type { Invocation } from "../lib/invocation.ts";
 
 export async function credentialsOf({
   options,

@@ -1,13 +1,13 @@
 /** get, put and del on a cluster. A value is written over what is there unless --blind says not. */
 import type { Found, Stored } from "../../src/client/api.ts";
-import { valueBytesMax } from "../../src/core/limits.ts";
-import { keyOf, readValue } from "../arguments.ts";
-import { type Encoding, encodingOf, show } from "../bytes.ts";
-import { entryObject } from "../entry-lines.ts";
-import { CommandError, exits, usage } from "../exit.ts";
-import type { Invocation } from "../invocation.ts";
-import type { Output } from "../output.ts";
-import { parseDuration, plural } from "../units.ts";
+import { valueBytesMax } from "../../src/core/base/limits.ts";
+import { keyOf, readValue } from "../lib/arguments.ts";
+import { type Encoding, encodingOf, show } from "../lib/bytes.ts";
+import { entryObject } from "../lib/entry-lines.ts";
+import { CommandError, exits, usage } from "../lib/exit.ts";
+import type { Invocation } from "../lib/invocation.ts";
+import type { Output } from "../lib/output.ts";
+import { parseDuration, plural } from "../lib/units.ts";
 import { bucketOf, contextOf, quorumOf, withClient } from "./connection.ts";
 import { resolvedValues, resolverNamed } from "./resolve.ts";
 import { siblingTable } from "./siblings.ts";

@@ -1,6 +1,6 @@
 /** One line of NDJSON for a key with any number of values, which `import` reads back. */
-import { type Encoding, encode, textOf } from "../bytes.ts";
-import { formatEntry } from "../entry-lines.ts";
+import { type Encoding, encode, textOf } from "../lib/bytes.ts";
+import { formatEntry } from "../lib/entry-lines.ts";
 
 /** `values` is undefined where only keys are wanted. */
 export function entryLine(

@@ -1,16 +1,16 @@
 /** export of a cluster: one bucket, or all buckets with their settings. Not a snapshot. */
 import type { Client, ExportedSibling } from "../../src/client/api.ts";
 import { resolvers } from "../../src/client/resolve/resolver.ts";
-import { valueBytesMax } from "../../src/core/limits.ts";
+import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
-import { quote } from "../bytes.ts";
-import { exits } from "../exit.ts";
-import { ExportFormatter, settingsLine } from "../export-formatter.ts";
-import type { Invocation } from "../invocation.ts";
-import { warn } from "../output.ts";
-import { createProgress } from "../progress.ts";
-import { plural, rate } from "../units.ts";
+import { quote } from "../lib/bytes.ts";
+import { exits } from "../lib/exit.ts";
+import { ExportFormatter, settingsLine } from "../lib/export-formatter.ts";
+import type { Invocation } from "../lib/invocation.ts";
+import { warn } from "../lib/output.ts";
+import { createProgress } from "../lib/progress.ts";
+import { plural, rate } from "../lib/units.ts";
 import { timeoutOf, withClient } from "./connection.ts";
 import { printLines, scanOptionsOf } from "./scan.ts";
 

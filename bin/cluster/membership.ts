@@ -1,8 +1,8 @@
 /** Changes of membership: each is shown before it is made, and a person is asked. */
 import type { Plan } from "../../src/index.ts";
-import { exits, usage } from "../exit.ts";
-import type { Invocation } from "../invocation.ts";
-import { plural } from "../units.ts";
+import { exits, usage } from "../lib/exit.ts";
+import type { Invocation } from "../lib/invocation.ts";
+import { plural } from "../lib/units.ts";
 import { askNode, withClient } from "./connection.ts";
 import { planText } from "./plan-text.ts";
 import { type Answer, ask } from "./question.ts";

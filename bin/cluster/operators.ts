@@ -2,12 +2,12 @@
 import { setTimeout } from "node:timers/promises";
 import { checkBucket, keyFrom } from "../../src/client/input.ts";
 import type { ClusterError, DescribedVersions, NodeStatus, Status } from "../../src/index.ts";
-import { keyOf } from "../arguments.ts";
-import { show } from "../bytes.ts";
-import { exits } from "../exit.ts";
-import type { Invocation } from "../invocation.ts";
-import { table } from "../table.ts";
-import { count, duration, parseTimeout, plural } from "../units.ts";
+import { keyOf } from "../lib/arguments.ts";
+import { show } from "../lib/bytes.ts";
+import { exits } from "../lib/exit.ts";
+import type { Invocation } from "../lib/invocation.ts";
+import { table } from "../lib/table.ts";
+import { count, duration, parseTimeout, plural } from "../lib/units.ts";
 import { timeoutOf, withClient } from "./connection.ts";
 
 /** Between two looks at a cluster that is waited for. */

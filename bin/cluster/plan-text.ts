@@ -1,7 +1,7 @@
 /** A plan as people read it: what changes, what moves for it, and who holds how much after it. */
 import type { Plan } from "../../src/index.ts";
-import { table } from "../table.ts";
-import { plural, size } from "../units.ts";
+import { table } from "../lib/table.ts";
+import { plural, size } from "../lib/units.ts";
 
 export function planText(plan: Plan): string {
   const { id, epoch, changes, moves, copies, copiesMin, bytes, balance, warnings } = plan;

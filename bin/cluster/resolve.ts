@@ -1,8 +1,8 @@
 /** One value made of several: by the resolver that --resolve names, else by that of the bucket. */
 import type { Found } from "../../src/client/api.ts";
-import { mergedValues, writtenValues } from "../../src/client/found.ts";
 import type { ResolverName } from "../../src/client/resolve/resolver.ts";
-import { usage } from "../exit.ts";
+import { mergedValues, writtenValues } from "../../src/client/results.ts";
+import { usage } from "../lib/exit.ts";
 
 const names: readonly ResolverName[] = ["lww", "union", "counter"];
 

@@ -1,9 +1,9 @@
 /** ring: who owns how much, as a picture and in numbers; and ring force. */
 import type { Plan, RingState } from "../../src/index.ts";
-import { exits, usage } from "../exit.ts";
-import type { Invocation } from "../invocation.ts";
-import { table } from "../table.ts";
-import { size } from "../units.ts";
+import { exits, usage } from "../lib/exit.ts";
+import type { Invocation } from "../lib/invocation.ts";
+import { table } from "../lib/table.ts";
+import { size } from "../lib/units.ts";
 import { askNode, withClient } from "./connection.ts";
 import type { Changed } from "./membership.ts";
 import { planText } from "./plan-text.ts";

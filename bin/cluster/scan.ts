@@ -3,12 +3,12 @@
  * which says nothing about the order of keys. Not a snapshot: what is written meanwhile may show.
  */
 import type { Client, ScanOptions } from "../../src/client/api.ts";
-import { mergedValues } from "../../src/client/found.ts";
-import { limitOf } from "../arguments.ts";
-import { decodeArgument, encode, encodingOf, show } from "../bytes.ts";
-import { exits } from "../exit.ts";
-import type { Invocation } from "../invocation.ts";
-import type { Output } from "../output.ts";
+import { mergedValues } from "../../src/client/results.ts";
+import { limitOf } from "../lib/arguments.ts";
+import { decodeArgument, encode, encodingOf, show } from "../lib/bytes.ts";
+import { exits } from "../lib/exit.ts";
+import type { Invocation } from "../lib/invocation.ts";
+import type { Output } from "../lib/output.ts";
 import { bucketOf, timeoutOf, withClient } from "./connection.ts";
 import { entryLine } from "./entry-line.ts";
 

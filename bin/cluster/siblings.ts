@@ -1,7 +1,7 @@
 /** Siblings for people, as a table, and for programs, one value a line. */
 import type { Found } from "../../src/client/api.ts";
-import { show } from "../bytes.ts";
-import { table } from "../table.ts";
+import { show } from "../lib/bytes.ts";
+import { table } from "../lib/table.ts";
 
 const shownCharacters = 60;
 

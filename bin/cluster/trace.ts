@@ -1,8 +1,8 @@
 /** trace: one get or put, and where its time went, as the coordinator saw it. */
-import { valueBytesMax } from "../../src/core/limits.ts";
-import { keyOf, readValue } from "../arguments.ts";
-import { exits, usage } from "../exit.ts";
-import type { Invocation } from "../invocation.ts";
+import { valueBytesMax } from "../../src/core/base/limits.ts";
+import { keyOf, readValue } from "../lib/arguments.ts";
+import { exits, usage } from "../lib/exit.ts";
+import type { Invocation } from "../lib/invocation.ts";
 import { bucketOf, quorumOf, withClient } from "./connection.ts";
 
 interface Step {

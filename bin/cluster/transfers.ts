@@ -1,8 +1,8 @@
 /** transfers: partitions on the way to their owners. */
-import { exits } from "../exit.ts";
-import type { Invocation } from "../invocation.ts";
-import { table } from "../table.ts";
-import { count, duration, plural, size } from "../units.ts";
+import { exits } from "../lib/exit.ts";
+import type { Invocation } from "../lib/invocation.ts";
+import { table } from "../lib/table.ts";
+import { count, duration, plural, size } from "../lib/units.ts";
 import { askNode, withClient } from "./connection.ts";
 
 interface Transfer {

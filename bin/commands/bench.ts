@@ -4,8 +4,8 @@
  */
 import { parseArgs } from "node:util";
 import { credentialsOf } from "../cluster/credentials.ts";
-import { usage } from "../exit.ts";
-import type { Invocation } from "../invocation.ts";
+import { usage } from "../lib/exit.ts";
+import type { Invocation } from "../lib/invocation.ts";
 
 const text = { type: "string" } as const;
 const credentialFlags = {

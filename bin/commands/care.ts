@@ -5,10 +5,10 @@ import type {
   SalvageReport,
   VerifyReport,
 } from "../../native-free-engine/index.ts";
-import { exits, usage } from "../exit.ts";
-import { databaseOf, type Invocation, isForCluster, withDatabase } from "../invocation.ts";
-import { table } from "../table.ts";
-import { count, plural, size } from "../units.ts";
+import { exits, usage } from "../lib/exit.ts";
+import { databaseOf, type Invocation, isForCluster, withDatabase } from "../lib/invocation.ts";
+import { table } from "../lib/table.ts";
+import { count, plural, size } from "../lib/units.ts";
 import { rangeOf } from "./scan.ts";
 
 export async function stats(invocation: Invocation): Promise<number> {
@@ -41,7 +41,7 @@ export async function salvage(invocation: Invocation): Promise<number> {
 async function mistrust(engine: Engine): Promise<void> {
   const { isNodeDirectory } = await import("../../src/store/store-format.ts");
   if (!(await isNodeDirectory(engine))) return;
-  const { distrust } = await import("../../src/store/distrust.ts");
+  const { distrust } = await import("../../src/store/mark-incomplete.ts");
   await distrust(engine);
 }
 

@@ -1,12 +1,12 @@
 /** get, put and del: one entry at a time. */
 import type { Engine } from "../../native-free-engine/index.ts";
-import { keyOf, readValue } from "../arguments.ts";
-import { encodingOf, show } from "../bytes.ts";
-import { readDirectory, writeDirectory } from "../directory.ts";
-import { entryObject } from "../entry-lines.ts";
-import { CommandError, exits } from "../exit.ts";
-import { type Invocation, isForCluster } from "../invocation.ts";
-import { parseDuration } from "../units.ts";
+import { keyOf, readValue } from "../lib/arguments.ts";
+import { encodingOf, show } from "../lib/bytes.ts";
+import { readDirectory, writeDirectory } from "../lib/directory.ts";
+import { entryObject } from "../lib/entry-lines.ts";
+import { CommandError, exits } from "../lib/exit.ts";
+import { type Invocation, isForCluster } from "../lib/invocation.ts";
+import { parseDuration } from "../lib/units.ts";
 
 export async function get(invocation: Invocation): Promise<number> {
   if (isForCluster(invocation)) return (await import("../cluster/entries.ts")).get(invocation);

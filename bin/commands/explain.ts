@@ -1,9 +1,9 @@
 /** explain: what an error code means. All of them come from the registries that also set them. */
 import { clusterCodes, engineCodes } from "../../src/index.ts";
-import { advice } from "../advice.ts";
-import { commandCodes, exits, usage } from "../exit.ts";
-import type { Invocation } from "../invocation.ts";
-import { table } from "../table.ts";
+import { advice } from "../lib/advice.ts";
+import { commandCodes, exits, usage } from "../lib/exit.ts";
+import type { Invocation } from "../lib/invocation.ts";
+import { table } from "../lib/table.ts";
 
 interface Explained {
   readonly code: string;

@@ -4,25 +4,25 @@
  * wins. What stands before a bad line, an interrupt or a failure is kept.
  */
 import type { Engine } from "../../native-free-engine/index.ts";
-import { formatOf } from "../arguments.ts";
-import { BatchWriter } from "../batch-writer.ts";
-import { describeKey, encodingOf, quote } from "../bytes.ts";
-import { writeDirectory } from "../directory.ts";
+import { formatOf } from "../lib/arguments.ts";
+import { BatchWriter } from "../lib/batch-writer.ts";
+import { describeKey, encodingOf, quote } from "../lib/bytes.ts";
+import { writeDirectory } from "../lib/directory.ts";
 import {
   type EntryLine,
   type Limits,
   lineParser,
   type Problem,
   type SettingsLine,
-} from "../entry-lines.ts";
-import { CommandError, exits, usage } from "../exit.ts";
-import { type Input, openInput } from "../files.ts";
-import { inUtf8 } from "../input-encoding.ts";
-import { type Invocation, isForCluster } from "../invocation.ts";
-import { linesOf } from "../line-reader.ts";
-import { type Output, warn } from "../output.ts";
-import { bar, createProgress } from "../progress.ts";
-import { count, duration, plural, rate, size } from "../units.ts";
+} from "../lib/entry-lines.ts";
+import { CommandError, exits, usage } from "../lib/exit.ts";
+import { type Input, openInput } from "../lib/files.ts";
+import { inUtf8 } from "../lib/input-encoding.ts";
+import { type Invocation, isForCluster } from "../lib/invocation.ts";
+import { linesOf } from "../lib/line-reader.ts";
+import { type Output, warn } from "../lib/output.ts";
+import { bar, createProgress } from "../lib/progress.ts";
+import { count, duration, plural, rate, size } from "../lib/units.ts";
 
 /** More bad lines than this are counted, not shown. */
 const shownBadLines = 10;
@@ -153,7 +153,7 @@ function bucketProblem(
 /** A cluster takes shorter keys and values than an embedded database, and no empty key. */
 async function limitsFor(invocation: Invocation): Promise<Limits> {
   if (isForCluster(invocation)) {
-    const limits = await import("../../src/core/limits.ts");
+    const limits = await import("../../src/core/base/limits.ts");
     const { keyBytesMax, valueBytesMax, siblingSetBytesMax } = limits;
     return { keyBytesMin: 1, keyBytesMax, valueBytesMax, siblingBytesMax: siblingSetBytesMax };
   }

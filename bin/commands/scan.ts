@@ -1,14 +1,14 @@
 /** scan and export: entries in the order of their keys' bytes. */
 import type { Engine, ScanOptions } from "../../native-free-engine/index.ts";
-import { limitOf } from "../arguments.ts";
-import { decodeArgument, type Encoding, encode, encodingOf, show } from "../bytes.ts";
-import { readDirectory } from "../directory.ts";
-import { formatEntry } from "../entry-lines.ts";
-import { exits, usage } from "../exit.ts";
-import { ExportFormatter } from "../export-formatter.ts";
-import { type Invocation, isForCluster } from "../invocation.ts";
-import { createProgress } from "../progress.ts";
-import { plural, rate } from "../units.ts";
+import { limitOf } from "../lib/arguments.ts";
+import { decodeArgument, type Encoding, encode, encodingOf, show } from "../lib/bytes.ts";
+import { readDirectory } from "../lib/directory.ts";
+import { formatEntry } from "../lib/entry-lines.ts";
+import { exits, usage } from "../lib/exit.ts";
+import { ExportFormatter } from "../lib/export-formatter.ts";
+import { type Invocation, isForCluster } from "../lib/invocation.ts";
+import { createProgress } from "../lib/progress.ts";
+import { plural, rate } from "../lib/units.ts";
 
 const pairsAtOnce = 1000;
 const chunkCharacters = 64 << 10;

@@ -1,6 +1,6 @@
 /** serve: one node of a cluster, until it is told to stop. */
-import { exits } from "../exit.ts";
-import type { Invocation } from "../invocation.ts";
+import { exits } from "../lib/exit.ts";
+import type { Invocation } from "../lib/invocation.ts";
 import { calmCompiler } from "./compiler.ts";
 
 export async function serve(invocation: Invocation): Promise<number> {
@@ -8,7 +8,7 @@ export async function serve(invocation: Invocation): Promise<number> {
   // Whatever the node writes holds data or secrets, and is for its owner alone.
   process.umask(0o077);
   calmCompiler();
-  const { logSink, serveNode } = await import("../../src/serve.ts");
+  const { logSink, serveNode } = await import("../../src/server/serve.ts");
   // A full or blocked stdout or stderr must not stop the node or delay its exit.
   output.redirect(logSink);
   const { config, json: _, ...flags } = options;

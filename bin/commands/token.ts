@@ -3,13 +3,13 @@
  * once and kept nowhere; the file holds its hash. Nodes see within seconds that it has changed.
  */
 import { createHash, randomBytes } from "node:crypto";
-import type { TokenEntry } from "../../src/runtime/tokens.ts";
+import type { TokenEntry } from "../../src/server/auth/tokens.ts";
 import { decodeSettings } from "../../src/settings-text.ts";
-import { CommandError, exits, usage } from "../exit.ts";
-import { exists, readSecret, removeFile, writeNewFile, writeSecret } from "../files.ts";
-import type { Invocation } from "../invocation.ts";
-import { table } from "../table.ts";
-import { parseDuration } from "../units.ts";
+import { CommandError, exits, usage } from "../lib/exit.ts";
+import { exists, readSecret, removeFile, writeNewFile, writeSecret } from "../lib/files.ts";
+import type { Invocation } from "../lib/invocation.ts";
+import { table } from "../lib/table.ts";
+import { parseDuration } from "../lib/units.ts";
 
 const roles = ["read", "write", "admin"];
 const secretBytes = 32;
@@ -154,7 +154,7 @@ async function write(path: string, lines: readonly Line[]): Promise<void> {
 }
 
 async function parse(path: string, text: string): Promise<readonly TokenEntry[]> {
-  const { parseTokens } = await import("../../src/runtime/tokens.ts");
+  const { parseTokens } = await import("../../src/server/auth/tokens.ts");
   return parseTokens(text, path).all;
 }
 

@@ -13,9 +13,9 @@ import {
   resolvers,
   startNode,
 } from "../../src/index.ts";
-import { exits } from "../exit.ts";
-import { makeScratch } from "../files.ts";
-import type { Invocation } from "../invocation.ts";
+import { exits } from "../lib/exit.ts";
+import { makeScratch } from "../lib/files.ts";
+import type { Invocation } from "../lib/invocation.ts";
 
 const decoder = new TextDecoder();
 

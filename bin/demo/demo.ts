@@ -1,5 +1,5 @@
 /** demo: the cluster's story, with --embedded that of the engine, with --cart that of a cart. */
-import type { Invocation } from "../invocation.ts";
+import type { Invocation } from "../lib/invocation.ts";
 
 export async function demo(invocation: Invocation): Promise<number> {
   if (invocation.options["embedded"] === true) {

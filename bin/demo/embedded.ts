@@ -4,12 +4,12 @@
  * that everything acknowledged is there, byte for byte. The exit code is 0 only if all of it holds.
  */
 import { type Engine, openEngine, verifyEngine } from "../../native-free-engine/index.ts";
-import { BatchWriter } from "../batch-writer.ts";
-import { exits } from "../exit.ts";
-import { makeScratch } from "../files.ts";
-import type { Invocation } from "../invocation.ts";
-import { bar, createProgress } from "../progress.ts";
-import { count, duration, plural, rate, size } from "../units.ts";
+import { BatchWriter } from "../lib/batch-writer.ts";
+import { exits } from "../lib/exit.ts";
+import { makeScratch } from "../lib/files.ts";
+import type { Invocation } from "../lib/invocation.ts";
+import { bar, createProgress } from "../lib/progress.ts";
+import { count, duration, plural, rate, size } from "../lib/units.ts";
 import { type City, loadCities, recordsOf, wrongCities } from "./cities.ts";
 import { lostRecords, writeAndKill, wrongRecords } from "./crash.ts";
 import { createStory, type Story } from "./story.ts";

@@ -1,6 +1,6 @@
 /** How the demo tells what it does: one line a step, a mark for what held and what did not. */
-import type { Output } from "../output.ts";
-import { duration } from "../units.ts";
+import type { Output } from "../lib/output.ts";
+import { duration } from "../lib/units.ts";
 
 export interface Step {
   readonly name: string;

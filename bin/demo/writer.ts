@@ -4,7 +4,7 @@
  * memtable is small, so that a kill also meets flushes and compactions.
  */
 import { openEngine } from "../../native-free-engine/index.ts";
-import { createOutput } from "../output.ts";
+import { createOutput } from "../lib/output.ts";
 import { recordKey, recordValue } from "./records.ts";
 
 const putsInFlight = 64;

@@ -1,5 +1,5 @@
 /** What a command is, as data, and the options that several commands share. */
-import type { Run } from "../invocation.ts";
+import type { Run } from "../lib/invocation.ts";
 
 export interface CommandSpec {
   readonly name: string;

@@ -6,16 +6,16 @@
  */
 import { assert } from "../base/assert.ts";
 import { compareBytes } from "../base/bytes.ts";
+import { kindTombstone, kindValue } from "../base/cursor.ts";
+import { pathIn, tableName } from "../base/file-names.ts";
 import { keyBytesMax } from "../base/limits.ts";
-import { kindTombstone, kindValue } from "../cursor.ts";
-import type { Disk } from "../disk/disk.ts";
+import { Retention } from "../base/visibility.ts";
+import type { Disk } from "../env/disk.ts";
 import { corruption, type EngineError } from "../errors.ts";
-import { pathIn, tableName } from "../files.ts";
-import { kindBits } from "../table/block.ts";
-import type { BuiltTable } from "../table/tail.ts";
-import { TableWriter } from "../table/writer.ts";
-import { bytesOf } from "../version.ts";
-import { Retention } from "../visible.ts";
+import { bytesOf } from "../manifest/version.ts";
+import { kindBits } from "../sstable/block.ts";
+import type { BuiltTable } from "../sstable/metadata.ts";
+import { TableWriter } from "../sstable/writer.ts";
 import { Inputs } from "./inputs.ts";
 import { type CompactionJob, handedOver, type JobResult, type KeyRange } from "./job.ts";
 

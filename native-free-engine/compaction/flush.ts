@@ -3,18 +3,18 @@
  * of its log, so a flush after a crash, from the log's file, is the same code.
  */
 import { readU64 } from "../base/bytes.ts";
-import { kindExpiring, kindTombstone } from "../cursor.ts";
-import type { Disk } from "../disk/disk.ts";
-import { pathIn, tableName } from "../files.ts";
+import { kindExpiring, kindTombstone } from "../base/cursor.ts";
+import { pathIn, tableName } from "../base/file-names.ts";
+import { Retention } from "../base/visibility.ts";
+import type { Disk } from "../env/disk.ts";
+import { compareKeys, sortOperations, wordsOf } from "../memtable/sort-operations.ts";
+import { TableWriter } from "../sstable/writer.ts";
 import {
   forEachOperation,
   keyLengthMask,
   keyOffset,
   operationHeaderBytes,
-} from "../log/operation.ts";
-import { compareKeys, sortOperations, wordsOf } from "../log/sort-operations.ts";
-import { TableWriter } from "../table/writer.ts";
-import { Retention } from "../visible.ts";
+} from "../wal/operation.ts";
 import { type FlushJob, handedOver, type JobResult } from "./job.ts";
 
 /** Entries between two pauses: about half a millisecond of work. */

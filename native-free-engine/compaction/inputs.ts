@@ -4,18 +4,18 @@
  * that share a compaction find the same ones without being told.
  */
 import { sharedPrefixBytes } from "../base/bytes.ts";
-import type { Disk } from "../disk/disk.ts";
-import { pathIn, tableName } from "../files.ts";
-import { Merge, type MergeSource } from "../merge.ts";
-import { BlockCache } from "../table/block-cache.ts";
-import { BlockColumns, type KeySpan } from "../table/block-columns.ts";
-import type { BlockStream } from "../table/block-stream.ts";
-import type { TableMeta } from "../table/meta.ts";
-import { keepingBlockBytesMax } from "../table/packed-block.ts";
-import { RunBuffers } from "../table/run-buffers.ts";
-import { Table } from "../table/table.ts";
-import { bytesOf, overlaps } from "../version.ts";
+import { pathIn, tableName } from "../base/file-names.ts";
+import type { Disk } from "../env/disk.ts";
+import { bytesOf, overlaps } from "../manifest/version.ts";
+import { BlockCache } from "../sstable/block-cache.ts";
+import { BlockColumns, type KeySpan } from "../sstable/block-columns.ts";
+import type { BlockStream } from "../sstable/block-stream.ts";
+import { keepingBlockBytesMax } from "../sstable/packed-block.ts";
+import { RunBuffers } from "../sstable/run-buffers.ts";
+import { Table } from "../sstable/table.ts";
+import type { TableMeta } from "../sstable/table-info.ts";
 import type { CompactionJob } from "./job.ts";
+import { Merge, type MergeSource } from "./merge.ts";
 
 export class Inputs {
   readonly buffers = new RunBuffers();

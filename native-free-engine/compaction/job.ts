@@ -3,8 +3,8 @@
  * The same code runs in a Piscina thread and, in slices, on the caller's thread.
  */
 import type { Codec } from "../api.ts";
-import type { TableMeta } from "../table/meta.ts";
-import type { BuiltTable, Tails } from "../table/tail.ts";
+import type { BuiltTable, Tails } from "../sstable/metadata.ts";
+import type { TableMeta } from "../sstable/table-info.ts";
 
 /** A live snapshot: what it may see, and the time at which it judges expiry. */
 export interface SnapshotMark {

@@ -1,6 +1,6 @@
 /** The one place that knows which function does which job. */
 import { unreachable } from "../base/assert.ts";
-import type { Disk } from "../disk/disk.ts";
+import type { Disk } from "../env/disk.ts";
 import { compact } from "./compact.ts";
 import { flush } from "./flush.ts";
 import type { Job, JobResult } from "./job.ts";

@@ -6,9 +6,9 @@
 import { getPriority, setPriority } from "node:os";
 import { setImmediate } from "node:timers/promises";
 import { loadHash } from "../base/hash.ts";
-import { nodeDisk } from "../disk/node-disk.ts";
-import { systemClock } from "../system-clock.ts";
-import { loadFilterPackage } from "../table/filter.ts";
+import { nodeDisk } from "../env/node-disk.ts";
+import { systemClock } from "../env/system-clock.ts";
+import { loadFilterPackage } from "../sstable/bloom-filter.ts";
 import type { Job, JobResult } from "./job.ts";
 import { runJob } from "./run-job.ts";
 import { describeFailure, type Failure } from "./thread-failure.ts";

@@ -7,12 +7,12 @@ import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
 import type { Piscina } from "piscina";
 import { assert } from "../base/assert.ts";
-import type { Disk } from "../disk/disk.ts";
+import type { Disk } from "../env/disk.ts";
 import { EngineError, workerStartCode } from "../errors.ts";
 import type { Job, JobResult } from "./job.ts";
-import { lookMs, StallGuard } from "./stall-guard.ts";
 import type { Reply, Task } from "./thread-entry.ts";
 import { restoreError } from "./thread-failure.ts";
+import { lookMs, StallGuard } from "./watchdog.ts";
 import type { Workers } from "./workers.ts";
 
 /** One engine's flush and one compaction of it may run in each thread. */

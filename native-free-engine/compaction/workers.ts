@@ -3,9 +3,9 @@
  * calling thread, in slices, for tests, for `workers: false`, and where threads cannot be had.
  */
 import { loadHash } from "../base/hash.ts";
-import type { Clock } from "../clock.ts";
-import type { Disk } from "../disk/disk.ts";
-import { loadFilterPackage } from "../table/filter.ts";
+import type { Clock } from "../env/clock.ts";
+import type { Disk } from "../env/disk.ts";
+import { loadFilterPackage } from "../sstable/bloom-filter.ts";
 import type { Job, JobResult } from "./job.ts";
 import { runJob } from "./run-job.ts";
 

@@ -1,8 +1,9 @@
 /** The verbs of a client, on the keys of one bucket. */
-import type { Operation } from "../core/clock/operations.ts";
-import type { Key } from "../core/key.ts";
-import type { ExpiringValue } from "../core/message.ts";
+
+import type { Key } from "../core/base/key.ts";
+import type { ExpiringValue } from "../core/messages.ts";
 import { clusterProtocolOf } from "../core/ring/ring-state.ts";
+import type { Operation } from "../core/versions/operations.ts";
 import { ClusterError } from "../errors.ts";
 import type {
   BytesInput,
@@ -20,9 +21,9 @@ import type {
 } from "./api.ts";
 import type { Request } from "./call.ts";
 import type { Calls } from "./calls.ts";
+import { inLanes } from "./concurrency.ts";
 import type { Answer } from "./connection.ts";
 import { deadlineAfter } from "./deadline.ts";
-import { foundFrom, resolvedAs, resolvedBy, storedFrom } from "./found.ts";
 import type { Increments } from "./increment.ts";
 import {
   checkOptions,
@@ -37,8 +38,8 @@ import {
   ttlFrom,
   valueFrom,
 } from "./input.ts";
-import { inLanes } from "./lanes.ts";
 import { resolverOf } from "./resolve/bucket-resolver.ts";
+import { foundFrom, resolvedAs, resolvedBy, storedFrom } from "./results.ts";
 import { scanAll } from "./scan.ts";
 import { ClusterSession } from "./session.ts";
 import { type ReadWriter, readOptions, Update, type UpdateParts } from "./update.ts";

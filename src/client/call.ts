@@ -2,10 +2,10 @@
  * One call under way, and how it may end when it has no answer: pure functions from what happened
  * so far to the error that its caller gets, which never says "not applied" of what may be applied.
  */
-import type { NodeId } from "../core/ids.ts";
-import type { Key } from "../core/key.ts";
-import { deadlineMsMax, deadlineMsMin } from "../core/limits.ts";
-import type { Command, Failed } from "../core/message.ts";
+import type { NodeId } from "../core/base/ids.ts";
+import type { Key } from "../core/base/key.ts";
+import { deadlineMsMax, deadlineMsMin } from "../core/base/limits.ts";
+import type { Command, Failed } from "../core/messages.ts";
 import { type Applied, type ClusterCode, ClusterError, isClusterCode } from "../errors.ts";
 import type { Answer, Waiter } from "./connection.ts";
 import type { Tried, TriedFew } from "./routing.ts";

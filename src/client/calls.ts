@@ -3,7 +3,7 @@
  * says that it cannot, and asks a second one when the first takes unusually long (hedging.ts). A
  * write keeps its operation id through all attempts, so that it is applied once.
  */
-import type { Failed } from "../core/message.ts";
+import type { Failed } from "../core/messages.ts";
 import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import {
@@ -24,8 +24,8 @@ import {
 } from "./call.ts";
 import type { Answer } from "./connection.ts";
 import { avoidSlower, Hedging, probeMs } from "./hedging.ts";
+import { isLate } from "./request-window.ts";
 import { TriedFew } from "./routing.ts";
-import { isLate } from "./window.ts";
 
 /** Deadlines and hedges are looked at so often: one timer for all calls. */
 const sweepMs = 5;

@@ -3,9 +3,9 @@
  * One deadline covers a whole call; nothing is ever thrown outside a call.
  */
 
-import type { Operation } from "../core/clock/operations.ts";
-import { deadlineMsDefault, valueBytesMax } from "../core/limits.ts";
+import { deadlineMsDefault, valueBytesMax } from "../core/base/limits.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
+import type { Operation } from "../core/versions/operations.ts";
 import { ClusterError } from "../errors.ts";
 import type {
   BucketProperties,
@@ -29,7 +29,6 @@ import type {
 import { type BucketParts, ClusterBucket } from "./bucket.ts";
 import { Calls } from "./calls.ts";
 import { parseEndpoints } from "./endpoints.ts";
-import { unexpected } from "./found.ts";
 import { Increments } from "./increment.ts";
 import {
   checkBucket,
@@ -40,8 +39,9 @@ import {
   timeoutFrom,
 } from "./input.ts";
 import { Pool } from "./pool.ts";
+import { unexpected } from "./results.ts";
 import { bucketsWithData, exportEntries } from "./scan.ts";
-import { Turns } from "./turns.ts";
+import { Turns } from "./update-queue.ts";
 
 /**
  * Connects to a cluster through any of its nodes, `HOST:PORT` each. Resolves once one has told the

@@ -6,16 +6,16 @@
  */
 
 import { assert } from "../../native-free-engine/base/assert.ts";
-import { failed } from "../core/failure.ts";
-import { deadlineMsMax } from "../core/limits.ts";
-import type { ClientMessage, Command, Message, Result } from "../core/message.ts";
-import { NumberTable } from "../core/number-table.ts";
+import { failed } from "../core/base/failure.ts";
+import { deadlineMsMax } from "../core/base/limits.ts";
+import { NumberTable } from "../core/base/number-table.ts";
+import type { ClientMessage, Command, Message, Result } from "../core/messages.ts";
+import { decodeFrame, FrameWriter } from "../core/protocol/codec.ts";
+import { versionRequiredByCommand } from "../core/protocol/extensions.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
-import { decodeFrame, FrameWriter } from "../core/wire/codec.ts";
-import { versionRequiredByCommand } from "../core/wire/extensions.ts";
-import type { KeepAlive } from "../runtime/keep-alive.ts";
-import { type DialTls, dial, type Socket } from "../runtime/sockets.ts";
-import { Window } from "./window.ts";
+import type { KeepAlive } from "../transport/keep-alive.ts";
+import { type DialTls, dial, type Socket } from "../transport/sockets.ts";
+import { Window } from "./request-window.ts";
 
 export interface Answer {
   readonly result: Result;

@@ -1,6 +1,6 @@
 /** Addresses as people write them: `HOST:PORT`, several with commas or as a list. */
 import { ClusterError } from "../errors.ts";
-import { hasPortAsHost } from "../runtime/address.ts";
+import { hasPortAsHost } from "../transport/address.ts";
 
 export const portDefault = 7400;
 

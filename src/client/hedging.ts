@@ -3,7 +3,7 @@
  * nothing at all. Of a node that says nothing nobody else asks anything until it speaks, but one
  * now and then.
  */
-import { hedgeOneIn } from "../core/limits.ts";
+import { hedgeOneIn } from "../core/base/limits.ts";
 import type { Attempt, Call, Line, Lines } from "./call.ts";
 
 /** A node that speaks, but not of this request, has so long, and so many times what is usual. */

@@ -2,7 +2,7 @@
 
 import { types } from "node:util";
 import { describe, loneSurrogateAt } from "../../native-free-engine/base/text.ts";
-import { type Key, keyOf } from "../core/key.ts";
+import { type Key, keyOf } from "../core/base/key.ts";
 import {
   bucketBytesMax,
   contextBytesMax,
@@ -16,10 +16,10 @@ import {
   siblingSetMax,
   ttlMsMax,
   valueBytesMax,
-} from "../core/limits.ts";
-import type { ExpiringValue } from "../core/message.ts";
+} from "../core/base/limits.ts";
+import { asciiOf, copyOf } from "../core/base/slab.ts";
+import type { ExpiringValue } from "../core/messages.ts";
 import { faultOfBucketName } from "../core/ring/buckets.ts";
-import { asciiOf, copyOf } from "../core/slab.ts";
 import { ClusterError } from "../errors.ts";
 import type {
   BucketProperties,

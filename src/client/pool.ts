@@ -3,15 +3,15 @@
  * ring, to every member that it needs. A connection that breaks is made again, with a growing and
  * jittered pause. Nothing here throws or emits an event that somebody must handle.
  */
-import type { NodeId } from "../core/ids.ts";
-import { partitionOf } from "../core/key.ts";
+import type { NodeId } from "../core/base/ids.ts";
+import { partitionOf } from "../core/base/key.ts";
 import type { Member, RingState } from "../core/ring/ring-state.ts";
 import type { ClusterCode } from "../errors.ts";
-import { KeepAlive } from "../runtime/keep-alive.ts";
-import type { DialTls } from "../runtime/sockets.ts";
+import { KeepAlive } from "../transport/keep-alive.ts";
+import type { DialTls } from "../transport/sockets.ts";
 import type { Lines, Request, Unreachable } from "./call.ts";
 import { Connection } from "./connection.ts";
-import { Nearness } from "./nearness.ts";
+import { Nearness } from "./local-dc.ts";
 import { downIn, inOrder, muteCost, pickOf, pickUpFirst, type Tried } from "./routing.ts";
 
 /** Members that are dialled before they are needed; in larger clusters each at its first use. */

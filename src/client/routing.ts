@@ -2,7 +2,7 @@
  * Which node to ask: pure decisions from the ring, who is down, and how nodes answered lately. A
  * partition-aware client goes straight to an owner (zero hops); any other goes anywhere.
  */
-import type { NodeId } from "../core/ids.ts";
+import type { NodeId } from "../core/base/ids.ts";
 
 export interface OwnersView {
   /** Of the partition, as the preference list has them. */

@@ -1,15 +1,14 @@
 /** A scan of all data: partition after partition, in pages, each read from r replicas. */
 
 import { copyAllOut } from "../../native-free-engine/base/copy-out.ts";
-import { oldestFirst } from "../core/clock/last-write.ts";
-import { type Key, partitionOf } from "../core/key.ts";
-import { partitionsDefault } from "../core/limits.ts";
-import type { Command, Entry, Result } from "../core/message.ts";
+import { type Key, partitionOf } from "../core/base/key.ts";
+import { partitionsDefault } from "../core/base/limits.ts";
+import type { Command, Entry, Result } from "../core/messages.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
+import { oldestFirst } from "../core/versions/last-write-wins.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { ExportedEntry, ExportOptions, Found, ScanOptions } from "./api.ts";
 import type { Calls } from "./calls.ts";
-import { foundIn, resolvedAs, unexpected } from "./found.ts";
 import {
   checkBucket,
   checkOptions,
@@ -19,6 +18,7 @@ import {
   timeoutFrom,
 } from "./input.ts";
 import { resolverOf } from "./resolve/bucket-resolver.ts";
+import { foundIn, resolvedAs, unexpected } from "./results.ts";
 
 const pageKeys = 500;
 const partitionsAhead = 8;

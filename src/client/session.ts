@@ -3,8 +3,9 @@
  * The client remembers the contexts; a read that knows less is asked again of more replicas, and
  * fails with SESSION_NOT_SATISFIED when even they know less (too many of them are away).
  */
-import { type CausalContext, includesContext } from "../core/clock/versions.ts";
-import { readContext } from "../core/context-token.ts";
+
+import { readContext } from "../core/protocol/context-token.ts";
+import { type CausalContext, includesContext } from "../core/versions/versions.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type {
   Bucket,
@@ -20,11 +21,11 @@ import type {
   SiblingInput,
   Stored,
 } from "./api.ts";
+import { inLanes } from "./concurrency.ts";
 import { Context } from "./context.ts";
 import { deadlineAfter } from "./deadline.ts";
 import type { Increments } from "./increment.ts";
 import { bytesOf, checkOptions, listFrom, timeoutFrom } from "./input.ts";
-import { inLanes } from "./lanes.ts";
 import { type ReadWriter, readOptions, type Update } from "./update.ts";
 
 /** Keys that a session remembers; beyond it the longest unused is forgotten. */

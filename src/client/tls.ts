@@ -3,7 +3,7 @@ import { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
 import { describe } from "../../native-free-engine/base/text.ts";
 import { ClusterError } from "../errors.ts";
-import type { DialTls } from "../runtime/sockets.ts";
+import type { DialTls } from "../transport/sockets.ts";
 import type { BytesInput, ConnectOptions } from "./api.ts";
 
 const certificates = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g;

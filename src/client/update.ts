@@ -1,8 +1,9 @@
 /** Read-modify-write of one key. `Bucket.update` documents the guarantees. */
-import { isLater } from "../core/clock/last-write.ts";
-import type { Key } from "../core/key.ts";
-import { deadlineMsMin, ttlMsMax } from "../core/limits.ts";
+
+import type { Key } from "../core/base/key.ts";
+import { deadlineMsMin, ttlMsMax } from "../core/base/limits.ts";
 import { clusterProtocolOf } from "../core/ring/ring-state.ts";
+import { isLater } from "../core/versions/last-write-wins.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { Bucket, BytesInput, Found, GetOptions, PutOptions, Stored } from "./api.ts";
 import { type Crdt, fromSiblings } from "./crdt/crdt.ts";
@@ -10,12 +11,12 @@ import { gSet } from "./crdt/g-set.ts";
 import { orSet } from "./crdt/or-set.ts";
 import { pnCounter } from "./crdt/pn-counter.ts";
 import { deadlineAfter } from "./deadline.ts";
-import { mergedValues, writtenValues } from "./found.ts";
 import { checkOptions, signalFrom, timeoutFrom, valueFrom } from "./input.ts";
 import { resolverOf } from "./resolve/bucket-resolver.ts";
 import { lww } from "./resolve/lww.ts";
+import { mergedValues, writtenValues } from "./results.ts";
 import { type ScanParts, scanForKey } from "./scan.ts";
-import type { Turns } from "./turns.ts";
+import type { Turns } from "./update-queue.ts";
 
 /** Writes after which an update stops merging the siblings that other clients keep creating. */
 const roundsMax = 16;

@@ -4,31 +4,36 @@
  */
 import { unreachable } from "../../native-free-engine/base/assert.ts";
 import { Admin } from "./admin/admin.ts";
-import { Budget, budgetDefaults } from "./budget.ts";
-import { Cleanup, type CleanupTuning, cleanupDefaults, isCleanup } from "./cleanup/cleanup.ts";
-import type { CleanupMessage } from "./cleanup/message.ts";
-import type { Effect, Event, Notice, Out, StoreOutcome, StoreWork } from "./event.ts";
-import { failed } from "./failure.ts";
-import { Handoff, handoffDefaults } from "./handoff.ts";
-import type { Millis, NodeId, Partition, Ticket } from "./ids.ts";
-import { Epochs } from "./members/epochs.ts";
-import { Gossip, gossipDefaults } from "./members/gossip.ts";
-import { Liveness, livenessDefaults } from "./members/liveness.ts";
-import { Lives, livesDefaults } from "./members/lives.ts";
-import { votersOf } from "./members/proposer.ts";
-import type { Heartbeat, Message, TransferMessage } from "./message.ts";
-import { NumberTable } from "./number-table.ts";
-import { Coordinator } from "./quorum/coordinator.ts";
-import type { Random } from "./random.ts";
-import { Replica } from "./replica.ts";
+import { Exchanges, exchangeDefaults } from "./anti-entropy/exchange.ts";
+import { Budget, budgetDefaults } from "./background-budget.ts";
+import { failed } from "./base/failure.ts";
+import type { Millis, NodeId, Partition, Ticket } from "./base/ids.ts";
+import { NumberTable } from "./base/number-table.ts";
+import type { Random } from "./base/random.ts";
+import { Epochs } from "./consensus/epochs.ts";
+import { votersOf } from "./consensus/proposer.ts";
+import type { Effect, Event, Notice, Out, StoreOutcome, StoreWork } from "./events.ts";
+import { Gossip, gossipDefaults } from "./failure-detector/gossip.ts";
+import { Lives, livesDefaults } from "./failure-detector/incarnations.ts";
+import { Liveness, livenessDefaults } from "./failure-detector/liveness.ts";
+import { Handoff, handoffDefaults } from "./hinted-handoff/handoff.ts";
+import type { Heartbeat, Message, TransferMessage } from "./messages.ts";
+import { versionRequiredByCommand } from "./protocol/extensions.ts";
+import type { CleanupMessage } from "./protocol/gc-messages.ts";
+import { decodeRing, encodeRing } from "./protocol/ring.ts";
+import { isTransfer, Relocation } from "./rebalance/rebalancer.ts";
+import { type MembersView, Standing, standingDefaults } from "./rebalance/replica-state.ts";
+import { Coordinator } from "./requests/coordinator.ts";
+import { Replica } from "./requests/replica.ts";
 import { Ring } from "./ring/ring.ts";
 import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
-import { type MembersView, Standing, standingDefaults } from "./standing.ts";
-import { Exchanges, exchangeDefaults } from "./sync/exchange.ts";
-import { isTransfer, Relocation } from "./transfer/relocation.ts";
+import {
+  Cleanup,
+  type CleanupTuning,
+  cleanupDefaults,
+  isCleanup,
+} from "./tombstone-gc/collector.ts";
 import type { RingView } from "./views.ts";
-import { versionRequiredByCommand } from "./wire/extensions.ts";
-import { decodeRing, encodeRing } from "./wire/ring.ts";
 
 export interface NodeOptions {
   readonly self: NodeId;

@@ -1,7 +1,7 @@
 /** What the machines of a node may ask of each other: three narrow, read-only views. */
-import type { NodeId, Partition } from "./ids.ts";
-import type { Key } from "./key.ts";
-import type { Standing } from "./message.ts";
+import type { NodeId, Partition } from "./base/ids.ts";
+import type { Key } from "./base/key.ts";
+import type { Standing } from "./messages.ts";
 import type { Move, RingState } from "./ring/ring-state.ts";
 
 /** The ring in force, as one node sees it. Replaced as a whole by a new epoch. */

@@ -4,7 +4,7 @@
  * that needs it, and with every other one until that batch is known to have been written.
  */
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
-import type { Actor } from "../core/ids.ts";
+import type { Actor } from "../core/base/ids.ts";
 import { actorIndexIn, actorKey, kindActor, rangeOfKind } from "./keyspace.ts";
 
 /** All that the encoding of records needs of the table. */

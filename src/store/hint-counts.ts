@@ -3,8 +3,8 @@
  * after opening, and kept current by every write since. Both add up whatever comes first, because
  * the count goes over a snapshot that no later write is in.
  */
-import type { NodeId, Partition } from "../core/ids.ts";
-import { partitionOf } from "../core/key.ts";
+import type { NodeId, Partition } from "../core/base/ids.ts";
+import { partitionOf } from "../core/base/key.ts";
 import { keyIn } from "./keyspace.ts";
 
 interface Count {

@@ -6,13 +6,14 @@
  * A line of tasks lives as long as it has some, or writes on their way. Afterwards the engine
  * alone says what is held of the key.
  */
-import type { Versions } from "../core/clock/versions.ts";
-import type { NodeId } from "../core/ids.ts";
-import type { Key } from "../core/key.ts";
-import type { Hash } from "../core/message.ts";
-import type { Flight } from "./flights.ts";
+
+import type { NodeId } from "../core/base/ids.ts";
+import type { Key } from "../core/base/key.ts";
+import type { Hash } from "../core/messages.ts";
+import type { Versions } from "../core/versions/versions.ts";
 import { type Keyed, KeyTable } from "./key-table.ts";
 import { StoreError } from "./outcomes.ts";
+import type { Flight } from "./pending-writes.ts";
 
 /** One copy of a key: the node's own, or a hint for a target. */
 export interface Cell {

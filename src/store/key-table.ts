@@ -4,7 +4,7 @@
  * one of them is old, all entries since outlive every small collection (measured: a third of the
  * time of a merge). Tokens are hashes already, so the buckets need no other.
  */
-import type { Key } from "../core/key.ts";
+import type { Key } from "../core/base/key.ts";
 
 /** An entry, which is a link of its bucket's chain. */
 export interface Keyed<T> {

@@ -4,13 +4,13 @@
  * operations it remembers) is not shown, so replicas that agree look the same to the byte.
  */
 import type { Engine } from "../../native-free-engine/index.ts";
-import { oldestFirst } from "../core/clock/last-write.ts";
-import type { Versions } from "../core/clock/versions.ts";
-import { type Key, keyOf } from "../core/key.ts";
-import { withoutHidden } from "../core/quorum/visible.ts";
+import { type Key, keyOf } from "../core/base/key.ts";
+import { decodeRing } from "../core/protocol/ring.ts";
+import { withoutHidden } from "../core/requests/visible.ts";
 import { bucketIn } from "../core/ring/buckets.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
-import { decodeRing } from "../core/wire/ring.ts";
+import { oldestFirst } from "../core/versions/last-write-wins.ts";
+import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { ActorTable } from "./actor-table.ts";
 import { copyKey, keyIn, kindData, metaKey, own, rangeOfKind } from "./keyspace.ts";

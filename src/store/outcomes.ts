@@ -1,7 +1,7 @@
 /** How the store answers: never within the call that asked, and failures as values. */
 import { isShortage } from "../../native-free-engine/errors.ts";
 import { isEngineError } from "../../native-free-engine/index.ts";
-import type { StoreOutcome } from "../core/event.ts";
+import type { StoreOutcome } from "../core/events.ts";
 import { ClusterError } from "../errors.ts";
 
 export type Done = (outcome: StoreOutcome) => void;

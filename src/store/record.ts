@@ -16,10 +16,10 @@
  * of the actor table. One sibling whose causal past was stripped takes about 12 bytes besides its
  * value.
  */
-import type { Operation, Operations } from "../core/clock/operations.ts";
-import { noOperations } from "../core/clock/operations.ts";
-import { emptyVector, type Vector, type VectorEntry } from "../core/clock/vector.ts";
-import type { Dot, Sibling, Versions } from "../core/clock/versions.ts";
+import type { Operation, Operations } from "../core/versions/operations.ts";
+import { noOperations } from "../core/versions/operations.ts";
+import { emptyVector, type Vector, type VectorEntry } from "../core/versions/vector.ts";
+import type { Dot, Sibling, Versions } from "../core/versions/versions.ts";
 import type { ActorNumbers } from "./actor-table.ts";
 import { RecordReader } from "./record-reader.ts";
 import { RecordWriter } from "./record-writer.ts";

@@ -4,7 +4,7 @@
  */
 
 import type { Engine } from "../../native-free-engine/index.ts";
-import { savedRingVersion } from "../core/protocol-version.ts";
+import { savedRingVersion } from "../core/base/protocol-version.ts";
 import { ClusterError } from "../errors.ts";
 import { kindMeta, metaKey } from "./keyspace.ts";
 

@@ -9,26 +9,26 @@
 
 import { assert, unreachable } from "../../native-free-engine/base/assert.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
-import { stripped } from "../core/clock/floor.ts";
-import { merge, noVersions, type Versions } from "../core/clock/versions.ts";
-import type { StoreOutcome, StoreWork } from "../core/event.ts";
-import type { Actor, NodeId, Partition } from "../core/ids.ts";
-import { type Key, partitionOf } from "../core/key.ts";
+import type { Actor, NodeId, Partition } from "../core/base/ids.ts";
+import { type Key, partitionOf } from "../core/base/key.ts";
+import type { StoreOutcome, StoreWork } from "../core/events.ts";
+import { stripped } from "../core/versions/gc-watermark.ts";
+import { merge, noVersions, type Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { ActorTable } from "./actor-table.ts";
-import { Census } from "./census.ts";
-import { Cleanups } from "./cleanups.ts";
-import { Copies } from "./copies.ts";
-import { Flights } from "./flights.ts";
-import { Floors } from "./floors.ts";
+import { Incarnations } from "./dot-allocator.ts";
+import { Census } from "./gc-statistics.ts";
+import { Floors } from "./gc-watermarks.ts";
 import { HintCounts } from "./hint-counts.ts";
-import { Incarnations } from "./incarnations.ts";
 import { keyIn, metaKey, own, rangeOfPartition } from "./keyspace.ts";
+import { Trees } from "./merkle-trees.ts";
 import { Answers, type Done, failureOf, isFatal, StoreError } from "./outcomes.ts";
 import { Pages } from "./pages.ts";
-import { Recount } from "./recount.ts";
+import { Flights } from "./pending-writes.ts";
+import { Copies } from "./record-store.ts";
+import { Recount } from "./startup-scan.ts";
 import { checkFormat, ringWrites } from "./store-format.ts";
-import { Trees } from "./trees.ts";
+import { Cleanups } from "./tombstone-gc.ts";
 import { Writes } from "./writes.ts";
 
 export interface StoreOptions {

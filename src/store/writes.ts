@@ -2,9 +2,13 @@
  * Work that changes what is held of keys: each reads, decides and writes as one step, in the
  * order of asking. Every change is a join, but for removals, which are what they say.
  */
-import { digestOf, isSameHash } from "../core/clock/digest.ts";
-import { type Floor, stripped, withoutStale } from "../core/clock/floor.ts";
-import { truncate } from "../core/clock/vector.ts";
+
+import type { NodeId } from "../core/base/ids.ts";
+import { type Key, partitionOf } from "../core/base/key.ts";
+import type { StoreWork } from "../core/events.ts";
+import { digestOf, isSameHash } from "../core/versions/digest.ts";
+import { type Floor, stripped, withoutStale } from "../core/versions/gc-watermark.ts";
+import { truncate } from "../core/versions/vector.ts";
 import {
   type Change,
   isEmpty,
@@ -13,18 +17,15 @@ import {
   noVersions,
   type Versions,
   write,
-} from "../core/clock/versions.ts";
-import type { StoreWork } from "../core/event.ts";
-import type { NodeId } from "../core/ids.ts";
-import { type Key, partitionOf } from "../core/key.ts";
-import type { Copies } from "./copies.ts";
-import type { Landing } from "./flights.ts";
-import type { Floors } from "./floors.ts";
+} from "../core/versions/versions.ts";
+import type { Incarnations } from "./dot-allocator.ts";
+import type { Floors } from "./gc-watermarks.ts";
 import type { HintCounts } from "./hint-counts.ts";
-import type { Incarnations } from "./incarnations.ts";
 import type { Line } from "./key-queue.ts";
 import { own } from "./keyspace.ts";
 import { type Answers, type Done, failureOf, StoreError } from "./outcomes.ts";
+import type { Landing } from "./pending-writes.ts";
+import type { Copies } from "./record-store.ts";
 
 type Work<K extends StoreWork["kind"]> = Extract<StoreWork, { kind: K }>;
 

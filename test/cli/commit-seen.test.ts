@@ -1,7 +1,7 @@
 /** What is committed is what was shown: others may stage something meanwhile. */
 import { expect, test, vi } from "vitest";
 import { commit } from "../../bin/cluster/membership.ts";
-import type { Invocation } from "../../bin/invocation.ts";
+import type { Invocation } from "../../bin/lib/invocation.ts";
 
 const asked: { readonly name: string; readonly args?: unknown }[] = [];
 const plan = { id: "5eed5eed", epoch: 3, changes: [{ kind: "leave", node: 2 }], copies: 7 };

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { decode, decodeArgument, quote, show } from "../../bin/bytes.ts";
-import { formatEntry, lineParser } from "../../bin/entry-lines.ts";
-import { inUtf8 } from "../../bin/input-encoding.ts";
-import { sourceOfMember } from "../../bin/json-member.ts";
-import { type Line, linesOf } from "../../bin/line-reader.ts";
-import { duration, parseDuration, rate, size } from "../../bin/units.ts";
+import { decode, decodeArgument, quote, show } from "../../bin/lib/bytes.ts";
+import { formatEntry, lineParser } from "../../bin/lib/entry-lines.ts";
+import { inUtf8 } from "../../bin/lib/input-encoding.ts";
+import { sourceOfMember } from "../../bin/lib/json-member.ts";
+import { type Line, linesOf } from "../../bin/lib/line-reader.ts";
+import { duration, parseDuration, rate, size } from "../../bin/lib/units.ts";
 import { pick, randomBytes, randomFrom, seed } from "../support/random.ts";
 
 const limits = { keyBytesMax: 65536, valueBytesMax: 1 << 20 };

@@ -7,9 +7,9 @@ import { openEngine } from "../../native-free-engine/index.ts";
 import type { Client } from "../../src/client/api.ts";
 import { ClusterBucket } from "../../src/client/bucket.ts";
 import { Admin } from "../../src/core/admin/admin.ts";
-import { failed } from "../../src/core/failure.ts";
+import { failed } from "../../src/core/base/failure.ts";
 import { ClusterError } from "../../src/errors.ts";
-import { ClosedWorld } from "../runtime/closed-world.ts";
+import { ClosedWorld } from "../server/closed-world.ts";
 import { kvctlHere, newDatabase, type Ran, scratch } from "./run-kvctl.ts";
 
 interface Target {

@@ -4,9 +4,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { salvage } from "../../bin/commands/care.ts";
-import type { Invocation } from "../../bin/invocation.ts";
+import type { Invocation } from "../../bin/lib/invocation.ts";
 import { openEngine } from "../../native-free-engine/index.ts";
-import { forgottenVotes } from "../../src/core/members/recall.ts";
+import { forgottenVotes } from "../../src/core/consensus/vote-recovery.ts";
 import { metaKey } from "../../src/store/keyspace.ts";
 import { checkFormat } from "../../src/store/store-format.ts";
 

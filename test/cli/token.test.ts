@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import { chmodSync, existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { parseTokens } from "../../src/runtime/tokens.ts";
+import { parseTokens } from "../../src/server/auth/tokens.ts";
 import { kvctlHere, scratch } from "./run-kvctl.ts";
 import { serve } from "./serve-process.ts";
 

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { Client } from "../../src/client/api.ts";
 import { pnCounter } from "../../src/client/crdt/pn-counter.ts";
-import { type RunningNode, startNode } from "../../src/runtime/server.ts";
+import { type RunningNode, startNode } from "../../src/server/server.ts";
 import { text } from "./fake-node.ts";
 
 let base = "";

@@ -7,14 +7,14 @@ import { expect, test } from "vitest";
 import { fromSiblings } from "../../src/client/crdt/crdt.ts";
 import { type OrSet, orSet } from "../../src/client/crdt/or-set.ts";
 import { resolvers } from "../../src/client/resolve/resolver.ts";
-import type { Operation } from "../../src/core/clock/operations.ts";
+import type { Operation } from "../../src/core/versions/operations.ts";
 import {
   contextOf,
   merge,
   noVersions,
   type Versions,
   write,
-} from "../../src/core/clock/versions.ts";
+} from "../../src/core/versions/versions.ts";
 
 /** One replica of one key, with the loop that every careful client runs. */
 class Replica {

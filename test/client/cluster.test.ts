@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import type { Client } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
-import { type RunningNode, startNode } from "../../src/runtime/server.ts";
+import { type RunningNode, startNode } from "../../src/server/server.ts";
 import { text } from "./fake-node.ts";
 
 let base = "";

@@ -4,8 +4,8 @@ import type { Line, Request } from "../../src/client/call.ts";
 import { Calls } from "../../src/client/calls.ts";
 import type { Answer, Waiter } from "../../src/client/connection.ts";
 import { pickOf } from "../../src/client/routing.ts";
-import { keyOf } from "../../src/core/key.ts";
-import type { Command } from "../../src/core/message.ts";
+import { keyOf } from "../../src/core/base/key.ts";
+import type { Command } from "../../src/core/messages.ts";
 import type { ClusterError } from "../../src/errors.ts";
 
 const key = keyOf("", new Uint8Array([1]));

@@ -1,11 +1,11 @@
 /** A node that says what a test wants it to say, on a real socket. */
-import { keyOf } from "../../src/core/key.ts";
-import type { ClientMessage, Command, Message, Result } from "../../src/core/message.ts";
+import { keyOf } from "../../src/core/base/key.ts";
+import type { ClientMessage, Command, Message, Result } from "../../src/core/messages.ts";
+import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
-import { decodeFrame, FrameWriter } from "../../src/core/wire/codec.ts";
-import type { Refusal } from "../../src/runtime/refusal.ts";
-import type { Socket } from "../../src/runtime/sockets.ts";
-import { openPort, ringOf } from "../runtime/wires.ts";
+import type { Refusal } from "../../src/transport/refusal.ts";
+import type { Socket } from "../../src/transport/sockets.ts";
+import { openPort, ringOf } from "../server/wires.ts";
 
 type Asked = Message & { readonly kind: "request" };
 type Answering = Result | "silence" | "cut";

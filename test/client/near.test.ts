@@ -2,9 +2,9 @@
 import { afterEach, describe, expect, test } from "vitest";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
-import { nearestOf } from "../../src/client/nearness.ts";
+import { nearestOf } from "../../src/client/local-dc.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
-import { ringOf, until } from "../runtime/wires.ts";
+import { ringOf, until } from "../server/wires.ts";
 import { FarLink } from "../support/far-link.ts";
 import { FakeNode, refusal } from "./fake-node.ts";
 

@@ -1,8 +1,8 @@
 /** More requests than nodes can answer: what clients send, and whether it ends with the load. */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { Calls } from "../../src/client/calls.ts";
+import { inFlightMax, Window } from "../../src/client/request-window.ts";
 import { pickOf } from "../../src/client/routing.ts";
-import { inFlightMax, Window } from "../../src/client/window.ts";
 import { asking, FakeLine, pass, putting } from "./fake-lines.ts";
 import { stored } from "./fake-node.ts";
 

@@ -2,12 +2,12 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
-import { inFlightMax } from "../../src/client/window.ts";
-import { partitionOf } from "../../src/core/key.ts";
-import type { Command } from "../../src/core/message.ts";
+import { inFlightMax } from "../../src/client/request-window.ts";
+import { partitionOf } from "../../src/core/base/key.ts";
+import type { Command } from "../../src/core/messages.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
-import { clientLimits } from "../../src/runtime/client-link.ts";
-import { ringOf, until } from "../runtime/wires.ts";
+import { clientLimits } from "../../src/server/connections/client-connection.ts";
+import { ringOf, until } from "../server/wires.ts";
 import { closedAddress } from "../support/closed-address.ts";
 import { FakeNode, found, stored, text } from "./fake-node.ts";
 
@@ -370,7 +370,7 @@ describe("a connection", () => {
 });
 
 test("refusals of a handshake are told in the node's own words", async () => {
-  const { openPort } = await import("../runtime/wires.ts");
+  const { openPort } = await import("../server/wires.ts");
   const port = await openPort();
   closers.push(() => port.listener.close());
   const addresses = [port.address, unreachable];

@@ -4,17 +4,17 @@ import { describe, expect, test } from "vitest";
 import type { Bucket, Found, GetOptions, PutOptions } from "../../src/client/api.ts";
 import { Context } from "../../src/client/context.ts";
 import { ClusterSession } from "../../src/client/session.ts";
-import { Turns } from "../../src/client/turns.ts";
 import { Update } from "../../src/client/update.ts";
+import { Turns } from "../../src/client/update-queue.ts";
+import { keyOf } from "../../src/core/base/key.ts";
+import { readContext, sealContext } from "../../src/core/protocol/context-token.ts";
 import {
   contextOf,
   merge,
   noVersions,
   type Versions,
   write,
-} from "../../src/core/clock/versions.ts";
-import { readContext, sealContext } from "../../src/core/context-token.ts";
-import { keyOf } from "../../src/core/key.ts";
+} from "../../src/core/versions/versions.ts";
 import { ClusterError } from "../../src/errors.ts";
 import { text } from "./fake-node.ts";
 

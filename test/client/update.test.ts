@@ -1,9 +1,9 @@
 /** `update`, `increment` and `putSiblings` on a real three-node cluster. */
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { Increments } from "../../src/client/increment.ts";
-import { Turns } from "../../src/client/turns.ts";
+import { Turns } from "../../src/client/update-queue.ts";
 import { type Client, fromSiblings, pnCounter } from "../../src/index.ts";
-import { OpenWorld } from "../runtime/open-world.ts";
+import { OpenWorld } from "../server/open-world.ts";
 import { text } from "./fake-node.ts";
 
 const world = new OpenWorld();

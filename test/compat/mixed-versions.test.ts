@@ -2,9 +2,9 @@
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
-import { releaseVersion } from "../../src/core/protocol-version.ts";
+import { releaseVersion } from "../../src/core/base/protocol-version.ts";
 import { connect } from "../../src/index.ts";
-import { OpenWorld } from "../runtime/open-world.ts";
+import { OpenWorld } from "../server/open-world.ts";
 import { buildReleased } from "./released.mjs";
 
 const released = await import(pathToFileURL(join(buildReleased(), "dist/src/index.js")).href);

@@ -1,17 +1,17 @@
 /** Arbitrary messages of every kind, as a node or a client might send them. */
 import fc from "fast-check";
-import type { Operation } from "../../src/core/clock/operations.ts";
+import { keyOf } from "../../src/core/base/key.ts";
+import type { Command, Message, Result } from "../../src/core/messages.ts";
+import type { Kind } from "../../src/core/protocol/kinds.ts";
+import type { RingState } from "../../src/core/ring/ring-state.ts";
+import type { Operation } from "../../src/core/versions/operations.ts";
 import {
   type CausalContext,
   compareDots,
   type Dot,
   type Sibling,
   type Versions,
-} from "../../src/core/clock/versions.ts";
-import { keyOf } from "../../src/core/key.ts";
-import type { Command, Message, Result } from "../../src/core/message.ts";
-import type { RingState } from "../../src/core/ring/ring-state.ts";
-import type { Kind } from "../../src/core/wire/kinds.ts";
+} from "../../src/core/versions/versions.ts";
 
 const small = fc.nat({ max: 300 });
 const whole = fc.oneof(small, fc.maxSafeNat());

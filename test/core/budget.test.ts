@@ -1,6 +1,6 @@
 /** What background work may take: less where ticks come late, whatever their pace. */
 import { expect, test } from "vitest";
-import { Budget, budgetDefaults } from "../../src/core/budget.ts";
+import { Budget, budgetDefaults } from "../../src/core/background-budget.ts";
 
 function shareAfter(ticks: readonly (readonly [now: number, everyMs: number])[]): number {
   const budget = new Budget(budgetDefaults);

@@ -3,7 +3,7 @@
  * all operations that its writer had seen. A sibling is there exactly when no known operation had
  * seen it. Replicas, lossy messages and clients that retry run beside that model.
  */
-import type { Operation } from "../../src/core/clock/operations.ts";
+import type { Operation } from "../../src/core/versions/operations.ts";
 import {
   type CausalContext,
   contextOf,
@@ -12,7 +12,7 @@ import {
   noVersions,
   type Versions,
   write,
-} from "../../src/core/clock/versions.ts";
+} from "../../src/core/versions/versions.ts";
 
 /** Operations are numbered; the number is also the operation's time and the value. */
 type Id = number;

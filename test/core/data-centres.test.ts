@@ -3,6 +3,8 @@
  * near and for far.
  */
 import { describe, expect, test } from "vitest";
+import { foundRing } from "../../src/core/ring/bootstrap.ts";
+import { checkRing, checkSuccessor } from "../../src/core/ring/check-ring.ts";
 import {
   admit,
   departed,
@@ -11,9 +13,7 @@ import {
   leave,
   remove,
   setWeight,
-} from "../../src/core/members/changes.ts";
-import { foundRing } from "../../src/core/members/founding.ts";
-import { checkRing, checkSuccessor } from "../../src/core/ring/check-ring.ts";
+} from "../../src/core/ring/membership-changes.ts";
 import { crowdedPartitions, type Owners, plan } from "../../src/core/ring/planner.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, Move, RingState } from "../../src/core/ring/ring-state.ts";

@@ -1,12 +1,12 @@
 /** What a node as a whole makes of news that no single machine of it is told. */
 import { expect, test } from "vitest";
-import { emptyContext, noVersions, write } from "../../src/core/clock/versions.ts";
-import type { Effect, StoreWork } from "../../src/core/event.ts";
-import { keyOf } from "../../src/core/key.ts";
-import type { Message } from "../../src/core/message.ts";
+import { keyOf } from "../../src/core/base/key.ts";
+import { seededRandom } from "../../src/core/base/random.ts";
+import type { Effect, StoreWork } from "../../src/core/events.ts";
+import type { Message } from "../../src/core/messages.ts";
 import { Node } from "../../src/core/node.ts";
-import { seededRandom } from "../../src/core/random.ts";
 import type { Member } from "../../src/core/ring/ring-state.ts";
+import { emptyContext, noVersions, write } from "../../src/core/versions/versions.ts";
 import { memberOf } from "../support/replica-town.ts";
 
 const dot = { actor: "a".repeat(16), counter: 1 };

@@ -1,11 +1,11 @@
 /** A node that is leaving and holds nothing any more keeps nothing for others either. */
 import { expect, test } from "vitest";
-import { noVersions } from "../../src/core/clock/versions.ts";
-import { keyOf } from "../../src/core/key.ts";
-import type { Message } from "../../src/core/message.ts";
-import { Replica } from "../../src/core/replica.ts";
+import { keyOf } from "../../src/core/base/key.ts";
+import type { Message } from "../../src/core/messages.ts";
+import { Replica } from "../../src/core/requests/replica.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, Move } from "../../src/core/ring/ring-state.ts";
+import { noVersions } from "../../src/core/versions/versions.ts";
 import { memberOf } from "../support/replica-town.ts";
 
 /** What node 3 answers to a copy that it is to keep for node 2. */

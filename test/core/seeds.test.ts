@@ -3,8 +3,8 @@
  * them: D1 to D5 at the servers Sx, Sy and Sz, ancestors, and conflicts.
  */
 import { describe, expect, test } from "vitest";
-import type { Operation } from "../../src/core/clock/operations.ts";
-import { compareVectors, truncate, type Vector } from "../../src/core/clock/vector.ts";
+import type { Operation } from "../../src/core/versions/operations.ts";
+import { compareVectors, truncate, type Vector } from "../../src/core/versions/vector.ts";
 import {
   type CausalContext,
   contextOf,
@@ -13,7 +13,7 @@ import {
   noVersions,
   type Versions,
   write,
-} from "../../src/core/clock/versions.ts";
+} from "../../src/core/versions/versions.ts";
 
 let writes = 0;
 

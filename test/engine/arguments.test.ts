@@ -3,8 +3,8 @@ import { runInNewContext } from "node:vm";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { Engine } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
-import { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
 import { openOn } from "../../native-free-engine/open.ts";
+import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
 
 let engine: Engine;

@@ -4,7 +4,7 @@
  * buffers it has shown are never written again, which is what walks rely on.
  */
 import { compare, headOf } from "../../native-free-engine/base/bytes.ts";
-import { atEnd, atEntry, blocked, type Cursor } from "../../native-free-engine/cursor.ts";
+import { atEnd, atEntry, blocked, type Cursor } from "../../native-free-engine/base/cursor.ts";
 import type { Entry } from "./table-fixture.ts";
 
 export interface ArrayCursorOptions {

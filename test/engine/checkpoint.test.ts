@@ -1,8 +1,8 @@
 /** A checkpoint that fails leaves nothing behind, wherever it fails, and can be tried again. */
 import { expect, test } from "vitest";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
-import { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
 import { openOn } from "../../native-free-engine/open.ts";
+import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
 
 async function openWithData({ isThere }: { readonly isThere: boolean }) {

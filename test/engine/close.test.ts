@@ -4,9 +4,9 @@
  */
 import { beforeEach, expect, test } from "vitest";
 import { inlineWorkers, type Workers } from "../../native-free-engine/compaction/workers.ts";
-import { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
 import { openOn } from "../../native-free-engine/open.ts";
 import type { Tuning } from "../../native-free-engine/options.ts";
+import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
 
 const value = new Uint8Array(300);

@@ -5,9 +5,9 @@
 import { expect, test } from "vitest";
 import type { Engine } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
-import type { Disk, DiskFile } from "../../native-free-engine/disk/disk.ts";
-import { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
+import type { Disk, DiskFile } from "../../native-free-engine/env/disk.ts";
 import { openOn } from "../../native-free-engine/open.ts";
+import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
 
 const readMs = 5;

@@ -2,8 +2,8 @@
  * Texts in files, for the tests of disks: what was written is readable in a failed expectation.
  */
 import { expect } from "vitest";
-import type { DiskFile } from "../../native-free-engine/disk/disk.ts";
-import type { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
+import type { DiskFile } from "../../native-free-engine/env/disk.ts";
+import type { MemoryDisk } from "../support/memory-disk/disk.ts";
 
 export function bytes(content: string): Uint8Array {
   return new TextEncoder().encode(content);

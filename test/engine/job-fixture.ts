@@ -2,6 +2,13 @@
  * Jobs on a disk in memory: memtables as a flush gets them, jobs run from start to end, and what
  * they leave behind.
  */
+
+import {
+  atEntry,
+  kindExpiring,
+  kindTombstone,
+  kindValue,
+} from "../../native-free-engine/base/cursor.ts";
 import type {
   CompactionJob,
   FlushJob,
@@ -9,18 +16,12 @@ import type {
   JobResult,
 } from "../../native-free-engine/compaction/job.ts";
 import { runJob } from "../../native-free-engine/compaction/run-job.ts";
-import {
-  atEntry,
-  kindExpiring,
-  kindTombstone,
-  kindValue,
-} from "../../native-free-engine/cursor.ts";
-import { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
-import { sealRecord, typeGroup } from "../../native-free-engine/log/record.ts";
-import { Memtable } from "../../native-free-engine/memtable.ts";
-import { BlockCache } from "../../native-free-engine/table/block-cache.ts";
-import type { TableMeta } from "../../native-free-engine/table/meta.ts";
-import { Table } from "../../native-free-engine/table/table.ts";
+import { Memtable } from "../../native-free-engine/memtable/memtable.ts";
+import { BlockCache } from "../../native-free-engine/sstable/block-cache.ts";
+import { Table } from "../../native-free-engine/sstable/table.ts";
+import type { TableMeta } from "../../native-free-engine/sstable/table-info.ts";
+import { sealRecord, typeGroup } from "../../native-free-engine/wal/record.ts";
+import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { keyAt, valueAt } from "./array-cursor.ts";
 import { type Entry, shape, text } from "./table-fixture.ts";
 

@@ -6,9 +6,9 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Engine, EngineOptions } from "../../native-free-engine/api.ts";
 import { batchBytesMax, keyBytesMax, valueBytesMax } from "../../native-free-engine/base/limits.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
-import { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
 import { openOn } from "../../native-free-engine/open.ts";
 import type { Tuning } from "../../native-free-engine/options.ts";
+import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
 
 let disk: MemoryDisk;

@@ -2,7 +2,9 @@
  * Manifests for tests: a state, edits that can be told apart, and files made by hand.
  */
 import { loadHash } from "../../native-free-engine/base/hash.ts";
-import { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
+import { ManifestWriter, readManifest } from "../../native-free-engine/manifest/manifest.ts";
+import type { ManifestState } from "../../native-free-engine/manifest/state.ts";
+import { applyEdit, type Edit } from "../../native-free-engine/manifest/version.ts";
 import {
   fileHeaderBytes,
   manifestMagic,
@@ -11,10 +13,8 @@ import {
   typeEdit,
   typeSeal,
   writeFileHeader,
-} from "../../native-free-engine/log/record.ts";
-import { ManifestWriter, readManifest } from "../../native-free-engine/manifest.ts";
-import type { ManifestState } from "../../native-free-engine/manifest-state.ts";
-import { applyEdit, type Edit } from "../../native-free-engine/version.ts";
+} from "../../native-free-engine/wal/record.ts";
+import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { paperTable, versionOf } from "./version-fixture.ts";
 
 export const directory = "/db";

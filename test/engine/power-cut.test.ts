@@ -1,9 +1,9 @@
-/** A hundred power cuts for real, where the machine allows it; see test/power-cut.mjs. */
+/** A hundred power cuts for real, where the machine allows it; see test/campaigns/power-cut.mjs. */
 import { spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 
-const script = fileURLToPath(new URL("../power-cut.mjs", import.meta.url));
+const script = fileURLToPath(new URL("../campaigns/power-cut.mjs", import.meta.url));
 const seconds = 35;
 
 test("no synced write is lost when the power is cut", { timeout: 120_000 }, async (context) => {

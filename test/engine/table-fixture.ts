@@ -2,14 +2,14 @@
  * Makes tables in memory out of plain entries, and random entries out of a seed.
  */
 import { compare } from "../../native-free-engine/base/bytes.ts";
+import { kindExpiring, kindTombstone, kindValue } from "../../native-free-engine/base/cursor.ts";
 import type { TableShape } from "../../native-free-engine/compaction/job.ts";
-import { kindExpiring, kindTombstone, kindValue } from "../../native-free-engine/cursor.ts";
-import { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
-import { BlockCache } from "../../native-free-engine/table/block-cache.ts";
-import type { TableMeta } from "../../native-free-engine/table/meta.ts";
-import { Table, type TableOptions } from "../../native-free-engine/table/table.ts";
-import type { BuiltTable } from "../../native-free-engine/table/tail.ts";
-import { TableWriter } from "../../native-free-engine/table/writer.ts";
+import { BlockCache } from "../../native-free-engine/sstable/block-cache.ts";
+import type { BuiltTable } from "../../native-free-engine/sstable/metadata.ts";
+import { Table, type TableOptions } from "../../native-free-engine/sstable/table.ts";
+import type { TableMeta } from "../../native-free-engine/sstable/table-info.ts";
+import { TableWriter } from "../../native-free-engine/sstable/writer.ts";
+import { MemoryDisk } from "../support/memory-disk/disk.ts";
 
 export interface Entry {
   readonly key: Uint8Array;

@@ -1,8 +1,13 @@
 /**
  * Tables that exist only on paper, for tests of what is decided from their descriptions.
  */
-import type { TableMeta } from "../../native-free-engine/table/meta.ts";
-import { type AddedTable, applyEdit, emptyVersion } from "../../native-free-engine/version.ts";
+
+import {
+  type AddedTable,
+  applyEdit,
+  emptyVersion,
+} from "../../native-free-engine/manifest/version.ts";
+import type { TableMeta } from "../../native-free-engine/sstable/table-info.ts";
 
 export function key(text: string): Uint8Array {
   return new TextEncoder().encode(text);

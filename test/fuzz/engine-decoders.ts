@@ -3,35 +3,40 @@
  * result or a coded error that names the file. A whole database with one such file in it, which is
  * also what a checkpoint is, is verified, opened and read.
  */
+
+import { parseName } from "../../native-free-engine/base/file-names.ts";
 import { hash32, loadHash } from "../../native-free-engine/base/hash.ts";
-import { currentContent, parseCurrent } from "../../native-free-engine/current.ts";
-import { decodeLockRecord, encodeLockRecord } from "../../native-free-engine/disk/lock-record.ts";
-import { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
+import { emptyFound, present } from "../../native-free-engine/base/lookup-result.ts";
+import { decodeLockRecord, encodeLockRecord } from "../../native-free-engine/env/lock-record.ts";
 import { corruption, isEngineError } from "../../native-free-engine/errors.ts";
-import { parseName } from "../../native-free-engine/files.ts";
-import { describeRecords } from "../../native-free-engine/inspect-records.ts";
-import { describeTableFile } from "../../native-free-engine/inspect-table.ts";
-import { forEachOperation } from "../../native-free-engine/log/operation.ts";
-import { replayLogs } from "../../native-free-engine/log/replay.ts";
-import { readManifest } from "../../native-free-engine/manifest.ts";
-import { decodeEdit, decodeState, parsePayload } from "../../native-free-engine/manifest-json.ts";
-import { Memtable } from "../../native-free-engine/memtable.ts";
-import { readLog } from "../../native-free-engine/salvage-log.ts";
+import { currentContent, parseCurrent } from "../../native-free-engine/manifest/current.ts";
+import { decodeEdit, decodeState, parsePayload } from "../../native-free-engine/manifest/json.ts";
+import { readManifest } from "../../native-free-engine/manifest/manifest.ts";
+import { Memtable } from "../../native-free-engine/memtable/memtable.ts";
+import { describeRecords } from "../../native-free-engine/repair/inspect-records.ts";
+import { describeTableFile } from "../../native-free-engine/repair/inspect-table.ts";
+import { readLog } from "../../native-free-engine/repair/salvage-log.ts";
+import { verifyOn } from "../../native-free-engine/repair/verify.ts";
 import {
   damaged,
   entriesAt,
   packedBit,
   searchBlock,
-} from "../../native-free-engine/table/block.ts";
-import { BlockColumns } from "../../native-free-engine/table/block-columns.ts";
-import { codecDeflate, trailerBytes } from "../../native-free-engine/table/format.ts";
-import { emptyFound, present } from "../../native-free-engine/table/found.ts";
-import { isPacked, unpackBody, unpackFound } from "../../native-free-engine/table/packed-block.ts";
-import { decodeProperties } from "../../native-free-engine/table/properties.ts";
-import { decodeWholeTable } from "../../native-free-engine/table/tail.ts";
-import { verifyOn } from "../../native-free-engine/verify.ts";
+} from "../../native-free-engine/sstable/block.ts";
+import { BlockColumns } from "../../native-free-engine/sstable/block-columns.ts";
+import { codecDeflate, trailerBytes } from "../../native-free-engine/sstable/format.ts";
+import { decodeWholeTable } from "../../native-free-engine/sstable/metadata.ts";
+import {
+  isPacked,
+  unpackBody,
+  unpackFound,
+} from "../../native-free-engine/sstable/packed-block.ts";
+import { decodeProperties } from "../../native-free-engine/sstable/properties.ts";
+import { forEachOperation } from "../../native-free-engine/wal/operation.ts";
+import { replayLogs } from "../../native-free-engine/wal/replay.ts";
 import { buildSample, filesOf, type SampleFile } from "../support/damage-samples.ts";
 import { isCoded, sealRecords, sealTail } from "../support/fuzz.ts";
+import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { pick } from "../support/random.ts";
 import { directory, hashSeed, openStill } from "../support/still-world.ts";
 import { mutateSample, type Sample } from "./bytes-mutator.ts";

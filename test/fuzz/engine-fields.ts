@@ -1,16 +1,16 @@
 /** Where lengths, counts and offsets stand in the engine's files; FORMAT.md has the layouts. */
 import { readU32, readU64 } from "../../native-free-engine/base/bytes.ts";
+import { footerBytes } from "../../native-free-engine/sstable/format.ts";
 import {
   keyLengthMask,
   operationBytes,
   operationHeaderBytes,
-} from "../../native-free-engine/log/operation.ts";
+} from "../../native-free-engine/wal/operation.ts";
 import {
   fileHeaderBytes,
   recordHeaderBytes,
   typeGroup,
-} from "../../native-free-engine/log/record.ts";
-import { footerBytes } from "../../native-free-engine/table/format.ts";
+} from "../../native-free-engine/wal/record.ts";
 import type { Field } from "./bytes-mutator.ts";
 
 /** Of a log or a manifest: the header's, each record's, and each operation's. */

@@ -3,12 +3,12 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { lineParser } from "../../bin/entry-lines.ts";
+import { lineParser } from "../../bin/lib/entry-lines.ts";
 import { ClusterSession } from "../../src/client/session.ts";
-import { checkConfig } from "../../src/runtime/config.ts";
-import { readConfigFile } from "../../src/runtime/files.ts";
-import { decodeIdentity } from "../../src/runtime/identity.ts";
-import { parseStrictJson } from "../../src/runtime/strict-json.ts";
+import { checkConfig } from "../../src/server/config/config.ts";
+import { parseStrictJson } from "../../src/server/config/strict-json.ts";
+import { readConfigFile } from "../../src/server/files.ts";
+import { decodeIdentity } from "../../src/server/membership/identity.ts";
 import { SmallTown } from "./small-town.ts";
 
 /** JSON.parse reads it, and JSON.stringify has no stack for it. */

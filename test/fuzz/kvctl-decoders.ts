@@ -2,17 +2,18 @@
  * What people and programs give to kvctl: lines to import, arguments, options; and values that
  * merge by themselves, which anybody may have written.
  */
-import { formatOf, keyOf as keyArgument, limitOf } from "../../bin/arguments.ts";
-import { decode } from "../../bin/bytes.ts";
+
 import { parseHosts } from "../../bin/certificates/authority.ts";
 import { contextOf, quorumOf, timeoutOf } from "../../bin/cluster/connection.ts";
 import { rangeOf } from "../../bin/commands/scan.ts";
-import { formatEntry, lineParser } from "../../bin/entry-lines.ts";
-import { CommandError } from "../../bin/exit.ts";
-import { type Invocation, isForCluster } from "../../bin/invocation.ts";
-import { linesOf } from "../../bin/line-reader.ts";
-import { createOutput } from "../../bin/output.ts";
-import { parseDuration } from "../../bin/units.ts";
+import { formatOf, keyOf as keyArgument, limitOf } from "../../bin/lib/arguments.ts";
+import { decode } from "../../bin/lib/bytes.ts";
+import { formatEntry, lineParser } from "../../bin/lib/entry-lines.ts";
+import { CommandError } from "../../bin/lib/exit.ts";
+import { type Invocation, isForCluster } from "../../bin/lib/invocation.ts";
+import { linesOf } from "../../bin/lib/line-reader.ts";
+import { createOutput } from "../../bin/lib/output.ts";
+import { parseDuration } from "../../bin/lib/units.ts";
 import type { Crdt } from "../../src/client/crdt/crdt.ts";
 import { gSet } from "../../src/client/crdt/g-set.ts";
 import { orSet } from "../../src/client/crdt/or-set.ts";

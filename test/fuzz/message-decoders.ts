@@ -4,7 +4,7 @@
  * refuse or ignore them; it never throws, and what it says is something that the wire can hold.
  */
 import fc from "fast-check";
-import type { Message } from "../../src/core/message.ts";
+import type { Message } from "../../src/core/messages.ts";
 import { anyMessageOf, everyKind } from "../core/any-message.ts";
 import { pick } from "../support/random.ts";
 import { partitions, ring, SmallTown } from "./small-town.ts";

@@ -2,13 +2,14 @@
  * One node of four and its store. The others are whoever tells it something: what it answers is
  * only looked at.
  */
-import type { Effect, StoreOutcome, StoreWork } from "../../src/core/event.ts";
-import type { Message, Result } from "../../src/core/message.ts";
+
+import { seededRandom } from "../../src/core/base/random.ts";
+import type { Effect, StoreOutcome, StoreWork } from "../../src/core/events.ts";
+import type { Message, Result } from "../../src/core/messages.ts";
 import { Node } from "../../src/core/node.ts";
-import { seededRandom } from "../../src/core/random.ts";
+import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
-import { decodeFrame, FrameWriter } from "../../src/core/wire/codec.ts";
-import { parseStrictJson } from "../../src/runtime/strict-json.ts";
+import { parseStrictJson } from "../../src/server/config/strict-json.ts";
 import { MemoryStore } from "../support/memory-store.ts";
 import { memberOf } from "../support/replica-town.ts";
 

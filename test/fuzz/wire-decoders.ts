@@ -4,13 +4,17 @@
  */
 import fc from "fast-check";
 import { readU32, writeU32 } from "../../native-free-engine/base/bytes.ts";
-import { decodeLives, decodeSeen, encodeLives } from "../../src/core/members/life-records.ts";
-import { decodeVote, encodeVote } from "../../src/core/members/vote.ts";
-import type { Message } from "../../src/core/message.ts";
+import { decodeVote, encodeVote } from "../../src/core/consensus/vote.ts";
+import {
+  decodeLives,
+  decodeSeen,
+  encodeLives,
+} from "../../src/core/failure-detector/incarnation-records.ts";
+import type { Message } from "../../src/core/messages.ts";
+import { decodeFrame, FrameWriter, type Mark } from "../../src/core/protocol/codec.ts";
+import { Reader } from "../../src/core/protocol/reader.ts";
+import { decodeRing, encodeRing } from "../../src/core/protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../../src/core/ring/check-ring.ts";
-import { decodeFrame, FrameWriter, type Mark } from "../../src/core/wire/codec.ts";
-import { Reader } from "../../src/core/wire/reader.ts";
-import { decodeRing, encodeRing } from "../../src/core/wire/ring.ts";
 import { anyMessageOf, anyRing, everyKind } from "../core/any-message.ts";
 import { type Field, mutateSample, type Sample } from "./bytes-mutator.ts";
 import type { Decoder, Draw } from "./trial.ts";

@@ -6,7 +6,7 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
-import type { Random } from "../../src/core/random.ts";
+import type { Random } from "../../src/core/base/random.ts";
 import type { Client, Status } from "../../src/index.ts";
 import { certify, type Papers } from "./certificates.ts";
 import { Links, type Place } from "./links.ts";

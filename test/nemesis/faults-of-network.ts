@@ -1,5 +1,5 @@
 /** Links that are cut, slow, dead or spoilt, and packets that vanish. */
-import type { Random } from "../../src/core/random.ts";
+import type { Random } from "../../src/core/base/random.ts";
 import type { Kind, Scene } from "./kind.ts";
 import { calm, clients, type Link, linksBetween, type Place } from "./links.ts";
 import { between, pick } from "./schedule.ts";

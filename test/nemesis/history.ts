@@ -4,7 +4,7 @@
  */
 import { closeSync, openSync, writeSync } from "node:fs";
 import type { Applied } from "../../src/index.ts";
-import type { WriteSeen } from "../sim/checks.ts";
+import type { WriteSeen } from "../simulator/checks.ts";
 
 export interface HistoryWrite extends WriteSeen {
   readonly workload: string;

@@ -3,9 +3,9 @@
  * processes of their own once all nodes have stopped. The rules are those of the simulator.
  */
 import { spawn } from "node:child_process";
-import { keyOf, partitionOf } from "../../src/core/key.ts";
+import { keyOf, partitionOf } from "../../src/core/base/key.ts";
 import type { RingState } from "../../src/index.ts";
-import { findWrongs, type Held } from "../sim/checks.ts";
+import { findWrongs, type Held } from "../simulator/checks.ts";
 import type { Door } from "./cluster.ts";
 import type { HistoryWrite } from "./history.ts";
 import { workloadOf, workloads } from "./workloads.ts";

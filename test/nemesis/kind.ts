@@ -1,5 +1,5 @@
 /** What a kind of fault is, and what all of them work on. */
-import type { Random } from "../../src/core/random.ts";
+import type { Random } from "../../src/core/base/random.ts";
 import type { Client } from "../../src/index.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Ability } from "./doctor.ts";

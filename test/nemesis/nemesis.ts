@@ -7,7 +7,7 @@ import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import type { Random } from "../../src/core/random.ts";
+import type { Random } from "../../src/core/base/random.ts";
 import { Cluster, copies, type Door, isWell } from "./cluster.ts";
 import { type Ability, examine, type Finding } from "./doctor.ts";
 import { gather, settle } from "./ending.ts";

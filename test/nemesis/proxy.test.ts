@@ -1,7 +1,7 @@
 /** What the proxies do to connections: the faults that a run believes it makes are made. */
 import { connect, createServer, type Socket } from "node:net";
 import { afterEach, expect, test, vi } from "vitest";
-import { seededRandom } from "../../src/core/random.ts";
+import { seededRandom } from "../../src/core/base/random.ts";
 import { calm, Links } from "./links.ts";
 import { NodeProxy } from "./proxy.ts";
 import { scheduleOf } from "./schedule.ts";

@@ -5,7 +5,7 @@
  * sender is not read any more.
  */
 import { connect, createServer, type Server, type Socket } from "node:net";
-import type { Random } from "../../src/core/random.ts";
+import type { Random } from "../../src/core/base/random.ts";
 import type { Link, Links, Passing, Place } from "./links.ts";
 
 export interface Endpoint {

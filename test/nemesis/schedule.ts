@@ -3,7 +3,7 @@
  * strike another, so that with one kind switched off the others strike at the same times and draw
  * the same.
  */
-import { type Random, seededRandom } from "../../src/core/random.ts";
+import { type Random, seededRandom } from "../../src/core/base/random.ts";
 
 export interface Strike {
   readonly atMs: number;

@@ -11,7 +11,7 @@
  * - cart: items come and go (an OR-Set; its tags are the values)
  * - counter: each lane counts for itself (a PN-Counter; its counts are the values)
  */
-import type { Random } from "../../src/core/random.ts";
+import type { Random } from "../../src/core/base/random.ts";
 import type { Bucket, Client, Crdt, OrSet } from "../../src/index.ts";
 import type { Door } from "./cluster.ts";
 import { type Failure, type History, type HistoryWrite, outcomeOf } from "./history.ts";

@@ -1,12 +1,12 @@
 /** Floors on a real store: what they forget, keep out, and survive. */
 import { describe, expect, test } from "vitest";
-import { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
-import { digestOf } from "../../src/core/clock/digest.ts";
-import { contextOf } from "../../src/core/clock/versions.ts";
-import type { RoundState, StoreOutcome, StoreWork } from "../../src/core/event.ts";
-import { type Key, partitionOf } from "../../src/core/key.ts";
+import { type Key, partitionOf } from "../../src/core/base/key.ts";
+import type { RoundState, StoreOutcome, StoreWork } from "../../src/core/events.ts";
+import { digestOf } from "../../src/core/versions/digest.ts";
+import { contextOf } from "../../src/core/versions/versions.ts";
 import { copyKey, own } from "../../src/store/keyspace.ts";
 import type { Store } from "../../src/store/store.ts";
+import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import {
   ask,
   change,

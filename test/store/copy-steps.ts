@@ -1,8 +1,8 @@
 /** What the oracle of a store knows of one copy: a state, and the steps asked for since. */
 import { type Engine, EngineError } from "../../native-free-engine/index.ts";
-import { type Dot, isEqual, type Versions } from "../../src/core/clock/versions.ts";
-import type { NodeId } from "../../src/core/ids.ts";
-import type { Key } from "../../src/core/key.ts";
+import type { NodeId } from "../../src/core/base/ids.ts";
+import type { Key } from "../../src/core/base/key.ts";
+import { type Dot, isEqual, type Versions } from "../../src/core/versions/versions.ts";
 
 type Answer = "none" | "done" | "refused";
 

@@ -1,6 +1,6 @@
 /** What the store makes of damage, of an engine that fails, and of the end. */
 import { describe, expect, test, vi } from "vitest";
-import { partitionOf } from "../../src/core/key.ts";
+import { partitionOf } from "../../src/core/base/key.ts";
 import { Store } from "../../src/store/store.ts";
 import {
   ask,

@@ -1,6 +1,6 @@
 /** Forgetting a partition, and getting it back in the middle of that. */
 import { expect, test } from "vitest";
-import { partitionOf } from "../../src/core/key.ts";
+import { partitionOf } from "../../src/core/base/key.ts";
 import {
   ask,
   change,

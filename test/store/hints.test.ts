@@ -1,8 +1,8 @@
 /** Hints: merged, handed over in batches, let go only as they were, and never without bound. */
 import { expect, test } from "vitest";
-import { digestOf } from "../../src/core/clock/digest.ts";
-import { merge } from "../../src/core/clock/versions.ts";
-import type { Entry } from "../../src/core/message.ts";
+import type { Entry } from "../../src/core/messages.ts";
+import { digestOf } from "../../src/core/versions/digest.ts";
+import { merge } from "../../src/core/versions/versions.ts";
 import type { Store } from "../../src/store/store.ts";
 import {
   ask,

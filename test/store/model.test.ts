@@ -4,7 +4,7 @@
  * what is not so. SEED and SEEDS choose.
  */
 import { describe, test } from "vitest";
-import { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
+import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
 import { modelPartitions, modelTargets, StoreModel } from "./store-model.ts";
 

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { openEngine } from "../../native-free-engine/index.ts";
-import { merge, noVersions } from "../../src/core/clock/versions.ts";
+import { merge, noVersions } from "../../src/core/versions/versions.ts";
 import { Store } from "../../src/store/store.ts";
 import { kvctl, kvctlHere, scratch } from "../cli/run-kvctl.ts";
 import { ask, change, foreign, keyFrom, newActor, partitions } from "./store-fixture.ts";

@@ -1,14 +1,14 @@
 /** RECORDS.md says what a node's directory holds, byte for byte. */
 import { expect, test } from "vitest";
-import type { Versions } from "../../src/core/clock/versions.ts";
-import { keyOf } from "../../src/core/key.ts";
+import { keyOf } from "../../src/core/base/key.ts";
+import type { Versions } from "../../src/core/versions/versions.ts";
 import { copyKey, metaKey, own } from "../../src/store/keyspace.ts";
 import { decodeRecord, encodeRecord } from "../../src/store/record.ts";
 import { bytesInPage, hex, textOfPage } from "../support/format-page.ts";
 import { readSources } from "../support/sources.ts";
 import { ask, closeStore, openStore } from "./store-fixture.ts";
 
-const path = "src/store/RECORDS.md";
+const path = "docs/formats/node.md";
 const then = 1_700_000_000_000;
 const [one, two] = ["0000000000000001", "0000000000000002"];
 const actors = {

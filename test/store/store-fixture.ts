@@ -1,9 +1,11 @@
 /** A store on an engine on a disk in memory, asked by promises. */
 import type { Durability } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
-import { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import { openOn } from "../../native-free-engine/open.ts";
+import type { NodeId } from "../../src/core/base/ids.ts";
+import { type Key, keyOf } from "../../src/core/base/key.ts";
+import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import {
   type CausalContext,
   type Change,
@@ -11,11 +13,9 @@ import {
   noVersions,
   type Versions,
   write,
-} from "../../src/core/clock/versions.ts";
-import type { StoreOutcome, StoreWork } from "../../src/core/event.ts";
-import type { NodeId } from "../../src/core/ids.ts";
-import { type Key, keyOf } from "../../src/core/key.ts";
+} from "../../src/core/versions/versions.ts";
 import { Store, type StoreOptions } from "../../src/store/store.ts";
+import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
 
 export const partitions = 16;

@@ -4,9 +4,13 @@
  * has all that was answered. And a peer that got everything the store ever handed out shows that no
  * dot claims what is not so: its siblings are exactly those that no later write has seen.
  */
-import type { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
+
 import type { Engine } from "../../native-free-engine/index.ts";
-import { digestOf } from "../../src/core/clock/digest.ts";
+import { MerkleTree } from "../../src/core/anti-entropy/merkle.ts";
+import type { NodeId } from "../../src/core/base/ids.ts";
+import { type Key, partitionOf } from "../../src/core/base/key.ts";
+import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
+import { digestOf } from "../../src/core/versions/digest.ts";
 import {
   type CausalContext,
   contextOf,
@@ -19,12 +23,9 @@ import {
   noVersions,
   type Versions,
   write,
-} from "../../src/core/clock/versions.ts";
-import type { StoreOutcome, StoreWork } from "../../src/core/event.ts";
-import type { NodeId } from "../../src/core/ids.ts";
-import { type Key, partitionOf } from "../../src/core/key.ts";
-import { MerkleTree } from "../../src/core/sync/merkle.ts";
+} from "../../src/core/versions/versions.ts";
 import { Store } from "../../src/store/store.ts";
+import type { MemoryDisk } from "../support/memory-disk/disk.ts";
 import {
   type Copy,
   copyName,

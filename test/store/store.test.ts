@@ -1,6 +1,6 @@
 /** What the store promises for one key at a time: versions, durability, order, failures. */
 import { describe, expect, test } from "vitest";
-import { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
+import { partitionOf } from "../../src/core/base/key.ts";
 import {
   type CausalContext,
   contextOf,
@@ -8,9 +8,9 @@ import {
   includesContext,
   isEqual,
   merge,
-} from "../../src/core/clock/versions.ts";
-import { partitionOf } from "../../src/core/key.ts";
+} from "../../src/core/versions/versions.ts";
 import { Store } from "../../src/store/store.ts";
+import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import {
   ask,
   change,

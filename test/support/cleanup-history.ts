@@ -1,8 +1,13 @@
 /** What clients of the clean-up model did and were told, and whether what is left agrees. */
 
-import type { Versions } from "../../src/core/clock/versions.ts";
-import { type CausalContext, type Dot, knows, siblingAt } from "../../src/core/clock/versions.ts";
-import type { NodeId } from "../../src/core/ids.ts";
+import type { NodeId } from "../../src/core/base/ids.ts";
+import type { Versions } from "../../src/core/versions/versions.ts";
+import {
+  type CausalContext,
+  type Dot,
+  knows,
+  siblingAt,
+} from "../../src/core/versions/versions.ts";
 
 export interface Operation {
   readonly key: string;

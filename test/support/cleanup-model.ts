@@ -8,7 +8,10 @@
  * acknowledged write is lost, and nothing that an acknowledged write superseded is seen again, also
  * once that write has expired. Values that expired are gone from all replicas, and stay so.
  */
-import { endOf } from "../../src/core/clock/last-write.ts";
+
+import type { Millis, NodeId } from "../../src/core/base/ids.ts";
+import { type Random, seededRandom } from "../../src/core/base/random.ts";
+import { endOf } from "../../src/core/versions/last-write-wins.ts";
 import {
   type CausalContext,
   contextOf,
@@ -16,9 +19,7 @@ import {
   isExpired,
   merge,
   noVersions,
-} from "../../src/core/clock/versions.ts";
-import type { Millis, NodeId } from "../../src/core/ids.ts";
-import { type Random, seededRandom } from "../../src/core/random.ts";
+} from "../../src/core/versions/versions.ts";
 import { History } from "./cleanup-history.ts";
 import { type Disk, type NodeWays, type Rules, realRules } from "./cleanup-node.ts";
 import { ModelRing } from "./cleanup-ring.ts";

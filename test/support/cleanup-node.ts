@@ -3,6 +3,9 @@
  * and the real machine of clean-up. A power cut takes what was not made durable. What a mutant
  * does otherwise is done here, by rules that can be replaced.
  */
+
+import type { Actor, NodeId } from "../../src/core/base/ids.ts";
+import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import {
   type Floor,
   type FloorNews,
@@ -14,8 +17,8 @@ import {
   stripped,
   withoutStale,
   withoutUnproven,
-} from "../../src/core/clock/floor.ts";
-import { endOf } from "../../src/core/clock/last-write.ts";
+} from "../../src/core/versions/gc-watermark.ts";
+import { endOf } from "../../src/core/versions/last-write-wins.ts";
 import {
   type CausalContext,
   isEmpty,
@@ -26,9 +29,7 @@ import {
   siblingAt,
   type Versions,
   write,
-} from "../../src/core/clock/versions.ts";
-import type { StoreOutcome, StoreWork } from "../../src/core/event.ts";
-import type { Actor, NodeId } from "../../src/core/ids.ts";
+} from "../../src/core/versions/versions.ts";
 
 /** What a store does with versions; a mutant replaces some of it. */
 export interface Rules {

@@ -2,11 +2,12 @@
  * Who owns the partition of the clean-up model: epochs that nodes hear of one by one, moves, a node
  * that takes the place of one that lost its disk, and how owners are filled and former ones go.
  */
-import { noFloor } from "../../src/core/clock/floor.ts";
-import type { NodeId } from "../../src/core/ids.ts";
-import type { Random } from "../../src/core/random.ts";
+
+import type { NodeId } from "../../src/core/base/ids.ts";
+import type { Random } from "../../src/core/base/random.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
+import { noFloor } from "../../src/core/versions/gc-watermark.ts";
 import { type CleanupTown, keys } from "./cleanup-town.ts";
 
 export class ModelRing {

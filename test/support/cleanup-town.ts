@@ -3,12 +3,17 @@
  * reorders, comparisons key by key, hints on their way, and the machine of each node wired to all
  * of it. Who owns the partition, and what goes wrong, is decided outside.
  */
-import { Cleanup, type CleanupTuning, cleanupDefaults } from "../../src/core/cleanup/cleanup.ts";
-import type { CleanupMessage } from "../../src/core/cleanup/message.ts";
-import type { Versions } from "../../src/core/clock/versions.ts";
-import type { NodeId } from "../../src/core/ids.ts";
-import type { Random } from "../../src/core/random.ts";
+
+import type { NodeId } from "../../src/core/base/ids.ts";
+import type { Random } from "../../src/core/base/random.ts";
+import type { CleanupMessage } from "../../src/core/protocol/gc-messages.ts";
 import type { Ring } from "../../src/core/ring/ring.ts";
+import {
+  Cleanup,
+  type CleanupTuning,
+  cleanupDefaults,
+} from "../../src/core/tombstone-gc/collector.ts";
+import type { Versions } from "../../src/core/versions/versions.ts";
 import type { Operation } from "./cleanup-history.ts";
 import { type Hint, ModelNode, type NodeWays } from "./cleanup-node.ts";
 

@@ -10,8 +10,8 @@ import { createAuthority, issue, type Role, validFor } from "../../bin/certifica
 import type { Pair } from "../../bin/certificates/certificate.ts";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
-import type { NodeConfig } from "../../src/runtime/config.ts";
-import { type RunningNode, startNode } from "../../src/runtime/server.ts";
+import type { NodeConfig } from "../../src/server/config/config.ts";
+import { type RunningNode, startNode } from "../../src/server/server.ts";
 
 export interface TokenLine {
   readonly name: string;

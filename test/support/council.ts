@@ -3,17 +3,18 @@
  * doubled and reordered, saves take time, a crash loses those under way. Every state that takes
  * force, and every vote that becomes durable, is held against all others of its epoch.
  */
-import type { Out, StoreOutcome, StoreWork } from "../../src/core/event.ts";
-import { Epochs } from "../../src/core/members/epochs.ts";
-import { type Change, votersOf } from "../../src/core/members/proposer.ts";
-import { compareBallots, decodeVote } from "../../src/core/members/vote.ts";
-import type { EpochMessage, Failed, Message } from "../../src/core/message.ts";
-import { type Random, seededRandom } from "../../src/core/random.ts";
+
+import { type Random, seededRandom } from "../../src/core/base/random.ts";
+import { Epochs } from "../../src/core/consensus/epochs.ts";
+import { type Change, votersOf } from "../../src/core/consensus/proposer.ts";
+import { compareBallots, decodeVote } from "../../src/core/consensus/vote.ts";
+import type { Out, StoreOutcome, StoreWork } from "../../src/core/events.ts";
+import type { EpochMessage, Failed, Message } from "../../src/core/messages.ts";
+import { decodeRing, encodeRing } from "../../src/core/protocol/ring.ts";
 import { checkRing } from "../../src/core/ring/check-ring.ts";
 import { plan } from "../../src/core/ring/planner.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
-import { decodeRing, encodeRing } from "../../src/core/wire/ring.ts";
 
 export const clusterId = "5eed".repeat(8);
 const tickMs = 10;

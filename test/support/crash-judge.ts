@@ -7,11 +7,11 @@
  * nothing. So of equal disks one is opened, and each is judged by what was promised at its moment.
  */
 import { checksum, loadHash } from "../../native-free-engine/base/hash.ts";
-import type { LevelLimits } from "../../native-free-engine/compaction/pick.ts";
-import type { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
+import type { LevelLimits } from "../../native-free-engine/compaction/picker.ts";
 import { isEngineError } from "../../native-free-engine/errors.ts";
 import { countState } from "./crash-states.ts";
 import type { History, Mark } from "./history.ts";
+import type { MemoryDisk } from "./memory-disk/disk.ts";
 import {
   type Checkpoint,
   contentsIn,

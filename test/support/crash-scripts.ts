@@ -4,7 +4,7 @@
  * all happen within some hundred disk operations.
  */
 import type { Durability } from "../../native-free-engine/api.ts";
-import { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
+import { MemoryDisk } from "./memory-disk/disk.ts";
 import { pick, randomFrom } from "./random.ts";
 import { Driver, type Setup } from "./script-driver.ts";
 

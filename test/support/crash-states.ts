@@ -5,7 +5,7 @@
  * operations instead of being cloned as a whole.
  */
 import { appendFileSync } from "node:fs";
-import type { CrashOptions, MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
+import type { CrashOptions, MemoryDisk } from "./memory-disk/disk.ts";
 import { randomFrom } from "./random.ts";
 
 /** The disk before an operation, and whatever else was true then. */

@@ -2,12 +2,13 @@
  * What a damaged database may say: the truth, or an error that names file and offset. Everything
  * is read in every way there is, and one finding is returned for each broken promise.
  */
-import type { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
+
+import { parseName } from "../../native-free-engine/base/file-names.ts";
 import type { LsmEngine } from "../../native-free-engine/engine.ts";
 import { type EngineError, isEngineError } from "../../native-free-engine/errors.ts";
-import { parseName } from "../../native-free-engine/files.ts";
-import { verifyOn } from "../../native-free-engine/verify.ts";
+import { verifyOn } from "../../native-free-engine/repair/verify.ts";
 import { type Contents, type LogRecord, pairsOf, type Sample } from "./damage-samples.ts";
+import type { MemoryDisk } from "./memory-disk/disk.ts";
 import { directory, openStill } from "./still-world.ts";
 
 /** One file of a sample with other bytes in it. */

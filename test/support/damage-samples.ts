@@ -3,16 +3,16 @@
  * states through which their contents went: what damage to one byte may show, and nothing else.
  */
 import { compare } from "../../native-free-engine/base/bytes.ts";
-import { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
+import { type NameKind, parseName } from "../../native-free-engine/base/file-names.ts";
 import type { LsmEngine } from "../../native-free-engine/engine.ts";
-import { type NameKind, parseName } from "../../native-free-engine/files.ts";
 import {
   fileHeaderBytes,
   logMagic,
   readFileHeader,
   readRecord,
   typeSeal,
-} from "../../native-free-engine/log/record.ts";
+} from "../../native-free-engine/wal/record.ts";
+import { MemoryDisk } from "./memory-disk/disk.ts";
 import { directory, GatedWorkers, openStill } from "./still-world.ts";
 
 /** Keys and values as text: here both are ASCII. */

@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
  * The bytes of all fences with that name, in order. Each hex line begins with its offset; a line
  * with an asterisk repeats the byte before it up to the next offset. JSON is without white space.
  */
-export function bytesInPage(name: string, path = "native-free-engine/FORMAT.md"): Uint8Array {
+export function bytesInPage(name: string, path = "docs/formats/engine.md"): Uint8Array {
   const bytes: number[] = [];
   for (const [, kind, fence, body = ""] of textOfPage(path).matchAll(
     /```(hex|json) (\S+)\n([^`]*)\n```/g,

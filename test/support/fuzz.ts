@@ -5,8 +5,8 @@
 import { readU32, readU64, writeU32 } from "../../native-free-engine/base/bytes.ts";
 import { checksum, hash32, placeSeed } from "../../native-free-engine/base/hash.ts";
 import { EngineError } from "../../native-free-engine/errors.ts";
-import { fileHeaderBytes, recordHeaderBytes } from "../../native-free-engine/log/record.ts";
-import { footerBytes } from "../../native-free-engine/table/format.ts";
+import { footerBytes } from "../../native-free-engine/sstable/format.ts";
+import { fileHeaderBytes, recordHeaderBytes } from "../../native-free-engine/wal/record.ts";
 import { pick } from "./random.ts";
 
 const interesting = [0, 1, 2, 7, 8, 0x7f, 0x80, 0xff, 0xffff, 0x10000, 0x7fffffff, 0xffffffff];

@@ -5,7 +5,7 @@
 import { randomBytes } from "node:crypto";
 import { connect as connectTcp, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
-import type { DialTls } from "../../src/runtime/sockets.ts";
+import type { DialTls } from "../../src/transport/sockets.ts";
 
 export interface KnockOptions {
   readonly protocol?: string;

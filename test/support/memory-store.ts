@@ -2,13 +2,14 @@
  * A store without an engine: maps and the real trees, answering each work a little later. What the
  * protocols of handoff and anti-entropy are tested on; it outlives the machines over it.
  */
-import { digestOf, isSameHash } from "../../src/core/clock/digest.ts";
-import { isEqual, merge, noVersions, type Versions } from "../../src/core/clock/versions.ts";
-import type { StoreOutcome, StoreWork } from "../../src/core/event.ts";
-import type { NodeId, Partition } from "../../src/core/ids.ts";
-import { type Key, nameOf, partitionOf } from "../../src/core/key.ts";
-import type { Entry, Hash } from "../../src/core/message.ts";
-import { MerkleTree } from "../../src/core/sync/merkle.ts";
+
+import { MerkleTree } from "../../src/core/anti-entropy/merkle.ts";
+import type { NodeId, Partition } from "../../src/core/base/ids.ts";
+import { type Key, nameOf, partitionOf } from "../../src/core/base/key.ts";
+import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
+import type { Entry, Hash } from "../../src/core/messages.ts";
+import { digestOf, isSameHash } from "../../src/core/versions/digest.ts";
+import { isEqual, merge, noVersions, type Versions } from "../../src/core/versions/versions.ts";
 
 export class MemoryStore {
   readonly #partitions: number;

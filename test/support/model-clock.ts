@@ -3,7 +3,7 @@
  * the other time moves a little with every look and, while somebody sleeps, with every turn of the
  * loop, so sleepers wake in order and nobody really waits.
  */
-import type { SteerableClock } from "../../native-free-engine/disk/memory-disk.ts";
+import type { SteerableClock } from "./memory-disk/disk.ts";
 
 /** Each turn of the loop takes that long while there are sleepers. */
 const turnMs = 2;

@@ -4,9 +4,9 @@
  */
 import type { Engine, Pair, Scan, Snapshot } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
-import { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
 import { openOn } from "../../native-free-engine/open.ts";
-import { verifyOn } from "../../native-free-engine/verify.ts";
+import { verifyOn } from "../../native-free-engine/repair/verify.ts";
+import { MemoryDisk } from "./memory-disk/disk.ts";
 import { ModelClock } from "./model-clock.ts";
 import {
   applied,

@@ -2,8 +2,9 @@
  * Replays a protocol script: a page whose upper half says what is done to a few nodes and whose
  * lower half says everything that happens, line by line. The words are listed in `actions`.
  */
-import { emptyContext } from "../../src/core/clock/versions.ts";
-import type { Standing } from "../../src/core/message.ts";
+
+import type { Standing } from "../../src/core/messages.ts";
+import { emptyContext } from "../../src/core/versions/versions.ts";
 import { keyNamed, QuorumWorld, type WorldOptions } from "./quorum-world.ts";
 
 type Words = readonly string[];

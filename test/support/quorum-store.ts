@@ -2,12 +2,13 @@
  * The store of one node, as far as coordinators and replicas use it, in two maps. It applies the
  * real rules for versions; when something becomes durable, or fails, is decided by the test.
  */
-import { merge, noVersions, type Versions, write } from "../../src/core/clock/versions.ts";
-import type { StoreOutcome, StoreWork } from "../../src/core/event.ts";
-import type { NodeId } from "../../src/core/ids.ts";
-import { type Key, nameOf } from "../../src/core/key.ts";
-import type { Entry } from "../../src/core/message.ts";
-import { compareKeys } from "../../src/core/quorum/key-order.ts";
+
+import type { NodeId } from "../../src/core/base/ids.ts";
+import { type Key, nameOf } from "../../src/core/base/key.ts";
+import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
+import type { Entry } from "../../src/core/messages.ts";
+import { compareKeys } from "../../src/core/requests/key-order.ts";
+import { merge, noVersions, type Versions, write } from "../../src/core/versions/versions.ts";
 
 type Done = (outcome: StoreOutcome) => void;
 

@@ -3,17 +3,18 @@
  * and in order unless told otherwise. Everything that happens is one line of `log`. Time stands
  * still until the test moves it.
  */
-import type { CausalContext, Versions } from "../../src/core/clock/versions.ts";
-import type { Notice, Out } from "../../src/core/event.ts";
-import type { NodeId, Partition } from "../../src/core/ids.ts";
-import { type Key, keyOf } from "../../src/core/key.ts";
-import type { Message, ReplicaMessage, Result, Standing } from "../../src/core/message.ts";
-import { Coordinator } from "../../src/core/quorum/coordinator.ts";
-import { type QuorumTuning, quorumDefaults } from "../../src/core/quorum/parts.ts";
-import type { DataCommand } from "../../src/core/quorum/validate.ts";
-import { seededRandom } from "../../src/core/random.ts";
-import { Replica } from "../../src/core/replica.ts";
+
+import type { NodeId, Partition } from "../../src/core/base/ids.ts";
+import { type Key, keyOf } from "../../src/core/base/key.ts";
+import { seededRandom } from "../../src/core/base/random.ts";
+import type { Notice, Out } from "../../src/core/events.ts";
+import type { Message, ReplicaMessage, Result, Standing } from "../../src/core/messages.ts";
+import { Coordinator } from "../../src/core/requests/coordinator.ts";
+import { type QuorumTuning, quorumDefaults } from "../../src/core/requests/pending-request.ts";
+import { Replica } from "../../src/core/requests/replica.ts";
+import type { DataCommand } from "../../src/core/requests/validate.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
+import type { CausalContext, Versions } from "../../src/core/versions/versions.ts";
 import type { LivenessView, RingView } from "../../src/core/views.ts";
 import { QuorumStore } from "./quorum-store.ts";
 

@@ -3,26 +3,27 @@
  * standing over memory stores, on a network of the test's own. Messages cross as bytes, so no
  * object is shared.
  */
-import { type Change, contextOf, emptyContext, write } from "../../src/core/clock/versions.ts";
-import type { Notice, Out, StoreOutcome } from "../../src/core/event.ts";
-import { Handoff, handoffDefaults } from "../../src/core/handoff.ts";
-import type { NodeId, Partition } from "../../src/core/ids.ts";
-import { type Key, keyOf } from "../../src/core/key.ts";
-import type { Entry, Message } from "../../src/core/message.ts";
-import { type Random, seededRandom } from "../../src/core/random.ts";
-import { Ring } from "../../src/core/ring/ring.ts";
-import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
-import { Standing, standingDefaults } from "../../src/core/standing.ts";
-import { Exchanges, exchangeDefaults } from "../../src/core/sync/exchange.ts";
-import { Departed, departedDefaults } from "../../src/core/transfer/departed.ts";
-import { Filled } from "../../src/core/transfer/filled.ts";
+
+import { Exchanges, exchangeDefaults } from "../../src/core/anti-entropy/exchange.ts";
+import type { NodeId, Partition } from "../../src/core/base/ids.ts";
+import { type Key, keyOf } from "../../src/core/base/key.ts";
+import { type Random, seededRandom } from "../../src/core/base/random.ts";
+import type { Notice, Out, StoreOutcome } from "../../src/core/events.ts";
+import { Handoff, handoffDefaults } from "../../src/core/hinted-handoff/handoff.ts";
+import type { Entry, Message } from "../../src/core/messages.ts";
+import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
+import { Departed, departedDefaults } from "../../src/core/rebalance/former-owner-cleanup.ts";
+import { Filled } from "../../src/core/rebalance/peer-completeness.ts";
+import { Standing, standingDefaults } from "../../src/core/rebalance/replica-state.ts";
 import {
   Transfers,
   type TransferTuning,
   transferDefaults,
-} from "../../src/core/transfer/transfers.ts";
+} from "../../src/core/rebalance/transfers.ts";
+import { Ring } from "../../src/core/ring/ring.ts";
+import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
+import { type Change, contextOf, emptyContext, write } from "../../src/core/versions/versions.ts";
 import type { LivenessView } from "../../src/core/views.ts";
-import { decodeFrame, FrameWriter } from "../../src/core/wire/codec.ts";
 import { MemoryStore } from "./memory-store.ts";
 
 export interface TownOptions {

@@ -3,7 +3,7 @@
  * of a sleep on the next turn of the loop. So idle compactions and delays happen, and no test
  * waits for them. A sleep that is meant to last for ever does.
  */
-import type { Clock } from "../../native-free-engine/clock.ts";
+import type { Clock } from "../../native-free-engine/env/clock.ts";
 
 /** Each look takes that long: syncs then count as quick, as on a good disk. */
 const lookMs = 0.01;

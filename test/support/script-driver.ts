@@ -4,12 +4,12 @@
  */
 import type { EngineOptions, Snapshot } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
-import type { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
 import type { LsmEngine } from "../../native-free-engine/engine.ts";
 import { EngineError } from "../../native-free-engine/errors.ts";
 import { openOn } from "../../native-free-engine/open.ts";
 import type { Tuning } from "../../native-free-engine/options.ts";
 import { type Change, contentsOf, History, type Mark } from "./history.ts";
+import type { MemoryDisk } from "./memory-disk/disk.ts";
 import { pick, randomFrom } from "./random.ts";
 import { ScriptClock } from "./script-clock.ts";
 

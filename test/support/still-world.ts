@@ -3,12 +3,12 @@
  * at one moment, and jobs that run on the calling thread, or wait until they are told.
  */
 import type { EngineOptions } from "../../native-free-engine/api.ts";
-import type { Clock } from "../../native-free-engine/clock.ts";
 import { inlineWorkers, type Workers } from "../../native-free-engine/compaction/workers.ts";
-import type { MemoryDisk } from "../../native-free-engine/disk/memory-disk.ts";
 import type { LsmEngine } from "../../native-free-engine/engine.ts";
+import type { Clock } from "../../native-free-engine/env/clock.ts";
 import { openOn } from "../../native-free-engine/open.ts";
 import type { Tuning } from "../../native-free-engine/options.ts";
+import type { MemoryDisk } from "./memory-disk/disk.ts";
 
 export const directory = "/db";
 export const now = 1_700_000_000_000;

@@ -1,7 +1,7 @@
 /** One node of the demo's cluster: a `kvctl serve` of its own, as real as any. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import { CommandError } from "../../exit.ts";
+import { CommandError } from "../../lib/exit.ts";
 
 const kvctlPath = fileURLToPath(new URL("../bin/kvctl.js", import.meta.url));
 /** What it said last, for the case that it does not start. */

@@ -4,9 +4,9 @@
  */
 import type { RingState, Status } from "../../../src/index.ts";
 import { markOf, ringPicture } from "../../cluster/ring-picture.ts";
-import type { Output } from "../../output.ts";
-import { bar } from "../../progress.ts";
-import { count } from "../../units.ts";
+import type { Output } from "../../lib/output.ts";
+import { bar } from "../../lib/progress.ts";
+import { count } from "../../lib/units.ts";
 import type { Tally } from "./load.ts";
 
 /** All that the picture shows; whoever acts writes into it. */

@@ -3,7 +3,7 @@
  * greater bytes. It loses all the others without a word, and which is the last depends on clocks:
  * good for caches, metrics and the like, where the newest is all that matters.
  */
-import { isLater } from "../../core/clock/last-write.ts";
+import { isLater } from "../../core/versions/last-write-wins.ts";
 import type { Resolver, WrittenValue } from "./sibling.ts";
 
 export const lww: Resolver = (siblings) => {

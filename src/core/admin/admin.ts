@@ -3,19 +3,25 @@
  * asked of every live node at that moment (survey.ts); what changes the ring goes through an epoch.
  */
 
-import type { CleanupReport } from "../cleanup/cleanup.ts";
-import type { Out } from "../event.ts";
-import { failed } from "../failure.ts";
-import type { Millis, NodeId } from "../ids.ts";
-import type { Command, Failed, Result, SurveyMessage } from "../message.ts";
-import type { ScanCommand } from "../quorum/scan.ts";
+import { failed } from "../base/failure.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
+import type { Out } from "../events.ts";
+import type { Command, Failed, Result, SurveyMessage } from "../messages.ts";
+import type { TransferReport } from "../rebalance/transfers.ts";
+import type { ScanCommand } from "../requests/scan.ts";
 import type { RingState } from "../ring/ring-state.ts";
-import type { TransferReport } from "../transfer/transfers.ts";
+import type { CleanupReport } from "../tombstone-gc/collector.ts";
 import type { StandingView } from "../views.ts";
 import { bucketCommands } from "./buckets.ts";
 import { answerCheckpoint, checkpointCommands } from "./checkpoint.ts";
-import { EpochWaits } from "./everywhere.ts";
+import { EpochWaits } from "./epoch-waiters.ts";
 import { lockOf } from "./force.ts";
+import { type Answer, type Given, type MembershipParts, membershipCommands } from "./membership.ts";
+import { ProtocolUpgrade } from "./protocol-upgrade.ts";
+import { answerQuestion, keyFromHex, timeLeftIn, timeLeftOf } from "./report.ts";
+import { scanBuckets } from "./scan-buckets.ts";
+import { statusOf } from "./status.ts";
+import { Surveys } from "./survey.ts";
 import {
   type Answers,
   type AnyQuestion,
@@ -26,13 +32,7 @@ import {
   isObject,
   questionIn,
   type Repaired,
-} from "./forms.ts";
-import { type Answer, type Given, type MembershipParts, membershipCommands } from "./membership.ts";
-import { ProtocolUpgrade } from "./protocol-upgrade.ts";
-import { answerQuestion, keyFromHex, timeLeftIn, timeLeftOf } from "./report.ts";
-import { scanBuckets } from "./scan-buckets.ts";
-import { statusOf } from "./status.ts";
-import { Surveys } from "./survey.ts";
+} from "./survey-schema.ts";
 
 type AdminCommand = Command & { readonly kind: "admin" };
 type RunWhole = (now: Millis, command: AdminCommand, given: Given, answer: Answer) => void;

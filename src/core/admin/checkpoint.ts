@@ -3,10 +3,11 @@
  * directory as it is at that moment, while it serves. Each node makes its own; they are of nearly
  * the same time, and what differs between them is what differs between replicas at any time.
  */
-import type { Out, StoreOutcome } from "../event.ts";
-import { failed } from "../failure.ts";
-import type { Millis, NodeId } from "../ids.ts";
-import type { Result } from "../message.ts";
+
+import { failed } from "../base/failure.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
+import type { Out, StoreOutcome } from "../events.ts";
+import type { Result } from "../messages.ts";
 import type { RingView } from "../views.ts";
 
 export interface CheckpointQuestion {

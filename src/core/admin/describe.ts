@@ -1,5 +1,5 @@
 /** Versions in a form for people and JSON: what `kvctl versions` shows of each replica. */
-import { isTombstone, type Versions } from "../clock/versions.ts";
+import { isTombstone, type Versions } from "../versions/versions.ts";
 
 export interface DescribedVersions {
   /** Pairs of actor and counter: the version vector. */

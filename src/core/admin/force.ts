@@ -14,10 +14,10 @@
  * one that had forced a ring itself, and died before anybody heard: it keeps that one to itself,
  * and has to be emptied.
  */
-import { failed } from "../failure.ts";
-import type { Millis, NodeId } from "../ids.ts";
-import { votersOf } from "../members/proposer.ts";
-import type { Failed } from "../message.ts";
+import { failed } from "../base/failure.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
+import { votersOf } from "../consensus/proposer.ts";
+import type { Failed } from "../messages.ts";
 import { presentIn, type RingState } from "../ring/ring-state.ts";
 import type { LivenessView, RingView } from "../views.ts";
 import type { StateReport } from "./report.ts";

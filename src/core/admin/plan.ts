@@ -3,16 +3,16 @@
  * about how many bytes that is, who holds how much before and after, and what is unwise about it.
  * A pure function of the ring and of the sizes that nodes told.
  */
-import type { NodeId, Partition } from "../ids.ts";
-import { applied } from "../members/changes.ts";
-import { settled } from "../members/reassign.ts";
-import type { Failed } from "../message.ts";
+import type { NodeId, Partition } from "../base/ids.ts";
+import { md5Hex } from "../base/md5.ts";
+import type { Failed } from "../messages.ts";
+import { encodeRing } from "../protocol/ring.ts";
 import { isSameSet } from "../ring/check-ring.ts";
-import { md5Hex } from "../ring/md5.ts";
+import { applied } from "../ring/membership-changes.ts";
 import { crowdedPartitions, type Owners } from "../ring/planner.ts";
+import { settled } from "../ring/reassign.ts";
 import type { Member, RingState, StagedChange } from "../ring/ring-state.ts";
 import type { RingView } from "../views.ts";
-import { encodeRing } from "../wire/ring.ts";
 import type { StateReport } from "./report.ts";
 
 export interface PlannedMove {

@@ -3,14 +3,14 @@
  * lowest ID polls the members and commits the version in an epoch. A member that is down blocks the
  * upgrade, because it may restart with the old release.
  */
-import type { Millis, NodeId } from "../ids.ts";
-import { votersOf } from "../members/proposer.ts";
-import { firstRelease, protocolVersionMax } from "../protocol-version.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
+import { firstRelease, protocolVersionMax } from "../base/protocol-version.ts";
+import { votersOf } from "../consensus/proposer.ts";
 import { clusterProtocolOf, presentIn, type RingState } from "../ring/ring-state.ts";
-import { isAnswerTo } from "./forms.ts";
 import type { MembershipParts } from "./membership.ts";
 import type { StateReport } from "./report.ts";
 import type { Surveys } from "./survey.ts";
+import { isAnswerTo } from "./survey-schema.ts";
 
 type UpgradeParts = Pick<MembershipParts, "ring" | "propose">;
 

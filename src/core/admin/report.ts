@@ -3,15 +3,15 @@
  * together from its own data at that moment and never from gossip, so that "all agree" is true.
  */
 
-import type { Out, StoreOutcome } from "../event.ts";
-import type { Millis, NodeId, Partition } from "../ids.ts";
-import type { Key } from "../key.ts";
-import { keyOf } from "../key.ts";
-import type { Hash, Standing } from "../message.ts";
-import { protocolVersionMax, releaseVersion } from "../protocol-version.ts";
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { Key } from "../base/key.ts";
+import { keyOf } from "../base/key.ts";
+import { protocolVersionMax, releaseVersion } from "../base/protocol-version.ts";
+import type { Out, StoreOutcome } from "../events.ts";
+import type { Hash, Standing } from "../messages.ts";
+import type { TransferReport } from "../rebalance/transfers.ts";
+import { movesUnderWay } from "../ring/active-moves.ts";
 import type { RingState } from "../ring/ring-state.ts";
-import { movesUnderWay } from "../ring/under-way.ts";
-import type { TransferReport } from "../transfer/transfers.ts";
 import type { RingView, StandingView } from "../views.ts";
 import { type DescribedVersions, describeVersions } from "./describe.ts";
 

@@ -3,14 +3,15 @@
  * were never created. Replicas receive ordinary list requests, so only the coordinator has to
  * support the command.
  */
-import { noVersions } from "../clock/versions.ts";
-import { failed } from "../failure.ts";
-import type { Millis } from "../ids.ts";
-import type { Entry } from "../message.ts";
-import type { ScanCommand } from "../quorum/scan.ts";
-import { isBucket, isHexKey, isObject } from "./forms.ts";
+
+import { failed } from "../base/failure.ts";
+import type { Millis } from "../base/ids.ts";
+import type { Entry } from "../messages.ts";
+import type { ScanCommand } from "../requests/scan.ts";
+import { noVersions } from "../versions/versions.ts";
 import type { Answer, Given } from "./membership.ts";
 import { keyFromHex } from "./report.ts";
+import { isBucket, isHexKey, isObject } from "./survey-schema.ts";
 
 /** Runs the scan. With `namesOnly` the page has one entry per bucket and no values. */
 export function scanBuckets(

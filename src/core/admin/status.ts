@@ -2,10 +2,10 @@
  * `kvctl status` as data: a contract with other programs. It is computed from what every live node
  * said of itself just now, so `rootsAgree` compares real roots and not rumours.
  */
-import type { Millis, NodeId, Partition } from "../ids.ts";
-import { firstRelease } from "../protocol-version.ts";
+import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import { firstRelease } from "../base/protocol-version.ts";
+import { movesUnderWay } from "../ring/active-moves.ts";
 import { clusterProtocolOf, type Member, type RingState } from "../ring/ring-state.ts";
-import { movesUnderWay } from "../ring/under-way.ts";
 import { lockOf } from "./force.ts";
 import { countOf } from "./plan.ts";
 import { type StateReport, timeLeftIn } from "./report.ts";

@@ -2,9 +2,10 @@
  * Asks every member the same question and gathers the answers: what the commands of operators
  * stand on. Who does not answer in time is simply missing from the outcome.
  */
-import type { Out } from "../event.ts";
-import type { Millis, NodeId, RequestId } from "../ids.ts";
-import type { SurveyMessage } from "../message.ts";
+
+import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import type { Out } from "../events.ts";
+import type { SurveyMessage } from "../messages.ts";
 import type { LivenessView, RingView } from "../views.ts";
 
 /** So many surveys at a time; they are rare, and each asks every node. */

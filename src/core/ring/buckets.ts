@@ -1,5 +1,5 @@
 /** What everybody who meets a bucket needs: its record, and whether a name may be one's. */
-import { bucketBytesMax } from "../limits.ts";
+import { bucketBytesMax } from "../base/limits.ts";
 import type { BucketRecord, Resolver, RingState } from "./ring-state.ts";
 
 export const resolverNames: readonly Resolver[] = ["siblings", "lww", "union", "counter"];

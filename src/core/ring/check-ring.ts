@@ -3,9 +3,16 @@
  * voted on or taken into force, so that no bug of a planner and no forged bytes become ownership.
  * Answers with what is wrong, in words; an empty list is a sound state.
  */
-import type { NodeId } from "../ids.ts";
-import { bucketBytesMax, bucketsMax, membersMax, nMax, stagedMax, ttlMsMax } from "../limits.ts";
-import { protocolVersionMax } from "../protocol-version.ts";
+import type { NodeId } from "../base/ids.ts";
+import {
+  bucketBytesMax,
+  bucketsMax,
+  membersMax,
+  nMax,
+  stagedMax,
+  ttlMsMax,
+} from "../base/limits.ts";
+import { protocolVersionMax } from "../base/protocol-version.ts";
 import { clusterProtocolOf, type Member, type RingState } from "./ring-state.ts";
 
 const partitionsMax = 1 << 12;

@@ -8,9 +8,9 @@
  * the same plan.
  */
 import { assert } from "../../../native-free-engine/base/assert.ts";
-import type { NodeId } from "../ids.ts";
-import { evenFirstOwners } from "./first-owners.ts";
-import { place, scatter } from "./placement.ts";
+import type { NodeId } from "../base/ids.ts";
+import { place, scatter } from "./min-cost-placement.ts";
+import { evenFirstOwners } from "./primary-balance.ts";
 import type { Member, Move } from "./ring-state.ts";
 import { sharesOf } from "./shares.ts";
 

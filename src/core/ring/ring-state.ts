@@ -2,7 +2,7 @@
  * Who belongs to the cluster and which member owns what: one immutable value per epoch. It is
  * agreed by a majority of members (members/epochs.ts) and never derived from gossip.
  */
-import type { NodeId, Partition } from "../ids.ts";
+import type { NodeId, Partition } from "../base/ids.ts";
 
 export interface Member {
   readonly id: NodeId;

@@ -4,12 +4,12 @@
  * among those, and the far ones follow. Immutable; a new epoch makes a new
  * one. What is asked for by every request is worked out once and kept.
  */
-import type { NodeId, Partition } from "../ids.ts";
-import { type Key, partitionOf } from "../key.ts";
+import type { NodeId, Partition } from "../base/ids.ts";
+import { type Key, partitionOf } from "../base/key.ts";
 import type { RingView } from "../views.ts";
+import { movesUnderWay } from "./active-moves.ts";
 import { isSameSet, unionOf } from "./check-ring.ts";
 import type { Member, Move, RingState } from "./ring-state.ts";
-import { movesUnderWay } from "./under-way.ts";
 
 const nobody: readonly NodeId[] = [];
 const nowhere: readonly (readonly NodeId[])[] = [];

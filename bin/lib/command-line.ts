@@ -1,0 +1,148 @@
+/**
+ * Separates options from data before commander parses the command line. Commander recognizes
+ * options in every position, so it would run `put KEY "$v"` with v=--json as a put from stdin.
+ */
+
+import { commands } from "../commands.ts";
+import { type CommandSpec, globalOptions, type OptionSpec } from "../specs/spec.ts";
+import { quote } from "./bytes.ts";
+import { usage } from "./exit.ts";
+import type { ValueSyntax } from "./invocation.ts";
+
+interface Token {
+  /** A separator is the first `--`; every word after it is an operand. */
+  readonly kind: "option" | "operand" | "separator";
+  readonly text: string;
+  /** The next word, if this option consumes it. */
+  readonly value?: string | undefined;
+}
+
+export interface CommandLine {
+  readonly spec: CommandSpec | undefined;
+  readonly tokens: readonly Token[];
+}
+
+export const separatorHint = "write -- before arguments that begin with a dash";
+
+/** Commander treats these as operands. */
+const negativeNumber = /^-(\d+|\d*\.\d+)(e[+-]?\d+)?$/;
+
+export function tokenize(argv: readonly string[]): CommandLine {
+  const tokens: Token[] = [];
+  let spec: CommandSpec | undefined;
+  let isAfterSeparator = false;
+  const words = argv.values();
+  for (const text of words) {
+    if (isAfterSeparator || !looksLikeOption(text)) {
+      if (!tokens.some(isOperand)) spec = commands.find(({ name }) => name === text);
+      tokens.push({ kind: "operand", text });
+    } else if (text === "--") {
+      isAfterSeparator = true;
+      tokens.push({ kind: "separator", text });
+    } else {
+      const takesValue = findOption(spec, text)?.[0].includes("<");
+      tokens.push({ kind: "option", text, value: takesValue ? words.next().value : undefined });
+    }
+  }
+  return { spec, tokens };
+}
+
+export function hasOption({ tokens }: CommandLine, name: string): boolean {
+  return tokens.some(({ kind, text }) => kind === "option" && text === name);
+}
+
+/** Whether -V or --version precedes the command name. */
+export function startsWithVersion({ tokens }: CommandLine): boolean {
+  const first = tokens.find((token) => isOperand(token) || /^(-V|--version)$/.test(token.text));
+  return first?.kind === "option";
+}
+
+/** Rewrites `--prefix -e` as `--prefix=-e`, because commander extracts global options first. */
+export function normalizedArguments({ spec, tokens }: CommandLine): string[] {
+  return tokens.flatMap(({ text, value }) => {
+    if (value === undefined) return [text];
+    // The form with = would end a list of values after the first.
+    if (findOption(spec, text)?.[0].endsWith("...>")) return [text, value];
+    return text.startsWith("--") && looksLikeOption(value) ? [`${text}=${value}`] : [text, value];
+  });
+}
+
+/** Throws USAGE if a word that would be parsed as an option could be an argument of the command. */
+export function rejectAmbiguousOptions({ spec, tokens: all }: CommandLine): void {
+  const forms = spec?.arguments?.map(([form]) => form) ?? [];
+  const tokens = afterCommand(all);
+  const operands = tokens.filter(isOperand);
+  const key = operands[forms.indexOf("<key>")];
+  const isPut = spec?.name === "put" || (spec?.name === "trace" && operands[0]?.text === "put");
+
+  for (const [index, token] of tokens.entries()) {
+    if (tokens.slice(0, index).filter(isOperand).length >= forms.length) break;
+    // `del "$k" --bucket b` with k=--dc would delete the key "b".
+    const consumesOption = token.value !== undefined && isKnownOption(spec, token.value);
+    // `put "$k" v` with k=--help would exit 0 without writing.
+    const skipsWrite = isPut && key !== undefined && (isHelp(token) || isVersion(token));
+    if (consumesOption || skipsWrite) {
+      throw usage(`${quote(token.text)} could be an option or an argument`, separatorHint);
+    }
+  }
+
+  if (!isPut || key === undefined || operands.length >= forms.length) return;
+  const next = tokens[tokens.indexOf(key) + 1];
+  // Two words, such as `--ttl 1h`, cannot come from one quoted variable.
+  if (next === undefined || next.value !== undefined) return;
+  if (tokens.some((token) => token !== next && /^--file(=|$)/.test(optionText(token)))) return;
+  throw usage(
+    `${quote(next.text)} could be an option or the value`,
+    "to store it, write -- before it: put KEY -- VALUE; to use it as an option, move it before KEY",
+  );
+}
+
+export function valueSyntaxOf({ tokens: all }: CommandLine): ValueSyntax {
+  const tokens = afterCommand(all);
+  const last = tokens.findLastIndex(isOperand);
+  if (tokens.slice(0, last).some(({ kind }) => kind === "separator")) {
+    return { isLiteral: true, ambiguousWord: undefined };
+  }
+  if (tokens.filter(isOperand).length > 1) {
+    return { isLiteral: false, ambiguousWord: tokens[last]?.text === "-" ? "-" : undefined };
+  }
+  const beforeKey = tokens[last - 1];
+  const ambiguousWord = beforeKey?.value === undefined ? beforeKey?.text : undefined;
+  return { isLiteral: false, ambiguousWord };
+}
+
+function afterCommand(tokens: readonly Token[]): readonly Token[] {
+  return tokens.slice(tokens.findIndex(isOperand) + 1);
+}
+
+function findOption(spec: CommandSpec | undefined, name: string): OptionSpec | undefined {
+  const options = [...globalOptions, ...(spec?.options ?? [])];
+  return options.find(([flags]) => flags.split(/,? /).includes(name));
+}
+
+/** Also recognizes the forms `--name=value` and `-eVALUE`, and the separator. */
+function isKnownOption(spec: CommandSpec | undefined, word: string): boolean {
+  const name = /^(--[^=]*|-e(?=.*:)|-.$)/.exec(word)?.[0];
+  return name !== undefined && (name === "--" || findOption(spec, name) !== undefined);
+}
+
+function looksLikeOption(word: string): boolean {
+  return word.length > 1 && word.startsWith("-") && !negativeNumber.test(word);
+}
+
+function isOperand({ kind }: Token): boolean {
+  return kind === "operand";
+}
+
+function optionText({ kind, text }: Token): string {
+  return kind === "option" ? text : "";
+}
+
+function isHelp(token: Token): boolean {
+  return ["-h", "--help"].includes(optionText(token));
+}
+
+/** Includes groups of short options, such as -Vh. */
+function isVersion(token: Token): boolean {
+  return /^(-V|--version$)/.test(optionText(token));
+}

@@ -1,0 +1,86 @@
+/** Formats the lines of an export from any source, and reports what TSV cannot represent. */
+import type { BucketRecord } from "../../src/index.ts";
+import { entryLine } from "../cluster/entry-line.ts";
+import { formatOf } from "./arguments.ts";
+import { type Encoding, encodingOf, show } from "./bytes.ts";
+import { formatEntry, type LineForm } from "./entry-lines.ts";
+import { CommandError, exits, usage } from "./exit.ts";
+import type { Invocation } from "./invocation.ts";
+import { type Output, warn } from "./output.ts";
+import { plural } from "./units.ts";
+
+interface Entry {
+  readonly key: Uint8Array;
+  readonly siblings: readonly {
+    readonly value: Uint8Array;
+    readonly expiresAt: number | undefined;
+  }[];
+  /** Written to the line unless it is the default bucket. */
+  readonly bucket?: string;
+  readonly hasBucketTtl?: boolean;
+  /** Causal history, for entries read from a node's directory. */
+  readonly versions?: string;
+}
+
+export class ExportFormatter {
+  readonly isTsv: boolean;
+  readonly #form: LineForm;
+  readonly #output: Output;
+  #lostExpiries = 0;
+  #lostBucketNames = 0;
+
+  constructor({ options, output }: Invocation) {
+    this.#form = { format: formatOf(options), encoding: encodingOf(options) };
+    this.#output = output;
+    this.isTsv = this.#form.format === "tsv";
+    if (options["allBuckets"] !== true) return;
+    if (this.isTsv) throw usage("TSV cannot hold bucket names or settings", "use --format ndjson");
+    if (options["bucket"] !== undefined) throw usage("use --all-buckets or --bucket, not both");
+  }
+
+  line(entry: Entry): string {
+    if (!this.isTsv) return jsonLine(entry, this.#form.encoding);
+    const { key, siblings, bucket = "", hasBucketTtl } = entry;
+    const [only] = siblings;
+    if (only === undefined || siblings.length > 1) {
+      throw new CommandError("CONFLICT", `${show(key)} has siblings, which TSV cannot hold`, {
+        exit: exits.conflict,
+        hint: "use --format ndjson",
+      });
+    }
+    if (only.expiresAt !== undefined || hasBucketTtl) this.#lostExpiries += 1;
+    if (bucket !== "") this.#lostBucketNames += 1;
+    return formatEntry(key, only.value, this.#form);
+  }
+
+  warnOfLosses(): void {
+    for (const [code, what, count] of [
+      ["EXPIRY_OMITTED", "expiry time (TTL)", this.#lostExpiries],
+      ["BUCKET_NAMES_OMITTED", "bucket name", this.#lostBucketNames],
+    ] as const) {
+      if (count === 0) continue;
+      const entries = plural(count, "entry", "entries");
+      const message = `TSV omits the ${what} of ${entries}; use --format ndjson`;
+      warn(this.#output, { code, message });
+    }
+  }
+}
+
+/** One NDJSON line, with its line feed. */
+export function jsonLine(entry: Entry, encoding: Encoding): string {
+  const { key, siblings, bucket = "", hasBucketTtl, versions } = entry;
+  let extra = bucket === "" ? "" : `,"bucket":${JSON.stringify(bucket)}`;
+  // An explicit null keeps import from applying the bucket's TTL to a value that never expires.
+  if (bucket !== "" || hasBucketTtl || siblings.some(({ expiresAt }) => expiresAt !== undefined)) {
+    const times = siblings.map(({ expiresAt }) => expiresAt ?? null);
+    extra += `,"expiresAt":${JSON.stringify(times.length === 1 ? times[0] : times)}`;
+  }
+  if (versions !== undefined) extra += `,"versions":${JSON.stringify(versions)}`;
+  const values = siblings.map(({ value }) => value);
+  const line = entryLine(key, values, encoding);
+  return extra === "" ? line : `${line.slice(0, -"}\n".length)}${extra}}\n`;
+}
+
+export function settingsLine({ name, r, w, resolver, ttlMs }: BucketRecord): string {
+  return `${JSON.stringify({ bucket: name, settings: { r, w, resolver, ttlMs } })}\n`;
+}

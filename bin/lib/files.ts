@@ -1,0 +1,178 @@
+/** Files of kvctl besides databases: the only file here that touches the file system. */
+import { existsSync, fstatSync, mkdtempSync, rmSync, statSync } from "node:fs";
+import { chmod, chown, open, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { CommandError } from "./exit.ts";
+
+const chunkBytes = 1 << 20;
+const secretBytesMax = 64 << 10;
+
+/** Something to read: a file, or standard input. */
+export interface Input {
+  readonly chunks: AsyncIterable<Uint8Array>;
+  /** undefined when it is not known beforehand. */
+  readonly bytes: number | undefined;
+  /** Stops reading; otherwise a pipe that is still open would keep the process alive. */
+  stop(): void;
+}
+
+/** "-" means standard input. Refuses at once what cannot be opened. */
+export async function openInput(path: string): Promise<Input> {
+  if (path === "-") {
+    const { stdin } = process;
+    return {
+      chunks: named("standard input", stdin),
+      bytes: undefined,
+      stop: () => stdin.destroy(),
+    };
+  }
+  const file = await open(path).catch((error: unknown) => {
+    throw unreadable(path, error);
+  });
+  const stat = await file.stat();
+  if (stat.isDirectory()) {
+    await file.close();
+    throw new CommandError("FILE", `cannot read ${path}: it is a directory`);
+  }
+  const stream = file.createReadStream({ highWaterMark: chunkBytes });
+  return {
+    chunks: named(path, stream),
+    bytes: stat.isFile() ? stat.size : undefined,
+    stop: () => stream.destroy(),
+  };
+}
+
+/** The whole of a file or of standard input; `bytesMax` bounds what an endless one can take. */
+export async function readAll(path: string, bytesMax: number): Promise<Uint8Array> {
+  const { chunks, stop } = await openInput(path);
+  const parts: Uint8Array[] = [];
+  let bytes = 0;
+  for await (const chunk of chunks) {
+    parts.push(chunk);
+    bytes += chunk.length;
+    if (bytes <= bytesMax) continue;
+    stop();
+    const shown = path === "-" ? "standard input" : path;
+    throw new CommandError("VALUE_TOO_LARGE", `${shown} is longer than ${bytesMax} bytes`);
+  }
+  return Buffer.concat(parts);
+}
+
+/** The size of standard input if it is a regular file, otherwise 0. */
+export function stdinFileBytes(): number {
+  const stat = fstatSync(0);
+  // Files in sysfs occupy no blocks and report a size larger than their content.
+  return stat.isFile() && stat.blocks > 0 ? stat.size : 0;
+}
+
+type Decoder = (bytes: Buffer) => string;
+
+/** The text of a small file. */
+export async function readText(
+  path: string | URL,
+  decode: Decoder = (bytes) => bytes.toString("utf8"),
+): Promise<string> {
+  try {
+    return decode(await readFile(path));
+  } catch (cause) {
+    throw unreadable(String(path), cause);
+  }
+}
+
+/** Reads a secret. Only the owner may write the file, and only the owner and group may read it. */
+export async function readSecret(path: string, decode: Decoder): Promise<string> {
+  const file = await open(path).catch((error: unknown) => {
+    throw unreadable(path, error);
+  });
+  try {
+    const { mode, size } = await file.stat();
+    if (size > secretBytesMax) throw new Error(`it has more than ${secretBytesMax} bytes`);
+    if (process.platform !== "win32" && (mode & 0o026) !== 0) {
+      const message = `${path} is mode 0${(mode & 0o777).toString(8)}, but it holds a secret`;
+      throw new CommandError("INSECURE_PERMISSIONS", `${message}: chmod 600 ${path}`);
+    }
+    return decode(await file.readFile());
+  } catch (error) {
+    throw error instanceof CommandError ? error : unreadable(path, error);
+  } finally {
+    await file.close();
+  }
+}
+
+export function exists(path: string): boolean {
+  return existsSync(path);
+}
+
+/** Made with all above it where it is not there; then nobody else may look into it. */
+export async function makePrivateDirectory(path: string): Promise<void> {
+  const { makeDirectory } = await import("../../native-free-engine/base/make-directory.ts");
+  try {
+    makeDirectory(path, 0o700);
+  } catch (cause) {
+    throw unwritable(path, cause);
+  }
+}
+
+/** Never one that is there already. Whoever may not read it never could, not for a moment. */
+export async function writeNewFile(
+  path: string,
+  content: string,
+  { mode }: { readonly mode: number },
+): Promise<void> {
+  try {
+    await writeFile(path, content, { mode, flag: "wx" });
+  } catch (cause) {
+    throw unwritable(path, cause);
+  }
+}
+
+/** In place of what is there, whole or not at all. */
+export async function writeSecret(path: string, content: string): Promise<void> {
+  const beside = `${path}.${process.pid}.new`;
+  await writeNewFile(beside, content, { mode: 0o600 });
+  try {
+    // A node that reads the file through its group would otherwise miss a token revocation.
+    const old = statSync(path, { throwIfNoEntry: false });
+    if (old !== undefined && (old.mode & 0o040) !== 0) {
+      await chown(beside, -1, old.gid);
+      await chmod(beside, 0o640);
+    }
+    await rename(beside, path);
+  } catch (cause) {
+    await removeFile(beside);
+    throw unwritable(path, cause);
+  }
+}
+
+export function removeFile(path: string): Promise<void> {
+  return rm(path, { force: true });
+}
+
+/** A new directory that `remove` takes away again, with all that is in it. */
+export function makeScratch(): { readonly path: string; remove(): void } {
+  const path = mkdtempSync(join(tmpdir(), "everwrite-"));
+  return { path, remove: () => rmSync(path, { recursive: true, force: true, maxRetries: 3 }) };
+}
+
+/** Says which file could not be read. */
+async function* named(name: string, chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+  try {
+    yield* chunks;
+  } catch (error) {
+    throw unreadable(name, error);
+  }
+}
+
+function unreadable(name: string, cause: unknown): CommandError {
+  const said = cause instanceof Error ? cause.message : String(cause);
+  return new CommandError("FILE", `cannot read ${name}: ${said}`, { cause });
+}
+
+function unwritable(name: string, cause: unknown): CommandError {
+  const isThere = (cause as NodeJS.ErrnoException).code === "EEXIST";
+  const said = cause instanceof Error ? cause.message : String(cause);
+  return new CommandError(isThere ? "FILE_EXISTS" : "FILE", `cannot write ${name}: ${said}`, {
+    cause,
+  });
+}

@@ -1,0 +1,439 @@
+/**
+ * What goes on behind the writes: flushing full memtables in order, keeping the tree in shape, and
+ * recording each change in the manifest before anything relies on it. One flush and one compaction
+ * run at a time, the latter perhaps in parts; each change of the version is appended, synced, and
+ * then installed.
+ */
+
+import { assert } from "../base/assert.ts";
+import { tableName } from "../base/file-names.ts";
+import type { Clock } from "../env/clock.ts";
+import type { DescriptorCache } from "../env/descriptor-cache.ts";
+import { ShortageRetries } from "../env/shortage-retries.ts";
+import { coded, EngineError, isShortage, shortageError } from "../errors.ts";
+import type { ManifestChain } from "../manifest/chain.ts";
+import { type OpenTables, TableSet } from "../manifest/table-set.ts";
+import { applyEdit, bytesOf, type Edit, rawBytesOf } from "../manifest/version.ts";
+import type { SpareBuffers } from "../memtable/buffers.ts";
+import type { Segment } from "../memtable/segment.ts";
+import { codecAt, type Settings } from "../options.ts";
+import type { Tree } from "../read/tree.ts";
+import type { Tails } from "../sstable/metadata.ts";
+import { type DiskSpace, isNoRoom } from "../write/disk-space.ts";
+import type { Commit } from "../write/group-commit.ts";
+import { MergeRoom } from "./compaction-space.ts";
+import { Quiet } from "./idle-detector.ts";
+import type { Job, JobResult, SnapshotMark } from "./job.ts";
+import { type PickState, type Plan, pickCompaction, pickIdle, pressure } from "./picker.ts";
+import { partsOf, runParts } from "./subcompactions.ts";
+import type { Workers } from "./workers.ts";
+
+/** A full disk is asked again after this long. */
+const diskFullRetryMs = 500;
+/** A guess until the first jobs have been timed, and the weight of each further sample. */
+const rateAtFirst = 100_000;
+const rateWeight = 0.3;
+/** Other failures of a flush or compaction are tried once more: the inputs are all still there. */
+const triesMax = 2;
+/** A write restarts work that a shortage paused at least this long ago. */
+const resumeAfterMs = 500;
+
+export interface BackgroundParts {
+  readonly directory: string;
+  readonly settings: Settings;
+  readonly hashSeed: number;
+  readonly clock: Clock;
+  readonly workers: Workers;
+  readonly tree: Tree;
+  readonly space: DiskSpace;
+  readonly commit: () => Commit;
+  readonly files: OpenTables;
+  readonly descriptors: DescriptorCache;
+  /** Absent where the database was opened to read: then there is no background work. */
+  readonly manifest: ManifestChain | undefined;
+  readonly takeNumber: () => number;
+  readonly snapshots: () => SnapshotMark[];
+  /** A segment's operations are in tables, durably. */
+  readonly onFlushed: (segment: Segment) => void;
+  readonly spare: SpareBuffers;
+  readonly nextFile: () => number;
+}
+
+export class Background {
+  readonly #parts: BackgroundParts;
+  readonly counters = {
+    flushes: 0,
+    flushBytesWritten: 0,
+    compactions: 0,
+    compactionBytesRead: 0,
+    compactionBytesWritten: 0,
+    trivialMoves: 0,
+  };
+  readonly #quiet: Quiet;
+  readonly #room: MergeRoom;
+  readonly #pickState: PickState = { cursors: [] };
+  #flushing: Promise<void> | undefined;
+  #compacting: Promise<void> | undefined;
+  #edits: Promise<void> = Promise.resolve();
+  #manual = 0;
+  #stopping = false;
+  /** The engine closes: only what somebody waits for is still done. */
+  #draining = false;
+  /** The full disk that ended flushing meanwhile. */
+  #noRoom: { readonly error: unknown } | undefined;
+  readonly #retries: Record<Job["kind"], ShortageRetries>;
+  /** The shortage that paused each kind of job. No timer runs meanwhile: the process can exit. */
+  readonly #pausedBy = new Map<Job["kind"], unknown>();
+  #pausedAt = 0;
+  #idleAsked = false;
+  #failure: Error | undefined;
+  #pressure = 0;
+  /** Bytes a millisecond that a flush writes, and that a compaction takes out of level 0. */
+  #flushRate = rateAtFirst;
+  #compactRate = rateAtFirst;
+
+  constructor(parts: BackgroundParts) {
+    this.#parts = parts;
+    this.#retries = {
+      flush: new ShortageRetries(parts.clock),
+      compaction: new ShortageRetries(parts.clock),
+    };
+    this.#quiet = new Quiet(parts);
+    this.#room = new MergeRoom(parts.space);
+  }
+
+  get isStopping(): boolean {
+    return this.#stopping;
+  }
+
+  get failure(): Error | undefined {
+    return this.#failure;
+  }
+
+  /** Flushes and compactions that run or are due; idle merges count once they have begun. */
+  get jobs(): number {
+    return this.#parts.tree.sealed.length + (this.#compacting === undefined ? 0 : 1);
+  }
+
+  /**
+   * How long each written byte is to be held back. Where flush or compaction is behind, writes are
+   * slowed towards the rate at which it goes on, in proportion to how far behind it is: at half
+   * the way to the limit they come in as fast as they are carried away.
+   */
+  get holdMsPerByte(): number {
+    const { tree, settings } = this.#parts;
+    const compacting = (2 * this.#pressure) / this.#compactRate;
+    if (tree.sealed.length < settings.tuning.sealedMax) return compacting;
+    // No free memtable is left: slow down while the last one fills instead of stopping at its end.
+    const filled = Math.min(1, tree.active.memtable.end / settings.memtableBytes);
+    return Math.max(compacting, (2 * filled) / this.#flushRate);
+  }
+
+  /** Restarts work that was paused by a shortage of descriptors or threads. */
+  onWritten(): void {
+    if (this.#pausedBy.size === 0 || this.#since(this.#pausedAt) < resumeAfterMs) return;
+    this.flushSoon();
+    this.compactSoon();
+  }
+
+  /** A segment was sealed: flush it when its turn comes. */
+  flushSoon(): void {
+    if (this.#flushing !== undefined || this.#stopping) return;
+    if (this.#failure !== undefined || this.#noRoom !== undefined) return;
+    this.#pausedBy.delete("flush");
+    this.#flushing = this.#flushAll().finally(() => {
+      this.#flushing = undefined;
+      if (this.#pausedBy.has("flush")) {
+        this.#parts.commit().refuseHeld(shortageError(this.#pausedBy.get("flush")));
+        return;
+      }
+      // One may have been sealed between the last look and this moment.
+      if (this.#parts.tree.sealed.length > 0) this.flushSoon();
+    });
+  }
+
+  /** Something changed or time passed: compact if the tree is out of shape. */
+  compactSoon(): void {
+    if (this.#compacting !== undefined || this.#manual > 0) return;
+    if (this.#draining || this.#failure !== undefined) return;
+    this.#pausedBy.delete("compaction");
+    this.#compacting = this.#compactAll().finally(() => {
+      this.#compacting = undefined;
+      if (this.#pausedBy.has("compaction")) return;
+      this.#askIdle();
+      // A flush may have ended between the last look and this moment.
+      if (this.#nextPlan() !== undefined) this.compactSoon();
+    });
+  }
+
+  /** Runs plans of the caller's choice, alone, until it has none. */
+  async compactBy(next: () => Plan | undefined): Promise<void> {
+    this.#manual += 1;
+    try {
+      while (this.#compacting !== undefined) await this.#compacting;
+      const own = (async () => {
+        for (let plan = next(); plan !== undefined && !this.#stopping; plan = next()) {
+          await this.#carryOut(plan);
+        }
+      })();
+      this.#compacting = own.then(
+        () => {},
+        () => {},
+      );
+      try {
+        await own;
+      } finally {
+        this.#compacting = undefined;
+      }
+    } finally {
+      this.#manual -= 1;
+      this.compactSoon();
+    }
+  }
+
+  /** Resolves when nothing is sealed any more; rejects when flushing has failed for good. */
+  async flushed(): Promise<void> {
+    while (this.#parts.tree.sealed.length > 0) {
+      if (this.#failure !== undefined) throw this.#failure;
+      if (this.#noRoom !== undefined) throw this.#noRoom.error;
+      this.flushSoon();
+      await this.#flushing;
+      if (this.#pausedBy.has("flush")) throw this.#pausedBy.get("flush");
+    }
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  /** From now on no merge is begun, and a full disk is not waited for. */
+  drain(): void {
+    this.#draining = true;
+  }
+
+  /** Lets the running jobs end and starts no more. Never rejects. */
+  async stop(): Promise<void> {
+    this.#draining = true;
+    this.#stopping = true;
+    await Promise.allSettled([this.#flushing, this.#compacting]);
+    await this.#edits;
+  }
+
+  /** Appends an edit to the manifest, then makes the tree that results current. */
+  install(edit: Edit, tails?: Tails): Promise<void> {
+    const done = this.#edits.then(async () => {
+      const { tree, files, manifest, nextFile } = this.#parts;
+      assert(manifest !== undefined, "a database opened to read is not edited");
+      const version = applyEdit(tree.set.version, edit);
+      await manifest.append({ nextFile: nextFile(), ...edit });
+      tree.replaceSet(TableSet.of(files, version, { previous: tree.set, tails }));
+      this.#measurePressure();
+    });
+    this.#edits = done.then(
+      () => {},
+      () => {},
+    );
+    return done;
+  }
+
+  async #flushAll(): Promise<void> {
+    const { tree } = this.#parts;
+    for (let tries = 1; tree.sealed.length > 0 && !this.#stopping; ) {
+      const segment = tree.sealed.at(-1)!;
+      try {
+        await this.#flushOne(segment);
+        tries = 1;
+      } catch (error) {
+        if (this.#pauseOnShortage("flush", error)) return;
+        if (!(await this.#mayRetry(error, tries))) return;
+        tries += 1;
+      }
+    }
+  }
+
+  async #flushOne(segment: Segment): Promise<void> {
+    const { tree, commit, onFlushed } = this.#parts;
+    const { memtable } = segment;
+    const newer = tree.sealed[tree.sealed.indexOf(segment) - 1] ?? tree.active;
+    const began = this.#parts.clock.elapsed();
+    const result = await this.#run({
+      kind: "flush",
+      ...this.#jobBase(0),
+      number: this.#parts.takeNumber(),
+      arena: memtable.arena,
+      end: memtable.end,
+      firstSequence: memtable.firstSequence,
+    });
+    const added = result.tables.map((table) => ({ level: 0, table }));
+    const { logNumber, firstSequence } = newer.memtable;
+    const edit = { added, removed: [], logNumber, lastSequence: firstSequence };
+    await this.install(edit, result.tails);
+    this.#flushRate = blended(this.#flushRate, memtable.end, this.#since(began));
+    this.counters.flushes += 1;
+    this.counters.flushBytesWritten += result.bytesWritten;
+    tree.sealed = tree.sealed.filter((other) => other !== segment);
+    onFlushed(segment);
+    commit().forget(segment);
+    commit().roomMade();
+    this.compactSoon();
+  }
+
+  async #compactAll(): Promise<void> {
+    for (let tries = 1; !this.#draining && this.#manual === 0; ) {
+      const plan = this.#nextPlan();
+      if (plan === undefined) {
+        // Nobody will need it soon: the next collection has it.
+        if (this.#quiet.holds) this.#parts.spare.take();
+        return;
+      }
+      try {
+        await this.#carryOut(plan);
+        tries = 1;
+      } catch (error) {
+        if (this.#pauseOnShortage("compaction", error)) return;
+        if (this.#draining || !(await this.#mayRetry(error, tries))) return;
+        tries += 1;
+      }
+    }
+  }
+
+  #nextPlan(): Plan | undefined {
+    const { tree, settings } = this.#parts;
+    const version = tree.set.version;
+    const plan = pickCompaction(version, settings.tuning.limits, this.#pickState);
+    if (plan !== undefined) return plan;
+    return this.#quiet.holds ? pickIdle(version) : undefined;
+  }
+
+  async #carryOut(plan: Plan): Promise<void> {
+    if (plan.kind === "move") {
+      const { table, from, to } = plan;
+      const added = [{ level: to, table }];
+      await this.install({ added, removed: [{ level: from, number: table.number }] });
+      this.counters.trivialMoves += 1;
+      return;
+    }
+    const { settings, files, takeNumber, clock, workers, tree } = this.#parts;
+    const { tableBytes } = settings.tuning.limits;
+    const { runs, deeper } = plan;
+    const room = await this.#room.enter({
+      bytes: bytesOf(runs.flat()),
+      version: tree.set.version,
+      isAsked: this.#manual > 0,
+    });
+    const whole = { ...this.#jobBase(plan.to), runs, tableBytes, deeper };
+    const began = clock.elapsed();
+    const parts = partsOf({ kind: "compaction", ...whole }, takeNumber, room.partBytesMax);
+    const result = await runParts(parts, {
+      run: async (part) => {
+        await room.check(parts.length);
+        return this.#run(part);
+      },
+      mayGoOn: () => !this.#draining,
+      // Where writes are held back for it, their thread has time to spare, too.
+      mayShare: () => workers.isParallel && (this.#pressure > 0 || this.#quiet.holds),
+      pause: () => clock.sleep(settings.tuning.idleMs),
+      discard: ({ tables }) => {
+        for (const { number } of tables) files.removeSoon(tableName(number));
+      },
+    });
+    if (result === undefined) return;
+    const added = result.tables.map((table) => ({ level: plan.to, table }));
+    await this.install({ added, removed: plan.removed }, result.tails);
+    if (plan.from === 0) {
+      const fresh = bytesOf(plan.runs.slice(0, -1).flat());
+      this.#compactRate = blended(this.#compactRate, fresh, this.#since(began));
+    }
+    this.counters.compactions += 1;
+    this.counters.compactionBytesRead += result.bytesRead;
+    this.counters.compactionBytesWritten += result.bytesWritten;
+  }
+
+  #since(began: number): number {
+    return Math.max(1, this.#parts.clock.elapsed() - began);
+  }
+
+  async #run(job: Job): Promise<JobResult> {
+    const retries = this.#retries[job.kind];
+    for (;;) {
+      try {
+        const result = await this.#parts.workers.run(job);
+        retries.reset();
+        return result;
+      } catch (error) {
+        if (!isShortage(error)) throw coded(error, job.kind);
+        // A failed job removes its outputs, so it can run again with the same file numbers.
+        this.#parts.descriptors.shrink();
+        if (this.#stopping || !(await retries.wait())) throw coded(error, job.kind);
+      }
+    }
+  }
+
+  #pauseOnShortage(kind: Job["kind"], error: unknown): boolean {
+    if (!isShortage(error)) return false;
+    this.#pausedBy.set(kind, error);
+    this.#pausedAt = this.#parts.clock.elapsed();
+    return true;
+  }
+
+  #jobBase(level: number) {
+    const { directory, settings, hashSeed, clock, snapshots, tree } = this.#parts;
+    const compression = codecAt(settings, level, rawBytesOf(tree.set.version));
+    return {
+      directory,
+      shape: { hashSeed, blockBytes: settings.tuning.blockBytes, compression, level },
+      snapshots: snapshots(),
+      now: clock.now(),
+    };
+  }
+
+  /** Waits and says yes where trying again can help; else everything is refused from now on. */
+  async #mayRetry(error: unknown, tries: number): Promise<boolean> {
+    if (this.#stopping) return false;
+    // A manifest that failed stays so: there is nothing to wait for.
+    const poisoned = this.#parts.manifest?.failure !== undefined;
+    if (!poisoned && isNoRoom(error)) {
+      if (this.#draining) this.#noRoom = { error };
+      else await this.#parts.clock.sleep(diskFullRetryMs);
+      return !this.#draining;
+    }
+    const damaged = error instanceof EngineError && error.code === "CORRUPTION";
+    if (!damaged && !poisoned && tries < triesMax) return true;
+    this.fail(error);
+    return false;
+  }
+
+  /** Keeps the first failure and refuses writes with it; reads go on. */
+  fail(error: unknown): void {
+    if (this.#failure !== undefined) return;
+    const said = error instanceof Error ? error.message : String(error);
+    const failure =
+      error instanceof EngineError
+        ? error
+        : new EngineError("IO", `background work failed: ${said}`, { cause: error });
+    this.#failure = failure;
+    this.#parts.commit().fail(failure);
+  }
+
+  #measurePressure(): void {
+    const { tree, settings } = this.#parts;
+    this.#pressure = pressure(tree.set.version, settings.tuning.limits, tree.sealed.length);
+  }
+
+  /**
+   * Looks again after a while, for there may be something to do once it is quiet: to merge what is
+   * left in level 0, where each table costs every read, and to let go of spare memory.
+   */
+  #askIdle(): void {
+    if (this.#idleAsked || this.#draining || this.#failure !== undefined) return;
+    const { tree, spare } = this.#parts;
+    if (spare.isEmpty && pickIdle(tree.set.version) === undefined) return;
+    this.#idleAsked = true;
+    // The clock never rejects.
+    void this.#parts.clock.sleep(this.#parts.settings.tuning.idleMs).then(() => {
+      this.#idleAsked = false;
+      this.compactSoon();
+    });
+  }
+}
+
+function blended(rate: number, bytes: number, ms: number): number {
+  return Math.max(1, rate + (bytes / ms - rate) * rateWeight);
+}

@@ -1,0 +1,228 @@
+/**
+ * The parts of an open engine, put together. Each part gets the few functions it needs; this file
+ * alone knows them all.
+ */
+
+import { reservedFiles } from "./base/limits.ts";
+import { Background } from "./compaction/scheduler.ts";
+import type { Workers } from "./compaction/workers.ts";
+import type { Clock } from "./env/clock.ts";
+import { DescriptorCache } from "./env/descriptor-cache.ts";
+import type { Disk, DiskLock } from "./env/disk.ts";
+import { forwardTo } from "./env/disk.ts";
+import { Turn } from "./env/event-loop-budget.ts";
+import { ReadPace } from "./env/read-latency.ts";
+import type { EngineScan } from "./iterator/scan.ts";
+import { ManifestChain } from "./manifest/chain.ts";
+import type { ManifestState } from "./manifest/state.ts";
+import { OpenTables, TableSet } from "./manifest/table-set.ts";
+import { SpareBuffers } from "./memtable/buffers.ts";
+import type { Settings } from "./options.ts";
+import { Reader } from "./read/point-reader.ts";
+import { Snapshots } from "./read/snapshots.ts";
+import { Tree } from "./read/tree.ts";
+import type { Identity, Recovered } from "./recovery/recovery.ts";
+import { shutDown } from "./shutdown.ts";
+import { BlockCache } from "./sstable/block-cache.ts";
+import { DiskSpace } from "./write/disk-space.ts";
+import { Commit } from "./write/group-commit.ts";
+import { Segments } from "./write/segments.ts";
+
+/** With durability "interval", writes are durable at most this long after they were made. */
+const intervalMs = 100;
+
+/** The world around an engine. */
+export interface World {
+  readonly disk: Disk;
+  readonly clock: Clock;
+  readonly workers: Workers;
+}
+
+/** What reads and writes share. */
+interface State extends World {
+  readonly directory: string;
+  readonly settings: Settings;
+  readonly identity: Identity;
+  readonly report: Recovered["report"];
+  readonly sealedLogs: Recovered["sealedLogs"];
+  readonly turn: Turn;
+  readonly cache: BlockCache;
+  readonly pace: ReadPace;
+  readonly files: OpenTables;
+  readonly descriptors: DescriptorCache;
+  readonly tree: Tree;
+  readonly snapshots: Snapshots;
+  readonly spare: SpareBuffers;
+  readonly space: DiskSpace;
+  /** Scans not closed yet: closing the engine closes them. */
+  readonly scans: Set<EngineScan>;
+  /** The next file number. */
+  readonly takeNumber: () => number;
+  readonly nextFile: () => number;
+}
+
+/** What writes and what goes on behind them. */
+interface WritePath {
+  readonly segments: Segments;
+  readonly commit: Commit;
+  readonly background: Background;
+}
+
+export interface EngineParts extends State, WritePath {
+  readonly reader: Reader;
+  /** Waits for the calls that run. */
+  shutDown(running: Iterable<Promise<void>>): Promise<void>;
+}
+
+/** Puts an engine together around what recovery found, and starts its background work. */
+export function assemble(
+  world: World,
+  place: { readonly directory: string; readonly settings: Settings },
+  recovered: Recovered,
+  lock: DiskLock | undefined,
+): EngineParts {
+  const state = stateOf(world, place, recovered);
+  const { disk, directory, settings, tree, clock, turn, pace, takeNumber } = state;
+  const manifest =
+    recovered.manifest === undefined
+      ? undefined
+      : new ManifestChain(recovered.manifest, {
+          disk,
+          directory,
+          rollBytes: settings.tuning.manifestRollBytes,
+          takeNumber,
+          state: () => manifestState(state),
+        });
+  const writePath = writePathOf(state, manifest);
+  const { hashSeed } = recovered.identity;
+  const parts: EngineParts = {
+    reader: new Reader({ tree, hashSeed, clock, turn, pace }),
+    shutDown: (running) => shutDown(parts, running, { manifest, lock }),
+    // Spread last, here and below: each object that begins with a spread is of a hidden class of
+    // its own, and code that was compiled for one engine is thrown away when it meets another.
+    ...state,
+    ...writePath,
+  };
+  if (!settings.readOnly) {
+    // What the process before left in its log becomes a table while this one is at work already, or
+    // each opening would read it again.
+    if (4 * tree.active.memtable.end > settings.memtableBytes) parts.segments.sealActive(0);
+    parts.background.compactSoon();
+  }
+  return parts;
+}
+
+function stateOf(
+  world: World,
+  place: { readonly directory: string; readonly settings: Settings },
+  recovered: Recovered,
+): State {
+  const { clock } = world;
+  const turn = new Turn(clock);
+  const { directory, settings } = place;
+  const { hashSeed } = recovered.identity;
+  const descriptors = new DescriptorCache(world.disk, clock, settings.maxOpenFiles - reservedFiles);
+  const disk: Disk = {
+    ...forwardTo(world.disk),
+    openSync: (path, mode) => descriptors.openSync(path, mode),
+  };
+  const cache = new BlockCache(settings.cacheBytes);
+  const pace = new ReadPace(clock, { startsSlow: true });
+  const files = new OpenTables({ disk, directory, hashSeed, cache, pace });
+  const set = TableSet.of(files, recovered.version, { tails: recovered.tails });
+  const { reserveBytes } = settings.tuning;
+  let nextFile = recovered.nextFile;
+  return {
+    identity: recovered.identity,
+    report: recovered.report,
+    sealedLogs: recovered.sealedLogs,
+    turn,
+    cache,
+    pace,
+    files,
+    tree: new Tree(recovered.active, recovered.sealed, set, recovered.sequence),
+    snapshots: new Snapshots(),
+    spare: new SpareBuffers(),
+    space: new DiskSpace({ disk, directory, clock, turn, reserveBytes }),
+    scans: new Set(),
+    takeNumber: () => nextFile++,
+    nextFile: () => nextFile,
+    descriptors,
+    ...world,
+    disk,
+    ...place,
+  };
+}
+
+/** Commit, segments and background know each other, so each gets the others as functions. */
+function writePathOf(state: State, manifest: ManifestChain | undefined): WritePath {
+  const { clock, turn, workers, space, snapshots } = state;
+  const { hashSeed } = state.identity;
+  const syncSoon =
+    state.settings.durability === "interval"
+      ? intervalSync(clock, { commit: () => commit, background: () => background })
+      : undefined;
+  const segments: Segments = new Segments({
+    hashSeed,
+    background: () => background,
+    commit: () => commit,
+    onWritten: () => {
+      space.onWritten();
+      background.onWritten();
+      syncSoon?.();
+    },
+    prepareFlush: () => workers.prepare(),
+    onSealed: () => space.askSoon(),
+    ...state,
+  });
+  const commit: Commit = new Commit({ steps: segments, clock, turn });
+  const background: Background = new Background({
+    hashSeed,
+    commit: () => commit,
+    manifest,
+    onFlushed: (segment) => segments.flushed(segment),
+    ...state,
+    snapshots: () => snapshots.marks(),
+  });
+  return { segments, commit, background };
+}
+
+function manifestState({ identity, tree, nextFile, sealedLogs }: State): ManifestState {
+  const oldest = (tree.sealed.at(-1) ?? tree.active).memtable;
+  return {
+    ...identity,
+    version: tree.set.version,
+    nextFile: nextFile(),
+    lastSequence: oldest.firstSequence,
+    logNumber: oldest.logNumber,
+    sealedLogs: sealedLogs.filter(({ number }) => number >= oldest.logNumber),
+  };
+}
+
+/**
+ * With durability "interval": after a write, syncs once an interval until nothing is left to sync.
+ * Returns what is to be called after each write.
+ */
+function intervalSync(
+  clock: Clock,
+  parts: { readonly commit: () => Commit; readonly background: () => Background },
+): () => void {
+  let running = false;
+  // A failure is kept by the commit path, which refuses every later write with it.
+  const loop = async (): Promise<void> => {
+    do {
+      await clock.sleep(intervalMs);
+      if (parts.background().isStopping) break;
+      await parts
+        .commit()
+        .syncAll()
+        .catch(() => {});
+    } while (parts.commit().isBehind && parts.commit().failure === undefined);
+    running = false;
+  };
+  return () => {
+    if (running) return;
+    running = true;
+    void loop();
+  };
+}

@@ -1,0 +1,141 @@
+/**
+ * Limits the descriptors held for reading SSTables. The least recently used one is closed and
+ * reopened on demand; the table's index, filter and cached blocks stay in memory. When the process
+ * runs out of descriptors, the cache releases some of its own and retries.
+ */
+import { assert } from "../base/assert.ts";
+import { isShortage } from "../errors.ts";
+import type { Clock } from "./clock.ts";
+import type { Disk, DiskFile, OpenMode } from "./disk.ts";
+
+const capacityMin = 4;
+/** How long the capacity stays reduced after a shortage. */
+const reducedMs = 10_000;
+/** Files with asynchronous reads in flight cannot be closed, so their number is limited too. */
+const busyFilesMax = 16;
+
+interface Entry {
+  readonly path: string;
+  file: DiskFile | undefined;
+  lastUse: number;
+  /** Asynchronous reads in flight. */
+  reads: number;
+}
+
+export class DescriptorCache {
+  readonly #disk: Pick<Disk, "openSync">;
+  readonly #clock: Clock;
+  readonly #capacityMax: number;
+  readonly #open = new Set<Entry>();
+  readonly #queue: { readonly entry: Entry; readonly start: () => void }[] = [];
+  #capacity: number;
+  #reducedUntil = 0;
+  #busyFiles = 0;
+  #uses = 0;
+
+  constructor(disk: Pick<Disk, "openSync">, clock: Clock, capacity: number) {
+    this.#disk = disk;
+    this.#clock = clock;
+    this.#capacityMax = Math.max(capacityMin, capacity);
+    this.#capacity = this.#capacityMax;
+  }
+
+  /** As `Disk.openSync`. Only files opened for reading are cached. */
+  openSync(path: string, mode: OpenMode): DiskFile {
+    if (mode !== "read") return this.#openOrEvict(path, mode);
+    const entry: Entry = { path, file: undefined, lastUse: 0, reads: 0 };
+    let isClosed = false;
+    const file = (): DiskFile => {
+      assert(!isClosed, "a closed file is not reopened");
+      entry.lastUse = ++this.#uses;
+      return entry.file ?? this.#reopen(entry);
+    };
+    file();
+    return {
+      readSync: (target, at, length, position) => file().readSync(target, at, length, position),
+      read: (...range) => this.#read(entry, () => file().read(...range)),
+      writeSync: (...range) => file().writeSync(...range),
+      write: (...range) => file().write(...range),
+      syncSync: () => file().syncSync(),
+      sync: () => file().sync(),
+      bytesSync: () => file().bytesSync(),
+      closeSync: () => {
+        isClosed = true;
+        this.#close(entry);
+      },
+    };
+  }
+
+  /** Leaves half of the cached descriptors to the rest of the process for `reducedMs`. */
+  shrink(): void {
+    this.#capacity = Math.max(capacityMin, this.#open.size >> 1);
+    this.#reducedUntil = this.#clock.elapsed() + reducedMs;
+    this.#trimTo(this.#capacity);
+  }
+
+  #reopen(entry: Entry): DiskFile {
+    if (this.#capacity < this.#capacityMax && this.#clock.elapsed() >= this.#reducedUntil) {
+      this.#capacity = this.#capacityMax;
+    }
+    this.#trimTo(this.#capacity - 1);
+    entry.file = this.#openOrEvict(entry.path, "read");
+    this.#open.add(entry);
+    return entry.file;
+  }
+
+  #openOrEvict(path: string, mode: OpenMode): DiskFile {
+    for (;;) {
+      try {
+        return this.#disk.openSync(path, mode);
+      } catch (error) {
+        if (!isShortage(error) || !this.#evict()) throw error;
+        this.shrink();
+      }
+    }
+  }
+
+  async #read(entry: Entry, read: () => Promise<number>): Promise<number> {
+    if (this.#queue.length > 0 || !this.#tryPin(entry)) {
+      await new Promise<void>((start) => this.#queue.push({ entry, start }));
+    }
+    try {
+      return await read();
+    } finally {
+      entry.reads -= 1;
+      if (entry.reads === 0) this.#busyFiles -= 1;
+      while (this.#queue[0] !== undefined && this.#tryPin(this.#queue[0].entry)) {
+        this.#queue.shift()?.start();
+      }
+    }
+  }
+
+  #tryPin(entry: Entry): boolean {
+    if (entry.reads === 0) {
+      if (this.#busyFiles >= Math.min(busyFilesMax, this.#capacity >> 1)) return false;
+      this.#busyFiles += 1;
+    }
+    entry.reads += 1;
+    return true;
+  }
+
+  #trimTo(size: number): void {
+    while (this.#open.size > size) if (!this.#evict()) return;
+  }
+
+  /** Closes the least recently used idle file. Returns false if there is none. */
+  #evict(): boolean {
+    let oldest: Entry | undefined;
+    for (const entry of this.#open) {
+      if (entry.reads > 0) continue;
+      if (oldest === undefined || entry.lastUse < oldest.lastUse) oldest = entry;
+    }
+    if (oldest !== undefined) this.#close(oldest);
+    return oldest !== undefined;
+  }
+
+  #close(entry: Entry): void {
+    entry.file?.closeSync();
+    entry.file = undefined;
+    this.#open.delete(entry);
+  }
+}

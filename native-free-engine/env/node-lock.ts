@@ -1,0 +1,578 @@
+/**
+ * The single-writer lock of a database directory. Node has no flock(), so it takes three steps:
+ *
+ * 1. Take a kernel lock, which is released when the process dies. macOS and Windows can open a
+ *    file exclusively. Linux has abstract sockets, which cover only one network namespace.
+ * 2. On Linux, listen on a uniquely named liveness socket in the directory, then probe all others.
+ *    Of two contenders, the one that listens later always finds the other, in any container.
+ * 3. Create the LOCK file, replacing that of a dead holder. Its record names the holder in errors.
+ *    It also excludes 0.1.0, other hosts, and processes that could not take steps 1 and 2.
+ */
+import { randomUUID } from "node:crypto";
+import fs from "node:fs";
+import net from "node:net";
+import os from "node:os";
+import { join } from "node:path";
+import { EngineError } from "../errors.ts";
+import type { DiskLock } from "./disk.ts";
+import {
+  decodeLockRecord,
+  type Evidence,
+  encodeLockRecord,
+  holderLiveness,
+  isLivenessSocketName,
+  type Liveness,
+  type LockHolder,
+  type LockRecord,
+  lockedError,
+  type SocketState,
+} from "./lock-record.ts";
+import { systemClock } from "./system-clock.ts";
+
+const registryKey = Symbol.for("everwrite.locks");
+const pollIntervalMs = 25;
+/** Polls before a contender that neither wins nor withdraws is reported as the holder. */
+const contenderPollsMax = 80;
+/** Time allowed between creating and writing LOCK, which 0.1.0 does in two steps. */
+const emptyFileGraceMs = 1000;
+const takeoverAttemptsMax = 8;
+const recordBytesMax = 4096;
+/** Size of `sun_path` on Linux. */
+const socketAddressBytes = 108;
+/** The host's PID namespace, which contains every process. Its number is a kernel constant. */
+const rootPidNamespace = "pid:[4026531836]";
+/** O_EXLOCK | O_NONBLOCK. */
+const macExclusiveFlags = 0x20 | 0x4;
+/** UV_FS_O_EXLOCK | UV_FS_O_TEMPORARY: no sharing, delete on close. */
+const windowsExclusiveFlags = 0x10000000 | 0x40;
+/** Linux statfs() types of the file systems that only one kernel can mount at a time. */
+const localFileSystems = Object.values({
+  bcachefs: 0xca451a4e,
+  btrfs: 0x9123683e,
+  ecryptfs: 0xf15f,
+  exfat: 0x2011bab0,
+  ext: 0xef53,
+  f2fs: 0xf2f52010,
+  fat: 0x4d44,
+  jffs2: 0x72b6,
+  jfs: 0x3153464a,
+  nilfs: 0x3434,
+  ntfs3: 0x7366746e,
+  overlay: 0x794c7630,
+  ramfs: 0x858458f6,
+  reiserfs: 0x52654973,
+  tmpfs: 0x01021994,
+  ubifs: 0x24051905,
+  xfs: 0x58465342,
+  zfs: 0x2fc12fc1,
+});
+
+/** Rejects with LOCKED, DIRECTORY_INVALID, DISK_FULL or IO. */
+export async function lockDirectory(directory: string): Promise<DiskLock> {
+  let lock: DirectoryLock | undefined;
+  try {
+    lock = new DirectoryLock(directory);
+    await lock.acquire();
+    return lock;
+  } catch (cause) {
+    await lock?.release();
+    if (cause instanceof EngineError) throw cause;
+    const isReadOnly = hasCode(cause, "EACCES", "EPERM", "EROFS");
+    const isInvalid = isReadOnly || hasCode(cause, "ENOENT", "ENOTDIR", "ELOOP", "ENAMETOOLONG");
+    const reason = cause instanceof Error ? cause.message : String(cause);
+    const advice = isReadOnly ? "; open it readOnly, or make the directory writable" : "";
+    const message = `${directory} cannot be locked: ${reason}${advice}`;
+    if (hasCode(cause, "ENOSPC", "EDQUOT")) throw new EngineError("DISK_FULL", message, { cause });
+    throw new EngineError(isInvalid ? "DIRECTORY_INVALID" : "IO", message, { cause });
+  }
+}
+
+class DirectoryLock implements DiskLock {
+  /** The path as the caller gave it, for messages. */
+  readonly #displayPath: string;
+  readonly #directory: string;
+  readonly #lockPath: string;
+  readonly #temporaryPath: string;
+  /** Device and inode, which are the same for every path to the directory. */
+  readonly #identity: string;
+  /** True if another user can write to the directory, and so needs access to the lock files. */
+  readonly #isShared: boolean;
+  /** Run in reverse order on release. */
+  readonly #cleanups: (() => unknown)[] = [];
+  #socketDirectory: string;
+  #self: LockRecord;
+  #holdsUnpaddedName = false;
+  #released: Promise<void> | undefined;
+
+  constructor(directory: string) {
+    const stat = fs.statSync(directory, { bigint: true });
+    if (!stat.isDirectory()) {
+      throw new EngineError("DIRECTORY_INVALID", `${directory} is not a directory`);
+    }
+    this.#identity = `${stat.dev}:${stat.ino}`;
+    this.#isShared = (stat.mode & 0o022n) !== 0n || Number(stat.uid) !== process.geteuid?.();
+    this.#displayPath = directory;
+    // The native call fails on some Windows drives.
+    this.#directory =
+      ifAvailable(() => fs.realpathSync.native(directory)) ?? fs.realpathSync(directory);
+    this.#socketDirectory = this.#directory;
+    this.#self = newRecord(this.#directory);
+    this.#lockPath = join(this.#directory, "LOCK");
+    this.#temporaryPath = join(this.#directory, `LOCK-${this.#self.nonce}.tmp`);
+  }
+
+  async acquire(): Promise<void> {
+    this.#register();
+    if (process.platform === "linux") {
+      this.#shortenSocketDirectory();
+      await this.#bindAbstractSockets();
+      await this.#createLivenessSocket();
+    } else await this.#openExclusively();
+
+    const contenders = await this.#findContenders();
+    // The lowest name waits and the others withdraw, so that a race has a winner.
+    if (contenders.some((name) => name < this.#self.livenessSocket)) throw await this.#refusal();
+    await this.#waitForWithdrawal(contenders);
+    // A previous holder may have removed our socket as stale between bind() and listen().
+    if ((await this.#probe(this.#self.livenessSocket)) === "missing") throw await this.#refusal();
+
+    if (await this.#publishRecord()) {
+      // 0.1.0 skips step 2, and may have displaced our record while removing a stale one.
+      await this.#waitForWithdrawal(await this.#findContenders());
+      if (!this.#ownsRecord()) await systemClock.sleep(pollIntervalMs);
+      if (!this.#ownsRecord()) throw await this.#refusal();
+    }
+    await this.#removeStaleSockets();
+  }
+
+  release(): Promise<void> {
+    this.#released ??= this.#runCleanups();
+    return this.#released;
+  }
+
+  async #runCleanups(): Promise<void> {
+    for (const cleanup of this.#cleanups.reverse()) {
+      try {
+        await cleanup();
+      } catch {
+        // The next holder removes what is left, as it would after a crash.
+      }
+    }
+  }
+
+  /** Rejects a second open in this thread. All copies of the package share the registry. */
+  #register(): void {
+    const scope = globalThis as { [registryKey]?: Map<string, LockHolder> };
+    scope[registryKey] ??= new Map();
+    const registry = scope[registryKey];
+    const holder = registry.get(this.#identity);
+    if (holder !== undefined) throw lockedError(this.#displayPath, holder);
+    registry.set(this.#identity, { ...this.#self, isSelf: true });
+    this.#cleanups.push(() => registry.delete(this.#identity));
+  }
+
+  // Step 1: the kernel lock.
+
+  /**
+   * Node 20 pads an abstract name with zeros and Node 22 does not (nodejs/node#50889). Every
+   * version can bind the padded name. The unpadded name excludes 0.1.0 on Node 22 and later.
+   */
+  async #bindAbstractSockets(): Promise<void> {
+    const name = `\0everwrite:${this.#identity}`;
+    if (!(await this.#listen(name.padEnd(socketAddressBytes, "\0")))) return;
+    this.#self = { ...this.#self, kernelLock: namespaceOf("net") };
+    if (Number.parseInt(process.versions.node, 10) >= 22) {
+      this.#holdsUnpaddedName = await this.#listen(name);
+    }
+  }
+
+  async #openExclusively(): Promise<void> {
+    const { platform } = process;
+    if (platform !== "darwin" && platform !== "win32") return;
+    const { O_CREAT, O_RDWR } = fs.constants;
+    const [path, flags] =
+      platform === "darwin"
+        ? [this.#directory, macExclusiveFlags]
+        : [`${this.#lockPath}.exclusive`, windowsExclusiveFlags | O_CREAT | O_RDWR];
+    const tryOpen = (): "opened" | "busy" | "unsupported" => {
+      try {
+        this.#open(path, flags);
+        return "opened";
+      } catch (error) {
+        rethrowShortage(error);
+        return hasCode(error, "EAGAIN", "EBUSY") ? "busy" : "unsupported";
+      }
+    };
+    const result = tryOpen();
+    if (result === "busy") throw await this.#refusal();
+    // A file system may ignore the flag, so rely on it only if a second open fails.
+    if (result === "opened" && tryOpen() === "busy") {
+      this.#self = { ...this.#self, kernelLock: platform };
+    }
+  }
+
+  /** Opens a descriptor that is closed on release. */
+  #open(path: string, flags: number): number {
+    const descriptor = fs.openSync(path, flags);
+    this.#cleanups.push(() => fs.closeSync(descriptor));
+    return descriptor;
+  }
+
+  /** Listens until release. Returns false if the sandbox or file system forbids the socket. */
+  async #listen(path: string): Promise<boolean> {
+    const server = net.createServer((connection) => connection.destroy()).unref();
+    try {
+      await new Promise<void>((resolve, reject) => {
+        // The handler stays attached to ignore failed accepts, which do not affect the lock.
+        server.on("error", reject);
+        // Without `exclusive`, node:cluster workers would share the primary's socket.
+        server.listen({ path, exclusive: true }, resolve);
+      });
+    } catch (error) {
+      if (hasCode(error, "EADDRINUSE")) throw await this.#refusal();
+      rethrowShortage(error);
+      return false;
+    }
+    // Closing the server also removes its socket file.
+    this.#cleanups.push(() => new Promise((resolve) => server.close(resolve)));
+    return true;
+  }
+
+  // Step 2: liveness sockets.
+
+  /** Addresses the directory by descriptor, so that a path of any length fits in `sun_path`. */
+  #shortenSocketDirectory(): void {
+    const path = `/proc/self/fd/${this.#open(this.#directory, fs.constants.O_RDONLY)}`;
+    if (ifAvailable(() => fs.existsSync(path))) this.#socketDirectory = path;
+  }
+
+  /** Returns undefined if Node would truncate the address. */
+  #socketAddress(name: string): string | undefined {
+    const path = join(this.#socketDirectory, name);
+    return Buffer.byteLength(path) < socketAddressBytes ? path : undefined;
+  }
+
+  async #createLivenessSocket(): Promise<void> {
+    const name = `LOCK-${this.#self.nonce}`;
+    const path = this.#socketAddress(name);
+    if (path === undefined || !(await this.#listen(path))) return;
+    // Connecting needs write permission.
+    if (this.#isShared) ifAvailable(() => fs.chmodSync(path, 0o666));
+    this.#self = { ...this.#self, livenessSocket: name };
+  }
+
+  async #probe(name: string): Promise<SocketState> {
+    const path = this.#socketAddress(name);
+    if (name === "" || path === undefined) return "unknown";
+    const socket = new net.Socket();
+    try {
+      await new Promise<void>((resolve, reject) => {
+        socket.on("error", reject).connect({ path }, resolve);
+      });
+      return "listening";
+    } catch (error) {
+      rethrowShortage(error);
+      // The backlog of a paused holder fills up.
+      if (hasCode(error, "EAGAIN")) return "listening";
+      if (hasCode(error, "ENOENT")) return "missing";
+      return hasCode(error, "ECONNREFUSED") ? "refused" : "unknown";
+    } finally {
+      socket.destroy();
+    }
+  }
+
+  #otherSockets(): string[] {
+    const names = fs.readdirSync(this.#directory).filter(isLivenessSocketName);
+    return names.filter((name) => name !== this.#self.livenessSocket);
+  }
+
+  /** Returns the socket names of the other processes that hold the lock or are acquiring it. */
+  async #findContenders(): Promise<string[]> {
+    const contenders: string[] = [];
+    for (const name of this.#otherSockets()) {
+      if ((await this.#probe(name)) === "listening") contenders.push(name);
+    }
+    if (process.platform === "linux" && !this.#holdsUnpaddedName) {
+      // Node 20 can neither bind nor connect to the unpadded name, but /proc lists it.
+      const sockets = abstractSockets("self", this.#identity) ?? [];
+      if (sockets.some((entry) => !entry.endsWith("@"))) contenders.push("unpadded");
+    }
+    return contenders;
+  }
+
+  /** Throws LOCKED if one of the contenders wins or does not withdraw in time. */
+  async #waitForWithdrawal(contenders: readonly string[]): Promise<void> {
+    let remaining = contenders;
+    for (let poll = 0; remaining.length > 0; poll++) {
+      const holder = await this.#liveHolder();
+      if (holder !== undefined || poll === contenderPollsMax) {
+        throw lockedError(this.#displayPath, holder);
+      }
+      await systemClock.sleep(pollIntervalMs);
+      const current = await this.#findContenders();
+      remaining = remaining.filter((name) => current.includes(name));
+    }
+  }
+
+  async #removeStaleSockets(): Promise<void> {
+    for (const name of this.#otherSockets()) {
+      if ((await this.#probe(name)) !== "refused") continue;
+      for (const file of [`${name}.tmp`, name]) {
+        ifAvailable(() => fs.unlinkSync(join(this.#directory, file)));
+      }
+    }
+  }
+
+  // Step 3: the LOCK file.
+
+  /** Returns false if the disk is full and the lock is held without a record. */
+  async #publishRecord(): Promise<boolean> {
+    const { livenessSocket, kernelLock } = this.#self;
+    const isExclusive = (process.platform === "linux" ? livenessSocket : kernelLock) !== "";
+    this.#cleanups.push(() => {
+      if (this.#ownsRecord()) fs.unlinkSync(this.#lockPath);
+    });
+    for (let attempt = 0; attempt < takeoverAttemptsMax; attempt++) {
+      const existing = readLockFile(this.#lockPath);
+      if (existing !== undefined) {
+        await this.#rejectUnlessStale(existing);
+        this.#removeStaleRecord(existing);
+      }
+      try {
+        this.#createRecord();
+      } catch (error) {
+        if (hasCode(error, "EEXIST")) continue;
+        // A database on a full disk must still open, so that data can be deleted.
+        if (isExclusive && hasCode(error, "ENOSPC", "EDQUOT")) return false;
+        throw error;
+      }
+      // Let a concurrent takeover finish before the caller verifies the record.
+      if (!isExclusive) await systemClock.sleep(pollIntervalMs);
+      return true;
+    }
+    throw lockedError(this.#displayPath, undefined, `; ${this.#lockPath} keeps changing`);
+  }
+
+  /** 0.1.0 takes over an empty or unreadable LOCK, so link a complete, readable file into place. */
+  #createRecord(): void {
+    try {
+      fs.writeFileSync(this.#temporaryPath, encodeLockRecord(this.#self), { mode: 0o644 });
+      if (this.#isShared) ifAvailable(() => fs.chmodSync(this.#temporaryPath, 0o644));
+      linkOrCopy(this.#temporaryPath, this.#lockPath);
+    } finally {
+      fs.rmSync(this.#temporaryPath, { force: true });
+    }
+  }
+
+  async #rejectUnlessStale(text: string): Promise<void> {
+    const record = decodeLockRecord(text);
+    if (record === undefined) {
+      const modified = fs.statSync(this.#lockPath, { throwIfNoEntry: false })?.mtimeMs ?? 0;
+      const graceMs = emptyFileGraceMs - Math.max(0, systemClock.now() - modified);
+      if (text === "" && graceMs > 0) await systemClock.sleep(graceMs);
+      return;
+    }
+    if (holderLiveness(record, this.#self, await this.#evidence(record)) === "dead") return;
+    const holder = this.#holderOf(record);
+    const advice = `; if that process no longer uses it, remove ${this.#lockPath} and try again`;
+    throw lockedError(this.#displayPath, holder, holder.isSelf ? "" : advice);
+  }
+
+  /** Renames before deleting, so that a record published in the meantime can be put back. */
+  #removeStaleRecord(stale: string): void {
+    if (readLockFile(this.#lockPath) !== stale) return;
+    let isStale = false;
+    try {
+      fs.renameSync(this.#lockPath, this.#temporaryPath);
+      try {
+        isStale = readLockFile(this.#temporaryPath) === stale;
+      } finally {
+        if (!isStale) linkOrCopy(this.#temporaryPath, this.#lockPath);
+      }
+    } catch (error) {
+      if (!hasCode(error, "ENOENT", "EEXIST")) throw error;
+    } finally {
+      fs.rmSync(this.#temporaryPath, { force: true });
+    }
+  }
+
+  #readRecord(): LockRecord | undefined {
+    return decodeLockRecord(readLockFile(this.#lockPath) ?? "");
+  }
+
+  #ownsRecord(): boolean {
+    return this.#readRecord()?.nonce === this.#self.nonce;
+  }
+
+  async #evidence(record: LockRecord): Promise<Evidence> {
+    const socket = await this.#probe(record.livenessSocket || record.socket);
+    const { pids, hostname } = this.#self;
+    // Linux reuses a namespace number only after all its processes have exited.
+    if (record.pids === "" ? record.hostname === hostname : record.pids === pids) {
+      return { socket, process: processLiveness(record) };
+    }
+    const shouldSearch =
+      (socket === "unknown" || socket === "missing") && pids === rootPidNamespace;
+    const isInOtherNetwork = ![namespaceOf("net"), ""].includes(
+      record.namespace || record.kernelLock,
+    );
+    if (!shouldSearch || !isInOtherNetwork) return { socket, process: "unknown" };
+    return { socket, process: containerLiveness(record.pid, this.#identity) };
+  }
+
+  async #liveHolder(): Promise<LockHolder | undefined> {
+    const record = ifAvailable(() => this.#readRecord());
+    if (record === undefined || record.nonce === this.#self.nonce) return undefined;
+    const liveness = holderLiveness(record, this.#self, await this.#evidence(record));
+    return liveness === "alive" ? this.#holderOf(record) : undefined;
+  }
+
+  /** Builds the LOCKED error, waiting briefly for the winner's record. */
+  async #refusal(): Promise<EngineError> {
+    let holder = await this.#liveHolder();
+    for (let poll = 0; holder === undefined && poll < 2; poll++) {
+      await systemClock.sleep(pollIntervalMs);
+      holder = await this.#liveHolder();
+    }
+    return lockedError(this.#displayPath, holder);
+  }
+
+  #holderOf(record: LockRecord): LockHolder {
+    const fields = ["pid", "startTime", "pids", "bootId"] as const;
+    return { ...record, isSelf: fields.every((field) => record[field] === this.#self[field]) };
+  }
+}
+
+function newRecord(directory: string): LockRecord {
+  return {
+    pid: process.pid,
+    startTime: isProcForeign() ? "" : processStat(process.pid).startTime,
+    bootId: readProc("sys/kernel/random/boot_id")?.trim() ?? "",
+    pids: namespaceOf("pid"),
+    hostname: os.hostname(),
+    since: systemClock.now(),
+    nonce: randomUUID(),
+    kernelLock: "",
+    livenessSocket: "",
+    isRemote: !ifAvailable(() => isLocal(directory)),
+    namespace: "",
+    socket: "",
+  };
+}
+
+function isLocal(realPath: string): boolean {
+  // A mapped network drive resolves to a UNC path.
+  if (process.platform === "win32") return !realPath.startsWith("\\\\");
+  const { type } = fs.statfsSync(realPath, { bigint: true });
+  if (process.platform === "linux") return localFileSystems.includes(Number(type & 0xffffffffn));
+  // Other systems have no fixed type numbers.
+  return type === fs.statfsSync("/", { bigint: true }).type;
+}
+
+/** Returns undefined if the file is absent. A read error throws: it says nothing of the holder. */
+function readLockFile(path: string): string | undefined {
+  let descriptor: number;
+  try {
+    descriptor = fs.openSync(path, "r");
+  } catch (error) {
+    if (hasCode(error, "ENOENT")) return undefined;
+    throw error;
+  }
+  try {
+    const bytes = Buffer.alloc(recordBytesMax);
+    return bytes.toString("utf8", 0, fs.readSync(descriptor, bytes, 0, recordBytesMax, 0));
+  } finally {
+    fs.closeSync(descriptor);
+  }
+}
+
+/** Fails with EEXIST if the target exists. Copies on file systems without hard links. */
+function linkOrCopy(source: string, target: string): void {
+  try {
+    fs.linkSync(source, target);
+  } catch (error) {
+    if (hasCode(error, "EEXIST")) throw error;
+    fs.writeFileSync(target, fs.readFileSync(source), { flag: "wx", mode: 0o644 });
+  }
+}
+
+/** Looks for the holder in this PID namespace. */
+function processLiveness(record: LockRecord): Liveness {
+  try {
+    process.kill(record.pid, 0);
+  } catch (error) {
+    // EPERM means that the process exists.
+    if (hasCode(error, "ESRCH")) return "dead";
+  }
+  if (isProcForeign()) return "unknown";
+  const { isZombie, startTime } = processStat(record.pid);
+  const isReused = startTime !== "" && record.startTime !== "" && startTime !== record.startTime;
+  return isZombie || isReused ? "dead" : "alive";
+}
+
+/** True if /proc belongs to another PID namespace, so that its PIDs name other processes. */
+function isProcForeign(): boolean {
+  const pid = ifAvailable(() => fs.readlinkSync("/proc/self"));
+  return pid !== undefined && Number(pid) !== process.pid;
+}
+
+function processStat(pid: number): { isZombie: boolean; startTime: string } {
+  // Field 2, the command, may contain spaces. Field 3 is the state and field 22 the start time.
+  const stat = readProc(`${pid}/stat`) ?? "";
+  const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
+  return { isZombie: fields[0] === "Z" || fields[0] === "X", startTime: fields[19] ?? "" };
+}
+
+/**
+ * Looks from the host for a holder in a container that has no liveness socket, such as 0.1.0 with
+ * a long path. A live holder has `innerPid` in its container and still binds the abstract socket.
+ */
+function containerLiveness(innerPid: number, identity: string): Liveness {
+  const ownSockets = abstractSockets("self", identity);
+  // The hidepid mount option hides the processes of other users, including PID 1.
+  if (ownSockets === undefined || !readProc("1/status")?.includes("NSpid:")) return "unknown";
+  for (const pid of fs.readdirSync("/proc").filter((name) => /^\d+$/.test(name))) {
+    const match = /^NSpid:.*\t(\d+)$/m.exec(readProc(`${pid}/status`) ?? "");
+    if (Number(match?.[1]) !== innerPid) continue;
+    const sockets = abstractSockets(pid, identity);
+    if (sockets === undefined && !processStat(Number(pid)).isZombie) return "unknown";
+    if (sockets?.some((entry) => !ownSockets.includes(entry))) return "alive";
+  }
+  return "dead";
+}
+
+/** Lists a directory's abstract sockets in a process's network namespace. "@" is a zero byte. */
+function abstractSockets(pid: string, identity: string): string[] | undefined {
+  const table = readProc(`${pid}/net/unix`);
+  if (table === undefined) return undefined;
+  return table.match(new RegExp(` \\d+ @everwrite:${identity}@*$`, "gm")) ?? [];
+}
+
+function namespaceOf(kind: "net" | "pid"): string {
+  return ifAvailable(() => fs.readlinkSync(`/proc/self/ns/${kind}`)) ?? "";
+}
+
+function readProc(path: string): string | undefined {
+  return ifAvailable(() => fs.readFileSync(`/proc/${path}`, "latin1"));
+}
+
+/** Returns undefined if the platform, the file system or permissions do not allow the call. */
+function ifAvailable<T>(call: () => T): T | undefined {
+  try {
+    return call();
+  } catch (error) {
+    rethrowShortage(error);
+    return undefined;
+  }
+}
+
+/** A resource shortage fails the open. Treating it as a missing feature would weaken the lock. */
+function rethrowShortage(error: unknown): void {
+  if (hasCode(error, "EMFILE", "ENFILE", "ENOMEM", "ENOBUFS")) throw error;
+}
+
+/** Avoids `instanceof Error`, which is false for Node's own errors inside a vm context. */
+function hasCode(error: unknown, ...codes: string[]): boolean {
+  if (typeof error !== "object" || error === null || !("code" in error)) return false;
+  return codes.includes(String(error.code));
+}

@@ -1,0 +1,285 @@
+/**
+ * Opening a database, top to bottom: lock, CURRENT, manifest, tables, logs; what the logs held is
+ * written again (restore.ts); then a new manifest, CURRENT, and only then are files removed that
+ * nothing refers to. A crash at any point leaves what was there before.
+ */
+
+import { assert, unreachable } from "../base/assert.ts";
+import { currentName, logName, manifestName, parseName, tableName } from "../base/file-names.ts";
+import type { Disk } from "../env/disk.ts";
+import { corruption, EngineError } from "../errors.ts";
+import { readCurrent, switchCurrent } from "../manifest/current.ts";
+import { refuseLostEdits } from "../manifest/lost-edits.ts";
+import { ManifestWriter, readManifest } from "../manifest/manifest.ts";
+import type { ManifestState } from "../manifest/state.ts";
+import { emptyVersion, type Version } from "../manifest/version.ts";
+import { Memtable } from "../memtable/memtable.ts";
+import type { Segment } from "../memtable/segment.ts";
+import type { Settings } from "../options.ts";
+import type { Tails } from "../sstable/metadata.ts";
+import { fileHeaderBytes } from "../wal/record.ts";
+import { type Replay, replayLogs, type SealedLog } from "../wal/replay.ts";
+import { Log } from "../wal/writer.ts";
+import { refuseLevelDb } from "./foreign-database.ts";
+import { abandon, newSegment, type RestoreParts, restore } from "./rewrite-logs.ts";
+
+/** What a database is born with. */
+export interface Identity {
+  readonly databaseId: string;
+  readonly hashSeed: number;
+}
+
+export interface RecoveryParts extends RestoreParts {
+  readonly newIdentity: () => Identity;
+}
+
+export interface Recovered {
+  readonly identity: Identity;
+  readonly version: Version;
+  readonly tails: Tails;
+  /** Absent where the database was opened to read. */
+  readonly manifest: ManifestWriter | undefined;
+  readonly active: Segment;
+  /** Logs that were read and not rewritten: only where the database was opened to read. */
+  readonly sealed: readonly Segment[];
+  /** Logs that must be readable up to their end, as long as they are needed. */
+  readonly sealedLogs: readonly SealedLog[];
+  readonly nextFile: number;
+  readonly sequence: number;
+  readonly report: { records: number; entries: number; droppedBytes: number };
+}
+
+export interface Found {
+  readonly names: readonly string[];
+  readonly state: ManifestState | undefined;
+}
+
+/** Reads what is there; undefined state means that there is no database yet. */
+export function findDatabase(disk: Disk, directory: string, settings: Settings): Found {
+  const names = namesIn(disk, directory);
+  const current = readCurrent(disk, directory);
+  switch (current.kind) {
+    case "damaged":
+      refuseLevelDb(disk, directory);
+      throw corruption({ file: currentName, offset: 0 }, `${current.what}; kvctl salvage can help`);
+    case "missing":
+      refuseOrphans(names);
+      if (settings.createIfMissing) return { names, state: undefined };
+      throw new EngineError("DATABASE_MISSING", `${directory} does not exist or holds no database`);
+    case "ok":
+      break;
+  }
+  if (settings.errorIfExists) {
+    throw new EngineError("DATABASE_EXISTS", `${directory} exists already (errorIfExists is true)`);
+  }
+  const found = readManifest({ disk, directory, number: current.number });
+  switch (found.kind) {
+    case "ok":
+      return { names, state: found.state };
+    case "missing":
+      throw corruption({ file: manifestName(current.number) }, "the file CURRENT names is missing");
+    case "damaged":
+      throw corruption(found.place, found.what);
+    case "tooNew":
+      throw new EngineError(
+        "FORMAT_TOO_NEW",
+        `${manifestName(current.number)} ${found.what}; upgrade Everwrite`,
+      );
+    default:
+      return unreachable(found);
+  }
+}
+
+/** Opens for writing. The caller holds the lock. */
+export async function recover(parts: RecoveryParts): Promise<Recovered> {
+  const { disk, directory, settings } = parts;
+  const { names, state } = findDatabase(disk, directory, settings);
+  const start = state ?? firstState(parts.newIdentity());
+  let nextFile = Math.max(start.nextFile, highestNumber(names) + 1);
+  const takeNumber = (): number => nextFile++;
+  checkTables(disk, directory, start.version);
+  const replay = replayNeeded(disk, directory, names, start);
+  const restored = await restore(parts, start, replay, takeNumber);
+  const active = restored.active ?? newSegment(parts, takeNumber(), start, replay.nextSequence);
+  // What was written again is durable: a later opening must find it, or say that it is damaged.
+  const { logNumber, end } = active.memtable;
+  const sealedLogs = restored.active === undefined ? [] : [{ number: logNumber, end }];
+  const number = takeNumber();
+  const manifest = await ManifestWriter.create({
+    disk,
+    directory,
+    number,
+    state: {
+      ...start,
+      version: restored.version,
+      nextFile,
+      lastSequence: active.memtable.firstSequence,
+      logNumber,
+      sealedLogs,
+    },
+  }).catch((error: unknown) => {
+    abandon(parts, active);
+    throw error;
+  });
+  try {
+    await switchCurrent(disk, directory, number);
+  } catch (error) {
+    // CURRENT may name it already.
+    manifest.close();
+    active.log.close();
+    throw error;
+  }
+  removeObsolete(disk, directory, names, {
+    version: restored.version,
+    logNumber,
+    manifestNumber: number,
+  });
+  return {
+    identity: { databaseId: start.databaseId, hashSeed: start.hashSeed },
+    version: restored.version,
+    tails: restored.tails,
+    manifest,
+    active,
+    sealed: [],
+    sealedLogs,
+    nextFile,
+    sequence: active.memtable.firstSequence + active.memtable.end,
+    report: reportOf(replay),
+  };
+}
+
+/** Opens to read: nothing is written, and the lock belongs to whoever writes. */
+export function recoverReadOnly(parts: RecoveryParts): Recovered {
+  const { disk, directory, settings } = parts;
+  const { names, state } = findDatabase(disk, directory, settings);
+  assert(state !== undefined, "a database opened to read is not created");
+  checkTables(disk, directory, state.version);
+  const replay = replayNeeded(disk, directory, names, state);
+  const sealed = replay.logs.map(({ number, firstSequence, arena, end }) => {
+    const { hashSeed } = state;
+    const memtable = Memtable.adopt({ logNumber: number, firstSequence, hashSeed }, { arena, end });
+    return { memtable, log: new Log({ disk, directory, name: logName(number) }) };
+  });
+  const active = newSegment(parts, state.nextFile, state, replay.nextSequence);
+  return {
+    identity: { databaseId: state.databaseId, hashSeed: state.hashSeed },
+    version: state.version,
+    tails: new Map(),
+    manifest: undefined,
+    active,
+    sealed: sealed.reverse(),
+    sealedLogs: state.sealedLogs,
+    nextFile: state.nextFile,
+    sequence: active.memtable.firstSequence,
+    report: reportOf(replay),
+  };
+}
+
+function reportOf(replay: Replay): Recovered["report"] {
+  return {
+    records: replay.logs.reduce((sum, log) => sum + log.records, 0),
+    entries: replay.logs.reduce((sum, log) => sum + log.operations, 0),
+    droppedBytes: replay.droppedBytes,
+  };
+}
+
+/** Replays every log that may hold what no table has. */
+export function replayNeeded(
+  disk: Disk,
+  directory: string,
+  names: readonly string[],
+  state: ManifestState,
+): Replay {
+  refuseLostEdits(disk, directory, names, state);
+  const numbers = names
+    .map(parseName)
+    .filter((name) => name.kind === "log" && name.number >= state.logNumber)
+    .map((name) => name.number)
+    .sort((a, b) => a - b);
+  return replayLogs({
+    disk,
+    directory,
+    numbers,
+    oldestNeeded: state.logNumber,
+    sealed: state.sealedLogs,
+    nextSequence: state.lastSequence,
+  });
+}
+
+/** Every table that the manifest lists must be there, with its length. */
+export function checkTables(disk: Disk, directory: string, version: Version): void {
+  for (const table of version.levels.flat()) {
+    const file = tableName(table.number);
+    if (!disk.existsSync(`${directory}/${file}`)) {
+      throw corruption({ file }, "the file is missing; the manifest needs it");
+    }
+    const handle = disk.openSync(`${directory}/${file}`, "read");
+    const bytes = handle.bytesSync();
+    handle.closeSync();
+    if (bytes === table.bytes) continue;
+    throw corruption(
+      { file, offset: Math.min(bytes, table.bytes) },
+      `the file is ${bytes} bytes long, the manifest says ${table.bytes}`,
+    );
+  }
+}
+
+function firstState(identity: Identity): ManifestState {
+  return {
+    ...identity,
+    version: emptyVersion,
+    nextFile: 1,
+    lastSequence: fileHeaderBytes,
+    logNumber: 0,
+    sealedLogs: [],
+  };
+}
+
+/** Never starts empty over existing data. */
+function refuseOrphans(names: readonly string[]): void {
+  const data = names.find((name) => {
+    const { kind } = parseName(name);
+    return kind === "table" || kind === "log";
+  });
+  if (data === undefined) return;
+  throw corruption(
+    { file: currentName },
+    `the file is missing, although ${data} is there; kvctl salvage can rebuild it`,
+  );
+}
+
+function removeObsolete(
+  disk: Disk,
+  directory: string,
+  names: readonly string[],
+  live: { readonly version: Version; readonly logNumber: number; readonly manifestNumber: number },
+): void {
+  const tables = new Set(live.version.levels.flat().map((table) => table.number));
+  for (const name of names) {
+    const { kind, number } = parseName(name);
+    const obsolete =
+      kind === "temporary" ||
+      (kind === "table" && !tables.has(number)) ||
+      (kind === "log" && number < live.logNumber) ||
+      (kind === "manifest" && number !== live.manifestNumber);
+    if (!obsolete) continue;
+    try {
+      disk.removeSync(`${directory}/${name}`);
+    } catch {
+      // Gone already, as CURRENT's temporary is once it was renamed; or the next open removes it.
+    }
+  }
+}
+
+function highestNumber(names: readonly string[]): number {
+  return names.reduce((highest, name) => Math.max(highest, parseName(name).number), 0);
+}
+
+function namesIn(disk: Disk, directory: string): readonly string[] {
+  try {
+    return disk.listSync(directory);
+  } catch (error) {
+    if ((error as { code?: unknown }).code === "ENOENT") return [];
+    throw error;
+  }
+}

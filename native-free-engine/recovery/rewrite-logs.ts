@@ -1,0 +1,173 @@
+/**
+ * Makes what logs held durable anew before anything else is accepted: pages that a killed process
+ * wrote may still sit in the cache of a failing disk. As much as a memtable takes becomes one
+ * again, with a log of its own; what is older becomes tables. To sort and to pack takes twice as
+ * long as to write again, and can wait until the engine is open.
+ */
+import { assert } from "../base/assert.ts";
+import { logName } from "../base/file-names.ts";
+import type { JobResult } from "../compaction/job.ts";
+import type { Workers } from "../compaction/workers.ts";
+import type { Clock } from "../env/clock.ts";
+import type { Disk } from "../env/disk.ts";
+import { EngineError } from "../errors.ts";
+import type { ManifestState } from "../manifest/state.ts";
+import { applyEdit, type Version } from "../manifest/version.ts";
+import { Memtable, overheadBytes } from "../memtable/memtable.ts";
+import type { Segment } from "../memtable/segment.ts";
+import { codecAt, type Settings } from "../options.ts";
+import type { PlainTail, Tails } from "../sstable/metadata.ts";
+import { behindRecord, forEachOperation } from "../wal/operation.ts";
+import { fileHeaderBytes, recordHeaderBytes, sealRecord, typeGroup } from "../wal/record.ts";
+import type { Replay, ReplayedLog } from "../wal/replay.ts";
+import { Log } from "../wal/writer.ts";
+
+export interface RestoreParts {
+  readonly disk: Disk;
+  readonly directory: string;
+  readonly settings: Settings;
+  readonly clock: Clock;
+  readonly workers: Workers;
+}
+
+export interface Restored {
+  readonly version: Version;
+  readonly tails: Tails;
+  readonly active: Segment | undefined;
+}
+
+export async function restore(
+  parts: RestoreParts,
+  state: ManifestState,
+  replay: Replay,
+  takeNumber: () => number,
+): Promise<Restored> {
+  const logs = replay.logs.filter(({ operations }) => operations > 0);
+  const kept = newestThatFit(logs, parts.settings.memtableBytes);
+  const tails = new Map<number, PlainTail>();
+  let version = state.version;
+  for (const log of logs.slice(0, logs.length - kept.length)) {
+    const result = await flushLog(parts, state, log, takeNumber());
+    for (const [number, tail] of result.tails) tails.set(number, tail);
+    const added = result.tables.map((table) => ({ level: 0, table }));
+    version = applyEdit(version, { added, removed: [] });
+  }
+  if (kept.length === 0) return { version, tails, active: undefined };
+  const active = newSegment(parts, takeNumber(), state, replay.nextSequence, bytesOf(kept));
+  try {
+    await rewrite(active, kept, state.lastSequence);
+  } catch (error) {
+    abandon(parts, active);
+    // That no more is written to this log is nobody's affair: the database was not opened.
+    throw error instanceof EngineError && error.cause !== undefined ? error.cause : error;
+  }
+  return { version, tails, active };
+}
+
+/** Takes back a log that nothing names yet: on a full disk each attempt would leave one. */
+export function abandon({ disk, directory }: RestoreParts, { log }: Segment): void {
+  log.close();
+  try {
+    disk.removeSync(`${directory}/${log.name}`);
+  } catch {
+    // It was never made, or the next open removes it.
+  }
+}
+
+function newestThatFit(
+  logs: readonly ReplayedLog[],
+  memtableBytes: number,
+): readonly ReplayedLog[] {
+  let bytes = overheadBytes;
+  let first = logs.length;
+  while (first > 0 && bytes + logs[first - 1]!.end <= memtableBytes) {
+    first -= 1;
+    bytes += logs[first]!.end;
+  }
+  return logs.slice(first);
+}
+
+/**
+ * Copies the records into the segment, and syncs it. Until a manifest names this log it is a
+ * stranger behind the old ones, so it must not testify that anything of theirs was durable.
+ */
+async function rewrite(
+  segment: Segment,
+  logs: readonly ReplayedLog[],
+  durableSequence: number,
+): Promise<void> {
+  const { memtable, log } = segment;
+  assert(memtable.fits(bytesOf(logs)), "what is rewritten was chosen to fit");
+  for (const { arena, end } of logs) {
+    for (let from = fileHeaderBytes; from < end; from = behindRecord(arena, from)) {
+      if (arena[from + 8] !== typeGroup) continue;
+      const next = behindRecord(arena, from);
+      const payloadAt = from + recordHeaderBytes;
+      const at = memtable.beginRecord();
+      const shift = memtable.copyOperations(arena, payloadAt, next) - payloadAt;
+      let operations = 0;
+      const index = (operation: number): void => {
+        memtable.indexAnew(operation + shift);
+        operations += 1;
+      };
+      forEachOperation(arena, next, index, from);
+      const fields = { payloadBytes: next - payloadAt, operations, durableSequence };
+      sealRecord(memtable.arena, at, memtable.logNumber, { type: typeGroup, ...fields });
+    }
+  }
+  await log.write(memtable.arena, memtable.end);
+  await log.sync();
+}
+
+function bytesOf(logs: readonly ReplayedLog[]): number {
+  return logs.reduce((sum, { end }) => sum + end, 0);
+}
+
+async function flushLog(
+  parts: RestoreParts,
+  state: ManifestState,
+  log: ReplayedLog,
+  number: number,
+): Promise<JobResult> {
+  const { directory, settings, clock, workers } = parts;
+  return workers.run({
+    kind: "flush",
+    directory,
+    shape: {
+      hashSeed: state.hashSeed,
+      blockBytes: settings.tuning.blockBytes,
+      compression: codecAt(settings, 0, 0),
+    },
+    snapshots: [],
+    now: clock.now(),
+    number,
+    arena: log.arena,
+    end: log.end,
+    firstSequence: log.firstSequence,
+  });
+}
+
+/** A segment whose log continues nothing, and which is to hold so many bytes from the start. */
+export function newSegment(
+  parts: RestoreParts,
+  logNumber: number,
+  { hashSeed }: { readonly hashSeed: number },
+  sequence: number,
+  bytes = 0,
+): Segment {
+  const { disk, directory, settings } = parts;
+  const memtable = new Memtable({
+    logNumber,
+    firstSequence: alignedSequence(sequence),
+    previous: { number: 0, end: 0 },
+    hashSeed,
+    bytesMax: settings.memtableBytes,
+    full: 4 * bytes > settings.memtableBytes,
+  });
+  return { memtable, log: new Log({ disk, directory, name: logName(logNumber) }) };
+}
+
+/** Sequences of records begin at multiples of 8, like their offsets. */
+export function alignedSequence(sequence: number): number {
+  return Math.ceil(sequence / 8) * 8;
+}

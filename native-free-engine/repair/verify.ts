@@ -1,0 +1,172 @@
+/**
+ * Verification: reads every byte that a database stands on and checks what can be checked: each
+ * checksum, the order of keys, that filters know their keys, that levels are disjoint, that the
+ * counts agree, that the logs continue each other. It takes no lock and changes nothing.
+ */
+import { compare } from "../base/bytes.ts";
+import { currentName, tableName } from "../base/file-names.ts";
+import { loadHash } from "../base/hash.ts";
+import { type Disk, readWhole } from "../env/disk.ts";
+import { corruption, EngineError, isEngineError } from "../errors.ts";
+import type { ManifestState } from "../manifest/state.ts";
+import { settingsOf } from "../options.ts";
+import { type Found, findDatabase, replayNeeded } from "../recovery/recovery.ts";
+import { BlockCache } from "../sstable/block-cache.ts";
+import { describeTable } from "../sstable/metadata.ts";
+import { Table } from "../sstable/table.ts";
+import type { TableMeta } from "../sstable/table-info.ts";
+import type { Replay } from "../wal/replay.ts";
+import { describeTableFile } from "./inspect-table.ts";
+
+export interface VerifyProblem {
+  readonly file: string;
+  readonly offset: number | undefined;
+  readonly what: string;
+}
+
+export interface VerifyReport {
+  readonly ok: boolean;
+  readonly tables: number;
+  readonly tableEntries: number;
+  readonly logs: number;
+  readonly logEntries: number;
+  /** An unfinished tail of the newest log, normal after a crash; its bytes were never promised. */
+  readonly droppedBytes: number;
+  readonly droppedAt: { readonly file: string; readonly offset: number } | undefined;
+  readonly problems: readonly VerifyProblem[];
+}
+
+/**
+ * Beside a live writer a file may go while it is being checked: then what is there now is checked,
+ * but for the tables that were found whole, which never change. So each further look is short.
+ */
+const triesMax = 20;
+const settings = settingsOf({ readOnly: true }, { memoryBytes: 0 });
+
+export async function verifyOn(disk: Disk, directory: string): Promise<VerifyReport> {
+  await loadHash();
+  /** The entries of each table that is whole. */
+  const whole = new Map<number, number>();
+  for (let tries = 1; ; tries++) {
+    const problems: VerifyProblem[] = [];
+    const found = attempt(problems, currentName, () => findDatabase(disk, directory, settings));
+    const report = verifyFound({ disk, directory, whole }, found, problems);
+    if (report.ok || tries === triesMax) return report;
+    if (fingerprint(findAgain(disk, directory)) === fingerprint(found)) return report;
+  }
+}
+
+function verifyFound(
+  parts: {
+    readonly disk: Disk;
+    readonly directory: string;
+    readonly whole: Map<number, number>;
+  },
+  found: Found | undefined,
+  problems: VerifyProblem[],
+): VerifyReport {
+  const state = found?.state;
+  if (found === undefined || state === undefined) return reportOf(problems, 0, 0, undefined);
+  const { disk, directory, whole } = parts;
+  let entries = 0;
+  const tables = state.version.levels.flat();
+  for (const meta of tables) {
+    const { number } = meta;
+    const check = () => whole.get(number) ?? verifyTable(disk, directory, state, meta);
+    const tableEntries = attempt(problems, tableName(number), check);
+    if (tableEntries === undefined) {
+      addFurther(problems, disk, directory, number);
+      continue;
+    }
+    whole.set(number, tableEntries);
+    entries += tableEntries;
+  }
+  const replay = attempt(problems, "the commit logs", () =>
+    replayNeeded(disk, directory, found.names, state),
+  );
+  return reportOf(problems, tables.length, entries, replay);
+}
+
+function findAgain(disk: Disk, directory: string): Found | undefined {
+  try {
+    return findDatabase(disk, directory, settings);
+  } catch {
+    return undefined;
+  }
+}
+
+/** Changes with each file and each edit of the manifest. */
+function fingerprint(found: Found | undefined): string {
+  const numbers = found?.state?.version.levels.map((tables) => tables.map(({ number }) => number));
+  return JSON.stringify([found?.names, numbers, found?.state?.logNumber]);
+}
+
+function verifyTable(disk: Disk, directory: string, state: ManifestState, meta: TableMeta): number {
+  const { number } = meta;
+  const path = `${directory}/${tableName(number)}`;
+  const cache = new BlockCache(0);
+  const table = Table.open({ disk, path, meta, hashSeed: state.hashSeed, cache });
+  try {
+    const { entries } = table.verify();
+    const { smallest, largest } = describeTable({ disk, path, number }).meta;
+    if (compare(smallest, meta.smallest) === 0 && compare(largest, meta.largest) === 0) {
+      return entries;
+    }
+    const place = { file: tableName(number), offset: 0 };
+    throw corruption(place, "the table has other bounds than the manifest says");
+  } finally {
+    table.release();
+  }
+}
+
+/** Checking a table ends at the first thing that is wrong: here is what else is. */
+function addFurther(
+  problems: VerifyProblem[],
+  disk: Disk,
+  directory: string,
+  number: number,
+): void {
+  const file = tableName(number);
+  const path = `${directory}/${file}`;
+  if (!disk.existsSync(path)) return;
+  const { damage } = describeTableFile(readWhole(disk, path), { name: file, number }, 0);
+  for (const { offset, what } of damage) {
+    if (problems.some((other) => other.file === file && other.offset === offset)) continue;
+    problems.push({ file, offset, what });
+  }
+}
+
+/** Notes damage and goes on; anything else that fails is thrown. */
+function attempt<T>(problems: VerifyProblem[], file: string, check: () => T): T | undefined {
+  try {
+    return check();
+  } catch (error) {
+    if (isEngineError(error, "CORRUPTION")) {
+      const { place } = error;
+      problems.push({ file: place?.file ?? file, offset: place?.offset, what: error.message });
+      return undefined;
+    }
+    if (error instanceof EngineError) throw error;
+    const said = error instanceof Error ? error.message : String(error);
+    problems.push({ file, offset: undefined, what: said });
+    return undefined;
+  }
+}
+
+function reportOf(
+  problems: readonly VerifyProblem[],
+  tables: number,
+  tableEntries: number,
+  replay: Replay | undefined,
+): VerifyReport {
+  return {
+    ok: problems.length === 0,
+    tables,
+    tableEntries,
+    logs: replay?.logs.length ?? 0,
+    logEntries: replay?.logs.reduce((sum, log) => sum + log.operations, 0) ?? 0,
+    droppedBytes: replay?.droppedBytes ?? 0,
+    droppedAt: replay?.stoppedAt,
+    problems,
+  };
+}

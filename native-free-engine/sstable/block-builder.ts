@@ -1,0 +1,249 @@
+/**
+ * Collects the entries of one block and encodes them once the common prefix is known, which is
+ * when the last key is. Keys wait in a staging buffer; values stay where they are until then, so
+ * that each is copied once (paired runs of a merge took up to a third less CPU).
+ * All versions of a key stay together, whatever size that takes: a lookup then reads one block.
+ */
+import { assert } from "../base/assert.ts";
+import {
+  sharedPrefixBytes,
+  varintBytes,
+  writeU16,
+  writeU32,
+  writeU48,
+  writeVarint,
+} from "../base/bytes.ts";
+import { kindExpiring } from "../base/cursor.ts";
+import { bodyHeaderBytes, flagSequences, flagWide, kindBits, prefixLengthMax } from "./block.ts";
+import { rawBytesMax } from "./format.ts";
+
+/** Up to here a byte loop beats making a view to copy from. */
+const loopBytesMax = 24;
+
+export class BlockBuilder {
+  n = 0;
+  readonly #bytesMax: number;
+  #staging = new Uint8Array(16 << 10);
+  #staged = 0;
+  #tags = new Uint8Array(128);
+  #kinds = new Uint8Array(128);
+  #keyLengths = new Int32Array(128);
+  readonly #valueSources: Uint8Array[] = [];
+  #valueAts = new Int32Array(128);
+  #valueLengths = new Int32Array(128);
+  #sequences = new Float64Array(128);
+  #expiries = new Float64Array(128);
+  #hasSequences = false;
+  /** Bytes the first key has in common with all others so far. */
+  #prefixLength = 0;
+  /** Bytes of the entries, were there neither a prefix nor sequences. */
+  #entryBytes = 0;
+  #lastAt = 0;
+  #lastLength = 0;
+
+  /** `bytesMax` bounds the body; one key may exceed it. */
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax;
+  }
+
+  /** How many bytes the last key added has in common with this one. */
+  sharedWithLast(key: Uint8Array, at: number, length: number): number {
+    return sharedPrefixBytes(this.#staging, this.#lastAt, this.#lastLength, key, at, length);
+  }
+
+  /** How the last key added compares with this one, given what they share. */
+  compareLast(key: Uint8Array, at: number, length: number, shared: number): number {
+    const lastLength = this.#lastLength;
+    if (shared === lastLength || shared === length) return lastLength - length;
+    return this.#staging[this.#lastAt + shared]! - key[at + shared]!;
+  }
+
+  /** Whether an entry with a new key still goes into this block. */
+  fits(
+    shared: number,
+    length: number,
+    valueLength: number,
+    kind: number,
+    sequence: number,
+  ): boolean {
+    if (this.n === 0) return true;
+    const entryBytes = this.#entryBytes + entryBound(length, valueLength, kind);
+    const sequences = this.#hasSequences || sequence > 0;
+    const prefixLength = Math.min(this.#prefixLength, shared);
+    return bodyBound(this.n + 1, prefixLength, entryBytes, sequences) <= this.#bytesMax;
+  }
+
+  /**
+   * Takes an entry. Its key is at or above the last one, with which it shares that many bytes, and
+   * copied; its value must stay as it is until the block is encoded. What it shares with the first
+   * key follows, because keys ascend: the writer compares each key once instead of three times (8 %
+   * of a merge's CPU, median of 14 interleaved pairs).
+   */
+  add(
+    key: Uint8Array,
+    keyAt: number,
+    keyLength: number,
+    shared: number,
+    value: Uint8Array,
+    valueAt: number,
+    valueLength: number,
+    kind: number,
+    sequence: number,
+    expiry: number,
+    tag: number,
+  ): void {
+    const n = this.n;
+    if (n === this.#tags.length) this.#growColumns();
+    const at = this.#staged;
+    this.#staged = at + keyLength;
+    if (this.#staged > this.#staging.length) this.#growStaging();
+    this.#prefixLength = n === 0 ? keyLength : Math.min(this.#prefixLength, shared);
+    const staging = this.#staging;
+    for (let i = 0; i < keyLength; i++) staging[at + i] = key[keyAt + i]!;
+    this.#valueSources[n] = value;
+    this.#valueAts[n] = valueAt;
+    this.#tags[n] = tag;
+    this.#kinds[n] = kind;
+    this.#keyLengths[n] = keyLength;
+    this.#valueLengths[n] = valueLength;
+    this.#sequences[n] = sequence;
+    this.#expiries[n] = expiry;
+    if (sequence > 0) this.#hasSequences = true;
+    this.#entryBytes += entryBound(keyLength, valueLength, kind);
+    this.#lastAt = at;
+    this.#lastLength = keyLength;
+    this.n = n + 1;
+  }
+
+  /** At least the bytes that `encode` will take. */
+  get bound(): number {
+    return bodyBound(this.n, this.#prefixLength, this.#entryBytes, this.#hasSequences);
+  }
+
+  /** A copy of the first key of the block. */
+  firstKey(): Uint8Array {
+    return this.#staging.slice(0, this.#keyLengths[0]);
+  }
+
+  lastKey(): Uint8Array {
+    return this.#staging.slice(this.#lastAt, this.#lastAt + this.#lastLength);
+  }
+
+  /** Writes the body at `at`, where `bound` bytes are free; returns its end and starts anew. */
+  encode(target: Uint8Array, at: number): number {
+    const n = this.n;
+    const bound = this.bound;
+    assert(bound <= rawBytesMax, "the versions of one key outgrow a block");
+    const wide = bound > 0xffff;
+    const prefixLength = Math.min(this.#prefixLength, prefixLengthMax);
+    writeU32(target, at, n);
+    writeU16(target, at + 4, prefixLength);
+    target[at + 6] = (wide ? flagWide : 0) | (this.#hasSequences ? flagSequences : 0);
+    target[at + 7] = 0;
+    const tagsAt = at + bodyHeaderBytes;
+    for (let i = 0; i < n; i++) target[tagsAt + i] = this.#tags[i]!;
+    const offsetsAt = tagsAt + n;
+    let next = offsetsAt + n * (wide ? 4 : 2);
+    for (let i = 0; i < prefixLength; i++) target[next + i] = this.#staging[i]!;
+    next += prefixLength;
+    for (let i = 0, from = 0; i < n; i++) {
+      if (wide) writeU32(target, offsetsAt + 4 * i, next - at);
+      else writeU16(target, offsetsAt + 2 * i, next - at);
+      next = this.#encodeEntry(target, next, i, from, prefixLength);
+      from += this.#keyLengths[i]!;
+    }
+    this.#reset();
+    return next;
+  }
+
+  #encodeEntry(
+    target: Uint8Array,
+    at: number,
+    i: number,
+    from: number,
+    prefixLength: number,
+  ): number {
+    const suffixLength = this.#keyLengths[i]! - prefixLength;
+    const valueLength = this.#valueLengths[i]!;
+    const kind = this.#kinds[i]!;
+    target[at] = kind;
+    let next = writeVarint(target, at + 1, suffixLength);
+    next = writeVarint(target, next, valueLength);
+    if (this.#hasSequences) {
+      writeU48(target, next, this.#sequences[i]!);
+      next += 6;
+    }
+    if ((kind & kindBits) === kindExpiring) {
+      writeU48(target, next, this.#expiries[i]!);
+      next += 6;
+    }
+    const staging = this.#staging;
+    const suffixAt = from + prefixLength;
+    for (let k = 0; k < suffixLength; k++) target[next + k] = staging[suffixAt + k]!;
+    next += suffixLength;
+    copy(this.#valueSources[i]!, this.#valueAts[i]!, valueLength, target, next);
+    return next + valueLength;
+  }
+
+  #reset(): void {
+    this.n = 0;
+    this.#staged = 0;
+    this.#valueSources.length = 0;
+    this.#entryBytes = 0;
+    this.#hasSequences = false;
+    // The last key must outlive its block: the next key is compared with it.
+    const length = this.#lastLength;
+    this.#staging.copyWithin(0, this.#lastAt, this.#lastAt + length);
+    this.#lastAt = 0;
+  }
+
+  #growStaging(): void {
+    const grown = new Uint8Array(Math.max(this.#staged, 2 * this.#staging.length));
+    grown.set(this.#staging);
+    this.#staging = grown;
+  }
+
+  #growColumns(): void {
+    const size = 2 * this.#tags.length;
+    this.#tags = grown(this.#tags, new Uint8Array(size));
+    this.#kinds = grown(this.#kinds, new Uint8Array(size));
+    this.#keyLengths = grown(this.#keyLengths, new Int32Array(size));
+    this.#valueAts = grown(this.#valueAts, new Int32Array(size));
+    this.#valueLengths = grown(this.#valueLengths, new Int32Array(size));
+    this.#sequences = grown(this.#sequences, new Float64Array(size));
+    this.#expiries = grown(this.#expiries, new Float64Array(size));
+  }
+}
+
+/** At least the bytes of an entry that has no prefix and no sequence. */
+function entryBound(keyLength: number, valueLength: number, kind: number): number {
+  const lengths = varintBytes(keyLength) + varintBytes(valueLength);
+  return 1 + lengths + ((kind & kindBits) === kindExpiring ? 6 : 0) + keyLength + valueLength;
+}
+
+/** At least the bytes of a body; `entryBytes` is the sum of its entries' bounds. */
+function bodyBound(n: number, sharedBytes: number, entryBytes: number, sequences: boolean): number {
+  const prefixLength = Math.min(sharedBytes, prefixLengthMax);
+  const narrow = bodyHeaderBytes + 3 * n + entryBytes - (n - 1) * prefixLength;
+  const bytes = narrow + (sequences ? 6 * n : 0);
+  return bytes > 0xffff ? bytes + 2 * n : bytes;
+}
+
+function copy(
+  source: Uint8Array,
+  from: number,
+  length: number,
+  target: Uint8Array,
+  at: number,
+): void {
+  if (length <= loopBytesMax) {
+    for (let i = 0; i < length; i++) target[at + i] = source[from + i]!;
+  } else {
+    target.set(new Uint8Array(source.buffer, source.byteOffset + from, length), at);
+  }
+}
+
+function grown<T extends Uint8Array | Int32Array | Float64Array>(from: T, to: T): T {
+  to.set(from);
+  return to;
+}

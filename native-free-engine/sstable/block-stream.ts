@@ -1,0 +1,107 @@
+/**
+ * The blocks of one table from first to last, for merges: read by the stretch, past the cache, and
+ * decoded as a whole into the caller's columns.
+ */
+
+import type { Body } from "./block-body.ts";
+import type { BlockColumns, KeySpan } from "./block-columns.ts";
+import type { BlockReader, Run } from "./block-reader.ts";
+import type { KeyIndex } from "./key-index.ts";
+import { isPacked, unpackBody } from "./packed-block.ts";
+import { type RunBuffers, runBytes } from "./run-buffers.ts";
+
+export interface BlockStreamOptions {
+  readonly span: KeySpan;
+  readonly buffers: RunBuffers;
+  /** Whether values may be left as they were packed (packed-block.ts). */
+  readonly keepsPacked: boolean;
+}
+
+export class BlockStream {
+  readonly #reader: BlockReader;
+  readonly #buffers: RunBuffers;
+  readonly #span: KeySpan;
+  /** The blocks that reach into the span; only the first and the last may reach out of it. */
+  readonly #first: number;
+  readonly #end: number;
+  readonly #keepsPacked: boolean;
+  #next: number;
+  #run: Run | undefined;
+  /** Where unpacked bodies go, and where the next one does. */
+  #unpacked: Uint8Array | undefined;
+  #unpackedEnd = 0;
+
+  /** Holds the table open until it is closed. */
+  constructor(reader: BlockReader, index: KeyIndex, options: BlockStreamOptions) {
+    const { span } = options;
+    const { low, high } = span;
+    this.#reader = reader;
+    this.#buffers = options.buffers;
+    this.#span = span;
+    this.#keepsPacked = options.keepsPacked;
+    this.#first = low === undefined ? 0 : Math.max(0, index.floor(low, 0, low.length));
+    this.#end = high === undefined ? reader.count : index.floor(high, 0, high.length) + 1;
+    this.#next = this.#first;
+    reader.retain();
+  }
+
+  /**
+   * Decodes the next block that has entries in the span, with heads of keys behind their first
+   * `skip` bytes; false at the end.
+   */
+  read(columns: BlockColumns, skip: number): boolean {
+    const reader = this.#reader;
+    while (this.#next < this.#end) {
+      const block = this.#next++;
+      const body = reader.bodyOf(this.#runWith(block), block);
+      const isWhole = !isPacked(body.bytes, body.at);
+      const { bytes, at, end } = isWhole ? body : this.#unpack(body, block);
+      const what = columns.decode(bytes, at, end, skip);
+      if (what !== undefined) throw reader.damage(block, what);
+      if (block === this.#first || block === this.#end - 1) columns.narrow(this.#span);
+      if (columns.from < columns.to) return true;
+    }
+    return false;
+  }
+
+  close(): void {
+    this.#rest();
+    if (this.#unpacked !== undefined) this.#buffers.rest(this.#unpacked);
+    this.#unpacked = undefined;
+    this.#reader.release();
+  }
+
+  #runWith(first: number): Run {
+    if (this.#run !== undefined && first < this.#run.end) return this.#run;
+    const { offsets } = this.#reader;
+    const to = offsets[first]! + runBytes;
+    let end = first + 1;
+    while (end < this.#end && offsets[end + 1]! <= to) end++;
+    this.#rest();
+    this.#run = this.#reader.readRun(first, end, this.#buffers);
+    return this.#run;
+  }
+
+  /** Into a buffer that is used again, like those of the runs. */
+  #unpack(packed: Body, block: number): Body {
+    const whole = unpackBody(packed.bytes, packed.at, packed.end, this.#keepsPacked);
+    if (whole === undefined) throw this.#reader.damage(block, "values do not decompress");
+    const { length } = whole;
+    let target = this.#unpacked;
+    if (target === undefined || this.#unpackedEnd + length > target.length) {
+      if (target !== undefined) this.#buffers.rest(target);
+      target = this.#buffers.take(length);
+      this.#unpacked = target;
+      this.#unpackedEnd = 0;
+    }
+    const at = this.#unpackedEnd;
+    this.#unpackedEnd = at + length;
+    target.set(whole, at);
+    return { bytes: target, at, end: this.#unpackedEnd };
+  }
+
+  #rest(): void {
+    if (this.#run !== undefined) this.#buffers.rest(this.#run.bytes);
+    this.#run = undefined;
+  }
+}

@@ -1,0 +1,185 @@
+/**
+ * The body of a data block, and the search of one key in it.
+ *
+ *   0 u32 n | 4 u16 prefixLength | 6 u8 flags | 7 u8 0
+ *   8 n tags (top byte of each key's hash) | n offsets (u16, or u32 by flag) | prefix | entries
+ *   entry: u8 kind | varint suffixLength | varint valueLength
+ *          | [u48 sequence, by flag] | [u48 expiry, kind 2] | suffix | value
+ *
+ * Offsets count from the start of the body. Tags are scanned one after the other: 263 ns in a
+ * block that is in no processor cache, where a binary search with its five dependent misses took
+ * 478, and 51 against 76 ns in a hot one. That is why tags and offsets stand in front.
+ */
+import {
+  behindLongVarint,
+  headOf,
+  readLongVarint,
+  readU16,
+  readU32,
+  readU48,
+} from "../base/bytes.ts";
+import { kindExpiring } from "../base/cursor.ts";
+import { absent, type Found, present } from "../base/lookup-result.ts";
+
+export const bodyHeaderBytes = 8;
+/** Offsets are u32 instead of u16. */
+export const flagWide = 1;
+/** Each entry carries a sequence. */
+export const flagSequences = 2;
+/** Values are packed one by one (packed-block.ts). */
+export const flagPacked = 4;
+/** The prefix length is a u16, and keys may be one byte longer than that holds. */
+export const prefixLengthMax = 0xffff;
+
+/** Beside the kind of an entry: its value is packed, and with the help of the first one. */
+export const packedBit = 0x80;
+export const referringBit = 0x40;
+export const kindBits = 0x3f;
+
+/** Besides `absent` and `present`: the checksum was right, but the body makes no sense. */
+export const damaged = -1;
+
+/** One decoded entry; reused, so that decoding allocates nothing. */
+export interface EntryView {
+  kind: number;
+  suffixAt: number;
+  suffixLength: number;
+  valueAt: number;
+  valueLength: number;
+  sequence: number;
+  expiry: number;
+}
+
+export function emptyEntryView(): EntryView {
+  return {
+    kind: 0,
+    suffixAt: 0,
+    suffixLength: 0,
+    valueAt: 0,
+    valueLength: 0,
+    sequence: 0,
+    expiry: 0,
+  };
+}
+
+/** Where the first entry of a body stands, or `damaged` when its tables do not fit into it. */
+export function entriesAt(bytes: Uint8Array, at: number, end: number): number {
+  if (end - at < bodyHeaderBytes) return damaged;
+  const n = readU32(bytes, at);
+  const flags = bytes[at + 6]!;
+  if (n === 0 || flags > 7 || bytes[at + 7] !== 0) return damaged;
+  const width = (flags & flagWide) === 0 ? 2 : 4;
+  const first = at + bodyHeaderBytes + n * (1 + width) + readU16(bytes, at + 4);
+  return first < end ? first : damaged;
+}
+
+/** Where entry `i` stands. */
+export function entryAt(bytes: Uint8Array, at: number, n: number, i: number): number {
+  const offsetsAt = at + bodyHeaderBytes + n;
+  return (bytes[at + 6]! & flagWide) === 0
+    ? at + readU16(bytes, offsetsAt + 2 * i)
+    : at + readU32(bytes, offsetsAt + 4 * i);
+}
+
+/** Decodes the entry at `at`; the caller checks that its end, which is returned, is in bounds. */
+export function readEntry(bytes: Uint8Array, at: number, flags: number, entry: EntryView): number {
+  const kind = bytes[at]!;
+  let next = at + 1;
+  let suffixLength = bytes[next++]!;
+  if (suffixLength >= 0x80) {
+    suffixLength = readLongVarint(bytes, next - 1);
+    next = behindLongVarint(bytes, next - 1);
+  }
+  let valueLength = bytes[next++]!;
+  if (valueLength >= 0x80) {
+    valueLength = readLongVarint(bytes, next - 1);
+    next = behindLongVarint(bytes, next - 1);
+  }
+  entry.kind = kind;
+  if ((flags & flagSequences) === 0) {
+    entry.sequence = 0;
+  } else {
+    entry.sequence = readU48(bytes, next);
+    next += 6;
+  }
+  if ((kind & kindBits) !== kindExpiring) {
+    entry.expiry = 0;
+  } else {
+    entry.expiry = readU48(bytes, next);
+    next += 6;
+  }
+  entry.suffixAt = next;
+  entry.suffixLength = suffixLength;
+  entry.valueAt = next + suffixLength;
+  entry.valueLength = valueLength;
+  return next + suffixLength + valueLength;
+}
+
+const candidate = emptyEntryView();
+
+/**
+ * The newest version of a key at or below `sequence` in the body `bytes[at, end)`, of which
+ * `entriesAt` approved. Returns `absent`, `present` (then `found` is filled) or `damaged`.
+ */
+export function searchBlock(
+  bytes: Uint8Array,
+  at: number,
+  end: number,
+  key: Uint8Array,
+  keyAt: number,
+  keyLength: number,
+  hash: number,
+  sequence: number,
+  found: Found,
+): number {
+  const n = readU32(bytes, at);
+  const tag = hash >>> 24;
+  const tagsAt = at + bodyHeaderBytes;
+  const tagsEnd = tagsAt + n;
+  for (let t = tagsAt; t < tagsEnd; t++) {
+    if (bytes[t] !== tag) continue;
+    const where = entryAt(bytes, at, n, t - tagsAt);
+    if (where >= end) return damaged;
+    const flags = bytes[at + 6]!;
+    if (readEntry(bytes, where, flags, candidate) > end) return damaged;
+    const prefixLength = readU16(bytes, at + 4);
+    if (prefixLength + candidate.suffixLength !== keyLength) continue;
+    const suffixAt = candidate.suffixAt;
+    const restAt = keyAt + prefixLength;
+    if (!same(bytes, suffixAt, key, restAt, candidate.suffixLength)) continue;
+    const prefixAt = tagsEnd + ((flags & flagWide) === 0 ? 2 : 4) * n;
+    if (!same(bytes, prefixAt, key, keyAt, prefixLength)) return absent;
+    // Versions of a key follow each other, newest first, under the same tag: the scan goes on.
+    if (candidate.sequence > sequence) continue;
+    found.bytes = bytes;
+    found.at = candidate.valueAt;
+    found.length = candidate.valueLength;
+    found.kind = candidate.kind;
+    found.expiry = candidate.expiry;
+    found.sequence = candidate.sequence;
+    return present;
+  }
+  return absent;
+}
+
+/** 256 to the power of 0 to 6; computed each time, it took 1 % of a scan of one entry. */
+const scales = [1, 2 ** 8, 2 ** 16, 2 ** 24, 2 ** 32, 2 ** 40, 2 ** 48];
+
+/**
+ * headOf() of a key in two parts, behind its first `skip` bytes. `scale` and `base` come from
+ * the prefix, which all keys of a block share (see `prefixHead`).
+ */
+export function prefixHead(
+  bytes: Uint8Array,
+  prefixAt: number,
+  prefixLength: number,
+  skip: number,
+): { readonly base: number; readonly scale: number } {
+  const taken = Math.min(6, prefixLength - skip);
+  return { base: headOf(bytes, prefixAt + skip, taken), scale: scales[taken]! };
+}
+
+function same(a: Uint8Array, aAt: number, b: Uint8Array, bAt: number, length: number): boolean {
+  for (let i = 0; i < length; i++) if (a[aAt + i] !== b[bAt + i]) return false;
+  return true;
+}

@@ -1,0 +1,125 @@
+/**
+ * Extension fields. From protocol version 2, any message may end with fields of the form
+ * (varint tag, length-prefixed bytes), in ascending tag order. A receiver skips an unknown odd tag.
+ * An even tag changes the meaning of the message, so a receiver that does not know it must not
+ * act on the message.
+ */
+import { siblingSetMax } from "../base/limits.ts";
+import type { Command, ExpiringValue, Message } from "../messages.ts";
+import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
+import { type Reader, Unsupported } from "./reader.ts";
+import { Writer } from "./writer.ts";
+
+type PutCommand = Extract<Command, { readonly kind: "put" }>;
+
+const tags = { expiries: 1, clusterProtocol: 2, expiresAt: 4, olderSiblings: 6 } as const;
+
+/**
+ * The oldest protocol version that can carry the message without changing its meaning. Voters must
+ * see identical rings, but a client can route without knowing the cluster protocol.
+ */
+export function versionRequiredBy(message: Message): number {
+  const put = putIn(message);
+  if (put !== undefined) return versionRequiredByCommand(put);
+  const ring = message.kind === "ring-news" ? undefined : ringIn(message);
+  return ring === undefined ? 1 : clusterProtocolOf(ring);
+}
+
+export function versionRequiredByCommand(command: Command): number {
+  if (command.kind !== "put") return 1;
+  return command.expiresAt === undefined && command.olderSiblings === undefined ? 1 : 2;
+}
+
+export function writeExtensions(writer: Writer, message: Message): void {
+  if (message.kind === "result" && message.result.kind === "found") {
+    writeNumbers(writer, tags.expiries, message.result.expiries);
+    return;
+  }
+  const protocol = ringIn(message)?.protocol;
+  if (protocol !== undefined) writeNumbers(writer, tags.clusterProtocol, [protocol]);
+  const put = putIn(message);
+  if (put?.expiresAt !== undefined) writeNumbers(writer, tags.expiresAt, [put.expiresAt]);
+  if (put?.olderSiblings !== undefined) writeSiblings(writer, put.olderSiblings);
+}
+
+/** Reads the rest of a freshly decoded message and adds the known fields to it in place. */
+export function readExtensions(reader: Reader, message: Message): void {
+  for (let previous = 0; reader.at < reader.end; ) {
+    const tag = reader.varint();
+    if (tag <= previous) reader.fail(`extension field ${tag} is out of order`);
+    previous = tag;
+    const length = reader.length();
+    const end = reader.place + length;
+    if (!readField(reader, tag, message)) {
+      if (tag % 2 === 0) throw new Unsupported(reader.place, `unknown required field ${tag}`);
+      reader.at += length;
+    }
+    if (reader.place !== end) reader.fail(`extension field ${tag} has the wrong length`);
+  }
+}
+
+/** Returns false, having read nothing, if the tag is unknown for this kind of message. */
+function readField(reader: Reader, tag: number, message: Message): boolean {
+  const ring = ringIn(message);
+  const put = putIn(message);
+  if (tag === tags.expiries && message.kind === "result" && message.result.kind === "found") {
+    mutable(message.result).expiries = message.result.values.map(() => reader.varint());
+  } else if (tag === tags.clusterProtocol && ring !== undefined) {
+    mutable(ring).protocol = reader.varint();
+  } else if (tag === tags.expiresAt && put !== undefined) {
+    mutable(put).expiresAt = reader.varint();
+  } else if (tag === tags.olderSiblings && put !== undefined) {
+    mutable(put).olderSiblings = Array.from({ length: reader.count(2, siblingSetMax) }, () => ({
+      expiresAt: reader.varint(),
+      value: reader.block(),
+    }));
+  } else return false;
+  return true;
+}
+
+/** Reused by `writeNumbers`, which saves an allocation in every reply to a read. */
+const scratch = new Writer();
+
+function writeNumbers(writer: Writer, tag: number, numbers: readonly number[] | undefined): void {
+  if (numbers === undefined) return;
+  scratch.at = 0;
+  for (const number of numbers) scratch.varint(number);
+  writeField(writer, tag, scratch);
+}
+
+function writeSiblings(writer: Writer, siblings: readonly ExpiringValue[]): void {
+  const field = new Writer();
+  field.count(siblings.length);
+  for (const { expiresAt, value } of siblings) {
+    field.varint(expiresAt);
+    field.block(value);
+  }
+  writeField(writer, tags.olderSiblings, field);
+}
+
+function writeField(writer: Writer, tag: number, field: Writer): void {
+  writer.varint(tag);
+  writer.block(field.bytes.subarray(0, field.at));
+}
+
+function putIn(message: Message): PutCommand | undefined {
+  const hasCommand = message.kind === "request" || message.kind === "forward";
+  return hasCommand && message.command.kind === "put" ? message.command : undefined;
+}
+
+function ringIn(message: Message): RingState | undefined {
+  switch (message.kind) {
+    case "promise":
+      return message.accepted?.state;
+    case "accept":
+    case "ring":
+    case "ring-news":
+      return message.state;
+    default:
+      return undefined;
+  }
+}
+
+function mutable<T>(value: T): { -readonly [K in keyof T]: T[K] } {
+  return value;
+}

@@ -1,0 +1,249 @@
+/**
+ * The requests that this node coordinates: their table, its ceiling, and their time-outs. A client
+ * may ask any node. Reads are coordinated by whoever is asked; writes by an owner of the key, to
+ * which a node that owns no copy passes them on.
+ */
+import { failed } from "../base/failure.ts";
+import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import { NumberTable } from "../base/number-table.ts";
+import type { ReplicaMessage } from "../messages.ts";
+import { Forward } from "./forward.ts";
+import { Forwarded } from "./forwarded.ts";
+import { Get } from "./get.ts";
+import { Hedges } from "./hedge-budget.ts";
+import { Pace } from "./load-shedding.ts";
+import {
+  type Answer,
+  type CoordinatorParts,
+  type Flight,
+  type FlightParts,
+  quorumDefaults,
+} from "./pending-request.ts";
+import { Put, type PutCommand } from "./put.ts";
+import { Relay, type RelayedWrite } from "./relay.ts";
+import { Scan } from "./scan.ts";
+import { Wheel } from "./timer-wheel.ts";
+import { type DataCommand, refusalOf } from "./validate.ts";
+
+/** Starts of so many requests are remembered, to time answers that come after the end. */
+const startsKept = 4_096;
+/** How soon a client that was turned away may come back: from, and up to so much later. */
+const retryMsMin = 20;
+const retryMsSpread = 80;
+
+interface Reply {
+  readonly from: NodeId;
+  /** The replica's epoch when it sent the reply. */
+  readonly epoch: number;
+  readonly message: ReplicaMessage;
+}
+
+export class Coordinator {
+  readonly #parts: FlightParts;
+  readonly #flights = new NumberTable<Flight>();
+  /** All flights of some moment, the oldest first, and how many of them were looked at since. */
+  #line: readonly RequestId[] = [];
+  #looked = 0;
+  /** By number: what is over must not stay in memory until its slot comes. */
+  readonly #wheel = new Wheel<RequestId>();
+  readonly #starts = new Float64Array(startsKept);
+  readonly #forwarded: Forwarded;
+  readonly #pace = new Pace();
+  /** Replies to unanswered strict requests, waiting for this node to install their epoch. */
+  #deferred: Reply[] = [];
+  #unanswered = 0;
+  #lastId: RequestId;
+  #now: Millis = 0;
+  readonly #wake = (id: RequestId): void => this.#wakeOne(id);
+
+  constructor(parts: CoordinatorParts) {
+    const tuning = parts.tuning ?? quorumDefaults;
+    // Not from 0: an acknowledgement to an earlier process of this node must find no request.
+    this.#lastId = parts.random.below(2 ** 30);
+    this.#parts = {
+      hedges: new Hedges(tuning.hedgeOneIn),
+      ...parts,
+      ring: () => parts.ring(),
+      startedOf: (node) => parts.startedOf(node),
+      tuning,
+      table: {
+        answered: () => this.#answered(),
+        over: (id) => void this.#flights.take(id),
+        coordinate: (now, command, answer) => this.#launch(now, this.#own(command, answer)),
+      },
+    };
+    this.#forwarded = new Forwarded(this.#parts, (now, command, answer) => {
+      this.#begin(now, command, answer, false);
+    });
+  }
+
+  /** `answer` is called once, perhaps before this returns. */
+  request(now: Millis, command: DataCommand, answer: Answer): void {
+    this.#begin(now, command, answer, true);
+  }
+
+  receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
+    this.#advance(now);
+    if (message.kind === "forward") {
+      this.#forwarded.receive(now, from, message);
+      return;
+    }
+    if (message.kind === "write") {
+      if (message.deadlineMs > 0) this.#pass(now, from, message);
+      return;
+    }
+    const flight = this.#flights.get(message.request);
+    if (flight !== undefined) flight.receive(now, from, message);
+    else if (message.kind === "read-reply") this.#timeLate(now, from, message.request);
+  }
+
+  /**
+   * Holds back a reply to a strict request if the replica is in a newer epoch, and returns true if
+   * it did. The partition may have moved in that epoch, and a quorum of its former owners need not
+   * intersect a quorum of its current owners. The coordinator makes this check because replica
+   * requests carry no strict flag, and non-strict requests must succeed with an outdated ring.
+   */
+  defer(reply: Reply): boolean {
+    if (reply.epoch <= this.#parts.ring().state.epoch) return false;
+    const flight = this.#flights.get(reply.message.request);
+    if (flight?.isStrict !== true || flight.isAnswered) return false;
+    this.#deferred.push(reply);
+    return true;
+  }
+
+  /** Delivers the deferred replies whose epoch is installed or whose request has been answered. */
+  deliverDeferred(now: Millis): void {
+    if (this.#deferred.length === 0) return;
+    const replies = this.#deferred;
+    this.#deferred = [];
+    for (const reply of replies) {
+      if (!this.defer(reply)) this.receive(now, reply.from, reply.message);
+    }
+  }
+
+  tick(now: Millis): void {
+    this.deliverDeferred(now);
+    this.#pace.tick(now);
+    this.#advance(now);
+  }
+
+  /** Requests of clients that have no answer yet. */
+  get unanswered(): number {
+    return this.#unanswered;
+  }
+
+  /** Those, and requests that still wait for replicas after their answer. */
+  get inFlight(): number {
+    return this.#flights.size;
+  }
+
+  #begin(now: Millis, command: DataCommand, answer: Answer, mayForward: boolean): void {
+    this.#advance(now);
+    const { state, partitions } = this.#parts.ring();
+    const refusal = refusalOf(command, { n: state.n, partitions });
+    if (refusal !== undefined) answer(refusal);
+    else if (this.#isFull(now, command.deadlineMs)) answer(this.#overloaded());
+    else if (command.kind === "put" && mayForward && !this.#mayCoordinate(command)) {
+      this.#launch(now, new Forward(this.#parts, this.#nextId(), command, answer));
+    } else this.#launch(now, this.#own(command, answer));
+  }
+
+  #own(command: DataCommand, answer: Answer): Flight {
+    const id = this.#nextId();
+    switch (command.kind) {
+      case "get":
+        return new Get(this.#parts, id, command, answer);
+      case "put":
+        return new Put(this.#parts, id, command, answer);
+      default:
+        return new Scan(this.#parts, id, command, answer);
+    }
+  }
+
+  #launch(now: Millis, flight: Flight): void {
+    if (!flight.isAnswered) this.#unanswered += 1;
+    this.#flights.add(flight.id, flight);
+    this.#starts[flight.id % startsKept] = now;
+    const wakeAt = flight.start(now);
+    if (!flight.isOver) this.#wheel.add(flight.id, wakeAt);
+  }
+
+  /** A write from another data centre, to be passed on in this one. */
+  #pass(now: Millis, from: NodeId, message: RelayedWrite): void {
+    this.#launch(now, new Relay(this.#parts, this.#nextId(), from, message));
+    this.#hurry();
+  }
+
+  /**
+   * A present owner that holds what it should. One that is rebuilding could write too, but would
+   * not see siblings, nor that an operation was done before.
+   */
+  #mayCoordinate({ key }: PutCommand): boolean {
+    const ring = this.#parts.ring();
+    const partition = ring.partitionOf(key);
+    const isOwner = ring.owners(partition).includes(ring.self);
+    return isOwner && this.#parts.standing.of(partition) !== "rebuilding";
+  }
+
+  #isFull(now: Millis, deadlineMs: Millis): boolean {
+    if (this.#unanswered >= this.#parts.tuning.requestsMax) return true;
+    return this.#pace.isTooSlow(now, this.#unanswered, deadlineMs);
+  }
+
+  #overloaded() {
+    const { random } = this.#parts;
+    const why = `${this.#unanswered} requests wait here already; one more would wait too long`;
+    return failed("OVERLOADED", why, { retryAfterMs: retryMsMin + random.below(retryMsSpread) });
+  }
+
+  /** What is answered but still at work for replicas has a ceiling too: the oldest must hurry. */
+  #answered(): void {
+    this.#unanswered -= 1;
+    if (this.#unanswered > 0) this.#pace.answered(this.#now);
+    else this.#pace.idle();
+    this.#hurry();
+  }
+
+  #hurry(): void {
+    if (this.#flights.size - this.#unanswered <= this.#parts.tuning.tailsMax) return;
+    this.#oldestAnswered()?.hurry(this.#now);
+  }
+
+  /** Looks at what is under way alone: from its number on, millions since may be over. */
+  #oldestAnswered(): Flight | undefined {
+    for (let isNew = false; ; isNew = true) {
+      while (this.#looked < this.#line.length) {
+        const flight = this.#flights.get(this.#line[this.#looked++] ?? 0);
+        if (flight?.isAnswered) return flight;
+      }
+      if (isNew) return undefined;
+      this.#line = this.#flights.numbers();
+      this.#looked = 0;
+    }
+  }
+
+  #advance(now: Millis): void {
+    this.#now = now;
+    this.#wheel.advance(now, this.#wake);
+  }
+
+  #wakeOne(id: RequestId): void {
+    const flight = this.#flights.get(id);
+    if (flight === undefined) return;
+    const wakeAt = flight.wake(this.#now);
+    if (!flight.isOver) this.#wheel.add(flight.id, wakeAt);
+  }
+
+  /** The request is over, but the peer lives, and took so long. */
+  #timeLate(now: Millis, from: NodeId, request: RequestId): void {
+    const isRemembered = request > this.#lastId - startsKept && request <= this.#lastId;
+    const startedAt = this.#starts[request % startsKept];
+    if (!isRemembered || startedAt === undefined || from === this.#parts.self) return;
+    this.#parts.liveness.answered(from, now, now - startedAt);
+  }
+
+  #nextId(): RequestId {
+    this.#lastId += 1;
+    return this.#lastId;
+  }
+}

@@ -1,0 +1,145 @@
+/**
+ * Copies of keys in the engine: read and decoded, encoded and written. Whatever is written changes
+ * the partition's tree, or the counts of hints, in the same step.
+ */
+import { type Engine, valueBytesMax, type WriteOptions } from "../../native-free-engine/index.ts";
+import type { NodeId } from "../core/base/ids.ts";
+import type { Key } from "../core/base/key.ts";
+import { digestOf } from "../core/versions/digest.ts";
+import { isEmpty, isTombstone, noVersions, type Versions } from "../core/versions/versions.ts";
+import type { ActorTable } from "./actor-table.ts";
+import type { Census } from "./gc-statistics.ts";
+import type { HintCounts } from "./hint-counts.ts";
+import { type Cell, KeyQueue, type Line, type Loaded, type Task } from "./key-queue.ts";
+import { copyKey, own } from "./keyspace.ts";
+import type { Trees } from "./merkle-trees.ts";
+import { StoreError } from "./outcomes.ts";
+import type { Flight, Flights } from "./pending-writes.ts";
+import { decodeRecord, encodeRecord } from "./record.ts";
+
+export interface CopiesParts {
+  readonly engine: Engine;
+  readonly actors: ActorTable;
+  readonly trees: Trees;
+  readonly census: Census;
+  readonly hints: HintCounts;
+  readonly flights: Flights;
+  /** Vectors are truncated by age, so the times of their entries are stored. */
+  readonly keepTimes: boolean;
+}
+
+/** What deletes, or takes less than before, is taken on a full disk, too: it makes room. */
+const freeing: WriteOptions = { frees: true };
+const absent: Loaded = { versions: noVersions, digest: undefined, bytes: 0 };
+
+export class Copies {
+  readonly #parts: CopiesParts;
+  readonly #queue: KeyQueue;
+
+  constructor(parts: CopiesParts) {
+    this.#parts = parts;
+    this.#queue = new KeyQueue({
+      fetch: (key, target) => parts.engine.get(copyKey(key, target)),
+      loaded: (record) => this.#loaded(record),
+      correct: (key, cell, actual) => this.#account(key, cell, actual),
+    });
+  }
+
+  /**
+   * What the engine has, which all that was acknowledged is part of. An engine answers at once
+   * when the value is in memory, by a promise that lets the loop go round now and then, and waits
+   * for a slow disk without holding anybody up; a read that blocks would save 0.2 µs.
+   */
+  read(key: Key, target: NodeId): Promise<Versions> {
+    return this.#parts.engine
+      .get(copyKey(key, target))
+      .then((bytes) => (bytes === undefined ? noVersions : this.decode(bytes)));
+  }
+
+  /** Throws CORRUPTION, saying what cannot be. */
+  decode(bytes: Uint8Array): Versions {
+    const decoded = decodeRecord(bytes, this.#parts.actors);
+    if (decoded.kind === "versions") return decoded.versions;
+    throw new StoreError("CORRUPTION", `the engine holds ${decoded.why}`);
+  }
+
+  /** Lets a task read and write copies of its key when its turn comes. */
+  add(task: Task): void {
+    this.#queue.add(task);
+  }
+
+  /** Only within a task. Versions that are empty remove the copy. */
+  write(line: Line, cell: Cell, versions: Versions): void {
+    const { key } = line;
+    const isRemoval = isEmpty(versions);
+    const record = isRemoval ? nothing : this.#encode(versions);
+    const frees = isTombstone(versions) || record.length < cell.bytes;
+    const flight = isRemoval
+      ? this.#remove(key, cell.target)
+      : this.#put(copyKey(key, cell.target), record, frees ? freeing : undefined);
+    const digest = isRemoval ? undefined : digestOf(versions);
+    this.#account(key, cell, { versions, digest, bytes: record.length });
+    this.#queue.depart(line, cell, flight);
+    if (cell.target === own) return;
+    const { hints } = this.#parts;
+    hints.writing(cell.target, 1);
+    flight.onLanding(() => hints.writing(cell.target, -1));
+  }
+
+  idle(): Promise<void> {
+    return this.#queue.idle();
+  }
+
+  #loaded(record: Uint8Array | undefined): Loaded {
+    if (record === undefined) return absent;
+    const versions = this.decode(record);
+    return { versions, digest: digestOf(versions), bytes: record.length };
+  }
+
+  #encode(versions: Versions): Uint8Array {
+    const { actors, keepTimes } = this.#parts;
+    const record = encodeRecord(versions, actors, { keepTimes });
+    if (record.length <= valueBytesMax) return record;
+    throw new StoreError(
+      "VALUE_TOO_LARGE",
+      `the siblings of a key take ${record.length} bytes, the limit is ${valueBytesMax}`,
+    );
+  }
+
+  #put(key: Uint8Array, value: Uint8Array, options: WriteOptions | undefined): Flight {
+    const { engine, actors, flights } = this.#parts;
+    const named = actors.takeNamed();
+    if (named.length === 0) return flights.of(engine.put(key, value, options));
+    const lines = named.map((index) => actors.lineOf(index));
+    const flight = flights.of(engine.batch([...lines, { type: "put", key, value }], options));
+    flight.onLanding((failure) => {
+      if (failure === undefined) actors.saved(named);
+    });
+    return flight;
+  }
+
+  #remove(key: Key, target: NodeId): Flight {
+    const { engine, flights } = this.#parts;
+    return flights.of(engine.delete(copyKey(key, target)));
+  }
+
+  /** What the copy was goes out of the sums, and what it is comes in. */
+  #account(key: Key, cell: Cell, now: Loaded): void {
+    if (cell.target === own) {
+      this.#parts.trees.replace(key, cell.digest, now.digest);
+      this.#parts.census.changed(
+        key,
+        cell.digest === undefined ? undefined : cell.versions,
+        now.digest === undefined ? undefined : now.versions,
+      );
+    } else {
+      const engineKey = copyKey(key, cell.target);
+      this.#parts.hints.changed(cell.target, { engineKey, before: cell.bytes, after: now.bytes });
+    }
+    cell.versions = now.versions;
+    cell.digest = now.digest;
+    cell.bytes = now.bytes;
+  }
+}
+
+const nothing = new Uint8Array(0);

@@ -1,0 +1,63 @@
+/** Giving away what a node holds no longer: how often it looks, and what it does not repeat. */
+import { expect, test } from "vitest";
+import type { StoreOutcome } from "../../../src/core/events.ts";
+import {
+  Departed,
+  type DepartedParts,
+  departedDefaults,
+} from "../../../src/core/rebalance/former-owner-cleanup.ts";
+import type { RingView } from "../../../src/core/views.ts";
+
+const partitions = 1024;
+const seconds = 20;
+
+/** A node that holds nothing any more, and what its store and the owners say. */
+function run(outcome: StoreOutcome, isTaken: boolean) {
+  const counts = { looks: 0, gives: 0, given: 0 };
+  const due: (() => void)[] = [];
+  let now = 0;
+  const ring = {
+    ...{ self: 1, partitions, held: () => [], owners: () => [2], holders: () => [2] },
+    ...{ dcOf: () => "dc1", future: () => undefined },
+  } as unknown as RingView;
+  const parts = {
+    self: 1,
+    tuning: departedDefaults,
+    ring: () => ring,
+    liveness: { isLive: () => true },
+    out: {
+      store: (_: unknown, then: (outcome: StoreOutcome, now: number) => void) => {
+        counts.looks += 1;
+        due.push(() => then(outcome, now));
+      },
+    },
+    isFilled: () => false,
+    askFilled: () => undefined,
+    give: (_: number, __: unknown, done: (now: number, isGiven: boolean) => void) => {
+      counts.gives += 1;
+      due.push(() => done(now, isTaken));
+    },
+  } as unknown as DepartedParts;
+  const departed = new Departed(parts);
+  for (; now < seconds * 1000; now += 10) {
+    departed.tick(now);
+    for (let next = due.shift(); next !== undefined; next = due.shift()) next();
+  }
+  for (let each = 0; each < partitions; each++) counts.given += Number(departed.isGiven(each));
+  return counts;
+}
+
+const full: StoreOutcome = { kind: "tree", ready: true, round: 0, hashes: [{ high: 1, low: 1 }] };
+
+test("every partition is given once", () => {
+  expect(run(full, true)).toEqual({ looks: partitions, gives: partitions, given: partitions });
+});
+
+test("what nobody takes is offered a few at a time, and all of it in turn", () => {
+  const { looks, gives, given } = run(full, false);
+  expect(given).toBe(0);
+  expect(looks).toBe(gives);
+  // Sixteen at each look, two looks a second, once the ring has settled.
+  expect(gives).toBeLessThanOrEqual(16 * 2 * seconds);
+  expect(gives).toBeGreaterThan(16 * seconds);
+});

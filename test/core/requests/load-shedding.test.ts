@@ -1,0 +1,90 @@
+/** When a node turns requests away because it could not answer them in time. */
+import { describe, expect, test } from "vitest";
+import { Pace } from "../../../src/core/requests/load-shedding.ts";
+import { keyNamed, QuorumWorld } from "../../support/quorum-world.ts";
+
+const deadlineMs = 2_000;
+const cart = keyNamed("cart");
+
+/** One answer each `eachMs`, to whoever waits longest; requests come in each millisecond. */
+function serve(
+  pace: Pace,
+  load: {
+    readonly arriving: number;
+    readonly eachMs: number;
+    readonly forMs: number;
+    readonly tickMs: number;
+  },
+) {
+  const waiting: number[] = [];
+  const waits: number[] = [];
+  let refused = 0;
+  for (let now = 1; now <= load.forMs; now++) {
+    if (now % load.tickMs === 0) pace.tick(now);
+    for (let i = 0; i < load.arriving; i++) {
+      if (pace.isTooSlow(now, waiting.length, deadlineMs)) refused += 1;
+      else waiting.push(now);
+    }
+    const since = now % load.eachMs === 0 ? waiting.shift() : undefined;
+    if (since === undefined) continue;
+    waits.push(now - since);
+    if (waiting.length > 0) pace.answered(now);
+    else pace.idle();
+  }
+  return { waits, refused };
+}
+
+describe("the pace of a node", () => {
+  test("keeps the wait within half of what a request has, and the node busy", () => {
+    const { waits, refused } = serve(new Pace(), {
+      arriving: 2,
+      eachMs: 3,
+      forMs: 12_000,
+      tickMs: 200,
+    });
+    expect(waits).toHaveLength(4_000);
+    expect(Math.max(...waits.slice(1_000))).toBeLessThan(1_100);
+    expect(refused).toBeGreaterThan(15_000);
+  });
+
+  test("refuses nobody while it keeps up, or has time and waits for others", () => {
+    const busy = { arriving: 1, eachMs: 1, forMs: 5_000, tickMs: 200 };
+    expect(serve(new Pace(), busy).refused).toBe(0);
+    const idle = { arriving: 2, eachMs: 3, forMs: 5_000, tickMs: 10 };
+    expect(serve(new Pace(), idle).refused).toBe(0);
+  });
+
+  test("always takes a few, and says nothing of a time in which nothing waited", () => {
+    const pace = new Pace();
+    serve(pace, { arriving: 2, eachMs: 4, forMs: 2_000, tickMs: 200 });
+    expect(pace.isTooSlow(2_000, 63, 10)).toBe(false);
+    expect(pace.isTooSlow(2_000, 300, deadlineMs)).toBe(true);
+    pace.idle();
+    for (let now = 60_000; now < 61_000; now += 2) pace.answered(now);
+    pace.tick(61_000);
+    expect(pace.isTooSlow(61_000, 300, deadlineMs)).toBe(false);
+  });
+});
+
+test("a node that is late itself, and answers slowly, takes no more than it can answer", () => {
+  for (const isLate of [true, false]) {
+    const world = new QuorumWorld({ nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
+    world.link(1, 2, "lost");
+    world.link(1, 3, "lost");
+    for (let i = 0; i < 80; i++) world.request(1, world.get(cart));
+    for (let i = 1; i <= 4; i++) {
+      world.request(1, world.get(cart, { deadlineMs: 200 * i }));
+    }
+    for (let i = 1; i <= 4; i++) {
+      if (isLate) {
+        world.now += 200;
+        world.node(1).coordinator.tick(world.now);
+      } else world.wait(200);
+    }
+    const before = world.results.length;
+    expect(before).toBe(4);
+    world.request(1, world.get(cart));
+    const told = world.results.slice(before);
+    expect(told).toMatchObject(isLate ? [{ code: "OVERLOADED", applied: "no" }] : []);
+  }
+});

@@ -1,0 +1,65 @@
+/** Which of the planned moves happen at once. */
+import { describe, expect, test } from "vitest";
+import type { Failed } from "../../../src/core/messages.ts";
+import { movesUnderWay } from "../../../src/core/ring/active-moves.ts";
+import { admit, finishMoves, leave } from "../../../src/core/ring/membership-changes.ts";
+import { Ring } from "../../../src/core/ring/ring.ts";
+import type { Move, RingState } from "../../../src/core/ring/ring-state.ts";
+import { memberOf, ringOf } from "../../support/council.ts";
+
+const four = ringOf(
+  [1, 2, 3, 4].map((id) => memberOf(id)),
+  256,
+);
+
+function sound(state: RingState | Failed): RingState {
+  if ("kind" in state) throw new Error(state.message);
+  return state;
+}
+
+describe("of moves that can wait", () => {
+  test("eight happen for each member, the first ones, and then the next", () => {
+    const joining = sound(admit(four, { address: "n5:7400", dc: "dc1", rack: "r1", weight: 1 }));
+    expect(joining.moves.length).toBeGreaterThan(100);
+    const first = movesUnderWay(joining);
+    expect(first).toEqual(joining.moves.slice(0, 40));
+    const next = finishMoves(joining, first.slice(0, 10));
+    expect(movesUnderWay(next)).toEqual(joining.moves.slice(10, 50));
+  });
+
+  test("those that wait change nothing yet: nobody new holds the partition", () => {
+    const leaving = sound(leave(four, 2));
+    const ring = new Ring(leaving, 1);
+    const waiting = leaving.moves.slice(ring.underWay.length);
+    expect(waiting.length).toBeGreaterThan(0);
+    for (const { partition } of waiting) {
+      expect(ring.future(partition)).toBeUndefined();
+      expect(ring.holders(partition)).toEqual(leaving.owners[partition]);
+    }
+  });
+});
+
+test("a newcomer that is down takes no place of another one's", () => {
+  const newcomer = (id: number) => ({ ...memberOf(id), address: `n${id}:7400` });
+  const five = ringOf(
+    [1, 2, 3, 4, 5].map((id) => memberOf(id)),
+    256,
+  );
+  let state = sound(admit(sound(admit(five, newcomer(6))), newcomer(7)));
+  const needsDead = ({ partition, to }: Move): boolean =>
+    to.includes(6) && !state.owners[partition]?.includes(6);
+  for (;;) {
+    const ended = movesUnderWay(state).filter((move) => !needsDead(move));
+    if (ended.length === 0) break;
+    state = finishMoves(state, ended);
+  }
+  expect(state.moves.length).toBeGreaterThan(0);
+  expect(state.moves.filter((move) => !needsDead(move))).toEqual([]);
+});
+
+test("copies that are missing are made at once", () => {
+  const one = ringOf([memberOf(1)], 256);
+  const two = sound(admit(one, { address: "n2:7400", dc: "dc1", rack: "r1", weight: 1 }));
+  expect(two.moves).toHaveLength(256);
+  expect(movesUnderWay(two)).toEqual(two.moves);
+});

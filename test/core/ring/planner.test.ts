@@ -1,0 +1,287 @@
+/**
+ * The planner over random histories of a cluster: balance, distinctness, racks, and no more moves
+ * than a bound that is worked out here without it.
+ */
+import { describe, expect, test } from "vitest";
+import { crowdedPartitions, type Owners, plan } from "../../../src/core/ring/planner.ts";
+import type { Member } from "../../../src/core/ring/ring-state.ts";
+import { pick, randomFrom, seed } from "../../support/random.ts";
+
+const fresh = (partitions: number): Owners => Array.from({ length: partitions }, () => []);
+
+function memberOf(id: number, more: Partial<Member> = {}): Member {
+  const address = `n${id}:7400`;
+  return { id, address, dc: "dc1", rack: "r1", weight: 1, state: "member", ...more };
+}
+
+function membersOf(count: number, racks = 1): Member[] {
+  return Array.from({ length: count }, (_, i) => memberOf(i + 1, { rack: `r${i % racks}` }));
+}
+
+function countOf(owners: Owners): Map<number, number> {
+  const counts = new Map<number, number>();
+  for (const row of owners) for (const node of row) counts.set(node, (counts.get(node) ?? 0) + 1);
+  return counts;
+}
+
+/** Copies that a node must receive which it did not hold. */
+function movedBetween(before: Owners, after: Owners): number {
+  return after.reduce((sum, row, p) => sum + row.filter((v) => !before[p]?.includes(v)).length, 0);
+}
+
+/** What no plan with these counts can undercut: each node must receive what it lacks. */
+function leastMoves(before: Owners, after: Owners): number {
+  const held = countOf(before);
+  let moves = 0;
+  for (const [node, count] of countOf(after)) moves += Math.max(0, count - (held.get(node) ?? 0));
+  return moves;
+}
+
+/**
+ * Whether some exchange of copies between nodes, which leaves all counts as they are, would move
+ * less. Any better plan differs from this one by such cycles, so without one there is none.
+ */
+function canImprove(before: Owners, after: Owners, members: readonly Member[]): boolean {
+  const size = members.length;
+  const index = new Map(members.map(({ id }, i) => [id, i]));
+  const gain = Array.from({ length: size }, () => new Array<number>(size).fill(Infinity));
+  for (const [p, row] of after.entries()) {
+    const had = members.map(({ id }) => (before[p]?.includes(id) ? 0 : 1));
+    const has = members.map(({ id }) => row.includes(id));
+    for (const node of row) {
+      const u = index.get(node)!;
+      for (let v = 0; v < size; v++) {
+        if (!has[v]) gain[u]![v] = Math.min(gain[u]![v]!, had[v]! - had[u]!);
+      }
+    }
+  }
+  const distance = new Array<number>(size).fill(0);
+  for (let round = 0; round <= size; round++) {
+    let changed = false;
+    for (let u = 0; u < size; u++) {
+      for (let v = 0; v < size; v++) {
+        if (distance[u]! + gain[u]![v]! >= distance[v]!) continue;
+        distance[v] = distance[u]! + gain[u]![v]!;
+        changed = true;
+      }
+    }
+    if (!changed) return false;
+  }
+  return true;
+}
+
+/** The fair share of each, capped at one copy of each partition: shares are poured until full. */
+function fairShares(members: readonly Member[], partitions: number, n: number) {
+  const fair = new Map<number, number>();
+  let rest = partitions * Math.min(n, members.length);
+  let open = [...members];
+  while (open.length > 0) {
+    const weight = open.reduce((sum, member) => sum + member.weight, 0);
+    const full = open.filter((member) => (rest * member.weight) / weight >= partitions - 1e-9);
+    const settled = full.length > 0 ? full : open;
+    for (const { id, weight: own } of settled) {
+      fair.set(id, full.length > 0 ? partitions : (rest * own) / weight);
+    }
+    if (full.length === 0) break;
+    rest -= full.length * partitions;
+    open = open.filter((member) => !full.includes(member));
+  }
+  return fair;
+}
+
+function expectSound(members: readonly Member[], n: number, owners: Owners): void {
+  const copies = Math.min(n, members.length);
+  const known = new Set(members.map(({ id }) => id));
+  for (const row of owners) {
+    if (new Set(row).size !== copies || row.length !== copies) throw new Error(`row ${row}`);
+    if (!row.every((node) => known.has(node))) throw new Error(`strangers in ${row}`);
+  }
+  const counts = countOf(owners);
+  const first = countOf(owners.map((row) => row.slice(0, 1)));
+  for (const [id, fair] of fairShares(members, owners.length, n)) {
+    const count = counts.get(id) ?? 0;
+    expect(Math.abs(count - fair), `copies of ${id}: ${count}, fair ${fair}`).toBeLessThan(1);
+    expect(Math.abs((first.get(id) ?? 0) - count / copies), `leads of ${id}`).toBeLessThan(1);
+  }
+}
+
+describe("a random history of joins, leaves and weight changes", () => {
+  for (const partitions of [8, 64, 256]) {
+    for (const n of [1, 2, 3, 5]) {
+      test(`of ${partitions} partitions with n = ${n} stays balanced and moves the least`, () => {
+        const random = randomFrom(seed + partitions * 10 + n);
+        const weights = [1, 1, 1, 1, 2, 0.5, 3];
+        let members = [memberOf(1)];
+        let owners = plan(members, n, fresh(partitions));
+        let beyond = 0;
+        let moved = 0;
+        for (let step = 0, last = 1; step < 200; step++) {
+          const die = pick(random, 10);
+          const one = members[pick(random, members.length)]!;
+          if (members.length < 2 || (die < 5 && members.length < 24)) {
+            last += 1;
+            members = [...members, memberOf(last, { weight: weights[pick(random, 7)]! })];
+          } else if (die < 8) members = members.filter((member) => member !== one);
+          else {
+            const changed = { ...one, weight: weights[pick(random, 7)]! };
+            members = members.map((member) => (member === one ? changed : member));
+          }
+          const next = plan(members, n, owners);
+          const message = `seed ${seed}, step ${step}`;
+          expectSound(members, n, next);
+          expect(plan([...members].reverse(), n, owners), message).toEqual(next);
+          // The simple bound is nearly always reached; where not, no plan could do better.
+          const more = movedBetween(owners, next) - leastMoves(owners, next);
+          if (more > 0) expect(canImprove(owners, next, members), message).toBe(false);
+          beyond += more;
+          moved += leastMoves(owners, next);
+          owners = next;
+        }
+        expect(beyond, `of ${moved} moves, seed ${seed}`).toBeLessThanOrEqual(2 + moved / 20);
+      });
+    }
+  }
+});
+
+test("the proof that a plan moves the least finds one that does not", () => {
+  const members = membersOf(4);
+  const before = plan(members, 2, fresh(16));
+  const [a, b] = [before[0]!, before.find((row) => row.some((v) => !before[0]!.includes(v)))!];
+  const given = b.find((node) => !a.includes(node))!;
+  const taken = a.find((node) => !b.includes(node))!;
+  const worse = before.map((row) => {
+    if (row === a) return row.map((node) => (node === taken ? given : node));
+    return row === b ? row.map((node) => (node === given ? taken : node)) : row;
+  });
+  expect(canImprove(before, before, members)).toBe(false);
+  expect(canImprove(before, worse, members)).toBe(true);
+});
+
+describe("racks", () => {
+  test("of fair size never hold two copies of a partition", () => {
+    for (const count of [3, 6, 9, 12]) {
+      const members = membersOf(count, 3);
+      const owners = plan(members, 3, fresh(64));
+      expectSound(members, 3, owners);
+      expect(crowdedPartitions(members, owners)).toEqual([]);
+    }
+  });
+
+  test("fewer than n share the copies evenly", () => {
+    const members = membersOf(4, 2);
+    const owners = plan(members, 3, fresh(64));
+    expectSound(members, 3, owners);
+    expect(crowdedPartitions(members, owners)).toEqual([]);
+  });
+
+  test("too large to spread are reported, and nothing else suffers", () => {
+    const members = [1, 2, 3, 4, 5, 6].map((id) => memberOf(id, { rack: id < 5 ? "a" : `${id}` }));
+    const owners = plan(members, 3, fresh(64));
+    expectSound(members, 3, owners);
+    // Four of six nodes hold 128 of 192 copies, so 64 must be second ones in that rack.
+    expect(crowdedPartitions(members, owners).length).toBeGreaterThanOrEqual(64);
+    expect(owners.every((row) => row.filter((node) => node < 5).length <= 2)).toBe(true);
+  });
+
+  test("that appear later are used, at the price of moves", () => {
+    const before = plan(membersOf(6), 3, fresh(64));
+    const members = membersOf(6, 3);
+    const after = plan(members, 3, before);
+    expectSound(members, 3, after);
+    expect(crowdedPartitions(members, after)).toEqual([]);
+  });
+
+  test("of a small cluster are spread with as few moves as any table that spreads them", () => {
+    const random = randomFrom(seed);
+    for (let round = 0; round < 40; round++) {
+      const count = 3 + pick(random, 3);
+      const members = membersOf(count).map((member) => ({
+        ...member,
+        rack: `r${pick(random, 3)}`,
+      }));
+      const n = 2 + pick(random, 2);
+      const all = choices(
+        members.map(({ id }) => id),
+        n,
+      );
+      const before = Array.from({ length: 4 }, () => all[pick(random, all.length)]!);
+      const after = plan(members, n, before);
+      const cheapest = cheapestTable(before, after, all, members);
+      const message = `seed ${seed}, round ${round}`;
+      expect(movedBetween(before, after), message).toBe(cheapest);
+    }
+  });
+});
+
+/** By trying every table with the same counts that crowds no rack more than its share. */
+function cheapestTable(
+  before: Owners,
+  after: Owners,
+  all: readonly number[][],
+  members: readonly Member[],
+): number {
+  const counts = countOf(after);
+  const rackOf = new Map(members.map(({ id, rack }) => [id, rack]));
+  const totals = new Map<string, number>();
+  for (const [id, count] of counts) {
+    totals.set(rackOf.get(id)!, (totals.get(rackOf.get(id)!) ?? 0) + count);
+  }
+  const fits = (row: readonly number[]): boolean =>
+    [...totals].every(
+      ([rack, total]) =>
+        row.filter((id) => rackOf.get(id) === rack).length <= Math.ceil(total / before.length),
+    );
+  const rows = all.filter(fits);
+  let cheapest = Infinity;
+  const choose = (p: number, moves: number): void => {
+    if (moves >= cheapest) return;
+    if (p === before.length) cheapest = moves;
+    else {
+      for (const row of rows) {
+        if (row.some((id) => counts.get(id)! === 0)) continue;
+        for (const id of row) counts.set(id, counts.get(id)! - 1);
+        choose(p + 1, moves + row.filter((id) => !before[p]!.includes(id)).length);
+        for (const id of row) counts.set(id, counts.get(id)! + 1);
+      }
+    }
+  };
+  for (const { id } of members) if (!counts.has(id)) counts.set(id, 0);
+  choose(0, 0);
+  return cheapest;
+}
+
+function choices(from: readonly number[], size: number): number[][] {
+  if (size === 0) return [[]];
+  return from.flatMap((first, i) =>
+    choices(from.slice(i + 1), size - 1).map((rest) => [first, ...rest]),
+  );
+}
+
+describe("moves that run already", () => {
+  test("keep their targets when another node joins meanwhile, and nothing moves in vain", () => {
+    const three = membersOf(3);
+    const present = plan(three, 3, fresh(64));
+    const towards = plan(membersOf(4), 3, present);
+    const moves = towards.map((to, partition) => ({ partition, to }));
+    const next = plan(membersOf(5), 3, present, moves);
+    expectSound(membersOf(5), 3, next);
+    expect(movedBetween(present, next)).toBe(leastMoves(present, next));
+    const filling = countOf(towards).get(4)!;
+    const kept = next.filter((row, p) => row.includes(4) && towards[p]!.includes(4)).length;
+    expect(kept).toBe(Math.min(filling, countOf(next).get(4)!));
+  });
+});
+
+test("a plan for 100 nodes and 256 partitions takes well under 100 ms", () => {
+  const members = membersOf(100, 5);
+  const present = plan(members.slice(0, 99), 3, fresh(256));
+  plan(members, 3, present);
+  // The best of a few: other processes share the machine.
+  let best = Infinity;
+  for (let i = 0; i < 5; i++) {
+    const before = performance.now();
+    plan(members, 3, present);
+    best = Math.min(best, performance.now() - before);
+  }
+  expect(best).toBeLessThan(50);
+});

@@ -1,0 +1,138 @@
+/** One compaction as several jobs: how many run at a time, and that it is all of them or none. */
+import { expect, test } from "vitest";
+import type { CompactionJob, JobResult } from "../../../native-free-engine/compaction/job.ts";
+import { partsOf, runParts } from "../../../native-free-engine/compaction/subcompactions.ts";
+import { isEngineError } from "../../../native-free-engine/errors.ts";
+import type { TableMeta } from "../../../native-free-engine/sstable/table-info.ts";
+import { shape } from "../table-fixture.ts";
+
+const tableBytes = 1000;
+
+function metaOf(number: number, bytes: number): TableMeta {
+  const [smallest, largest] = [Uint8Array.of(1), Uint8Array.of(2)];
+  const counts = { entries: bytes, tombstones: 0, firstExpiry: 0 };
+  return { number, bytes, ...counts, smallest, largest, minSequence: 0, maxSequence: 1 };
+}
+
+/** The parts of a compaction of so many bytes, of which each is an entry. */
+function parts(bytes: number, partBytesMax?: number): readonly CompactionJob[] {
+  const frame = { kind: "compaction", directory: "/db", shape, snapshots: [], now: 0 } as const;
+  let number = 10;
+  const job = { ...frame, runs: [[metaOf(1, bytes)]], tableBytes, deeper: [] };
+  return partsOf(job, () => number++, partBytesMax);
+}
+
+function resultOf(part: CompactionJob, entriesIn = tableBytes): JobResult {
+  const tables = [metaOf(part.numbers[0]!, entriesIn)];
+  return { tables, tails: new Map(), entriesIn, entriesOut: 1, bytesRead: 10, bytesWritten: 20 };
+}
+
+test("a compaction has as many parts as it makes tables, up to eight", () => {
+  expect([1, 999, 1999, 2000, 5500, 90_000].map((bytes) => parts(bytes).length)).toEqual([
+    1, 1, 1, 2, 5, 8,
+  ]);
+  expect(parts(5500, 5500 / 2)).toHaveLength(5);
+  expect(parts(5500, 100), "where no more than that may be read at once").toHaveLength(55);
+  const numbers = parts(5500).flatMap((part) => part.numbers);
+  expect(new Set(numbers).size).toBe(numbers.length);
+});
+
+for (const [mayShare, most] of [
+  [false, 1],
+  [true, 2],
+] as const) {
+  test(`parts run ${most} at a time where they may ${mayShare ? "" : "not "}share`, async () => {
+    let running = 0;
+    let runningMost = 0;
+    const whole = await runParts(parts(5000), {
+      run: async (part) => {
+        running += 1;
+        runningMost = Math.max(runningMost, running);
+        for (let turn = 0; turn < 5; turn++) await Promise.resolve();
+        running -= 1;
+        return resultOf(part);
+      },
+      mayGoOn: () => true,
+      mayShare: () => mayShare,
+      pause: () => new Promise(() => {}),
+      discard: () => expect.unreachable(),
+    });
+    expect(runningMost).toBe(most);
+    expect(whole).toMatchObject({ entriesIn: 5000, entriesOut: 5, bytesRead: 50 });
+    expect(whole?.tables).toHaveLength(5);
+  });
+}
+
+test("a second part begins as soon as it may, while the first one runs", async () => {
+  let asked = 0;
+  const ends: (() => void)[] = [];
+  const whole = runParts(parts(2000), {
+    run: async (part) => {
+      // The first ends only with the second.
+      if (ends.length === 0) await new Promise<void>((resolve) => ends.push(resolve));
+      else for (const end of ends) end();
+      return resultOf(part);
+    },
+    mayGoOn: () => true,
+    mayShare: () => ++asked > 3,
+    pause: () => Promise.resolve(),
+    discard: () => expect.unreachable(),
+  });
+  expect((await whole)?.tables).toHaveLength(2);
+});
+
+test("where one part fails, no other is begun, and what the others wrote goes", async () => {
+  const discarded: number[] = [];
+  const begun: number[] = [];
+  const failure = new Error("full");
+  const whole = runParts(parts(5000), {
+    run: async (part) => {
+      begun.push(part.part!.index);
+      if (part.part!.index === 2) throw failure;
+      for (let turn = 0; turn < 5; turn++) await Promise.resolve();
+      return resultOf(part);
+    },
+    mayGoOn: () => true,
+    mayShare: () => true,
+    pause: () => new Promise(() => {}),
+    discard: ({ tables }) => discarded.push(...tables.map(({ number }) => number)),
+  });
+  await expect(whole).rejects.toBe(failure);
+  expect(begun.length).toBeLessThan(5);
+  expect(discarded).toHaveLength(begun.length - 1);
+});
+
+test("once it may not go on, the parts that run end, and what they wrote goes", async () => {
+  const discarded: number[] = [];
+  let begun = 0;
+  const whole = await runParts(parts(5000), {
+    run: async (part) => {
+      begun += 1;
+      await Promise.resolve();
+      return resultOf(part);
+    },
+    mayGoOn: () => begun < 3,
+    mayShare: () => true,
+    pause: () => new Promise(() => {}),
+    discard: ({ tables }) => discarded.push(...tables.map(({ number }) => number)),
+  });
+  expect(whole).toBeUndefined();
+  expect(begun).toBe(3);
+  expect(discarded).toHaveLength(3);
+});
+
+test("parts that missed an entry between them are damage, and none is used", async () => {
+  let discarded = 0;
+  const whole = runParts(parts(3000), {
+    run: async (part) => resultOf(part, part.part!.index === 1 ? tableBytes - 1 : tableBytes),
+    mayGoOn: () => true,
+    mayShare: () => false,
+    pause: () => new Promise(() => {}),
+    discard: () => {
+      discarded += 1;
+    },
+  });
+  const error = await whole.catch((cause) => cause);
+  expect(isEngineError(error, "CORRUPTION"), String(error)).toBe(true);
+  expect(discarded).toBe(3);
+});

@@ -1,0 +1,455 @@
+/** One writer per directory, across threads, processes, containers, Node versions and releases. */
+import { spawn, spawnSync } from "node:child_process";
+import cluster from "node:cluster";
+import { once } from "node:events";
+import fs from "node:fs";
+import os from "node:os";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { pathToFileURL } from "node:url";
+import { Worker } from "node:worker_threads";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { destroyOn } from "../../../native-free-engine/destroy.ts";
+import type { LockRecord } from "../../../native-free-engine/env/lock-record.ts";
+import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
+import { lockDirectory } from "../../../native-free-engine/env/node-lock.ts";
+import { copyFiles, oddEntryIn } from "../../../src/server/operations/checkpoint-files.ts";
+import { buildReleased } from "../../compat/released.mjs";
+// @ts-expect-error: a script without type declarations.
+import { cachedNode, lockTestVersions } from "../../support/nodes.mjs";
+import { coded } from "../disk-texts.ts";
+
+const root = join(import.meta.dirname, "../../..");
+const childScript = join(root, "test/support/lock-child.mjs");
+const versions: string[] = lockTestVersions;
+const { platform } = process;
+const isLinux = platform === "linux";
+const isRoot = process.getuid?.() === 0;
+const unshareFlags = [isRoot ? "-pfnum" : "-rpfnum", "--kill-child", "--mount-proc"];
+const hasContainers = spawnSync("unshare", [...unshareFlags, "true"]).status === 0;
+const isOnHost = isLinux && fs.readlinkSync("/proc/self/ns/pid") === "pid:[4026531836]";
+const skipVersions =
+  process.env.CI !== "true" && !versions.every((version) => fs.existsSync(cachedNode(version)));
+if (skipVersions) {
+  process.stderr.write("Skipping lock tests across Node versions: run `npm run install-nodes`.\n");
+}
+if (!hasContainers) process.stderr.write("Skipping lock tests in containers: `unshare` failed.\n");
+
+let scratch: string;
+let directory: string;
+const cleanups: (() => unknown)[] = [];
+
+beforeEach(() => {
+  scratch = fs.realpathSync(fs.mkdtempSync(join(os.tmpdir(), "everwrite-lock-")));
+  fs.chmodSync(scratch, 0o755);
+  useDirectory("db");
+});
+
+afterEach(async () => {
+  vi.restoreAllMocks();
+  Object.defineProperty(process, "platform", { value: platform });
+  await Promise.all(cleanups.splice(0).map((cleanup) => cleanup()));
+  fs.rmSync(scratch, { recursive: true, force: true });
+});
+
+describe("in one process", () => {
+  test("a second lock is refused through any path until the first is released", async () => {
+    const lock = await lockDirectory(directory);
+    const alias = `${directory}-alias`;
+    fs.symlinkSync(directory, alias);
+    for (const path of [directory, `${directory}/`, alias]) {
+      await expect(lockDirectory(path)).rejects.toThrow(coded("LOCKED"));
+      await expect(lockDirectory(path)).rejects.toThrow(`this very process (${process.pid})`);
+    }
+    await lock.release();
+    await expectLockable();
+  });
+
+  test("one of five concurrent calls succeeds", async () => {
+    const calls = Array.from({ length: 5 }, () => lockDirectory(directory));
+    const winners = (await Promise.allSettled(calls)).filter((call) => call.status === "fulfilled");
+    expect(winners).toHaveLength(1);
+    await winners[0]?.value.release();
+  });
+
+  test("a second release does not affect the next holder", async () => {
+    const lock = await lockDirectory(directory);
+    await lock.release();
+    cleanups.push(await hold());
+    await lock.release();
+    expect(readRecord()).toMatchObject({ pid: process.pid, hostname: os.hostname() });
+    await expect(lockDirectory(directory)).rejects.toThrow(coded("LOCKED"));
+  });
+
+  test("destroy keeps the record of the next holder", async () => {
+    const lock = async () => ({ release: async () => void cleanups.push(await hold()) });
+    await destroyOn({ ...nodeDisk(), lock }, directory);
+    expect(readRecord().pid).toBe(process.pid);
+  });
+
+  test("a path that is not a directory is rejected", async () => {
+    fs.writeFileSync(join(directory, "file"), "");
+    for (const path of ["none", "file", "file/none"]) {
+      await expect(lockDirectory(join(directory, path))).rejects.toThrow(
+        coded("DIRECTORY_INVALID"),
+      );
+    }
+  });
+
+  test("damaged records are replaced", async () => {
+    for (const text of ["", "\0\0\0\0", "{", "null", '{"pid":1}', "x".repeat(10_000)]) {
+      fs.writeFileSync(lockPath(), text);
+      fs.utimesSync(lockPath(), 0, 0);
+      await expectLockable();
+    }
+  });
+
+  test("a record that cannot be read is not replaced", async () => {
+    fs.writeFileSync(lockPath(), "{");
+    vi.spyOn(fs, "readSync").mockImplementation(() => fail("EIO"));
+    await expect(lockDirectory(directory)).rejects.toThrow(coded("IO"));
+    expect(lockFiles()).toEqual(["LOCK"]);
+  });
+
+  test("a descriptor shortage fails the open, and a retry succeeds", async () => {
+    vi.spyOn(fs, "readFileSync").mockImplementationOnce(() => fail("EMFILE"));
+    await expect(lockDirectory(directory)).rejects.toThrow(coded("IO"));
+    await expectLockable();
+  });
+
+  test("hard links are not required", async () => {
+    vi.spyOn(fs, "linkSync").mockImplementation(() => fail("EPERM"));
+    await expectLockable();
+  });
+});
+
+describe.runIf(isLinux)("takeover", () => {
+  const noSockets = { kernelLock: "", livenessSocket: "" };
+  const otherHost = { hostname: "elsewhere", bootId: "another boot", pid: 7 };
+
+  test("without sockets, the PID and start time decide", async () => {
+    for (const change of [{ pid: 2 ** 30 }, { startTime: "1" }, { bootId: "another boot" }]) {
+      await leaveRecord({ ...noSockets, ...change });
+      await expectLockable();
+    }
+    await leaveRecord({ ...noSockets, namespace: fs.readlinkSync("/proc/self/ns/net") });
+    await expect(lockDirectory(directory)).rejects.toThrow(coded("LOCKED"));
+  });
+
+  test("a new hostname and boot ID need no manual step on a local file system", async () => {
+    await leaveRecord(otherHost);
+    await expectLockable();
+  });
+
+  test("on NFS another host keeps the lock, and the error names the file to remove", async () => {
+    await leaveRecord(otherHost);
+    const stats = fs.statfsSync(directory, { bigint: true });
+    vi.spyOn(fs, "statfsSync").mockReturnValue({ ...stats, type: 0x6969n });
+    await expect(lockDirectory(directory)).rejects.toThrow("process 7 on elsewhere");
+    await expect(lockDirectory(directory)).rejects.toThrow(`remove ${lockPath()}`);
+    fs.unlinkSync(lockPath());
+    await expectLockable();
+  });
+
+  test("restore skips the lock socket, and its copy is not locked", async () => {
+    cleanups.push(await hold());
+    const original = directory;
+    expect(oddEntryIn(original)).toBeUndefined();
+    directory = join(scratch, "copy");
+    copyFiles(original, directory);
+    await expectLockable();
+  });
+
+  test.each([
+    ["darwin", 0x20, "EAGAIN"],
+    ["win32", 0x10000000, "EBUSY"],
+  ])("on mocked %s the exclusive open outranks PID and hostname", async (name, flag, busyCode) => {
+    Object.defineProperty(process, "platform", { value: name });
+    vi.spyOn(fs, "statfsSync").mockReturnValue(fs.statfsSync("/", { bigint: true }));
+    const { openSync, closeSync } = fs;
+    let exclusive: number | undefined;
+    vi.spyOn(fs, "openSync").mockImplementation((path, flags, mode) => {
+      if (typeof flags !== "number" || (flags & flag) === 0) return openSync(path, flags, mode);
+      if (exclusive !== undefined) fail(busyCode);
+      exclusive = openSync(directory, "r");
+      return exclusive;
+    });
+    vi.spyOn(fs, "closeSync").mockImplementation((descriptor) => {
+      if (descriptor === exclusive) exclusive = undefined;
+      closeSync(descriptor);
+    });
+    for (const hostname of [os.hostname(), "renamed"]) {
+      await leaveRecord({ hostname, bootId: "", startTime: "" });
+      await expectLockable();
+    }
+    const descriptor = fs.openSync(directory, flag);
+    await expect(lockDirectory(directory)).rejects.toThrow(coded("LOCKED"));
+    fs.closeSync(descriptor);
+  });
+});
+
+describe("between processes and threads", () => {
+  test("another process is refused while this one holds the lock", async () => {
+    const release = await hold();
+    const child = start();
+    expect(await child.open()).toBe("LOCKED");
+    await release();
+    expect(await child.open()).toBe("OK");
+  });
+
+  test("the error names the holder, and SIGKILL frees the lock", async () => {
+    const child = start();
+    expect(await child.open()).toBe("OK");
+    await expect(lockDirectory(directory)).rejects.toThrow(`${child.pid} on ${os.hostname()}`);
+    await child.kill();
+    await expectLockable();
+  });
+
+  test("terminating a worker thread frees its lock", async () => {
+    const worker = new Worker(childScript, { argv: [engineUrl(root)] });
+    cleanups.push(() => worker.terminate());
+    worker.postMessage(["open", directory]);
+    expect(await once(worker, "message")).toMatchObject([{ code: "OK" }]);
+    await expect(lockDirectory(directory)).rejects.toThrow(`this very process (${process.pid})`);
+    await worker.terminate();
+    await expectLockable();
+  });
+
+  test("node:cluster workers exclude each other", async () => {
+    cluster.setupPrimary({ exec: childScript, args: [engineUrl(root), directory], execArgv: [] });
+    const workers = [cluster.fork(), cluster.fork()];
+    for (const worker of workers) cleanups.push(() => worker.process.kill("SIGKILL"));
+    const replies = await Promise.all(workers.map((worker) => once(worker, "message")));
+    expect(replies.map(([reply]) => reply.code).sort()).toEqual(["LOCKED", "OK"]);
+  });
+
+  test("the lock does not keep a process running", async () => {
+    const child = start();
+    expect(await child.open()).toBe("OK");
+    expect(await child.end()).toEqual([0, null]);
+    await expectLockable();
+  });
+
+  test("an unwritable directory is rejected with a remedy", async () => {
+    const child = start();
+    // Load every module before giving up root.
+    await child.send("open", join(scratch, "other"));
+    if (isRoot) await child.send("setUser", "65534");
+    fs.chmodSync(directory, 0o555);
+    const { code, message } = await child.send("open", directory);
+    expect(code).toBe("DIRECTORY_INVALID");
+    expect(message).toMatch(/EACCES.*open it readOnly/);
+  });
+});
+
+describe.runIf(hasContainers)("between containers", () => {
+  test.each(["crash", "end"] as const)(
+    "a long path reopens after the holder's %s",
+    async (exit) => {
+      useDirectory("long".repeat(40));
+      for (const container of ["first", "second"]) {
+        const child = start({ container });
+        expect(await child.open()).toBe("OK");
+        await expect(lockDirectory(directory)).rejects.toThrow(`process 1 on ${container}`);
+        await child[exit]();
+      }
+      await expectLockable();
+    },
+  );
+
+  test("a reused PID namespace number does not hide a crash", async () => {
+    const child = start({ container: "app" });
+    expect(await child.open()).toBe("OK");
+    await child.crash();
+    writeRecord({ ...readRecord(), pids: fs.readlinkSync("/proc/self/ns/pid") });
+    await expectLockable();
+  });
+
+  test.runIf(isRoot)("another user takes over from a crashed container", async () => {
+    fs.chmodSync(directory, 0o777);
+    const [holder, next] = [start({ container: "app" }), start({ container: "next" })];
+    await next.send("open", join(scratch, "other"));
+    await next.send("setUser", "65534");
+    expect(await holder.open()).toBe("OK");
+    expect(await next.open()).toBe("LOCKED");
+    await holder.crash();
+    for (const name of fs.readdirSync(directory)) {
+      if (!name.startsWith("LOCK")) fs.chmodSync(join(directory, name), 0o666);
+    }
+    expect(await next.open()).toBe("OK");
+  });
+
+  test("a holder on a full disk excludes containers without a record", async () => {
+    vi.spyOn(fs, "writeFileSync").mockImplementation(() => fail("ENOSPC"));
+    cleanups.push(await hold());
+    expect(lockFiles()).not.toContain("LOCK");
+    expect(await start({ container: "app" }).open()).toBe("LOCKED");
+  });
+
+  test("a contender paused during a takeover is not overtaken", async () => {
+    await leaveRecord({ bootId: "another boot" });
+    const child = start({ container: "app" });
+    const gate = join(scratch, "gate");
+    await child.send("pauseBeforeRename", gate);
+    const opening = child.open();
+    await vi.waitUntil(() => fs.existsSync(gate), { timeout: 60_000 });
+    await expect(lockDirectory(directory)).rejects.toThrow(coded("LOCKED"));
+    fs.unlinkSync(gate);
+    expect(await opening).toBe("OK");
+  });
+
+  test.runIf(isOnHost)(
+    "the host detects the crash of a 0.1.0 container with no socket",
+    async () => {
+      useDirectory("long".repeat(20));
+      const child = start({ container: "app", isReleased: true });
+      expect(await child.open()).toBe("OK");
+      await expect(lockDirectory(directory)).rejects.toThrow(coded("LOCKED"));
+      await child.crash();
+      await expectLockable();
+    },
+  );
+
+  test("0.1.0 is refused through a path that it would truncate", async () => {
+    expect(await start({ container: "app" }).open()).toBe("OK");
+    const contender = start({ isReleased: true });
+    for (const length of [102, 103, 106, 107, 108]) {
+      const alias = directory.padEnd(length, "x");
+      fs.symlinkSync(directory, alias);
+      expect(await contender.send("open", alias)).toMatchObject({ code: "LOCKED" });
+    }
+  });
+});
+
+describe.skipIf(skipVersions)("across Node 20, 22 and 24 and release 0.1.0", () => {
+  /** Starts each Node version on the host and, if possible, in a container. */
+  function startAll(isReleased: boolean) {
+    return versions.flatMap((version) => [
+      start({ version, isReleased }),
+      ...(hasContainers ? [start({ version, isReleased, container: "app" })] : []),
+    ]);
+  }
+
+  test("every holder excludes every contender, and its crash frees the lock", async () => {
+    const current = startAll(false);
+    const released = startAll(true);
+    const all = [...current, ...released];
+    for (const holder of all) {
+      expect(await holder.open(), holder.name).toBe("OK");
+      // 0.1.0 does not exclude itself across Node versions.
+      const contenders = released.includes(holder) ? current : all;
+      for (const contender of contenders) {
+        expect(await contender.open(), `${contender.name} against ${holder.name}`).toBe("LOCKED");
+      }
+      await holder.send("close");
+    }
+    for (const holder of all) {
+      expect(await holder.open(), holder.name).toBe("OK");
+      await holder.crash();
+      await expectLockable();
+    }
+  });
+
+  test("a race to replace a stale record has exactly one winner", async () => {
+    const current = startAll(false);
+    const groups = [current, ...startAll(true).map((released) => [released, ...current])];
+    for (const group of [...groups, ...groups.map((members) => members.toReversed())]) {
+      fs.writeFileSync(lockPath(), "{");
+      const codes = await Promise.all(group.map((child) => child.open()));
+      expect(codes.filter((code) => code !== "LOCKED")).toEqual(["OK"]);
+      await group[codes.indexOf("OK")]?.send("close");
+      expect(lockFiles()).toEqual([]);
+    }
+  });
+
+  test("0.1.0 opens a directory after the current release crashes", async () => {
+    const holder = start({ version: "20" });
+    expect(await holder.open()).toBe("OK");
+    await holder.kill();
+    expect(await start({ version: "22", isReleased: true }).open()).toBe("OK");
+  });
+});
+
+/** Starts a child process. `container` is the hostname of a new container to run it in. */
+function start(options: { version?: string; isReleased?: boolean; container?: string } = {}) {
+  const { version, isReleased, container } = options;
+  const node = version === undefined ? process.execPath : cachedNode(version);
+  if (!fs.existsSync(node)) throw new Error(`${node} is missing; run \`npm run install-nodes\``);
+  const args = [childScript, engineUrl(isReleased ? buildReleased() : root)];
+  const shell = ["sh", "-c", `hostname ${container} && exec "$@"`, "sh"];
+  const child =
+    container === undefined
+      ? spawn(node, args)
+      : spawn("unshare", [...unshareFlags, ...shell, node, ...args]);
+  child.stderr.on("data", (data) => process.stderr.write(data));
+  const name = JSON.stringify(options);
+  const closed = once(child, "close");
+  const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
+  async function send(...request: string[]): Promise<{ code: string; message: string }> {
+    child.stdin.write(`${JSON.stringify(request)}\n`);
+    const line = await lines.next();
+    if (line.done) throw new Error(`child ${name} exited without a reply`);
+    return JSON.parse(line.value);
+  }
+  function kill() {
+    child.kill("SIGKILL");
+    return closed;
+  }
+  function end(input = "") {
+    child.stdin.end(input);
+    return closed;
+  }
+  cleanups.push(kill);
+  const open = async () => (await send("open", directory)).code;
+  return { name, pid: child.pid, send, open, kill, end, crash: () => end('["crash"]\n') };
+}
+
+function engineUrl(checkout: string): string {
+  return pathToFileURL(join(checkout, "dist/native-free-engine/index.js")).href;
+}
+
+function useDirectory(name: string): void {
+  directory = join(scratch, name);
+  fs.mkdirSync(directory);
+}
+
+function lockPath(): string {
+  return join(directory, "LOCK");
+}
+
+function lockFiles(): string[] {
+  return fs.readdirSync(directory).filter((name) => name.startsWith("LOCK"));
+}
+
+function readRecord(): LockRecord {
+  return JSON.parse(fs.readFileSync(lockPath(), "utf8"));
+}
+
+function writeRecord(record: LockRecord): void {
+  fs.writeFileSync(lockPath(), JSON.stringify(record));
+}
+
+/** Takes the lock and returns the function that releases it. */
+async function hold(): Promise<() => Promise<void>> {
+  const lock = await lockDirectory(directory);
+  return () => lock.release();
+}
+
+/** Leaves a modified record of this process in the unlocked directory. */
+async function leaveRecord(change: Partial<LockRecord>): Promise<void> {
+  const release = await hold();
+  const record = readRecord();
+  await release();
+  writeRecord({ ...record, ...change });
+}
+
+async function expectLockable(): Promise<void> {
+  const release = await hold();
+  expect(readRecord().pid).toBe(process.pid);
+  await release();
+  expect(lockFiles()).toEqual([]);
+}
+
+function fail(code: string): never {
+  throw Object.assign(new Error(code), { code });
+}

@@ -1,0 +1,56 @@
+/** A database of LevelDB is refused by all that would read, repair or remove it, and stays. */
+import { expect, test } from "vitest";
+import { destroyOn } from "../../../native-free-engine/destroy.ts";
+import { salvageOn } from "../../../native-free-engine/repair/salvage.ts";
+import { verifyOn } from "../../../native-free-engine/repair/verify.ts";
+import { MemoryDisk } from "../../support/memory-disk/disk.ts";
+import { directory, newIdentity, openStill, stillClock } from "../../support/still-world.ts";
+
+/** As classic-level leaves it: the names are those of our files. */
+const files = {
+  CURRENT: "MANIFEST-000004\n",
+  LOCK: "",
+  LOG: "2026/01/01-00:00:00 Recovering log #3\n",
+  "000005.ldb": "a table",
+  "000006.log": "\x01\x02\x03\x04\x05\x00\x01record",
+  "MANIFEST-000004": "V\xf9e\xf8\x1c\x00\x01\x01\x1aleveldb.BytewiseComparator",
+};
+
+const attempts: Readonly<Record<string, (disk: MemoryDisk) => Promise<unknown>>> = {
+  opening: (disk) => openStill(disk),
+  "opening to read": (disk) => openStill(disk, { readOnly: true }),
+  verify: (disk) => verifyOn(disk, directory),
+  salvage: (disk) => salvageOn(disk, stillClock, directory, newIdentity),
+  destroy: (disk) => destroyOn(disk, directory),
+};
+
+for (const [name, attempt] of Object.entries(attempts)) {
+  test(`${name} says how to copy a database of LevelDB, and changes nothing`, async () => {
+    const disk = new MemoryDisk();
+    disk.makeDirectorySync(directory);
+    for (const [file, content] of Object.entries(files)) {
+      disk.replace(`${directory}/${file}`, Buffer.from(content, "latin1"));
+    }
+    const before = disk.operations;
+    await expect(attempt(disk)).rejects.toMatchObject({
+      code: "DIRECTORY_INVALID",
+      message: expect.stringMatching(/LevelDB.*classic-level.*iterator/),
+    });
+    expect(disk.operations).toBe(before);
+  });
+}
+
+test("a database of ours is not taken for one, whatever its CURRENT says", async () => {
+  const disk = new MemoryDisk();
+  const engine = await openStill(disk);
+  await engine.put("key", "value");
+  await engine.close();
+  const path = `${directory}/CURRENT`;
+  const [name = ""] = Buffer.from(disk.bytesOf(path)).toString().split(" ");
+  disk.replace(path, Buffer.from(`${name}\n`));
+  await expect(openStill(disk)).rejects.toMatchObject({ code: "CORRUPTION" });
+  await salvageOn(disk, stillClock, directory, newIdentity);
+  const again = await openStill(disk);
+  expect(Buffer.from(again.getSync("key") ?? []).toString()).toBe("value");
+  await again.close();
+});

@@ -1,0 +1,110 @@
+/** What a killed process leaves in its logs: a memtable again if it fits one, else tables. */
+import { expect, test } from "vitest";
+import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
+import { openOn } from "../../../native-free-engine/open.ts";
+import { MemoryDisk } from "../../support/memory-disk/disk.ts";
+import { ModelClock } from "../../support/model-clock.ts";
+
+const value = new Uint8Array(100);
+const never: Workers["run"] = () => new Promise(() => undefined);
+
+function open(disk: MemoryDisk, memtableBytes: number, change: Partial<Workers> = {}) {
+  const clock = new ModelClock();
+  const workers = { ...inlineWorkers(disk, clock), ...change };
+  const context = {
+    memoryBytes: 1 << 26,
+    newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
+    tuning: { reserveBytes: 0 },
+  };
+  return openOn({ disk, clock, workers }, "/db", { memtableBytes }, context);
+}
+
+const isLog = (path: string): boolean => path.endsWith(".log");
+
+/** The disk of a process that wrote so many keys, overwrote each tenth, and was killed. */
+async function diskAfter(keys: number, change: Partial<Workers> = {}): Promise<MemoryDisk> {
+  const disk = new MemoryDisk();
+  const engine = await open(disk, 64 << 10, change);
+  for (let i = 0; i < keys; i++) await engine.put(`key-${i}`, value);
+  for (let i = 0; i < keys; i += 10) await engine.put(`key-${i}`, `new ${i}`);
+  return disk.clone();
+}
+
+async function expectAll(engine: Awaited<ReturnType<typeof open>>, keys: number): Promise<void> {
+  for (let i = 0; i < keys; i++) {
+    const wanted = i % 10 === 0 ? Buffer.from(`new ${i}`) : Buffer.from(value);
+    expect(Buffer.from((await engine.get(`key-${i}`)) ?? []), `key-${i}`).toEqual(wanted);
+  }
+}
+
+test("a log that fits a memtable becomes a table only once the engine is open", async () => {
+  const disk = await diskAfter(300);
+  const engine = await open(disk, 64 << 10);
+  expect(engine.stats().recovery.entries).toBe(330);
+  expect(engine.stats().levels[0]?.tables).toBe(0);
+  await expectAll(engine, 300);
+  await engine.flush();
+  expect(engine.stats().levels[0]?.tables).toBe(1);
+  await expectAll(engine, 300);
+  await engine.close();
+});
+
+test("a short log stays one, and what follows is written behind it", async () => {
+  const disk = await diskAfter(50);
+  const engine = await open(disk, 64 << 10);
+  expect(engine.stats().memtableBytes).toBeGreaterThan(5000);
+  await engine.put("key-1", "newest");
+  const again = await open(disk.clone(), 64 << 10);
+  expect(Buffer.from((await again.get("key-1")) ?? []).toString()).toBe("newest");
+  await Promise.all([engine.close(), again.close()]);
+});
+
+test("a log that is too large for the memtable becomes a table", async () => {
+  const engine = await open(await diskAfter(300), 16 << 10);
+  expect(engine.stats().levels[0]?.tables).toBe(1);
+  await expectAll(engine, 300);
+  await engine.close();
+});
+
+test("of several logs the older become tables first", async () => {
+  const disk = await diskAfter(1000, { run: never });
+  const logs = disk.files().filter(isLog);
+  expect(logs.length).toBeGreaterThan(1);
+  const engine = await open(disk, 64 << 10);
+  expect(engine.stats().levels[0]?.tables).toBe(logs.length - 1);
+  await expectAll(engine, 1000);
+  await engine.close();
+});
+
+test("what was written again is missed when it is damaged", async () => {
+  for (const keys of [50, 300]) {
+    const disk = await diskAfter(keys);
+    await open(disk, 64 << 10, { run: never });
+    const left = disk.crash({ survival: 0 });
+    // Names of logs that were removed may be back.
+    const log = left.files().findLast((path) => isLog(path) && left.bytesOf(path).length > 1000);
+    const bytes = left.bytesOf(log as string);
+    bytes[200]! ^= 1;
+    left.replace(log as string, bytes);
+    await expect(open(left, 64 << 10)).rejects.toMatchObject({ code: "CORRUPTION" });
+  }
+});
+
+test("an opening that fails leaves no log behind", async () => {
+  const disk = await diskAfter(300);
+  const before = disk.files().filter(isLog);
+  let failures = 0;
+  for (let operation = 1; operation < 8; operation++) {
+    const failing = disk.clone();
+    failing.failAt(failing.operations + operation, "ENOSPC");
+    const outcome = await open(failing, 64 << 10).then(
+      (engine) => engine.close(),
+      (error: unknown) => error,
+    );
+    if (outcome === undefined) continue;
+    failures += 1;
+    expect(outcome).not.toMatchObject({ code: "LOG_FAILED" });
+    expect(failing.files().filter(isLog), `operation ${operation}`).toEqual(before);
+  }
+  expect(failures).toBeGreaterThan(2);
+});

@@ -1,0 +1,192 @@
+/**
+ * Values packed one by one: what comes out is what went in, for a whole block, for one value, and
+ * for values that stay packed through a merge; and no bytes make the code read or write elsewhere.
+ */
+import { beforeAll, describe, expect, test } from "vitest";
+import { writeU32 } from "../../../native-free-engine/base/bytes.ts";
+import { kindValue } from "../../../native-free-engine/base/cursor.ts";
+import { hash32, loadHash } from "../../../native-free-engine/base/hash.ts";
+import { emptyFound, present } from "../../../native-free-engine/base/lookup-result.ts";
+import {
+  flagPacked,
+  kindBits,
+  packedBit,
+  referringBit,
+  searchBlock,
+} from "../../../native-free-engine/sstable/block.ts";
+import { BlockBuilder } from "../../../native-free-engine/sstable/block-builder.ts";
+import { BlockColumns } from "../../../native-free-engine/sstable/block-columns.ts";
+import { decompress } from "../../../native-free-engine/sstable/compression.ts";
+import { codecNone, trailerBytes } from "../../../native-free-engine/sstable/format.ts";
+import {
+  isPacked,
+  packBody,
+  unpackBody,
+  unpackFound,
+} from "../../../native-free-engine/sstable/packed-block.ts";
+import { bytesInPage, hex } from "../../support/format-page.ts";
+import { type Entry, entry, everything, randomEntries, seeded, text } from "../table-fixture.ts";
+
+const hashSeed = 0x5eed;
+
+beforeAll(loadHash);
+
+function bodyOf(entries: readonly Entry[]): Uint8Array {
+  const builder = new BlockBuilder(64 << 10);
+  for (const { key, value, kind, sequence, expiry } of entries) {
+    const shared = builder.n === 0 ? 0 : builder.sharedWithLast(key, 0, key.length);
+    const tag = hash32(key, 0, key.length, hashSeed) >>> 24;
+    const { length } = value;
+    builder.add(key, 0, key.length, shared, value, 0, length, kind, sequence, expiry, tag);
+  }
+  const bytes = new Uint8Array(builder.bound);
+  return bytes.slice(0, builder.encode(bytes, 0));
+}
+
+function packedForm(body: Uint8Array): Uint8Array | undefined {
+  return packBody(body, 0, body.length)?.bytes.slice();
+}
+
+function unpacked(bytes: Uint8Array, keeps = false): Uint8Array | undefined {
+  return unpackBody(bytes, 0, bytes.length, keeps)?.slice();
+}
+
+function find(bytes: Uint8Array, key: Uint8Array, sequence = everything): Uint8Array {
+  const found = emptyFound();
+  const hash = hash32(key, 0, key.length, hashSeed);
+  const end = bytes.length;
+  const answer = searchBlock(bytes, 0, end, key, 0, key.length, hash, sequence, found);
+  expect(answer).toBe(present);
+  if (found.kind >= packedBit) expect(unpackFound(found, bytes, 0)).toBe(true);
+  return found.bytes.slice(found.at, found.at + found.length);
+}
+
+/** Records of one kind, as databases have them. */
+function records(random: (below: number) => number, count: number): Entry[] {
+  return Array.from({ length: count }, (_, i) => {
+    const roles = Array.from({ length: random(5) }, () => "reader");
+    const record = { id: random(1e9), name: `user ${random(100)}`, isActive: true, roles };
+    return entry(String(1000 + i), JSON.stringify(record));
+  });
+}
+
+const page: Entry[] = [
+  entry("cat", '{"name":"Tom","legs":4}'),
+  { ...entry("dog", '{"name":"Rex","legs":4}'), sequence: 0 },
+  entry("eel", "abababababababababab"),
+];
+
+test("the code writes the packed body of the page", () => {
+  expect(hex(packedForm(bodyOf(page)) ?? text(""))).toBe(hex(bytesInPage("packed-body")));
+});
+
+describe("a packed body", () => {
+  for (let seed = 1; seed <= 40; seed++) {
+    test(`comes out as it went in, whole and value by value (seed ${seed})`, () => {
+      const random = seeded(seed);
+      const versions = seed % 3 === 0;
+      const entries =
+        seed % 2 === 0
+          ? records(random, 1 + random(60))
+          : randomEntries(random, { count: 40, versions });
+      const body = bodyOf(entries);
+      const bytes = packedForm(body);
+      if (bytes === undefined) return;
+      expect(isPacked(bytes, 0)).toBe(true);
+      expect(bytes.length).toBeLessThanOrEqual((body.length * 7) / 8);
+      expect(hex(unpacked(bytes) ?? text(""))).toBe(hex(body));
+      for (const { key, value, sequence } of entries) {
+        expect(hex(find(bytes, key, sequence === 0 ? everything : sequence))).toBe(hex(value));
+      }
+    });
+  }
+
+  test("is made where records resemble each other, and not of chance", () => {
+    const random = seeded(7);
+    const body = bodyOf(records(random, 40));
+    expect(packedForm(body)?.length).toBeLessThan(0.6 * body.length);
+    const noise = Array.from({ length: 30 }, (_, i) => {
+      return entry(
+        String(i + 10),
+        Uint8Array.from({ length: 90 }, () => random(256)),
+      );
+    });
+    expect(packedForm(bodyOf(noise))).toBeUndefined();
+  });
+
+  test("goes through a merge with its packed values, into blocks with others", () => {
+    const random = seeded(3);
+    const again = (i: number) => `${random(1e6)} `.repeat(3) + i;
+    const first = Array.from({ length: 20 }, (_, i) => entry(`a${10 + i}`, again(i)));
+    const bytes = packedForm(bodyOf(first));
+    const kept = unpacked(bytes ?? text(""), true) ?? text("");
+    expect((kept[6] ?? 0) & flagPacked).toBe(flagPacked);
+    const columns = new BlockColumns();
+    expect(columns.decode(kept, 0, kept.length, 0)).toBeUndefined();
+    const second = records(random, 10).map((one) => ({ ...one, key: text(`b${one.key}`) }));
+    const merged = first.map(({ key }, i) => {
+      const value = kept.slice(columns.valueAt[i], columns.valueAt[i]! + columns.valueLength[i]!);
+      return { key, value, kind: columns.kind[i]!, sequence: 0, expiry: 0 };
+    });
+    expect(merged.filter(({ kind }) => kind === (kindValue | packedBit)).length).toBe(19);
+    // The second of them comes first: a packed value is nobody's reference.
+    const body = bodyOf([...merged.slice(1), ...second]);
+    const packedAgain = packBody(body, 0, body.length);
+    const out = packedAgain?.bytes.slice() ?? text("");
+    const plain = bodyOf([...first.slice(1), ...second]);
+    expect(packedAgain?.rawBytes).toBe(plain.length);
+    expect(hex(unpacked(out) ?? text(""))).toBe(hex(plain));
+    for (const { key, value } of [...first.slice(1), ...second]) {
+      expect(hex(find(out, key))).toBe(hex(value));
+    }
+  });
+
+  test("lets no value go through a merge that needs its reference", () => {
+    const entries = records(seeded(4), 30);
+    const bytes = packedForm(bodyOf(entries)) ?? text("");
+    const kept = unpacked(bytes, true) ?? text("");
+    const columns = new BlockColumns();
+    expect(columns.decode(kept, 0, kept.length, 0)).toBeUndefined();
+    for (const [i, { value }] of entries.entries()) {
+      if (columns.kind[i]! >= packedBit) continue;
+      const at = columns.valueAt[i]!;
+      expect(hex(kept.slice(at, at + columns.valueLength[i]!))).toBe(hex(value));
+    }
+    expect(columns.kind.slice(0, 30).filter((kind) => (kind & referringBit) !== 0)).toHaveLength(0);
+  });
+
+  test("is refused where a kind says so and the block does not", () => {
+    const body = bodyOf([entry("a", new Uint8Array(140_000))].map((one) => ({ ...one, kind: 3 })));
+    const found = emptyFound();
+    const key = text("a");
+    const hash = hash32(key, 0, 1, hashSeed);
+    const answer = searchBlock(body, 0, body.length, key, 0, 1, hash, everything, found);
+    expect(answer).toBe(present);
+    expect(unpackFound(found, body, 0)).toBe(false);
+  });
+
+  test("is refused where its trailer says that it is stored as it was", () => {
+    const body = packedForm(bodyOf(records(seeded(6), 20))) ?? text("");
+    const block = new Uint8Array(body.length + trailerBytes);
+    block.set(body);
+    block[body.length] = codecNone;
+    writeU32(block, body.length + 1, body.length);
+    expect(decompress(block, 0, body.length)).toBeUndefined();
+  });
+
+  test("that is damaged is refused or has as many entries", () => {
+    const random = seeded(5);
+    const good = packedForm(bodyOf(records(random, 30))) ?? text("");
+    const columns = new BlockColumns();
+    for (let i = 0; i < 20_000; i++) {
+      const bad = good.slice(0, random(4) === 0 ? 1 + random(good.length) : good.length);
+      for (let flips = random(3); flips >= 0; flips--) bad[random(bad.length)] = random(256);
+      const body = unpacked(bad, random(2) === 0);
+      if (body === undefined) continue;
+      const what = columns.decode(body, 0, body.length, 0);
+      if (what !== undefined) continue;
+      expect(columns.n).toBe(bad[0]! + 256 * bad[1]!);
+      for (let j = 0; j < columns.n; j++) expect(columns.kind[j]! & kindBits).toBeLessThan(3);
+    }
+  });
+});

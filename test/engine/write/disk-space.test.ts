@@ -1,0 +1,143 @@
+/** The disk's free space is looked after however fast or slowly writes go. */
+import { expect, test } from "vitest";
+import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
+import { openOn } from "../../../native-free-engine/open.ts";
+import { MemoryDisk } from "../../support/memory-disk/disk.ts";
+import { ModelClock } from "../../support/model-clock.ts";
+
+test("a disk that others fill is noticed also while writes are slowed", async () => {
+  const disk = new MemoryDisk();
+  const clock = new ModelClock();
+  disk.capacityBytes = 16 << 20;
+  // One table at level 0 is as many as slow writes down to the utmost, and none is merged.
+  const limits = {
+    ...{ l0Trigger: 100, l0SlowAt: 0, l0StopAt: 1 },
+    ...{ baseBytes: 1 << 30, growth: 10, tableBytes: 1 << 20 },
+  };
+  const context = {
+    memoryBytes: 1 << 26,
+    newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
+    tuning: { limits, reserveBytes: 4 << 20 },
+  };
+  const world = { disk, clock, workers: inlineWorkers(disk, clock) };
+  const engine = await openOn(world, "/db", {}, context);
+  await engine.put("key", "value");
+  await engine.flush();
+  // Large enough for each write to be delayed by itself.
+  const value = new Uint8Array(64 << 10);
+  await engine.put("key", value);
+  disk.replace("/of-others", new Uint8Array(13 << 20));
+  const putAll = async () => {
+    for (let i = 0; i < 30; i++) {
+      await engine.put("key", value);
+      await clock.sleep(10);
+    }
+  };
+  await expect(putAll()).rejects.toMatchObject({ code: "DISK_FULL" });
+  expect(engine.stats().stallMs).toBeGreaterThan(0);
+  await engine.close();
+});
+
+/** An engine that took distinct keys until the disk was full, and how little was ever free. */
+async function openFull() {
+  let lowest = Number.POSITIVE_INFINITY;
+  const free = () =>
+    disk.files().reduce((left, path) => left - disk.bytesOf(path).length, disk.capacityBytes);
+  const disk = new MemoryDisk({
+    capacityBytes: 600 << 10,
+    watch: () => {
+      lowest = Math.min(lowest, free());
+    },
+  });
+  const clock = new ModelClock();
+  const context = {
+    memoryBytes: 1 << 26,
+    newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
+  };
+  const world = { disk, clock, workers: inlineWorkers(disk, clock) };
+  const engine = await openOn(world, "/db", { memtableBytes: 16 << 10 }, context);
+  let keys = 0;
+  const fill = async () => {
+    for (;;) {
+      await engine.put(`key ${keys}`, new Uint8Array(1000));
+      keys += 1;
+      await clock.sleep(2);
+    }
+  };
+  await expect(fill()).rejects.toMatchObject({ code: "DISK_FULL" });
+  return { disk, clock, engine, keys, free, lowest: () => lowest };
+}
+
+const reserveBytes = 64 << 10;
+
+test("merges leave deletions their half of the reserve, and wait until there is room", async () => {
+  const { disk, clock, engine, free, lowest } = await openFull();
+  await clock.sleep(5000);
+  const before = disk.operations;
+  await clock.sleep(20_000);
+  // What did not fit is not tried again and again.
+  expect(disk.operations).toBe(before);
+  expect(lowest()).toBeGreaterThanOrEqual(reserveBytes / 2);
+  await expect(engine.compact()).rejects.toMatchObject({ code: "DISK_FULL" });
+  expect(free()).toBeGreaterThanOrEqual(reserveBytes / 2);
+  const { compactions } = engine.stats();
+  disk.capacityBytes *= 3;
+  await clock.sleep(5000);
+  expect(engine.stats().compactions).toBeGreaterThan(compactions);
+  await engine.close();
+});
+
+test("a full disk can be emptied, though its tables are longer than what is free", async () => {
+  const { clock, engine, keys } = await openFull();
+  for (let i = 0; i < keys; i++) await engine.delete(`key ${i}`);
+  await engine.compact();
+  expect(engine.stats().levels.every(({ bytes }) => bytes === 0)).toBe(true);
+  await clock.sleep(200);
+  await engine.put("key", "looks again").catch(() => {});
+  await clock.sleep(200);
+  await engine.put("key", "value");
+  await engine.close();
+});
+
+test("on a full disk small writes that free space are taken, and so is an opening", async () => {
+  const disk = new MemoryDisk();
+  const clock = new ModelClock();
+  const world = { disk, clock, workers: inlineWorkers(disk, clock) };
+  const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
+  const tuning = { reserveBytes: 1 << 20 };
+  const open = () => openOn(world, "/db", {}, { memoryBytes: 1 << 26, newIdentity, tuning });
+  const leave = (bytes: number) => {
+    const used = disk.files().reduce((sum, path) => sum + disk.bytesOf(path).length, 0);
+    disk.capacityBytes = used + bytes;
+  };
+  const before = await open();
+  await before.put("key", new Uint8Array(100 << 10));
+  expect(before.stats().diskFull).toBe(false);
+  await before.close();
+
+  leave(900 << 10);
+  const engine = await open();
+  expect(engine.stats().diskFull).toBe(true);
+  const full = { code: "DISK_FULL" };
+  await expect(engine.put("key", "value")).rejects.toMatchObject(full);
+  await engine.put("key", "deleted", { frees: true });
+  await engine.batch([{ type: "put", key: "key", value: "gone" }], { frees: true });
+  leave(500 << 10);
+  // Nobody writes: whoever looks has the disk looked at.
+  for (let i = 0; i < 3; i++) {
+    await clock.sleep(200);
+    engine.stats();
+  }
+  await expect(engine.put("key", "late", { frees: true })).rejects.toMatchObject(full);
+  await engine.close();
+
+  leave(10);
+  // Half of the reserve, and the log.
+  const said = expect.stringMatching(/^cannot open \/db: its disk is full, and 0\.6 MiB must be f/);
+  await expect(open()).rejects.toMatchObject({ ...full, message: said });
+  leave(700 << 10);
+  const again = await open();
+  expect(Buffer.from((await again.get("key")) ?? []).toString()).toBe("gone");
+  await again.delete("key");
+  await again.close();
+});

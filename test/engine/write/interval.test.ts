@@ -1,0 +1,33 @@
+/** Durability "interval": a power cut takes no more than the last 100 ms, whatever else fails. */
+import { expect, test } from "vitest";
+import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
+import { openOn } from "../../../native-free-engine/open.ts";
+import { MemoryDisk } from "../../support/memory-disk/disk.ts";
+import { ModelClock } from "../../support/model-clock.ts";
+
+const intervalMs = 100;
+
+function open(disk: MemoryDisk, clock: ModelClock, change: Partial<Workers> = {}) {
+  const workers = { ...inlineWorkers(disk, clock), ...change };
+  const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
+  const context = { memoryBytes: 1 << 26, newIdentity };
+  return openOn({ disk, clock, workers }, "/db", { durability: "interval" }, context);
+}
+
+test("what was acknowledged before a flush failed is durable all the same", async () => {
+  const disk = new MemoryDisk();
+  const clock = new ModelClock();
+  const run = () => Promise.reject(new Error("the thread died"));
+  const engine = await open(disk, clock, { run });
+  await engine.put("small", "acknowledged");
+  // So large that it is still being written when the flush fails.
+  const failing = engine.flush();
+  const large = engine.put("large", new Uint8Array(2 << 20));
+  await expect(failing).rejects.toMatchObject({ code: "IO" });
+  await large;
+  await clock.sleep(intervalMs);
+  const again = await open(disk.crash({ survival: 0 }), clock);
+  expect(await again.scan().nextMany(9)).toHaveLength(2);
+  await again.close();
+  await engine.close();
+});

@@ -1,0 +1,42 @@
+/** A full disk is told once, and what was deleted on it is merged away. */
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import type { EngineStats } from "../../../native-free-engine/index.ts";
+import { silentLog } from "../../../src/server/logging/log.ts";
+import { DiskWatch } from "../../../src/server/operations/disk-monitor.ts";
+
+beforeEach(
+  () => void vi.useFakeTimers({ toFake: ["setInterval", "clearInterval", "performance"] }),
+);
+afterEach(() => void vi.useRealTimers());
+
+test("one line says that the disk is full, that merges fail, that it has room", async () => {
+  const stats = { diskFull: false, userBytes: 10 };
+  const compact = vi.fn(async () => {
+    throw new Error("no room for that");
+  });
+  const warn = vi.fn();
+  const engine = { compact, stats: () => stats as unknown as EngineStats };
+  const watch = new DiskWatch(engine, "n1", { ...silentLog, warn });
+  const pass = (ms: number) => vi.advanceTimersByTimeAsync(ms);
+  await pass(100_000);
+  expect(warn).not.toHaveBeenCalled();
+  expect(compact).not.toHaveBeenCalled();
+  stats.diskFull = true;
+  await pass(100_000);
+  // Nothing came after the first, so there is nothing more to merge.
+  expect(compact).toHaveBeenCalledTimes(1);
+  stats.userBytes += 1;
+  await pass(100_000);
+  expect(compact).toHaveBeenCalledTimes(2);
+  stats.diskFull = false;
+  await pass(100_000);
+  expect(warn.mock.calls).toEqual([
+    ["disk.full", { directory: "n1" }],
+    ["disk.not-merged", { directory: "n1", why: "Error: no room for that" }],
+    ["disk.has-room", { directory: "n1" }],
+  ]);
+  watch.stop();
+  stats.diskFull = true;
+  await pass(100_000);
+  expect(warn).toHaveBeenCalledTimes(3);
+});

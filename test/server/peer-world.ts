@@ -1,0 +1,131 @@
+/** Ports with `Peers` behind them, which note what they hear; and strangers who knock at them. */
+import { WebSocket } from "ws";
+import type { Message } from "../../src/core/messages.ts";
+import type { RingState } from "../../src/core/ring/ring-state.ts";
+import { type PeerGate, Peers } from "../../src/server/connections/peers.ts";
+import { type Log, silentLog } from "../../src/server/logging/log.ts";
+import type { Claim } from "../../src/server/membership/duplicate-cluster.ts";
+import { encodeHello } from "../../src/transport/handshake.ts";
+import { KeepAlive } from "../../src/transport/keep-alive.ts";
+import { Turn } from "../../src/transport/outbox.ts";
+import { clusterId, openGate, openPort, ringOf } from "./wires.ts";
+
+/** What the tests opened, closed after each. */
+export const closers: (() => unknown)[] = [];
+
+export async function closeAll(): Promise<void> {
+  for (const close of closers.splice(0).reverse()) await close();
+}
+
+export type Port = Awaited<ReturnType<typeof openPort>>;
+
+export interface World {
+  readonly ports: readonly Port[];
+  readonly ring: RingState;
+  readonly logged: { readonly event: string; readonly fields: Record<string, unknown> }[];
+}
+
+export async function portsFor(count: number): Promise<World> {
+  const ports: Port[] = [];
+  for (let i = 0; i < count; i++) {
+    const port = await openPort();
+    closers.push(() => port.listener.close());
+    ports.push(port);
+  }
+  return { ports, ring: ringOf(ports.map(({ address }) => address)), logged: [] };
+}
+
+export function leftBy(ring: RingState, node: number): RingState {
+  const members = ring.members.map((member) =>
+    member.id === node ? { ...member, state: "left" as const } : member,
+  );
+  return { ...ring, members };
+}
+
+export interface Started {
+  readonly peers: Peers;
+  readonly received: { readonly from: number; readonly message: Message }[];
+  /** The frame epoch of each received message. */
+  readonly epochs: number[];
+  readonly links: string[];
+  /** Members that refused this node as one that they do not know. */
+  readonly doubts: number[];
+  /** Members of other clusters that took this node for theirs. */
+  readonly claims: Claim[];
+}
+
+export function start(
+  { ports, ring, logged }: World,
+  self: number,
+  more: {
+    readonly started?: number;
+    readonly now?: () => number;
+    readonly gate?: PeerGate;
+  } = {},
+): Started {
+  const received: { from: number; message: Message }[] = [];
+  const epochs: number[] = [];
+  const links: string[] = [];
+  const doubts: number[] = [];
+  const claims: Claim[] = [];
+  const note = (event: string, fields?: object) =>
+    void logged.push({ event, fields: { ...fields } });
+  const log: Log = { ...silentLog, warn: note, error: note };
+  const keepAlive = new KeepAlive();
+  const peers = new Peers({
+    self,
+    started: more.started ?? 1000 + self,
+    ring,
+    turn: new Turn(),
+    keepAlive,
+    log,
+    gate: more.gate ?? openGate,
+    now: more.now ?? Date.now,
+    deliver: (from, message, epoch) => {
+      received.push({ from, message });
+      epochs.push(epoch);
+    },
+    linkChanged: (peer, up) => links.push(`${peer} ${up ? "up" : "down"}`),
+    contextKeys: () => undefined,
+    doubted: (by) => doubts.push(by),
+    claimed: (claim) => claims.push(claim),
+  });
+  const port = ports[self - 1];
+  if (port !== undefined) port.admit = (incoming) => peers.admit(incoming);
+  closers.push(() => {
+    peers.close();
+    keepAlive.stop();
+  });
+  return { peers, received, epochs, links, doubts, claims };
+}
+
+/** A connection of a stranger who knows the protocol: the HTTP status, or 101 once open. */
+export function knock(
+  address: string,
+  hello: Partial<Parameters<typeof encodeHello>[0]> = {},
+): Promise<{ readonly status: number; readonly body: string; readonly socket: WebSocket }> {
+  const whole = {
+    ...{ clusterId, node: 2, to: 1, started: 5, epoch: 1, lane: "data" as const },
+    clock: Date.now(),
+    ...hello,
+  };
+  const socket = new WebSocket(`ws://${address}/`, "everwrite.peer.2", {
+    headers: encodeHello(whole),
+  });
+  closers.push(() => socket.terminate());
+  return new Promise((resolve) => {
+    socket.on("error", () => undefined);
+    socket.on("open", () => resolve({ status: 101, body: "", socket }));
+    socket.on("unexpected-response", (_request, response) => {
+      let body = "";
+      response.on("data", (chunk: Buffer) => {
+        body += chunk.toString();
+      });
+      response.on("end", () => resolve({ status: response.statusCode ?? 0, body, socket }));
+    });
+  });
+}
+
+export const ping = (sequence: number): Message => ({ kind: "ping", sequence });
+export const survey = (request: number): Message => ({ kind: "survey", request, question: "?" });
+export const page = (request: number): Message => ({ kind: "hints-reply", request, stored: true });

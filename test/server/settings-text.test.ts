@@ -1,0 +1,91 @@
+/** Encodings, comments and permissions of configuration, secret, token and PEM files. */
+import { createHash } from "node:crypto";
+import { chmodSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { credentialsOf } from "../../bin/cluster/credentials.ts";
+import type { Invocation } from "../../bin/lib/invocation.ts";
+import { parseSecrets } from "../../src/server/auth/peer-proof.ts";
+import { gatherConfig } from "../../src/server/config/config.ts";
+import { readConfigFile, readSecretFile } from "../../src/server/files.ts";
+import { kvctlHere, scratch } from "../cli/run-kvctl.ts";
+
+const secret = "0123456789abcdef";
+
+function fileWith(content: string | Buffer, mode = 0o600): string {
+  const path = join(scratch(), "file");
+  writeFileSync(path, content);
+  chmodSync(path, mode);
+  return path;
+}
+
+function credentials(options: Invocation["options"]) {
+  return credentialsOf({ options, endpoints: "localhost" } as Invocation);
+}
+
+test.each([secret, `//${secret}`, `--${secret}`, `${secret} # text`, `Bücher ${secret}`])(
+  "the key of %s does not depend on BOMs, line ends or comments",
+  (line) => {
+    const key = createHash("sha256").update(`everwrite peer secret 1\0${line}`).digest();
+    for (const text of [line, `\ufeff${line}\r\n`, `\ufeff# rotated in May\r\n ${line}\n#\n`]) {
+      expect(parseSecrets(readSecretFile(fileWith(text, 0o440)))).toEqual([key]);
+    }
+  },
+);
+
+test.each([
+  "  # rotated in May by operations",
+  `#${secret}`,
+  "// rotated in May by operations",
+  "; rotated in May by operations",
+  "-----BEGIN PRIVATE KEY-----",
+])("%s is not a secret", (line) => {
+  expect(parseSecrets(line)).toBeUndefined();
+  expect(parseSecrets(`${line}\n${secret}`)).toEqual(parseSecrets(secret));
+});
+
+test.each([
+  ["line 1 is not valid UTF-8", Buffer.alloc(32, 0xe4)],
+  ["line 2 is not valid UTF-8", Buffer.from('{\n"data":"Bücher"}', "latin1")],
+  ["UTF-16", Buffer.from(`\ufeff${secret}`, "utf16le")],
+  ["UTF-16", Buffer.from(secret, "utf16le").swap16()],
+])("a file in another encoding is refused: %s", async (cause, bytes) => {
+  const path = fileWith(bytes);
+  expect(() => readSecretFile(path)).toThrow(cause);
+  expect(() => readConfigFile(path)).toThrow(cause);
+  await expect(credentials({ tokenFile: path })).rejects.toThrow(cause);
+  await expect(credentials({ tlsCa: path })).rejects.toThrow(cause);
+});
+
+test("a configuration file may have a BOM but no comments", () => {
+  expect(readConfigFile(fileWith('\ufeff{"data":"Bücher"}\r\n'))).toEqual({ data: "Bücher" });
+  expect(() => readConfigFile(fileWith("{\n// note\n}"))).toThrow("line 2 is a comment");
+});
+
+test("invalid UTF-8 in a node's environment is refused", () => {
+  const environment = { EVERWRITE_DATA: "B\ufffdcher" };
+  expect(() => gatherConfig({ environment })).toThrow("EVERWRITE_DATA is not valid UTF-8");
+});
+
+test("a client token file may have comments and be group-readable", async () => {
+  const tokenFile = fileWith(`\ufeff# for Ada\r\n${secret}\r\n`, 0o440);
+  expect((await credentials({ tokenFile })).token).toBe(secret);
+});
+
+test("token create accepts a BOM and keeps group read access", async () => {
+  const path = fileWith('\ufeff{"tokens":[]}', 0o640);
+  const ran = await kvctlHere(["token", "create", "--role", "read", "--token-file", path]);
+  expect(ran.code).toBe(0);
+  expect(statSync(path).mode & 0o777).toBe(0o640);
+});
+
+test("a PEM bundle may contain BOMs and Windows-1252 comments", async () => {
+  const directory = join(scratch(), "certs");
+  await kvctlHere(["cert", "create-ca", "--dir", directory]);
+  const pem = readFileSync(join(directory, "ca.crt"), "utf8");
+  const bundle = Buffer.from(`\ufeff${pem.replaceAll("\n", "\r\n")}`.repeat(2));
+  const tlsCa = fileWith(Buffer.concat([Buffer.from("# Büro\n", "latin1"), bundle]));
+  expect(await credentials({ tlsCa })).toMatchObject({
+    tls: { ca: expect.stringContaining(`\n${pem}${pem}`) },
+  });
+});

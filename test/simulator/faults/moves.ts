@@ -1,0 +1,98 @@
+/** A network partition timed to the end of a partition move, with strict requests on both sides. */
+
+import type { NodeId, Partition } from "../../../src/core/base/ids.ts";
+import { partitionOf } from "../../../src/core/base/key.ts";
+import type { Random } from "../../../src/core/base/random.ts";
+import type { Effect } from "../../../src/core/events.ts";
+import { Ring } from "../../../src/core/ring/ring.ts";
+import { calm } from "../network.ts";
+import type { Kind } from "../trouble.ts";
+import { keyFrom } from "../workload.ts";
+import type { World } from "../world.ts";
+
+export interface Switch {
+  /** A key in the moving partition. */
+  readonly key: string;
+  readonly outgoing: NodeId;
+  /** An owner before and after the move. With `outgoing`, it forms a quorum of the old owners. */
+  readonly staying: NodeId;
+  readonly incoming: NodeId;
+}
+
+const name = "move-cut";
+const probeRounds = 4;
+
+/** The owner changes that `effect` proposes, except those that would isolate the proposer. */
+export function switchesIn(world: World, proposer: NodeId, effect: Effect): readonly Switch[] {
+  if (effect.kind !== "send" || effect.message.kind !== "accept") return [];
+  const { owners } = effect.message.state;
+  const ring = new Ring(world.ringOf(proposer), proposer);
+  return ring.underWay.flatMap(({ partition }) => {
+    const [before, after] = [ring.owners(partition), owners[partition] ?? []];
+    const incoming = after.find((node) => !before.includes(node));
+    if (incoming === undefined) return [];
+    const local = before.filter((id) => id !== proposer && ring.dcOf(id) === ring.dcOf(incoming));
+    const outgoing = local.find((node) => !after.includes(node));
+    const staying = local.find((node) => after.includes(node));
+    if (outgoing === undefined || staying === undefined) return [];
+    return [{ key: keyIn(partition, ring.partitions), outgoing, staying, incoming }];
+  });
+}
+
+export function keyIn(partition: Partition, partitions: number): string {
+  for (let i = 0; ; i++) {
+    if (partitionOf(keyFrom(`moving ${i}`), partitions) === partition) return `moving ${i}`;
+  }
+}
+
+/** Cuts all links between `group` and the other nodes. */
+export function isolateGroup(world: World, group: readonly NodeId[]): void {
+  for (const other of world.ids.filter((id) => !group.includes(id))) {
+    for (const id of group) {
+      world.network.cut(id, other, name);
+      world.network.cut(other, id, name);
+    }
+  }
+}
+
+/** Each strike isolates a quorum of the old owners when the next switch of owners is proposed. */
+export function moveCuts(): Kind {
+  let isActive = false;
+  return {
+    name,
+    everyMs: 2_000,
+    strike: (world, random) => {
+      if (isActive) return "";
+      isActive = true;
+      const previous = world.beforeEffect;
+      world.beforeEffect = (node, effect) => {
+        previous(node, effect);
+        // A calm network means that the fault phase has ended.
+        if (world.network.weather === calm) return;
+        const [move] = switchesIn(world, node, effect);
+        if (move === undefined) return;
+        world.beforeEffect = previous;
+        isolateGroup(world, [move.outgoing, move.staying]);
+        void probe(world, move, random).then(() => {
+          world.network.heal(name);
+          isActive = false;
+        });
+      };
+      return "the next switch of owners will isolate two old owners";
+    },
+  };
+}
+
+/** Writes at the new owner and reads at the old one. answers.ts checks the results. */
+async function probe(world: World, move: Switch, random: Random): Promise<void> {
+  const common = { key: keyFrom(move.key), strict: true, deadlineMs: 600, trace: false };
+  for (let round = 0; round < probeRounds; round++) {
+    await world.pause(300);
+    if (world.network.weather === calm) return;
+    const nonce = random.below(2 ** 32);
+    const operation = { at: Math.floor(world.timeline.now), nonce, retried: false };
+    const write = { context: undefined, value: Buffer.from(`probe.${nonce}`), ttlMs: 0, operation };
+    await world.request(move.incoming, { kind: "put", w: 2, ...write, ...common });
+    await world.request(move.outgoing, { kind: "get", r: 2, ...common });
+  }
+}

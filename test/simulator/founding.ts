@@ -1,0 +1,54 @@
+/** What a world begins with. */
+
+import type { NodeId } from "../../src/core/base/ids.ts";
+import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
+import { plan } from "../../src/core/ring/planner.ts";
+import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
+import type { CleanupTuning } from "../../src/core/tombstone-gc/collector.ts";
+
+import { calm, type Weather } from "./network.ts";
+
+const clusterId = "5eed".repeat(8);
+
+export interface WorldOptions {
+  readonly seed: number;
+  readonly nodes: number;
+  readonly n?: number;
+  readonly r?: number;
+  readonly w?: number;
+  readonly partitions?: number;
+  /** The cluster protocol at the start. Default: the newest. */
+  readonly protocol?: number;
+  readonly weather?: Weather;
+  /** What a sync of a disk takes at most. */
+  readonly diskMsMax?: number;
+  /** Small ones make tables out of little. */
+  readonly memtableBytes?: number;
+  /** From one tick of a node to the next. Its own are 10 ms, but ticks are what rest costs. */
+  readonly tickMs?: number;
+  /** Where there is no time for clean-up at its usual pace. */
+  readonly cleanup?: Partial<CleanupTuning>;
+  /** Where each of the first nodes is; all in one data centre by default. */
+  readonly dcOf?: (id: NodeId) => string;
+}
+
+export function filledOptions(options: WorldOptions): Required<WorldOptions> {
+  const dcOf = (): string => "dc1";
+  const usual = { n: 3, r: 2, w: 2, partitions: 16, weather: calm, diskMsMax: 0 };
+  const engine = { memtableBytes: 256 << 10, tickMs: 50 };
+  return { ...usual, ...engine, cleanup: {}, protocol: protocolVersionMax, dcOf, ...options };
+}
+
+/** Founded with everybody at once: every world begins in the middle of its life. */
+export function foundedRing(options: Required<WorldOptions>): RingState {
+  const { nodes, n, partitions, dcOf, protocol } = options;
+  const members = Array.from({ length: nodes }, (_, i): Member => {
+    const id = i + 1;
+    const address = `n${id}:7400`;
+    return { id, address, dc: dcOf(id), rack: "r1", weight: 1, state: "member" };
+  });
+  const nobody = Array.from({ length: partitions }, () => []);
+  const owners = plan(members, n, nobody);
+  const changes = { moves: [], buckets: [], staged: [], ...(protocol > 1 && { protocol }) };
+  return { clusterId, generation: 1, epoch: 1, n, members, owners, ...changes };
+}

@@ -1,0 +1,146 @@
+/** The end of a leave: who has said that nothing is lost with it takes nothing more. */
+import { describe, expect, test } from "vitest";
+import type { NodeId } from "../../src/core/base/ids.ts";
+import type { Command } from "../../src/core/messages.ts";
+import { agreedOn, get, put } from "./story.ts";
+import { keyFrom } from "./workload.ts";
+import { World } from "./world.ts";
+
+interface Hints {
+  readonly hints: readonly { readonly holder: number; readonly target: number }[];
+}
+
+/** A cluster that node 4 is leaving: all that it owned has moved. */
+async function beginning(): Promise<World> {
+  const world = new World({ seed: 77, nodes: 4 });
+  await world.start();
+  await world.admin(1, "leave", { node: 4 });
+  const isIdle = (): boolean => world.ringOf(4).moves.length === 0;
+  expect(await world.runUntil(isIdle)).toBe(true);
+  return world;
+}
+
+function stateOf(world: World) {
+  return world.ringOf(1).members.find(({ id }) => id === 4)?.state;
+}
+
+test("a node that is struck out while cut off has acknowledged nothing alone", async () => {
+  const first = await beginning();
+  const begun = first.timeline.now;
+  expect(await first.runUntil(() => stateOf(first) === "left")).toBe(true);
+  const took = first.timeline.now - begun;
+  let unheard = 0;
+  for (const early of [220, 180, 140, 100, 60, 20]) {
+    const world = await beginning();
+    await world.run(took - early);
+    world.network.partition([4], [1, 2, 3]);
+    const wanted: Command = {
+      ...({ kind: "put", key: keyFrom("late"), context: undefined } as const),
+      ...{ value: Buffer.from("v"), deadlineMs: 10_000, trace: false },
+      ...{ ttlMs: 0, operation: { at: 1, nonce: 1, retried: false }, w: 1, strict: false },
+    };
+    const outcome = await world.ask(4, wanted);
+    unheard += Number(stateOf(world) === "left");
+    world.network.heal();
+    expect(await world.runUntil(() => stateOf(world) === "left")).toBe(true);
+    const { late } = await agreedOn(world, ["late"]);
+    if (outcome?.kind === "stored") expect(late).toEqual(["v"]);
+    expect(world.watch.wrongs).toEqual([]);
+  }
+  expect(unheard).toBeGreaterThan(0);
+});
+
+const names = Array.from({ length: 40 }, (_, i) => `key ${i}`);
+
+/** Three nodes and one that came later: the first have partitions left that they hold no longer. */
+async function grown(seed: number) {
+  const cleanup = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
+  const world = new World({ seed, nodes: 3, cleanup, diskMsMax: 5 });
+  await world.start();
+  for (const name of names) await put(world, 1, name, `of ${name}`);
+  // Each partition has had a round, and none has one later.
+  await world.run(20_000);
+  const newcomer = await world.join(1);
+  expect(await world.runUntil(() => world.isAtRest)).toBe(true);
+  return { world, newcomer };
+}
+
+/** The newcomer leaves, and the three hold everything again. */
+async function takeBack(world: World, newcomer: NodeId): Promise<void> {
+  await world.admin(1, "leave", { node: newcomer });
+  const isGone = (): boolean =>
+    world.ringOf(1).members.find(({ id }) => id === newcomer)?.state === "left";
+  expect(await world.runUntil(isGone, 120_000)).toBe(true);
+  const values = await agreedOn(world, names);
+  for (const name of names) expect(values[name]).toEqual([`of ${name}`]);
+  expect(world.watch.wrongs).toEqual([]);
+}
+
+test("what was dropped comes back by a later leave, with the floor that it had", async () => {
+  const { world, newcomer } = await grown(78);
+  // Former owners drop what they have after ten minutes.
+  await world.run(620_000);
+  await takeBack(world, newcomer);
+});
+
+test("who dies while it drops a partition gets all of it back by a later leave", async () => {
+  const { world, newcomer } = await grown(79);
+  let victim: NodeId | undefined;
+  world.beforeEffect = (node, effect) => {
+    const isDrop = effect.kind === "store" && effect.work.kind === "drop-partition";
+    if (!isDrop || node === newcomer || victim !== undefined) return;
+    victim = node;
+    // Each of its syncs takes up to 5 ms.
+    world.timeline.after(4, () => world.crash(node));
+  };
+  expect(await world.runUntil(() => world.startable.length > 0, 620_000)).toBe(true);
+  for (const id of world.startable) await world.restart(id);
+  await world.run(3_000);
+  await takeBack(world, newcomer);
+});
+
+describe("while another member is down", () => {
+  const names = Array.from({ length: 60 }, (_, i) => `key ${i}`);
+
+  test("what that one was to get goes to others, and so do the hints for it", async () => {
+    const world = new World({ seed: 79, nodes: 5 });
+    await world.start();
+    for (const name of names.slice(0, 30)) await put(world, 1, name, `of ${name}`);
+    world.crash(5);
+    await world.run(5_000);
+    for (const name of names.slice(30)) await put(world, 4, name, `of ${name}`);
+    const kept = ((await world.admin(1, "hints", {})) as Hints).hints;
+    expect(kept.some(({ holder, target }) => holder === 4 && target === 5)).toBe(true);
+    await world.admin(1, "leave", { node: 4 });
+    const takes = world.ringOf(1).moves.filter(({ to }) => to.includes(5));
+    expect(takes.length).toBeGreaterThan(0);
+    expect(await world.runUntil(() => stateOf(world) === "left", 300_000)).toBe(true);
+    world.crash(4);
+    await world.restart(5);
+    await world.run(20_000);
+    await agreedOn(world, names);
+    // What 4 acknowledged is on as many nodes as before: any one of them may go now.
+    world.crash(1);
+    await world.run(5_000);
+    for (const name of names) expect((await get(world, 2, name)).values).toEqual([`of ${name}`]);
+    expect(world.watch.wrongs).toEqual([]);
+  });
+
+  test("it waits where nobody else could take its copies, until that one is back", async () => {
+    const world = new World({ seed: 80, nodes: 4 });
+    await world.start();
+    world.crash(3);
+    await world.run(5_000);
+    for (const name of names) await put(world, 4, name, `of ${name}`);
+    await world.admin(1, "leave", { node: 4 });
+    await world.run(200_000);
+    expect(stateOf(world)).toBe("leaving");
+    const { owners, moves } = world.ringOf(1);
+    expect([...owners, ...moves.map(({ to }) => to)].every((row) => row.length === 3)).toBe(true);
+    expect(moves.length).toBeGreaterThan(0);
+    await world.restart(3);
+    expect(await world.runUntil(() => stateOf(world) === "left", 120_000)).toBe(true);
+    await agreedOn(world, names);
+    expect(world.watch.wrongs).toEqual([]);
+  });
+});

@@ -1,0 +1,46 @@
+/** The switch to protocol 2, and the writes that it enables, in a simulated cluster. */
+import { expect, test } from "vitest";
+import { keyOf } from "../../src/core/base/key.ts";
+import { World } from "./world.ts";
+
+const request = { key: keyOf("", Buffer.from("k")), strict: false, deadlineMs: 2_000 };
+
+function putSiblings(expiresAt, retried = false) {
+  const olderSiblings = ["a", "b"].map((text) => ({ value: Buffer.from(text), expiresAt }));
+  const operation = { at: 1_700_000_000_000, nonce: 0xffffffff, retried };
+  return { ...request, kind: "put", value: Buffer.from("c"), olderSiblings, operation, w: 1 };
+}
+
+test("the cluster protocol rises only after a member that was down has reported", async () => {
+  const world = new World({ seed: 1, nodes: 3, protocol: 1 });
+  await world.prepare();
+  for (const id of [1, 2]) await world.restart(id);
+  await world.run(30_000);
+  expect(await world.admin(1, "status", {})).toMatchObject({
+    clusterProtocol: 1,
+    nodes: [{ protocol: 2 }, { protocol: 2 }, { protocol: null, version: null }],
+  });
+  expect(await world.ask(1, putSiblings(0))).toMatchObject({ code: "NOT_READY", applied: "no" });
+
+  await world.restart(3);
+  await world.run(10_000);
+  for (const id of world.ids) world.crash(id, 0);
+  for (const id of world.ids) {
+    await world.restart(id);
+    expect(world.ringOf(id).protocol).toBe(2);
+  }
+  await world.run(3_000);
+  await expect(world.join(1, { protocol: undefined })).rejects.toThrow("PROTOCOL_UNSUPPORTED");
+});
+
+test("a sibling set sent to every node at once is stored once", async () => {
+  const world = new World({ seed: 2, nodes: 5 });
+  await world.start();
+  const expiresAt = Math.floor(world.timeline.now) + 60_000;
+  const attempts = world.ids.map((id) => world.request(id, putSiblings(expiresAt, id > 1)));
+  await world.run(5_000);
+  for (const attempt of attempts) expect(await attempt).toMatchObject({ kind: "stored" });
+  const { values, expiries } = await world.ask(1, { ...request, kind: "get", r: 3 });
+  expect(values.map((value) => Buffer.from(value).toString())).toEqual(["a", "b", "c"]);
+  expect(expiries).toEqual([expiresAt, expiresAt, 0]);
+});

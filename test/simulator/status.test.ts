@@ -1,0 +1,38 @@
+/** What `status` says of a cluster that is being written to. */
+import { expect, test } from "vitest";
+import { remembered } from "../../bin/cluster/operators.ts";
+import { keyOf } from "../../src/core/base/key.ts";
+import type { Status } from "../../src/index.ts";
+import { World } from "./world.ts";
+
+test("under steady writes all copies count as the same once each partition was", async () => {
+  const world = new World({ seed: 7, nodes: 3 });
+  await world.start();
+  let operations = 0;
+  /** Some writes are always on their way. */
+  const write = (): void => {
+    operations += 1;
+    void world.ask(1, {
+      ...{ kind: "put", key: keyOf("", Buffer.from(`key ${operations}`)), context: undefined },
+      ...{ value: Buffer.from("value"), ttlMs: undefined, w: undefined, strict: false },
+      operation: { at: Math.floor(world.timeline.now), nonce: operations, retried: false },
+      ...{ deadlineMs: 2_000, trace: false },
+    });
+  };
+  const look = async (earlier: object): Promise<Status> => {
+    for (let i = 0; i < 8; i++) write();
+    return (await world.admin(1, "status", earlier)) as Status;
+  };
+  let looks = 0;
+  let found = await look({});
+  while (!found.rootsAgree && looks < 20) {
+    expect(await look({})).toMatchObject({ rootsAgree: false });
+    looks += 1;
+    found = await look(remembered(found));
+  }
+  expect(found).toMatchObject({ rootsAgree: true, differing: [] });
+  expect(looks).toBeGreaterThan(0);
+  // After the ring has changed, nothing is remembered of it.
+  const stale = { epoch: found.epoch - 1, differing: [] };
+  expect(await look(stale)).toMatchObject({ rootsAgree: false });
+});
