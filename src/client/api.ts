@@ -182,7 +182,7 @@ export interface Bucket {
    *
    * The change is applied exactly once if a resolver applies (the `resolve` option or the
    * bucket's), or if the result is a built-in CRDT. With a resolver, `merge` receives at most one
-   * value, and concurrent updates remain siblings until the next read resolves them.
+   * value. The `lww` resolver keeps only one of several concurrent updates.
    *
    * Otherwise `update` repeats until no sibling is left, so `merge` may run again on its own result
    * and must be idempotent. It rejects with CONFLICT after 16 rounds.
@@ -195,7 +195,8 @@ export interface Bucket {
   /**
    * Adds the integer `by` (default 1) to the PN-Counter at the key, exactly once, and returns the
    * total that this call saw. Concurrent calls may return the same total. An absent key is 0;
-   * any other value is INVALID_ARGUMENT. The counter grows by about 20 bytes per client.
+   * any other value, an `lww` bucket or a `resolve` option is INVALID_ARGUMENT.
+   * The counter grows by about 20 bytes per client.
    */
   increment(key: BytesInput, by?: number, options?: GetOptions & PutOptions): Promise<number>;
   /**

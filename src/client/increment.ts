@@ -19,6 +19,10 @@ export class Increments {
     if (!Number.isSafeInteger(by)) {
       throw new ClusterError("INVALID_ARGUMENT", `an increment must be an integer, got ${by}`);
     }
+    if (update.isLww || update.hasCustomResolver) {
+      const problem = "an lww bucket or a resolve option would discard concurrent increments";
+      throw new ClusterError("INVALID_ARGUMENT", `${problem}; use a counter bucket or no resolver`);
+    }
     let counter = pnCounter.empty;
     const change = (values: Uint8Array[]): Uint8Array => {
       const current = fromSiblings(pnCounter, values);
@@ -32,7 +36,7 @@ export class Increments {
       counter = this.#added(update.name, current, by);
       return pnCounter.encode(counter);
     };
-    await update.run(change, true);
+    await update.run(change);
     return pnCounter.value(counter);
   }
 

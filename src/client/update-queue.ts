@@ -14,20 +14,26 @@ interface Turn {
 }
 
 export class Turns {
-  /** By name: settles when all updates queued so far have ended. */
-  readonly #last = new Map<string, Promise<void>>();
+  /** By key. `drained` settles when all updates queued so far have ended. */
+  readonly #queues = new Map<string, { size: number; drained: Promise<void> }>();
   readonly #aborts = new AbortWatch<() => void>((go) => go());
 
-  take<T>(turn: Turn, act: () => Promise<T>): Promise<T> {
-    const { name } = turn;
-    const before = this.#last.get(name);
-    const result = before === undefined ? act() : this.#wait(turn, before).then(act);
-    // An update that gives up waiting must not let its successor overtake `before`.
-    const last = Promise.allSettled([before, result]).then(() => {
-      if (this.#last.get(name) === last) this.#last.delete(name);
-    });
-    this.#last.set(name, last);
-    return result;
+  /** Whether an update of the key is running or waiting. */
+  isBusy(name: string): boolean {
+    return this.#queues.has(name);
+  }
+
+  async take<T>(turn: Turn, act: () => Promise<T>): Promise<T> {
+    const queue = this.#queues.get(turn.name) ?? { size: 0, drained: Promise.resolve() };
+    this.#queues.set(turn.name, queue);
+    const result = queue.size++ === 0 ? act() : this.#wait(turn, queue.drained).then(act);
+    // An update that gives up waiting must not let its successor overtake earlier updates.
+    queue.drained = Promise.allSettled([queue.drained, result]).then(() => undefined);
+    try {
+      return await result;
+    } finally {
+      if (--queue.size === 0) this.#queues.delete(turn.name);
+    }
   }
 
   async #wait({ waitMs, signal }: Turn, before: Promise<void>): Promise<void> {

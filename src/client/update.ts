@@ -32,6 +32,8 @@ export interface UpdateParts extends ScanParts {
 /** A bucket, or a session on it. */
 export type ReadWriter = Pick<Bucket, "get" | "put">;
 type Change = (values: Uint8Array[]) => BytesInput;
+/** Merges siblings without changing their content. Undefined if they cannot be merged. */
+type Merge = (found: Found) => Uint8Array | undefined;
 type Expiry = Pick<PutOptions, "ttlMs" | "expiresAt">;
 
 /** One call of `update` or `increment`. */
@@ -55,23 +57,29 @@ export class Update {
     this.#remainingMs = deadlineAfter(timeoutFrom(options.timeoutMs, parts.timeoutMs));
   }
 
-  /** With `keepsSiblings`, concurrent values are left for readers to merge, as with a resolver. */
-  run(change: Change, keepsSiblings = false): Promise<Stored> {
-    const signal = signalFrom(this.#options.signal);
-    const turn = { name: this.name, waitMs: this.#remainingMs(), signal };
-    return this.#parts.turns.take(turn, async () => {
+  /** Whether reads keep one sibling and discard the others. */
+  get isLww(): boolean {
+    return this.#bucketResolver() === lww;
+  }
+
+  /** Whether the caller merges siblings with a function of its own. */
+  get hasCustomResolver(): boolean {
+    return this.#options.resolve !== undefined;
+  }
+
+  async run(change: Change): Promise<Stored> {
+    const { resolve, signal } = this.#options;
+    const turn = { name: this.name, waitMs: this.#remainingMs(), signal: signalFrom(signal) };
+    const { stored, value, merge } = await this.#parts.turns.take(turn, async () => {
       const { stored, value } = await this.#apply(change);
-      if (keepsSiblings || this.#hasResolverFor(value)) return stored;
-      const crdt = crdts.find((type) => type.decode(value) !== undefined);
-      try {
-        return await this.#mergeSiblings(stored, crdt ? (all) => joined(crdt, all) : change);
-      } catch (error) {
-        if (!isClusterError(error)) throw error;
-        // The change is stored, and readers of a CRDT can merge the remaining siblings.
-        if (crdt !== undefined) return stored;
-        throw new ClusterError(error.code, error.message, { applied: "yes", cause: error.cause });
-      }
+      // A bucket's resolver applies only to values in its format, such as JSON arrays for `union`.
+      if (this.#bucketResolver()?.([{ value, time: 0, actor: "" }])) return { stored, value };
+      const merge = resolve === undefined ? crdtMergeFor(value) : (found: Found) => found.value;
+      if (merge !== undefined) return { stored, value, merge };
+      return { stored: await this.#repeatUntilOne(stored, change).catch(throwAsApplied), value };
     });
+    // The change is stored, so a failure to merge siblings must not make the caller repeat it.
+    return merge ? this.#mergeSiblings(stored, value, merge).catch(() => stored) : stored;
   }
 
   /** Stores the change once. A write that lost to contention stored nothing and is repeated. */
@@ -89,7 +97,7 @@ export class Update {
     }
   }
 
-  async #mergeSiblings(first: Stored, merge: Change): Promise<Stored> {
+  async #repeatUntilOne(first: Stored, change: Change): Promise<Stored> {
     let stored = first;
     let found = await this.#read();
     for (let writes = 1; found.values.length > 1; writes++) {
@@ -98,7 +106,7 @@ export class Update {
         throw new ClusterError("CONFLICT", `${problem}; retry later, or use a resolver`);
       }
       const startedAt = performance.now();
-      stored = await this.#write(merge([...mergedValues(found)]), found);
+      stored = await this.#write(change([...mergedValues(found)]), found);
       found = await this.#read();
       if (found.values.length < 2) break;
       await this.#backOff(startedAt);
@@ -107,11 +115,30 @@ export class Update {
     return { ...stored, context: found.context };
   }
 
-  /** A bucket's resolver applies only to values in its format, such as JSON arrays for `union`. */
-  #hasResolverFor(value: Uint8Array): boolean {
-    if (this.#options.resolve !== undefined) return true;
-    const resolver = resolverOf(this.#parts.ring(), this.#key.bucket);
-    return resolver?.([{ value, time: 0, actor: "" }]) !== undefined;
+  /**
+   * Leaves one value for readers that have no resolver. Stops once another update of the key is
+   * queued or has superseded `written`, because that update merges the siblings afterwards.
+   */
+  async #mergeSiblings(first: Stored, written: Uint8Array, merge: Merge): Promise<Stored> {
+    let stored = first;
+    let own = written;
+    const isPending = ({ values }: Found): boolean =>
+      values.length > 1 && values.some((value) => Buffer.compare(value, own) === 0);
+    for (let round = 1; round < roundsMax && !this.#parts.turns.isBusy(this.name); round++) {
+      const startedAt = performance.now();
+      if (!isPending(await this.#read())) break;
+      await this.#backOff(startedAt);
+      const found = await this.#read();
+      const merged = isPending(found) ? merge(found) : undefined;
+      if (merged === undefined) break;
+      stored = await this.#write(merged, found);
+      own = merged;
+    }
+    return stored;
+  }
+
+  #bucketResolver(): ReturnType<typeof resolverOf> {
+    return this.hasCustomResolver ? undefined : resolverOf(this.#parts.ring(), this.#key.bucket);
   }
 
   #read(): Promise<Found> {
@@ -130,19 +157,21 @@ export class Update {
   }
 
   async #keptExpiry(found: Found): Promise<Expiry> {
-    const { resolve, signal } = this.#options;
+    const { signal } = this.#options;
     const ring = this.#parts.ring();
     // In protocol 1, only scan pages carry expiry times.
     const source =
       found.expiries === undefined
-        ? await scanForKey(this.#parts, this.#key, { remainingMs: this.#remainingMs, signal })
+        ? await scanForKey(this.#parts, this.#key, {
+            remainingMs: this.#remainingMs,
+            signal,
+          }).catch(throwAsExpiryLookup)
         : found;
     if (source === undefined) {
       const problem = "the key expired, was deleted or has not reached its owners yet";
       throw new ClusterError("CONFLICT", `${problem}; retry the update, or pass ttlMs`);
     }
-    const isLww = resolve === undefined && resolverOf(ring, this.#key.bucket) === lww;
-    const expiresAt = expiryOf(source, isLww);
+    const expiresAt = expiryOf(source, this.isLww);
     if (expiresAt === Number.POSITIVE_INFINITY) return { ttlMs: expiresAt };
     if (ring !== undefined && clusterProtocolOf(ring) >= 2) return { expiresAt };
     return { ttlMs: Math.min(ttlMsMax, Math.max(1, expiresAt - Date.now())) };
@@ -168,10 +197,24 @@ function expiryOf(found: Found, isLww: boolean): number {
   return Math.max(...(found.expiries ?? []).filter((_, i) => counts(i)));
 }
 
-function joined(crdt: Crdt<unknown>, values: readonly Uint8Array[]): Uint8Array {
-  const state = fromSiblings(crdt, values);
-  if (state === undefined) throw new ClusterError("CONFLICT", "a sibling has another type");
-  return crdt.encode(state);
+function crdtMergeFor(value: Uint8Array): Merge | undefined {
+  const crdt = crdts.find((type) => type.decode(value) !== undefined);
+  if (crdt === undefined) return undefined;
+  return ({ values }) => {
+    const state = fromSiblings(crdt, values);
+    return state === undefined ? undefined : crdt.encode(state);
+  };
+}
+
+function throwAsApplied(error: unknown): never {
+  if (!isClusterError(error)) throw error;
+  throw new ClusterError(error.code, error.message, { applied: "yes", cause: error.cause });
+}
+
+function throwAsExpiryLookup(cause: unknown): never {
+  if (!isClusterError(cause)) throw cause;
+  const problem = `cannot read the key's expiry from a 0.1.0 node: ${cause.message}`;
+  throw new ClusterError(cause.code, `${problem}; pass ttlMs`, { applied: "no", cause });
 }
 
 /** Picks the options that apply to the read before a write. */

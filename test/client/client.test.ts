@@ -171,7 +171,7 @@ describe("update", () => {
     const merge = (values: Uint8Array[]) => `${values.map(text).join(" and ")}!`;
     await client.update("key", merge, { resolve: (values) => values.map(text).join("") });
     const value = new Uint8Array(Buffer.from("ab!"));
-    expect(node.commands).toMatchObject([{ kind: "get" }, { kind: "put", value }]);
+    expect(node.commands).toMatchObject([{ kind: "get" }, { kind: "put", value }, { kind: "get" }]);
   });
 
   test("reads, merges and writes until no rival's sibling is left", async () => {

@@ -42,6 +42,12 @@ test.each([
   expect(totalOf((await client.bucket(bucket).get(key)).values)).toBe(2 * count);
 });
 
+test("concurrent updates with a resolve option leave one value for other readers", async () => {
+  const update = (one, i) => one.update("resolved", addOne(`${i}`), { resolve, ...patient });
+  await Promise.all(clients.slice(0, 5).map(update));
+  expect(totalOf([(await client.get("resolved")).value])).toBe(5);
+});
+
 test("a client and its sessions can share a writer name", async () => {
   const bucket = client.bucket("counters");
   const targets = [bucket, bucket.session(), bucket.session()];
@@ -53,6 +59,9 @@ test("increment counts exactly and refuses other values", async () => {
   const add = (one) => [one.increment("hits", 3, patient), one.increment("hits", -1, patient)];
   await Promise.all(clients.slice(0, 10).flatMap(add));
   expect(await client.increment("hits")).toBe(21);
+  expect((await client.get("hits")).values).toHaveLength(1);
+  const inLww = client.bucket("sessions").increment("hits");
+  await expect(inLww).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
   await client.put("name", "Ada");
   await expect(client.increment("name")).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
   await expect(client.increment("hits", 0.5)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
