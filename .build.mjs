@@ -15,7 +15,8 @@ const entries = [
   ...["bin/kvctl", "bin/demo/writer"],
   ...["src/index", "native-free-engine/index", "native-free-engine/level"],
   "native-free-engine/compaction/thread-entry",
-  ...["bench/main", "bench/child", "bench/micro-child", "bench/scene-child"],
+  ...["bench/main", "bench/engine/child", "bench/engine/scene-child"],
+  "bench/engine/micro/micro-child",
   ...["bench/cluster/client-child", "bench/cluster/echo-server"],
 ];
 

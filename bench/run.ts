@@ -6,15 +6,16 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
 import { type ConnectOptions, clusterCodes, isClusterError } from "../src/index.ts";
-import { UsageError } from "./arguments.ts";
-import { chartOf } from "./chart.ts";
-import { type Choices, parseChoices, usage } from "./choices.ts";
-import { cleanUpAtExit } from "./cleanup.ts";
-import { runOnEndpoints } from "./cluster/on-endpoints.ts";
+import { runOnEndpoints } from "./cluster/endpoints.ts";
 import { runCluster } from "./cluster/suite.ts";
-import { compareReports } from "./compare.ts";
-import { type BenchOutput, measure } from "./measure.ts";
-import { readReport } from "./report.ts";
+import { type Choices, parseChoices, usage } from "./engine/options.ts";
+import { measure } from "./engine/suite.ts";
+import { UsageError } from "./lib/arguments.ts";
+import { cleanUpAtExit } from "./lib/cleanup.ts";
+import type { BenchOutput } from "./lib/output.ts";
+import { chartOf } from "./report/chart.ts";
+import { compareReports } from "./report/compare.ts";
+import { readReport } from "./report/report.ts";
 
 /**
  * Runs what the arguments ask for; resolves to the exit code. The credentials are for a cluster
@@ -58,7 +59,7 @@ export async function runBench(
 /** In a checkout the README shows the chart; beside an installed package nothing is written. */
 function drawChart(path: string, { out, chosen }: Choices): string {
   const sources = new URL("../../bench/", import.meta.url);
-  const isCheckout = existsSync(new URL("chart.ts", sources));
+  const isCheckout = existsSync(new URL("run.ts", sources));
   const usual = isCheckout ? fileURLToPath(new URL("chart.svg", sources)) : "everwrite-bench.svg";
   const target = out ?? usual;
   const drawn = chartOf(readReport(path), chosen);

@@ -53,7 +53,7 @@ const layers: readonly { readonly of: RegExp; readonly sees: RegExp }[] = [
   { of: /^src\//, sees: /^(src\/|native-free-engine\/((index|errors)\.ts|base\/))/ },
   { of: /^bin\/commands\/bench\.ts$/, sees: /^(bin\/|bench\/run\.ts)/ },
   { of: /^bin\//, sees: seenByKvctl },
-  { of: /^bench\/core/, sees: /./ },
+  { of: /^bench\/engine\/(micro\/suites|scenarios\/cold)\.ts$/, sees: /./ },
   { of: /^bench\//, sees: /^(bench\/|src\/index|native-free-engine\/(index|inspect|level)\.ts)/ },
   { of: /^test\//, sees: /./ },
 ];

@@ -3,9 +3,10 @@
  * each as soon as it is measured. It reads what the servers have used itself, right at the ends of
  * a row.
  */
-import { Chance, keyOf, Shuffle, Values } from "../keys.ts";
-import { send, serve } from "../parent.ts";
-import { diskBytes } from "../resources.ts";
+
+import { send, serve } from "../lib/child-process.ts";
+import { Chance, keyOf, Shuffle, Values } from "../lib/keys.ts";
+import { diskBytes } from "../lib/resources.ts";
 import { closedLoop, type Driven, openLoop } from "./drive.ts";
 import { differenceOf } from "./node-stats.ts";
 import type { ClientDone, ClientPlan, ClusterMeasurement, ClusterRow } from "./plan.ts";

@@ -4,10 +4,10 @@
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { withScratch } from "../cleanup.ts";
-import { runChild } from "../fork-child.ts";
-import type { Fact } from "../scene.ts";
-import { ours } from "../table.ts";
+import { runChild } from "../lib/child-process.ts";
+import { withScratch } from "../lib/cleanup.ts";
+import type { Fact } from "../lib/scenario.ts";
+import { ours } from "../report/table.ts";
 import { messagesFor } from "./node-stats.ts";
 import type { ClientDone, ClientPlan, ClusterMeasurement, ClusterRow } from "./plan.ts";
 import { breakdownOf, type Role } from "./profile.ts";

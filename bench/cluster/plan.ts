@@ -1,5 +1,5 @@
 /** What the client process of one store is asked to do in one round, and what it answers. */
-import type { Percentiles } from "../latency.ts";
+import type { Percentiles } from "../lib/latency.ts";
 
 export const workloadNames = ["write", "read", "read-one", "paced"] as const;
 export type ClusterWorkload = (typeof workloadNames)[number];

@@ -5,10 +5,10 @@
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { withScratch } from "../cleanup.ts";
-import type { Progress } from "../forecast.ts";
-import { runChild } from "../fork-child.ts";
-import { rowLabel } from "../measurement.ts";
+import { runChild } from "../lib/child-process.ts";
+import { withScratch } from "../lib/cleanup.ts";
+import { rowLabel } from "../lib/measurement.ts";
+import type { Progress } from "../lib/output.ts";
 import type { ClientDone, ClientPlan, ClusterRow } from "./plan.ts";
 import type { StoreInfo } from "./store.ts";
 

@@ -6,7 +6,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { accessSync, constants } from "node:fs";
 import { createServer, connect as dial } from "node:net";
 import { delimiter, join } from "node:path";
-import { onExit } from "../cleanup.ts";
+import { onExit } from "../lib/cleanup.ts";
 
 export interface Server {
   readonly pid: number;

@@ -1,18 +1,17 @@
 /** `bench cluster`: says what it will do, runs the parts that were asked for, prints and saves. */
 import { mkdirSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { describeEnvironment, environmentNow, warnings, watchHost } from "../environment.ts";
-import { duration, Progress } from "../forecast.ts";
-import type { BenchOutput } from "../measure.ts";
-import { installPeers, usePeersDirectory } from "../peers.ts";
-import { Results } from "../report.ts";
-import type { Fact, SceneResult } from "../scene.ts";
-import { factsTable } from "../stage.ts";
-import { ours } from "../table.ts";
-import { type ClusterChoices, clusterUsage, parseClusterChoices } from "./choices.ts";
+import type { BenchOutput } from "../lib/output.ts";
+import { duration, Progress } from "../lib/output.ts";
+import { installPeers, usePeersDirectory } from "../lib/peers.ts";
+import type { Fact, SceneResult } from "../lib/scenario.ts";
+import { describeEnvironment, environmentNow, warnings, watchHost } from "../report/environment.ts";
+import { Results } from "../report/report.ts";
+import { factsTable, ours } from "../report/table.ts";
+import { type ClusterChoices, clusterUsage, parseClusterChoices } from "./options.ts";
 import type { ClusterRow } from "./plan.ts";
 import { roundsSeconds, runRounds } from "./rounds.ts";
-import { scenesFor } from "./scenes.ts";
+import { scenesFor } from "./scenario-runner.ts";
 import { isInstalled } from "./servers.ts";
 import type { StoreInfo } from "./store.ts";
 import { allStores } from "./stores/all.ts";

@@ -2,9 +2,9 @@
  * Rounds as rows of a report, in the form that all rows of the benchmark have, so that `compare`
  * and `chart` take them; and what the issue of speed asks of them, as facts with goals.
  */
-import type { EngineRow, Measurement, Row } from "../measurement.ts";
-import type { Fact, SceneResult } from "../scene.ts";
-import { ours } from "../table.ts";
+import type { EngineRow, Measurement, Row } from "../lib/measurement.ts";
+import type { Fact, SceneResult } from "../lib/scenario.ts";
+import { ours } from "../report/table.ts";
 import { messagesFor } from "./node-stats.ts";
 import { type ClusterMeasurement, type ClusterRow, meanings } from "./plan.ts";
 import type { Done } from "./rounds.ts";

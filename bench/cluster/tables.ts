@@ -1,6 +1,12 @@
 /** Rows of stores as text: rates side by side, then what a request waits, then what it costs. */
-import { type EngineRow, type Measurement, type Row, rowLabel, spreadOf } from "../measurement.ts";
-import { columns, count, milliseconds, rateCell } from "../table.ts";
+import {
+  type EngineRow,
+  type Measurement,
+  type Row,
+  rowLabel,
+  spreadOf,
+} from "../lib/measurement.ts";
+import { columns, count, milliseconds, rateCell } from "../report/table.ts";
 
 export function storesTable(rows: readonly Row[]): string {
   const stores = rows[0]?.engines.map(({ engine }) => engine) ?? [];

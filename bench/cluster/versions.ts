@@ -3,10 +3,10 @@
  * round has shown that nobody needs the past any more (docs/formats/node.md).
  */
 import { connect, openEngine } from "../../src/index.ts";
-import { withScratch } from "../cleanup.ts";
-import { keyOf, Values } from "../keys.ts";
-import type { Fact } from "../scene.ts";
-import { ours } from "../table.ts";
+import { withScratch } from "../lib/cleanup.ts";
+import { keyOf, Values } from "../lib/keys.ts";
+import type { Fact } from "../lib/scenario.ts";
+import { ours } from "../report/table.ts";
 import { stopAll } from "./servers.ts";
 import { connectTo, type StartedNode, startNode, startNodes } from "./stores/everwrite.ts";
 

@@ -4,8 +4,8 @@
  * the value as a sibling.
  */
 import type { Bucket, Context, Found } from "../../src/index.ts";
-import { type Chance, keyOf, scattered, type Values, Zipf } from "../keys.ts";
-import { type Mix, scanEntriesMax } from "../workloads.ts";
+import { type Chance, keyOf, scattered, type Values, Zipf } from "../lib/keys.ts";
+import { type Mix, scanEntriesMax } from "../lib/workloads.ts";
 
 export const kinds = ["read", "update", "insert", "scan", "read-modify-write"] as const;
 export type Kind = (typeof kinds)[number];

@@ -3,11 +3,11 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { keyOf, Values } from "../../bench/keys.ts";
-import { loadHistograms } from "../../bench/latency.ts";
-import { runRow } from "../../bench/row-runner.ts";
-import type { Target } from "../../bench/target.ts";
-import { workloads } from "../../bench/workloads.ts";
+import { runRow } from "../../bench/engine/row-runner.ts";
+import type { Target } from "../../bench/engine/target.ts";
+import { keyOf, Values } from "../../bench/lib/keys.ts";
+import { loadHistograms } from "../../bench/lib/latency.ts";
+import { workloads } from "../../bench/lib/workloads.ts";
 
 describe("the answers of an engine are checked", () => {
   const n = 500;

@@ -1,12 +1,10 @@
 /** The parts of the cluster benchmark that could mislead: what it times, counts, and compares. */
 import { readFileSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { UsageError } from "../../bench/arguments.ts";
-import { parseClusterChoices } from "../../bench/cluster/choices.ts";
-import { closedLoop, openLoop } from "../../bench/cluster/drive.ts";
-import { parseEndpointsChoices } from "../../bench/cluster/endpoints-choices.ts";
-import { Histogram } from "../../bench/cluster/histogram.ts";
+import { closedLoop, Histogram, openLoop } from "../../bench/cluster/drive.ts";
+import { parseEndpointsChoices } from "../../bench/cluster/endpoints-options.ts";
 import { messagesFor } from "../../bench/cluster/node-stats.ts";
+import { parseClusterChoices } from "../../bench/cluster/options.ts";
 import type { ClusterMeasurement } from "../../bench/cluster/plan.ts";
 import { sharesIn, sourceOf } from "../../bench/cluster/profile.ts";
 import type { Done } from "../../bench/cluster/rounds.ts";
@@ -15,8 +13,9 @@ import { allStores } from "../../bench/cluster/stores/all.ts";
 import { goalsFrom, rowsFrom } from "../../bench/cluster/summary.ts";
 import { storesTable } from "../../bench/cluster/tables.ts";
 import { Records } from "../../bench/cluster/ycsb.ts";
-import { Values } from "../../bench/keys.ts";
-import { isDriver, isOurs } from "../../bench/table.ts";
+import { UsageError } from "../../bench/lib/arguments.ts";
+import { Values } from "../../bench/lib/keys.ts";
+import { isDriver, isOurs } from "../../bench/report/table.ts";
 import { type Bucket, Context } from "../../src/index.ts";
 
 describe("latencies", () => {

@@ -3,8 +3,8 @@
  * and writes by turns, at a rate. What happens is looked at by stretches of time afterwards.
  */
 
-import { keyOf, Shuffle, Values } from "../../keys.ts";
-import type { Percentiles } from "../../latency.ts";
+import { keyOf, Shuffle, Values } from "../../lib/keys.ts";
+import type { Percentiles } from "../../lib/latency.ts";
 import { openLoop } from "../drive.ts";
 import { connectTo, type EverwriteClient } from "../stores/everwrite.ts";
 

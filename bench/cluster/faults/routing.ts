@@ -9,10 +9,10 @@
  * other: at an owner a write with w = 2 does twice, at any other node three times; a read of two
  * copies twice at either; a read of one copy once at an owner, else twice.
  */
-import { Shuffle, Values } from "../../keys.ts";
-import { spreadOf } from "../../measurement.ts";
-import type { Fact } from "../../scene.ts";
-import { ours } from "../../table.ts";
+import { Shuffle, Values } from "../../lib/keys.ts";
+import { spreadOf } from "../../lib/measurement.ts";
+import type { Fact } from "../../lib/scenario.ts";
+import { ours } from "../../report/table.ts";
 import { closedLoop } from "../drive.ts";
 import { Counted, messagesFor, stats } from "../node-stats.ts";
 import { stopAll } from "../servers.ts";

@@ -1,6 +1,6 @@
 /** etcd: three servers, a log that is synced before each answer, and linearizable reads. */
 import { join } from "node:path";
-import { loadPeer } from "../../peers.ts";
+import { loadPeer } from "../../lib/peers.ts";
 import { freePorts, startServer, stopAll, untilReady } from "../servers.ts";
 import type { RunningStore, StoreClient, StoreInfo } from "../store.ts";
 

@@ -1,7 +1,7 @@
 /** NATS JetStream: three servers, and a key-value bucket with three replicas on disk. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { loadPeer } from "../../peers.ts";
+import { loadPeer } from "../../lib/peers.ts";
 import { freePorts, startServer, stopAll, untilReady } from "../servers.ts";
 import type { RunningStore, StoreClient, StoreInfo } from "../store.ts";
 

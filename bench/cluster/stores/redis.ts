@@ -5,7 +5,7 @@
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { loadPeer } from "../../peers.ts";
+import { loadPeer } from "../../lib/peers.ts";
 import { askLine, freePorts, startServer, stopAll, untilReady } from "../servers.ts";
 import type { ConnectRequest, RunningStore, StoreClient, StoreInfo } from "../store.ts";
 
