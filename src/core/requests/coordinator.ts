@@ -10,7 +10,7 @@ import type { ReplicaMessage } from "../messages.ts";
 import { Forward } from "./forward.ts";
 import { Forwarded } from "./forwarded.ts";
 import { Get } from "./get.ts";
-import { Hedges } from "./hedge-budget.ts";
+import { Hedges } from "../base/hedge-budget.ts";
 import { Pace } from "./load-shedding.ts";
 import {
   type Answer,

@@ -6,7 +6,7 @@ import type { Random } from "../base/random.ts";
 import type { Out } from "../events.ts";
 import type { ReplicaMessage, Result } from "../messages.ts";
 import type { LivenessView, RingView, StandingView } from "../views.ts";
-import type { Hedges } from "./hedge-budget.ts";
+import type { Hedges } from "../base/hedge-budget.ts";
 import type { DataCommand } from "./validate.ts";
 
 export type Answer = (result: Result) => void;

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../../src/core/base/key.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
-import { Hedges } from "../../../src/core/requests/hedge-budget.ts";
+import { Hedges } from "../../../src/core/base/hedge-budget.ts";
 import { compareKeys } from "../../../src/core/requests/key-order.ts";
 import { pageOf } from "../../../src/core/requests/page.ts";
 import {
