@@ -1,7 +1,7 @@
 /** The verbs of a client, on the keys of one bucket. */
 
 import type { Key } from "../core/base/key.ts";
-import type { ExpiringValue } from "../core/messages.ts";
+import type { ExpiringValue } from "../core/commands.ts";
 import { clusterProtocolOf } from "../core/ring/ring-state.ts";
 import type { Operation } from "../core/versions/operations.ts";
 import { ClusterError } from "../errors.ts";

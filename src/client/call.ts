@@ -2,10 +2,12 @@
  * One call under way, and how it may end when it has no answer: pure functions from what happened
  * so far to the error that its caller gets, which never says "not applied" of what may be applied.
  */
+
+import type { Failed } from "../core/base/failure.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import { deadlineMsMax, deadlineMsMin } from "../core/base/limits.ts";
-import type { Command, Failed } from "../core/messages.ts";
+import type { Command } from "../core/commands.ts";
 import { type Applied, type ClusterCode, ClusterError, isClusterCode } from "../errors.ts";
 import type { Answer, Waiter } from "./connection.ts";
 import type { Tried, TriedFew } from "./routing.ts";

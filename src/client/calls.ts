@@ -3,7 +3,7 @@
  * says that it cannot, and asks a second one when the first takes unusually long (hedging.ts). A
  * write keeps its operation id through all attempts, so that it is applied once.
  */
-import type { Failed } from "../core/messages.ts";
+import type { Failed } from "../core/base/failure.ts";
 import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import {

@@ -18,7 +18,7 @@ import {
   valueBytesMax,
 } from "../core/base/limits.ts";
 import { asciiOf, copyOf } from "../core/base/slab.ts";
-import type { ExpiringValue } from "../core/messages.ts";
+import type { ExpiringValue } from "../core/commands.ts";
 import { faultOfBucketName } from "../core/ring/buckets.ts";
 import { ClusterError } from "../errors.ts";
 import type {

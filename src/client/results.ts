@@ -1,6 +1,6 @@
 /** What a read found, and the one place where several values are a conflict. */
 import { copyAllOut } from "../../native-free-engine/base/copy-out.ts";
-import type { Result } from "../core/messages.ts";
+import type { Result } from "../core/commands.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import type { BytesInput, Found, Stored } from "./api.ts";

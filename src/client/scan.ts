@@ -3,9 +3,10 @@
 import { copyAllOut } from "../../native-free-engine/base/copy-out.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
 import { partitionsDefault } from "../core/base/limits.ts";
-import type { Command, Entry, Result } from "../core/messages.ts";
+import type { Command, Result } from "../core/commands.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import { oldestFirst } from "../core/versions/last-write-wins.ts";
+import type { Entry } from "../core/versions/versions.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { ExportedEntry, ExportOptions, Found, ScanOptions } from "./api.ts";
 import type { Calls } from "./calls.ts";

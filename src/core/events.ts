@@ -3,12 +3,13 @@
  * node runs under sockets and inside the simulator. Time travels in events; the core has no clock.
  */
 
-import type { Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
+import type { Hash, Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
-import type { Command, Entry, Hash, KeyDigest, Message, Result, Standing } from "./messages.ts";
+import type { Command, Result } from "./commands.ts";
+import type { KeyDigest, Message, Standing } from "./messages.ts";
 import type { RingState } from "./ring/ring-state.ts";
 import type { FloorNews } from "./versions/gc-watermark.ts";
-import type { CausalContext, Change, Dot, Versions } from "./versions/versions.ts";
+import type { CausalContext, Change, Dot, Entry, Versions } from "./versions/versions.ts";
 
 /** Everything that can happen to a node. `now` never goes back. */
 export type Event =

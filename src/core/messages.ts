@@ -3,19 +3,12 @@
  * bytes is in ../WIRE.md; wire/codec.ts is the one place that turns one into the other.
  */
 
-import type { Actor, Millis, NodeId, Partition, RequestId } from "./base/ids.ts";
+import type { Hash, Millis, NodeId, Partition, RequestId } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
-import type { CleanupMessage } from "./protocol/gc-messages.ts";
-import type { LivesMessage } from "./protocol/incarnation-messages.ts";
-import type { Member, RingState } from "./ring/ring-state.ts";
-import type { Operation } from "./versions/operations.ts";
-import type { CausalContext, Versions } from "./versions/versions.ts";
-
-/** Four bytes and four bytes: a hash of versions, of a tree node. */
-export interface Hash {
-  readonly high: number;
-  readonly low: number;
-}
+import type { Command, Result } from "./commands.ts";
+import type { RingState } from "./ring/ring-state.ts";
+import type { FloorNews } from "./versions/gc-watermark.ts";
+import type { Dot, Entry, Versions } from "./versions/versions.ts";
 
 /**
  * How far a replica may be believed when it has nothing. `catching-up`: its disk is intact but it
@@ -96,11 +89,6 @@ export type ReplicaMessage =
       readonly isEnd: boolean;
       readonly failure: string | undefined;
     };
-
-export interface Entry {
-  readonly key: Key;
-  readonly versions: Versions;
-}
 
 /** Hints on their way to the owner they were kept for, or to who shall `keepFor` that one now. */
 export type HintMessage =
@@ -311,103 +299,88 @@ export type Message =
   | KeysMessage
   | ClientMessage;
 
-/** A client's wish. Contexts are opened before, and sealed after, by the edge. */
-export type Command =
-  | {
-      readonly kind: "get";
-      readonly key: Key;
-      readonly r: number | undefined;
-      readonly strict: boolean;
-      readonly deadlineMs: number;
-      readonly trace: boolean;
-    }
-  | {
-      readonly kind: "put";
-      readonly key: Key;
-      /** Absent: a blind write. */
-      readonly context: CausalContext | undefined;
-      /** Who answered the read fastest, from the context: for the edge's own node, never sent. */
-      readonly fastest?: NodeId;
-      /** Absent: a delete. */
-      readonly value: Uint8Array | undefined;
-      /** 0: never expires. Absent: as its bucket says. */
-      readonly ttlMs: number | undefined;
-      /** Absolute expiry time, 0 for never. Overrides `ttlMs`. Needs protocol 2. */
-      readonly expiresAt?: Millis | undefined;
-      /** Written atomically as siblings of `value`, oldest first. Needs protocol 2. */
-      readonly olderSiblings?: readonly ExpiringValue[] | undefined;
-      readonly operation: Operation;
-      readonly w: number | undefined;
-      readonly strict: boolean;
-      readonly deadlineMs: number;
-      readonly trace: boolean;
-    }
-  | {
-      readonly kind: "scan";
-      readonly partition: Partition;
-      readonly after: Key | undefined;
-      readonly limit: number;
-      readonly bucket: string;
-      readonly prefix: Uint8Array;
-      readonly deadlineMs: number;
-    }
-  /** status, ring, locate, hints, repair, versions, join …: arguments and answer are JSON. */
-  | {
-      readonly kind: "admin";
-      readonly name: string;
-      readonly arguments: string;
-      readonly deadlineMs: number;
-    };
-
-export interface ExpiringValue {
-  readonly value: Uint8Array;
-  /** 0 means never. */
-  readonly expiresAt: Millis;
-}
-
-export type Result =
-  | {
-      readonly kind: "found";
-      readonly values: readonly Uint8Array[];
-      readonly context: CausalContext;
-      /** The node that answered fastest, which the next put should be coordinated by. */
-      readonly fastest: NodeId;
-      /** Too few fully informed replicas were reachable: "absent" may be wrong. */
-      readonly degraded: boolean;
-      /** For each value when it was written, by its coordinator's clock, and by which actor. */
-      readonly written: readonly { readonly time: Millis; readonly actor: Actor }[];
-      /** The expiry time of each value, 0 for never. Absent in protocol 1. */
-      readonly expiries?: readonly Millis[] | undefined;
-      readonly trace: string | undefined;
-    }
-  | {
-      readonly kind: "stored";
-      readonly context: CausalContext;
-      readonly fastest: NodeId;
-      readonly acks: number;
-      readonly trace: string | undefined;
-    }
-  | {
-      readonly kind: "page";
-      readonly entries: readonly Entry[];
-      /** Continue after this key; absent at the end of the partition. */
-      readonly next: Key | undefined;
-    }
-  | { readonly kind: "answer"; readonly json: string }
-  | Failed;
-
-/** An error on the wire: the code is API (src/errors.ts), the message is prose. */
-export interface Failed {
-  readonly kind: "failed";
-  readonly code: string;
-  readonly message: string;
-  readonly applied: "no" | "maybe" | "yes";
-  /** When to try again; 0 says nothing. */
-  readonly retryAfterMs: number;
-}
-
 /** Three connections a pair of peers, so that bulk never delays a request, nor either a probe. */
 export type Lane = "control" | "data" | "bulk";
 
-/** A node that asks to be let in says all that a member record holds, but its number. */
-export type Candidate = Omit<Member, "id" | "state">;
+/** How far the clean-up of a partition is, at one node. */
+export interface PartitionRound {
+  readonly partition: Partition;
+  readonly round: number;
+}
+
+/**
+ * A clean-up round (cleanup/attempt.ts). The attempt is a number of the asking node, in which its
+ * answers come back.
+ */
+export type CleanupMessage =
+  /** To an owner: what has been seen? */
+  | {
+      readonly kind: "cut-ask";
+      readonly partition: Partition;
+      readonly attempt: number;
+      readonly epoch: number;
+      /** Siblings that expired before are to go; no owner whose clock is behind agrees. */
+      readonly expiredBefore: Millis;
+    }
+  | {
+      readonly kind: "cut";
+      readonly partition: Partition;
+      readonly attempt: number;
+      readonly isReady: boolean;
+      readonly round: number;
+      readonly promised: number;
+      /** The newest event of each actor, sorted by actor. */
+      readonly events: readonly Dot[];
+    }
+  /** To every member: does it keep something of the partition that an owner may not have? */
+  | {
+      readonly kind: "loose-ask";
+      readonly partition: Partition;
+      readonly attempt: number;
+      readonly epoch: number;
+    }
+  | {
+      readonly kind: "loose";
+      readonly partition: Partition;
+      readonly attempt: number;
+      readonly isFree: boolean;
+    }
+  /** To an owner that has been compared: is all that it holds durable, and the epoch the same? */
+  | {
+      readonly kind: "seal";
+      readonly partition: Partition;
+      readonly attempt: number;
+      readonly epoch: number;
+      readonly round: number;
+    }
+  | {
+      readonly kind: "sealed";
+      readonly partition: Partition;
+      readonly attempt: number;
+      readonly isSealed: boolean;
+    }
+  /** A proven floor. */
+  | { readonly kind: "floor"; readonly partition: Partition; readonly floor: FloorNews }
+  /** How far the sender is; whoever is further sends the floor. */
+  | { readonly kind: "rounds"; readonly rounds: readonly PartitionRound[] };
+
+/** One process, and a heartbeat: the last that was heard, or one that it never passed. */
+export interface Life {
+  readonly started: Millis;
+  readonly heartbeat: number;
+}
+
+/** Telling a node what it did and forgot, because its disk is older than that. */
+export type LivesMessage =
+  /** The lives that the sender's directory knows of, each with a bound of its heartbeats. */
+  | {
+      readonly kind: "lives-ask";
+      readonly started: Millis;
+      readonly lives: readonly Life[];
+    }
+  /** To the process that began at `started`: lives that were heard of, and are not among those. */
+  | {
+      readonly kind: "lives";
+      readonly started: Millis;
+      readonly forgotten: readonly Life[];
+    };

@@ -17,15 +17,14 @@ import { Gossip, gossipDefaults } from "./failure-detector/gossip.ts";
 import { Lives, livesDefaults } from "./failure-detector/incarnations.ts";
 import { Liveness, livenessDefaults } from "./failure-detector/liveness.ts";
 import { Handoff, handoffDefaults } from "./hinted-handoff/handoff.ts";
-import type { Heartbeat, Message, TransferMessage } from "./messages.ts";
+import type { CleanupMessage, Heartbeat, Message, TransferMessage } from "./messages.ts";
 import { versionRequiredByCommand } from "./protocol/extensions.ts";
-import type { CleanupMessage } from "./protocol/gc-messages.ts";
 import { decodeRing, encodeRing } from "./protocol/ring.ts";
 import { isTransfer, Relocation } from "./rebalance/rebalancer.ts";
 import { type MembersView, Standing, standingDefaults } from "./rebalance/replica-state.ts";
 import { Coordinator } from "./requests/coordinator.ts";
 import { Replica } from "./requests/replica.ts";
-import { Ring } from "./ring/ring.ts";
+import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
 import {
   Cleanup,
@@ -33,7 +32,6 @@ import {
   cleanupDefaults,
   isCleanup,
 } from "./tombstone-gc/collector.ts";
-import type { RingView } from "./views.ts";
 
 export interface NodeOptions {
   readonly self: NodeId;

@@ -6,8 +6,9 @@
 
 import { failed } from "../core/base/failure.ts";
 import type { Millis, NodeId, Partition, RequestId } from "../core/base/ids.ts";
+import type { Command, Result } from "../core/commands.ts";
 import type { Effect, Event, Notice, StoreOutcome, StoreWork } from "../core/events.ts";
-import type { Command, Message, Result } from "../core/messages.ts";
+import type { Message } from "../core/messages.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import type { NodeClock } from "./clock.ts";
 import { Inbox } from "./inbox.ts";

@@ -9,7 +9,7 @@ import type { Client, ConnectOptions } from "../client/api.ts";
 import { failed } from "../core/base/failure.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import { seededRandom } from "../core/base/random.ts";
-import type { Result } from "../core/messages.ts";
+import type { Result } from "../core/commands.ts";
 import { Node } from "../core/node.ts";
 import type { Member, RingState } from "../core/ring/ring-state.ts";
 import { cleanupDefaults } from "../core/tombstone-gc/collector.ts";

@@ -13,8 +13,7 @@ import type { Actor, Partition } from "../core/base/ids.ts";
 import { type Floor, noFloor, sortedEvents } from "../core/versions/gc-watermark.ts";
 import type { ActorTable } from "./actor-table.ts";
 import { metaKey } from "./keyspace.ts";
-import { RecordReader } from "./record-reader.ts";
-import { RecordWriter } from "./record-writer.ts";
+import { RecordReader, RecordWriter } from "./record-io.ts";
 
 /** Made field by field: each write looks at one, and a copy by `...` would slow all of them. */
 interface Ground {

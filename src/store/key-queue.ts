@@ -7,9 +7,8 @@
  * alone says what is held of the key.
  */
 
-import type { NodeId } from "../core/base/ids.ts";
+import type { Hash, NodeId } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
-import type { Hash } from "../core/messages.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { type Keyed, KeyTable } from "./key-table.ts";
 import { StoreError } from "./outcomes.ts";

@@ -12,10 +12,9 @@
  */
 
 import { assert } from "../../native-free-engine/base/assert.ts";
-import type { NodeId, Partition } from "../core/base/ids.ts";
+import type { Hash, NodeId, Partition } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import { bucketBytesMax, keyBytesMax } from "../core/base/limits.ts";
-import type { Hash } from "../core/messages.ts";
 
 export const kindMeta = 1;
 export const kindActor = 2;

@@ -5,11 +5,9 @@
  */
 
 import { MerkleTree } from "../core/anti-entropy/merkle.ts";
-import type { Partition } from "../core/base/ids.ts";
-import type { Key } from "../core/base/key.ts";
-import { partitionOf } from "../core/base/key.ts";
+import type { Hash, Partition } from "../core/base/ids.ts";
+import { type Key, partitionOf } from "../core/base/key.ts";
 import type { StoreOutcome, StoreWork } from "../core/events.ts";
-import type { Hash } from "../core/messages.ts";
 
 const noHash: Hash = { high: 0, low: 0 };
 const noLeaves = new Uint8Array(0);

@@ -5,13 +5,13 @@
 import { compare } from "../../native-free-engine/base/bytes.ts";
 import type { Engine, Pair, Scan } from "../../native-free-engine/index.ts";
 import type { MerkleTree } from "../core/anti-entropy/merkle.ts";
-import type { Partition } from "../core/base/ids.ts";
+import type { Hash, Partition } from "../core/base/ids.ts";
 import { partitionOf } from "../core/base/key.ts";
 import type { StoreOutcome, StoreWork } from "../core/events.ts";
-import type { Entry, Hash, KeyDigest } from "../core/messages.ts";
+import type { KeyDigest } from "../core/messages.ts";
 import { digestOf } from "../core/versions/digest.ts";
 import { type Floor, stripped } from "../core/versions/gc-watermark.ts";
-import { isEmpty, type Versions } from "../core/versions/versions.ts";
+import { type Entry, isEmpty, type Versions } from "../core/versions/versions.ts";
 import type { HintCounts } from "./hint-counts.ts";
 import {
   copyKey,

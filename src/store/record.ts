@@ -21,8 +21,7 @@ import { noOperations } from "../core/versions/operations.ts";
 import { emptyVector, type Vector, type VectorEntry } from "../core/versions/vector.ts";
 import type { Dot, Sibling, Versions } from "../core/versions/versions.ts";
 import type { ActorNumbers } from "./actor-table.ts";
-import { RecordReader } from "./record-reader.ts";
-import { RecordWriter } from "./record-writer.ts";
+import { RecordReader, RecordWriter } from "./record-io.ts";
 
 export type Decoded =
   | { readonly kind: "versions"; readonly versions: Versions }

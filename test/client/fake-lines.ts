@@ -5,7 +5,7 @@ import { Calls } from "../../src/client/calls.ts";
 import type { Answer, Waiter } from "../../src/client/connection.ts";
 import { pickOf } from "../../src/client/routing.ts";
 import { keyOf } from "../../src/core/base/key.ts";
-import type { Command } from "../../src/core/messages.ts";
+import type { Command } from "../../src/core/commands.ts";
 import type { ClusterError } from "../../src/errors.ts";
 
 const key = keyOf("", new Uint8Array([1]));

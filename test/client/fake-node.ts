@@ -1,6 +1,7 @@
 /** A node that says what a test wants it to say, on a real socket. */
 import { keyOf } from "../../src/core/base/key.ts";
-import type { ClientMessage, Command, Message, Result } from "../../src/core/messages.ts";
+import type { Command, Result } from "../../src/core/commands.ts";
+import type { ClientMessage, Message } from "../../src/core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { Refusal } from "../../src/transport/refusal.ts";

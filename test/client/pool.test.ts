@@ -4,7 +4,7 @@ import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import { inFlightMax } from "../../src/client/request-window.ts";
 import { partitionOf } from "../../src/core/base/key.ts";
-import type { Command } from "../../src/core/messages.ts";
+import type { Command } from "../../src/core/commands.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { clientLimits } from "../../src/server/connections/client-connection.ts";
 import { ringOf, until } from "../server/wires.ts";

@@ -1,7 +1,8 @@
 /** Arbitrary messages of every kind, as a node or a client might send them. */
 import fc from "fast-check";
 import { keyOf } from "../../src/core/base/key.ts";
-import type { Command, Message, Result } from "../../src/core/messages.ts";
+import type { Command, Result } from "../../src/core/commands.ts";
+import type { Message } from "../../src/core/messages.ts";
 import type { Kind } from "../../src/core/protocol/kinds.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { Operation } from "../../src/core/versions/operations.ts";

@@ -3,13 +3,13 @@
  * near and for far.
  */
 import { describe, expect, test } from "vitest";
-import { foundRing } from "../../src/core/ring/bootstrap.ts";
 import { checkRing, checkSuccessor } from "../../src/core/ring/check-ring.ts";
 import {
   admit,
   departed,
   finishMoves,
   forced,
+  foundRing,
   leave,
   remove,
   setWeight,

@@ -15,7 +15,7 @@ import { decodeIdentity, encodeIdentity, newMacKey } from "../../src/server/memb
 import { ActorTable } from "../../src/store/actor-table.ts";
 import { Floors } from "../../src/store/gc-watermarks.ts";
 import { decodeRecord, encodeRecord } from "../../src/store/record.ts";
-import { RecordReader } from "../../src/store/record-reader.ts";
+import { RecordReader } from "../../src/store/record-io.ts";
 import { formatOf } from "../../src/store/store-format.ts";
 import { anyContext, anyMessageOf } from "../core/any-message.ts";
 import { type Field, mutateSample, type Sample } from "./bytes-mutator.ts";

@@ -4,8 +4,9 @@
  */
 
 import { seededRandom } from "../../src/core/base/random.ts";
+import type { Result } from "../../src/core/commands.ts";
 import type { Effect, StoreOutcome, StoreWork } from "../../src/core/events.ts";
-import type { Message, Result } from "../../src/core/messages.ts";
+import type { Message } from "../../src/core/messages.ts";
 import { Node } from "../../src/core/node.ts";
 import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";

@@ -9,7 +9,7 @@ import {
   decodeLives,
   decodeSeen,
   encodeLives,
-} from "../../src/core/failure-detector/incarnation-records.ts";
+} from "../../src/core/failure-detector/incarnations.ts";
 import type { Message } from "../../src/core/messages.ts";
 import { decodeFrame, FrameWriter, type Mark } from "../../src/core/protocol/codec.ts";
 import { Reader } from "../../src/core/protocol/reader.ts";

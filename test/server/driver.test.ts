@@ -1,7 +1,7 @@
 /** The loop of a node: what the core asks for is done in order, and nothing can end the node. */
 import { afterEach, expect, test, vi } from "vitest";
+import type { Result } from "../../src/core/commands.ts";
 import type { Effect, Event, StoreOutcome, StoreWork } from "../../src/core/events.ts";
-import type { Result } from "../../src/core/messages.ts";
 import { NodeClock, newActor } from "../../src/server/clock.ts";
 import { type Core, Driver } from "../../src/server/driver.ts";
 import { type Log, silentLog } from "../../src/server/logging/log.ts";

@@ -7,8 +7,8 @@
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Key, nameOf } from "../../src/core/base/key.ts";
 import { requestsMax } from "../../src/core/base/limits.ts";
+import type { Command, Result } from "../../src/core/commands.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
-import type { Command, Result } from "../../src/core/messages.ts";
 import { emptyContext } from "../../src/core/versions/versions.ts";
 import type { Durability, Tracked } from "./durability.ts";
 import { contains, reaches } from "./reach.ts";

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import { siblingsMax } from "../../src/core/base/limits.ts";
-import type { Command } from "../../src/core/messages.ts";
+import type { Command } from "../../src/core/commands.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
 import { textOf } from "./workload.ts";
 import { World } from "./world.ts";

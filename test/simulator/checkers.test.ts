@@ -1,8 +1,8 @@
 /** Every checker of the simulated world says so when it is shown what must not be. */
 import { describe, expect, test } from "vitest";
 import { partitionOf } from "../../src/core/base/key.ts";
+import type { Command, Result } from "../../src/core/commands.ts";
 import type { StoreWork } from "../../src/core/events.ts";
-import type { Command, Result } from "../../src/core/messages.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import {
   contextOf,

@@ -5,10 +5,9 @@
  * is followed no further: all owners have had it.
  */
 
-import type { NodeId, Partition } from "../../src/core/base/ids.ts";
+import type { Hash, NodeId, Partition } from "../../src/core/base/ids.ts";
 import { type Key, nameOf, partitionOf } from "../../src/core/base/key.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
-import type { Hash } from "../../src/core/messages.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import type { Dot, Versions } from "../../src/core/versions/versions.ts";
 import { reaches } from "./reach.ts";

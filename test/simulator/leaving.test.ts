@@ -1,7 +1,7 @@
 /** The end of a leave: who has said that nothing is lost with it takes nothing more. */
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
-import type { Command } from "../../src/core/messages.ts";
+import type { Command } from "../../src/core/commands.ts";
 import { agreedOn, get, put } from "./story.ts";
 import { keyFrom } from "./workload.ts";
 import { World } from "./world.ts";

@@ -8,7 +8,7 @@ import { Context } from "../../src/client/context.ts";
 import { ClusterSession } from "../../src/client/session.ts";
 import type { Key } from "../../src/core/base/key.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
-import type { Command, Result } from "../../src/core/messages.ts";
+import type { Command, Result } from "../../src/core/commands.ts";
 import { readContext, sealContext } from "../../src/core/protocol/context-token.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
 import { ClusterError, isClusterError } from "../../src/errors.ts";

@@ -1,7 +1,7 @@
 /** The words that stories of a cluster are told in: one request at one node, and what they hold. */
 import { expect } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
-import type { Command, Result } from "../../src/core/messages.ts";
+import type { Command, Result } from "../../src/core/commands.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";

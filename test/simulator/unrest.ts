@@ -5,9 +5,8 @@
  */
 
 import { fanOut, leavesPerTree, MerkleTree } from "../../src/core/anti-entropy/merkle.ts";
-import type { NodeId, Partition } from "../../src/core/base/ids.ts";
+import type { Hash, NodeId, Partition } from "../../src/core/base/ids.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
-import type { Hash } from "../../src/core/messages.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { World } from "./world.ts";

@@ -6,8 +6,9 @@
 
 import type { NodeId, Partition } from "../../src/core/base/ids.ts";
 import { type Key, nameOf, partitionOf } from "../../src/core/base/key.ts";
+import type { Command, Result } from "../../src/core/commands.ts";
 import type { Notice, StoreOutcome, StoreWork } from "../../src/core/events.ts";
-import type { Command, Message, Result } from "../../src/core/messages.ts";
+import type { Message } from "../../src/core/messages.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";
 import { Answers } from "./answers.ts";

@@ -7,7 +7,7 @@
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Random } from "../../src/core/base/random.ts";
-import type { Command, Result } from "../../src/core/messages.ts";
+import type { Command, Result } from "../../src/core/commands.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
 import { nameOfOperation } from "./answers.ts";
 import { standsOnW } from "./atlas.ts";

@@ -1,8 +1,7 @@
 /** Hints: merged, handed over in batches, let go only as they were, and never without bound. */
 import { expect, test } from "vitest";
-import type { Entry } from "../../src/core/messages.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
-import { merge } from "../../src/core/versions/versions.ts";
+import { type Entry, merge } from "../../src/core/versions/versions.ts";
 import type { Store } from "../../src/store/store.ts";
 import {
   ask,

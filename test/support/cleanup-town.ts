@@ -6,7 +6,7 @@
 
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Random } from "../../src/core/base/random.ts";
-import type { CleanupMessage } from "../../src/core/protocol/gc-messages.ts";
+import type { CleanupMessage } from "../../src/core/messages.ts";
 import type { Ring } from "../../src/core/ring/ring.ts";
 import {
   Cleanup,

@@ -4,12 +4,13 @@
  * force, and every vote that becomes durable, is held against all others of its epoch.
  */
 
+import type { Failed } from "../../src/core/base/failure.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import { Epochs } from "../../src/core/consensus/epochs.ts";
 import { type Change, votersOf } from "../../src/core/consensus/proposer.ts";
 import { compareBallots, decodeVote } from "../../src/core/consensus/vote.ts";
 import type { Out, StoreOutcome, StoreWork } from "../../src/core/events.ts";
-import type { EpochMessage, Failed, Message } from "../../src/core/messages.ts";
+import type { EpochMessage, Message } from "../../src/core/messages.ts";
 import { decodeRing, encodeRing } from "../../src/core/protocol/ring.ts";
 import { checkRing } from "../../src/core/ring/check-ring.ts";
 import { plan } from "../../src/core/ring/planner.ts";

@@ -4,12 +4,17 @@
  */
 
 import { MerkleTree } from "../../src/core/anti-entropy/merkle.ts";
-import type { NodeId, Partition } from "../../src/core/base/ids.ts";
+import type { Hash, NodeId, Partition } from "../../src/core/base/ids.ts";
 import { type Key, nameOf, partitionOf } from "../../src/core/base/key.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
-import type { Entry, Hash } from "../../src/core/messages.ts";
 import { digestOf, isSameHash } from "../../src/core/versions/digest.ts";
-import { isEqual, merge, noVersions, type Versions } from "../../src/core/versions/versions.ts";
+import {
+  type Entry,
+  isEqual,
+  merge,
+  noVersions,
+  type Versions,
+} from "../../src/core/versions/versions.ts";
 
 export class MemoryStore {
   readonly #partitions: number;

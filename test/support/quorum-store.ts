@@ -6,9 +6,14 @@
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Key, nameOf } from "../../src/core/base/key.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
-import type { Entry } from "../../src/core/messages.ts";
-import { compareKeys } from "../../src/core/requests/key-order.ts";
-import { merge, noVersions, type Versions, write } from "../../src/core/versions/versions.ts";
+import { compareKeys } from "../../src/core/requests/scan.ts";
+import {
+  type Entry,
+  merge,
+  noVersions,
+  type Versions,
+  write,
+} from "../../src/core/versions/versions.ts";
 
 type Done = (outcome: StoreOutcome) => void;
 

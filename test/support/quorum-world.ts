@@ -7,15 +7,16 @@
 import type { NodeId, Partition } from "../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../src/core/base/key.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
+import type { Result } from "../../src/core/commands.ts";
 import type { Notice, Out } from "../../src/core/events.ts";
-import type { Message, ReplicaMessage, Result, Standing } from "../../src/core/messages.ts";
+import type { Message, ReplicaMessage, Standing } from "../../src/core/messages.ts";
+import type { LivenessView } from "../../src/core/node-context.ts";
 import { Coordinator } from "../../src/core/requests/coordinator.ts";
 import { type QuorumTuning, quorumDefaults } from "../../src/core/requests/pending-request.ts";
 import { Replica } from "../../src/core/requests/replica.ts";
 import type { DataCommand } from "../../src/core/requests/validate.ts";
-import { Ring } from "../../src/core/ring/ring.ts";
+import { Ring, type RingView } from "../../src/core/ring/ring.ts";
 import type { CausalContext, Versions } from "../../src/core/versions/versions.ts";
-import type { LivenessView, RingView } from "../../src/core/views.ts";
 import { QuorumStore } from "./quorum-store.ts";
 
 export interface WorldOptions {

@@ -10,7 +10,8 @@ import { type Key, keyOf } from "../../src/core/base/key.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import type { Notice, Out, StoreOutcome } from "../../src/core/events.ts";
 import { Handoff, handoffDefaults } from "../../src/core/hinted-handoff/handoff.ts";
-import type { Entry, Message } from "../../src/core/messages.ts";
+import type { Message } from "../../src/core/messages.ts";
+import type { LivenessView } from "../../src/core/node-context.ts";
 import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
 import { Departed, departedDefaults } from "../../src/core/rebalance/former-owner-cleanup.ts";
 import { Filled } from "../../src/core/rebalance/peer-completeness.ts";
@@ -22,8 +23,13 @@ import {
 } from "../../src/core/rebalance/transfers.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
-import { type Change, contextOf, emptyContext, write } from "../../src/core/versions/versions.ts";
-import type { LivenessView } from "../../src/core/views.ts";
+import {
+  type Change,
+  contextOf,
+  type Entry,
+  emptyContext,
+  write,
+} from "../../src/core/versions/versions.ts";
 import { MemoryStore } from "./memory-store.ts";
 
 export interface TownOptions {

@@ -3,25 +3,25 @@
  * asked of every live node at that moment (survey.ts); what changes the ring goes through an epoch.
  */
 
-import { failed } from "../base/failure.ts";
+import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
+import type { Command, Result } from "../commands.ts";
 import type { Out } from "../events.ts";
-import type { Command, Failed, Result, SurveyMessage } from "../messages.ts";
+import type { SurveyMessage } from "../messages.ts";
+import type { StandingView } from "../node-context.ts";
 import type { TransferReport } from "../rebalance/transfers.ts";
 import type { ScanCommand } from "../requests/scan.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import type { CleanupReport } from "../tombstone-gc/collector.ts";
-import type { StandingView } from "../views.ts";
 import { bucketCommands } from "./buckets.ts";
 import { answerCheckpoint, checkpointCommands } from "./checkpoint.ts";
-import { EpochWaits } from "./epoch-waiters.ts";
 import { lockOf } from "./force.ts";
 import { type Answer, type Given, type MembershipParts, membershipCommands } from "./membership.ts";
 import { ProtocolUpgrade } from "./protocol-upgrade.ts";
 import { answerQuestion, keyFromHex, timeLeftIn, timeLeftOf } from "./report.ts";
 import { scanBuckets } from "./scan-buckets.ts";
 import { statusOf } from "./status.ts";
-import { Surveys } from "./survey.ts";
+import { EpochWaits, Surveys } from "./survey.ts";
 import {
   type Answers,
   type AnyQuestion,

@@ -3,13 +3,13 @@
  * all buckets, as they are in the ring that the change is part of. It is given once every live node
  * has that ring: what is written after it, through whichever node, follows the change.
  */
-import { failed } from "../base/failure.ts";
+import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
-import type { Failed, Result } from "../messages.ts";
+import type { Result } from "../commands.ts";
 import { type BucketWish, createBucket, setBucket } from "../ring/bucket-changes.ts";
 import { faultOfBucketName, resolverNames } from "../ring/buckets.ts";
+import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
-import type { RingView } from "../views.ts";
 
 export interface BucketParts {
   ring(): RingView;

@@ -6,9 +6,9 @@
 
 import { failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
+import type { Result } from "../commands.ts";
 import type { Out, StoreOutcome } from "../events.ts";
-import type { Result } from "../messages.ts";
-import type { RingView } from "../views.ts";
+import type { RingView } from "../ring/ring.ts";
 
 export interface CheckpointQuestion {
   readonly ask: "checkpoint";

@@ -14,12 +14,12 @@
  * one that had forced a ring itself, and died before anybody heard: it keeps that one to itself,
  * and has to be emptied.
  */
-import { failed } from "../base/failure.ts";
+import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { votersOf } from "../consensus/proposer.ts";
-import type { Failed } from "../messages.ts";
+import type { LivenessView } from "../node-context.ts";
+import type { RingView } from "../ring/ring.ts";
 import { presentIn, type RingState } from "../ring/ring-state.ts";
-import type { LivenessView, RingView } from "../views.ts";
 import type { StateReport } from "./report.ts";
 
 export interface ForceParts {

@@ -4,13 +4,17 @@
  * in which it is in force.
  */
 
-import { failed } from "../base/failure.ts";
+import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { stagedMax } from "../base/limits.ts";
-import type { Candidate, Failed, Result } from "../messages.ts";
+import type { Result } from "../commands.ts";
 import { admit, applied } from "../ring/membership-changes.ts";
-import type { RingState, StagedChange } from "../ring/ring-state.ts";
-import { protocolMismatch } from "../ring/ring-state.ts";
+import {
+  type Candidate,
+  protocolMismatch,
+  type RingState,
+  type StagedChange,
+} from "../ring/ring-state.ts";
 import { abort, commitStaged, stage, stageJoin } from "../ring/staging.ts";
 import { type ForceParts, forceRing } from "./force.ts";
 import { planIdOf, planOf, sizesOf } from "./plan.ts";

@@ -3,16 +3,17 @@
  * about how many bytes that is, who holds how much before and after, and what is unwise about it.
  * A pure function of the ring and of the sizes that nodes told.
  */
+
+import type { Failed } from "../base/failure.ts";
 import type { NodeId, Partition } from "../base/ids.ts";
 import { md5Hex } from "../base/md5.ts";
-import type { Failed } from "../messages.ts";
 import { encodeRing } from "../protocol/ring.ts";
 import { isSameSet } from "../ring/check-ring.ts";
 import { applied } from "../ring/membership-changes.ts";
 import { crowdedPartitions, type Owners } from "../ring/planner.ts";
 import { settled } from "../ring/reassign.ts";
+import type { RingView } from "../ring/ring.ts";
 import type { Member, RingState, StagedChange } from "../ring/ring-state.ts";
-import type { RingView } from "../views.ts";
 import type { StateReport } from "./report.ts";
 
 export interface PlannedMove {

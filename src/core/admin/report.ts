@@ -3,16 +3,16 @@
  * together from its own data at that moment and never from gossip, so that "all agree" is true.
  */
 
-import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import type { Key } from "../base/key.ts";
-import { keyOf } from "../base/key.ts";
+import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
+import { type Key, keyOf } from "../base/key.ts";
 import { protocolVersionMax, releaseVersion } from "../base/protocol-version.ts";
 import type { Out, StoreOutcome } from "../events.ts";
-import type { Hash, Standing } from "../messages.ts";
+import type { Standing } from "../messages.ts";
+import type { StandingView } from "../node-context.ts";
 import type { TransferReport } from "../rebalance/transfers.ts";
 import { movesUnderWay } from "../ring/active-moves.ts";
+import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
-import type { RingView, StandingView } from "../views.ts";
 import { type DescribedVersions, describeVersions } from "./describe.ts";
 
 /** What can be asked of a node. */

@@ -6,9 +6,8 @@
 
 import { failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
-import type { Entry } from "../messages.ts";
 import type { ScanCommand } from "../requests/scan.ts";
-import { noVersions } from "../versions/versions.ts";
+import { type Entry, noVersions } from "../versions/versions.ts";
 import type { Answer, Given } from "./membership.ts";
 import { keyFromHex } from "./report.ts";
 import { isBucket, isHexKey, isObject } from "./survey-schema.ts";

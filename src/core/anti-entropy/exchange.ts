@@ -12,10 +12,9 @@ import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { NumberTable } from "../base/number-table.ts";
 import type { Random } from "../base/random.ts";
 import type { Out } from "../events.ts";
-import type { TreeMessage } from "../messages.ts";
-import type { PartitionRound } from "../protocol/gc-messages.ts";
-import type { Filling } from "../rebalance/replica-state.ts";
-import type { LivenessView, RingView, StandingView } from "../views.ts";
+import type { PartitionRound, TreeMessage } from "../messages.ts";
+import type { FillingView, LivenessView } from "../node-context.ts";
+import type { RingView } from "../ring/ring.ts";
 import type { WalkEnd } from "./channel.ts";
 import { Responder } from "./responder.ts";
 import { type Pair, Rotation } from "./schedule.ts";
@@ -56,12 +55,6 @@ const beginMs = 50;
 const fillingsAtOnce = 8;
 const shareMin = 0.02;
 const howToFill = { isThorough: true, isFilling: true } as const;
-
-/** What filling needs of the exchange, and tells it. */
-export interface FillingView extends StandingView {
-  fillings(): Iterable<Filling>;
-  visited(partition: Partition, peer: NodeId, begunAt: Millis): void;
-}
 
 export interface ExchangeParts {
   readonly self: NodeId;

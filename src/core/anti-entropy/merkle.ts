@@ -7,8 +7,7 @@
  * Two trees over the same keys with the same versions are equal; a difference goes unseen with
  * a chance of 2^-64. Hashes are two 32-bit lanes side by side, because V8 has no cheap 64 bits.
  */
-import type { Partition } from "../base/ids.ts";
-import type { Hash } from "../messages.ts";
+import type { Hash, Partition } from "../base/ids.ts";
 
 /** Children of a node, on both levels. */
 export const fanOut = 32;

@@ -6,10 +6,9 @@ import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { pageBytesAim } from "../base/limits.ts";
 import type { Out, StoreOutcome, StoreWork } from "../events.ts";
-import type { TreeMessage } from "../messages.ts";
-import type { PartitionRound } from "../protocol/gc-messages.ts";
+import type { PartitionRound, TreeMessage } from "../messages.ts";
+import type { RingView } from "../ring/ring.ts";
 import { isSameHash } from "../versions/digest.ts";
-import type { RingView } from "../views.ts";
 import { fanOut, leavesPerTree } from "./merkle.ts";
 
 /** Questions being worked on; beyond it the peer is told to come again. */

@@ -7,7 +7,7 @@
  * is compared with one there, and what either lacks then spreads near by.
  */
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import type { RingView } from "../views.ts";
+import type { RingView } from "../ring/ring.ts";
 
 export interface Pair {
   readonly partition: Partition;

@@ -6,13 +6,13 @@
  * are looked at twice, and only those that stood still count.
  */
 
-import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Random } from "../base/random.ts";
-import type { Entry, Hash, TreeMessage } from "../messages.ts";
+import type { TreeMessage } from "../messages.ts";
 import { isSameHash } from "../versions/digest.ts";
+import type { Entry } from "../versions/versions.ts";
 import { Dialogue, type DialogueParts } from "./channel.ts";
-import { differingAt } from "./differences.ts";
-import { Trade } from "./key-sync.ts";
+import { differingAt, Trade } from "./key-sync.ts";
 import { fanOut } from "./merkle.ts";
 
 export interface WalkParts extends DialogueParts {

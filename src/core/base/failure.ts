@@ -1,5 +1,4 @@
 /** Refusals and failures as results. src/errors.ts explains the codes. */
-import type { Failed } from "../messages.ts";
 
 export function failed(
   code: string,
@@ -8,4 +7,14 @@ export function failed(
 ): Failed {
   const { applied = "no", retryAfterMs = 0 } = more;
   return { kind: "failed", code, message, applied, retryAfterMs };
+}
+
+/** An error on the wire: the code is API (src/errors.ts), the message is prose. */
+export interface Failed {
+  readonly kind: "failed";
+  readonly code: string;
+  readonly message: string;
+  readonly applied: "no" | "maybe" | "yes";
+  /** When to try again; 0 says nothing. */
+  readonly retryAfterMs: number;
 }

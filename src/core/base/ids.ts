@@ -20,3 +20,9 @@ export type Ticket = number;
 
 /** One of Q equal parts of the ring: the virtual node. From 0. */
 export type Partition = number;
+
+/** Four bytes and four bytes: a hash of versions, of a tree node. */
+export interface Hash {
+  readonly high: number;
+  readonly low: number;
+}

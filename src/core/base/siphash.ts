@@ -4,7 +4,7 @@
  * package; in 32-bit halves, since a BigInt costs more than the whole hash.
  */
 import { readU32 } from "../../../native-free-engine/base/bytes.ts";
-import type { Hash } from "../messages.ts";
+import type { Hash } from "./ids.ts";
 
 /** Of the first `length` bytes. The whole state stays in locals, which is several times faster. */
 export function sipHash(key: Uint8Array, bytes: Uint8Array, length = bytes.length): Hash {

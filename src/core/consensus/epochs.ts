@@ -12,15 +12,15 @@
  */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
-import { failed } from "../base/failure.ts";
+import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Random } from "../base/random.ts";
 import type { Out } from "../events.ts";
-import type { EpochMessage, Failed } from "../messages.ts";
+import type { EpochMessage } from "../messages.ts";
 import { checkRing, checkSuccessor } from "../ring/check-ring.ts";
 import { forced } from "../ring/membership-changes.ts";
+import type { RingView } from "../ring/ring.ts";
 import { presentIn, type RingState } from "../ring/ring-state.ts";
-import type { RingView } from "../views.ts";
 import { Acceptor } from "./acceptor.ts";
 import { type Change, Proposer, votersOf } from "./proposer.ts";
 import { Recall } from "./vote-recovery.ts";

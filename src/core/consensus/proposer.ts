@@ -5,11 +5,11 @@
  * Proposals of a node go one at a time, each in an epoch of its own.
  */
 import { compare } from "../../../native-free-engine/base/bytes.ts";
-import { failed } from "../base/failure.ts";
+import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Random } from "../base/random.ts";
 import type { Out } from "../events.ts";
-import type { Ballot, EpochMessage, Failed } from "../messages.ts";
+import type { Ballot, EpochMessage } from "../messages.ts";
 import { checkRing, checkSuccessor } from "../ring/check-ring.ts";
 import { presentIn, type RingState } from "../ring/ring-state.ts";
 import type { Acceptor } from "./acceptor.ts";

@@ -9,8 +9,8 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import type { Random } from "../base/random.ts";
 import type { Out } from "../events.ts";
 import type { GossipMessage, Heartbeat } from "../messages.ts";
+import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
-import type { RingView } from "../views.ts";
 import { Heartbeats } from "./heartbeats.ts";
 import type { Liveness } from "./liveness.ts";
 

@@ -5,7 +5,7 @@
  * node called down for everyone (the seeds ask for two sources). Ownership never follows from it.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { LivenessView } from "../views.ts";
+import type { LivenessView } from "../node-context.ts";
 import { Phi } from "./phi-accrual.ts";
 
 export interface LivenessTuning {

@@ -16,9 +16,11 @@ import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { pageBytesAim } from "../base/limits.ts";
 import type { Random } from "../base/random.ts";
 import type { Out } from "../events.ts";
-import type { Entry, HintMessage } from "../messages.ts";
+import type { HintMessage } from "../messages.ts";
+import type { LivenessView } from "../node-context.ts";
+import type { RingView } from "../ring/ring.ts";
 import { digestOf } from "../versions/digest.ts";
-import type { LivenessView, RingView } from "../views.ts";
+import type { Entry } from "../versions/versions.ts";
 import {
   addresseesOf,
   heirsOf,

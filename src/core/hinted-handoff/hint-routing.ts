@@ -6,7 +6,7 @@
 import type { NodeId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { unionOf } from "../ring/check-ring.ts";
-import type { RingView } from "../views.ts";
+import type { RingView } from "../ring/ring.ts";
 
 export function isFar(ring: RingView, node: NodeId): boolean {
   return ring.dcOf(node) !== ring.dcOf(ring.self);

@@ -1,6 +1,7 @@
 /** Comparing and trading what two replicas hold of one partition. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
-import type { Hash, KeyDigest, TreeMessage } from "../messages.ts";
+import type { Hash } from "../base/ids.ts";
+import type { KeyDigest, TreeMessage } from "../messages.ts";
 import { readHash, writeHash } from "./key.ts";
 import { kinds } from "./kinds.ts";
 import type { Reader } from "./reader.ts";

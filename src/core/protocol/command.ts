@@ -1,6 +1,6 @@
 /** A client's wish. Whether its numbers make sense is for the coordinator to say, in words. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
-import type { Command } from "../messages.ts";
+import type { Command } from "../commands.ts";
 import { readBucket, readNamedKey, writeNamedKey } from "./key.ts";
 import { type Reader, Unsupported } from "./reader.ts";
 import { readContext, readOperation, writeContext } from "./versions.ts";

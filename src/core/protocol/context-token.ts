@@ -7,15 +7,13 @@
  * hash covers all before it and, unseen, the cluster's id, the bucket and the key.
  */
 
-import { failed } from "../base/failure.ts";
-import type { NodeId } from "../base/ids.ts";
+import { type Failed, failed } from "../base/failure.ts";
+import type { Hash, NodeId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { contextBytesMax } from "../base/limits.ts";
 import { sipHash } from "../base/siphash.ts";
 import { copyOf } from "../base/slab.ts";
-import type { Failed, Hash } from "../messages.ts";
-import type { CausalContext } from "../versions/versions.ts";
-import { emptyContext } from "../versions/versions.ts";
+import { type CausalContext, emptyContext } from "../versions/versions.ts";
 import { Malformed, Reader } from "./reader.ts";
 import { readContext as readFields, writeContext } from "./versions.ts";
 import { Writer } from "./writer.ts";

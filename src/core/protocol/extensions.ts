@@ -5,7 +5,8 @@
  * act on the message.
  */
 import { siblingSetMax } from "../base/limits.ts";
-import type { Command, ExpiringValue, Message } from "../messages.ts";
+import type { Command, ExpiringValue } from "../commands.ts";
+import type { Message } from "../messages.ts";
 import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
 import { type Reader, Unsupported } from "./reader.ts";
 import { Writer } from "./writer.ts";

@@ -1,8 +1,7 @@
 /** Heartbeats, probes, past lives, and what an administrator asks of everybody. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { membersMax, ownLivesMax } from "../base/limits.ts";
-import type { GossipMessage, Heartbeat, SurveyMessage } from "../messages.ts";
-import type { LivesMessage } from "./incarnation-messages.ts";
+import type { GossipMessage, Heartbeat, LivesMessage, SurveyMessage } from "../messages.ts";
 import { readLives, writeLives } from "./incarnations.ts";
 import { kinds } from "./kinds.ts";
 import type { Reader } from "./reader.ts";

@@ -1,5 +1,5 @@
 /** Lives of a node, in messages and in its records alike. */
-import type { Life } from "./incarnation-messages.ts";
+import type { Life } from "../messages.ts";
 import type { Reader } from "./reader.ts";
 import type { Writer } from "./writer.ts";
 

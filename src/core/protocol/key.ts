@@ -1,9 +1,8 @@
 /** Keys, with their tokens between nodes and without them from clients. */
 
-import type { Key } from "../base/key.ts";
-import { keyOf } from "../base/key.ts";
+import type { Hash } from "../base/ids.ts";
+import { type Key, keyOf } from "../base/key.ts";
 import { bucketBytesMax, keyBytesMax } from "../base/limits.ts";
-import type { Hash } from "../messages.ts";
 import type { Reader } from "./reader.ts";
 import type { Writer } from "./writer.ts";
 

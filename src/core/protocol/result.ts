@@ -1,7 +1,8 @@
 /** What became of a client's wish. */
 import { assert, unreachable } from "../../../native-free-engine/base/assert.ts";
+import type { Failed } from "../base/failure.ts";
 import type { Actor, Millis } from "../base/ids.ts";
-import type { Failed, Result } from "../messages.ts";
+import type { Result } from "../commands.ts";
 import { readKey, writeKey } from "./key.ts";
 import type { Reader } from "./reader.ts";
 import { readContext, readEntries, writeContext, writeEntries } from "./versions.ts";

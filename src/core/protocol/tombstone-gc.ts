@@ -1,7 +1,7 @@
 /** Clean-up rounds: what was seen, what is in the way, and the floors that come of it. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
+import type { CleanupMessage, PartitionRound } from "../messages.ts";
 import type { Dot } from "../versions/versions.ts";
-import type { CleanupMessage, PartitionRound } from "./gc-messages.ts";
 import { kinds } from "./kinds.ts";
 import type { Reader } from "./reader.ts";
 import type { Writer } from "./writer.ts";

@@ -4,13 +4,13 @@
  */
 
 import type { Actor } from "../base/ids.ts";
-import type { Entry } from "../messages.ts";
 import { noOperations, type Operation, type Operations } from "../versions/operations.ts";
 import { emptyVector, type Vector, type VectorEntry } from "../versions/vector.ts";
 import {
   type CausalContext,
   compareDots,
   type Dot,
+  type Entry,
   emptyContext,
   noVersions,
   type Sibling,

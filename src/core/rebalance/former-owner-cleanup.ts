@@ -5,10 +5,10 @@
  * while all owners say that they are complete, the data is dropped.
  */
 
-import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Out } from "../events.ts";
-import type { Hash } from "../messages.ts";
-import type { LivenessView, RingView } from "../views.ts";
+import type { LivenessView } from "../node-context.ts";
+import type { RingView } from "../ring/ring.ts";
 
 export interface DepartedTuning {
   readonly checkMs: Millis;

@@ -9,10 +9,11 @@
  */
 
 import { leavesPerTree } from "../anti-entropy/merkle.ts";
-import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { Out } from "../events.ts";
-import type { Entry, Hash, TransferMessage } from "../messages.ts";
+import type { TransferMessage } from "../messages.ts";
+import type { Entry } from "../versions/versions.ts";
 import { countMarked } from "./leaves.ts";
 
 /**

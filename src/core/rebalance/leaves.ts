@@ -4,8 +4,7 @@
  */
 
 import { leavesPerTree } from "../anti-entropy/merkle.ts";
-import type { Partition } from "../base/ids.ts";
-import type { Hash } from "../messages.ts";
+import type { Hash, Partition } from "../base/ids.ts";
 
 /** Of a map with one bit a leaf, the lowest first. */
 export function isMarked(map: Uint8Array, leaf: number): boolean {

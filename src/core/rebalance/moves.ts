@@ -7,14 +7,15 @@
  * and owns nothing any more leaves once it says that nothing is lost with it.
  */
 
+import type { Failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import type { Out } from "../events.ts";
-import type { Failed } from "../messages.ts";
+import type { LivenessView } from "../node-context.ts";
 import { departed, finishMoves } from "../ring/membership-changes.ts";
 import { leavingIdle, reassigned, redirected, takersIn } from "../ring/reassign.ts";
+import type { RingView } from "../ring/ring.ts";
 import type { Move, RingState } from "../ring/ring-state.ts";
-import type { LivenessView, RingView } from "../views.ts";
 
 export interface MovesTuning {
   readonly checkMs: Millis;

@@ -10,8 +10,9 @@ import type { Key } from "../base/key.ts";
 import { pageBytesAim } from "../base/limits.ts";
 import type { Out, StoreOutcome } from "../events.ts";
 import type { TransferMessage } from "../messages.ts";
+import type { StandingView } from "../node-context.ts";
+import type { RingView } from "../ring/ring.ts";
 import { isSameHash } from "../versions/digest.ts";
-import type { RingView, StandingView } from "../views.ts";
 import { isMarked } from "./leaves.ts";
 
 export interface OutboundTuning {

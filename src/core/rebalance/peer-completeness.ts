@@ -7,8 +7,9 @@
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Out } from "../events.ts";
 import type { TransferMessage } from "../messages.ts";
+import type { StandingView } from "../node-context.ts";
+import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
-import type { RingView, StandingView } from "../views.ts";
 
 export interface FilledParts {
   readonly self: NodeId;

@@ -3,12 +3,12 @@
  * holds no longer is given away and dropped, who holds what is asked and answered, and moves end.
  */
 
-import type { FillingView } from "../anti-entropy/exchange.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Random } from "../base/random.ts";
 import type { Out } from "../events.ts";
 import type { Message, TransferMessage } from "../messages.ts";
-import type { LivenessView, RingView } from "../views.ts";
+import type { FillingView, LivenessView } from "../node-context.ts";
+import type { RingView } from "../ring/ring.ts";
 import { Departed, type DepartedParts, departedDefaults } from "./former-owner-cleanup.ts";
 import { Moves, type MovesParts, movesDefaults } from "./moves.ts";
 import { Filled } from "./peer-completeness.ts";

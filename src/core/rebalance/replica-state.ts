@@ -19,8 +19,9 @@ import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { generationEpochs } from "../base/limits.ts";
 import type { Out } from "../events.ts";
 import type { Standing as Level } from "../messages.ts";
+import type { Filling, LivenessView, StandingView } from "../node-context.ts";
+import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
-import type { LivenessView, RingView, StandingView } from "../views.ts";
 import { decodeFilled, encodeFilled } from "./replica-state-record.ts";
 
 export interface StandingTuning {
@@ -59,14 +60,6 @@ export interface MembersView {
   /** It has said, not long ago, that it holds all of the partition. */
   isFilled(now: Millis, node: NodeId, partition: Partition): boolean;
   askFilled(node: NodeId, partitions: readonly Partition[]): void;
-}
-
-/** A partition that is being filled, and the owners it has yet to be compared with. */
-export interface Filling {
-  readonly partition: Partition;
-  /** Comparisons count that began then or later. */
-  readonly since: Millis;
-  readonly peers: readonly NodeId[];
 }
 
 interface Visits {

@@ -9,11 +9,11 @@ import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Random } from "../base/random.ts";
 import type { Out } from "../events.ts";
 import type { TransferMessage } from "../messages.ts";
-import type { LivenessView, RingView, StandingView } from "../views.ts";
+import type { Filling, LivenessView, StandingView } from "../node-context.ts";
+import type { RingView } from "../ring/ring.ts";
 import { Inbound, type InboundEnd, type InboundTuning } from "./inbound.ts";
 import { partBefore } from "./leaves.ts";
 import { Outbound, type OutboundTuning } from "./outbound.ts";
-import type { Filling } from "./replica-state.ts";
 
 export interface TransferTuning extends InboundTuning, OutboundTuning {
   /** Partitions that come to this node at a time. */

@@ -8,13 +8,13 @@
  */
 
 import { failed } from "../base/failure.ts";
-import type { Millis, NodeId, RequestId } from "../base/ids.ts";
-import type { Command, Hash, ReplicaMessage, Result } from "../messages.ts";
+import type { Hash, Millis, NodeId, RequestId } from "../base/ids.ts";
+import type { Command, Result } from "../commands.ts";
+import type { ReplicaMessage } from "../messages.ts";
 import { unionOf } from "../ring/check-ring.ts";
+import type { RingView } from "../ring/ring.ts";
 import { isEmpty, noVersions, type Versions } from "../versions/versions.ts";
-import type { RingView } from "../views.ts";
-import { defaultsOf } from "./defaults.ts";
-import type { Answer, Flight, FlightParts } from "./pending-request.ts";
+import { type Answer, defaultsOf, type Flight, type FlightParts } from "./pending-request.ts";
 import { hasSameQuorums, type Readers, readersOf, standInsOf } from "./placement.ts";
 import {
   type Asked,

@@ -1,11 +1,14 @@
 /** What requests in flight have in common: what they may use, and what their table asks of them. */
-
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { hedgeOneIn, requestsMax } from "../base/limits.ts";
 import type { Random } from "../base/random.ts";
+import type { Result } from "../commands.ts";
 import type { Out } from "../events.ts";
-import type { ReplicaMessage, Result } from "../messages.ts";
-import type { LivenessView, RingView, StandingView } from "../views.ts";
+import type { ReplicaMessage } from "../messages.ts";
+import type { LivenessView, StandingView } from "../node-context.ts";
+import { bucketIn } from "../ring/buckets.ts";
+import type { RingView } from "../ring/ring.ts";
+import type { Resolver } from "../ring/ring-state.ts";
 import type { Hedges } from "../base/hedge-budget.ts";
 import type { DataCommand } from "./validate.ts";
 
@@ -93,4 +96,25 @@ export interface Flight {
   wake(now: Millis): Millis;
   /** Room is short: finish at once what is left to do after the answer. */
   hurry(now: Millis): void;
+}
+
+/** What a request gets that does not say: its bucket's, else the node's own. */
+
+export interface Defaults {
+  readonly r: number;
+  readonly w: number;
+  /** 0: never expires. */
+  readonly ttlMs: Millis;
+  readonly resolver: Resolver;
+}
+
+export function defaultsOf(
+  own: { readonly r: number; readonly w: number; ring(): RingView },
+  bucket: string,
+): Defaults {
+  const { r, w } = own;
+  const record = bucketIn(own.ring().state, bucket);
+  if (record === undefined) return { r, w, ttlMs: 0, resolver: "siblings" };
+  const { ttlMs, resolver } = record;
+  return { r: record.r || r, w: record.w || w, ttlMs, resolver };
 }

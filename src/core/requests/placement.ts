@@ -8,8 +8,9 @@
  * their copies by far.ts, and are asked only when no owner is left here.
  */
 import type { NodeId, Partition } from "../base/ids.ts";
+import type { LivenessView } from "../node-context.ts";
 import { isSameSet, unionOf } from "../ring/check-ring.ts";
-import type { LivenessView, RingView } from "../views.ts";
+import type { RingView } from "../ring/ring.ts";
 import type { Tally } from "./quorum.ts";
 
 /** Sets of owners as bits: a copy counts in those sets where its node owns or stands in. */

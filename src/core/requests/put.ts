@@ -8,13 +8,19 @@
 import { failed } from "../base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { siblingBytesMax, siblingsMax } from "../base/limits.ts";
+import type { Command, ExpiringValue, Result } from "../commands.ts";
 import type { StoreOutcome } from "../events.ts";
 import { mayKeepHints } from "../hinted-handoff/hint-routing.ts";
-import type { Command, ExpiringValue, ReplicaMessage, Result } from "../messages.ts";
+import type { ReplicaMessage } from "../messages.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import { type CausalContext, type Change, emptyContext } from "../versions/versions.ts";
-import { type Defaults, defaultsOf } from "./defaults.ts";
-import type { Answer, Flight, FlightParts } from "./pending-request.ts";
+import {
+  type Answer,
+  type Defaults,
+  defaultsOf,
+  type Flight,
+  type FlightParts,
+} from "./pending-request.ts";
 import { type Placement, placeCopies } from "./placement.ts";
 import { FarCopies } from "./remote-replicas.ts";
 import { Trace } from "./trace.ts";

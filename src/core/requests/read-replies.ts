@@ -1,7 +1,7 @@
 /** What the answers to one read amount to: whose word counts, and who is behind. Pure. */
 
-import type { Millis, NodeId } from "../base/ids.ts";
-import type { Hash, Standing } from "../messages.ts";
+import type { Hash, Millis, NodeId } from "../base/ids.ts";
+import type { Standing } from "../messages.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
 import { merge, noVersions, type Versions } from "../versions/versions.ts";
 

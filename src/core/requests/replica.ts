@@ -4,13 +4,14 @@
  * where that order is to be seen.
  */
 
-import type { Millis, NodeId, Partition } from "../base/ids.ts";
+import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
 import { pageBytesAim } from "../base/limits.ts";
 import type { Out, StoreOutcome } from "../events.ts";
 import { mayKeepHints } from "../hinted-handoff/hint-routing.ts";
-import type { Hash, ReplicaMessage } from "../messages.ts";
+import type { ReplicaMessage } from "../messages.ts";
+import type { StandingView } from "../node-context.ts";
+import type { RingView } from "../ring/ring.ts";
 import { digestOf } from "../versions/digest.ts";
-import type { RingView, StandingView } from "../views.ts";
 
 /** Store work in hand beyond which repairs are dropped: the exchange finds what they would. */
 const pendingForRepairsMax = 512;

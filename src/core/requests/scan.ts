@@ -2,13 +2,16 @@
  * One page of a partition in flight: listed by as many owners as a read asks, merged, and cut where
  * the shortest list ends. Stand-ins list nothing: hints are not a partition.
  */
+
 import { failed } from "../base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
-import type { Command, ReplicaMessage, Result } from "../messages.ts";
-import { defaultsOf } from "./defaults.ts";
-import { pageOf } from "./page.ts";
-import type { Answer, Flight, FlightParts } from "./pending-request.ts";
+import type { Key } from "../base/key.ts";
+import type { Command, Result } from "../commands.ts";
+import type { ReplicaMessage } from "../messages.ts";
+import { type Entry, merge } from "../versions/versions.ts";
+import { type Answer, defaultsOf, type Flight, type FlightParts } from "./pending-request.ts";
 import { readersOf } from "./placement.ts";
+import { type Seen, withoutHidden } from "./visible.ts";
 
 export type ScanCommand = Command & {
   readonly kind: "scan";
@@ -174,4 +177,95 @@ function isUsable(reply: ListReply | undefined): reply is ListReply {
 
 function isExpected({ reply, isStarting, isGivenUp }: Lister): boolean {
   return reply === undefined && !isStarting && !isGivenUp;
+}
+
+/** One page of a partition from what several replicas listed. Pure. */
+
+export interface Listed {
+  readonly entries: readonly Entry[];
+  readonly isEnd: boolean;
+}
+
+export interface PageWish extends Seen {
+  readonly bucket: string;
+  readonly prefix: Uint8Array;
+  readonly limit: number;
+  /** If set, the page covers all buckets, and this replaces `bucket` and `resolver`. */
+  readonly resolverOf?: ((bucket: string) => Seen["resolver"]) | undefined;
+}
+
+export interface Page {
+  readonly entries: readonly Entry[];
+  readonly next: Key | undefined;
+}
+
+/**
+ * Merged by token up to where every list reaches: beyond its last key a list that does not end
+ * there may hold older or deleted versions of what another one shows.
+ */
+export function pageOf(lists: readonly Listed[], wish: PageWish): Page {
+  const reach = reachOf(lists);
+  const all = lists.flatMap(({ entries }) => entries).sort((a, b) => compareKeys(a.key, b.key));
+  const shown: Entry[] = [];
+  let at = 0;
+  let last: Key | undefined;
+  while (at < all.length) {
+    const first = all[at];
+    if (first === undefined) break;
+    if (reach !== undefined && compareKeys(first.key, reach) > 0) break;
+    if (shown.length === wish.limit) return { entries: shown, next: last };
+    let { versions } = first;
+    for (at += 1; at < all.length; at++) {
+      const twin = all[at];
+      if (twin === undefined || compareKeys(twin.key, first.key) !== 0) break;
+      versions = merge(versions, twin.versions);
+    }
+    last = first.key;
+    const resolver = wish.resolverOf?.(first.key.bucket) ?? wish.resolver;
+    const visible = withoutHidden(versions, { now: wish.now, resolver });
+    if (visible.siblings.length > 0 && isWanted(first.key, wish)) {
+      shown.push({ key: first.key, versions: visible });
+    }
+  }
+  return { entries: shown, next: reach };
+}
+
+/** The smallest last key of the lists that go on; undefined when all of them end. */
+function reachOf(lists: readonly Listed[]): Key | undefined {
+  let reach: Key | undefined;
+  for (const { entries, isEnd } of lists) {
+    const last = entries.at(-1)?.key;
+    if (isEnd || last === undefined) continue;
+    if (reach === undefined || compareKeys(last, reach) < 0) reach = last;
+  }
+  return reach;
+}
+
+function isWanted({ bucket, bytes }: Key, wish: PageWish): boolean {
+  if (wish.resolverOf === undefined && bucket !== wish.bucket) return false;
+  if (bytes.length < wish.prefix.length) return false;
+  return wish.prefix.every((byte, at) => bytes[at] === byte);
+}
+
+/** The order of keys within a partition: by token, then bucket, then key; as stores keep them. */
+
+const encoder = new TextEncoder();
+
+export function compareKeys(a: Key, b: Key): number {
+  if (a.high !== b.high) return a.high - b.high;
+  if (a.low !== b.low) return a.low - b.low;
+  if (a.bucket !== b.bucket) {
+    const [left, right] = [encoder.encode(a.bucket), encoder.encode(b.bucket)];
+    return left.length - right.length || compareBytes(left, right);
+  }
+  return compareBytes(a.bytes, b.bytes);
+}
+
+function compareBytes(a: Uint8Array, b: Uint8Array): number {
+  const shared = Math.min(a.length, b.length);
+  for (let at = 0; at < shared; at++) {
+    const difference = (a[at] ?? 0) - (b[at] ?? 0);
+    if (difference !== 0) return difference;
+  }
+  return a.length - b.length;
 }

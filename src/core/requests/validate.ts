@@ -1,5 +1,5 @@
 /** Refuses what cannot be done as it was asked, before anything is sent or stored. */
-import { failed } from "../base/failure.ts";
+import { type Failed, failed } from "../base/failure.ts";
 import type { Key } from "../base/key.ts";
 import {
   bucketBytesMax,
@@ -10,7 +10,7 @@ import {
   ttlMsMax,
   valueBytesMax,
 } from "../base/limits.ts";
-import type { Command, ExpiringValue, Failed } from "../messages.ts";
+import type { Command, ExpiringValue } from "../commands.ts";
 
 /** The commands on data, which a coordinator takes. */
 export type DataCommand = Command & { readonly kind: "get" | "put" | "scan" };

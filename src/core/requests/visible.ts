@@ -4,7 +4,7 @@
  */
 
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { Result } from "../messages.ts";
+import type { Result } from "../commands.ts";
 import type { Resolver } from "../ring/ring-state.ts";
 import { isLaterSibling } from "../versions/last-write-wins.ts";
 import { counterOf } from "../versions/vector.ts";

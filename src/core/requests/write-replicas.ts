@@ -6,8 +6,8 @@
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { ReplicaMessage } from "../messages.ts";
+import type { RingView } from "../ring/ring.ts";
 import type { Versions } from "../versions/versions.ts";
-import type { RingView } from "../views.ts";
 import type { FlightParts } from "./pending-request.ts";
 import {
   type Copy,

@@ -4,9 +4,8 @@
  * declared: one without a record has the properties of the key space without a name. Records are
  * never removed: the keys would stay, and lose the resolver and the time to live they rely on.
  */
-import { failed } from "../base/failure.ts";
+import { type Failed, failed } from "../base/failure.ts";
 import { bucketBytesMax, bucketsMax, ttlMsMax } from "../base/limits.ts";
-import type { Failed } from "../messages.ts";
 import { bucketIn, faultOfBucketName, resolverNames } from "./buckets.ts";
 import type { BucketRecord, Resolver, RingState } from "./ring-state.ts";
 

@@ -4,13 +4,14 @@
  * that it was given. How owners follow from members is in reassign.ts; changes that wait to be
  * committed together are in staging.ts.
  */
-import { failed } from "../base/failure.ts";
+
+import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import { generationEpochs, membersMax } from "../base/limits.ts";
-import type { Candidate, Failed } from "../messages.ts";
+import { protocolVersionMax } from "../base/protocol-version.ts";
 import { checkParameters, isSameSet, lastNumber } from "./check-ring.ts";
 import { asLeft, leavingIdle, reassigned, settled, substituted } from "./reassign.ts";
-import type { Member, Move, RingState, StagedChange } from "./ring-state.ts";
+import type { Candidate, Member, Move, RingState, StagedChange } from "./ring-state.ts";
 
 /**
  * Lets a node in under a number that nobody had before. It owns nothing until it is filled; or,
@@ -179,4 +180,23 @@ export function owningMember({ members }: RingState, node: NodeId): Member | Fai
   if (member?.state === "member" || member?.state === "leaving") return member;
   const why = member?.state === "joining" ? "waits to be let in" : "is no member of the cluster";
   return failed("NODE_UNKNOWN", `node ${node} ${why}`);
+}
+
+/** The first epoch of a cluster: one member, which owns everything. */
+
+export interface Founding {
+  readonly clusterId: string;
+  readonly member: Member;
+  /** Copies of each partition, once there are so many members. Never changes again. */
+  readonly n: number;
+  /** A power of two. Never changes again either. */
+  readonly partitions: number;
+}
+
+export function foundRing({ clusterId, member, n, partitions }: Founding): RingState {
+  const owners = Array.from({ length: partitions }, () => [member.id]);
+  return {
+    ...{ clusterId, generation: 1, epoch: 1, n, members: [member], owners },
+    ...{ moves: [], buckets: [], staged: [], protocol: protocolVersionMax },
+  };
 }

@@ -86,3 +86,6 @@ export function protocolMismatch(state: RingState, version: number): string | un
 export function presentIn({ members }: RingState): readonly NodeId[] {
   return members.filter(({ state }) => state !== "left").map(({ id }) => id);
 }
+
+/** A node that asks to be let in says all that a member record holds, but its number. */
+export type Candidate = Omit<Member, "id" | "state">;

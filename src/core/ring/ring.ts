@@ -6,10 +6,41 @@
  */
 import type { NodeId, Partition } from "../base/ids.ts";
 import { type Key, partitionOf } from "../base/key.ts";
-import type { RingView } from "../views.ts";
 import { movesUnderWay } from "./active-moves.ts";
 import { isSameSet, unionOf } from "./check-ring.ts";
 import type { Member, Move, RingState } from "./ring-state.ts";
+
+/** The ring in force, as one node sees it. Replaced as a whole by a new epoch. */
+export interface RingView {
+  readonly state: RingState;
+  readonly self: NodeId;
+  readonly partitions: number;
+  /** The moves that happen now; others wait until some of these have ended. */
+  readonly underWay: readonly Move[];
+  partitionOf(key: Key): Partition;
+  /** The present owners of all data centres, one data centre after the other. */
+  owners(partition: Partition): readonly NodeId[];
+  /** The owners that the partition is moving to; absent when it stays, or has yet to begin. */
+  future(partition: Partition): readonly NodeId[] | undefined;
+  /** Present and future owners: whoever must get every write. */
+  holders(partition: Partition): readonly NodeId[];
+  /** The present owners in this node's data centre; all of them while it has none. */
+  near(partition: Partition): readonly NodeId[];
+  /** What `near` is becoming; absent when nothing changes there. */
+  nearFuture(partition: Partition): readonly NodeId[] | undefined;
+  /** All other holders, one list for each other data centre. */
+  far(partition: Partition): readonly (readonly NodeId[])[];
+  /**
+   * The near owners, then stand-ins walking clockwise; distinct nodes. Nobody stands in for a node
+   * of another data centre, except where this one owns nothing yet.
+   */
+  preference(partition: Partition): readonly NodeId[];
+  /** Where a node is, or was; absent for one that never was a member. */
+  dcOf(node: NodeId): string | undefined;
+  /** Partitions that this node holds, now or in future. */
+  held(): readonly Partition[];
+  isMember(node: NodeId): boolean;
+}
 
 const nobody: readonly NodeId[] = [];
 const nowhere: readonly (readonly NodeId[])[] = [];

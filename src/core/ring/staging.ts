@@ -3,14 +3,13 @@
  * committed in one epoch, or taken back. A node that is staged to join is a member that waits: its
  * peers know it, it owns nothing, has no vote and answers no client.
  */
-import { failed } from "../base/failure.ts";
+import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import { stagedMax } from "../base/limits.ts";
-import type { Candidate, Failed } from "../messages.ts";
 import { isSameSet, lastNumber } from "./check-ring.ts";
 import { applied, withCandidate } from "./membership-changes.ts";
 import { asLeft, completing, settled } from "./reassign.ts";
-import type { Member, Move, RingState, StagedChange } from "./ring-state.ts";
+import type { Candidate, Member, Move, RingState, StagedChange } from "./ring-state.ts";
 
 export function stageJoin(
   state: RingState,

@@ -11,10 +11,10 @@
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Random } from "../base/random.ts";
 import type { Out, RoundState } from "../events.ts";
-import type { Message } from "../messages.ts";
-import type { CleanupMessage, PartitionRound } from "../protocol/gc-messages.ts";
+import type { CleanupMessage, Message, PartitionRound } from "../messages.ts";
+import type { LivenessView } from "../node-context.ts";
+import type { RingView } from "../ring/ring.ts";
 import type { FloorNews } from "../versions/gc-watermark.ts";
-import type { LivenessView, RingView } from "../views.ts";
 import { Attempt, type AttemptEnd, type AttemptTuning, keepers } from "./round.ts";
 import { FloorNewsroom, type FloorStanding } from "./watermark-sync.ts";
 

@@ -16,10 +16,10 @@
 
 import type { Actor, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Out, StoreOutcome } from "../events.ts";
-import type { CleanupMessage } from "../protocol/gc-messages.ts";
-import type { FloorNews } from "../versions/gc-watermark.ts";
-import { sortedEvents } from "../versions/gc-watermark.ts";
-import type { LivenessView, RingView } from "../views.ts";
+import type { CleanupMessage } from "../messages.ts";
+import type { LivenessView } from "../node-context.ts";
+import type { RingView } from "../ring/ring.ts";
+import { type FloorNews, sortedEvents } from "../versions/gc-watermark.ts";
 
 export interface AttemptTuning {
   /** Between the cut and the floor. */

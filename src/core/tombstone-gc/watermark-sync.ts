@@ -10,9 +10,10 @@
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Out, RoundState } from "../events.ts";
-import type { CleanupMessage, PartitionRound } from "../protocol/gc-messages.ts";
+import type { CleanupMessage, PartitionRound } from "../messages.ts";
+import type { LivenessView, StandingView } from "../node-context.ts";
+import type { RingView } from "../ring/ring.ts";
 import type { FloorNews } from "../versions/gc-watermark.ts";
-import type { LivenessView, RingView, StandingView } from "../views.ts";
 
 export interface NewsroomParts {
   readonly self: NodeId;

@@ -4,7 +4,7 @@
  * and expiry are left out, because replicas that differ only in those need no repair. Two keys
  * whose versions are equal (isEqual) have equal digests. Reads and the exchange compare by it.
  */
-import type { Hash } from "../messages.ts";
+import type { Hash } from "../base/ids.ts";
 import type { Dot, Versions } from "./versions.ts";
 
 // Two lanes of murmur3's mixing with different constants; module state saves an object a word.

@@ -6,7 +6,9 @@
  * An event is known when the vector reaches it, when it is among the extra dots, or when it is the
  * dot of a sibling. `merge` is a join: commutative, associative, idempotent.
  */
+
 import type { Actor, Millis } from "../base/ids.ts";
+import type { Key } from "../base/key.ts";
 import {
   asRetried,
   holds,
@@ -397,4 +399,9 @@ function uniqueDots(dots: readonly Dot[]): readonly Dot[] {
   if (dots.length < 2) return dots;
   const sorted = [...dots].sort(compareDots);
   return sorted.filter((dot, i) => !isSameDot(dot, sorted[i - 1]));
+}
+
+export interface Entry {
+  readonly key: Key;
+  readonly versions: Versions;
 }

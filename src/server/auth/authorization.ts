@@ -4,8 +4,8 @@
  * has any effect: what nodes pass on to each other is judged already.
  */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
-import { failed } from "../../core/base/failure.ts";
-import type { Command, Failed } from "../../core/messages.ts";
+import { type Failed, failed } from "../../core/base/failure.ts";
+import type { Command } from "../../core/commands.ts";
 
 export type Role = "read" | "write" | "admin";
 

@@ -3,10 +3,11 @@
  * lasts, or if too much piles up, it is sent away (1013) before it costs others their memory. Bytes
  * that are no frame end the connection (1002): nothing after them can be trusted.
  */
-import { failed } from "../../core/base/failure.ts";
+import { type Failed, failed } from "../../core/base/failure.ts";
 import type { RequestId } from "../../core/base/ids.ts";
 import { NumberTable } from "../../core/base/number-table.ts";
-import type { Failed, Message, Result } from "../../core/messages.ts";
+import type { Result } from "../../core/commands.ts";
+import type { Message } from "../../core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
 import { Outbox, type Turn } from "../../transport/outbox.ts";
 import type { Socket } from "../../transport/sockets.ts";

@@ -4,11 +4,12 @@
  * requests at a time, so much that it has not read. The core sees none of that.
  */
 
-import { failed } from "../../core/base/failure.ts";
+import { type Failed, failed } from "../../core/base/failure.ts";
 import type { NodeId, RequestId } from "../../core/base/ids.ts";
 import type { Key } from "../../core/base/key.ts";
 import { NumberTable } from "../../core/base/number-table.ts";
-import type { Command, Failed, Message, Result } from "../../core/messages.ts";
+import type { Command, Result } from "../../core/commands.ts";
+import type { Message } from "../../core/messages.ts";
 import type { Seen } from "../../core/protocol/context-token.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { type CausalContext, emptyContext } from "../../core/versions/versions.ts";

@@ -3,8 +3,8 @@
  * candidate's clock and address are judged, an attempt is recognised when it is made again, and
  * what the newcomer must know besides the ring (the keys that seal contexts) is added.
  */
-import { failed } from "../../core/base/failure.ts";
-import type { Command, Failed, Result } from "../../core/messages.ts";
+import { type Failed, failed } from "../../core/base/failure.ts";
+import type { Command, Result } from "../../core/commands.ts";
 import { encodeRing } from "../../core/protocol/ring.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { parseAddress } from "../../transport/address.ts";

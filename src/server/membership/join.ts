@@ -6,10 +6,9 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { NodeId } from "../../core/base/ids.ts";
 import { protocolVersionMax } from "../../core/base/protocol-version.ts";
-import type { Candidate } from "../../core/messages.ts";
 import { decodeRing } from "../../core/protocol/ring.ts";
 import { checkRing } from "../../core/ring/check-ring.ts";
-import type { RingState } from "../../core/ring/ring-state.ts";
+import type { Candidate, RingState } from "../../core/ring/ring-state.ts";
 import { ClusterError, isClusterCode } from "../../errors.ts";
 import type { Dialler } from "../auth/authenticator.ts";
 import type { MacKeys } from "../auth/contexts.ts";

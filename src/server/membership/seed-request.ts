@@ -2,8 +2,7 @@
  * One command to one node over a connection of its own: how a node asks that is no member yet. It
  * proves that it may be one, as members do, since the answer to `join` holds secrets.
  */
-import { failed } from "../../core/base/failure.ts";
-import type { Failed } from "../../core/messages.ts";
+import { type Failed, failed } from "../../core/base/failure.ts";
 import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
 import { encodeHello, newcomersHello } from "../../transport/handshake.ts";
 import { dial } from "../../transport/sockets.ts";

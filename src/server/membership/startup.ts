@@ -7,11 +7,10 @@
 import type { Engine } from "../../../native-free-engine/index.ts";
 import { nDefault, partitionsDefault } from "../../core/base/limits.ts";
 import { protocolVersionMax, savedRingVersion } from "../../core/base/protocol-version.ts";
-import type { Candidate } from "../../core/messages.ts";
 import { decodeRing, encodeRing } from "../../core/protocol/ring.ts";
-import { foundRing } from "../../core/ring/bootstrap.ts";
 import { checkRing } from "../../core/ring/check-ring.ts";
-import type { RingState } from "../../core/ring/ring-state.ts";
+import { foundRing } from "../../core/ring/membership-changes.ts";
+import type { Candidate, RingState } from "../../core/ring/ring-state.ts";
 import { ClusterError } from "../../errors.ts";
 import { metaKey } from "../../store/keyspace.ts";
 import { ringWrites } from "../../store/store-format.ts";

@@ -6,7 +6,8 @@ import {
   membershipCommands,
 } from "../../../src/core/admin/membership.ts";
 import type { StateReport } from "../../../src/core/admin/report.ts";
-import type { Failed, Result } from "../../../src/core/messages.ts";
+import type { Failed } from "../../../src/core/base/failure.ts";
+import type { Result } from "../../../src/core/commands.ts";
 import { forced } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";

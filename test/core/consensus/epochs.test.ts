@@ -1,10 +1,10 @@
 /** Agreement on epochs: one state for each, whatever is lost, and every wish granted in the end. */
 import { describe, expect, test } from "vitest";
+import type { Failed } from "../../../src/core/base/failure.ts";
 import type { Change } from "../../../src/core/consensus/proposer.ts";
-import type { Candidate, Failed } from "../../../src/core/messages.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { admit, forced, remove, setWeight } from "../../../src/core/ring/membership-changes.ts";
-import type { RingState } from "../../../src/core/ring/ring-state.ts";
+import type { Candidate, RingState } from "../../../src/core/ring/ring-state.ts";
 import { Council, memberOf, ringOf } from "../../support/council.ts";
 import { areBuiltAlike } from "../../support/v8-kinds.ts";
 

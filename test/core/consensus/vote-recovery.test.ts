@@ -1,7 +1,7 @@
 /** Votes that were forgotten, and members that are gone for good: nothing is decided twice. */
 import { describe, expect, test } from "vitest";
+import type { Failed } from "../../../src/core/base/failure.ts";
 import type { Change } from "../../../src/core/consensus/proposer.ts";
-import type { Failed } from "../../../src/core/messages.ts";
 import { admit, setWeight } from "../../../src/core/ring/membership-changes.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { Council } from "../../support/council.ts";

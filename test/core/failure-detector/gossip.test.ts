@@ -7,8 +7,8 @@ import { Gossip, gossipDefaults } from "../../../src/core/failure-detector/gossi
 import { Liveness, livenessDefaults } from "../../../src/core/failure-detector/liveness.ts";
 import { Phi } from "../../../src/core/failure-detector/phi-accrual.ts";
 import type { GossipMessage, Message } from "../../../src/core/messages.ts";
+import type { RingView } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import type { RingView } from "../../../src/core/views.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 

@@ -7,11 +7,11 @@ import {
   decodeLives,
   decodeSeen,
   encodeLives,
-} from "../../../src/core/failure-detector/incarnation-records.ts";
-import { Lives, livesDefaults } from "../../../src/core/failure-detector/incarnations.ts";
-import type { Message } from "../../../src/core/messages.ts";
-import type { LivesMessage } from "../../../src/core/protocol/incarnation-messages.ts";
-import type { RingView } from "../../../src/core/views.ts";
+  Lives,
+  livesDefaults,
+} from "../../../src/core/failure-detector/incarnations.ts";
+import type { LivesMessage, Message } from "../../../src/core/messages.ts";
+import type { RingView } from "../../../src/core/ring/ring.ts";
 
 const seed = Number(process.env["SEED"] ?? 20261121);
 

@@ -4,9 +4,9 @@ import { nameOf } from "../../../src/core/base/key.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { StoreOutcome } from "../../../src/core/events.ts";
 import { Handoff, handoffDefaults } from "../../../src/core/hinted-handoff/handoff.ts";
-import type { Entry, Message } from "../../../src/core/messages.ts";
+import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import { isEqual } from "../../../src/core/versions/versions.ts";
+import { type Entry, isEqual } from "../../../src/core/versions/versions.ts";
 import { keysIn, memberOf, Town } from "../../support/replica-town.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);

@@ -1,7 +1,7 @@
 /** Who finishes moves, when, and when data that moved away is dropped. */
 import { describe, expect, test } from "vitest";
+import type { Failed } from "../../../src/core/base/failure.ts";
 import type { Notice, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
-import type { Failed } from "../../../src/core/messages.ts";
 import { Departed, departedDefaults } from "../../../src/core/rebalance/former-owner-cleanup.ts";
 import { Moves, movesDefaults } from "../../../src/core/rebalance/moves.ts";
 import { admit, finishMoves, leave, remove } from "../../../src/core/ring/membership-changes.ts";

@@ -10,7 +10,7 @@ import {
 } from "../../../src/core/base/limits.ts";
 import { NumberTable } from "../../../src/core/base/number-table.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
-import type { Result } from "../../../src/core/messages.ts";
+import type { Result } from "../../../src/core/commands.ts";
 import type { DataCommand } from "../../../src/core/requests/validate.ts";
 import { digestOf } from "../../../src/core/versions/digest.ts";
 import { noVersions } from "../../../src/core/versions/versions.ts";

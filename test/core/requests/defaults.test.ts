@@ -1,6 +1,6 @@
 /** What holds for a request that does not say: its bucket's word, then the node's. */
 import { expect, test } from "vitest";
-import { defaultsOf } from "../../../src/core/requests/defaults.ts";
+import { defaultsOf } from "../../../src/core/requests/pending-request.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { memberOf } from "../../support/replica-town.ts";

@@ -3,9 +3,8 @@ import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../../src/core/base/key.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
+import type { LivenessView } from "../../../src/core/node-context.ts";
 import { Hedges } from "../../../src/core/base/hedge-budget.ts";
-import { compareKeys } from "../../../src/core/requests/key-order.ts";
-import { pageOf } from "../../../src/core/requests/page.ts";
 import {
   inFuture,
   inPresent,
@@ -14,11 +13,11 @@ import {
   standInsOf,
   tallyOf,
 } from "../../../src/core/requests/placement.ts";
+import { compareKeys, pageOf } from "../../../src/core/requests/scan.ts";
 import { Wheel } from "../../../src/core/requests/timer-wheel.ts";
 import { Trace } from "../../../src/core/requests/trace.ts";
 import { foundOf, withoutHidden } from "../../../src/core/requests/visible.ts";
 import { merge, noVersions, type Versions, write } from "../../../src/core/versions/versions.ts";
-import type { LivenessView } from "../../../src/core/views.ts";
 import { keyNamed, QuorumWorld } from "../../support/quorum-world.ts";
 
 const resolver = "siblings" as const;

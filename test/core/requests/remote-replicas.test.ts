@@ -9,10 +9,9 @@ import {
   heirsOf,
   neighboursOf,
 } from "../../../src/core/hinted-handoff/hint-routing.ts";
-import type { Entry } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
-import { isEqual } from "../../../src/core/versions/versions.ts";
+import { type Entry, isEqual } from "../../../src/core/versions/versions.ts";
 import { keyNumber, keysIn, memberOf, Town } from "../../support/replica-town.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);

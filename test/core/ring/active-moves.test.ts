@@ -1,6 +1,6 @@
 /** Which of the planned moves happen at once. */
 import { describe, expect, test } from "vitest";
-import type { Failed } from "../../../src/core/messages.ts";
+import type { Failed } from "../../../src/core/base/failure.ts";
 import { movesUnderWay } from "../../../src/core/ring/active-moves.ts";
 import { admit, finishMoves, leave } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";

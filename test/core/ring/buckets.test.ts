@@ -3,10 +3,10 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { ttlMsMax } from "../../../src/core/base/limits.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
-import { foundRing } from "../../../src/core/ring/bootstrap.ts";
 import { type BucketWish, createBucket, setBucket } from "../../../src/core/ring/bucket-changes.ts";
 import { bucketIn, faultOfBucketName } from "../../../src/core/ring/buckets.ts";
 import { checkRing, checkSuccessor } from "../../../src/core/ring/check-ring.ts";
+import { foundRing } from "../../../src/core/ring/membership-changes.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 
 const seed = 20261121;

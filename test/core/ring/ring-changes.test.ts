@@ -1,14 +1,14 @@
 /** Changes of the ring as values: what each does at once, what it leaves to moves and refuses. */
 import { describe, expect, test } from "vitest";
-import type { Failed } from "../../../src/core/messages.ts";
+import type { Failed } from "../../../src/core/base/failure.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
-import { foundRing } from "../../../src/core/ring/bootstrap.ts";
 import { checkRing, checkSuccessor, isSameSet } from "../../../src/core/ring/check-ring.ts";
 import {
   admit,
   departed,
   finishMoves,
   forced,
+  foundRing,
   leave,
   remove,
   setWeight,

@@ -4,9 +4,8 @@
  */
 import { expect, test } from "vitest";
 import { goalOf, planOf } from "../../../src/core/admin/plan.ts";
-import type { Failed } from "../../../src/core/messages.ts";
+import type { Failed } from "../../../src/core/base/failure.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
-import { foundRing } from "../../../src/core/ring/bootstrap.ts";
 import { checkRing, checkSuccessor } from "../../../src/core/ring/check-ring.ts";
 import {
   admit,
@@ -14,6 +13,7 @@ import {
   departed,
   finishMoves,
   forced,
+  foundRing,
 } from "../../../src/core/ring/membership-changes.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
 import { abort, commitStaged, stage, stageJoin } from "../../../src/core/ring/staging.ts";

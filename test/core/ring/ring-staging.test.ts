@@ -1,7 +1,7 @@
 /** Changes that wait, that are made together, taken back, or put one node in another's place. */
 import { describe, expect, test } from "vitest";
 import { planIdOf, planOf } from "../../../src/core/admin/plan.ts";
-import type { Candidate, Failed } from "../../../src/core/messages.ts";
+import type { Failed } from "../../../src/core/base/failure.ts";
 import { checkRing, checkSuccessor } from "../../../src/core/ring/check-ring.ts";
 import {
   admit,
@@ -10,7 +10,7 @@ import {
   finishMoves,
   remove,
 } from "../../../src/core/ring/membership-changes.ts";
-import type { Move, RingState } from "../../../src/core/ring/ring-state.ts";
+import type { Candidate, Move, RingState } from "../../../src/core/ring/ring-state.ts";
 import { abort, commitStaged, stage, stageJoin } from "../../../src/core/ring/staging.ts";
 import { memberOf, ringOf } from "../../support/council.ts";
 

@@ -1,7 +1,7 @@
 /** Partitions, preference lists and stand-ins: what the seeds say of the ring. */
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
-import { foundRing } from "../../../src/core/ring/bootstrap.ts";
+import { foundRing } from "../../../src/core/ring/membership-changes.ts";
 import { plan } from "../../../src/core/ring/planner.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";

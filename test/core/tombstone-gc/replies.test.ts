@@ -2,8 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
-import type { Message, Standing } from "../../../src/core/messages.ts";
-import type { CleanupMessage } from "../../../src/core/protocol/gc-messages.ts";
+import type { CleanupMessage, Message, Standing } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { Cleanup, cleanupDefaults } from "../../../src/core/tombstone-gc/collector.ts";
 import { memberOf } from "../../support/replica-town.ts";

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
-import type { CleanupMessage } from "../../../src/core/protocol/gc-messages.ts";
+import type { CleanupMessage } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { Attempt, type AttemptEnd } from "../../../src/core/tombstone-gc/round.ts";
 import { memberOf } from "../../support/replica-town.ts";

@@ -3,7 +3,8 @@ import { afterEach, describe, expect, test } from "vitest";
 import { WebSocket } from "ws";
 import { failed } from "../../../src/core/base/failure.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
-import type { Command, Message, Result } from "../../../src/core/messages.ts";
+import type { Command, Result } from "../../../src/core/commands.ts";
+import type { Message } from "../../../src/core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../../src/core/protocol/codec.ts";
 import { emptyContext } from "../../../src/core/versions/versions.ts";
 import {
