@@ -1,9 +1,9 @@
 /**
- * What others notice of an attack: `npm run adversary -- [--seconds 4] [--rounds 5]`. A closed node
- * of the built package (TLS, tokens) runs in a process of its own, so do the attackers; this one is
- * the honest client. It puts and gets at a steady rate, a while in peace and a while under each
- * attack, in turns. Exits 1 where the 99th percentile under an attack is more than twice that in
- * peace and more than 20 ms above it.
+ * `npm run adversary -- [--seconds 4] [--rounds 5] [--attacks NAME,…]` measures client latency
+ * while a node is under attack. The node (with TLS and tokens) and the attacker are child
+ * processes. This process sends puts and gets at a fixed rate, alternating between a baseline and
+ * each attack. Exits 1 if a request fails under attack or the median p99.9 of the rounds reaches
+ * 300 ms.
  */
 import { execFileSync, fork, spawn } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
@@ -64,7 +64,7 @@ async function run() {
       });
       under.get(attack).push(await load(client, seconds));
       attacker.kill("SIGKILL");
-      // What it leaves behind is no peace: a thousand sockets that end at once.
+      // Exclude the closing of the attacker's 1,000 sockets from the next baseline.
       await load(client, calmSeconds);
     }
   }
@@ -74,8 +74,8 @@ async function run() {
 
 function report(quiet, under) {
   const calm = median(quiet.map(({ p99 }) => p99));
-  const rate = `${perSecond} requests a second, ${rounds} rounds of ${seconds} s`;
-  console.log(`${rate}; in milliseconds, medians of the rounds`);
+  const rate = `${perSecond} requests/s, ${rounds} rounds of ${seconds} s`;
+  console.log(`${rate}; latency in ms, median of the rounds`);
   console.log(line("", "p50", "p99", "ratio", "failed"));
   const row = (name, measured) => {
     const p99 = median(measured.map((one) => one.p99));
@@ -84,16 +84,16 @@ function report(quiet, under) {
     console.log(line(name, p50.toFixed(1), p99.toFixed(1), (p99 / calm).toFixed(2), failed));
     return { p99, failed };
   };
-  row("in peace", quiet);
+  row("baseline", quiet);
   const missed = [...under].filter(([name, measured]) => {
     const { p99, failed } = row(name, measured);
     return failed > 0 || (p99 > ratioMax * calm && p99 - calm > slackMs);
   });
-  if (missed.length > 0) console.log(`missed: ${missed.map(([name]) => name).join(", ")}`);
+  if (missed.length > 0) console.log(`FAILED: ${missed.map(([name]) => name).join(", ")}`);
   return missed.length > 0 ? 1 : 0;
 }
 
-/** At a steady rate, whether or not earlier ones have been answered. */
+/** Open-loop load: sends requests at a fixed rate without waiting for replies. */
 async function load(client, seconds) {
   const total = seconds * perSecond;
   const took = [];
@@ -151,14 +151,14 @@ function startNode() {
   });
 }
 
-/** Resolves once it is in full swing. */
+/** Resolves when the attacker has opened its connections. */
 function startAttacker(task) {
   const child = fork(fileURLToPath(new URL("../support/attacker.mjs", import.meta.url)));
   children.push(child);
   child.send(task);
   return new Promise((resolve, reject) => {
     child.once("message", () => resolve(child));
-    child.once("exit", () => reject(new Error("the attacker gave up")));
+    child.once("exit", () => reject(new Error("the attacker process exited early")));
   });
 }
 

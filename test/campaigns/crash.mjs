@@ -1,7 +1,6 @@
 /**
- * `npm run crash -- --states N [--seed S]`: the crash and error loops of test/crash with
- * ever other scripts, until N states have been checked. Stops at the first failure, and says with
- * which seed to repeat it.
+ * `npm run crash -- --states N [--seed S]` repeats the tests in test/crash with new seeds until
+ * they have checked N crash states. Stops at the first failure and prints its seed.
  */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -18,7 +17,7 @@ const { values } = parseArgs({
 const wanted = Number(values.states);
 const scratch = mkdtempSync(join(tmpdir(), "everwrite-crash-"));
 const tally = join(scratch, "tally");
-/** More than the seeds that one round uses. */
+/** Exceeds the number of seeds that a round uses, so rounds do not overlap. */
 const seedsPerRound = 1000;
 
 let seed = Number(values.seed);

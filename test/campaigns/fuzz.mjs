@@ -1,7 +1,4 @@
-/**
- * `npm run fuzz -- [--inputs N] [--seed S] [--decoder NAME] [--input I]`: mutated input for every
- * decoder; see fuzz/main.ts. It is compiled first, and so runs in plain Node.
- */
+/** `npm run fuzz` compiles and runs test/fuzz/main.ts, which documents the flags. */
 import { runCompiled } from "../support/run-compiled.mjs";
 
 runCompiled("fuzz");

@@ -1,7 +1,6 @@
 /**
- * `npm run kills -- [--seed 1] [--seeds 1] [--only join,leave,replacement] [--deaths 50]`: a node
- * joins, leaves or takes the place of one that lost its disk, and at every single step of that
- * whoever takes part in it is killed, in virtual time. Exits 1 when anything was lost.
+ * `npm run kills -- [--seed 1] [--seeds 1] [--only join,leave,replacement] [--deaths 50]` simulates
+ * membership changes and kills each participating node at each step. Exits 1 on data loss.
  */
 import { join } from "node:path";
 import { runCompiled } from "../support/run-compiled.mjs";

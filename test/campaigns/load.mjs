@@ -1,9 +1,7 @@
 /**
- * Five million keys: `npm run load -- [--keys 5000000] [--value 100] [--directory DIR]`. Loads keys
- * of 16 bytes in batches of 1,000, two at a time, opens the database again and checks every
- * entry, on the built package with its default options. Measures resident memory of the whole
- * process, threads included, and how late the event loop was meanwhile. Exits 1 when a bound is
- * missed.
+ * `npm run load -- [--keys 5000000] [--value 100] [--directory DIR]` loads 16-byte keys into an
+ * engine with default options, reopens it and verifies every entry. Exits 1 if the RSS of the
+ * process reaches 512 MiB or the p99 event-loop delay reaches 20 ms.
  */
 import { createHash } from "node:crypto";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -26,7 +24,7 @@ const batchSize = 1000;
 const batchesAtOnce = 2;
 const memoryBytesMax = 512 << 20;
 const delayMsMax = 20;
-/** Odd, so that i → i * stride mod 2^32 visits every key once: the order looks random. */
+/** An odd multiplier makes i * stride mod 2^32 a permutation: keys are unique and scattered. */
 const stride = 2654435761;
 
 const directory = values.directory ?? mkdtempSync(join(tmpdir(), "everwrite-load-"));
@@ -42,10 +40,10 @@ try {
 } finally {
   if (values.directory === undefined) rmSync(directory, { recursive: true, force: true });
 }
-if (failures.length > 0) console.log(`missed: ${failures.join(", ")}`);
+if (failures.length > 0) console.log(`FAILED, over the limit: ${failures.join(", ")}`);
 process.exitCode = failures.length > 0 ? 1 : 0;
 
-/** Runs it and prints its rate, its memory and the delays of the event loop. */
+/** Runs `work` and prints its throughput, peak memory and event-loop delay. */
 async function phase(name, work) {
   const delays = measureLoopDelay();
   let peak = 0;
@@ -60,11 +58,11 @@ async function phase(name, work) {
   console.log(`${name}: ${whole(keys / seconds)} keys/s in ${seconds.toFixed(1)} s${detail}`);
   console.log(`  memory peak ${mebibytes(peak)}, loop delay ${shown(felt)}`);
   console.log(
-    `  without the ${(waitedMs / 1000).toFixed(1)} s that other processes had the core: ` +
+    `  excluding ${(waitedMs / 1000).toFixed(1)} s of waiting for a CPU: ${shown(own)}` +
       shown(own),
   );
   if (peak >= memoryBytesMax) failures.push(`memory during ${name}`);
-  // On a machine that does other things too, only the engine's own share can be judged.
+  // Exclude waits for a CPU if they exceed 2 % of the run, because the machine is then busy.
   const judged = waitedMs > 20 * seconds ? own : felt;
   if (judged.p99 >= delayMsMax) failures.push(`loop delay during ${name}`);
 }
@@ -98,7 +96,7 @@ async function load() {
   await engine.close();
   return (
     `; write amplification ${writeAmplification.toFixed(2)}, ` +
-    `writers held back for ${(stallMs / 1000).toFixed(1)} s`
+    `write stalls ${(stallMs / 1000).toFixed(1)} s`
   );
 }
 

@@ -1,21 +1,11 @@
 /**
- * What clients notice while the cluster changes: `npm run changes -- [--records 100000]
- * [--rate 300] [--seconds 20] [--rounds 1] [--only join,leave,...] [--verbose] [--pauses]`.
+ * Measures client latency while a three-node cluster changes under a steady load of 50 % puts.
  *
- * Three nodes of the built package hold records and serve a steady load, half of it puts. A fourth,
- * which runs already, is let in; the first leaves; one is put back from an old copy of its
- * directory, so that its trees differ in every leaf and every record is traded; large values come
- * in beside the load, so that memtables are flushed and tables merged. Before each change comes a
- * stretch of peace, which it is compared with.
+ *   npm run changes -- [--records 100000] [--rate 300] [--seconds 20] [--rounds 1]
+ *                      [--only join,leave,failure,exchange,compaction] [--verbose] [--pauses]
  *
- * Prints the latencies of each stretch, requests that failed, and the keys that were streamed
- * beside the least that had to move; with --pauses the longest pauses of each node's event loop,
- * too, which cost time to find out. Exits 1 when a request failed, when the 99th percentile of a
- * change was more than twice that in peace (the median of the rounds, and more than 10 ms above
- * it), or when more than 5 % too much was moved.
- *
- * It exits 1, too, when in any stretch, in peace or not, more than one request in a thousand took
- * longer than 300 ms. Where other programs keep the machine busy it says so, and judges that not.
+ * Each scenario follows a baseline phase. --pauses also reports each node's longest event-loop
+ * pauses, which adds overhead. membership-goals.mjs defines when the campaign exits 1.
  */
 import { spawn } from "node:child_process";
 import { closeSync, cpSync, mkdtempSync, openSync, rmSync } from "node:fs";
@@ -47,30 +37,30 @@ const [records, rate, seconds, rounds] = [
 const valueBytes = 100;
 const settleMsMax = 600_000;
 const forgottenMsMax = 60_000;
-/** After the start of a process: two cores serve all of them. */
+/** Time for a new process to finish starting up, because all nodes share the CPUs. */
 const calmMs = 2_000;
-/** What comes in beside the load so that tables are made and merged: 16 MiB in 10 s. */
+/** Extra writes that force flushes and compactions: 16 MiB in 10 s. */
 const bulk = { rate: 100, bytes: 16 << 10 };
-/** Of a pause, work of the node itself. */
+/** Minimum CPU time within a pause that is reported. */
 const toldMs = 8;
-/** Printed one by one with --verbose. */
+/** --verbose prints each request that takes at least this long. */
 const slowMs = 25;
 
 const base = mkdtempSync(join(tmpdir(), "everwrite-changes-"));
 const kvctl = fileURLToPath(new URL("../../dist/bin/kvctl.js", import.meta.url));
 const pauses = fileURLToPath(new URL("../support/pauses.mjs", import.meta.url));
-/** Nodes that run, the oldest first. */
+/** Running nodes, oldest first. */
 let nodes = [];
 let started = 0;
-/** What nodes say in a stretch: keys that came to them, and how their loops stood still. */
+/** Key counts and pauses that the nodes logged during the current phase. */
 let said = nothingSaid();
 let toldOld = false;
 
 const changes = {
-  join: { name: "a node joins", prepare: stageNode, act: (client) => client.admin("commit") },
-  leave: { name: "a node leaves", act: leave },
-  exchange: { name: "copies differ", prepare: makeOld, act: isToldOld },
-  compaction: { name: "tables merge", act: pour },
+  join: { name: "join", prepare: stageNode, act: (client) => client.admin("commit") },
+  leave: { name: "leave", act: leave },
+  exchange: { name: "anti-entropy", prepare: makeOld, act: isToldOld },
+  compaction: { name: "compaction", act: pour },
 };
 
 try {
@@ -90,7 +80,7 @@ async function run() {
   await settled(client);
   await load(client, () => wait(3_000));
   console.log(`${records} records of ${valueBytes} bytes, n = 3; times in milliseconds`);
-  console.log(`${rate} requests a second, half of them puts`);
+  console.log(`${rate} requests/s, 50 % puts`);
   console.log(line("", "p50", "p99", "p99.9", "max", "ratio", "failed", "seconds", "moved/least"));
   const rows = [];
   for (let round = 0; round < rounds; round++) {
@@ -99,15 +89,14 @@ async function run() {
       await settled(client);
       const peaceful = performance.now() + seconds * 1_000;
       const peace = await stretch(client, () => until(client, () => performance.now() > peaceful));
-      print("in peace", peace);
+      print("baseline", peace);
       await prepare?.(client);
       const changed = await stretch(client, async () => {
         await act(client);
         await wait(1_000);
         await until(client, isWhole);
       });
-      // With four nodes each holds three quarters of all: so much must come to the newcomer, and
-      // so much must be taken over from the one that goes.
+      // Each of four nodes holds 3/4 of the records, the minimum that a join or leave must move.
       const isMoving = what === "join" || what === "leave";
       const waste = isMoving ? changed.said.streamed / ((records * 3) / 4) : undefined;
       const ratio = changed.p99 / peace.p99;
@@ -116,7 +105,7 @@ async function run() {
     }
   }
   await client.close();
-  // The nodes have nothing to do any more.
+  // The nodes are idle now, so any CPU use comes from other programs.
   return judge(rows, Math.max(before, await busyShare()));
 }
 
@@ -125,15 +114,15 @@ function print(name, { p50, p99, p999, max, failed, errors, tookMs, said: heard 
   numbers.push(max.toFixed(0), more.ratio?.toFixed(2) ?? "", failed, (tookMs / 1000).toFixed(0));
   console.log(line(name, ...numbers, more.waste?.toFixed(3) ?? ""));
   if (errors.size > 0) console.log(`  ${[...errors].join("; ")}`);
-  const traded = heard.traded === 0 ? "" : `  ${heard.traded} keys traded`;
+  const traded = heard.traded === 0 ? "" : `  ${heard.traded} keys repaired`;
   const perNode = [...heard.pauses].map(([node, { loop, work, minor, major }]) => {
-    const stood = [...worst("pauses", loop), ...worst("of work", work)];
+    const stood = [...worst("pauses", loop), ...worst("CPU bursts", work)];
     return `${node}: ${[...stood, ...worst("gc", minor), ...worst("major gc", major)].join(", ")}`;
   });
   if (perNode.length > 0 || traded !== "") console.log(`  ${perNode.join("; ")}${traded}`);
 }
 
-/** How often, and the three longest. */
+/** Formats the number of pauses and the three longest. */
 function worst(what, times) {
   if (times.length === 0) return [];
   const longest = times.sort((a, b) => b - a).slice(0, 3);
@@ -145,14 +134,14 @@ function nothingSaid() {
   return { streamed: 0, traded: 0, pauses: new Map(), beganAt };
 }
 
-/** Loads the cluster while something happens, and listens to what nodes say meanwhile. */
+/** Runs the load during `action`. Returns the latencies and the stats from the nodes' logs. */
 async function stretch(client, meanwhile) {
   said = nothingSaid();
   const measured = await load(client, meanwhile);
   return { ...measured, said };
 }
 
-/** It runs already when it is let in: on a machine of its own its start is nobody's trouble. */
+/** Starts the joining node early, so that its startup CPU time does not affect the measurement. */
 async function stageNode() {
   await startNode(nodes[0].address, undefined, ["--stage"]);
   await wait(calmMs);
@@ -167,7 +156,7 @@ async function leave(client) {
   });
 }
 
-/** Starts a node again with a copy of its directory that is older than every record. */
+/** Restarts a node from a stale copy of its directory, so that every record needs repair. */
 async function makeOld(client) {
   const node = nodes[1];
   const old = `${node.data}-old`;
@@ -192,13 +181,11 @@ async function stop(node) {
   await exited;
 }
 
-/** Until the others have told it that its disk is old. */
 async function isToldOld() {
   const giveUp = performance.now() + forgottenMsMax;
   while (!toldOld && performance.now() < giveUp) await wait(50);
 }
 
-/** Large values for as long as it is peaceful otherwise. */
 async function pour(client) {
   const until = performance.now() + seconds * 1_000;
   const value = "x".repeat(bulk.bytes);
@@ -210,7 +197,7 @@ async function pour(client) {
   await Promise.all(going);
 }
 
-/** A new one, or one that ran before. */
+/** Starts a new node, or restarts `previous`. */
 function startNode(seed, again, more = []) {
   if (again === undefined) started += 1;
   const name = again?.name ?? `n${started}`;
@@ -232,7 +219,7 @@ function startNode(seed, again, more = []) {
       node.address = JSON.parse(text).address;
       resolve(node);
     });
-    child.once("exit", () => reject(new Error(`a node ended: ${told.last}`)));
+    child.once("exit", () => reject(new Error(`node ${name} exited: ${told.last}`)));
     child.once("close", told.end);
   });
 }
@@ -279,7 +266,7 @@ function valueFor(i) {
   return `${i} `.padEnd(valueBytes, "x");
 }
 
-/** A steady rate of gets and puts while `meanwhile` lasts. */
+/** Sends gets and puts at a fixed rate until `action` completes. */
 async function load(client, meanwhile) {
   const took = [];
   const going = new Set();
@@ -290,7 +277,7 @@ async function load(client, meanwhile) {
   const ended = meanwhile().finally(() => {
     goesOn = false;
   });
-  // Whoever awaits it comes later: until then a failure is nobody's.
+  // Avoid an unhandled rejection before the promise is awaited below.
   ended.catch(() => {});
   for (let i = 0; goesOn; i++) {
     const due = began + (i * 1000) / rate;
@@ -325,26 +312,25 @@ async function update(client, key, i) {
   await client.put(key, valueFor(i), { context });
 }
 
-/** Nothing moves or is filled any more. Of a node that is away nobody says what it lacks. */
+/** Requires all nodes to be live, because an unreachable node does not report its rebuilds. */
 function isWhole({ nodes: all, transfers, rebuilding }) {
   return transfers + rebuilding === 0 && all.every(({ live }) => live);
 }
 
-/** Nor is anything written: all copies are the same. */
 function settled(client) {
   return until(client, (status) => {
     return isWhole(status) && status.hintsPending === 0 && status.rootsAgree;
   });
 }
 
-/** Looks once a second, in peace as in changes: what is asked of all nodes costs them time. */
+/** Polls the status once a second. Polling loads every node, so baseline phases poll too. */
 async function until(client, holds) {
   const giveUp = performance.now() + settleMsMax;
   for (;;) {
     const status = await client.admin("status", {}, { timeoutMs: 20_000 }).catch(() => undefined);
     if (status !== undefined && holds(status)) return;
     if (performance.now() > giveUp) {
-      throw new Error(`the cluster does not settle: ${JSON.stringify(status)}`);
+      throw new Error(`timed out waiting for the cluster; last status: ${JSON.stringify(status)}`);
     }
     await wait(1_000);
   }

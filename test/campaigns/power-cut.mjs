@@ -1,13 +1,12 @@
 /**
- * Power cuts for real: an ext4 image on a loop mount is shut down without flushing its journal
- * (ioctl FS_IOC_SHUTDOWN, NOLOGFLUSH) while an engine writes to it. After each cut it is mounted
- * again, and the database must hold every write that was acknowledged as synced, and of the rest
- * a prefix.
+ * Cuts the power to a loop-mounted ext4 image (ioctl FS_IOC_SHUTDOWN with NOLOGFLUSH) while an
+ * engine writes to it. After a remount, the database must hold every acknowledged synced write and
+ * a prefix of the later writes.
  *
  *   node test/campaigns/power-cut.mjs [--cycles 100] [--seconds 35] [--seed 1]
  *
- * Exits 0 with "power-cut: N cycles …", or with "power-cut: skipped: why" where the machine does
- * not allow it (not Linux, not root, no loop devices, no python3 to issue the ioctl).
+ * Requires Linux, root, loop devices and python3 (for the ioctl). Otherwise the script prints
+ * "power-cut: skipped: REASON" and exits 0.
  */
 import { execFileSync, spawn } from "node:child_process";
 import { closeSync, ftruncateSync, mkdirSync, mkdtempSync, openSync, rmSync } from "node:fs";
@@ -28,10 +27,10 @@ const { values } = parseArgs({
 const cycles = Number(values.cycles);
 const until = performance.now() + 1000 * Number(values.seconds);
 const imageBytes = 96 << 20;
-/** The power stays on for this long after a cycle's first write. */
+/** Maximum time from a cycle's first write to the power cut. */
 const onMsMax = 40;
 
-/** Cuts when told to, and answers. Starting a process for each cut takes longer than a cycle. */
+/** Issues one ioctl per input line. Starting a process per cut would take longer than a cycle. */
 const cutter = `
 import fcntl, os, struct, sys
 for line in sys.stdin:
@@ -73,14 +72,14 @@ async function run() {
     issued = await runScript(engine, from, {
       isOver: () => isOff && random() < 0.5,
       onAcknowledged: (i) => {
-        // A sync that runs while the power goes may say that it succeeded: measured without an
-        // engine, the kernel does so in 13 of 150 shutdowns. After a real cut nobody would hear.
+        // Ignore syncs that overlap the shutdown. The kernel can falsely report success (13 of 150
+        // shutdowns, measured without an engine), which no caller sees in a real power cut.
         if (isSynced(i) && !isOff) acknowledged = Math.max(acknowledged, i + 1);
       },
     });
     await cutting;
     counts.acknowledged += acknowledged - from;
-    // Nothing that it still wants to write arrives; this only lets go of its files.
+    // Release the file descriptors. No further write reaches the disk.
     await engine.close().catch(() => {});
     unmount();
     mount();
@@ -93,13 +92,13 @@ async function run() {
   helper.stdin.end();
   console.log(
     `power-cut: ${counts.cycles} cycles, ${counts.acknowledged} writes acknowledged as synced, ` +
-      `all there; ${counts.lost} unacknowledged ones were lost`,
+      `all recovered; ${counts.lost} unacknowledged writes were lost`,
   );
 }
 
-/** Says why this cannot be done here, having prepared everything if it can. */
+/** Creates and mounts the image. Returns the reason to skip if the machine does not support it. */
 function whyNot() {
-  if (process.platform !== "linux") return "the ioctl is one of Linux";
+  if (process.platform !== "linux") return "FS_IOC_SHUTDOWN requires Linux";
   if (process.getuid() !== 0) return "mounting needs root";
   try {
     const file = openSync(image, "w");
@@ -109,7 +108,7 @@ function whyNot() {
     command("python3", ["-c", "import fcntl"]);
     command("mkfs.ext4", ["-q", "-F", image]);
     mount();
-    // Once, to see whether the kernel does it here.
+    // Check that the kernel supports the ioctl.
     execFileSync("python3", ["-c", cutter, mountPoint], { input: "cut\n", stdio: "pipe" });
     unmount();
     mount();
@@ -122,7 +121,7 @@ function whyNot() {
 }
 
 function startCutter() {
-  // It must not stand in the file system that it cuts.
+  // The helper's working directory must be outside the mount.
   helper = spawn("python3", ["-c", cutter, mountPoint], { stdio: ["pipe", "pipe", "inherit"] });
   const lines = createInterface({ input: helper.stdout });
   return () =>
@@ -151,7 +150,7 @@ function cleanUp() {
   try {
     if (mounted) command("umount", [mountPoint]);
   } catch {
-    // Files may still be open in it: then it goes when the last of them is closed.
+    // A lazy unmount completes when the last open file is closed.
     execFileSync("umount", ["--lazy", mountPoint]);
   }
   rmSync(scratch, { recursive: true, force: true });

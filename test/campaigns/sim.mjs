@@ -1,9 +1,7 @@
 /**
- * `npm run sim -- --seed S [--seeds 10] [--nodes 5] [--seconds 60] [--until-event N]`: a whole
- * cluster in virtual time, under faults, from a seed. It is compiled first, and so runs in plain
- * Node, with the options of V8 that `--v8=--no-opt` and the like name. With `--same` one seed runs
- * in several processes, with and without optimisation and on all lines of Node that can be had, and
- * the traces are printed side by side: they must be the same.
+ * `npm run sim -- --seed S [--seeds 10] [--nodes 5] [--seconds 60] [--until-event N]` compiles and
+ * runs the cluster simulator. `--v8=FLAG` passes a flag to V8. `--same` checks determinism: the
+ * trace must be identical across V8 optimisation settings and available Node versions.
  */
 import { execFile } from "node:child_process";
 import { linesOfNode, Nodes } from "../support/nodes.mjs";
@@ -23,7 +21,7 @@ async function compare() {
   const here = process.version;
   const ways = [
     { name: here, node: process.execPath, flags: [] },
-    { name: `${here} once more`, node: process.execPath, flags: [] },
+    { name: `${here} (second run)`, node: process.execPath, flags: [] },
     { name: `${here} --no-opt`, node: process.execPath, flags: ["--no-opt"] },
     { name: `${here} --always-sparkplug`, node: process.execPath, flags: ["--always-sparkplug"] },
   ];
@@ -43,7 +41,7 @@ async function compare() {
     traces.add(trace);
     console.log(`${name.padEnd(28)} ${trace} in ${seconds} s`);
   }
-  console.log(traces.size === 1 ? "the same everywhere" : "DIFFERENT");
+  console.log(traces.size === 1 ? "all traces are identical" : "DIFFERENT");
   process.exitCode = traces.size === 1 ? 0 : 1;
 }
 

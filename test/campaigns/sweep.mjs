@@ -1,6 +1,6 @@
 /**
- * `npm run sweep [-- SEED]`: damages every block of every file of one node in a cluster of three,
- * in three ways, and looks at what all of them say. See sim/sweep.ts.
+ * `npm run sweep [-- SEED]` corrupts every block of every file of one node in three ways and checks
+ * the replies of all three nodes. See test/simulator/sweep.test.ts.
  */
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";

@@ -24,7 +24,7 @@ export class Load {
   #sequence = 0;
   /** Maps a key to its last acknowledged values. Each key has one writer at a time. */
   #expected = new Map();
-  /** Maps a key whose last write failed to the values before and after that write. */
+  /** For each key with a failed last write, the values before and after that write. */
   #uncertain = new Map();
   /** Maps a key with a long TTL to the earliest and latest possible expiry time. */
   #expiries = new Map();

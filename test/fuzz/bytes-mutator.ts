@@ -1,12 +1,12 @@
 /**
- * Changes to bytes whose structure is known in part: lengths and numbers become what they never
- * are, stretches come from another sample, sectors change places, ends are cut off or stuck on.
+ * Structure-aware byte mutations: boundary values in numeric fields, splicing, sector swaps,
+ * truncation and concatenation.
  */
 import { writeU32, writeU64 } from "../../native-free-engine/base/bytes.ts";
 import { mutate } from "../support/fuzz.ts";
 import { pick } from "../support/random.ts";
 
-/** Where a number stands in a sample. */
+/** Position and encoding of a number in a sample. */
 export interface Field {
   readonly at: number;
   readonly end: number;
@@ -25,7 +25,7 @@ const varints = [
   ...[2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 48 - 1, 2 ** 48],
   ...[Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER - 1, 2 ** 53],
 ].map(varintOf);
-/** No number of ours is written so: in too many bytes, or too large for any. */
+/** Overlong or out-of-range encodings. */
 const oddVarints = [
   [0x80, 0x00],
   [0xff, 0x80, 0x00],
@@ -70,7 +70,7 @@ export function joined(...parts: readonly Uint8Array[]): Uint8Array {
   return bytes;
 }
 
-/** One to three numbers; from the last to the first, since each may change its length. */
+/** Mutates one to three fields, last first, because a new length shifts later offsets. */
 function withFieldsChanged(random: () => number, { bytes, fields }: Sample): Uint8Array {
   if (fields.length === 0) return mutate(random, bytes);
   const chosen = Array.from({ length: 1 + pick(random, 3) }, () => pick(random, fields.length));
@@ -93,7 +93,7 @@ function withVarint(random: () => number, bytes: Uint8Array, { at, end }: Field)
   const kind = pick(random, 8);
   const next =
     kind < 3 && old < 0x7f
-      ? // One more or less is what a mistake in counting would be.
+      ? // Imitate counting errors: off by one, or doubled.
         [[old + 1], [Math.max(0, old - 1)], [Math.min(0x7f, 2 * old)]][kind]
       : kind === 7
         ? oddVarints[pick(random, oddVarints.length)]
@@ -109,12 +109,12 @@ function withSectorsSwapped(random: () => number, original: Uint8Array): Uint8Ar
   const a = size * pick(random, count);
   const b = size * pick(random, count);
   bytes.set(original.subarray(b, b + size), a);
-  // A sector may also stand in two places, as after a write that went astray.
+  // In the other 30 % the sector is duplicated, as after a misdirected write.
   if (random() < 0.7) bytes.set(original.subarray(a, a + size), b);
   return bytes;
 }
 
-/** From one place that means something to another, as another sample has it. */
+/** Replaces a range of `sample` with a range of `other`. */
 function withStretchOf(random: () => number, sample: Sample, other: Sample): Uint8Array {
   const [a, b] = stretchIn(random, sample);
   const [c, d] = stretchIn(random, other);
@@ -127,7 +127,7 @@ function stretchIn(random: () => number, sample: Sample): readonly [number, numb
   return [Math.min(...ends), Math.max(...ends)];
 }
 
-/** Where a field begins, mostly. */
+/** Returns the start of a field 80 % of the time, otherwise any offset. */
 function placeIn(random: () => number, { bytes, fields }: Sample): number {
   const field = fields[pick(random, fields.length)];
   return field === undefined || random() < 0.2 ? pick(random, bytes.length + 1) : field.at;

@@ -1,7 +1,4 @@
-/**
- * What clients carry about (contexts, tokens of sessions) and what stores keep of versions: given
- * back by anybody, or read from a disk that may be damaged.
- */
+/** Fuzz targets for causal contexts and session tokens from clients, and for stored records. */
 import fc from "fast-check";
 import type { Engine } from "../../native-free-engine/index.ts";
 import { Context } from "../../src/client/context.ts";
@@ -59,11 +56,12 @@ function drawContexts(): Draw {
       readContext(bytes);
       const opened = openContext(bytes, place, [macKey]);
       if (opened.kind === "failed") {
-        if (!Object.hasOwn(clusterCodes, opened.code)) throw new Error(`no code: ${opened.code}`);
+        if (!Object.hasOwn(clusterCodes, opened.code))
+          throw new Error(`unknown error code ${opened.code}`);
         return false;
       }
       if (!isSealed && !known.has(Buffer.from(bytes).toString("hex"))) {
-        throw new Error("taken without a seal of ours");
+        throw new Error("accepted a context without a valid signature");
       }
       expectSame(sealContext(opened, place, [macKey]), bytes);
       return true;
@@ -71,7 +69,7 @@ function drawContexts(): Draw {
   };
 }
 
-/** As whoever holds the cluster's key would: what stands behind the seal is put to the test. */
+/** Signs a mutated token with the cluster key, so that decoding gets past the MAC check. */
 function seal(token: Uint8Array): void {
   const end = token.length - macBytes;
   if (end < 10) return;
@@ -94,7 +92,7 @@ function drawPrinted(): Draw {
       takenUnless(["CONTEXT_INVALID"], () => {
         const context = Context.parse(text);
         readContext(context.bytes);
-        // Base64 may end in bits that say nothing: the bytes are what counts.
+        // Compare bytes, not text, because base64 can end in unused bits.
         expectSame(Context.parse(String(context)).bytes, context.bytes);
       }),
     );
@@ -114,7 +112,8 @@ function drawSessions(): Draw {
     return textTrial(token, () =>
       takenUnless(["CONTEXT_INVALID"], () => {
         const first = sessionOf(token).token;
-        if (sessionOf(first).token !== first) throw new Error("a token of ours is another one");
+        if (sessionOf(first).token !== first)
+          throw new Error("session token changed in a round trip");
       }),
     );
   };
@@ -122,12 +121,12 @@ function drawSessions(): Draw {
 
 function sessionOf(token: string): ClusterSession {
   const unused = async () => {
-    throw new Error("nothing is read or written");
+    throw new Error("unexpected bucket call");
   };
   const bucket = {
     ...{ get: unused, put: unused, delete: unused, update: unused, getMany: unused },
     scan: () => {
-      throw new Error("nothing is read");
+      throw new Error("unexpected scan");
     },
   };
   return new ClusterSession({ bucket, timeoutMs: 1000, n: () => 3 }, token);
@@ -151,14 +150,14 @@ function drawRecords(): Draw {
       if (decoded.kind === "invalid") return false;
       const once = encodeRecord(decoded.versions, actors, { keepTimes: true }).slice();
       const again = decodeRecord(once, actors);
-      if (again.kind === "invalid") throw new Error(`taken, but not as written: ${again.why}`);
+      if (again.kind === "invalid") throw new Error(`re-encoded record is invalid: ${again.why}`);
       expectSame(encodeRecord(again.versions, actors, { keepTimes: true }), once);
       return true;
     });
   };
 }
 
-/** The places of numbers, as the reader of records comes to them. */
+/** Finds a record's varints by instrumenting RecordReader during `decode`. */
 function numbersIn(bytes: Uint8Array, decode: () => unknown): readonly Field[] {
   const fields: Field[] = [];
   const { number } = RecordReader.prototype;
@@ -176,7 +175,7 @@ function numbersIn(bytes: Uint8Array, decode: () => unknown): readonly Field[] {
   return fields;
 }
 
-/** Records that a store keeps beside its data: the mark of its version, the floors. */
+/** Store metadata: the format marker and the GC watermarks. */
 function drawMeta(): Draw {
   const mark = { bytes: new TextEncoder().encode("everwrite-store 2"), fields: [] };
   const floor = [1, 9, 2, 0, 3, 0, 5, 1, 200, 1, 2, 7];
@@ -186,7 +185,7 @@ function drawMeta(): Draw {
   for (let i = 1; i < 5; i++) actors.indexOf(String(i).padStart(16, "0"));
   return (random) => {
     const bytes = mutateSample(random, samples);
-    // All that these readers ask of an engine.
+    // The metadata readers call only get().
     const engine = { get: async () => bytes } as Partial<Engine> as Engine;
     return trialOf(bytes, async () => {
       const { kind } = await formatOf(engine);
@@ -213,7 +212,7 @@ function drawIdentities(): Draw {
     return textTrial(mutated, () =>
       takenUnless(["CORRUPTION", "FORMAT_TOO_NEW"], () => {
         const { contextKeys } = decodeIdentity(bytes, "n1");
-        if (contextKeys.some((one) => one.bytes.length !== 16)) throw new Error("a short key");
+        if (contextKeys.some((one) => one.bytes.length !== 16)) throw new Error("wrong key length");
       }),
     );
   };
@@ -223,7 +222,7 @@ export function textTrial(text: string, judge: () => boolean | Promise<boolean>)
   return { bytes: Buffer.byteLength(text), judge, show: () => JSON.stringify(text) };
 }
 
-/** False for an error of the cluster with one of these codes; any other one is a failure. */
+/** Returns false if `action` throws a cluster error with one of `codes`. Rethrows other errors. */
 export function takenUnless(codes: readonly string[], act: () => void): boolean {
   try {
     act();

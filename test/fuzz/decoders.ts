@@ -1,4 +1,4 @@
-/** Everything that takes bytes or text which somebody else may have made. */
+/** The fuzz targets: every decoder of untrusted bytes or text. */
 import { contextDecoders } from "./context-decoders.ts";
 import { engineDecoders } from "./engine-decoders.ts";
 import { kvctlDecoders } from "./kvctl-decoders.ts";
@@ -7,7 +7,7 @@ import { nodeDecoders } from "./node-decoders.ts";
 import type { Decoder } from "./trial.ts";
 import { wireDecoders } from "./wire-decoders.ts";
 
-/** In two halves that take about as long as each other. */
+/** Two groups with about the same run time. */
 export const halves: readonly [readonly Decoder[], readonly Decoder[]] = [
   [...wireDecoders, ...messageDecoders, ...nodeDecoders],
   [...engineDecoders, ...contextDecoders, ...kvctlDecoders],
@@ -15,7 +15,7 @@ export const halves: readonly [readonly Decoder[], readonly Decoder[]] = [
 
 export const decoders: readonly Decoder[] = halves.flat();
 
-/** Of so many inputs in all, those of each decoder. */
+/** Returns the decoder's share of `total` inputs. */
 export function inputsOf(decoder: Decoder, all: number): number {
   const sum = decoders.reduce((total, { perMillion }) => total + perMillion, 0);
   return Math.max(1, Math.ceil((all * decoder.perMillion) / sum));

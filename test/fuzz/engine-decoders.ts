@@ -1,7 +1,7 @@
 /**
- * Every decoder of bytes from a disk, on mutated real files, half of them with right checksums: a
- * result or a coded error that names the file. A whole database with one such file in it, which is
- * also what a checkpoint is, is verified, opened and read.
+ * Fuzz targets for the engine's files. Half of the mutated files get valid checksums. A decoder
+ * must return a result or throw a coded error that names the file. The "checkpoints" target
+ * verifies, opens and reads a whole database with one mutated file.
  */
 
 import { parseName } from "../../native-free-engine/base/file-names.ts";
@@ -73,14 +73,14 @@ async function drawFiles(kind: "log" | "manifest" | "table", judge: Judge): Prom
     const file = files[at];
     const sample = samples[at];
     if (file === undefined || sample === undefined) throw new Error(`the sample has no ${kind}`);
-    // The file's own sample is the likeliest: parts of others come in as stretches of them.
+    // Draw on the other files in 20 % of the cases.
     const bytes = mutateSample(random, random() < 0.8 ? [sample] : samples);
     if (random() < 0.5) sealFile(bytes, file);
     return trialOf(bytes, () => takenUnlessCoded(() => judge(bytes, file)));
   };
 }
 
-/** Makes its checksums right, so that what stands behind them is put to the test. */
+/** Recomputes the checksums, so that decoding gets past them. */
 function sealFile(bytes: Uint8Array, { kind, number }: SampleFile): void {
   if (kind === "table") sealTail(bytes, number);
   else if (kind === "log" || kind === "manifest") sealRecords(bytes, number);
@@ -108,8 +108,9 @@ function judgeLog(bytes: Uint8Array, { number }: SampleFile): void {
       forEachOperation(log.arena, log.end, () => {
         operations += 1;
       });
-      if (operations !== log.operations) throw new Error(`${operations} operations were found`);
-      if (memtable.keyCount > operations) throw new Error(`${memtable.keyCount} keys`);
+      if (operations !== log.operations) throw new Error(`wrong operation count ${operations}`);
+      if (memtable.keyCount > operations)
+        throw new Error(`more keys (${memtable.keyCount}) than operations`);
     }
   } finally {
     const salvaged = readLog(disk, directory, { number, nextSequence: 64, end: 0 });
@@ -130,12 +131,13 @@ function judgeTable(bytes: Uint8Array, { file, number }: SampleFile): void {
   for (let block = 0; block < index.count; block++) {
     const key = index.key(block);
     const found = index.floor(key, 0, key.length);
-    if (!(found < index.count)) throw new Error(`block ${found} of ${index.count}`);
+    if (!(found < index.count))
+      throw new Error(`block ${found} is outside an index of ${index.count}`);
     if (!((offsets[block + 1] ?? 0) > (offsets[block] ?? 0))) throw new Error("blocks overlap");
   }
 }
 
-/** Bodies whose checksum was right: all that is between damage and a wrong answer. */
+/** Mutated block bodies, which represent corruption that the checksum missed. */
 async function drawBlocks(): Promise<Draw> {
   const files = filesOf(await sampleDisk()).filter(({ kind }) => kind === "table");
   const samples = files.flatMap(bodiesOf).map((bytes): Sample => {
@@ -150,13 +152,13 @@ async function drawBlocks(): Promise<Draw> {
     return trialOf(bytes, () => {
       const what = columns.decode(bytes, 0, bytes.length, floor);
       if (entriesAt(bytes, 0, bytes.length) === damaged) {
-        if (what === undefined) throw new Error("damaged for one reader, whole for another");
+        if (what === undefined) throw new Error("the two block readers disagree on validity");
         return false;
       }
       const hash = hash32(key, 0, key.length, hashSeed);
       const answer = searchBlock(bytes, 0, bytes.length, key, 0, key.length, hash, 1e15, found);
       if (answer === present && !(found.at + found.length <= bytes.length)) {
-        throw new Error(`a value at ${found.at}, ${found.length} bytes long`);
+        throw new Error(`value of ${found.length} bytes at offset ${found.at} overruns the block`);
       }
       if (answer === present && found.kind >= packedBit) unpackFound(found, bytes, 0);
       if (isPacked(bytes, 0)) return judgePacked(bytes, columns);
@@ -165,7 +167,7 @@ async function drawBlocks(): Promise<Draw> {
   };
 }
 
-/** What is unpacked may be refused, or is a body with as many entries. */
+/** Returns whether the packed block unpacks to a valid body in both modes. */
 function judgePacked(bytes: Uint8Array, columns: BlockColumns): boolean {
   const bodies = [false, true].map((keeps) => unpackBody(bytes, 0, bytes.length, keeps)?.slice());
   return bodies.every((body) => {
@@ -215,7 +217,7 @@ async function judgeDatabase(
   }
 }
 
-/** Files of one line, and the JSON that stands in records and tails. */
+/** CURRENT, the lock record, and the JSON in manifest records and table properties. */
 function drawTexts(): Draw {
   const lock = {
     ...{ pid: 5, startTime: "1", bootId: "b", namespace: "n", pids: "p", socket: "" },

@@ -1,4 +1,4 @@
-/** Where lengths, counts and offsets stand in the engine's files; FORMAT.md has the layouts. */
+/** Locates the lengths, counts and offsets in the engine's files for the mutator. */
 import { readU32, readU64 } from "../../native-free-engine/base/bytes.ts";
 import { footerBytes } from "../../native-free-engine/sstable/format.ts";
 import {
@@ -13,7 +13,7 @@ import {
 } from "../../native-free-engine/wal/record.ts";
 import type { Field } from "./bytes-mutator.ts";
 
-/** Of a log or a manifest: the header's, each record's, and each operation's. */
+/** Returns the fields in the file, record and operation headers of a WAL or manifest. */
 export function fieldsOfRecords(bytes: Uint8Array): readonly Field[] {
   if (bytes.length < fileHeaderBytes) return [];
   const fields = [8, 12].map(u32).concat([16, 24, 32, 40].map(u64));
@@ -37,7 +37,7 @@ function fieldsOfOperations(bytes: Uint8Array, record: number, end: number): Fie
   return fields;
 }
 
-/** Of the footer, and the offsets of blocks with which the index begins. */
+/** Returns the footer fields and the block offsets at the start of the index. */
 export function fieldsOfTable(bytes: Uint8Array): readonly Field[] {
   const footer = bytes.length - footerBytes;
   const indexAt = readU64(bytes, footer + 16);
@@ -47,7 +47,7 @@ export function fieldsOfTable(bytes: Uint8Array): readonly Field[] {
   return [...offsets, u64(footer), u32(footer + 8), u32(footer + 12), ...sections];
 }
 
-/** Words of a block: its header and the offsets of its entries are among them. */
+/** Treats every 32-bit word as a field, which covers the header and the entry offsets. */
 export function fieldsOfBlock(bytes: Uint8Array): readonly Field[] {
   const words = Math.floor(bytes.length / 4);
   return Array.from({ length: words }, (_, i) => u32(4 * i));

@@ -1,7 +1,4 @@
-/**
- * What people and programs give to kvctl: lines to import, arguments, options; and values that
- * merge by themselves, which anybody may have written.
- */
+/** Fuzz targets for kvctl's import lines and arguments, and for CRDT values. */
 
 import { parseHosts } from "../../bin/certificates/authority.ts";
 import { contextOf, quorumOf, timeoutOf } from "../../bin/cluster/connection.ts";
@@ -57,16 +54,16 @@ function drawLines(): Draw {
       const entry = lineParser({ format, encoding }, limits)(line);
       if (entry === undefined || "settings" in entry) return false;
       if ("problem" in entry) {
-        if (entry.problem === "") throw new Error("no reason is given");
+        if (entry.problem === "") throw new Error("line rejected without a reason");
         return false;
       }
       const [key, value] = [Buffer.from(entry.key), Buffer.from(entry.value)];
-      if (key.length > limits.keyBytesMax) throw new Error("a key beyond the limit");
-      if (value.length > limits.valueBytesMax) throw new Error("a value beyond the limit");
-      // What was taken can be written as a line that says the same.
+      if (key.length > limits.keyBytesMax) throw new Error("accepted an oversized key");
+      if (value.length > limits.valueBytesMax) throw new Error("accepted an oversized value");
+      // An accepted entry must survive a round trip.
       const written = formatEntry(key, value, plain);
       const again = lineParser(plain, limits)(written.slice(0, -1));
-      if (again === undefined || !("key" in again)) throw new Error(`written as ${written}`);
+      if (again === undefined || !("key" in again)) throw new Error(`cannot reparse ${written}`);
       expectSame(Buffer.from(again.key), key);
       expectSame(Buffer.from(again.value), value);
       return true;
@@ -74,7 +71,7 @@ function drawLines(): Draw {
   };
 }
 
-/** However a stream is cut into chunks, its lines are the same. */
+/** Line splitting must not depend on chunk boundaries. */
 function drawStreams(): Draw {
   const text = `\ufeff${lineSamples.ndjson.join("\n")}\n\n${lineSamples.tsv.join("\n")}`;
   return (random) => {
@@ -87,7 +84,7 @@ function drawStreams(): Draw {
       const starts = [0, ...ends];
       const parts = starts.map((start, i) => bytes.subarray(start, ends[i] ?? bytes.length));
       const cut = await linesIn(parts);
-      if (cut !== whole) throw new Error(`${cut} instead of ${whole}`);
+      if (cut !== whole) throw new Error(`chunked input gave ${cut}, expected ${whole}`);
       return !whole.includes('"problem"');
     });
   };
@@ -148,7 +145,7 @@ function drawArguments(): Draw {
   };
 }
 
-/** kvctl prints these errors by code and ends with the exit code that belongs to it. */
+/** Returns false for errors that kvctl maps to an exit code. Rethrows other errors. */
 function isTaken(act: () => unknown): boolean {
   try {
     act();
@@ -184,7 +181,7 @@ function drawValues(): Draw {
         const one = resolve(siblings);
         const turned = resolve(siblings.toReversed());
         if (one !== undefined && turned !== undefined) expectSame(one, turned);
-        else if (one !== turned) throw new Error("the order of siblings matters");
+        else if (one !== turned) throw new Error("resolver depends on sibling order");
         return one;
       });
       return isMember || resolved.filter((one) => one !== undefined).length > 1;
@@ -192,13 +189,13 @@ function drawValues(): Draw {
   };
 }
 
-/** What is taken is written and read as the same, and merges the same both ways. */
+/** Checks that an accepted state survives a round trip and that merging is commutative. */
 function agrees<State>(crdt: Crdt<State>, bytes: Uint8Array, other: Uint8Array): boolean {
   const state = crdt.decode(bytes);
   if (state === undefined) return false;
   const once = crdt.encode(state);
   const again = crdt.decode(once);
-  if (again === undefined) throw new Error("taken, but not as written");
+  if (again === undefined) throw new Error("re-encoded CRDT state is invalid");
   expectSame(crdt.encode(again), once);
   const second = crdt.decode(other);
   if (second === undefined) return true;

@@ -1,6 +1,6 @@
 /**
- * `npm run fuzz -- [--inputs N] [--seed S] [--decoder NAME…] [--input I]`: N mutated inputs, shared
- * out among all decoders or those that are named. With --input only that one, and what it is.
+ * `npm run fuzz -- [--inputs N] [--seed S] [--decoder NAME…] [--input I]` divides N mutated inputs
+ * among the named decoders (default: all). --input replays the input with index I.
  */
 import { parseArgs } from "node:util";
 import { decoders, inputsOf } from "./decoders.ts";
@@ -21,7 +21,9 @@ const named = decoders.filter(({ name }) => values.decoder?.includes(name) ?? tr
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
 
 if (named.length === 0 || !Number.isSafeInteger(seed) || !(all > 0)) {
-  print(`there are ${decoders.map(({ name }) => name).join(", ")}`);
+  print(
+    `invalid --decoder, --seed or --inputs; decoders: ${decoders.map(({ name }) => name).join(", ")}`,
+  );
   process.exitCode = 2;
 }
 let inputs = 0;

@@ -1,7 +1,6 @@
 /**
- * A whole node, told things that no node of ours would say: messages of every kind with any fields,
- * from members and from strangers, and operators' commands with any arguments. It may
- * refuse or ignore them; it never throws, and what it says is something that the wire can hold.
+ * Fuzzes a whole node with arbitrary admin commands and with messages from members and non-members.
+ * The node may reject or ignore them. It must not throw, and its own messages must be encodable.
  */
 import fc from "fast-check";
 import type { Message } from "../../src/core/messages.ts";
@@ -74,7 +73,7 @@ function drawStories(): Draw {
   };
 }
 
-/** Closer to what the node can make something of: its own partitions, and JSON that is one. */
+/** Makes a random message plausible enough to get past the node's first checks. */
 function altered(random: () => number, message: Message): Message {
   const changed = { ...message } as Record<string, unknown>;
   if ("partition" in changed && random() < 0.9) changed["partition"] = pick(random, partitions);

@@ -1,7 +1,4 @@
-/**
- * What a node is told from outside before anybody is known to it: settings, tokens, secrets, the
- * headers of another node, refusals, certificates.
- */
+/** Fuzz targets for a node's configuration and for input that arrives before authentication. */
 
 import { Readable } from "node:stream";
 import { subjectOf } from "../../bin/certificates/certificate.ts";
@@ -39,7 +36,7 @@ const settings = {
   ...{ tlsCert: "c", tlsKey: "k", memtableBytes: 65_536, tuning: { "cleanup.intervalMs": 5 } },
 };
 
-/** As a file; and each word as the environment has it. */
+/** Mutates either the configuration file or one environment variable. */
 function drawSettings(): Draw {
   const text = JSON.stringify(settings);
   const fields = Object.keys(settings);
@@ -80,9 +77,9 @@ function drawTokens(): Draw {
     return textTrial(mutated, () =>
       takenUnless(["CONFIG_INVALID"], () => {
         const book = parseTokens(mutated, "tokens.json");
-        if (book.find("") !== undefined) throw new Error("no token at all is a token");
+        if (book.find("") !== undefined) throw new Error("accepted an empty token");
         for (const { role } of book.all) {
-          if (!["read", "write", "admin"].includes(role)) throw new Error(`role ${role}`);
+          if (!["read", "write", "admin"].includes(role)) throw new Error(`invalid role ${role}`);
         }
       }),
     );
@@ -115,16 +112,16 @@ function drawHellos(): Draw {
       if (decoded === undefined) return false;
       const again = encodeHello(decoded)[name];
       const plain = /^\d+$/.test(value) ? String(Number(value)) : value;
-      if (again !== plain) throw new Error(`taken for ${again}`);
+      if (again !== plain) throw new Error(`header re-encoded as ${again}`);
       return true;
     });
   };
 }
 
-/** What answers where a node was expected may be anything. */
+/** The server at a node's address may be another program and send any HTTP body. */
 function drawRefusals(): Draw {
   const texts = [
-    JSON.stringify({ code: "AUTH_REQUIRED", message: "show a token", clock: 1_700_000_000_000 }),
+    JSON.stringify({ code: "AUTH_REQUIRED", message: "token required", clock: 1_700_000_000_000 }),
     "<html><body>404 Not Found</body></html>",
   ];
   return (random) => {
@@ -132,7 +129,7 @@ function drawRefusals(): Draw {
     return textTrial(mutated, async () => {
       const response = Object.assign(Readable.from([Buffer.from(mutated)]), { statusCode: 404 });
       const read = await readRefusal(response as unknown as Parameters<typeof readRefusal>[0]);
-      if (typeof read.message !== "string") throw new Error("no message");
+      if (typeof read.message !== "string") throw new Error("rejection has no message");
       return read.code !== undefined;
     });
   };
@@ -177,13 +174,13 @@ function drawCertificates(): Draw {
     return trialOf(mutated, () => {
       const parts = partsOf(mutated);
       const length = parts.reduce((sum, part) => sum + part.length, 0);
-      if (length > mutated.length) throw new Error("the parts are more than the whole");
+      if (length > mutated.length) throw new Error("DER elements are longer than the input");
       return subjectOf(mutated) !== undefined;
     });
   };
 }
 
-/** As `kvctl cert` made it once for a client called ada, whose key nobody has. */
+/** A client certificate for "ada" from `kvctl cert`. Its private key was discarded. */
 const certificate = [
   "MIIB1DCCAXugAwIBAgIQY6V1xGDd4yvNjcLA0ab8NDAKBggqhkjOPQQDAjAgMR4wHAYDVQQDDBVFdmVyd3JpdGUgQ0",
   "EgMDRkMDJlYTQwHhcNMjYxMTIxMTkzNDAyWhcNMzYxMTE4MTkzOTAyWjAdMQ0wCwYDVQQKDARyZWFkMQwwCgYDVQQD",

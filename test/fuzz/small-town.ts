@@ -1,6 +1,5 @@
 /**
- * One node of four and its store. The others are whoever tells it something: what it answers is
- * only looked at.
+ * One node of a four-node ring with an in-memory store. Messages to its peers are only recorded.
  */
 
 import { seededRandom } from "../../src/core/base/random.ts";
@@ -15,7 +14,7 @@ import { MemoryStore } from "../support/memory-store.ts";
 import { memberOf } from "../support/replica-town.ts";
 
 export const partitions = 2;
-/** Store work and messages to itself that follow from one event, all told. */
+/** Limit on the effects that one event may cause, to detect infinite loops. */
 const stepsMax = 20_000;
 const row = [1, 2, 3];
 export const ring: RingState = {
@@ -26,7 +25,6 @@ export const ring: RingState = {
 
 type Told = Parameters<Node["step"]>[0];
 
-/** One node and its store; nobody else answers. */
 export class SmallTown {
   readonly #store = new MemoryStore(partitions);
   readonly #node = new Node({
@@ -42,7 +40,7 @@ export class SmallTown {
     this.#perform(this.#node.step({ kind: "tick", now: this.#now, everyMs: 100 }));
   }
 
-  /** Whether it did more than to take notice. */
+  /** Delivers the event and a tick. Returns whether the event had an effect other than a notice. */
   tell(event: Told): boolean {
     this.#now = Math.max(this.#now, event.now);
     const message = event.kind === "message" ? passedOn(event.message) : undefined;
@@ -59,7 +57,7 @@ export class SmallTown {
     let steps = 0;
     for (let effect = queue.shift(); effect !== undefined; effect = queue.shift()) {
       steps += 1;
-      if (steps > stepsMax) throw new Error("there is no end to what follows");
+      if (steps > stepsMax) throw new Error(`one event caused more than ${stepsMax} effects`);
       if (effect.kind === "reply") this.#replied(effect.result);
       if (effect.kind === "send") queue.push(...this.#send(effect.to, effect.message));
       if (effect.kind !== "store") continue;
@@ -74,10 +72,10 @@ export class SmallTown {
     if (result.kind === "answer") parseStrictJson(result.json);
   }
 
-  /** A real store has as many trees and floors as there are partitions, and no more. */
+  /** Throws on an out-of-range partition, for which a real store has no state. */
   #done(work: StoreWork): StoreOutcome {
     if ("partition" in work && !(work.partition >= 0 && work.partition < partitions)) {
-      throw new Error(`the store is asked to ${work.kind} of partition ${work.partition}`);
+      throw new Error(`store operation ${work.kind} on invalid partition ${work.partition}`);
     }
     const floor = { round: 0, expiredBefore: 0, events: [] };
     switch (work.kind) {
@@ -115,7 +113,7 @@ export class SmallTown {
   }
 }
 
-/** As it comes out of a frame; undefined for what no frame can say. */
+/** Encodes and decodes the message. Returns undefined if the wire format cannot represent it. */
 function passedOn(message: Message): Message | undefined {
   const writer = new FrameWriter();
   writer.add(message);

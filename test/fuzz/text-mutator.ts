@@ -1,6 +1,6 @@
 /**
- * Changes to text: letters, words and values become others, members come twice, other samples are
- * mixed in, and now and then something is far longer or deeper than anybody would write it.
+ * Text mutations: replaced characters and values, duplicate JSON members, splicing, and rarely a
+ * very long or deeply nested value.
  */
 import { pick } from "../support/random.ts";
 
@@ -12,7 +12,6 @@ const values = [
 ];
 const words = /"(?:[^"\\]|\\.)*"|[A-Za-z0-9._+-]+/g;
 const members = /"[^"]*"\s*:\s*(?:"[^"]*"|[\w.-]+)/g;
-/** One input in so many is long or deep. */
 const giantOneIn = 2000;
 const giantLength = 60_000;
 
@@ -67,7 +66,7 @@ function withMatch(
   return text.slice(0, one.index) + replaced(match) + text.slice(one.index + match.length);
 }
 
-/** A word that is as long as a page, or a value that is as deep as it is long. */
+/** Replaces a token with a very long or deeply nested value. */
 function withGiant(random: () => number, text: string): string {
   const half = giantLength / 2;
   const giants = [

@@ -1,17 +1,15 @@
 /**
- * What fuzzing is: a decoder is given real input that was changed at random, many times. It takes
- * it or refuses it in the way that was promised; anything else fails the run: an exception that is
- * none of ours, 50 ms for one input, or memory beyond four times the input and a constant. Each
- * input follows from the seed and its number alone, so that one of them can be repeated.
+ * The fuzz loop. A decoder must accept each mutated input or reject it with a documented error,
+ * within 250 ms and with at most 16 MiB plus four times the input size in memory. An input depends
+ * only on the seed and its index, so it can be replayed alone.
  */
 import { getHeapStatistics } from "node:v8";
 import { randomFrom } from "../support/random.ts";
 import type { Watchdog } from "./watchdog.ts";
 
-/** One input, ready to be decoded. */
 export interface Trial {
   readonly bytes: number;
-  /** Whether it was taken. Throws when it was neither taken nor refused as promised. */
+  /** Returns whether the decoder accepted the input. Throws if the decoder misbehaved. */
   judge(): boolean | Promise<boolean>;
   show(): string;
 }
@@ -20,16 +18,16 @@ export type Draw = (random: () => number) => Trial;
 
 export interface Decoder {
   readonly name: string;
-  /** Its share of all inputs: the fast ones have most. */
+  /** Relative share of the inputs. Faster decoders get more. */
   readonly perMillion: number;
-  /** Makes the samples; what may be loaded late is loaded here. */
+  /** Builds the samples and loads lazy dependencies before timing starts. */
   prepare(): Draw | Promise<Draw>;
 }
 
 export interface Work {
   readonly seed: number;
   readonly inputs: number;
-  /** The number of the first input. */
+  /** Index of the first input. */
   readonly from?: number | undefined;
   readonly watchdog?: Watchdog | undefined;
 }
@@ -38,24 +36,20 @@ export interface Tally {
   readonly inputs: number;
   readonly taken: number;
   readonly slowestMs: number;
-  /** The most that memory grew with one input, beyond four times its length. */
+  /** Largest memory growth for one input, less four times the input size. */
   readonly grownBytesMax: number;
 }
 
-/**
- * No input may take longer; few have more than some thousand bytes. The slowest take 10 ms where
- * tests run at full speed; a decoder whose time grows with the square of a length takes seconds.
- */
+/** The slowest inputs take 10 ms on an idle machine. A quadratic decoder takes seconds. */
 const msMax = 250;
-/** Buffers of a fixed size, and what the compiler of the language adds in the middle of it all. */
+/** Allowance for fixed-size buffers and JIT compilation. */
 const constantBytes = 16 << 20;
-/** A pause of the machine or a compilation does not come again and again: a slow decoder does. */
 const triesMax = 8;
 
 export async function fuzz(decoder: Decoder, work: Work): Promise<Tally> {
   const draw = await decoder.prepare();
   const { stackTraceLimit } = Error;
-  // Most inputs are refused, many with an error whose stack nobody reads: a third of all time.
+  // Capturing stacks for rejected inputs would take a third of the run time.
   Error.stackTraceLimit = 0;
   try {
     return await tryAll(decoder, draw, work);
@@ -95,7 +89,7 @@ async function tryAll(decoder: Decoder, draw: Draw, work: Work): Promise<Tally> 
   return { inputs, taken, slowestMs, grownBytesMax };
 }
 
-/** The same error again, and where it comes from. */
+/** Reruns a failed case with stack traces enabled and returns its error. */
 async function withStack(trial: Trial, first: unknown): Promise<unknown> {
   Error.stackTraceLimit = 20;
   try {
@@ -106,14 +100,13 @@ async function withStack(trial: Trial, first: unknown): Promise<unknown> {
   }
 }
 
-/** How to run one input alone. */
 function repeat({ name }: Decoder, seed: number, input: number): string {
   return `npm run fuzz -- --decoder ${name} --seed ${seed} --input ${input}`;
 }
 
 /**
- * The least that it takes of the processor's time: on a busy machine the clock says little, and a
- * compilation in the middle of one try is not in all.
+ * Reruns a case and returns its lowest CPU time and memory growth. This separates a slow decoder
+ * from a busy machine or a JIT compilation.
  */
 async function again(
   trial: Trial,

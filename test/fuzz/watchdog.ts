@@ -1,18 +1,15 @@
-/**
- * Ends the process when one input never ends. A loop that runs for ever lets no timer fire, so it
- * takes another thread to see it.
- */
+/** Kills the process if a decoder hangs. Runs in a thread, because a busy loop blocks timers. */
 import { Worker } from "node:worker_threads";
 
 export interface Watchdog {
-  /** This input is next. */
+  /** Records the index of the input that is about to run. */
   touch(input: number): void;
   close(): Promise<void>;
 }
 
 const patienceMs = 60_000;
 
-/** The thread's own source: it shares nothing with the sources but the counter. */
+/** The worker's code. It shares only the input index with the fuzzing thread. */
 const source = `
 const { workerData } = require("node:worker_threads");
 const { writeSync } = require("node:fs");
@@ -32,7 +29,7 @@ setInterval(() => {
 }, 1000);
 `;
 
-/** `what` is the command that fuzzes this decoder. */
+/** On a hang, the watchdog prints `command` with the index of the input. */
 export function startWatchdog(what: string): Watchdog {
   const shared = new SharedArrayBuffer(4);
   const state = new Int32Array(shared);

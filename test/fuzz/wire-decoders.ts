@@ -1,6 +1,6 @@
 /**
- * What peers and clients send, and what a node keeps in the same bytes: frames of every kind of
- * message, rings, votes, lives. Whatever is taken has exactly the bytes that it came from.
+ * Fuzz targets for the wire encoding of frames, rings, votes and incarnations. Accepted input must
+ * re-encode to the same bytes, except where protocol 2 lets the decoder skip unknown content.
  */
 import fc from "fast-check";
 import { readU32, writeU32 } from "../../native-free-engine/base/bytes.ts";
@@ -21,9 +21,9 @@ import type { Decoder, Draw } from "./trial.ts";
 
 const headerBytes = 10;
 const lengthBytes = 4;
-/** Long enough for all that a message may have, short enough for millions of them. */
+/** Large enough for every message field, and small enough to decode millions of inputs. */
 const sampleBytesMax = 1200;
-/** Samples are always the same ones: what varies is what becomes of them. */
+/** The samples are fixed. Only the mutations depend on the run's seed. */
 const sampleSeed = 1;
 
 export const wireDecoders: readonly Decoder[] = [
@@ -54,16 +54,17 @@ function drawFrames(): Draw {
 function judgeFrame(bytes: Uint8Array): boolean {
   const frame = decodeFrame(bytes);
   if (frame.kind === "invalid") {
-    if (!(frame.at >= 0 && frame.at <= bytes.length)) throw new Error(`at ${frame.at}`);
-    if (frame.why === "") throw new Error("no reason is given");
+    if (!(frame.at >= 0 && frame.at <= bytes.length))
+      throw new Error(`error offset ${frame.at} is outside the frame`);
+    if (frame.why === "") throw new Error("frame rejected without a reason");
     return false;
   }
   mark = frame;
   for (const message of frame.messages) {
-    if (!writer.add(message)) throw new Error("taken, but too long to be written");
+    if (!writer.add(message)) throw new Error("accepted message cannot be re-encoded");
   }
   const [again = bytes.subarray(0, headerBytes), ...more] = writer.take();
-  if (more.length > 0) throw new Error("one frame became several");
+  if (more.length > 0) throw new Error("one frame re-encoded as several");
   expectSame(again, bytes);
   return true;
 }
@@ -86,7 +87,7 @@ function frameSample(messages: readonly Message[]): Sample {
   return sampleWith(bytes, () => decodeFrame(bytes), lengths);
 }
 
-/** The first message that does not end where the frame does, or the next begins, is made to fit. */
+/** Corrects the first length prefix that does not fit the frame, so that its message is decoded. */
 function fitLengths(bytes: Uint8Array): void {
   for (let at = headerBytes; at + lengthBytes <= bytes.length; ) {
     const rest = bytes.length - at - lengthBytes;
@@ -165,10 +166,10 @@ export function trialOf(bytes: Uint8Array, judge: () => boolean | Promise<boolea
 
 export function expectSame(again: Uint8Array, bytes: Uint8Array): void {
   if (Buffer.compare(again, bytes) === 0) return;
-  throw new Error(`taken, but written as ${Buffer.from(again).toString("hex")}`);
+  throw new Error(`round trip changed the bytes to ${Buffer.from(again).toString("hex")}`);
 }
 
-/** The places of all varints are those that the reader comes to. */
+/** Finds a sample's varints by instrumenting Reader during `decode`. */
 export function sampleWith(
   bytes: Uint8Array,
   decode: () => unknown,

@@ -1,7 +1,7 @@
 /**
- * The deliberately broken sources: each patch in this folder breaks one promise. It opens with the
- * promise, with the test file that must fail of it, with the title of the test in it that does, and
- * with the set that it belongs to; one more line may say that the test hangs instead.
+ * Reads and applies mutants. Each patch breaks one guarantee. Its header names the guarantee
+ * (`Promise`), the test file and test that must fail (`Killer`, `Title`), and its group (`Set`).
+ * The optional line `It hangs.` means that the test hangs instead of failing.
  */
 import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 
 const folder = fileURLToPath(new URL(".", import.meta.url));
 
-/** All of them, by name: `{ name, file, promise, killer, title, set, … }`. */
+/** Returns all patches, sorted by name. */
 export function readPatches() {
   const files = readdirSync(folder).filter((file) => file.endsWith(".patch"));
   return files.sort().map((file) => {
@@ -31,11 +31,11 @@ export function readPatches() {
   });
 }
 
-/** Applies a patch to the sources in `directory`, or only says whether it could be. */
+/** Applies a patch to the sources in `directory`. `check` makes this a dry run. */
 export function applyPatch(patch, directory, { check }) {
-  // Lines around a change may move and differ a little; the changed lines may not.
+  // Require only one line of context to match, to tolerate nearby edits.
   const args = ["apply", "-C1", ...(check ? ["--check"] : []), patch.file];
-  // Not the repository around the folder, if there is one, but the folder itself is patched.
+  // Stop git from resolving paths against an enclosing repository.
   const env = { ...process.env, GIT_CEILING_DIRECTORIES: join(directory, "..") };
   const { status, stderr } = spawnSync("git", args, { cwd: directory, env, encoding: "utf8" });
   return { applies: status === 0, said: stderr };

@@ -1,9 +1,7 @@
 /**
- * `npm run mutants [-- NAME… | --set SET…] [--jobs N] [--titles]`: breaks the sources in one way
- * after the other and runs the test that must notice. A mutant that survives is a promise that no
- * test keeps: the other tests of its set are asked then, so that it is seen who keeps it after all.
- * All happens on copies of the sources, so the checkout stays as it is. `--titles` runs whole files
- * and says which test fails, for the line `Title:` of a patch.
+ * `npm run mutants [-- NAME… | --set SET…] [--jobs N] [--titles]` applies each mutant to a copy of
+ * the sources and runs the test that must fail. A surviving mutant marks an untested guarantee.
+ * `--titles` runs whole files and prints the failing test, for the `Title:` line of a patch.
  */
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
@@ -38,7 +36,7 @@ const seconds = Math.round((Date.now() - startedAt) / 1000);
 const killed = patches.length - survivors.length;
 console.log(`\n${killed} of ${patches.length} mutants killed in ${seconds} s`);
 if (survivors.length > 0) console.log(`survived: ${survivors.join(", ")}`);
-if (unexpected.length > 0) console.log(`killed by another than expected: ${unexpected.join(", ")}`);
+if (unexpected.length > 0) console.log(`killed by an unexpected test: ${unexpected.join(", ")}`);
 process.exitCode = survivors.length > 0 || patches.length === 0 ? 1 : 0;
 
 async function work() {
@@ -58,7 +56,7 @@ async function work() {
   await bench.close();
 }
 
-/** The test that is named first, then its file, then the killers of all others of the set. */
+/** Tries the named test, then its whole file, then the test files of the set's other mutants. */
 async function judge(bench, patch) {
   const others = all.filter(({ set }) => set === patch.set).map(({ killer }) => killer);
   const named = { killer: patch.killer, title: patch.title };
@@ -68,7 +66,7 @@ async function judge(bench, patch) {
     const verdict = await bench.run(killer, { title, hangs: patch.hangs });
     first ??= verdict;
     if (verdict.isKilled) return { ...verdict, killer };
-    // A mutant that hangs, or does not load, would do so in every test.
+    // A mutant that hangs or fails to load would do so in every test.
     if (verdict.isOver) break;
   }
   return { ...first, killer: undefined };

@@ -1,7 +1,6 @@
 /**
- * One copy of the sources, and one Vitest on it that stays: a mutant is applied, the test that must
- * notice it runs, and the mutant is taken back. Only what a patch touches is read anew, so that a
- * mutant costs little more than its test does.
+ * Runs tests against mutants in a copy of the sources. One Vitest instance serves all mutants and
+ * reloads only the patched files, so a mutant costs little more than its test.
  */
 import { spawn } from "node:child_process";
 import { cpSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
@@ -11,7 +10,7 @@ import { createVitest } from "vitest/node";
 import { applyPatch } from "./patches.mjs";
 
 const parts = ["native-free-engine", "src", "bin", "test", "README.md", "package.json"];
-/** Some mutants hang instead of failing: the test takes a few seconds, and not so long. */
+/** The tests normally take a few seconds. */
 const patienceMs = 20_000;
 
 const alone = `/** Runs one test file of broken sources; nothing is built. */
@@ -33,7 +32,7 @@ export class Workbench {
     symlinkSync(join(root, "node_modules"), join(this.#directory, "node_modules"), "dir");
   }
 
-  /** Runs `use` while the mutant is in the sources; undefined where the patch does not fit. */
+  /** Runs `use` with the patch applied. Returns undefined if the patch does not apply. */
   async with(patch, use) {
     const { applies } = applyPatch(patch, this.#directory, { check: false });
     if (!applies) return undefined;
@@ -46,7 +45,7 @@ export class Workbench {
     }
   }
 
-  /** Runs one test file, or of it only the test with this title, until the first that fails. */
+  /** Runs a test file, or only the test named `title`, up to the first failure. */
   async run(test, { title, hangs }) {
     if (hangs) return this.#runAlone(test, title);
     const vitest = await this.#open();
@@ -56,7 +55,7 @@ export class Workbench {
     return judged(await vitest.runTestSpecifications(all, false), all);
   }
 
-  /** In a process group of its own, which can be ended whatever it does. */
+  /** Runs a test in its own process group, so that it can be killed when it hangs. */
   async #runAlone(test, title) {
     const program = join(this.#root, "node_modules", "vitest", "vitest.mjs");
     writeFileSync(join(this.#directory, "vitest.config.mjs"), alone);
@@ -73,7 +72,7 @@ export class Workbench {
     const outcome = await Promise.race([ended, late]);
     clearTimeout(timer);
     if (outcome === "late") process.kill(-child.pid, "SIGKILL");
-    const said = outcome === "late" ? "it hung" : "it ended, and should have hung";
+    const said = outcome === "late" ? "the test hung" : "the test exited but was expected to hang";
     return { isKilled: outcome === "late", isOver: true, title, said };
   }
 
@@ -99,13 +98,13 @@ export class Workbench {
   }
 }
 
-/** A test is named by its suites and itself: "suite > suite > test". */
+/** `title` has the form "suite > suite > test". */
 function patternOf(title) {
   const words = title.replaceAll(" > ", " ").replace(/[.*+?^${}()|[\]\\]/g, "\\$&");
   return new RegExp(`^${words}$`);
 }
 
-/** Of all files that were ever run, only those of this run count. */
+/** Vitest also reports the files of earlier runs, so filter by `specifications`. */
 function judged({ testModules, unhandledErrors }, specifications) {
   const ran = testModules.filter(({ moduleId }) =>
     specifications.some((one) => one.moduleId === moduleId),
@@ -114,9 +113,9 @@ function judged({ testModules, unhandledErrors }, specifications) {
   const tests = ran.flatMap((module) => [...module.children.allTests()]);
   const failed = tests.find((test) => test.result().state === "failed");
   const begun = tests.filter((test) => test.result().state !== "skipped").length;
-  // A mutant that does not even load is a mistake in the patch.
+  // A load error means that the patch is faulty and does not count as a kill.
   if (broken !== undefined || begun === 0) {
-    const said = broken === undefined ? "no such test" : `it does not load: ${broken.message}`;
+    const said = broken === undefined ? "no such test" : `load error: ${broken.message}`;
     return { isKilled: false, isOver: broken !== undefined, title: "", said: lineOf(said) };
   }
   if (failed !== undefined) {
@@ -130,6 +129,6 @@ function judged({ testModules, unhandledErrors }, specifications) {
 }
 
 function lineOf(text) {
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: colours begin with one.
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: matches ANSI colour codes.
   return (text.replace(/\u001b\[[0-9;]*m/g, "").split("\n")[0] ?? "").trim().slice(0, 160);
 }

@@ -1,6 +1,5 @@
 /**
- * One attack on a node, as long as this process lives. What the node ends is begun again, a little
- * later, as any attacker would.
+ * Child process that runs one attack on a test node and reopens connections that the node closes.
  */
 import { randomBytes } from "node:crypto";
 import { connect as connectTcp } from "node:net";
@@ -8,13 +7,12 @@ import { setPriority } from "node:os";
 import { connect as connectTls, createSecureContext } from "node:tls";
 
 const socketsMax = 1000;
-/** One for all, and nobody is believed or not: else the attacker would be busier than the node. */
+/** Sharing one TLS context keeps the attacker's CPU use below the node's. */
 const secureContext = createSecureContext();
-/** What was thrown out is begun again so soon: those that hold connections need not hurry. */
 const againMs = { holding: 1000, flooding: 100 };
 
 process.once("message", async ({ attack, address, token, isElsewhere }) => {
-  // Attackers bring machines of their own: they should not take this one's time from the others.
+  // Imitate a remote attacker, which would not compete with the node for CPU.
   if (isElsewhere) setPriority(19);
   const [host, port] = address.split(":");
   const target = { host, port: Number(port), token, address, secureContext };
@@ -30,31 +28,31 @@ process.once("message", async ({ attack, address, token, isElsewhere }) => {
   };
   const count = floods.has(attack) ? 16 : socketsMax;
   for (let i = 0; i < count; i++) void keepOn(i);
-  // From one address the node throws out the oldest, most of them before they are through.
+  // The node limits handshakes per address, so most slow-loris connections never open.
   const waitMsMax = attack === "slow-loris" ? 1_000 : 15_000;
   const since = performance.now();
   while (opened < 0.9 * count && performance.now() - since < waitMsMax) await pause(20);
-  process.send("in full swing");
+  process.send("ready");
 });
 process.once("disconnect", () => process.exit());
 
-/** They do not hold connections, but make new ones as fast as they can. */
+/** Attacks that reconnect rapidly instead of holding connections open. */
 const floods = new Set(["guesses", "oversized", "compressed", "fragments"]);
 
 const attacks = {
-  /** Headers, a byte at a time, from one address. */
+  /** Sends headers one byte at a time from one address. */
   "slow-loris": (target, _i, opened) => dribble(openTls(target), opened),
-  /** The same from a hundred addresses. */
+  /** Sends headers one byte at a time from 100 addresses. */
   "slow-loris-spread": (target, i, opened) => dribble(openTls(target, addressOf(i)), opened),
-  /** Connections that say nothing at all. */
+  /** Connects and sends nothing. */
   "half-open": (target, i, opened) => stay(openTcp(target, addressOf(i)), opened),
-  /** A handshake of TLS that is never finished. */
+  /** Starts a TLS handshake and never completes it. */
   "tls-dribble": async (target, i, opened) => {
     const socket = openTcp(target, addressOf(i));
     socket.once("connect", () => socket.write(Uint8Array.of(0x16, 0x03, 0x01, 0x02, 0x00, 0x01)));
     await stay(socket, opened);
   },
-  /** One wrong token after the other. */
+  /** Sends invalid tokens. */
   guesses: async (target, i, opened) => {
     const socket = openTls(target, addressOf(i));
     socket.write(upgrade(target.address, randomBytes(32).toString("base64url")));
@@ -79,7 +77,7 @@ async function dribble(socket, opened) {
   }
 }
 
-/** Let in by a token that holds, and then against the rules. */
+/** Authenticates with a valid token, then sends `bytes`. */
 async function break_(target, i, opened, bytes) {
   const socket = openTls(target, addressOf(i));
   socket.write(upgrade(target.address, target.token));
@@ -107,7 +105,7 @@ function openTls(target, localAddress) {
   return connectTls({ socket, host, secureContext, servername: "", rejectUnauthorized: false });
 }
 
-/** Where the system lets a process choose one, ten connections share an address. */
+/** Spreads connections over 100 loopback source addresses on Linux. */
 function addressOf(i) {
   return process.platform === "linux" ? `127.2.0.${1 + (i % 100)}` : undefined;
 }
@@ -122,7 +120,7 @@ function upgrade(host, token) {
   return Buffer.from(`${lines.join("\r\n")}\r\n\r\n`);
 }
 
-/** Of a masked frame whose mask is zero. */
+/** Builds a WebSocket frame header with an all-zero mask. */
 function header(first, length) {
   const bytes = Buffer.alloc(14);
   bytes[0] = first;

@@ -1,13 +1,12 @@
 /**
- * An endless script of writes that is a function of the position alone, so that what a database
- * holds says how much of the script it has: after a crash that must be a prefix, and at least what
- * was acknowledged. Values say which operation wrote them.
+ * An infinite, deterministic sequence of writes for crash tests. Each value holds the index of its
+ * operation. A recovered database must match a prefix that includes every acknowledged operation.
  */
 import { createHash } from "node:crypto";
 
 const keys = 700;
 
-/** What operation i does: a put, a deletion, or an atomic batch over several keys. */
+/** Returns operation `i`: a put, a delete or an atomic batch. */
 export function operationAt(i) {
   const key = keyAt(i * 7919);
   if (i % 7 === 3) return [{ type: "del", key }];
@@ -22,14 +21,13 @@ export function operationAt(i) {
   return [put, ...more];
 }
 
-/** Every other one is synced. */
 export function isSynced(i) {
   return i % 2 === 0;
 }
 
 /**
- * Issues operations from number `from` on, a few at a time, until `isOver` or a failure. Tells of
- * each acknowledgement. Resolves with the number behind the last one that was issued.
+ * Issues operations from index `from`, up to 12 at a time, until `shouldStop` returns true or a
+ * write fails. Returns the index of the next operation.
  */
 export async function runScript(engine, from, { isOver, onAcknowledged }) {
   let failed = false;
@@ -61,8 +59,8 @@ function issue(engine, i) {
 }
 
 /**
- * How many operations of the script the engine holds. Throws unless its contents are byte for byte
- * those after that many operations, at least `acknowledged` and at most `issued`.
+ * Returns the length of the prefix that the engine holds. Throws unless the contents exactly match
+ * a prefix of between `acknowledged` and `issued` operations.
  */
 export async function recoveredCount(engine, { acknowledged, issued }) {
   const found = new Map();
@@ -78,7 +76,7 @@ export async function recoveredCount(engine, { acknowledged, issued }) {
     const difference = differenceOf(state, found);
     if (difference === undefined) break;
     const next = operationAt(count);
-    // Deletions leave no trace of themselves: try whether one more of them explains it.
+    // A delete stores no index, so the prefix may extend over the deletes that follow.
     if (next[0].type !== "del" || count >= issued) {
       const counts = `${acknowledged} acknowledged, ${issued} issued, newest ${newest}`;
       throw new Error(`not a prefix: ${counts}; ${difference}`);
@@ -106,9 +104,9 @@ function applyTo(state, operations) {
 function differenceOf(state, found) {
   for (const [key, value] of state) {
     if (found.get(key) === value) continue;
-    return `${key} should be ${value.slice(0, 30)}, is ${found.get(key)?.slice(0, 30)}`;
+    return `${key}: expected ${value.slice(0, 30)}, found ${found.get(key)?.slice(0, 30)}`;
   }
-  for (const key of found.keys()) if (!state.has(key)) return `${key} should not be there`;
+  for (const key of found.keys()) if (!state.has(key)) return `unexpected key ${key}`;
   return undefined;
 }
 
@@ -116,7 +114,6 @@ function keyAt(i) {
   return `key-${String(i % keys).padStart(6, "0")}`;
 }
 
-/** The number of the operation, then bytes that depend on it and on the key. */
 function valueAt(i, key) {
   const digest = createHash("md5").update(`${i} ${key}`).digest("hex");
   return `${i} ${digest.repeat(1 + (i % 9))}`;

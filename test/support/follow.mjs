@@ -1,12 +1,9 @@
-/**
- * Reads what a process writes to a file, while it does. A pipe that is not emptied in time makes
- * whoever writes to it stand still.
- */
+/** Follows a log file like `tail -f`. Unlike a pipe, a file never blocks the writing process. */
 import { closeSync, openSync, readSync } from "node:fs";
 
 const lookMs = 20;
 
-/** Calls `onLine` for each line; `last` is the latest, and `end` reads what is left. */
+/** Calls `onLine` for each line. Returns the `last` line and `end()`, which drains and closes. */
 export function follow(path, onLine) {
   const from = openSync(path, "r");
   const bytes = Buffer.alloc(1 << 16);

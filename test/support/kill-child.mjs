@@ -1,11 +1,9 @@
 /**
- * The process that is killed: `node kill-child.mjs DIRECTORY ACKNOWLEDGED ISSUED WORKERS`. Opens
- * the database, checks that nothing acknowledged before is lost, says how much it found, and goes
- * on with the script until the end, which comes without a warning. With "check" for WORKERS it
- * ends after checking.
+ * Child of the kill test: `node kill-child.mjs DIRECTORY ACKNOWLEDGED ISSUED WORKERS`. Verifies the
+ * database, then continues durable-script.mjs until killed, or exits if WORKERS is "check". Output:
  *
- *   found 1234        opened, and checked byte for byte
- *   1240              everything up to operation 1240 was acknowledged
+ *   found 1234        1234 operations were recovered and verified
+ *   1240              all operations up to 1240 are acknowledged
  */
 import { writeSync } from "node:fs";
 import { openEngine, verifyEngine } from "../../dist/native-free-engine/index.js";
@@ -34,5 +32,5 @@ if (workers === "check") {
       writeSync(1, `${i}\n`);
     },
   });
-  throw new Error("a write was refused");
+  throw new Error("a write failed");
 }

@@ -1,12 +1,9 @@
-/**
- * How late timers fire in this process, and how much of that the machine is to blame for: on Linux
- * the scheduler tells how long the main thread was ready to run and another process had the core.
- */
+/** Measures event-loop delay. On Linux, separates out the time spent waiting for a CPU. */
 import { readFileSync } from "node:fs";
 
 const everyMs = 1;
 
-/** Starts measuring; `stop` returns milliseconds: as felt, and without the waits for a core. */
+/** `stop()` returns the delays in ms, with (`total`) and without (`own`) waits for a CPU. */
 export function measureLoopDelay() {
   const felt = [];
   const own = [];
@@ -40,7 +37,7 @@ function summaryOf(samples) {
   return { p50: at(0.5), p99: at(0.99), max: sorted.at(-1) ?? 0 };
 }
 
-/** Of the main thread, since it began; 0 where nobody tells. */
+/** Returns the main thread's cumulative run-queue time, or 0 if it is unavailable. */
 function waitForCoreMs() {
   try {
     const path = `/proc/self/task/${process.pid}/schedstat`;

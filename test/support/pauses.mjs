@@ -1,21 +1,18 @@
 /**
- * Loaded into a process by `node --import`: says on its standard error, one line of JSON each, when
- * its event loop stood still, with the processor time that went by, and when garbage was collected
- * for long. Costs a timer of 5 ms. On a busy machine a process stands still although it does
- * nothing: then it is the processor time that says what the process itself made others wait for.
+ * Preload with `node --import` to log event-loop and GC pauses to stderr as JSON lines. Each loop
+ * pause includes its CPU time, which separates the process's own work from waits on a busy machine.
  */
 import { PerformanceObserver } from "node:perf_hooks";
 import { isMainThread } from "node:worker_threads";
 
 const everyMs = 5;
-/** Shorter ones are nobody's trouble. */
 const toldMs = 8;
 const major = 4;
 
-// Of this thread alone where Node can tell, else of the process, with its workers.
+// Older Node versions report CPU time only per process, including worker threads.
 const usage = (process.threadCpuUsage ?? process.cpuUsage).bind(process);
 
-// Threads of a process load this too, and nobody waits for them.
+// Worker threads also load this module, but their pauses do not delay requests.
 if (isMainThread) watch();
 
 function watch() {

@@ -1,7 +1,6 @@
 /**
- * Programs under test/ that are written in TypeScript. What they import is turned into plain
- * JavaScript in one place, so that a run is a process of plain Node, under whatever options and of
- * whatever version. Only what is newer than its copy is turned; types are checked elsewhere.
+ * Transpiles the TypeScript programs under test/ into a cache, so that they run on any Node version
+ * with any flags. Only changed files are transpiled, and types are not checked.
  */
 import { spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
@@ -10,7 +9,7 @@ import { fileURLToPath } from "node:url";
 import ts from "typescript";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
-/** The tripwire of the simulator knows the sources by this name too. */
+/** The simulator's nondeterminism check recognizes source files by this directory name. */
 const out = join(root, "node_modules", ".cache", "everwrite-programs");
 const compilerOptions = {
   target: ts.ScriptTarget.ES2023,
@@ -21,7 +20,7 @@ const compilerOptions = {
   inlineSourceMap: true,
 };
 
-/** Where the program of test/NAME is once it is compiled. */
+/** Returns the path of the compiled test/NAME/main.ts. */
 export function programOf(name) {
   return join(out, "test", name, "main.js");
 }
@@ -30,11 +29,11 @@ export function compile(name) {
   mkdirSync(out, { recursive: true });
   replace(join(out, "package.json"), JSON.stringify({ type: "module" }));
   const paths = new Set([join("test", name, "main.ts")]);
-  // A set takes in more while it is walked.
+  // Iteration also visits the paths that are added during the loop.
   for (const path of paths) for (const next of turned(path)) paths.add(next);
 }
 
-/** With the arguments of this process, or those given; `flags` are for Node itself. */
+/** Passes `programArgs` to the program and `flags` to Node. */
 export function runCompiled(name, { flags = [], words = process.argv.slice(2) } = {}) {
   compile(name);
   const args = [...flags, programOf(name), ...words];
@@ -42,7 +41,7 @@ export function runCompiled(name, { flags = [], words = process.argv.slice(2) } 
   process.exitCode = status ?? 1;
 }
 
-/** Brings the copy of a source up to date, and gives the paths of what it imports. */
+/** Transpiles a file if it has changed, and returns the paths of its imports. */
 function turned(path) {
   const fileName = join(root, path);
   const text = readFileSync(fileName, "utf8");
@@ -59,7 +58,7 @@ function turned(path) {
     .map((imported) => join(dirname(path), imported));
 }
 
-/** Another process may be compiling, or running what is there. */
+/** Another process may be compiling or running the same file. */
 function replace(path, text) {
   const draft = `${path}.${process.pid}`;
   writeFileSync(draft, text);

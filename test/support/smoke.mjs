@@ -1,7 +1,6 @@
 /**
- * The engine end to end on whatever Node runs this: `node --no-addons smoke.mjs`. Writes, flushes,
- * compacts in threads, scans both ways, reopens and verifies, on the built package. Prints one line
- * that a program can read; exits 1 on the first thing that is wrong.
+ * Smoke test of the built engine: `node --no-addons smoke.mjs`. Writes, flushes, compacts, reopens,
+ * scans and verifies. Prints a line that node-versions.mjs parses, or exits 1 on the first failure.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -36,7 +35,7 @@ async function fill() {
   assert.equal(text(await engine.get(keyOf(10), { snapshot })), sampleOf(10, "second"));
   await snapshot.close();
   const { flushes, compactions } = engine.stats();
-  assert.ok(flushes > 0 && compactions > 0, "threads flushed and compacted");
+  assert.ok(flushes > 0 && compactions > 0, "expected at least one flush and one compaction");
   await engine.close();
 }
 

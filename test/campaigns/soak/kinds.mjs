@@ -1,8 +1,4 @@
-/**
- * What a soak is made of: for each kind of campaign its goal in eight hours, how one task of it is
- * started, how many units it did, and the command that repeats it. Seeds begin where `npm test`
- * does not, and go on from one task to the next.
- */
+/** The campaigns of a soak test. Their seeds do not overlap those of `npm test`. */
 import { join } from "node:path";
 import { readPatches } from "../../mutants/patches.mjs";
 import { programOf } from "../../support/run-compiled.mjs";
@@ -13,8 +9,10 @@ const vitest = [node, join("node_modules", "vitest", "vitest.mjs"), "run"];
 const unit = [...vitest, "--config", "test/vitest.config.ts"];
 
 /**
- * A `program` is compiled before, and the package if `onBuilt` says so. `task(next)` gives
- * where the next task goes on, and how to repeat it. `count(output)` says how many it did.
+ * - `goal`: units of work to complete in eight hours
+ * - `program`: a TypeScript program to compile first
+ * - `task(seed)`: the command to run, its expected units, the next seed, and how to reproduce it
+ * - `count(output, exitCode)`: the units that a task completed
  */
 export const kinds = [
   {
@@ -40,7 +38,7 @@ export const kinds = [
   {
     name: "ring-kill",
     program: "simulator/kills",
-    unit: "deaths in a change",
+    unit: "node kills",
     goal: 20_000,
     atMost: 64,
     limitMs: 30 * minute,
@@ -61,7 +59,7 @@ export const kinds = [
     atMost: 64,
     limitMs: 30 * minute,
     first: 1_000_000,
-    // A round takes the scripts of a thousand seeds' range, and checks some 20,000 states.
+    // A round reserves 1,000 seeds and checks about 20,000 states.
     task: (seed) => ({
       command: [node, "test/campaigns/crash.mjs", ...words(`--seed ${seed} --states 1`)],
       units: 20_000,
@@ -75,7 +73,7 @@ export const kinds = [
     onBuilt: true,
     unit: "power cuts",
     goal: 5_000,
-    // The kernel shuts one file system down after the other anyway.
+    // The kernel serializes file system shutdowns.
     atMost: 1,
     limitMs: 10 * minute,
     first: 1000,
@@ -114,7 +112,7 @@ export const kinds = [
     onBuilt: true,
     unit: "runs of 120 s",
     goal: 60,
-    // Its faults are of the whole machine: full disks, stopped processes, namespaces.
+    // Nemesis uses machine-wide resources such as mounts and network namespaces.
     atMost: 1,
     limitMs: 15 * minute,
     first: 1000,
@@ -145,7 +143,7 @@ export const kinds = [
   mutants(),
 ];
 
-/** All of them once; a second time would say nothing new. */
+/** Runs each mutant only once, because the result is deterministic. */
 function mutants() {
   const names = readPatches().map(({ name }) => name);
   const atOnce = 4;
@@ -174,7 +172,7 @@ function words(text) {
   return text.split(" ");
 }
 
-/** The number in the last match, or none. */
+/** Returns the number captured by the last match, or 0. */
 function last(output, form) {
   return Number([...output.matchAll(form)].at(-1)?.[1] ?? 0);
 }

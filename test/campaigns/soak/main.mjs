@@ -1,8 +1,7 @@
 /**
- * `npm run soak -- [--hours H] [--jobs N] [--only KIND,…] [--directory DIR] [--fresh]`: every
- * campaign of the project, side by side and in proportion, for so many hours. It can be stopped
- * (Ctrl-C) and goes on where it was. Of each failure it keeps the output and the command that
- * repeats it; it goes on to the next task, and ends with 1.
+ * `npm run soak -- [--hours H] [--jobs N] [--only KIND,…] [--directory DIR] [--fresh]` runs the
+ * campaigns in parallel, in proportion to their goals. An interrupted soak resumes at the next
+ * start. When a task fails, the soak saves its output and command, continues, and finally exits 1.
  */
 import { spawn, spawnSync } from "node:child_process";
 import { availableParallelism } from "node:os";
@@ -26,13 +25,15 @@ const hours = Number(values.hours);
 const jobs = Math.max(1, Math.floor(Number(values.jobs)) || 1);
 const only = values.only?.split(",");
 const chosen = kinds.filter(({ name }) => only?.includes(name) ?? true);
-/** How long a task that was told to end may take to clean up after itself. */
+/** Time between SIGINT and SIGKILL when a task is terminated. */
 const farewellMs = 20_000;
-/** The end of what a task prints: a failure prints what it is last. */
+/** Only the end of a task's output is kept, because failures are printed last. */
 const outputCharactersMax = 200_000;
 
 if (!(hours > 0) || chosen.length === 0) {
-  console.error(`--hours above 0; --only some of ${kinds.map(({ name }) => name).join(", ")}`);
+  console.error(
+    `--hours must be positive; --only accepts ${kinds.map(({ name }) => name).join(", ")}`,
+  );
   process.exit(2);
 }
 prepare();
@@ -44,18 +45,18 @@ let isStopping = false;
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, stop);
 
 say(`${hours} hours, ${jobs} at a time; the state is in ${state.path}`);
-if (state.spentMs > 0) say(`going on after ${duration(state.spentMs)}`);
+if (state.spentMs > 0) say(`resuming after ${duration(state.spentMs)}`);
 await Promise.all(Array.from({ length: jobs }, work));
 state.spend(Date.now() - startedAt);
 console.log(`\n${tableOf(chosen, state)}`);
 for (const { kind, why, repeat, log } of state.failures) {
-  console.log(`FAILED ${kind}: ${why}\n  repeat with: ${repeat}\n  its output: ${log}`);
+  console.log(`FAILED ${kind}: ${why}\n  repeat with: ${repeat}\n  output: ${log}`);
 }
-const verdict = state.failures.length === 0 ? "no failure" : `${state.failures.length} failures`;
-console.log(`soak: ${duration(state.spentMs)} in all, ${verdict}; the state is in ${state.path}`);
+const verdict = state.failures.length === 0 ? "no failures" : `${state.failures.length} failures`;
+console.log(`soak: ${duration(state.spentMs)} total, ${verdict}; the state is in ${state.path}`);
 process.exitCode = state.failures.length > 0 ? 1 : isStopping ? 130 : 0;
 
-/** What the tasks run: the package, and the programs that are written in TypeScript. */
+/** Builds the package and the TypeScript programs that the selected campaigns need. */
 function prepare() {
   const tsc = [join("node_modules", "typescript", "bin", "tsc"), "-p", "."];
   const isReady =
@@ -65,7 +66,7 @@ function prepare() {
   for (const { program } of chosen) if (program !== undefined) compile(program);
 }
 
-/** One lane: the kind that lags behind most comes next. */
+/** Runs one task at a time, always from the campaign that is furthest behind its goal. */
 async function work() {
   while (!isStopping && Date.now() < deadline) {
     const kind = nextKind();
@@ -85,7 +86,7 @@ function nextKind() {
   const ready = chosen.filter((kind) => {
     const { skipped, tasks, ms } = state.of(kind);
     const active = [...running].filter((entry) => entry.kind === kind).length;
-    // One that would probably not end in time is not begun.
+    // Skip a campaign if its average task would overrun the deadline.
     const fits = tasks === 0 || ms / tasks < left;
     return (
       skipped === undefined &&
@@ -97,7 +98,7 @@ function nextKind() {
   return ready.sort((a, b) => progressOf(a) - progressOf(b))[0];
 }
 
-/** What is under way counts, so that two lanes do not both take what lags behind. */
+/** Includes running tasks, so that workers do not all pick the same campaign. */
 function progressOf(kind) {
   const underWay = [...running].filter((entry) => entry.kind === kind);
   const units = underWay.reduce((sum, entry) => sum + entry.units, 0);
@@ -106,7 +107,7 @@ function progressOf(kind) {
 
 async function run(kind, task, entry) {
   const began = Date.now();
-  // A task may end a little after the time is up, but not hold the soak up.
+  // A task may overrun the deadline by at most 5 minutes.
   const limitMs = Math.min(kind.limitMs, deadline - began + 5 * 60_000);
   const { code, output, isCutOff } = await start(task, entry, limitMs);
   const ms = Date.now() - began;
@@ -117,7 +118,7 @@ async function run(kind, task, entry) {
   if (skipped !== undefined) say(`${kind.name}: skipped: ${skipped}`);
   else if (code === 0 && !isCutOff) say(`${kind.name}: ${done} ${kind.unit} in ${duration(ms)}`);
   else {
-    const why = isCutOff ? `not over after ${duration(ms)}` : `ended with ${code}`;
+    const why = isCutOff ? `timed out after ${duration(ms)}` : `exit code ${code}`;
     const said = [...output.matchAll(/(?:repeat with: |^FAILED )(npm run [^:\n]*)/gm)];
     const repeat = said.map(([, line]) => line).join("\n               ") || task.repeat;
     const log = state.failed(kind, { repeat, why, output });
@@ -128,7 +129,7 @@ async function run(kind, task, entry) {
 function start({ command, environment }, entry, limitMs) {
   return new Promise((resolve) => {
     const [program, ...args] = command;
-    // A group of its own, so that it can be ended with all that it started.
+    // A separate process group lets one signal reach the task and its children.
     const child = spawn(program, args, {
       env: { ...process.env, NO_COLOR: "1", ...environment },
       stdio: ["ignore", "pipe", "pipe"],
@@ -154,7 +155,6 @@ function start({ command, environment }, entry, limitMs) {
   });
 }
 
-/** It may clean up first. */
 function end(child) {
   signal(child, "SIGINT");
   setTimeout(() => signal(child, "SIGKILL"), farewellMs).unref();
@@ -164,14 +164,14 @@ function signal({ pid }, name) {
   try {
     process.kill(-pid, name);
   } catch {
-    // All of it has ended by itself.
+    // The process group has already exited.
   }
 }
 
 function stop() {
   if (isStopping) for (const { child } of running) signal(child, "SIGKILL");
   isStopping = true;
-  say("stopping; once more ends it at once");
+  say("stopping; press Ctrl-C again to kill the running tasks");
   for (const { child } of running) end(child);
 }
 

@@ -1,14 +1,11 @@
-/**
- * What a soak has done so far, in one file that is replaced as a whole after each task, so that it
- * can be stopped at any moment and go on later.
- */
+/** Soak progress. The state file is replaced atomically, so a soak can resume after any stop. */
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 export class State {
   #directory;
   #value;
-  /** Tasks that this process has begun: none of those that an earlier one did not end. */
+  /** Tasks started by this process. Any other unfinished task was interrupted in an earlier run. */
   #taken = new Set();
 
   constructor(directory, { fresh }) {
@@ -35,13 +32,13 @@ export class State {
     return this.#value.kinds[name];
   }
 
-  /** Where the next task of this kind begins: at one that was cut off, or behind all others. */
+  /** Returns the seed of an interrupted task, or else the next unused seed. */
   startOf(kind) {
     const { next, underWay } = this.of(kind);
     return underWay.find((start) => !this.#taken.has(`${kind.name} ${start}`)) ?? next;
   }
 
-  /** `next` is what follows the task, should nobody have gone there before. */
+  /** Records a started task. Advances to the seed `next` unless the task is a rerun. */
   begin(kind, start, next) {
     const known = this.of(kind);
     this.#taken.add(`${kind.name} ${start}`);
@@ -62,7 +59,7 @@ export class State {
     this.#write();
   }
 
-  /** Keeps the output; returns where. */
+  /** Saves the task's output and returns the path of the log. */
   failed({ name }, { repeat, why, output }) {
     const number = this.#value.failures.length + 1;
     const log = join(this.#directory, `failure-${number}.log`);

@@ -1,4 +1,4 @@
-/** The figures of a soak, as a table for people. */
+/** Formats the progress of each campaign as a table. */
 
 export function tableOf(kinds, state) {
   const rows = kinds.map((kind) => {
@@ -15,7 +15,7 @@ export function tableOf(kinds, state) {
       skipped === undefined ? String(failures) : `skipped: ${skipped}`,
     ];
   });
-  const head = ["campaign", "done", "of what", "goal in 8 h", "reached", "tasks", "time", "failed"];
+  const head = ["campaign", "done", "unit", "goal in 8 h", "reached", "tasks", "time", "failed"];
   const all = [head, ...rows];
   const widths = head.map((_, column) => Math.max(...all.map((row) => row[column].length)));
   return all
