@@ -23,8 +23,8 @@ const { values } = parseArgs({
 });
 const seconds = Number(values.seconds);
 const rounds = Number(values.rounds);
-const calmSeconds = 1;
-const perSecond = 200;
+const cooldownSeconds = 1;
+const requestsPerSecond = 200;
 const ratioMax = 2;
 const slackMs = 20;
 const known = [
@@ -46,46 +46,46 @@ try {
 }
 
 async function run() {
-  for (const what of [["create-ca"], ["create-node", "127.0.0.1"]]) {
-    execFileSync(process.execPath, [kvctl, "cert", ...what, "--dir", base], { stdio: "ignore" });
+  for (const args of [["create-ca"], ["create-node", "127.0.0.1"]]) {
+    execFileSync(process.execPath, [kvctl, "cert", ...args, "--dir", base], { stdio: "ignore" });
   }
   const node = await startNode();
   const ca = readFileSync(join(base, "ca.crt"), "utf8");
   const client = await connect(node, { token, tls: { ca } });
-  await load(client, 2);
-  const quiet = [];
-  const under = new Map(attacks.map((attack) => [attack, []]));
+  await runLoad(client, 2);
+  const baseline = [];
+  const byAttack = new Map(attacks.map((attack) => [attack, []]));
   for (let round = 0; round < rounds; round++) {
     for (const attack of attacks) {
-      quiet.push(await load(client, seconds));
+      baseline.push(await runLoad(client, seconds));
       const attacker = await startAttacker({
         ...{ attack, address: node, token },
         isElsewhere: true,
       });
-      under.get(attack).push(await load(client, seconds));
+      byAttack.get(attack).push(await runLoad(client, seconds));
       attacker.kill("SIGKILL");
       // Exclude the closing of the attacker's 1,000 sockets from the next baseline.
-      await load(client, calmSeconds);
+      await runLoad(client, cooldownSeconds);
     }
   }
   await client.close();
-  return report(quiet, under);
+  return report(baseline, byAttack);
 }
 
-function report(quiet, under) {
-  const calm = median(quiet.map(({ p99 }) => p99));
-  const rate = `${perSecond} requests/s, ${rounds} rounds of ${seconds} s`;
+function report(baseline, byAttack) {
+  const calm = median(baseline.map(({ p99 }) => p99));
+  const rate = `${requestsPerSecond} requests/s, ${rounds} rounds of ${seconds} s`;
   console.log(`${rate}; latency in ms, median of the rounds`);
-  console.log(line("", "p50", "p99", "ratio", "failed"));
+  console.log(formatRow("", "p50", "p99", "ratio", "failed"));
   const row = (name, measured) => {
     const p99 = median(measured.map((one) => one.p99));
     const p50 = median(measured.map((one) => one.p50));
     const failed = measured.reduce((sum, one) => sum + one.failed, 0);
-    console.log(line(name, p50.toFixed(1), p99.toFixed(1), (p99 / calm).toFixed(2), failed));
+    console.log(formatRow(name, p50.toFixed(1), p99.toFixed(1), (p99 / calm).toFixed(2), failed));
     return { p99, failed };
   };
-  row("baseline", quiet);
-  const missed = [...under].filter(([name, measured]) => {
+  row("baseline", baseline);
+  const missed = [...byAttack].filter(([name, measured]) => {
     const { p99, failed } = row(name, measured);
     return failed > 0 || (p99 > ratioMax * calm && p99 - calm > slackMs);
   });
@@ -94,22 +94,22 @@ function report(quiet, under) {
 }
 
 /** Open-loop load: sends requests at a fixed rate without waiting for replies. */
-async function load(client, seconds) {
-  const total = seconds * perSecond;
-  const took = [];
-  const going = [];
+async function runLoad(client, seconds) {
+  const total = seconds * requestsPerSecond;
+  const latencies = [];
+  const pending = [];
   let failed = 0;
-  const began = performance.now();
+  const startedAt = performance.now();
   for (let i = 0; i < total; i++) {
-    const due = began + (i * 1000) / perSecond;
+    const due = startedAt + (i * 1000) / requestsPerSecond;
     const wait = due - performance.now();
     if (wait > 0) await new Promise((resolve) => setTimeout(resolve, wait));
     const key = `key-${i % 100}`;
-    const call = i % 2 === 0 ? client.get(key) : client.put(key, `value ${i}`, context(i));
-    going.push(
+    const call = i % 2 === 0 ? client.get(key) : client.put(key, `value ${i}`, putOptions(i));
+    pending.push(
       call.then(
         (answer) => {
-          took.push(performance.now() - due);
+          latencies.push(performance.now() - due);
           contexts.set(key, answer.context);
         },
         () => {
@@ -118,13 +118,13 @@ async function load(client, seconds) {
       ),
     );
   }
-  await Promise.all(going);
-  took.sort((a, b) => a - b);
-  const at = (share) => took[Math.floor(share * (took.length - 1))] ?? Number.NaN;
-  return { p50: at(0.5), p99: at(0.99), failed };
+  await Promise.all(pending);
+  latencies.sort((a, b) => a - b);
+  const percentile = (share) => latencies[Math.floor(share * (latencies.length - 1))] ?? Number.NaN;
+  return { p50: percentile(0.5), p99: percentile(0.99), failed };
 }
 
-function context(i) {
+function putOptions(i) {
   const known = contexts.get(`key-${i % 100}`);
   return known === undefined ? {} : { context: known };
 }
@@ -162,7 +162,7 @@ function startAttacker(task) {
   });
 }
 
-function line(name, ...numbers) {
+function formatRow(name, ...numbers) {
   return name.padEnd(20) + numbers.map((number) => String(number).padStart(8)).join("");
 }
 

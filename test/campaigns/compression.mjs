@@ -48,11 +48,11 @@ async function measure(directory, compression) {
 async function readRate(directory, cacheBytes) {
   const db = await openEngine(directory, { cacheBytes, readOnly: true });
   const reads = Math.min(readsMax, entries.length);
-  const at = (i) => entries[(i * 7919) % entries.length][0];
-  for (let i = 0; i < reads; i++) db.getSync(at(i));
-  const began = performance.now();
-  for (let i = 0; i < reads; i++) db.getSync(at(i));
-  const rate = (reads / (performance.now() - began)) * 1000;
+  const keyAt = (i) => entries[(i * 7919) % entries.length][0];
+  for (let i = 0; i < reads; i++) db.getSync(keyAt(i));
+  const startedAt = performance.now();
+  for (let i = 0; i < reads; i++) db.getSync(keyAt(i));
+  const rate = (reads / (performance.now() - startedAt)) * 1000;
   await db.close();
   return Math.round(rate).toLocaleString("en");
 }

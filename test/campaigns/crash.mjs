@@ -14,22 +14,22 @@ const { values } = parseArgs({
     seed: { type: "string", default: "1000" },
   },
 });
-const wanted = Number(values.states);
+const targetStates = Number(values.states);
 const scratch = mkdtempSync(join(tmpdir(), "everwrite-crash-"));
-const tally = join(scratch, "tally");
+const countFile = join(scratch, "tally");
 /** Exceeds the number of seeds that a round uses, so rounds do not overlap. */
 const seedsPerRound = 1000;
 
 let seed = Number(values.seed);
 let states = 0;
 let failed = false;
-while (states < wanted && !failed) {
+while (states < targetStates && !failed) {
   const vitest = join("node_modules", "vitest", "vitest.mjs");
   const args = [vitest, "run", "--config", "test/vitest.config.ts", "test/crash/"];
-  const env = { ...process.env, CRASH_SEED: String(seed), CRASH_TALLY: tally };
+  const env = { ...process.env, CRASH_SEED: String(seed), CRASH_TALLY: countFile };
   const { status } = spawnSync(process.execPath, args, { env, stdio: "inherit" });
   failed = status !== 0;
-  states = counted();
+  states = readStateCount();
   process.stdout.write(`seed ${seed}: ${failed ? "FAILED" : "ok"}, ${states} states so far\n`);
   if (failed) process.stdout.write(`repeat with: npm run crash -- --seed ${seed} --states 1\n`);
   seed += seedsPerRound;
@@ -37,9 +37,9 @@ while (states < wanted && !failed) {
 rmSync(scratch, { recursive: true, force: true });
 process.exitCode = failed ? 1 : 0;
 
-function counted() {
+function readStateCount() {
   try {
-    const lines = readFileSync(tally, "utf8").trim().split("\n");
+    const lines = readFileSync(countFile, "utf8").trim().split("\n");
     return lines.reduce((sum, line) => sum + Number(line), 0);
   } catch {
     return 0;

@@ -21,7 +21,7 @@ const { values } = parseArgs({
 const keys = Number(values.keys);
 const valueBytes = Number(values.value);
 const batchSize = 1000;
-const batchesAtOnce = 2;
+const concurrency = 2;
 const memoryBytesMax = 512 << 20;
 const delayMsMax = 20;
 /** An odd multiplier makes i * stride mod 2^32 a permutation: keys are unique and scattered. */
@@ -35,8 +35,8 @@ const filler = createHash("sha512")
 const failures = [];
 
 try {
-  await phase("load", load);
-  await phase("reopen and verify", verify);
+  await runPhase("load", load);
+  await runPhase("reopen and verify", verify);
 } finally {
   if (values.directory === undefined) rmSync(directory, { recursive: true, force: true });
 }
@@ -44,34 +44,34 @@ if (failures.length > 0) console.log(`FAILED, over the limit: ${failures.join(",
 process.exitCode = failures.length > 0 ? 1 : 0;
 
 /** Runs `work` and prints its throughput, peak memory and event-loop delay. */
-async function phase(name, work) {
+async function runPhase(name, work) {
   const delays = measureLoopDelay();
   let peak = 0;
   const sampling = setInterval(() => {
     peak = Math.max(peak, process.memoryUsage.rss());
   }, 50);
-  const began = performance.now();
+  const startedAt = performance.now();
   const detail = await work();
-  const seconds = (performance.now() - began) / 1000;
+  const seconds = (performance.now() - startedAt) / 1000;
   const { felt, own, waitedMs } = delays.stop();
   clearInterval(sampling);
-  console.log(`${name}: ${whole(keys / seconds)} keys/s in ${seconds.toFixed(1)} s${detail}`);
-  console.log(`  memory peak ${mebibytes(peak)}, loop delay ${shown(felt)}`);
+  console.log(`${name}: ${formatCount(keys / seconds)} keys/s in ${seconds.toFixed(1)} s${detail}`);
+  console.log(`  memory peak ${mebibytes(peak)}, loop delay ${formatDelay(felt)}`);
   console.log(
-    `  excluding ${(waitedMs / 1000).toFixed(1)} s of waiting for a CPU: ${shown(own)}` +
-      shown(own),
+    `  excluding ${(waitedMs / 1000).toFixed(1)} s of waiting for a CPU: ${formatDelay(own)}` +
+      formatDelay(own),
   );
   if (peak >= memoryBytesMax) failures.push(`memory during ${name}`);
   // Exclude waits for a CPU if they exceed 2 % of the run, because the machine is then busy.
-  const judged = waitedMs > 20 * seconds ? own : felt;
-  if (judged.p99 >= delayMsMax) failures.push(`loop delay during ${name}`);
+  const delay = waitedMs > 20 * seconds ? own : felt;
+  if (delay.p99 >= delayMsMax) failures.push(`loop delay during ${name}`);
 }
 
-function shown({ p50, p99, max }) {
+function formatDelay({ p50, p99, max }) {
   return `p50 ${p50.toFixed(1)} p99 ${p99.toFixed(1)} max ${max.toFixed(1)} ms`;
 }
 
-function whole(n) {
+function formatCount(n) {
   return Math.round(n).toLocaleString("en");
 }
 
@@ -85,12 +85,12 @@ async function load() {
       const batch = [];
       for (let i = from; i < next; i++) {
         const n = Math.imul(i, stride) >>> 0;
-        batch.push({ type: "put", key: keyOf(n), value: sampleOf(n) });
+        batch.push({ type: "put", key: keyOf(n), value: valueFor(n) });
       }
       await engine.batch(batch);
     }
   };
-  await Promise.all(Array.from({ length: batchesAtOnce }, loader));
+  await Promise.all(Array.from({ length: concurrency }, loader));
   await engine.flush();
   const { writeAmplification, stallMs } = engine.stats();
   await engine.close();
@@ -103,15 +103,15 @@ async function load() {
 async function verify() {
   const engine = await openEngine(directory);
   let seen = 0;
-  let before = "";
+  let previousKey = "";
   const scan = engine.scan();
   for (;;) {
     const pairs = await scan.nextMany(1000);
     if (pairs.length === 0) break;
     for (const [key, value] of pairs) {
       const text = Buffer.from(key.buffer, key.byteOffset, key.length).latin1Slice();
-      if (text <= before) throw new Error(`keys out of order: ${before}, ${text}`);
-      before = text;
+      if (text <= previousKey) throw new Error(`keys out of order: ${previousKey}, ${text}`);
+      previousKey = text;
       check(text, value);
     }
     seen += pairs.length;
@@ -127,10 +127,10 @@ async function verify() {
 
 function check(key, value) {
   const n = Number(key.slice(4));
-  const wanted = sampleOf(n);
+  const expected = valueFor(n);
   if (
     value !== undefined &&
-    Buffer.from(value.buffer, value.byteOffset, value.length).latin1Slice() === wanted
+    Buffer.from(value.buffer, value.byteOffset, value.length).latin1Slice() === expected
   )
     return;
   throw new Error(`the value of ${key} is wrong`);
@@ -140,7 +140,7 @@ function keyOf(n) {
   return `key:${String(n).padStart(12, "0")}`;
 }
 
-function sampleOf(n) {
+function valueFor(n) {
   const head = `${n} `;
   const from = n % 64;
   return head + filler.slice(from, from + valueBytes - head.length);

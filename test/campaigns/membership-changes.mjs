@@ -14,8 +14,8 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { connect } from "../../dist/src/index.js";
-import { busyShare, judge } from "../support/changes-judge.mjs";
-import { follow } from "../support/follow.mjs";
+import { checkGoals, measureCpuUse } from "../support/changes-judge.mjs";
+import { tailFile } from "../support/follow.mjs";
 
 const { values } = parseArgs({
   options: {
@@ -36,13 +36,13 @@ const [records, rate, seconds, rounds] = [
 ].map(Number);
 const valueBytes = 100;
 const settleMsMax = 600_000;
-const forgottenMsMax = 60_000;
+const rollbackDetectionMsMax = 60_000;
 /** Time for a new process to finish starting up, because all nodes share the CPUs. */
-const calmMs = 2_000;
+const startupMs = 2_000;
 /** Extra writes that force flushes and compactions: 16 MiB in 10 s. */
 const bulk = { rate: 100, bytes: 16 << 10 };
 /** Minimum CPU time within a pause that is reported. */
-const toldMs = 8;
+const reportedCpuMsMin = 8;
 /** --verbose prints each request that takes at least this long. */
 const slowMs = 25;
 
@@ -53,14 +53,14 @@ const pauses = fileURLToPath(new URL("../support/pauses.mjs", import.meta.url));
 let nodes = [];
 let started = 0;
 /** Key counts and pauses that the nodes logged during the current phase. */
-let said = nothingSaid();
-let toldOld = false;
+let said = emptyLogStats();
+let isRollbackDetected = false;
 
-const changes = {
+const scenarios = {
   join: { name: "join", prepare: stageNode, act: (client) => client.admin("commit") },
   leave: { name: "leave", act: leave },
-  exchange: { name: "anti-entropy", prepare: makeOld, act: isToldOld },
-  compaction: { name: "compaction", act: pour },
+  exchange: { name: "anti-entropy", prepare: rollBackNode, act: waitForRollbackDetection },
+  compaction: { name: "compaction", act: writeLargeValues },
 };
 
 try {
@@ -71,33 +71,37 @@ try {
 }
 
 async function run() {
-  const before = await busyShare();
+  const before = await measureCpuUse();
   const first = await startNode();
   for (let i = 0; i < 2; i++) await startNode(first.address);
   const client = await connect(nodes.map(({ address }) => address));
-  await until(client, ({ nodes: all, transfers }) => all.length === 3 && transfers === 0);
+  await waitForStatus(client, ({ nodes: all, transfers }) => all.length === 3 && transfers === 0);
   await fill(client);
-  await settled(client);
-  await load(client, () => wait(3_000));
+  await waitForConvergence(client);
+  await runLoad(client, () => wait(3_000));
   console.log(`${records} records of ${valueBytes} bytes, n = 3; times in milliseconds`);
   console.log(`${rate} requests/s, 50 % puts`);
-  console.log(line("", "p50", "p99", "p99.9", "max", "ratio", "failed", "seconds", "moved/least"));
+  console.log(
+    formatRow("", "p50", "p99", "p99.9", "max", "ratio", "failed", "seconds", "moved/least"),
+  );
   const rows = [];
   for (let round = 0; round < rounds; round++) {
-    for (const what of values.only.split(",")) {
-      const { name, prepare, act } = changes[what];
-      await settled(client);
-      const peaceful = performance.now() + seconds * 1_000;
-      const peace = await stretch(client, () => until(client, () => performance.now() > peaceful));
+    for (const scenario of values.only.split(",")) {
+      const { name, prepare, act } = scenarios[scenario];
+      await waitForConvergence(client);
+      const baselineEndsAt = performance.now() + seconds * 1_000;
+      const peace = await measurePhase(client, () =>
+        waitForStatus(client, () => performance.now() > baselineEndsAt),
+      );
       print("baseline", peace);
       await prepare?.(client);
-      const changed = await stretch(client, async () => {
+      const changed = await measurePhase(client, async () => {
         await act(client);
         await wait(1_000);
-        await until(client, isWhole);
+        await waitForStatus(client, isFullyReplicated);
       });
       // Each of four nodes holds 3/4 of the records, the minimum that a join or leave must move.
-      const isMoving = what === "join" || what === "leave";
+      const isMoving = scenario === "join" || scenario === "leave";
       const waste = isMoving ? changed.said.streamed / ((records * 3) / 4) : undefined;
       const ratio = changed.p99 / peace.p99;
       print(name, changed, { ratio, waste });
@@ -106,45 +110,45 @@ async function run() {
   }
   await client.close();
   // The nodes are idle now, so any CPU use comes from other programs.
-  return judge(rows, Math.max(before, await busyShare()));
+  return checkGoals(rows, Math.max(before, await measureCpuUse()));
 }
 
 function print(name, { p50, p99, p999, max, failed, errors, tookMs, said: heard }, more = {}) {
   const numbers = [p50, p99, p999].map((ms) => ms.toFixed(1));
   numbers.push(max.toFixed(0), more.ratio?.toFixed(2) ?? "", failed, (tookMs / 1000).toFixed(0));
-  console.log(line(name, ...numbers, more.waste?.toFixed(3) ?? ""));
+  console.log(formatRow(name, ...numbers, more.waste?.toFixed(3) ?? ""));
   if (errors.size > 0) console.log(`  ${[...errors].join("; ")}`);
   const traded = heard.traded === 0 ? "" : `  ${heard.traded} keys repaired`;
   const perNode = [...heard.pauses].map(([node, { loop, work, minor, major }]) => {
-    const stood = [...worst("pauses", loop), ...worst("CPU bursts", work)];
-    return `${node}: ${[...stood, ...worst("gc", minor), ...worst("major gc", major)].join(", ")}`;
+    const loopPauses = [...formatPauses("pauses", loop), ...formatPauses("CPU bursts", work)];
+    return `${node}: ${[...loopPauses, ...formatPauses("gc", minor), ...formatPauses("major gc", major)].join(", ")}`;
   });
   if (perNode.length > 0 || traded !== "") console.log(`  ${perNode.join("; ")}${traded}`);
 }
 
 /** Formats the number of pauses and the three longest. */
-function worst(what, times) {
+function formatPauses(label, times) {
   if (times.length === 0) return [];
   const longest = times.sort((a, b) => b - a).slice(0, 3);
-  return [`${times.length} ${what} ${longest.map((ms) => ms.toFixed(0)).join("+")} ms`];
+  return [`${times.length} ${label} ${longest.map((ms) => ms.toFixed(0)).join("+")} ms`];
 }
 
-function nothingSaid() {
+function emptyLogStats() {
   const beganAt = performance.now();
   return { streamed: 0, traded: 0, pauses: new Map(), beganAt };
 }
 
 /** Runs the load during `action`. Returns the latencies and the stats from the nodes' logs. */
-async function stretch(client, meanwhile) {
-  said = nothingSaid();
-  const measured = await load(client, meanwhile);
+async function measurePhase(client, action) {
+  said = emptyLogStats();
+  const measured = await runLoad(client, action);
   return { ...measured, said };
 }
 
 /** Starts the joining node early, so that its startup CPU time does not affect the measurement. */
 async function stageNode() {
   await startNode(nodes[0].address, undefined, ["--stage"]);
-  await wait(calmMs);
+  await wait(startupMs);
 }
 
 async function leave(client) {
@@ -157,20 +161,20 @@ async function leave(client) {
 }
 
 /** Restarts a node from a stale copy of its directory, so that every record needs repair. */
-async function makeOld(client) {
+async function rollBackNode(client) {
   const node = nodes[1];
   const old = `${node.data}-old`;
   await stop(node);
   cpSync(node.data, old, { recursive: true });
   await startNode(undefined, node);
-  await settled(client);
+  await waitForConvergence(client);
   await fill(client);
-  await settled(client);
+  await waitForConvergence(client);
   await stop(nodes.at(-1));
   rmSync(node.data, { recursive: true });
   cpSync(old, node.data, { recursive: true });
   rmSync(old, { recursive: true });
-  toldOld = false;
+  isRollbackDetected = false;
   await startNode(undefined, node);
 }
 
@@ -181,68 +185,68 @@ async function stop(node) {
   await exited;
 }
 
-async function isToldOld() {
-  const giveUp = performance.now() + forgottenMsMax;
-  while (!toldOld && performance.now() < giveUp) await wait(50);
+async function waitForRollbackDetection() {
+  const deadline = performance.now() + rollbackDetectionMsMax;
+  while (!isRollbackDetected && performance.now() < deadline) await wait(50);
 }
 
-async function pour(client) {
-  const until = performance.now() + seconds * 1_000;
+async function writeLargeValues(client) {
+  const deadline = performance.now() + seconds * 1_000;
   const value = "x".repeat(bulk.bytes);
-  const going = [];
-  for (let i = 0; performance.now() < until; i++) {
-    going.push(client.put(`bulk-${i % 5_000}`, value).catch(() => {}));
+  const pending = [];
+  for (let i = 0; performance.now() < deadline; i++) {
+    pending.push(client.put(`bulk-${i % 5_000}`, value).catch(() => {}));
     await wait(1_000 / bulk.rate);
   }
-  await Promise.all(going);
+  await Promise.all(pending);
 }
 
 /** Starts a new node, or restarts `previous`. */
-function startNode(seed, again, more = []) {
-  if (again === undefined) started += 1;
-  const name = again?.name ?? `n${started}`;
-  const data = again?.data ?? join(base, name);
+function startNode(seed, previous, more = []) {
+  if (previous === undefined) started += 1;
+  const name = previous?.name ?? `n${started}`;
+  const data = previous?.data ?? join(base, name);
   const args = values.pauses ? ["--import", pauses] : [];
   args.push(kvctl, "serve", "--json", "--data", data);
-  args.push("--listen", again?.address ?? "127.0.0.1:0");
+  args.push("--listen", previous?.address ?? "127.0.0.1:0");
   args.push("--durability", "os", "--log-level", "debug", ...more);
   if (seed !== undefined) args.push("--join", seed);
   const log = join(base, `${name}.log`);
-  const end = openSync(log, "w");
-  const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", end] });
-  closeSync(end);
+  const logFd = openSync(log, "w");
+  const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", logFd] });
+  closeSync(logFd);
   const node = { name, data, child, address: "" };
   nodes.push(node);
-  const told = follow(log, (each) => hear(name, each));
+  const logTail = tailFile(log, (each) => parseLogLine(name, each));
   return new Promise((resolve, reject) => {
     child.stdout.once("data", (text) => {
       node.address = JSON.parse(text).address;
       resolve(node);
     });
-    child.once("exit", () => reject(new Error(`node ${name} exited: ${told.last}`)));
-    child.once("close", told.end);
+    child.once("exit", () => reject(new Error(`node ${name} exited: ${logTail.last}`)));
+    child.once("close", logTail.end);
   });
 }
 
-function hear(name, text) {
-  if (text.includes("node.forgotten")) toldOld = true;
-  const isNews = /"(pauseMs|gcMs)":|node\.(streamed|exchanged)/.test(text);
-  if (!isNews) return;
+function parseLogLine(name, text) {
+  if (text.includes("node.forgotten")) isRollbackDetected = true;
+  const isRelevant = /"(pauseMs|gcMs)":|node\.(streamed|exchanged)/.test(text);
+  if (!isRelevant) return;
   const { keys = 0, received = 0, pauseMs, workMs, gcMs, isMajor } = JSON.parse(text);
   said.streamed += keys;
   said.traded += received;
   if (pauseMs === undefined && gcMs === undefined) return;
-  const own = said.pauses.get(name) ?? { loop: [], work: [], minor: [], major: [] };
-  said.pauses.set(name, own);
-  if (pauseMs !== undefined) own.loop.push(pauseMs);
-  if (workMs !== undefined && workMs >= toldMs) own.work.push(workMs);
-  if (gcMs !== undefined) own[isMajor ? "major" : "minor"].push(gcMs);
-  tell(`${name} ${text}`);
+  const nodePauses = said.pauses.get(name) ?? { loop: [], work: [], minor: [], major: [] };
+  said.pauses.set(name, nodePauses);
+  if (pauseMs !== undefined) nodePauses.loop.push(pauseMs);
+  if (workMs !== undefined && workMs >= reportedCpuMsMin) nodePauses.work.push(workMs);
+  if (gcMs !== undefined) nodePauses[isMajor ? "major" : "minor"].push(gcMs);
+  logVerbose(`${name} ${text}`);
 }
 
-function tell(what) {
+function logVerbose(message) {
   if (!values.verbose) return;
-  console.log(`    ${((performance.now() - said.beganAt) / 1000).toFixed(2)} s  ${what}`);
+  console.log(`    ${((performance.now() - said.beganAt) / 1000).toFixed(2)} s  ${message}`);
 }
 
 async function fill(client) {
@@ -267,44 +271,52 @@ function valueFor(i) {
 }
 
 /** Sends gets and puts at a fixed rate until `action` completes. */
-async function load(client, meanwhile) {
-  const took = [];
-  const going = new Set();
+async function runLoad(client, action) {
+  const latencies = [];
+  const pending = new Set();
   const errors = new Set();
   let failed = 0;
-  let goesOn = true;
-  const began = performance.now();
-  const ended = meanwhile().finally(() => {
-    goesOn = false;
+  let isRunning = true;
+  const startedAt = performance.now();
+  const ended = action().finally(() => {
+    isRunning = false;
   });
   // Avoid an unhandled rejection before the promise is awaited below.
   ended.catch(() => {});
-  for (let i = 0; goesOn; i++) {
-    const due = began + (i * 1000) / rate;
+  for (let i = 0; isRunning; i++) {
+    const due = startedAt + (i * 1000) / rate;
     const early = due - performance.now();
     if (early > 0) await wait(early);
     const key = keyFor(Math.floor(Math.random() * records));
     const call = i % 2 === 0 ? client.get(key) : update(client, key, i);
-    const settled = call.then(
+    const waitForConvergence = call.then(
       () => {
         const ms = performance.now() - due;
-        took.push(ms);
-        if (ms >= slowMs) tell(`${i % 2 === 0 ? "get" : "put"} took ${ms.toFixed(0)} ms`);
+        latencies.push(ms);
+        if (ms >= slowMs) logVerbose(`${i % 2 === 0 ? "get" : "put"} took ${ms.toFixed(0)} ms`);
       },
       (error) => {
         failed += 1;
         if (errors.size < 4) errors.add(`${error.code}: ${error.message}`);
       },
     );
-    going.add(settled);
-    void settled.finally(() => going.delete(settled));
+    pending.add(waitForConvergence);
+    void waitForConvergence.finally(() => pending.delete(waitForConvergence));
   }
   await ended;
-  const tookMs = performance.now() - began;
-  await Promise.all(going);
-  took.sort((a, b) => a - b);
-  const at = (share) => took[Math.floor(share * (took.length - 1))] ?? Number.NaN;
-  return { p50: at(0.5), p99: at(0.99), p999: at(0.999), max: at(1), failed, errors, tookMs };
+  const tookMs = performance.now() - startedAt;
+  await Promise.all(pending);
+  latencies.sort((a, b) => a - b);
+  const percentile = (share) => latencies[Math.floor(share * (latencies.length - 1))] ?? Number.NaN;
+  return {
+    p50: percentile(0.5),
+    p99: percentile(0.99),
+    p999: percentile(0.999),
+    max: percentile(1),
+    failed,
+    errors,
+    tookMs,
+  };
 }
 
 async function update(client, key, i) {
@@ -313,30 +325,30 @@ async function update(client, key, i) {
 }
 
 /** Requires all nodes to be live, because an unreachable node does not report its rebuilds. */
-function isWhole({ nodes: all, transfers, rebuilding }) {
+function isFullyReplicated({ nodes: all, transfers, rebuilding }) {
   return transfers + rebuilding === 0 && all.every(({ live }) => live);
 }
 
-function settled(client) {
-  return until(client, (status) => {
-    return isWhole(status) && status.hintsPending === 0 && status.rootsAgree;
+function waitForConvergence(client) {
+  return waitForStatus(client, (status) => {
+    return isFullyReplicated(status) && status.hintsPending === 0 && status.rootsAgree;
   });
 }
 
 /** Polls the status once a second. Polling loads every node, so baseline phases poll too. */
-async function until(client, holds) {
-  const giveUp = performance.now() + settleMsMax;
+async function waitForStatus(client, condition) {
+  const deadline = performance.now() + settleMsMax;
   for (;;) {
     const status = await client.admin("status", {}, { timeoutMs: 20_000 }).catch(() => undefined);
-    if (status !== undefined && holds(status)) return;
-    if (performance.now() > giveUp) {
+    if (status !== undefined && condition(status)) return;
+    if (performance.now() > deadline) {
       throw new Error(`timed out waiting for the cluster; last status: ${JSON.stringify(status)}`);
     }
     await wait(1_000);
   }
 }
 
-function line(name, ...numbers) {
+function formatRow(name, ...numbers) {
   return name.padEnd(16) + numbers.map((number) => String(number).padStart(12)).join("");
 }
 

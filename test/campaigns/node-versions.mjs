@@ -5,11 +5,11 @@
  */
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { linesOfNode, Nodes, run } from "../support/nodes.mjs";
+import { NodeDownloader, runProgram, supportedNodeMajors } from "../support/nodes.mjs";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
-const asked = process.argv.slice(2);
-const lines = asked.length > 0 ? asked : linesOfNode;
+const requested = process.argv.slice(2);
+const majors = requested.length > 0 ? requested : supportedNodeMajors;
 
 const checks = [
   { name: "smoke", script: "test/support/smoke.mjs", said: /^smoke: ok.* in (\d+ ms)$/m },
@@ -20,18 +20,18 @@ const checks = [
   },
 ];
 
-const nodes = new Nodes();
+const nodes = new NodeDownloader();
 const rows = [["line", "version", ...checks.map(({ name }) => name)]];
-for (const line of lines) {
-  const { node, why } = await nodes.fetch(line);
+for (const major of majors) {
+  const { node, why } = await nodes.fetch(major);
   if (node === undefined) {
-    rows.push([line, "skipped", why]);
+    rows.push([major, "skipped", why]);
     continue;
   }
-  const version = (await run(node, ["--version"], root)).output.trim();
+  const version = (await runProgram(node, ["--version"], root)).output.trim();
   const results = [];
-  for (const check of checks) results.push(await resultOf(node, check));
-  rows.push([line, version, ...results]);
+  for (const check of checks) results.push(await runCheck(node, check));
+  rows.push([major, version, ...results]);
 }
 const widths = rows[0].map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0)));
 console.log("");
@@ -45,8 +45,8 @@ for (const row of rows) {
 }
 if (rows.some((row) => row.some((cell) => cell.startsWith("FAILED")))) process.exitCode = 1;
 
-async function resultOf(node, { name, script, said }) {
-  const { code, output } = await run(node, ["--no-addons", join(root, script)], root);
+async function runCheck(node, { name, script, said }) {
+  const { code, output } = await runProgram(node, ["--no-addons", join(root, script)], root);
   const found = said.exec(output);
   if (code === 0 && found !== null) return found[1];
   console.log(`--- ${name} on ${node}: exit ${code}\n${output.slice(-4000)}`);

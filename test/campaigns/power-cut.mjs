@@ -25,13 +25,13 @@ const { values } = parseArgs({
   },
 });
 const cycles = Number(values.cycles);
-const until = performance.now() + 1000 * Number(values.seconds);
+const deadline = performance.now() + 1000 * Number(values.seconds);
 const imageBytes = 96 << 20;
 /** Maximum time from a cycle's first write to the power cut. */
-const onMsMax = 40;
+const cutDelayMsMax = 40;
 
 /** Issues one ioctl per input line. Starting a process per cut would take longer than a cycle. */
-const cutter = `
+const shutdownScript = `
 import fcntl, os, struct, sys
 for line in sys.stdin:
     fd = os.open(sys.argv[1], os.O_RDONLY)
@@ -49,23 +49,23 @@ let helper;
 
 process.on("exit", cleanUp);
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(signal, () => process.exit(130));
-const reason = whyNot();
-if (reason === undefined) await run();
-else console.log(`power-cut: skipped: ${reason}`);
+const skipReason = trySetUp();
+if (skipReason === undefined) await run();
+else console.log(`power-cut: skipped: ${skipReason}`);
 
 async function run() {
   const random = randomFrom(Number(values.seed));
-  const cut = startCutter();
+  const cut = startShutdownHelper();
   const counts = { cycles: 0, acknowledged: 0, lost: 0 };
   let acknowledged = 0;
   let issued = 0;
-  for (; counts.cycles < cycles && performance.now() < until; counts.cycles++) {
+  for (; counts.cycles < cycles && performance.now() < deadline; counts.cycles++) {
     const engine = await openEngine(database, { memtableBytes: 16 << 10, workers: false });
     const from = await recoveredCount(engine, { acknowledged, issued });
     counts.lost += issued - from;
     acknowledged = from;
     let isOff = false;
-    const cutting = sleep(random() * onMsMax).then(() => {
+    const cutting = sleep(random() * cutDelayMsMax).then(() => {
       isOff = true;
       return cut();
     });
@@ -97,7 +97,7 @@ async function run() {
 }
 
 /** Creates and mounts the image. Returns the reason to skip if the machine does not support it. */
-function whyNot() {
+function trySetUp() {
   if (process.platform !== "linux") return "FS_IOC_SHUTDOWN requires Linux";
   if (process.getuid() !== 0) return "mounting needs root";
   try {
@@ -105,11 +105,11 @@ function whyNot() {
     ftruncateSync(file, imageBytes);
     closeSync(file);
     mkdirSync(mountPoint);
-    command("python3", ["-c", "import fcntl"]);
-    command("mkfs.ext4", ["-q", "-F", image]);
+    runCommand("python3", ["-c", "import fcntl"]);
+    runCommand("mkfs.ext4", ["-q", "-F", image]);
     mount();
     // Check that the kernel supports the ioctl.
-    execFileSync("python3", ["-c", cutter, mountPoint], { input: "cut\n", stdio: "pipe" });
+    execFileSync("python3", ["-c", shutdownScript, mountPoint], { input: "cut\n", stdio: "pipe" });
     unmount();
     mount();
     return undefined;
@@ -120,9 +120,11 @@ function whyNot() {
   }
 }
 
-function startCutter() {
+function startShutdownHelper() {
   // The helper's working directory must be outside the mount.
-  helper = spawn("python3", ["-c", cutter, mountPoint], { stdio: ["pipe", "pipe", "inherit"] });
+  helper = spawn("python3", ["-c", shutdownScript, mountPoint], {
+    stdio: ["pipe", "pipe", "inherit"],
+  });
   const lines = createInterface({ input: helper.stdout });
   return () =>
     new Promise((resolve) => {
@@ -132,23 +134,23 @@ function startCutter() {
 }
 
 function mount() {
-  command("mount", ["-o", "loop", "-t", "ext4", image, mountPoint]);
+  runCommand("mount", ["-o", "loop", "-t", "ext4", image, mountPoint]);
   mounted = true;
 }
 
 function unmount() {
-  command("umount", [mountPoint]);
+  runCommand("umount", [mountPoint]);
   mounted = false;
 }
 
-function command(program, args) {
+function runCommand(program, args) {
   execFileSync(program, args, { stdio: "pipe" });
 }
 
 function cleanUp() {
   helper?.kill();
   try {
-    if (mounted) command("umount", [mountPoint]);
+    if (mounted) runCommand("umount", [mountPoint]);
   } catch {
     // A lazy unmount completes when the last open file is closed.
     execFileSync("umount", ["--lazy", mountPoint]);

@@ -4,40 +4,44 @@
  * trace must be identical across V8 optimisation settings and available Node versions.
  */
 import { execFile } from "node:child_process";
-import { linesOfNode, Nodes } from "../support/nodes.mjs";
-import { compile, programOf, runCompiled } from "../support/run-compiled.mjs";
+import { NodeDownloader, supportedNodeMajors } from "../support/nodes.mjs";
+import { compile, compiledPath, runCompiled } from "../support/run-compiled.mjs";
 
-const given = process.argv.slice(2);
-const isOurs = (word) => word === "--same" || word.startsWith("--v8=");
-const flags = given.filter((word) => word.startsWith("--v8=")).map((word) => word.slice(5));
-const words = given.filter((word) => !isOurs(word));
-const main = programOf("simulator");
+const argv = process.argv.slice(2);
+const isWrapperFlag = (arg) => arg === "--same" || arg.startsWith("--v8=");
+const flags = argv.filter((arg) => arg.startsWith("--v8=")).map((arg) => arg.slice(5));
+const words = argv.filter((arg) => !isWrapperFlag(arg));
+const main = compiledPath("simulator");
 
-if (given.includes("--same")) await compare();
+if (argv.includes("--same")) await checkDeterminism();
 else runCompiled("simulator", { flags, words });
 
-async function compare() {
+async function checkDeterminism() {
   compile("simulator");
-  const here = process.version;
-  const ways = [
-    { name: here, node: process.execPath, flags: [] },
-    { name: `${here} (second run)`, node: process.execPath, flags: [] },
-    { name: `${here} --no-opt`, node: process.execPath, flags: ["--no-opt"] },
-    { name: `${here} --always-sparkplug`, node: process.execPath, flags: ["--always-sparkplug"] },
+  const currentVersion = process.version;
+  const runtimes = [
+    { name: currentVersion, node: process.execPath, flags: [] },
+    { name: `${currentVersion} (second run)`, node: process.execPath, flags: [] },
+    { name: `${currentVersion} --no-opt`, node: process.execPath, flags: ["--no-opt"] },
+    {
+      name: `${currentVersion} --always-sparkplug`,
+      node: process.execPath,
+      flags: ["--always-sparkplug"],
+    },
   ];
-  const nodes = new Nodes();
-  for (const line of linesOfNode) {
-    if (here.startsWith(`v${line}.`)) continue;
-    const { node, why } = await nodes.fetch(line);
-    ways.push({ name: `Node ${line}`, node, why, flags: [] });
+  const nodes = new NodeDownloader();
+  for (const major of supportedNodeMajors) {
+    if (currentVersion.startsWith(`v${major}.`)) continue;
+    const { node, why } = await nodes.fetch(major);
+    runtimes.push({ name: `Node ${major}`, node, why, flags: [] });
   }
   const traces = new Set();
-  for (const { name, node, why, flags: options } of ways) {
+  for (const { name, node, why, flags: options } of runtimes) {
     if (node === undefined) {
       console.log(`${name.padEnd(28)} SKIPPED: ${why}`);
       continue;
     }
-    const { trace, seconds } = await traceOf(node, options);
+    const { trace, seconds } = await runForTrace(node, options);
     traces.add(trace);
     console.log(`${name.padEnd(28)} ${trace} in ${seconds} s`);
   }
@@ -45,13 +49,13 @@ async function compare() {
   process.exitCode = traces.size === 1 ? 0 : 1;
 }
 
-function traceOf(node, options) {
-  const began = Date.now();
+function runForTrace(node, options) {
+  const startedAt = Date.now();
   return new Promise((resolve) => {
     execFile(node, [...options, main, ...words], { maxBuffer: 64 << 20 }, (_error, stdout) => {
       const traces = [...stdout.matchAll(/trace ([0-9a-f]{64})/g)].map(([, trace]) => trace);
       const trace = traces.length === 0 ? `no trace: ${stdout.slice(-200)}` : traces.join(" ");
-      resolve({ trace, seconds: ((Date.now() - began) / 1000).toFixed(1) });
+      resolve({ trace, seconds: ((Date.now() - startedAt) / 1000).toFixed(1) });
     });
   });
 }

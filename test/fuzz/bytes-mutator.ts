@@ -7,15 +7,15 @@ import { mutate } from "../support/fuzz.ts";
 import { pick } from "../support/random.ts";
 
 /** Position and encoding of a number in a sample. */
-export interface Field {
+export interface NumericField {
   readonly at: number;
   readonly end: number;
   readonly form: "varint" | "u32" | "u64";
 }
 
-export interface Sample {
+export interface FuzzSample {
   readonly bytes: Uint8Array;
-  readonly fields: readonly Field[];
+  readonly fields: readonly NumericField[];
 }
 
 const u32s = [0, 1, 2, 7, 8, 0x7f, 0x80, 0xff, 0xffff, 0x10000, 0x7fffffff, 0xffffffff];
@@ -24,43 +24,43 @@ const varints = [
   ...[0, 1, 2, 0x7f, 0x80, 0x3fff, 0x4000, 0xffff, 0x10000, 0x10001, 2 ** 28 - 1, 2 ** 28],
   ...[2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 48 - 1, 2 ** 48],
   ...[Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER - 1, 2 ** 53],
-].map(varintOf);
+].map(encodeVarint);
 /** Overlong or out-of-range encodings. */
-const oddVarints = [
+const invalidVarints = [
   [0x80, 0x00],
   [0xff, 0x80, 0x00],
   [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x01],
   [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f],
   [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x10],
 ];
-const sectors = [16, 64, 512];
+const sectorSizes = [16, 64, 512];
 
-export function mutateSample(random: () => number, samples: readonly Sample[]): Uint8Array {
-  const sample = sampleOf(random, samples);
+export function mutateSample(random: () => number, samples: readonly FuzzSample[]): Uint8Array {
+  const sample = pickSample(random, samples);
   switch (pick(random, 10)) {
     case 0:
-      return sample.bytes.slice(0, placeIn(random, sample));
+      return sample.bytes.slice(0, pickOffset(random, sample));
     case 1:
-      return joined(sample.bytes, sampleOf(random, samples).bytes);
+      return concatParts(sample.bytes, pickSample(random, samples).bytes);
     case 2:
-      return withSectorsSwapped(random, sample.bytes);
+      return swapSectors(random, sample.bytes);
     case 3:
-      return withStretchOf(random, sample, sampleOf(random, samples));
+      return spliceSamples(random, sample, pickSample(random, samples));
     case 4:
     case 5:
       return mutate(random, sample.bytes);
     default:
-      return withFieldsChanged(random, sample);
+      return mutateFields(random, sample);
   }
 }
 
-export function sampleOf(random: () => number, samples: readonly Sample[]): Sample {
+export function pickSample(random: () => number, samples: readonly FuzzSample[]): FuzzSample {
   const sample = samples[pick(random, samples.length)];
   if (sample === undefined) throw new Error("there are no samples");
   return sample;
 }
 
-export function joined(...parts: readonly Uint8Array[]): Uint8Array {
+export function concatParts(...parts: readonly Uint8Array[]): Uint8Array {
   const bytes = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
   let at = 0;
   for (const part of parts) {
@@ -71,14 +71,14 @@ export function joined(...parts: readonly Uint8Array[]): Uint8Array {
 }
 
 /** Mutates one to three fields, last first, because a new length shifts later offsets. */
-function withFieldsChanged(random: () => number, { bytes, fields }: Sample): Uint8Array {
+function mutateFields(random: () => number, { bytes, fields }: FuzzSample): Uint8Array {
   if (fields.length === 0) return mutate(random, bytes);
   const chosen = Array.from({ length: 1 + pick(random, 3) }, () => pick(random, fields.length));
   let changed = bytes;
   for (const index of [...new Set(chosen)].sort((a, b) => b - a)) {
     const field = fields[index];
     if (field === undefined) continue;
-    if (field.form === "varint") changed = withVarint(random, changed, field);
+    if (field.form === "varint") changed = mutateVarint(random, changed, field);
     else {
       changed = changed.slice();
       if (field.form === "u32") writeU32(changed, field.at, u32s[pick(random, u32s.length)] ?? 0);
@@ -88,7 +88,11 @@ function withFieldsChanged(random: () => number, { bytes, fields }: Sample): Uin
   return changed;
 }
 
-function withVarint(random: () => number, bytes: Uint8Array, { at, end }: Field): Uint8Array {
+function mutateVarint(
+  random: () => number,
+  bytes: Uint8Array,
+  { at, end }: NumericField,
+): Uint8Array {
   const old = bytes[at] ?? 0;
   const kind = pick(random, 8);
   const next =
@@ -96,13 +100,13 @@ function withVarint(random: () => number, bytes: Uint8Array, { at, end }: Field)
       ? // Imitate counting errors: off by one, or doubled.
         [[old + 1], [Math.max(0, old - 1)], [Math.min(0x7f, 2 * old)]][kind]
       : kind === 7
-        ? oddVarints[pick(random, oddVarints.length)]
+        ? invalidVarints[pick(random, invalidVarints.length)]
         : varints[pick(random, varints.length)];
-  return joined(bytes.subarray(0, at), Uint8Array.from(next ?? [0]), bytes.subarray(end));
+  return concatParts(bytes.subarray(0, at), Uint8Array.from(next ?? [0]), bytes.subarray(end));
 }
 
-function withSectorsSwapped(random: () => number, original: Uint8Array): Uint8Array {
-  const size = sectors[pick(random, sectors.length)] ?? 16;
+function swapSectors(random: () => number, original: Uint8Array): Uint8Array {
+  const size = sectorSizes[pick(random, sectorSizes.length)] ?? 16;
   const count = Math.floor(original.length / size);
   const bytes = original.slice();
   if (count < 2) return bytes.reverse();
@@ -115,25 +119,25 @@ function withSectorsSwapped(random: () => number, original: Uint8Array): Uint8Ar
 }
 
 /** Replaces a range of `sample` with a range of `other`. */
-function withStretchOf(random: () => number, sample: Sample, other: Sample): Uint8Array {
-  const [a, b] = stretchIn(random, sample);
-  const [c, d] = stretchIn(random, other);
+function spliceSamples(random: () => number, sample: FuzzSample, other: FuzzSample): Uint8Array {
+  const [a, b] = pickRange(random, sample);
+  const [c, d] = pickRange(random, other);
   const { bytes } = sample;
-  return joined(bytes.subarray(0, a), other.bytes.subarray(c, d), bytes.subarray(b));
+  return concatParts(bytes.subarray(0, a), other.bytes.subarray(c, d), bytes.subarray(b));
 }
 
-function stretchIn(random: () => number, sample: Sample): readonly [number, number] {
-  const ends = [placeIn(random, sample), placeIn(random, sample)];
+function pickRange(random: () => number, sample: FuzzSample): readonly [number, number] {
+  const ends = [pickOffset(random, sample), pickOffset(random, sample)];
   return [Math.min(...ends), Math.max(...ends)];
 }
 
 /** Returns the start of a field 80 % of the time, otherwise any offset. */
-function placeIn(random: () => number, { bytes, fields }: Sample): number {
+function pickOffset(random: () => number, { bytes, fields }: FuzzSample): number {
   const field = fields[pick(random, fields.length)];
   return field === undefined || random() < 0.2 ? pick(random, bytes.length + 1) : field.at;
 }
 
-function varintOf(value: number): number[] {
+function encodeVarint(value: number): number[] {
   const bytes: number[] = [];
   let rest = value;
   while (rest >= 0x80) {

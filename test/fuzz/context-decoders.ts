@@ -15,62 +15,62 @@ import { decodeRecord, encodeRecord } from "../../src/store/record.ts";
 import { RecordReader } from "../../src/store/record-io.ts";
 import { formatOf } from "../../src/store/store-format.ts";
 import { anyContext, anyMessageOf } from "../core/any-message.ts";
-import { type Field, mutateSample, type Sample } from "./bytes-mutator.ts";
+import { type FuzzSample, mutateSample, type NumericField } from "./bytes-mutator.ts";
 import { mutateText, oneOf } from "./text-mutator.ts";
-import type { Decoder, Draw, Trial } from "./trial.ts";
-import { expectSame, sampleWith, trialOf } from "./wire-decoders.ts";
+import type { CaseGenerator, FuzzCase, FuzzTarget } from "./trial.ts";
+import { annotateSample, bytesCase, expectSameBytes } from "./wire-decoders.ts";
 
-export const contextDecoders: readonly Decoder[] = [
-  { name: "contexts", perMillion: 60_000, prepare: drawContexts },
-  { name: "printed-contexts", perMillion: 20_000, prepare: drawPrinted },
-  { name: "session-tokens", perMillion: 15_000, prepare: drawSessions },
-  { name: "store-records", perMillion: 70_000, prepare: drawRecords },
-  { name: "store-meta", perMillion: 20_000, prepare: drawMeta },
-  { name: "identities", perMillion: 15_000, prepare: drawIdentities },
+export const contextDecoders: readonly FuzzTarget[] = [
+  { name: "contexts", weight: 60_000, prepare: contextCases },
+  { name: "printed-contexts", weight: 20_000, prepare: contextStringCases },
+  { name: "session-tokens", weight: 15_000, prepare: sessionTokenCases },
+  { name: "store-records", weight: 70_000, prepare: recordCases },
+  { name: "store-meta", weight: 20_000, prepare: metadataCases },
+  { name: "identities", weight: 15_000, prepare: identityCases },
 ];
 
 const sampleSeed = 1;
 const macBytes = 8;
 const clusterId = "0123456789abcdef0123456789abcdef";
 const key = keyOf("carts", new TextEncoder().encode("ann"));
-const place = { clusterId, key };
+const scope = { clusterId, key };
 const macKey = { number: 7, bytes: new Uint8Array(16).fill(7) };
 
 function contextTokens(): readonly Uint8Array[] {
   return fc
     .sample(anyContext, { seed: sampleSeed, numRuns: 40 })
-    .map((context, i) => sealContext({ context, fastest: i }, place, [macKey]));
+    .map((context, i) => sealContext({ context, fastest: i }, scope, [macKey]));
 }
 
-function drawContexts(): Draw {
+function contextCases(): CaseGenerator {
   const tokens = contextTokens();
   const samples = tokens.map((bytes) =>
-    sampleWith(bytes, () => openContext(bytes, place, [macKey])),
+    annotateSample(bytes, () => openContext(bytes, scope, [macKey])),
   );
   const known = new Set(tokens.map((bytes) => Buffer.from(bytes).toString("hex")));
   return (random) => {
     const bytes = mutateSample(random, samples);
-    const isSealed = random() < 0.7;
-    if (isSealed) seal(bytes);
-    return trialOf(bytes, () => {
+    const isSigned = random() < 0.7;
+    if (isSigned) sign(bytes);
+    return bytesCase(bytes, () => {
       readContext(bytes);
-      const opened = openContext(bytes, place, [macKey]);
+      const opened = openContext(bytes, scope, [macKey]);
       if (opened.kind === "failed") {
         if (!Object.hasOwn(clusterCodes, opened.code))
           throw new Error(`unknown error code ${opened.code}`);
         return false;
       }
-      if (!isSealed && !known.has(Buffer.from(bytes).toString("hex"))) {
+      if (!isSigned && !known.has(Buffer.from(bytes).toString("hex"))) {
         throw new Error("accepted a context without a valid signature");
       }
-      expectSame(sealContext(opened, place, [macKey]), bytes);
+      expectSameBytes(sealContext(opened, scope, [macKey]), bytes);
       return true;
     });
   };
 }
 
 /** Signs a mutated token with the cluster key, so that decoding gets past the MAC check. */
-function seal(token: Uint8Array): void {
+function sign(token: Uint8Array): void {
   const end = token.length - macBytes;
   if (end < 10) return;
   const covered = new Writer();
@@ -84,22 +84,22 @@ function seal(token: Uint8Array): void {
   token.set(mac.bytes.subarray(0, macBytes), end);
 }
 
-function drawPrinted(): Draw {
+function contextStringCases(): CaseGenerator {
   const texts = contextTokens().map((bytes) => new Context(bytes).toString());
   return (random) => {
     const text = mutateText(random, texts);
-    return textTrial(text, () =>
-      takenUnless(["CONTEXT_INVALID"], () => {
+    return textCase(text, () =>
+      isAccepted(["CONTEXT_INVALID"], () => {
         const context = Context.parse(text);
         readContext(context.bytes);
         // Compare bytes, not text, because base64 can end in unused bits.
-        expectSame(Context.parse(String(context)).bytes, context.bytes);
+        expectSameBytes(Context.parse(String(context)).bytes, context.bytes);
       }),
     );
   };
 }
 
-function drawSessions(): Draw {
+function sessionTokenCases(): CaseGenerator {
   const contexts = contextTokens().map((bytes) => new Context(bytes).toString());
   const texts = [1, 2, 3, 8].map((length) =>
     JSON.stringify(
@@ -109,8 +109,8 @@ function drawSessions(): Draw {
   return (random) => {
     const text = mutateText(random, texts);
     const token = random() < 0.9 ? Buffer.from(text).toString("base64url") : text;
-    return textTrial(token, () =>
-      takenUnless(["CONTEXT_INVALID"], () => {
+    return textCase(token, () =>
+      isAccepted(["CONTEXT_INVALID"], () => {
         const first = sessionOf(token).token;
         if (sessionOf(first).token !== first)
           throw new Error("session token changed in a round trip");
@@ -132,34 +132,35 @@ function sessionOf(token: string): ClusterSession {
   return new ClusterSession({ bucket, timeoutMs: 1000, n: () => 3 }, token);
 }
 
-function drawRecords(): Draw {
+function recordCases(): CaseGenerator {
   const actors = new ActorTable();
   const writes = fc.sample(anyMessageOf("write"), { seed: sampleSeed, numRuns: 60 });
   const versions = writes.flatMap((one) => (one.kind === "write" ? [one.versions] : []));
   const samples = versions.flatMap((one) => {
-    return [true, false].map((keepTimes): Sample => {
+    return [true, false].map((keepTimes): FuzzSample => {
       const bytes = encodeRecord(one, actors, { keepTimes }).slice();
-      return { bytes, fields: numbersIn(bytes, () => decodeRecord(bytes, actors)) };
+      return { bytes, fields: findRecordFields(bytes, () => decodeRecord(bytes, actors)) };
     });
   });
   const short = samples.filter(({ bytes }) => bytes.length < 1500);
   return (random) => {
     const bytes = mutateSample(random, short);
-    return trialOf(bytes, () => {
+    return bytesCase(bytes, () => {
       const decoded = decodeRecord(bytes, actors);
       if (decoded.kind === "invalid") return false;
-      const once = encodeRecord(decoded.versions, actors, { keepTimes: true }).slice();
-      const again = decodeRecord(once, actors);
-      if (again.kind === "invalid") throw new Error(`re-encoded record is invalid: ${again.why}`);
-      expectSame(encodeRecord(again.versions, actors, { keepTimes: true }), once);
+      const encoded = encodeRecord(decoded.versions, actors, { keepTimes: true }).slice();
+      const roundTrip = decodeRecord(encoded, actors);
+      if (roundTrip.kind === "invalid")
+        throw new Error(`re-encoded record is invalid: ${roundTrip.why}`);
+      expectSameBytes(encodeRecord(roundTrip.versions, actors, { keepTimes: true }), encoded);
       return true;
     });
   };
 }
 
 /** Finds a record's varints by instrumenting RecordReader during `decode`. */
-function numbersIn(bytes: Uint8Array, decode: () => unknown): readonly Field[] {
-  const fields: Field[] = [];
+function findRecordFields(bytes: Uint8Array, decode: () => unknown): readonly NumericField[] {
+  const fields: NumericField[] = [];
   const { number } = RecordReader.prototype;
   RecordReader.prototype.number = function (this: RecordReader): number {
     const at = bytes.length - this.left;
@@ -176,31 +177,34 @@ function numbersIn(bytes: Uint8Array, decode: () => unknown): readonly Field[] {
 }
 
 /** Store metadata: the format marker and the GC watermarks. */
-function drawMeta(): Draw {
+function metadataCases(): CaseGenerator {
   const mark = { bytes: new TextEncoder().encode("everwrite-store 2"), fields: [] };
-  const floor = [1, 9, 2, 0, 3, 0, 5, 1, 200, 1, 2, 7];
-  const bare = [1, 0xff, 0xff, 3, 0, 0, 0];
-  const samples = [mark, ...[floor, bare].map((list) => sampleOfBytes(Uint8Array.from(list)))];
+  const watermark = [1, 9, 2, 0, 3, 0, 5, 1, 200, 1, 2, 7];
+  const emptyWatermark = [1, 0xff, 0xff, 3, 0, 0, 0];
+  const samples = [
+    mark,
+    ...[watermark, emptyWatermark].map((list) => sampleOfBytes(Uint8Array.from(list))),
+  ];
   const actors = new ActorTable();
   for (let i = 1; i < 5; i++) actors.indexOf(String(i).padStart(16, "0"));
   return (random) => {
     const bytes = mutateSample(random, samples);
     // The metadata readers call only get().
     const engine = { get: async () => bytes } as Partial<Engine> as Engine;
-    return trialOf(bytes, async () => {
+    return bytesCase(bytes, async () => {
       const { kind } = await formatOf(engine);
-      const floors = await Floors.load(engine, actors, 1);
-      return kind === "store" || floors.of(0).round > 0;
+      const watermarks = await Floors.load(engine, actors, 1);
+      return kind === "store" || watermarks.of(0).round > 0;
     });
   };
 }
 
-function sampleOfBytes(bytes: Uint8Array): Sample {
+function sampleOfBytes(bytes: Uint8Array): FuzzSample {
   const fields = Array.from(bytes, (_, at) => ({ at, end: at + 1, form: "varint" as const }));
   return { bytes, fields };
 }
 
-function drawIdentities(): Draw {
+function identityCases(): CaseGenerator {
   const identity = {
     ...{ clusterId, id: 3, address: "127.0.0.1:7400", started: 1_700_000_000_000 },
     contextKeys: [newMacKey(2), newMacKey(1)] as const,
@@ -209,8 +213,8 @@ function drawIdentities(): Draw {
   return (random) => {
     const mutated = mutateText(random, [text]);
     const bytes = Buffer.from(mutated, oneOf(random, ["utf8", "latin1"]) as BufferEncoding);
-    return textTrial(mutated, () =>
-      takenUnless(["CORRUPTION", "FORMAT_TOO_NEW"], () => {
+    return textCase(mutated, () =>
+      isAccepted(["CORRUPTION", "FORMAT_TOO_NEW"], () => {
         const { contextKeys } = decodeIdentity(bytes, "n1");
         if (contextKeys.some((one) => one.bytes.length !== 16)) throw new Error("wrong key length");
       }),
@@ -218,14 +222,14 @@ function drawIdentities(): Draw {
   };
 }
 
-export function textTrial(text: string, judge: () => boolean | Promise<boolean>): Trial {
-  return { bytes: Buffer.byteLength(text), judge, show: () => JSON.stringify(text) };
+export function textCase(text: string, check: () => boolean | Promise<boolean>): FuzzCase {
+  return { bytes: Buffer.byteLength(text), check, describe: () => JSON.stringify(text) };
 }
 
 /** Returns false if `action` throws a cluster error with one of `codes`. Rethrows other errors. */
-export function takenUnless(codes: readonly string[], act: () => void): boolean {
+export function isAccepted(codes: readonly string[], action: () => void): boolean {
   try {
-    act();
+    action();
     return true;
   } catch (error) {
     if (isClusterError(error) && codes.includes(error.code)) return false;

@@ -39,20 +39,20 @@ import { isCoded, sealRecords, sealTail } from "../support/fuzz.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { pick } from "../support/random.ts";
 import { directory, hashSeed, openStill } from "../support/still-world.ts";
-import { mutateSample, type Sample } from "./bytes-mutator.ts";
-import { textTrial } from "./context-decoders.ts";
+import { type FuzzSample, mutateSample } from "./bytes-mutator.ts";
+import { textCase } from "./context-decoders.ts";
 import { fieldsOfBlock, fieldsOfRecords, fieldsOfTable } from "./engine-fields.ts";
 import { mutateText } from "./text-mutator.ts";
-import type { Decoder, Draw } from "./trial.ts";
-import { trialOf } from "./wire-decoders.ts";
+import type { CaseGenerator, FuzzTarget } from "./trial.ts";
+import { bytesCase } from "./wire-decoders.ts";
 
-export const engineDecoders: readonly Decoder[] = [
-  { name: "logs", perMillion: 6_000, prepare: () => drawFiles("log", judgeLog) },
-  { name: "manifests", perMillion: 6_000, prepare: () => drawFiles("manifest", judgeManifest) },
-  { name: "tables", perMillion: 6_000, prepare: () => drawFiles("table", judgeTable) },
-  { name: "blocks", perMillion: 40_000, prepare: drawBlocks },
-  { name: "checkpoints", perMillion: 150, prepare: drawDatabases },
-  { name: "small-files", perMillion: 20_000, prepare: drawTexts },
+export const engineDecoders: readonly FuzzTarget[] = [
+  { name: "logs", weight: 6_000, prepare: () => fileCases("log", checkLog) },
+  { name: "manifests", weight: 6_000, prepare: () => fileCases("manifest", checkManifest) },
+  { name: "tables", weight: 6_000, prepare: () => fileCases("table", checkTable) },
+  { name: "blocks", weight: 40_000, prepare: blockCases },
+  { name: "checkpoints", weight: 150, prepare: databaseCases },
+  { name: "small-files", weight: 20_000, prepare: textFileCases },
 ];
 
 async function sampleDisk(): Promise<MemoryDisk> {
@@ -61,11 +61,14 @@ async function sampleDisk(): Promise<MemoryDisk> {
   return (await buildSample(shape)).disk;
 }
 
-type Judge = (bytes: Uint8Array, file: SampleFile) => void;
+type FileCheck = (bytes: Uint8Array, file: SampleFile) => void;
 
-async function drawFiles(kind: "log" | "manifest" | "table", judge: Judge): Promise<Draw> {
+async function fileCases(
+  kind: "log" | "manifest" | "table",
+  check: FileCheck,
+): Promise<CaseGenerator> {
   const files = filesOf(await sampleDisk()).filter((file) => file.kind === kind);
-  const samples = files.map(({ bytes }): Sample => {
+  const samples = files.map(({ bytes }): FuzzSample => {
     return { bytes, fields: kind === "table" ? fieldsOfTable(bytes) : fieldsOfRecords(bytes) };
   });
   return (random) => {
@@ -75,20 +78,20 @@ async function drawFiles(kind: "log" | "manifest" | "table", judge: Judge): Prom
     if (file === undefined || sample === undefined) throw new Error(`the sample has no ${kind}`);
     // Draw on the other files in 20 % of the cases.
     const bytes = mutateSample(random, random() < 0.8 ? [sample] : samples);
-    if (random() < 0.5) sealFile(bytes, file);
-    return trialOf(bytes, () => takenUnlessCoded(() => judge(bytes, file)));
+    if (random() < 0.5) fixChecksums(bytes, file);
+    return bytesCase(bytes, () => isFileAccepted(() => check(bytes, file)));
   };
 }
 
 /** Recomputes the checksums, so that decoding gets past them. */
-function sealFile(bytes: Uint8Array, { kind, number }: SampleFile): void {
+function fixChecksums(bytes: Uint8Array, { kind, number }: SampleFile): void {
   if (kind === "table") sealTail(bytes, number);
   else if (kind === "log" || kind === "manifest") sealRecords(bytes, number);
 }
 
-function takenUnlessCoded(act: () => void): boolean {
+function isFileAccepted(action: () => void): boolean {
   try {
-    act();
+    action();
     return true;
   } catch (error) {
     if (isCoded(error)) return false;
@@ -96,7 +99,7 @@ function takenUnlessCoded(act: () => void): boolean {
   }
 }
 
-function judgeLog(bytes: Uint8Array, { number }: SampleFile): void {
+function checkLog(bytes: Uint8Array, { number }: SampleFile): void {
   const disk = diskWith(`${String(number).padStart(6, "0")}.log`, bytes);
   const options = { numbers: [number], oldestNeeded: number, sealed: [], nextSequence: 64 };
   try {
@@ -119,13 +122,13 @@ function judgeLog(bytes: Uint8Array, { number }: SampleFile): void {
   }
 }
 
-function judgeManifest(bytes: Uint8Array, { file, number }: SampleFile): void {
+function checkManifest(bytes: Uint8Array, { file, number }: SampleFile): void {
   describeRecords(bytes, { kind: "manifest", name: file, number }, 100);
   const found = readManifest({ disk: diskWith(file, bytes), directory, number });
   if (found.kind === "damaged") throw corruption(found.place, found.what);
 }
 
-function judgeTable(bytes: Uint8Array, { file, number }: SampleFile): void {
+function checkTable(bytes: Uint8Array, { file, number }: SampleFile): void {
   describeTableFile(bytes, { name: file, number }, 100);
   const { index, offsets } = decodeWholeTable(bytes, { number });
   for (let block = 0; block < index.count; block++) {
@@ -138,9 +141,9 @@ function judgeTable(bytes: Uint8Array, { file, number }: SampleFile): void {
 }
 
 /** Mutated block bodies, which represent corruption that the checksum missed. */
-async function drawBlocks(): Promise<Draw> {
+async function blockCases(): Promise<CaseGenerator> {
   const files = filesOf(await sampleDisk()).filter(({ kind }) => kind === "table");
-  const samples = files.flatMap(bodiesOf).map((bytes): Sample => {
+  const samples = files.flatMap(blockBodiesOf).map((bytes): FuzzSample => {
     return { bytes, fields: fieldsOfBlock(bytes) };
   });
   const columns = new BlockColumns();
@@ -149,10 +152,10 @@ async function drawBlocks(): Promise<Draw> {
     const bytes = mutateSample(random, samples);
     const floor = pick(random, 9);
     const key = Buffer.from(`deep/${pick(random, 12)}`);
-    return trialOf(bytes, () => {
-      const what = columns.decode(bytes, 0, bytes.length, floor);
+    return bytesCase(bytes, () => {
+      const problem = columns.decode(bytes, 0, bytes.length, floor);
       if (entriesAt(bytes, 0, bytes.length) === damaged) {
-        if (what === undefined) throw new Error("the two block readers disagree on validity");
+        if (problem === undefined) throw new Error("the two block readers disagree on validity");
         return false;
       }
       const hash = hash32(key, 0, key.length, hashSeed);
@@ -161,24 +164,24 @@ async function drawBlocks(): Promise<Draw> {
         throw new Error(`value of ${found.length} bytes at offset ${found.at} overruns the block`);
       }
       if (answer === present && found.kind >= packedBit) unpackFound(found, bytes, 0);
-      if (isPacked(bytes, 0)) return judgePacked(bytes, columns);
-      return what === undefined;
+      if (isPacked(bytes, 0)) return checkPackedBlock(bytes, columns);
+      return problem === undefined;
     });
   };
 }
 
 /** Returns whether the packed block unpacks to a valid body in both modes. */
-function judgePacked(bytes: Uint8Array, columns: BlockColumns): boolean {
+function checkPackedBlock(bytes: Uint8Array, columns: BlockColumns): boolean {
   const bodies = [false, true].map((keeps) => unpackBody(bytes, 0, bytes.length, keeps)?.slice());
   return bodies.every((body) => {
     return body !== undefined && columns.decode(body, 0, body.length, 0) === undefined;
   });
 }
 
-async function drawDatabases(): Promise<Draw> {
-  const whole = await sampleDisk();
-  const files = filesOf(whole).filter(({ kind }) => kind !== "lock");
-  const samples = files.map(({ kind, bytes }): Sample => {
+async function databaseCases(): Promise<CaseGenerator> {
+  const original = await sampleDisk();
+  const files = filesOf(original).filter(({ kind }) => kind !== "lock");
+  const samples = files.map(({ kind, bytes }): FuzzSample => {
     return { bytes, fields: kind === "table" ? fieldsOfTable(bytes) : fieldsOfRecords(bytes) };
   });
   return (random) => {
@@ -187,20 +190,20 @@ async function drawDatabases(): Promise<Draw> {
     const sample = samples[at];
     if (file === undefined || sample === undefined) throw new Error("the sample has no files");
     const bytes = mutateSample(random, [sample]);
-    if (random() < 0.5) sealFile(bytes, file);
+    if (random() < 0.5) fixChecksums(bytes, file);
     return {
       bytes: files.reduce((sum, one) => sum + one.bytes.length, 0) + bytes.length,
-      judge: () => judgeDatabase(whole, { file: file.file, bytes }),
-      show: () => `${file.file}: ${Buffer.from(bytes).toString("hex")}`,
+      check: () => checkDatabase(original, { file: file.file, bytes }),
+      describe: () => `${file.file}: ${Buffer.from(bytes).toString("hex")}`,
     };
   };
 }
 
-async function judgeDatabase(
-  whole: MemoryDisk,
+async function checkDatabase(
+  original: MemoryDisk,
   changed: { readonly file: string; readonly bytes: Uint8Array },
 ): Promise<boolean> {
-  const disk = whole.clone();
+  const disk = original.clone();
   disk.replace(`${directory}/${changed.file}`, changed.bytes);
   try {
     const { ok } = await verifyOn(disk, directory);
@@ -218,7 +221,7 @@ async function judgeDatabase(
 }
 
 /** CURRENT, the lock record, and the JSON in manifest records and table properties. */
-function drawTexts(): Draw {
+function textFileCases(): CaseGenerator {
   const lock = {
     ...{ pid: 5, startTime: "1", bootId: "b", namespace: "n", pids: "p", socket: "" },
     ...{ hostname: "h", since: 7, kernelLock: "n", livenessSocket: "", isRemote: false },
@@ -244,19 +247,19 @@ function drawTexts(): Draw {
   ];
   return (random) => {
     const text = mutateText(random, texts);
-    return textTrial(text, () => {
+    return textCase(text, () => {
       parseName(text);
       const bytes = new Uint8Array(Buffer.from(text, "latin1"));
       const payload = parsePayload(text);
       const fields = payload.kind === "fields" ? payload.fields : new Map<string, unknown>();
       decodeEdit(fields);
-      const taken = [
+      const accepted = [
         parseCurrent(text).kind === "ok",
         decodeLockRecord(text) !== undefined,
         typeof decodeState(fields) !== "string",
         typeof decodeProperties(bytes, 0, bytes.length) !== "string",
       ];
-      return taken.includes(true);
+      return accepted.includes(true);
     });
   };
 }
@@ -268,7 +271,7 @@ function diskWith(file: string, bytes: Uint8Array): MemoryDisk {
   return disk;
 }
 
-function bodiesOf({ bytes, number }: SampleFile): Uint8Array[] {
+function blockBodiesOf({ bytes, number }: SampleFile): Uint8Array[] {
   const { offsets } = decodeWholeTable(bytes, { number });
   return [...offsets.slice(0, -1)].flatMap((from, i) => {
     const end = (offsets[i + 1] ?? 0) - trailerBytes;

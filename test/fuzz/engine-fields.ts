@@ -11,10 +11,10 @@ import {
   recordHeaderBytes,
   typeGroup,
 } from "../../native-free-engine/wal/record.ts";
-import type { Field } from "./bytes-mutator.ts";
+import type { NumericField } from "./bytes-mutator.ts";
 
 /** Returns the fields in the file, record and operation headers of a WAL or manifest. */
-export function fieldsOfRecords(bytes: Uint8Array): readonly Field[] {
+export function fieldsOfRecords(bytes: Uint8Array): readonly NumericField[] {
   if (bytes.length < fileHeaderBytes) return [];
   const fields = [8, 12].map(u32).concat([16, 24, 32, 40].map(u64));
   for (let at = fileHeaderBytes; at + recordHeaderBytes <= bytes.length; ) {
@@ -27,8 +27,8 @@ export function fieldsOfRecords(bytes: Uint8Array): readonly Field[] {
   return fields;
 }
 
-function fieldsOfOperations(bytes: Uint8Array, record: number, end: number): Field[] {
-  const fields: Field[] = [];
+function fieldsOfOperations(bytes: Uint8Array, record: number, end: number): NumericField[] {
+  const fields: NumericField[] = [];
   for (let at = record + recordHeaderBytes; at + operationHeaderBytes <= end; ) {
     const kindAndKey = readU32(bytes, at + 4);
     fields.push(u32(at), u32(at + 4), u32(at + 8));
@@ -38,7 +38,7 @@ function fieldsOfOperations(bytes: Uint8Array, record: number, end: number): Fie
 }
 
 /** Returns the footer fields and the block offsets at the start of the index. */
-export function fieldsOfTable(bytes: Uint8Array): readonly Field[] {
+export function fieldsOfTable(bytes: Uint8Array): readonly NumericField[] {
   const footer = bytes.length - footerBytes;
   const indexAt = readU64(bytes, footer + 16);
   const blocks = readU32(bytes, footer + 12);
@@ -48,15 +48,15 @@ export function fieldsOfTable(bytes: Uint8Array): readonly Field[] {
 }
 
 /** Treats every 32-bit word as a field, which covers the header and the entry offsets. */
-export function fieldsOfBlock(bytes: Uint8Array): readonly Field[] {
+export function fieldsOfBlock(bytes: Uint8Array): readonly NumericField[] {
   const words = Math.floor(bytes.length / 4);
   return Array.from({ length: words }, (_, i) => u32(4 * i));
 }
 
-function u32(at: number): Field {
+function u32(at: number): NumericField {
   return { at, end: at + 4, form: "u32" };
 }
 
-function u64(at: number): Field {
+function u64(at: number): NumericField {
   return { at, end: at + 8, form: "u64" };
 }

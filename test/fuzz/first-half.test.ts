@@ -1,5 +1,5 @@
 /** Fuzz of what comes over the wire and from outside; see trial.ts. */
-import { halves } from "./decoders.ts";
-import { fuzzEach } from "./half.ts";
+import { decoderShards } from "./decoders.ts";
+import { defineFuzzTests } from "./half.ts";
 
-fuzzEach(halves[0]);
+defineFuzzTests(decoderShards[0]);

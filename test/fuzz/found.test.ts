@@ -9,7 +9,7 @@ import { checkConfig } from "../../src/server/config/config.ts";
 import { parseStrictJson } from "../../src/server/config/strict-json.ts";
 import { readConfigFile } from "../../src/server/files.ts";
 import { decodeIdentity } from "../../src/server/membership/identity.ts";
-import { SmallTown } from "./small-town.ts";
+import { IsolatedNode } from "./small-town.ts";
 
 /** JSON.parse reads it, and JSON.stringify has no stack for it. */
 const deep = "[".repeat(30_000) + "]".repeat(30_000);
@@ -73,8 +73,8 @@ test.each([
   ...["null", "7", "[]", '{"ask":"versions"}', '{"ask":"versions","bucket":"","key":"6"}'],
   ...['{"ask":"checkpoint","name":"../../etc","node":0}', `{"ask":"versions","bucket":${deep}}`],
 ])("a question of a peer that is %.40s is answered with what is wrong", (question) => {
-  const town = new SmallTown();
-  town.tell({
+  const town = new IsolatedNode();
+  town.deliver({
     ...{ kind: "message", now: 1000, from: 2 },
     message: { kind: "survey", request: 9, question },
   });
@@ -85,27 +85,27 @@ test.each([
 test.each(["null", '{"epoch":5}', '{"hints":7}', deep])(
   "an answer of a peer that is %.40s counts as none",
   (answer) => {
-    const town = new SmallTown();
+    const town = new IsolatedNode();
     for (const from of [2, 3, 4]) {
       const message = { kind: "ping", sequence: 1 } as const;
-      town.tell({ kind: "message", now: 1000, from, message });
+      town.deliver({ kind: "message", now: 1000, from, message });
     }
     const command = { kind: "admin", name: "hints", arguments: "", deadlineMs: 1000 } as const;
-    town.tell({ kind: "request", now: 1000, id: 7, command, by: "root" });
+    town.deliver({ kind: "request", now: 1000, id: 7, command, by: "root" });
     for (const from of [2, 3, 4]) {
       const message = { kind: "survey-reply", request: 1, answer } as const;
-      town.tell({ kind: "message", now: 1001, from, message });
+      town.deliver({ kind: "message", now: 1001, from, message });
     }
     expect(town.replies).toEqual([{ kind: "answer", json: '{"hints":[]}' }]);
   },
 );
 
 test.each(["leave", "remove", "weight"])("%s of a node that is a deep list is refused", (kind) => {
-  const town = new SmallTown();
+  const town = new IsolatedNode();
   const text = `{"kind":"${kind}","node":${deep}}`;
   for (const name of ["plan", "leave", "remove", "weight", "change"]) {
     const command = { kind: "admin", name, arguments: text, deadlineMs: 1000 } as const;
-    town.tell({ kind: "request", now: 1000, id: 7, command, by: "root" });
+    town.deliver({ kind: "request", now: 1000, id: 7, command, by: "root" });
   }
   expect(town.replies.length).toBeGreaterThan(0);
   for (const reply of town.replies) expect(reply).toMatchObject({ kind: "failed" });

@@ -3,23 +3,23 @@
  */
 import { describe, expect, test } from "vitest";
 import { seed } from "../support/random.ts";
-import { inputsOf } from "./decoders.ts";
-import { type Decoder, fuzz } from "./trial.ts";
+import { inputCountOf } from "./decoders.ts";
+import { type FuzzTarget, fuzz } from "./trial.ts";
 import { startWatchdog } from "./watchdog.ts";
 
-const all = Number(process.env["FUZZ_INPUTS"] ?? 2_000_000);
+const totalInputs = Number(process.env["FUZZ_INPUTS"] ?? 2_000_000);
 
-export function fuzzEach(decoders: readonly Decoder[]): void {
+export function defineFuzzTests(decoders: readonly FuzzTarget[]): void {
   describe("decoder accepts mutated input or rejects it with a documented error", () => {
     test.each(decoders)("$name", { timeout: 300_000 }, async (decoder) => {
-      const inputs = inputsOf(decoder, all);
+      const inputs = inputCountOf(decoder, totalInputs);
       const watchdog = startWatchdog(`npm run fuzz -- --decoder ${decoder.name} --seed ${seed}`);
       try {
-        const tally = await fuzz(decoder, { seed, inputs, watchdog });
-        expect(tally.inputs).toBe(inputs);
+        const stats = await fuzz(decoder, { seed, inputs, watchdog });
+        expect(stats.inputs).toBe(inputs);
         // The mutations are ineffective if nearly all inputs are accepted or nearly all rejected.
-        expect(tally.taken).toBeGreaterThan(inputs / 500);
-        expect(tally.taken).toBeLessThan(inputs * 0.98);
+        expect(stats.accepted).toBeGreaterThan(inputs / 500);
+        expect(stats.accepted).toBeLessThan(inputs * 0.98);
       } finally {
         await watchdog.close();
       }

@@ -19,16 +19,16 @@ import { parseEndpoints } from "../../src/client/endpoints.ts";
 import { resolvers } from "../../src/client/resolve/resolver.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { pick } from "../support/random.ts";
-import { textTrial } from "./context-decoders.ts";
+import { textCase } from "./context-decoders.ts";
 import { mutateText, oneOf } from "./text-mutator.ts";
-import type { Decoder, Draw } from "./trial.ts";
-import { expectSame } from "./wire-decoders.ts";
+import type { CaseGenerator, FuzzTarget } from "./trial.ts";
+import { expectSameBytes } from "./wire-decoders.ts";
 
-export const kvctlDecoders: readonly Decoder[] = [
-  { name: "import-lines", perMillion: 45_000, prepare: drawLines },
-  { name: "streams-of-lines", perMillion: 5_000, prepare: drawStreams },
-  { name: "arguments", perMillion: 12_000, prepare: drawArguments },
-  { name: "merging-values", perMillion: 10_000, prepare: drawValues },
+export const kvctlDecoders: readonly FuzzTarget[] = [
+  { name: "import-lines", weight: 45_000, prepare: importLineCases },
+  { name: "streams-of-lines", weight: 5_000, prepare: streamCases },
+  { name: "arguments", weight: 12_000, prepare: argumentCases },
+  { name: "merging-values", weight: 10_000, prepare: crdtCases },
 ];
 
 const lineSamples = {
@@ -45,12 +45,12 @@ const limits = { keyBytesMax: 1024, valueBytesMax: 50_000 };
 const lineBytesMax = 1 << 20;
 const plain = { format: "ndjson", encoding: "text" } as const;
 
-function drawLines(): Draw {
+function importLineCases(): CaseGenerator {
   return (random) => {
     const format = pick(random, 4) === 0 ? "tsv" : "ndjson";
     const encoding = (["text", "text", "hex", "base64"] as const)[pick(random, 4)] ?? "text";
     const line = mutateText(random, lineSamples[format]);
-    return textTrial(line, () => {
+    return textCase(line, () => {
       const entry = lineParser({ format, encoding }, limits)(line);
       if (entry === undefined || "settings" in entry) return false;
       if ("problem" in entry) {
@@ -62,35 +62,36 @@ function drawLines(): Draw {
       if (value.length > limits.valueBytesMax) throw new Error("accepted an oversized value");
       // An accepted entry must survive a round trip.
       const written = formatEntry(key, value, plain);
-      const again = lineParser(plain, limits)(written.slice(0, -1));
-      if (again === undefined || !("key" in again)) throw new Error(`cannot reparse ${written}`);
-      expectSame(Buffer.from(again.key), key);
-      expectSame(Buffer.from(again.value), value);
+      const roundTrip = lineParser(plain, limits)(written.slice(0, -1));
+      if (roundTrip === undefined || !("key" in roundTrip))
+        throw new Error(`cannot reparse ${written}`);
+      expectSameBytes(Buffer.from(roundTrip.key), key);
+      expectSameBytes(Buffer.from(roundTrip.value), value);
       return true;
     });
   };
 }
 
 /** Line splitting must not depend on chunk boundaries. */
-function drawStreams(): Draw {
+function streamCases(): CaseGenerator {
   const text = `\ufeff${lineSamples.ndjson.join("\n")}\n\n${lineSamples.tsv.join("\n")}`;
   return (random) => {
     const bytes = Buffer.from(mutateText(random, [text]));
     for (let i = pick(random, 3); i > 0; i--) bytes[pick(random, bytes.length)] = pick(random, 256);
     const ends = Array.from({ length: pick(random, 6) }, () => pick(random, bytes.length + 1));
     ends.sort((a, b) => a - b);
-    return textTrial(bytes.toString("latin1"), async () => {
-      const whole = await linesIn([bytes]);
+    return textCase(bytes.toString("latin1"), async () => {
+      const whole = await collectLines([bytes]);
       const starts = [0, ...ends];
       const parts = starts.map((start, i) => bytes.subarray(start, ends[i] ?? bytes.length));
-      const cut = await linesIn(parts);
-      if (cut !== whole) throw new Error(`chunked input gave ${cut}, expected ${whole}`);
+      const chunked = await collectLines(parts);
+      if (chunked !== whole) throw new Error(`chunked input gave ${chunked}, expected ${whole}`);
       return !whole.includes('"problem"');
     });
   };
 }
 
-async function linesIn(chunks: readonly Uint8Array[]): Promise<string> {
+async function collectLines(chunks: readonly Uint8Array[]): Promise<string> {
   async function* stream(): AsyncGenerator<Uint8Array> {
     yield* chunks;
   }
@@ -99,7 +100,7 @@ async function linesIn(chunks: readonly Uint8Array[]): Promise<string> {
   return JSON.stringify(lines);
 }
 
-function drawArguments(): Draw {
+function argumentCases(): CaseGenerator {
   const texts = {
     key: ["user:42", "61ff00", "YWJj", "Körbe"],
     timeout: ["5s", "1.5h", "500ms"],
@@ -112,20 +113,26 @@ function drawArguments(): Draw {
   } as const;
   const output = createOutput({ json: false, streams: process });
   return (random) => {
-    const drawn = <K extends keyof typeof texts>(name: K) => mutateText(random, texts[name]);
-    const [key, timeout, limit] = [drawn("key"), drawn("timeout"), drawn("limit")];
+    const mutated = <K extends keyof typeof texts>(name: K) => mutateText(random, texts[name]);
+    const [key, timeout, limit] = [mutated("key"), mutated("timeout"), mutated("limit")];
     const encoding = oneOf(random, ["hex", "base64", "text"]);
     const options = {
-      ...{ [encoding]: true, timeout, limit, context: drawn("context"), format: drawn("format") },
-      ...{ r: drawn("quorum"), w: drawn("quorum"), gte: key, reverse: random() < 0.5 },
+      ...{
+        [encoding]: true,
+        timeout,
+        limit,
+        context: mutated("context"),
+        format: mutated("format"),
+      },
+      ...{ r: mutated("quorum"), w: mutated("quorum"), gte: key, reverse: random() < 0.5 },
       ...(random() < 0.3 ? { prefix: key, gte: undefined } : {}),
     };
     const invocation: Invocation = {
       ...{ args: [key], options, output, onInterrupt: () => undefined },
-      ...{ db: random() < 0.5 ? "data" : undefined, endpoints: drawn("endpoints") },
+      ...{ db: random() < 0.5 ? "data" : undefined, endpoints: mutated("endpoints") },
     };
-    const hosts = drawn("hosts");
-    const acts = [
+    const hosts = mutated("hosts");
+    const parsers = [
       () => keyArgument(invocation),
       () => rangeOf(options),
       () => limitOf(limit),
@@ -141,14 +148,17 @@ function drawArguments(): Draw {
       () => decode(key, "hex"),
     ];
     const text = JSON.stringify([key, options, invocation.endpoints, hosts]);
-    return textTrial(text, () => acts.filter((act) => isTaken(act)).length > acts.length / 2);
+    return textCase(
+      text,
+      () => parsers.filter((parse) => isArgumentAccepted(parse)).length > parsers.length / 2,
+    );
   };
 }
 
 /** Returns false for errors that kvctl maps to an exit code. Rethrows other errors. */
-function isTaken(act: () => unknown): boolean {
+function isArgumentAccepted(parse: () => unknown): boolean {
   try {
-    act();
+    parse();
     return true;
   } catch (error) {
     if (error instanceof CommandError || isClusterError(error)) return false;
@@ -156,7 +166,7 @@ function isTaken(act: () => unknown): boolean {
   }
 }
 
-function drawValues(): Draw {
+function crdtCases(): CaseGenerator {
   const encoder = new TextEncoder();
   const counter = pnCounter.add(pnCounter.empty, { by: 8, writer: "web-1" });
   const samples = [
@@ -170,35 +180,35 @@ function drawValues(): Draw {
     const text = mutateText(random, samples);
     const other = encoder.encode(oneOf(random, samples));
     const bytes = encoder.encode(text);
-    return textTrial(text, () => {
-      const isMember = [
-        agrees(gSet, bytes, other),
-        agrees(orSet, bytes, other),
-        agrees(pnCounter, bytes, other),
+    return textCase(text, () => {
+      const isCrdt = [
+        checkCrdt(gSet, bytes, other),
+        checkCrdt(orSet, bytes, other),
+        checkCrdt(pnCounter, bytes, other),
       ].includes(true);
       const siblings = [bytes, other].map((value, i) => ({ value, time: 5, actor: `a${i}` }));
       const resolved = Object.values(resolvers).map((resolve) => {
         const one = resolve(siblings);
-        const turned = resolve(siblings.toReversed());
-        if (one !== undefined && turned !== undefined) expectSame(one, turned);
-        else if (one !== turned) throw new Error("resolver depends on sibling order");
+        const reversed = resolve(siblings.toReversed());
+        if (one !== undefined && reversed !== undefined) expectSameBytes(one, reversed);
+        else if (one !== reversed) throw new Error("resolver depends on sibling order");
         return one;
       });
-      return isMember || resolved.filter((one) => one !== undefined).length > 1;
+      return isCrdt || resolved.filter((one) => one !== undefined).length > 1;
     });
   };
 }
 
 /** Checks that an accepted state survives a round trip and that merging is commutative. */
-function agrees<State>(crdt: Crdt<State>, bytes: Uint8Array, other: Uint8Array): boolean {
+function checkCrdt<State>(crdt: Crdt<State>, bytes: Uint8Array, other: Uint8Array): boolean {
   const state = crdt.decode(bytes);
   if (state === undefined) return false;
-  const once = crdt.encode(state);
-  const again = crdt.decode(once);
-  if (again === undefined) throw new Error("re-encoded CRDT state is invalid");
-  expectSame(crdt.encode(again), once);
+  const encoded = crdt.encode(state);
+  const roundTrip = crdt.decode(encoded);
+  if (roundTrip === undefined) throw new Error("re-encoded CRDT state is invalid");
+  expectSameBytes(crdt.encode(roundTrip), encoded);
   const second = crdt.decode(other);
   if (second === undefined) return true;
-  expectSame(crdt.encode(crdt.merge(state, second)), crdt.encode(crdt.merge(second, state)));
+  expectSameBytes(crdt.encode(crdt.merge(state, second)), crdt.encode(crdt.merge(second, state)));
   return true;
 }

@@ -3,8 +3,8 @@
  * among the named decoders (default: all). --input replays the input with index I.
  */
 import { parseArgs } from "node:util";
-import { decoders, inputsOf } from "./decoders.ts";
-import { type Decoder, fuzz } from "./trial.ts";
+import { decoders, inputCountOf } from "./decoders.ts";
+import { type FuzzTarget, fuzz } from "./trial.ts";
 import { startWatchdog } from "./watchdog.ts";
 
 const { values } = parseArgs({
@@ -16,39 +16,47 @@ const { values } = parseArgs({
   },
 });
 const seed = Number(values.seed);
-const all = Number(values.inputs);
-const named = decoders.filter(({ name }) => values.decoder?.includes(name) ?? true);
+const totalInputs = Number(values.inputs);
+const selected = decoders.filter(({ name }) => values.decoder?.includes(name) ?? true);
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
 
-if (named.length === 0 || !Number.isSafeInteger(seed) || !(all > 0)) {
+if (selected.length === 0 || !Number.isSafeInteger(seed) || !(totalInputs > 0)) {
   print(
     `invalid --decoder, --seed or --inputs; decoders: ${decoders.map(({ name }) => name).join(", ")}`,
   );
   process.exitCode = 2;
 }
 let inputs = 0;
-for (const decoder of named) {
+for (const decoder of selected) {
   if (process.exitCode !== undefined) break;
   inputs += await run(decoder);
 }
 if (process.exitCode === undefined) print(`fuzz: ${inputs} inputs, seed ${seed}: ok`);
 
-async function run(decoder: Decoder): Promise<number> {
-  const share = values.decoder === undefined ? inputsOf(decoder, all) : all / named.length;
-  const one = values.input === undefined ? undefined : Number(values.input);
+async function run(decoder: FuzzTarget): Promise<number> {
+  const share =
+    values.decoder === undefined
+      ? inputCountOf(decoder, totalInputs)
+      : totalInputs / selected.length;
+  const replayIndex = values.input === undefined ? undefined : Number(values.input);
   const watchdog = startWatchdog(`npm run fuzz -- --decoder ${decoder.name} --seed ${seed}`);
-  const began = process.cpuUsage();
+  const cpuBefore = process.cpuUsage();
   try {
-    const work = { seed, inputs: one === undefined ? Math.ceil(share) : 1, from: one, watchdog };
-    const { taken, slowestMs, grownBytesMax, ...tally } = await fuzz(decoder, work);
-    const { user, system } = process.cpuUsage(began);
+    const options = {
+      seed,
+      inputs: replayIndex === undefined ? Math.ceil(share) : 1,
+      from: replayIndex,
+      watchdog,
+    };
+    const { accepted, slowestMs, grownBytesMax, ...stats } = await fuzz(decoder, options);
+    const { user, system } = process.cpuUsage(cpuBefore);
     print(
-      `${decoder.name.padEnd(18)} ${String(tally.inputs).padStart(9)} inputs, ` +
-        `${((100 * taken) / tally.inputs).toFixed(1).padStart(5)} % taken, ` +
-        `${((user + system) / tally.inputs).toFixed(1).padStart(7)} µs each, ` +
+      `${decoder.name.padEnd(18)} ${String(stats.inputs).padStart(9)} inputs, ` +
+        `${((100 * accepted) / stats.inputs).toFixed(1).padStart(5)} % taken, ` +
+        `${((user + system) / stats.inputs).toFixed(1).padStart(7)} µs each, ` +
         `slowest ${slowestMs.toFixed(1)} ms, memory +${(grownBytesMax / 2 ** 20).toFixed(1)} MiB`,
     );
-    return tally.inputs;
+    return stats.inputs;
   } catch (error) {
     print(`FAILED ${error instanceof Error ? error.message : String(error)}`);
     const cause = error instanceof Error ? error.cause : undefined;

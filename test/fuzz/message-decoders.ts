@@ -6,12 +6,12 @@ import fc from "fast-check";
 import type { Message } from "../../src/core/messages.ts";
 import { anyMessageOf, everyKind } from "../core/any-message.ts";
 import { pick } from "../support/random.ts";
-import { partitions, ring, SmallTown } from "./small-town.ts";
+import { IsolatedNode, partitions, ring } from "./small-town.ts";
 import { mutateText, oneOf } from "./text-mutator.ts";
-import type { Decoder, Draw } from "./trial.ts";
+import type { CaseGenerator, FuzzTarget } from "./trial.ts";
 
-export const messageDecoders: readonly Decoder[] = [
-  { name: "messages", perMillion: 1_500, prepare: drawStories },
+export const messageDecoders: readonly FuzzTarget[] = [
+  { name: "messages", weight: 1_500, prepare: eventSequenceCases },
 ];
 
 const surveys = [
@@ -34,7 +34,7 @@ const commands = [
   ...["plan", "commit", "abort", "change", "join", "force", "sizes", "checkpoint", "no-such"],
   ...["bucket-create", "bucket-set", "bucket-list", "rotate-context-key", "toString"],
 ];
-const given = [
+const commandArguments = [
   '{"key":"61ff","bucket":"carts"}',
   '{"kind":"weight","node":2,"weight":1.5}',
   '{"kind":"leave","node":"127.0.0.1:7403"}',
@@ -43,38 +43,38 @@ const given = [
   '{"lost":[3],"plan":"0123","name":"monday","node":2}',
 ];
 
-function drawStories(): Draw {
+function eventSequenceCases(): CaseGenerator {
   const pool = everyKind.flatMap((kind) => fc.sample(anyMessageOf(kind), { seed: 1, numRuns: 12 }));
   return (random) => {
     const events = Array.from({ length: 1 + pick(random, 4) }, () => {
       const now = 1000 + pick(random, 100_000);
       if (random() < 0.3) {
-        const text = mutateText(random, given);
+        const text = mutateText(random, commandArguments);
         const name = oneOf(random, commands);
         const deadlineMs = pick(random, 5000);
         const command = { kind: "admin", name, arguments: text, deadlineMs } as const;
         return { kind: "request", now, id: now, command, by: "root" } as const;
       }
       const from = [2, 2, 3, 4, 9][pick(random, 5)] ?? 2;
-      const drawn = pool[pick(random, pool.length)] ?? { kind: "go-away" };
-      return { kind: "message", now, from, message: altered(random, drawn) } as const;
+      const sample = pool[pick(random, pool.length)] ?? { kind: "go-away" };
+      return { kind: "message", now, from, message: makePlausible(random, sample) } as const;
     });
-    const shown = JSON.stringify(events, (_, value: unknown) =>
+    const description = JSON.stringify(events, (_, value: unknown) =>
       value instanceof Uint8Array ? Buffer.from(value).toString("hex") : value,
     );
     return {
-      bytes: shown.length,
-      judge: () => {
-        const town = new SmallTown();
-        return events.map((event) => town.tell(event)).includes(true);
+      bytes: description.length,
+      check: () => {
+        const node = new IsolatedNode();
+        return events.map((event) => node.deliver(event)).includes(true);
       },
-      show: () => shown,
+      describe: () => description,
     };
   };
 }
 
 /** Makes a random message plausible enough to get past the node's first checks. */
-function altered(random: () => number, message: Message): Message {
+function makePlausible(random: () => number, message: Message): Message {
   const changed = { ...message } as Record<string, unknown>;
   if ("partition" in changed && random() < 0.9) changed["partition"] = pick(random, partitions);
   if ("epoch" in changed && random() < 0.7) changed["epoch"] = 4 + pick(random, 3);

@@ -13,23 +13,23 @@ import { networkOf, parseAddress } from "../../src/transport/address.ts";
 import { decodeHello, encodeHello, type Hello } from "../../src/transport/handshake.ts";
 import { readRefusal } from "../../src/transport/refusal.ts";
 import { mutateSample } from "./bytes-mutator.ts";
-import { takenUnless, textTrial } from "./context-decoders.ts";
+import { isAccepted, textCase } from "./context-decoders.ts";
 import { mutateText, oneOf } from "./text-mutator.ts";
-import type { Decoder, Draw } from "./trial.ts";
-import { trialOf } from "./wire-decoders.ts";
+import type { CaseGenerator, FuzzTarget } from "./trial.ts";
+import { bytesCase } from "./wire-decoders.ts";
 
-export const nodeDecoders: readonly Decoder[] = [
-  { name: "settings", perMillion: 2_000, prepare: drawSettings },
-  { name: "token-files", perMillion: 15_000, prepare: drawTokens },
-  { name: "secret-files", perMillion: 5_000, prepare: drawSecrets },
-  { name: "hellos", perMillion: 15_000, prepare: drawHellos },
-  { name: "refusals", perMillion: 5_000, prepare: drawRefusals },
-  { name: "traces", perMillion: 10_000, prepare: drawTraces },
-  { name: "addresses", perMillion: 20_000, prepare: drawAddresses },
-  { name: "certificates", perMillion: 10_000, prepare: drawCertificates },
+export const nodeDecoders: readonly FuzzTarget[] = [
+  { name: "settings", weight: 2_000, prepare: settingsCases },
+  { name: "token-files", weight: 15_000, prepare: tokenFileCases },
+  { name: "secret-files", weight: 5_000, prepare: secretFileCases },
+  { name: "hellos", weight: 15_000, prepare: helloCases },
+  { name: "refusals", weight: 5_000, prepare: rejectionCases },
+  { name: "traces", weight: 10_000, prepare: traceCases },
+  { name: "addresses", weight: 20_000, prepare: addressCases },
+  { name: "certificates", weight: 10_000, prepare: certificateCases },
 ];
 
-const words = ["127.0.0.1:7400", "true", "3", "0.5", "sync", "a:1,b:2"];
+const environmentValues = ["127.0.0.1:7400", "true", "3", "0.5", "sync", "a:1,b:2"];
 const settings = {
   ...{ data: "n1", listen: "127.0.0.1:7400", join: ["a:1", "b:2"], dc: "dc1", weight: 2.5 },
   ...{ n: 3, r: 2, w: 2, partitions: 64, durability: "sync", insecure: false, stage: true },
@@ -37,14 +37,14 @@ const settings = {
 };
 
 /** Mutates either the configuration file or one environment variable. */
-function drawSettings(): Draw {
+function settingsCases(): CaseGenerator {
   const text = JSON.stringify(settings);
   const fields = Object.keys(settings);
   return (random) => {
     const isFile = random() < 0.7;
     const name = `EVERWRITE_${oneOf(random, fields).replace(/[A-Z]/g, "_$&").toUpperCase()}`;
-    const mutated = isFile ? mutateText(random, [text]) : mutateText(random, words);
-    return textTrial(mutated, async () => {
+    const mutated = isFile ? mutateText(random, [text]) : mutateText(random, environmentValues);
+    return textCase(mutated, async () => {
       try {
         const environment = { [name]: mutated };
         const file = isFile ? parseStrictJson(mutated) : settings;
@@ -59,7 +59,7 @@ function drawSettings(): Draw {
   };
 }
 
-function drawTokens(): Draw {
+function tokenFileCases(): CaseGenerator {
   const sha256 = "5e".repeat(32);
   const expires = "2040-01-01T00:00:00Z";
   const tokens = [
@@ -72,13 +72,13 @@ function drawTokens(): Draw {
     const isScope = random() < 0.3;
     if (isScope) {
       const scope = mutateText(random, ["shop:cart/", "a%3Ab:%00%ff", "Körbe:ä"]);
-      return textTrial(scope, () => parseScope(scope) !== undefined);
+      return textCase(scope, () => parseScope(scope) !== undefined);
     }
-    return textTrial(mutated, () =>
-      takenUnless(["CONFIG_INVALID"], () => {
-        const book = parseTokens(mutated, "tokens.json");
-        if (book.find("") !== undefined) throw new Error("accepted an empty token");
-        for (const { role } of book.all) {
+    return textCase(mutated, () =>
+      isAccepted(["CONFIG_INVALID"], () => {
+        const parsed = parseTokens(mutated, "tokens.json");
+        if (parsed.find("") !== undefined) throw new Error("accepted an empty token");
+        for (const { role } of parsed.all) {
           if (!["read", "write", "admin"].includes(role)) throw new Error(`invalid role ${role}`);
         }
       }),
@@ -86,18 +86,18 @@ function drawTokens(): Draw {
   };
 }
 
-function drawSecrets(): Draw {
+function secretFileCases(): CaseGenerator {
   const text = `${"s".repeat(43)}\n${"t".repeat(20)}\r\n`;
   return (random) => {
     const mutated = mutateText(random, [text]);
-    return textTrial(
+    return textCase(
       mutated,
       () => parseSecrets(mutated)?.every(({ length }) => length === 32) ?? false,
     );
   };
 }
 
-function drawHellos(): Draw {
+function helloCases(): CaseGenerator {
   const hello: Hello = {
     ...{ clusterId: "0123456789abcdef".repeat(2), node: 3, to: 1, started: 1_700_000_000_000 },
     ...{ epoch: 12, lane: "data", clock: 1_700_000_000_500 },
@@ -107,26 +107,26 @@ function drawHellos(): Draw {
   return (random) => {
     const name = oneOf(random, names);
     const value = mutateText(random, [headers[name] ?? ""]);
-    return textTrial(value, () => {
+    return textCase(value, () => {
       const decoded = decodeHello({ ...headers, [name]: value });
       if (decoded === undefined) return false;
-      const again = encodeHello(decoded)[name];
-      const plain = /^\d+$/.test(value) ? String(Number(value)) : value;
-      if (again !== plain) throw new Error(`header re-encoded as ${again}`);
+      const roundTrip = encodeHello(decoded)[name];
+      const canonical = /^\d+$/.test(value) ? String(Number(value)) : value;
+      if (roundTrip !== canonical) throw new Error(`header re-encoded as ${roundTrip}`);
       return true;
     });
   };
 }
 
 /** The server at a node's address may be another program and send any HTTP body. */
-function drawRefusals(): Draw {
+function rejectionCases(): CaseGenerator {
   const texts = [
     JSON.stringify({ code: "AUTH_REQUIRED", message: "token required", clock: 1_700_000_000_000 }),
     "<html><body>404 Not Found</body></html>",
   ];
   return (random) => {
     const mutated = mutateText(random, texts);
-    return textTrial(mutated, async () => {
+    return textCase(mutated, async () => {
       const response = Object.assign(Readable.from([Buffer.from(mutated)]), { statusCode: 404 });
       const read = await readRefusal(response as unknown as Parameters<typeof readRefusal>[0]);
       if (typeof read.message !== "string") throw new Error("rejection has no message");
@@ -135,14 +135,14 @@ function drawRefusals(): Draw {
   };
 }
 
-function drawTraces(): Draw {
+function traceCases(): CaseGenerator {
   const text = JSON.stringify([
     { atMs: 0.25, node: 1, what: "asked 2" },
     { atMs: 17, node: 2, what: "stored" },
   ]);
   return (random) => {
     const mutated = mutateText(random, [text]);
-    return textTrial(mutated, () => {
+    return textCase(mutated, () => {
       const trace = new Trace(0);
       trace.append(mutated, 5);
       const lines = JSON.parse(trace.text()) as unknown[];
@@ -151,11 +151,11 @@ function drawTraces(): Draw {
   };
 }
 
-function drawAddresses(): Draw {
+function addressCases(): CaseGenerator {
   const texts = ["127.0.0.1:7400", "[::1]:7400", "[fe80::1%eth0]:1", "node1.example.com:65535"];
   return (random) => {
     const text = mutateText(random, texts);
-    return textTrial(text, () => {
+    return textCase(text, () => {
       networkOf(text);
       const address = parseAddress(text);
       if (address === undefined) return false;
@@ -165,13 +165,13 @@ function drawAddresses(): Draw {
   };
 }
 
-function drawCertificates(): Draw {
+function certificateCases(): CaseGenerator {
   const bytes = new Uint8Array(Buffer.from(certificate.join(""), "base64"));
-  const places = Array.from({ length: 40 }, (_, i) => 1 + Math.floor((i * bytes.length) / 41));
-  const fields = places.map((at) => ({ at, end: at + 1, form: "varint" as const }));
+  const offsets = Array.from({ length: 40 }, (_, i) => 1 + Math.floor((i * bytes.length) / 41));
+  const fields = offsets.map((at) => ({ at, end: at + 1, form: "varint" as const }));
   return (random) => {
     const mutated = mutateSample(random, [{ bytes, fields }]);
-    return trialOf(mutated, () => {
+    return bytesCase(mutated, () => {
       const parts = partsOf(mutated);
       const length = parts.reduce((sum, part) => sum + part.length, 0);
       if (length > mutated.length) throw new Error("DER elements are longer than the input");

@@ -1,5 +1,5 @@
 /** Fuzz of what is read from disks, given back by clients, and given to kvctl; see trial.ts. */
-import { halves } from "./decoders.ts";
-import { fuzzEach } from "./half.ts";
+import { decoderShards } from "./decoders.ts";
+import { defineFuzzTests } from "./half.ts";
 
-fuzzEach(halves[1]);
+defineFuzzTests(decoderShards[1]);

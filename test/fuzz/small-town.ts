@@ -16,16 +16,16 @@ import { memberOf } from "../support/replica-town.ts";
 export const partitions = 2;
 /** Limit on the effects that one event may cause, to detect infinite loops. */
 const stepsMax = 20_000;
-const row = [1, 2, 3];
+const ownerIds = [1, 2, 3];
 export const ring: RingState = {
   ...{ clusterId: "5eed".repeat(8), generation: 1, epoch: 5, n: 3 },
-  ...{ members: [1, 2, 3, 4].map((id) => memberOf(id)), owners: [row, row] },
+  ...{ members: [1, 2, 3, 4].map((id) => memberOf(id)), owners: [ownerIds, ownerIds] },
   ...{ moves: [{ partition: 1, to: [1, 2, 4] }], buckets: [], staged: [] },
 };
 
-type Told = Parameters<Node["step"]>[0];
+type InputEvent = Parameters<Node["step"]>[0];
 
-export class SmallTown {
+export class IsolatedNode {
   readonly #store = new MemoryStore(partitions);
   readonly #node = new Node({
     ...{ self: 1, started: 1, ring, random: seededRandom(1), r: 2, w: 2 },
@@ -41,15 +41,15 @@ export class SmallTown {
   }
 
   /** Delivers the event and a tick. Returns whether the event had an effect other than a notice. */
-  tell(event: Told): boolean {
+  deliver(event: InputEvent): boolean {
     this.#now = Math.max(this.#now, event.now);
-    const message = event.kind === "message" ? passedOn(event.message) : undefined;
+    const message = event.kind === "message" ? roundTrip(event.message) : undefined;
     if (event.kind === "message" && message === undefined) return false;
-    const told = message === undefined ? event : { ...event, message };
-    const did = this.#perform(this.#node.step({ ...told, now: this.#now } as Told));
+    const input = message === undefined ? event : { ...event, message };
+    const hadEffect = this.#perform(this.#node.step({ ...input, now: this.#now } as InputEvent));
     this.#now += 100;
     this.#perform(this.#node.step({ kind: "tick", now: this.#now, everyMs: 100 }));
-    return did;
+    return hadEffect;
   }
 
   #perform(effects: readonly Effect[]): boolean {
@@ -58,22 +58,22 @@ export class SmallTown {
     for (let effect = queue.shift(); effect !== undefined; effect = queue.shift()) {
       steps += 1;
       if (steps > stepsMax) throw new Error(`one event caused more than ${stepsMax} effects`);
-      if (effect.kind === "reply") this.#replied(effect.result);
+      if (effect.kind === "reply") this.#recordReply(effect.result);
       if (effect.kind === "send") queue.push(...this.#send(effect.to, effect.message));
       if (effect.kind !== "store") continue;
-      const outcome = this.#done(effect.work);
+      const outcome = this.#runStoreWork(effect.work);
       queue.push(...this.#node.step({ ...effect, kind: "stored", now: this.#now, outcome }));
     }
     return effects.some(({ kind }) => kind !== "notice");
   }
 
-  #replied(result: Result): void {
+  #recordReply(result: Result): void {
     this.replies.push(result);
     if (result.kind === "answer") parseStrictJson(result.json);
   }
 
   /** Throws on an out-of-range partition, for which a real store has no state. */
-  #done(work: StoreWork): StoreOutcome {
+  #runStoreWork(work: StoreWork): StoreOutcome {
     if ("partition" in work && !(work.partition >= 0 && work.partition < partitions)) {
       throw new Error(`store operation ${work.kind} on invalid partition ${work.partition}`);
     }
@@ -114,7 +114,7 @@ export class SmallTown {
 }
 
 /** Encodes and decodes the message. Returns undefined if the wire format cannot represent it. */
-function passedOn(message: Message): Message | undefined {
+function roundTrip(message: Message): Message | undefined {
   const writer = new FrameWriter();
   writer.add(message);
   const [bytes = new Uint8Array(0)] = writer.take();

@@ -7,24 +7,24 @@ import { getHeapStatistics } from "node:v8";
 import { randomFrom } from "../support/random.ts";
 import type { Watchdog } from "./watchdog.ts";
 
-export interface Trial {
+export interface FuzzCase {
   readonly bytes: number;
   /** Returns whether the decoder accepted the input. Throws if the decoder misbehaved. */
-  judge(): boolean | Promise<boolean>;
-  show(): string;
+  check(): boolean | Promise<boolean>;
+  describe(): string;
 }
 
-export type Draw = (random: () => number) => Trial;
+export type CaseGenerator = (random: () => number) => FuzzCase;
 
-export interface Decoder {
+export interface FuzzTarget {
   readonly name: string;
   /** Relative share of the inputs. Faster decoders get more. */
-  readonly perMillion: number;
+  readonly weight: number;
   /** Builds the samples and loads lazy dependencies before timing starts. */
-  prepare(): Draw | Promise<Draw>;
+  prepare(): CaseGenerator | Promise<CaseGenerator>;
 }
 
-export interface Work {
+export interface FuzzOptions {
   readonly seed: number;
   readonly inputs: number;
   /** Index of the first input. */
@@ -32,75 +32,83 @@ export interface Work {
   readonly watchdog?: Watchdog | undefined;
 }
 
-export interface Tally {
+export interface FuzzStats {
   readonly inputs: number;
-  readonly taken: number;
+  readonly accepted: number;
   readonly slowestMs: number;
   /** Largest memory growth for one input, less four times the input size. */
   readonly grownBytesMax: number;
 }
 
 /** The slowest inputs take 10 ms on an idle machine. A quadratic decoder takes seconds. */
-const msMax = 250;
+const inputMsMax = 250;
 /** Allowance for fixed-size buffers and JIT compilation. */
-const constantBytes = 16 << 20;
-const triesMax = 8;
+const memoryAllowanceBytes = 16 << 20;
+const measurementsMax = 8;
 
-export async function fuzz(decoder: Decoder, work: Work): Promise<Tally> {
-  const draw = await decoder.prepare();
+export async function fuzz(decoder: FuzzTarget, options: FuzzOptions): Promise<FuzzStats> {
+  const generate = await decoder.prepare();
   const { stackTraceLimit } = Error;
   // Capturing stacks for rejected inputs would take a third of the run time.
   Error.stackTraceLimit = 0;
   try {
-    return await tryAll(decoder, draw, work);
+    return await runCases(decoder, generate, options);
   } finally {
     Error.stackTraceLimit = stackTraceLimit;
   }
 }
 
-async function tryAll(decoder: Decoder, draw: Draw, work: Work): Promise<Tally> {
-  const { seed, inputs, from = 0, watchdog } = work;
-  let taken = 0;
+async function runCases(
+  decoder: FuzzTarget,
+  generate: CaseGenerator,
+  options: FuzzOptions,
+): Promise<FuzzStats> {
+  const { seed, inputs, from = 0, watchdog } = options;
+  let accepted = 0;
   let slowestMs = 0;
   let grownBytesMax = 0;
   for (let input = from; input < from + inputs; input++) {
     watchdog?.touch(input);
-    const trial = draw(randomOf(seed, input));
+    const fuzzCase = generate(randomOf(seed, input));
     const before = memoryBytes();
-    const began = performance.now();
+    const start = performance.now();
     try {
-      if (await trial.judge()) taken += 1;
+      if (await fuzzCase.check()) accepted += 1;
     } catch (error) {
-      const cause = await withStack(trial, error);
-      throw new Error(`${repeat(decoder, seed, input)}: ${shortened(trial)}`, { cause });
+      const cause = await rerunWithStack(fuzzCase, error);
+      throw new Error(`${replayCommand(decoder, seed, input)}: ${formatInput(fuzzCase)}`, {
+        cause,
+      });
     }
-    let ms = performance.now() - began;
-    let grown = memoryBytes() - before - 4 * trial.bytes;
-    if (ms > msMax || grown > constantBytes) {
-      ({ ms, grown } = await again(trial, { ms, grown }));
-      const what = ms > msMax ? `${ms.toFixed(0)} ms` : `${grown} bytes more than allowed`;
-      if (ms > msMax || grown > constantBytes) {
-        throw new Error(`${repeat(decoder, seed, input)}: took ${what}: ${shortened(trial)}`);
+    let ms = performance.now() - start;
+    let grown = memoryBytes() - before - 4 * fuzzCase.bytes;
+    if (ms > inputMsMax || grown > memoryAllowanceBytes) {
+      ({ ms, grown } = await remeasure(fuzzCase, { ms, grown }));
+      const cost = ms > inputMsMax ? `${ms.toFixed(0)} ms` : `${grown} bytes more than allowed`;
+      if (ms > inputMsMax || grown > memoryAllowanceBytes) {
+        throw new Error(
+          `${replayCommand(decoder, seed, input)}: took ${cost}: ${formatInput(fuzzCase)}`,
+        );
       }
     }
     slowestMs = Math.max(slowestMs, ms);
     grownBytesMax = Math.max(grownBytesMax, grown);
   }
-  return { inputs, taken, slowestMs, grownBytesMax };
+  return { inputs, accepted, slowestMs, grownBytesMax };
 }
 
 /** Reruns a failed case with stack traces enabled and returns its error. */
-async function withStack(trial: Trial, first: unknown): Promise<unknown> {
+async function rerunWithStack(fuzzCase: FuzzCase, first: unknown): Promise<unknown> {
   Error.stackTraceLimit = 20;
   try {
-    await trial.judge();
+    await fuzzCase.check();
     return first;
   } catch (error) {
     return error;
   }
 }
 
-function repeat({ name }: Decoder, seed: number, input: number): string {
+function replayCommand({ name }: FuzzTarget, seed: number, input: number): string {
   return `npm run fuzz -- --decoder ${name} --seed ${seed} --input ${input}`;
 }
 
@@ -108,18 +116,22 @@ function repeat({ name }: Decoder, seed: number, input: number): string {
  * Reruns a case and returns its lowest CPU time and memory growth. This separates a slow decoder
  * from a busy machine or a JIT compilation.
  */
-async function again(
-  trial: Trial,
+async function remeasure(
+  fuzzCase: FuzzCase,
   first: { readonly ms: number; readonly grown: number },
 ): Promise<{ ms: number; grown: number }> {
   let { ms, grown } = first;
-  for (let tries = 1; tries < triesMax && (ms > msMax || grown > constantBytes); tries++) {
+  for (
+    let tries = 1;
+    tries < measurementsMax && (ms > inputMsMax || grown > memoryAllowanceBytes);
+    tries++
+  ) {
     const before = memoryBytes();
-    const began = process.cpuUsage();
-    await trial.judge();
-    const { user, system } = process.cpuUsage(began);
+    const start = process.cpuUsage();
+    await fuzzCase.check();
+    const { user, system } = process.cpuUsage(start);
     ms = Math.min(ms, (user + system) / 1000);
-    grown = Math.min(grown, memoryBytes() - before - 4 * trial.bytes);
+    grown = Math.min(grown, memoryBytes() - before - 4 * fuzzCase.bytes);
   }
   return { ms, grown };
 }
@@ -133,7 +145,7 @@ function randomOf(seed: number, input: number): () => number {
   return randomFrom(Math.imul(input + 1, 0x85ebca6b) ^ Math.imul(seed + 1, 0xc2b2ae35));
 }
 
-function shortened(trial: Trial): string {
-  const text = trial.show();
+function formatInput(fuzzCase: FuzzCase): string {
+  const text = fuzzCase.describe();
   return text.length > 4000 ? `${text.slice(0, 4000)}… (${text.length} characters)` : text;
 }

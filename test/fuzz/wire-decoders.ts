@@ -16,8 +16,8 @@ import { Reader } from "../../src/core/protocol/reader.ts";
 import { decodeRing, encodeRing } from "../../src/core/protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../../src/core/ring/check-ring.ts";
 import { anyMessageOf, anyRing, everyKind } from "../core/any-message.ts";
-import { type Field, mutateSample, type Sample } from "./bytes-mutator.ts";
-import type { Decoder, Draw } from "./trial.ts";
+import { type FuzzSample, mutateSample, type NumericField } from "./bytes-mutator.ts";
+import type { CaseGenerator, FuzzTarget } from "./trial.ts";
 
 const headerBytes = 10;
 const lengthBytes = 4;
@@ -26,17 +26,17 @@ const sampleBytesMax = 1200;
 /** The samples are fixed. Only the mutations depend on the run's seed. */
 const sampleSeed = 1;
 
-export const wireDecoders: readonly Decoder[] = [
-  { name: "frames", perMillion: 640_000, prepare: drawFrames },
-  { name: "rings", perMillion: 30_000, prepare: drawRings },
-  { name: "votes", perMillion: 20_000, prepare: drawVotes },
-  { name: "lives", perMillion: 30_000, prepare: drawLives },
+export const wireDecoders: readonly FuzzTarget[] = [
+  { name: "frames", weight: 640_000, prepare: frameCases },
+  { name: "rings", weight: 30_000, prepare: ringCases },
+  { name: "votes", weight: 20_000, prepare: voteCases },
+  { name: "lives", weight: 30_000, prepare: incarnationCases },
 ];
 
-function drawFrames(): Draw {
+function frameCases(): CaseGenerator {
   const messages = everyKind.flatMap((kind) => {
-    const drawn = fc.sample(anyMessageOf(kind), { seed: sampleSeed, numRuns: 12 });
-    const short = drawn.filter((message) => frameOf([message]).length < sampleBytesMax);
+    const generated = fc.sample(anyMessageOf(kind), { seed: sampleSeed, numRuns: 12 });
+    const short = generated.filter((message) => frameOf([message]).length < sampleBytesMax);
     return short.slice(0, 5);
   });
   const single = messages.map((message) => frameSample([message]));
@@ -46,12 +46,12 @@ function drawFrames(): Draw {
   const samples = [...single, ...single, ...several];
   return (random) => {
     const bytes = mutateSample(random, samples);
-    if (random() < 0.7) fitLengths(bytes);
-    return trialOf(bytes, () => judgeFrame(bytes));
+    if (random() < 0.7) fixLengthPrefix(bytes);
+    return bytesCase(bytes, () => checkFrame(bytes));
   };
 }
 
-function judgeFrame(bytes: Uint8Array): boolean {
+function checkFrame(bytes: Uint8Array): boolean {
   const frame = decodeFrame(bytes);
   if (frame.kind === "invalid") {
     if (!(frame.at >= 0 && frame.at <= bytes.length))
@@ -63,9 +63,9 @@ function judgeFrame(bytes: Uint8Array): boolean {
   for (const message of frame.messages) {
     if (!writer.add(message)) throw new Error("accepted message cannot be re-encoded");
   }
-  const [again = bytes.subarray(0, headerBytes), ...more] = writer.take();
+  const [encoded = bytes.subarray(0, headerBytes), ...more] = writer.take();
   if (more.length > 0) throw new Error("one frame re-encoded as several");
-  expectSame(again, bytes);
+  expectSameBytes(encoded, bytes);
   return true;
 }
 
@@ -78,17 +78,17 @@ function frameOf(messages: readonly Message[]): Uint8Array {
   return writer.take()[0] ?? new Uint8Array(0);
 }
 
-function frameSample(messages: readonly Message[]): Sample {
+function frameSample(messages: readonly Message[]): FuzzSample {
   const bytes = frameOf(messages);
-  const lengths: Field[] = [];
+  const lengths: NumericField[] = [];
   for (let at = headerBytes; at < bytes.length; at += lengthBytes + readU32(bytes, at)) {
     lengths.push({ at, end: at + lengthBytes, form: "u32" });
   }
-  return sampleWith(bytes, () => decodeFrame(bytes), lengths);
+  return annotateSample(bytes, () => decodeFrame(bytes), lengths);
 }
 
 /** Corrects the first length prefix that does not fit the frame, so that its message is decoded. */
-function fitLengths(bytes: Uint8Array): void {
+function fixLengthPrefix(bytes: Uint8Array): void {
   for (let at = headerBytes; at + lengthBytes <= bytes.length; ) {
     const rest = bytes.length - at - lengthBytes;
     const length = readU32(bytes, at);
@@ -100,19 +100,19 @@ function fitLengths(bytes: Uint8Array): void {
   }
 }
 
-function drawRings(): Draw {
-  const drawn = fc.sample(anyRing, { seed: sampleSeed, numRuns: 40 });
-  const samples = drawn.map((ring) => {
+function ringCases(): CaseGenerator {
+  const generated = fc.sample(anyRing, { seed: sampleSeed, numRuns: 40 });
+  const samples = generated.map((ring) => {
     const bytes = encodeRing(ring);
-    return sampleWith(bytes, () => decodeRing(bytes));
+    return annotateSample(bytes, () => decodeRing(bytes));
   });
-  const [first] = drawn;
+  const [first] = generated;
   return (random) => {
     const bytes = mutateSample(random, samples);
-    return trialOf(bytes, () => {
+    return bytesCase(bytes, () => {
       const ring = decodeRing(bytes);
       if (ring === undefined) return false;
-      expectSame(encodeRing(ring), bytes);
+      expectSameBytes(encodeRing(ring), bytes);
       checkRing(ring);
       if (first !== undefined) checkSuccessor(first, ring);
       return true;
@@ -120,62 +120,62 @@ function drawRings(): Draw {
   };
 }
 
-function drawVotes(): Draw {
+function voteCases(): CaseGenerator {
   const rings = fc.sample(anyRing, { seed: sampleSeed, numRuns: 20 });
   const samples = rings.map((state, i) => {
     const accepted = i % 3 === 0 ? undefined : { ballot: { round: 300 * i, node: i + 1 }, state };
     const promised = { round: 2 ** 40 + i, node: 3 };
     const vote = { generation: 1, epoch: 130 * i, promised, accepted };
     const bytes = encodeVote(vote, encodeRing);
-    return sampleWith(bytes, () => decodeVote(bytes, decodeRing));
+    return annotateSample(bytes, () => decodeVote(bytes, decodeRing));
   });
   return (random) => {
     const bytes = mutateSample(random, samples);
-    return trialOf(bytes, () => {
+    return bytesCase(bytes, () => {
       const vote = decodeVote(bytes, decodeRing);
       if (vote === undefined) return false;
-      expectSame(encodeVote(vote, encodeRing), bytes);
+      expectSameBytes(encodeVote(vote, encodeRing), bytes);
       return true;
     });
   };
 }
 
-function drawLives(): Draw {
+function incarnationCases(): CaseGenerator {
   const lists = [0, 1, 3, 64].map((length) =>
     Array.from({ length }, (_, i) => ({ started: 1_700_000_000_000 + i, heartbeat: 200 * i })),
   );
-  const samples = lists.map((lives) => {
-    const bytes = encodeLives(lives);
-    return sampleWith(bytes, () => decodeLives(bytes));
+  const samples = lists.map((incarnations) => {
+    const bytes = encodeLives(incarnations);
+    return annotateSample(bytes, () => decodeLives(bytes));
   });
   return (random) => {
     const bytes = mutateSample(random, samples);
-    return trialOf(bytes, () => {
+    return bytesCase(bytes, () => {
       decodeSeen(bytes);
-      const lives = decodeLives(bytes);
-      if (lives.length === 0) return false;
-      expectSame(encodeLives(lives), bytes);
+      const incarnations = decodeLives(bytes);
+      if (incarnations.length === 0) return false;
+      expectSameBytes(encodeLives(incarnations), bytes);
       return true;
     });
   };
 }
 
-export function trialOf(bytes: Uint8Array, judge: () => boolean | Promise<boolean>) {
-  return { bytes: bytes.length, judge, show: () => Buffer.from(bytes).toString("hex") };
+export function bytesCase(bytes: Uint8Array, check: () => boolean | Promise<boolean>) {
+  return { bytes: bytes.length, judge: check, show: () => Buffer.from(bytes).toString("hex") };
 }
 
-export function expectSame(again: Uint8Array, bytes: Uint8Array): void {
-  if (Buffer.compare(again, bytes) === 0) return;
-  throw new Error(`round trip changed the bytes to ${Buffer.from(again).toString("hex")}`);
+export function expectSameBytes(encoded: Uint8Array, bytes: Uint8Array): void {
+  if (Buffer.compare(encoded, bytes) === 0) return;
+  throw new Error(`round trip changed the bytes to ${Buffer.from(encoded).toString("hex")}`);
 }
 
 /** Finds a sample's varints by instrumenting Reader during `decode`. */
-export function sampleWith(
+export function annotateSample(
   bytes: Uint8Array,
   decode: () => unknown,
-  others: readonly Field[] = [],
-): Sample {
-  const fields: Field[] = [...others];
+  others: readonly NumericField[] = [],
+): FuzzSample {
+  const fields: NumericField[] = [...others];
   const { varint } = Reader.prototype;
   Reader.prototype.varint = function (this: Reader): number {
     const at = this.place;

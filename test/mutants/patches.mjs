@@ -16,15 +16,15 @@ export function readPatches() {
   return files.sort().map((file) => {
     const text = readFileSync(join(folder, file), "utf8");
     const head = text.slice(0, text.indexOf("\n\n")).split("\n");
-    const lineOf = (name) =>
+    const headerValue = (name) =>
       head.find((line) => line.startsWith(`${name}: `))?.slice(name.length + 2) ?? "";
     return {
       name: file.slice(0, -".patch".length),
       file: join(folder, file),
-      promise: lineOf("Promise"),
-      killer: lineOf("Killer"),
-      title: lineOf("Title"),
-      set: lineOf("Set"),
+      promise: headerValue("Promise"),
+      killer: headerValue("Killer"),
+      title: headerValue("Title"),
+      set: headerValue("Set"),
       hangs: head.includes("It hangs."),
       touches: [...text.matchAll(/^\+\+\+ b\/(.+)$/gm)].map(([, path]) => path),
     };

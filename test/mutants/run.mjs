@@ -7,7 +7,7 @@ import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { readPatches } from "./patches.mjs";
-import { Workbench } from "./workbench.mjs";
+import { MutantRunner } from "./workbench.mjs";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const { values, positionals } = parseArgs({
@@ -31,7 +31,7 @@ const survivors = [];
 const unexpected = [];
 const width = Math.max(...patches.map(({ name }) => name.length));
 const queue = [...patches];
-await Promise.all(Array.from({ length: Math.min(jobs, patches.length) }, work));
+await Promise.all(Array.from({ length: Math.min(jobs, patches.length) }, runWorker));
 const seconds = Math.round((Date.now() - startedAt) / 1000);
 const killed = patches.length - survivors.length;
 console.log(`\n${killed} of ${patches.length} mutants killed in ${seconds} s`);
@@ -39,31 +39,36 @@ if (survivors.length > 0) console.log(`survived: ${survivors.join(", ")}`);
 if (unexpected.length > 0) console.log(`killed by an unexpected test: ${unexpected.join(", ")}`);
 process.exitCode = survivors.length > 0 || patches.length === 0 ? 1 : 0;
 
-async function work() {
-  const bench = new Workbench(root);
+async function runWorker() {
+  const runner = new MutantRunner(root);
   for (let patch = queue.shift(); patch !== undefined; patch = queue.shift()) {
-    const began = Date.now();
-    const judging = bench.with(patch, () => judge(bench, patch));
-    const verdict = (await judging) ?? { said: "the patch does not apply" };
+    const patchStartedAt = Date.now();
+    const pending = runner.withPatch(patch, () => findKiller(runner, patch));
+    const verdict = (await pending) ?? { said: "the patch does not apply" };
     if (verdict.killer === undefined) survivors.push(patch.name);
     else if (verdict.killer !== patch.killer) unexpected.push(patch.name);
     const mark = verdict.killer === undefined ? "SURVIVED " : "killed by";
-    const who = verdict.killer ?? patch.killer;
-    const took = `${((Date.now() - began) / 1000).toFixed(1)} s`;
-    console.log(`${patch.name.padEnd(width)}  ${mark}  ${who}  ${took}  ${verdict.said}`);
+    const testFile = verdict.killer ?? patch.killer;
+    const elapsed = `${((Date.now() - patchStartedAt) / 1000).toFixed(1)} s`;
+    console.log(`${patch.name.padEnd(width)}  ${mark}  ${testFile}  ${elapsed}  ${verdict.said}`);
     if (values.titles) console.log(`TITLE ${patch.name}: ${verdict.title}`);
   }
-  await bench.close();
+  await runner.close();
 }
 
 /** Tries the named test, then its whole file, then the test files of the set's other mutants. */
-async function judge(bench, patch) {
+async function findKiller(runner, patch) {
   const others = all.filter(({ set }) => set === patch.set).map(({ killer }) => killer);
   const named = { killer: patch.killer, title: patch.title };
-  const whole = [...new Set([patch.killer, ...others])].map((killer) => ({ killer, title: "" }));
+  const wholeFiles = [...new Set([patch.killer, ...others])].map((killer) => ({
+    killer,
+    title: "",
+  }));
   let first;
-  for (const { killer, title } of patch.title === "" || values.titles ? whole : [named, ...whole]) {
-    const verdict = await bench.run(killer, { title, hangs: patch.hangs });
+  for (const { killer, title } of patch.title === "" || values.titles
+    ? wholeFiles
+    : [named, ...wholeFiles]) {
+    const verdict = await runner.run(killer, { title, hangs: patch.hangs });
     first ??= verdict;
     if (verdict.isKilled) return { ...verdict, killer };
     // A mutant that hangs or fails to load would do so in every test.

@@ -9,56 +9,56 @@ import { join } from "node:path";
 import { createVitest } from "vitest/node";
 import { applyPatch } from "./patches.mjs";
 
-const parts = ["native-free-engine", "src", "bin", "test", "README.md", "package.json"];
+const copiedPaths = ["native-free-engine", "src", "bin", "test", "README.md", "package.json"];
 /** The tests normally take a few seconds. */
-const patienceMs = 20_000;
+const hangTimeoutMs = 20_000;
 
-const alone = `/** Runs one test file of broken sources; nothing is built. */
+const standaloneConfig = `/** Runs one test file of broken sources; nothing is built. */
 export default {
   test: { include: ["test/**/*.test.ts"], pool: "forks", maxWorkers: 1, testTimeout: 60_000 },
 };
 `;
 
-export class Workbench {
+export class MutantRunner {
   #root;
   #directory = mkdtempSync(join(tmpdir(), "everwrite-mutants-"));
   #vitest;
 
   constructor(root) {
     this.#root = root;
-    for (const part of [...parts, "tsconfig.json"]) {
-      cpSync(join(root, part), join(this.#directory, part), { recursive: true });
+    for (const path of [...copiedPaths, "tsconfig.json"]) {
+      cpSync(join(root, path), join(this.#directory, path), { recursive: true });
     }
     symlinkSync(join(root, "node_modules"), join(this.#directory, "node_modules"), "dir");
   }
 
   /** Runs `use` with the patch applied. Returns undefined if the patch does not apply. */
-  async with(patch, use) {
+  async withPatch(patch, use) {
     const { applies } = applyPatch(patch, this.#directory, { check: false });
     if (!applies) return undefined;
-    this.#readAnew(patch);
+    this.#invalidate(patch);
     try {
       return await use();
     } finally {
       for (const path of patch.touches) cpSync(join(this.#root, path), join(this.#directory, path));
-      this.#readAnew(patch);
+      this.#invalidate(patch);
     }
   }
 
   /** Runs a test file, or only the test named `title`, up to the first failure. */
   async run(test, { title, hangs }) {
-    if (hangs) return this.#runAlone(test, title);
+    if (hangs) return this.#runExpectingHang(test, title);
     const vitest = await this.#open();
     vitest.resetGlobalTestNamePattern();
     if (title !== "") vitest.setGlobalTestNamePattern(patternOf(title));
     const all = await vitest.globTestSpecifications([test]);
-    return judged(await vitest.runTestSpecifications(all, false), all);
+    return toVerdict(await vitest.runTestSpecifications(all, false), all);
   }
 
   /** Runs a test in its own process group, so that it can be killed when it hangs. */
-  async #runAlone(test, title) {
+  async #runExpectingHang(test, title) {
     const program = join(this.#root, "node_modules", "vitest", "vitest.mjs");
-    writeFileSync(join(this.#directory, "vitest.config.mjs"), alone);
+    writeFileSync(join(this.#directory, "vitest.config.mjs"), standaloneConfig);
     const only = title === "" ? [] : ["--testNamePattern", patternOf(title).source];
     const args = [program, "run", "--config", "vitest.config.mjs", ...only, test];
     const child = spawn(process.execPath, args, {
@@ -66,10 +66,10 @@ export class Workbench {
     });
     const ended = new Promise((resolve) => child.on("close", resolve));
     let timer;
-    const late = new Promise((resolve) => {
-      timer = setTimeout(() => resolve("late"), patienceMs);
+    const timeout = new Promise((resolve) => {
+      timer = setTimeout(() => resolve("late"), hangTimeoutMs);
     });
-    const outcome = await Promise.race([ended, late]);
+    const outcome = await Promise.race([ended, timeout]);
     clearTimeout(timer);
     if (outcome === "late") process.kill(-child.pid, "SIGKILL");
     const said = outcome === "late" ? "the test hung" : "the test exited but was expected to hang";
@@ -91,7 +91,7 @@ export class Workbench {
     return this.#vitest;
   }
 
-  #readAnew(patch) {
+  #invalidate(patch) {
     void this.#vitest?.then((vitest) => {
       for (const path of patch.touches) vitest.invalidateFile(join(this.#directory, path));
     });
@@ -105,30 +105,30 @@ function patternOf(title) {
 }
 
 /** Vitest also reports the files of earlier runs, so filter by `specifications`. */
-function judged({ testModules, unhandledErrors }, specifications) {
+function toVerdict({ testModules, unhandledErrors }, specifications) {
   const ran = testModules.filter(({ moduleId }) =>
     specifications.some((one) => one.moduleId === moduleId),
   );
-  const [broken] = ran.flatMap((module) => module.errors());
+  const [loadError] = ran.flatMap((module) => module.errors());
   const tests = ran.flatMap((module) => [...module.children.allTests()]);
   const failed = tests.find((test) => test.result().state === "failed");
-  const begun = tests.filter((test) => test.result().state !== "skipped").length;
+  const executed = tests.filter((test) => test.result().state !== "skipped").length;
   // A load error means that the patch is faulty and does not count as a kill.
-  if (broken !== undefined || begun === 0) {
-    const said = broken === undefined ? "no such test" : `load error: ${broken.message}`;
-    return { isKilled: false, isOver: broken !== undefined, title: "", said: lineOf(said) };
+  if (loadError !== undefined || executed === 0) {
+    const said = loadError === undefined ? "no such test" : `load error: ${loadError.message}`;
+    return { isKilled: false, isOver: loadError !== undefined, title: "", said: firstLine(said) };
   }
   if (failed !== undefined) {
     const [error] = failed.result().errors ?? [];
     const said = `${error?.name ?? ""}: ${error?.message ?? ""}`;
-    return { isKilled: true, isOver: false, title: failed.fullName, said: lineOf(said) };
+    return { isKilled: true, isOver: false, title: failed.fullName, said: firstLine(said) };
   }
-  const [stray] = unhandledErrors;
-  const said = stray === undefined ? "" : lineOf(String(stray.message ?? stray));
-  return { isKilled: stray !== undefined, isOver: false, title: "", said };
+  const [unhandled] = unhandledErrors;
+  const said = unhandled === undefined ? "" : firstLine(String(unhandled.message ?? unhandled));
+  return { isKilled: unhandled !== undefined, isOver: false, title: "", said };
 }
 
-function lineOf(text) {
+function firstLine(text) {
   // biome-ignore lint/suspicious/noControlCharactersInRegex: matches ANSI colour codes.
   return (text.replace(/\u001b\[[0-9;]*m/g, "").split("\n")[0] ?? "").trim().slice(0, 160);
 }

@@ -17,7 +17,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { applyPatch, readPatches } from "../mutants/patches.mjs";
-import { compile, programOf } from "../support/run-compiled.mjs";
+import { compile, compiledPath } from "../support/run-compiled.mjs";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const args = process.argv.slice(2);
@@ -37,7 +37,7 @@ async function run() {
     if (!breakCopy(mutant, copy)) return 1;
     chosen.push("--package", join(copy, "dist"), "--broken");
   } else if (!args.includes("--package")) chosen.push("--package", join(root, "dist"));
-  const program = [programOf("nemesis"), ...chosen, ...args];
+  const program = [compiledPath("nemesis"), ...chosen, ...args];
   const child = spawn(process.execPath, program, { stdio: "inherit" });
   // It cleans up, and then says how it ended.
   for (const signal of signals)

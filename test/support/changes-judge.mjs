@@ -10,7 +10,7 @@ const othersMax = 0.2;
 const lookMs = 2_000;
 
 /** Prints why, and gives the exit code. `others`: the part of the machine that is not ours. */
-export function judge(rows, others) {
+export function checkGoals(rows, others) {
   let missed = isLate(rows, others);
   for (const name of new Set(rows.map((row) => row.name))) {
     const own = rows.filter((row) => row.name === name);
@@ -39,7 +39,7 @@ function isLate(rows, others) {
 }
 
 /** The part of all cores that is in use for a while. */
-export async function busyShare() {
+export async function measureCpuUse() {
   const sum = () => {
     const times = cpus().map((cpu) => cpu.times);
     const idle = times.reduce((all, each) => all + each.idle, 0);

@@ -4,7 +4,7 @@
  */
 import { createHash } from "node:crypto";
 
-const keys = 700;
+const keyCount = 700;
 
 /** Returns operation `i`: a put, a delete or an atomic batch. */
 export function operationAt(i) {
@@ -73,7 +73,7 @@ export async function recoveredCount(engine, { acknowledged, issued }) {
   let count = Math.max(newest + 1, acknowledged);
   const state = stateAfter(count);
   for (;;) {
-    const difference = differenceOf(state, found);
+    const difference = firstDifference(state, found);
     if (difference === undefined) break;
     const next = operationAt(count);
     // A delete stores no index, so the prefix may extend over the deletes that follow.
@@ -101,7 +101,7 @@ function applyTo(state, operations) {
   }
 }
 
-function differenceOf(state, found) {
+function firstDifference(state, found) {
   for (const [key, value] of state) {
     if (found.get(key) === value) continue;
     return `${key}: expected ${value.slice(0, 30)}, found ${found.get(key)?.slice(0, 30)}`;
@@ -111,7 +111,7 @@ function differenceOf(state, found) {
 }
 
 function keyAt(i) {
-  return `key-${String(i % keys).padStart(6, "0")}`;
+  return `key-${String(i % keyCount).padStart(6, "0")}`;
 }
 
 function valueAt(i, key) {

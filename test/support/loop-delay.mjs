@@ -1,7 +1,7 @@
 /** Measures event-loop delay. On Linux, separates out the time spent waiting for a CPU. */
 import { readFileSync } from "node:fs";
 
-const everyMs = 1;
+const sampleIntervalMs = 1;
 
 /** `stop()` returns the delays in ms, with (`total`) and without (`own`) waits for a CPU. */
 export function measureLoopDelay() {
@@ -9,36 +9,37 @@ export function measureLoopDelay() {
   const own = [];
   let waitedMs = 0;
   let running = true;
-  let asked = performance.now();
-  let waitBefore = waitForCoreMs();
+  let scheduledAt = performance.now();
+  let waitBefore = runQueueMs();
   const tick = () => {
     const now = performance.now();
-    const wait = waitForCoreMs();
-    const delay = Math.max(0, now - asked - everyMs);
+    const wait = runQueueMs();
+    const delay = Math.max(0, now - scheduledAt - sampleIntervalMs);
     felt.push(delay);
     own.push(Math.max(0, delay - (wait - waitBefore)));
     waitedMs += wait - waitBefore;
-    asked = now;
+    scheduledAt = now;
     waitBefore = wait;
-    if (running) setTimeout(tick, everyMs);
+    if (running) setTimeout(tick, sampleIntervalMs);
   };
-  setTimeout(tick, everyMs);
+  setTimeout(tick, sampleIntervalMs);
   return {
     stop() {
       running = false;
-      return { felt: summaryOf(felt), own: summaryOf(own), waitedMs };
+      return { felt: summarize(felt), own: summarize(own), waitedMs };
     },
   };
 }
 
-function summaryOf(samples) {
+function summarize(samples) {
   const sorted = Float64Array.from(samples).sort();
-  const at = (share) => sorted[Math.min(sorted.length - 1, Math.floor(share * sorted.length))] ?? 0;
-  return { p50: at(0.5), p99: at(0.99), max: sorted.at(-1) ?? 0 };
+  const percentile = (share) =>
+    sorted[Math.min(sorted.length - 1, Math.floor(share * sorted.length))] ?? 0;
+  return { p50: percentile(0.5), p99: percentile(0.99), max: sorted.at(-1) ?? 0 };
 }
 
 /** Returns the main thread's cumulative run-queue time, or 0 if it is unavailable. */
-function waitForCoreMs() {
+function runQueueMs() {
   try {
     const path = `/proc/self/task/${process.pid}/schedstat`;
     return Number(readFileSync(path, "latin1").split(" ")[1]) / 1e6;

@@ -15,15 +15,15 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-export const linesOfNode = ["20", "22", "24", "26"];
+export const supportedNodeMajors = ["20", "22", "24", "26"];
 
 /** The major versions that the lock tests run against each other. */
 export const lockTestVersions = ["20", "22", "24"];
 
 const platform = `${process.platform === "win32" ? "win" : process.platform}-${process.arch}`;
-const timeoutMs = 240_000;
+const programTimeoutMs = 240_000;
 
-export class Nodes {
+export class NodeDownloader {
   #scratch;
 
   constructor() {
@@ -33,27 +33,31 @@ export class Nodes {
   }
 
   /** Returns the path of the newest release of `major` as `node`, or a failure `reason`. */
-  async fetch(line) {
-    const directory = join(this.#scratch, line);
+  async fetch(major) {
+    const directory = join(this.#scratch, major);
     mkdirSync(directory);
     // Stop npm from treating a parent directory as the project.
     writeFileSync(join(directory, "package.json"), '{ "private": true }');
     const name = `node-${platform}`;
     const flags = ["--no-audit", "--no-fund", "--no-save", "--ignore-scripts", "--loglevel=error"];
     const npm = process.platform === "win32" ? "npm.cmd" : "npm";
-    const { code, output } = await run(npm, ["install", ...flags, `${name}@${line}`], directory);
+    const { code, output } = await runProgram(
+      npm,
+      ["install", ...flags, `${name}@${major}`],
+      directory,
+    );
     const binary = process.platform === "win32" ? "node.exe" : "node";
     const node = join(directory, "node_modules", name, "bin", binary);
     if (code === 0 && existsSync(node)) return { node };
-    const said = output.trim().split("\n")[0] ?? "";
-    return { why: `${name}@${line} cannot be fetched: ${said.slice(0, 80)}` };
+    const firstLine = output.trim().split("\n")[0] ?? "";
+    return { why: `${name}@${major} cannot be fetched: ${firstLine.slice(0, 80)}` };
   }
 }
 
 /** Returns a program's exit code and combined output. */
-export function run(program, args, cwd = process.cwd()) {
+export function runProgram(program, args, cwd = process.cwd()) {
   return new Promise((resolve) => {
-    const options = { cwd, timeout: timeoutMs, maxBuffer: 64 << 20 };
+    const options = { cwd, timeout: programTimeoutMs, maxBuffer: 64 << 20 };
     execFile(program, args, options, (error, stdout, stderr) => {
       const code = error === null ? 0 : (error.code ?? error.signal ?? 1);
       resolve({ code, output: `${stdout}${stderr}` });
@@ -67,7 +71,7 @@ export function cachedNode(version) {
 }
 
 async function installNodes() {
-  const nodes = new Nodes();
+  const nodes = new NodeDownloader();
   for (const version of lockTestVersions) {
     const target = cachedNode(version);
     if (existsSync(target)) continue;

@@ -5,9 +5,9 @@
 import { PerformanceObserver } from "node:perf_hooks";
 import { isMainThread } from "node:worker_threads";
 
-const everyMs = 5;
-const toldMs = 8;
-const major = 4;
+const sampleIntervalMs = 5;
+const reportedPauseMsMin = 8;
+const majorGcKind = 4;
 
 // Older Node versions report CPU time only per process, including worker threads.
 const usage = (process.threadCpuUsage ?? process.cpuUsage).bind(process);
@@ -16,23 +16,25 @@ const usage = (process.threadCpuUsage ?? process.cpuUsage).bind(process);
 if (isMainThread) watch();
 
 function watch() {
-  let due = performance.now() + everyMs;
+  let due = performance.now() + sampleIntervalMs;
   let used = usage();
   setInterval(() => {
     const now = performance.now();
     const { user, system } = usage(used);
-    if (now - due >= toldMs) say({ pauseMs: now - due, workMs: (user + system) / 1000 });
-    due = now + everyMs;
+    if (now - due >= reportedPauseMsMin)
+      log({ pauseMs: now - due, workMs: (user + system) / 1000 });
+    due = now + sampleIntervalMs;
     used = usage();
-  }, everyMs).unref();
+  }, sampleIntervalMs).unref();
 
   new PerformanceObserver((list) => {
     for (const { duration, detail } of list.getEntries()) {
-      if (duration >= toldMs) say({ gcMs: duration, isMajor: detail.kind === major });
+      if (duration >= reportedPauseMsMin)
+        log({ gcMs: duration, isMajor: detail.kind === majorGcKind });
     }
   }).observe({ entryTypes: ["gc"] });
 }
 
-function say(what) {
-  process.stderr.write(`${JSON.stringify(what)}\n`);
+function log(fields) {
+  process.stderr.write(`${JSON.stringify(fields)}\n`);
 }

@@ -10,7 +10,7 @@ import ts from "typescript";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 /** The simulator's nondeterminism check recognizes source files by this directory name. */
-const out = join(root, "node_modules", ".cache", "everwrite-programs");
+const cacheDirectory = join(root, "node_modules", ".cache", "everwrite-programs");
 const compilerOptions = {
   target: ts.ScriptTarget.ES2023,
   module: ts.ModuleKind.ESNext,
@@ -21,35 +21,35 @@ const compilerOptions = {
 };
 
 /** Returns the path of the compiled test/NAME/main.ts. */
-export function programOf(name) {
-  return join(out, "test", name, "main.js");
+export function compiledPath(name) {
+  return join(cacheDirectory, "test", name, "main.js");
 }
 
 export function compile(name) {
-  mkdirSync(out, { recursive: true });
-  replace(join(out, "package.json"), JSON.stringify({ type: "module" }));
+  mkdirSync(cacheDirectory, { recursive: true });
+  writeAtomically(join(cacheDirectory, "package.json"), JSON.stringify({ type: "module" }));
   const paths = new Set([join("test", name, "main.ts")]);
   // Iteration also visits the paths that are added during the loop.
-  for (const path of paths) for (const next of turned(path)) paths.add(next);
+  for (const path of paths) for (const next of transpile(path)) paths.add(next);
 }
 
 /** Passes `programArgs` to the program and `flags` to Node. */
 export function runCompiled(name, { flags = [], words = process.argv.slice(2) } = {}) {
   compile(name);
-  const args = [...flags, programOf(name), ...words];
+  const args = [...flags, compiledPath(name), ...words];
   const { status } = spawnSync(process.execPath, args, { stdio: "inherit" });
   process.exitCode = status ?? 1;
 }
 
 /** Transpiles a file if it has changed, and returns the paths of its imports. */
-function turned(path) {
+function transpile(path) {
   const fileName = join(root, path);
   const text = readFileSync(fileName, "utf8");
-  const target = join(out, path.replace(/ts$/, "js"));
-  const made = statSync(target, { throwIfNoEntry: false })?.mtimeMs ?? 0;
-  if (made <= statSync(fileName).mtimeMs) {
+  const target = join(cacheDirectory, path.replace(/ts$/, "js"));
+  const compiledAt = statSync(target, { throwIfNoEntry: false })?.mtimeMs ?? 0;
+  if (compiledAt <= statSync(fileName).mtimeMs) {
     mkdirSync(dirname(target), { recursive: true });
-    replace(target, ts.transpileModule(text, { compilerOptions, fileName }).outputText);
+    writeAtomically(target, ts.transpileModule(text, { compilerOptions, fileName }).outputText);
   }
   return ts
     .preProcessFile(text)
@@ -59,8 +59,8 @@ function turned(path) {
 }
 
 /** Another process may be compiling or running the same file. */
-function replace(path, text) {
-  const draft = `${path}.${process.pid}`;
-  writeFileSync(draft, text);
-  renameSync(draft, path);
+function writeAtomically(path, text) {
+  const temporary = `${path}.${process.pid}`;
+  writeFileSync(temporary, text);
+  renameSync(temporary, path);
 }

@@ -8,31 +8,31 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { openEngine, verifyEngine } from "../../dist/native-free-engine/index.js";
 
-const keys = 20_000;
+const keyCount = 20_000;
 const directory = mkdtempSync(join(tmpdir(), "everwrite-smoke-"));
-const began = performance.now();
+const startedAt = performance.now();
 try {
   await fill();
   await check();
   const report = await verifyEngine(directory);
   assert.deepEqual(report.problems, []);
-  console.log(`smoke: ok on ${process.version} in ${Math.round(performance.now() - began)} ms`);
+  console.log(`smoke: ok on ${process.version} in ${Math.round(performance.now() - startedAt)} ms`);
 } finally {
   rmSync(directory, { recursive: true, force: true });
 }
 
 async function fill() {
   const engine = await openEngine(directory, { memtableBytes: 256 << 10, compression: "deflate" });
-  for (let i = 0; i < keys; i += 500) {
-    const batch = Array.from({ length: 500 }, (_, k) => put((i + k * 7919) % keys, "first"));
+  for (let i = 0; i < keyCount; i += 500) {
+    const batch = Array.from({ length: 500 }, (_, k) => put((i + k * 7919) % keyCount, "first"));
     await engine.batch(batch);
   }
-  for (let i = 0; i < keys; i++) await engine.put(keyOf(i), sampleOf(i, "second"));
+  for (let i = 0; i < keyCount; i++) await engine.put(keyOf(i), valueFor(i, "second"));
   const snapshot = engine.snapshot();
-  for (let i = 0; i < keys; i += 10) await engine.delete(keyOf(i), { sync: i % 1000 === 0 });
+  for (let i = 0; i < keyCount; i += 10) await engine.delete(keyOf(i), { sync: i % 1000 === 0 });
   await engine.flush();
   await engine.compact();
-  assert.equal(text(await engine.get(keyOf(10), { snapshot })), sampleOf(10, "second"));
+  assert.equal(text(await engine.get(keyOf(10), { snapshot })), valueFor(10, "second"));
   await snapshot.close();
   const { flushes, compactions } = engine.stats();
   assert.ok(flushes > 0 && compactions > 0, "expected at least one flush and one compaction");
@@ -42,28 +42,28 @@ async function fill() {
 async function check() {
   const engine = await openEngine(directory);
   for (const reverse of [false, true]) {
-    const wanted = Array.from({ length: keys }, (_, i) => i).filter((i) => i % 10 !== 0);
-    if (reverse) wanted.reverse();
+    const expected = Array.from({ length: keyCount }, (_, i) => i).filter((i) => i % 10 !== 0);
+    if (reverse) expected.reverse();
     let at = 0;
     for await (const [key, value] of engine.scan({ reverse })) {
-      const i = wanted[at++];
+      const i = expected[at++];
       assert.equal(text(key), keyOf(i));
-      assert.equal(text(value), sampleOf(i, "second"));
+      assert.equal(text(value), valueFor(i, "second"));
     }
-    assert.equal(at, wanted.length);
+    assert.equal(at, expected.length);
   }
   await engine.close();
 }
 
 function put(i, word) {
-  return { type: "put", key: keyOf(i), value: sampleOf(i, word) };
+  return { type: "put", key: keyOf(i), value: valueFor(i, word) };
 }
 
 function keyOf(i) {
   return `key-${String(i).padStart(8, "0")}`;
 }
 
-function sampleOf(i, word) {
+function valueFor(i, word) {
   return `${word} value of key ${i}`;
 }
 

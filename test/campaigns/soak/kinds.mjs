@@ -1,7 +1,7 @@
 /** The campaigns of a soak test. Their seeds do not overlap those of `npm test`. */
 import { join } from "node:path";
 import { readPatches } from "../../mutants/patches.mjs";
-import { programOf } from "../../support/run-compiled.mjs";
+import { compiledPath } from "../../support/run-compiled.mjs";
 
 const minute = 60_000;
 const node = process.execPath;
@@ -14,7 +14,7 @@ const unit = [...vitest, "--config", "test/vitest.config.ts"];
  * - `task(seed)`: the command to run, its expected units, the next seed, and how to reproduce it
  * - `count(output, exitCode)`: the units that a task completed
  */
-export const kinds = [
+export const campaigns = [
   {
     name: "sim",
     program: "simulator",
@@ -26,8 +26,8 @@ export const kinds = [
     task: (seed) => ({
       command: [
         node,
-        programOf("simulator"),
-        ...words(`--seed ${seed} --seeds 10 --seconds 60 --all`),
+        compiledPath("simulator"),
+        ...splitArgs(`--seed ${seed} --seeds 10 --seconds 60 --all`),
       ],
       units: 10,
       next: seed + 10,
@@ -44,7 +44,7 @@ export const kinds = [
     limitMs: 30 * minute,
     first: 1_000_000,
     task: (seed) => ({
-      command: [node, programOf("simulator/kills"), ...words(`--seed ${seed} --deaths 50`)],
+      command: [node, compiledPath("simulator/kills"), ...splitArgs(`--seed ${seed} --deaths 50`)],
       units: 150,
       next: seed + 1,
       repeat: `npm run kills -- --seed ${seed} --deaths 50`,
@@ -61,12 +61,12 @@ export const kinds = [
     first: 1_000_000,
     // A round reserves 1,000 seeds and checks about 20,000 states.
     task: (seed) => ({
-      command: [node, "test/campaigns/crash.mjs", ...words(`--seed ${seed} --states 1`)],
+      command: [node, "test/campaigns/crash.mjs", ...splitArgs(`--seed ${seed} --states 1`)],
       units: 20_000,
       next: seed + 1000,
       repeat: `npm run crash -- --seed ${seed} --states 1`,
     }),
-    count: (output) => last(output, /(\d+) states so far/g),
+    count: (output) => lastNumber(output, /(\d+) states so far/g),
   },
   {
     name: "power-cut",
@@ -81,13 +81,13 @@ export const kinds = [
       command: [
         node,
         "test/campaigns/power-cut.mjs",
-        ...words(`--cycles 200 --seconds 90 --seed ${seed}`),
+        ...splitArgs(`--cycles 200 --seconds 90 --seed ${seed}`),
       ],
       units: 200,
       next: seed + 1,
       repeat: `npm run power-cut -- --cycles 200 --seconds 90 --seed ${seed}`,
     }),
-    count: (output) => last(output, /^power-cut: (\d+) cycles/gm),
+    count: (output) => lastNumber(output, /^power-cut: (\d+) cycles/gm),
     skipped: (output) => /^power-cut: skipped: (.*)$/m.exec(output)?.[1],
   },
   {
@@ -117,7 +117,7 @@ export const kinds = [
     limitMs: 15 * minute,
     first: 1000,
     task: (seed) => ({
-      command: [node, "test/nemesis/run.mjs", ...words(`--seed ${seed} --seconds 120`)],
+      command: [node, "test/nemesis/run.mjs", ...splitArgs(`--seed ${seed} --seconds 120`)],
       units: 1,
       next: seed + 1,
       repeat: `npm run nemesis -- --seed ${seed} --seconds 120`,
@@ -133,20 +133,20 @@ export const kinds = [
     limitMs: 20 * minute,
     first: 1000,
     task: (seed) => ({
-      command: [node, programOf("fuzz"), ...words(`--inputs 2000000 --seed ${seed}`)],
+      command: [node, compiledPath("fuzz"), ...splitArgs(`--inputs 2000000 --seed ${seed}`)],
       units: 2_000_000,
       next: seed + 1,
       repeat: `npm run fuzz -- --inputs 2000000 --seed ${seed}`,
     }),
-    count: (output) => last(output, /^fuzz: (\d+) inputs/gm),
+    count: (output) => lastNumber(output, /^fuzz: (\d+) inputs/gm),
   },
-  mutants(),
+  mutantCampaign(),
 ];
 
 /** Runs each mutant only once, because the result is deterministic. */
-function mutants() {
+function mutantCampaign() {
   const names = readPatches().map(({ name }) => name);
-  const atOnce = 4;
+  const batchSize = 4;
   return {
     name: "mutants",
     unit: "mutants killed",
@@ -155,24 +155,24 @@ function mutants() {
     limitMs: 45 * minute,
     first: 0,
     task: (from) => {
-      const some = names.slice(from, from + atOnce);
-      if (some.length === 0) return undefined;
+      const batch = names.slice(from, from + batchSize);
+      if (batch.length === 0) return undefined;
       return {
-        command: [node, "test/mutants/run.mjs", "--jobs", "1", ...some],
-        units: some.length,
-        next: from + some.length,
-        repeat: `npm run mutants -- ${some.join(" ")}`,
+        command: [node, "test/mutants/run.mjs", "--jobs", "1", ...batch],
+        units: batch.length,
+        next: from + batch.length,
+        repeat: `npm run mutants -- ${batch.join(" ")}`,
       };
     },
-    count: (output) => last(output, /^(\d+) of \d+ mutants killed/gm),
+    count: (output) => lastNumber(output, /^(\d+) of \d+ mutants killed/gm),
   };
 }
 
-function words(text) {
+function splitArgs(text) {
   return text.split(" ");
 }
 
 /** Returns the number captured by the last match, or 0. */
-function last(output, form) {
-  return Number([...output.matchAll(form)].at(-1)?.[1] ?? 0);
+function lastNumber(output, pattern) {
+  return Number([...output.matchAll(pattern)].at(-1)?.[1] ?? 0);
 }

@@ -8,9 +8,9 @@ import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { compile } from "../../support/run-compiled.mjs";
-import { kinds } from "./kinds.mjs";
-import { State } from "./state.mjs";
-import { tableOf } from "./table.mjs";
+import { campaigns } from "./kinds.mjs";
+import { SoakState } from "./state.mjs";
+import { formatSoakTable } from "./table.mjs";
 
 const { values } = parseArgs({
   options: {
@@ -24,36 +24,38 @@ const { values } = parseArgs({
 const hours = Number(values.hours);
 const jobs = Math.max(1, Math.floor(Number(values.jobs)) || 1);
 const only = values.only?.split(",");
-const chosen = kinds.filter(({ name }) => only?.includes(name) ?? true);
+const chosen = campaigns.filter(({ name }) => only?.includes(name) ?? true);
 /** Time between SIGINT and SIGKILL when a task is terminated. */
-const farewellMs = 20_000;
+const gracePeriodMs = 20_000;
 /** Only the end of a task's output is kept, because failures are printed last. */
 const outputCharactersMax = 200_000;
 
 if (!(hours > 0) || chosen.length === 0) {
   console.error(
-    `--hours must be positive; --only accepts ${kinds.map(({ name }) => name).join(", ")}`,
+    `--hours must be positive; --only accepts ${campaigns.map(({ name }) => name).join(", ")}`,
   );
   process.exit(2);
 }
 prepare();
-const state = new State(values.directory, { fresh: values.fresh });
+const state = new SoakState(values.directory, { fresh: values.fresh });
 const startedAt = Date.now();
 const deadline = startedAt + hours * 3_600_000;
 const running = new Set();
 let isStopping = false;
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, stop);
 
-say(`${hours} hours, ${jobs} at a time; the state is in ${state.path}`);
-if (state.spentMs > 0) say(`resuming after ${duration(state.spentMs)}`);
-await Promise.all(Array.from({ length: jobs }, work));
-state.spend(Date.now() - startedAt);
-console.log(`\n${tableOf(chosen, state)}`);
+logProgress(`${hours} hours, ${jobs} at a time; the state is in ${state.path}`);
+if (state.spentMs > 0) logProgress(`resuming after ${formatDuration(state.spentMs)}`);
+await Promise.all(Array.from({ length: jobs }, runWorker));
+state.addElapsed(Date.now() - startedAt);
+console.log(`\n${formatSoakTable(chosen, state)}`);
 for (const { kind, why, repeat, log } of state.failures) {
   console.log(`FAILED ${kind}: ${why}\n  repeat with: ${repeat}\n  output: ${log}`);
 }
 const verdict = state.failures.length === 0 ? "no failures" : `${state.failures.length} failures`;
-console.log(`soak: ${duration(state.spentMs)} total, ${verdict}; the state is in ${state.path}`);
+console.log(
+  `soak: ${formatDuration(state.spentMs)} total, ${verdict}; the state is in ${state.path}`,
+);
 process.exitCode = state.failures.length > 0 ? 1 : isStopping ? 130 : 0;
 
 /** Builds the package and the TypeScript programs that the selected campaigns need. */
@@ -67,32 +69,32 @@ function prepare() {
 }
 
 /** Runs one task at a time, always from the campaign that is furthest behind its goal. */
-async function work() {
+async function runWorker() {
   while (!isStopping && Date.now() < deadline) {
-    const kind = nextKind();
+    const kind = nextCampaign();
     if (kind === undefined) return;
-    const start = state.startOf(kind);
+    const start = state.nextSeed(kind);
     const task = kind.task(start);
-    state.begin(kind, start, task.next);
+    state.recordStart(kind, start, task.next);
     const entry = { kind, units: task.units, child: undefined };
     running.add(entry);
-    await run(kind, { ...task, start }, entry);
+    await runTask(kind, { ...task, start }, entry);
     running.delete(entry);
   }
 }
 
-function nextKind() {
-  const left = deadline - Date.now();
+function nextCampaign() {
+  const remainingMs = deadline - Date.now();
   const ready = chosen.filter((kind) => {
     const { skipped, tasks, ms } = state.of(kind);
     const active = [...running].filter((entry) => entry.kind === kind).length;
     // Skip a campaign if its average task would overrun the deadline.
-    const fits = tasks === 0 || ms / tasks < left;
+    const fits = tasks === 0 || ms / tasks < remainingMs;
     return (
       skipped === undefined &&
       active < kind.atMost &&
       fits &&
-      kind.task(state.startOf(kind)) !== undefined
+      kind.task(state.nextSeed(kind)) !== undefined
     );
   });
   return ready.sort((a, b) => progressOf(a) - progressOf(b))[0];
@@ -100,29 +102,30 @@ function nextKind() {
 
 /** Includes running tasks, so that workers do not all pick the same campaign. */
 function progressOf(kind) {
-  const underWay = [...running].filter((entry) => entry.kind === kind);
-  const units = underWay.reduce((sum, entry) => sum + entry.units, 0);
+  const active = [...running].filter((entry) => entry.kind === kind);
+  const units = active.reduce((sum, entry) => sum + entry.units, 0);
   return (state.of(kind).done + units) / kind.goal;
 }
 
-async function run(kind, task, entry) {
-  const began = Date.now();
+async function runTask(kind, task, entry) {
+  const startedAt = Date.now();
   // A task may overrun the deadline by at most 5 minutes.
-  const limitMs = Math.min(kind.limitMs, deadline - began + 5 * 60_000);
+  const limitMs = Math.min(kind.limitMs, deadline - startedAt + 5 * 60_000);
   const { code, output, isCutOff } = await start(task, entry, limitMs);
-  const ms = Date.now() - began;
+  const ms = Date.now() - startedAt;
   if (isStopping || (isCutOff && limitMs < kind.limitMs)) return;
   const done = kind.count(output, code);
   const skipped = kind.skipped?.(output);
-  state.finished(kind, { start: task.start, done, ms, skipped });
-  if (skipped !== undefined) say(`${kind.name}: skipped: ${skipped}`);
-  else if (code === 0 && !isCutOff) say(`${kind.name}: ${done} ${kind.unit} in ${duration(ms)}`);
+  state.recordFinish(kind, { start: task.start, done, ms, skipped });
+  if (skipped !== undefined) logProgress(`${kind.name}: skipped: ${skipped}`);
+  else if (code === 0 && !isCutOff)
+    logProgress(`${kind.name}: ${done} ${kind.unit} in ${formatDuration(ms)}`);
   else {
-    const why = isCutOff ? `timed out after ${duration(ms)}` : `exit code ${code}`;
-    const said = [...output.matchAll(/(?:repeat with: |^FAILED )(npm run [^:\n]*)/gm)];
-    const repeat = said.map(([, line]) => line).join("\n               ") || task.repeat;
-    const log = state.failed(kind, { repeat, why, output });
-    say(`${kind.name}: FAILED, ${why}; repeat with: ${repeat}; see ${log}`);
+    const why = isCutOff ? `timed out after ${formatDuration(ms)}` : `exit code ${code}`;
+    const repeatLines = [...output.matchAll(/(?:repeat with: |^FAILED )(npm run [^:\n]*)/gm)];
+    const repeat = repeatLines.map(([, line]) => line).join("\n               ") || task.repeat;
+    const log = state.recordFailure(kind, { repeat, why, output });
+    logProgress(`${kind.name}: FAILED, ${why}; repeat with: ${repeat}; see ${log}`);
   }
 }
 
@@ -145,7 +148,7 @@ function start({ command, environment }, entry, limitMs) {
     child.stderr.on("data", add);
     const timer = setTimeout(() => {
       isCutOff = true;
-      end(child);
+      terminate(child);
     }, limitMs);
     child.on("error", add);
     child.on("close", (code) => {
@@ -155,9 +158,9 @@ function start({ command, environment }, entry, limitMs) {
   });
 }
 
-function end(child) {
+function terminate(child) {
   signal(child, "SIGINT");
-  setTimeout(() => signal(child, "SIGKILL"), farewellMs).unref();
+  setTimeout(() => signal(child, "SIGKILL"), gracePeriodMs).unref();
 }
 
 function signal({ pid }, name) {
@@ -171,15 +174,15 @@ function signal({ pid }, name) {
 function stop() {
   if (isStopping) for (const { child } of running) signal(child, "SIGKILL");
   isStopping = true;
-  say("stopping; press Ctrl-C again to kill the running tasks");
-  for (const { child } of running) end(child);
+  logProgress("stopping; press Ctrl-C again to kill the running tasks");
+  for (const { child } of running) terminate(child);
 }
 
-function say(line) {
+function logProgress(line) {
   console.log(`${new Date().toISOString().slice(11, 19)} ${line}`);
 }
 
-function duration(ms) {
+function formatDuration(ms) {
   const seconds = Math.round(ms / 1000);
   if (seconds < 120) return `${seconds} s`;
   const minutes = Math.round(seconds / 60);

@@ -2,11 +2,11 @@
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-export class State {
+export class SoakState {
   #directory;
   #value;
   /** Tasks started by this process. Any other unfinished task was interrupted in an earlier run. */
-  #taken = new Set();
+  #started = new Set();
 
   constructor(directory, { fresh }) {
     this.#directory = directory;
@@ -33,34 +33,34 @@ export class State {
   }
 
   /** Returns the seed of an interrupted task, or else the next unused seed. */
-  startOf(kind) {
+  nextSeed(kind) {
     const { next, underWay } = this.of(kind);
-    return underWay.find((start) => !this.#taken.has(`${kind.name} ${start}`)) ?? next;
+    return underWay.find((start) => !this.#started.has(`${kind.name} ${start}`)) ?? next;
   }
 
   /** Records a started task. Advances to the seed `next` unless the task is a rerun. */
-  begin(kind, start, next) {
-    const known = this.of(kind);
-    this.#taken.add(`${kind.name} ${start}`);
-    if (start === known.next) {
-      known.next = next;
-      known.underWay.push(start);
+  recordStart(kind, start, next) {
+    const progress = this.of(kind);
+    this.#started.add(`${kind.name} ${start}`);
+    if (start === progress.next) {
+      progress.next = next;
+      progress.underWay.push(start);
     }
     this.#write();
   }
 
-  finished(kind, { start, done, ms, skipped }) {
-    const known = this.of(kind);
-    known.underWay = known.underWay.filter((other) => other !== start);
-    known.done += done;
-    known.tasks += 1;
-    known.ms += ms;
-    if (skipped !== undefined) known.skipped = skipped;
+  recordFinish(kind, { start, done, ms, skipped }) {
+    const progress = this.of(kind);
+    progress.underWay = progress.underWay.filter((other) => other !== start);
+    progress.done += done;
+    progress.tasks += 1;
+    progress.ms += ms;
+    if (skipped !== undefined) progress.skipped = skipped;
     this.#write();
   }
 
   /** Saves the task's output and returns the path of the log. */
-  failed({ name }, { repeat, why, output }) {
+  recordFailure({ name }, { repeat, why, output }) {
     const number = this.#value.failures.length + 1;
     const log = join(this.#directory, `failure-${number}.log`);
     writeFileSync(log, output);
@@ -69,7 +69,7 @@ export class State {
     return log;
   }
 
-  spend(ms) {
+  addElapsed(ms) {
     this.#value.spentMs += ms;
     this.#write();
   }

@@ -1,15 +1,15 @@
 /** Formats the progress of each campaign as a table. */
 
-export function tableOf(kinds, state) {
-  const rows = kinds.map((kind) => {
-    const { done, tasks, ms, skipped } = state.of(kind);
-    const failures = state.failures.filter((failure) => failure.kind === kind.name).length;
+export function formatSoakTable(campaigns, state) {
+  const rows = campaigns.map((campaign) => {
+    const { done, tasks, ms, skipped } = state.of(campaign);
+    const failures = state.failures.filter((failure) => failure.kind === campaign.name).length;
     return [
-      kind.name,
+      campaign.name,
       done.toLocaleString("en"),
-      kind.unit,
-      kind.goal.toLocaleString("en"),
-      `${((100 * done) / kind.goal).toFixed(1)} %`,
+      campaign.unit,
+      campaign.goal.toLocaleString("en"),
+      `${((100 * done) / campaign.goal).toFixed(1)} %`,
       String(tasks),
       `${(ms / 60_000).toFixed(1)} min`,
       skipped === undefined ? String(failures) : `skipped: ${skipped}`,
