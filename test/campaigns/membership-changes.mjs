@@ -14,8 +14,8 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { connect } from "../../dist/src/index.js";
-import { checkGoals, measureCpuUse } from "../support/changes-judge.mjs";
-import { tailFile } from "../support/follow.mjs";
+import { tailFile } from "../support/tail-file.mjs";
+import { checkGoals, measureCpuUse } from "./membership-goals.mjs";
 
 const { values } = parseArgs({
   options: {

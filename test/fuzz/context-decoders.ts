@@ -16,8 +16,8 @@ import { RecordReader } from "../../src/store/record-io.ts";
 import { formatOf } from "../../src/store/store-format.ts";
 import { anyContext, anyMessageOf } from "../core/any-message.ts";
 import { type FuzzSample, mutateSample, type NumericField } from "./bytes-mutator.ts";
+import type { CaseGenerator, FuzzCase, FuzzTarget } from "./fuzzer.ts";
 import { mutateText, oneOf } from "./text-mutator.ts";
-import type { CaseGenerator, FuzzCase, FuzzTarget } from "./trial.ts";
 import { annotateSample, bytesCase, expectSameBytes } from "./wire-decoders.ts";
 
 export const contextDecoders: readonly FuzzTarget[] = [

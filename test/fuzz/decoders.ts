@@ -1,10 +1,10 @@
 /** The fuzz targets: every decoder of untrusted bytes or text. */
 import { contextDecoders } from "./context-decoders.ts";
 import { engineDecoders } from "./engine-decoders.ts";
+import type { FuzzTarget } from "./fuzzer.ts";
 import { kvctlDecoders } from "./kvctl-decoders.ts";
 import { messageDecoders } from "./message-decoders.ts";
 import { nodeDecoders } from "./node-decoders.ts";
-import type { FuzzTarget } from "./trial.ts";
 import { wireDecoders } from "./wire-decoders.ts";
 
 /** Two groups with about the same run time. */

@@ -42,8 +42,8 @@ import { directory, hashSeed, openStill } from "../support/still-world.ts";
 import { type FuzzSample, mutateSample } from "./bytes-mutator.ts";
 import { textCase } from "./context-decoders.ts";
 import { fieldsOfBlock, fieldsOfRecords, fieldsOfTable } from "./engine-fields.ts";
+import type { CaseGenerator, FuzzTarget } from "./fuzzer.ts";
 import { mutateText } from "./text-mutator.ts";
-import type { CaseGenerator, FuzzTarget } from "./trial.ts";
 import { bytesCase } from "./wire-decoders.ts";
 
 export const engineDecoders: readonly FuzzTarget[] = [

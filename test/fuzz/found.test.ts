@@ -9,7 +9,7 @@ import { checkConfig } from "../../src/server/config/config.ts";
 import { parseStrictJson } from "../../src/server/config/strict-json.ts";
 import { readConfigFile } from "../../src/server/files.ts";
 import { decodeIdentity } from "../../src/server/membership/identity.ts";
-import { IsolatedNode } from "./small-town.ts";
+import { IsolatedNode } from "./isolated-node.ts";
 
 /** JSON.parse reads it, and JSON.stringify has no stack for it. */
 const deep = "[".repeat(30_000) + "]".repeat(30_000);

@@ -20,8 +20,8 @@ import { resolvers } from "../../src/client/resolve/resolver.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { pick } from "../support/random.ts";
 import { textCase } from "./context-decoders.ts";
+import type { CaseGenerator, FuzzTarget } from "./fuzzer.ts";
 import { mutateText, oneOf } from "./text-mutator.ts";
-import type { CaseGenerator, FuzzTarget } from "./trial.ts";
 import { expectSameBytes } from "./wire-decoders.ts";
 
 export const kvctlDecoders: readonly FuzzTarget[] = [

@@ -4,7 +4,7 @@
  */
 import { parseArgs } from "node:util";
 import { decoders, inputCountOf } from "./decoders.ts";
-import { type FuzzTarget, fuzz } from "./trial.ts";
+import { type FuzzTarget, fuzz } from "./fuzzer.ts";
 import { startWatchdog } from "./watchdog.ts";
 
 const { values } = parseArgs({

@@ -6,9 +6,9 @@ import fc from "fast-check";
 import type { Message } from "../../src/core/messages.ts";
 import { anyMessageOf, everyKind } from "../core/any-message.ts";
 import { pick } from "../support/random.ts";
-import { IsolatedNode, partitions, ring } from "./small-town.ts";
+import type { CaseGenerator, FuzzTarget } from "./fuzzer.ts";
+import { IsolatedNode, partitions, ring } from "./isolated-node.ts";
 import { mutateText, oneOf } from "./text-mutator.ts";
-import type { CaseGenerator, FuzzTarget } from "./trial.ts";
 
 export const messageDecoders: readonly FuzzTarget[] = [
   { name: "messages", weight: 1_500, prepare: eventSequenceCases },

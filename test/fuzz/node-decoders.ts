@@ -14,8 +14,8 @@ import { decodeHello, encodeHello, type Hello } from "../../src/transport/handsh
 import { readRefusal } from "../../src/transport/refusal.ts";
 import { mutateSample } from "./bytes-mutator.ts";
 import { isAccepted, textCase } from "./context-decoders.ts";
+import type { CaseGenerator, FuzzTarget } from "./fuzzer.ts";
 import { mutateText, oneOf } from "./text-mutator.ts";
-import type { CaseGenerator, FuzzTarget } from "./trial.ts";
 import { bytesCase } from "./wire-decoders.ts";
 
 export const nodeDecoders: readonly FuzzTarget[] = [

@@ -17,7 +17,7 @@ import { decodeRing, encodeRing } from "../../src/core/protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../../src/core/ring/check-ring.ts";
 import { anyMessageOf, anyRing, everyKind } from "../core/any-message.ts";
 import { type FuzzSample, mutateSample, type NumericField } from "./bytes-mutator.ts";
-import type { CaseGenerator, FuzzTarget } from "./trial.ts";
+import type { CaseGenerator, FuzzTarget } from "./fuzzer.ts";
 
 const headerBytes = 10;
 const lengthBytes = 4;

@@ -6,8 +6,8 @@
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
+import { MutantRunner } from "./mutant-runner.mjs";
 import { readPatches } from "./patches.mjs";
-import { MutantRunner } from "./workbench.mjs";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const { values, positionals } = parseArgs({

@@ -8,7 +8,7 @@ import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { compile } from "../../support/run-compiled.mjs";
-import { campaigns } from "./kinds.mjs";
+import { campaigns } from "./campaigns.mjs";
 import { SoakState } from "./state.mjs";
 import { formatSoakTable } from "./table.mjs";
 

@@ -4,7 +4,7 @@
 import { describe, expect, test } from "vitest";
 import { seed } from "../support/random.ts";
 import { inputCountOf } from "./decoders.ts";
-import { type FuzzTarget, fuzz } from "./trial.ts";
+import { type FuzzTarget, fuzz } from "./fuzzer.ts";
 import { startWatchdog } from "./watchdog.ts";
 
 const totalInputs = Number(process.env["FUZZ_INPUTS"] ?? 2_000_000);
