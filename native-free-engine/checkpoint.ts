@@ -15,8 +15,7 @@ import {
 import type { EngineParts } from "./components.ts";
 import { type Disk, writeFullySync } from "./env/disk.ts";
 import { EngineError } from "./errors.ts";
-import { switchCurrent } from "./manifest/current.ts";
-import { ManifestWriter } from "./manifest/manifest.ts";
+import { ManifestWriter, switchCurrent } from "./manifest/manifest.ts";
 import type { Version } from "./manifest/version.ts";
 
 /** Bytes of a log written between two turns of the loop. */

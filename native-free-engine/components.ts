@@ -10,21 +10,23 @@ import type { Clock } from "./env/clock.ts";
 import { DescriptorCache } from "./env/descriptor-cache.ts";
 import type { Disk, DiskLock } from "./env/disk.ts";
 import { forwardTo } from "./env/disk.ts";
+import { DiskSpace } from "./env/disk-space.ts";
 import { Turn } from "./env/event-loop-budget.ts";
 import { ReadPace } from "./env/read-latency.ts";
+import { EngineError, isShortage, shortageError } from "./errors.ts";
 import type { EngineScan } from "./iterator/scan.ts";
-import { ManifestChain } from "./manifest/chain.ts";
-import type { ManifestState } from "./manifest/state.ts";
-import { OpenTables, TableSet } from "./manifest/table-set.ts";
+import { ManifestChain } from "./manifest/manifest.ts";
+import { OpenTables } from "./manifest/table-set.ts";
+import { TableSet } from "./manifest/table-set.ts";
+import type { ManifestState } from "./manifest/version.ts";
 import { SpareBuffers } from "./memtable/buffers.ts";
 import type { Settings } from "./options.ts";
 import { Reader } from "./read/point-reader.ts";
 import { Snapshots } from "./read/snapshots.ts";
 import { Tree } from "./read/tree.ts";
 import type { Identity, Recovered } from "./recovery/recovery.ts";
-import { shutDown } from "./shutdown.ts";
 import { BlockCache } from "./sstable/block-cache.ts";
-import { DiskSpace } from "./write/disk-space.ts";
+import { fileHeaderBytes } from "./wal/record.ts";
 import { Commit } from "./write/group-commit.ts";
 import { Segments } from "./write/segments.ts";
 
@@ -225,4 +227,81 @@ function intervalSync(
     running = true;
     void loop();
   };
+}
+
+/**
+ * Closing: running calls end, held writes get their room, background work stops, and the logs that
+ * no table has yet are sealed, synced and noted in the manifest, so that a later open can tell
+ * damage from an unfinished tail. Whatever fails on the way, files and lock are let go of.
+ */
+
+/** What has to be brought to an end. */
+interface Running {
+  readonly commit: Commit;
+  readonly background: Background;
+  readonly files: OpenTables;
+  readonly tree: Tree;
+  readonly workers: Workers;
+  readonly scans: ReadonlySet<EngineScan>;
+}
+
+export async function shutDown(
+  parts: Running,
+  calls: Iterable<Promise<void>>,
+  held: { readonly manifest: ManifestChain | undefined; readonly lock: DiskLock | undefined },
+): Promise<void> {
+  const { commit, background, files, tree, workers, scans } = parts;
+  try {
+    background.drain();
+    for (const scan of [...scans]) await scan.close();
+    await Promise.allSettled(calls);
+    await commit.settled();
+    while (commit.hasHeldWrites && background.failure === undefined) {
+      // Where no room can be made for them, they are refused, and what was taken is kept.
+      await background.flushed().catch((cause) => commit.refuseHeld(noRoom(cause)));
+      await commit.logRetry;
+      await commit.settled();
+    }
+    await background.stop();
+    if (held.manifest !== undefined && commit.failure === undefined) {
+      await sealLogs(parts);
+      await held.manifest.finish();
+    }
+  } finally {
+    await background.stop();
+    files.removesObsolete = false;
+    await files.idle();
+    // Tables are closed when the last read that is still running has let go of them: one that goes
+    // on to another table would open it again, and nobody would ever close that.
+    tree.set.release();
+    // A sync that still runs would hold its file open beyond the close.
+    await commit.idle();
+    for (const { log } of [tree.active, ...tree.sealed]) log.close();
+    held.manifest?.close();
+    await workers.close();
+    await held.lock?.release();
+  }
+}
+
+function noRoom(cause: unknown): EngineError {
+  if (isShortage(cause)) return shortageError(cause);
+  const said = "the engine was closed while the write waited for room on a full disk";
+  return new EngineError("DISK_FULL", said, { cause });
+}
+
+/** After this, every operation of the logs is provably durable. */
+async function sealLogs(parts: Running): Promise<void> {
+  const { tree, commit, background } = parts;
+  if (tree.active.memtable.end > fileHeaderBytes) commit.seal(tree.active);
+  if (commit.failure !== undefined) throw commit.failure;
+  const unflushed = [tree.active, ...tree.sealed].filter(
+    ({ memtable }) => memtable.end > fileHeaderBytes,
+  );
+  if (unflushed.length === 0) return;
+  for (const { log } of unflushed) if (log.synced < log.written) await log.sync();
+  const sealedLogs = unflushed.map(({ memtable }) => ({
+    number: memtable.logNumber,
+    end: memtable.end,
+  }));
+  await background.install({ added: [], removed: [], sealedLogs });
 }

@@ -3,12 +3,12 @@
  * fills the active segment (segments.ts) that background.ts flushes when it is full; a point read
  * goes to reader.ts, a scan to open-scan.ts. Async methods never throw: they reject.
  */
-
 import type {
   BatchOperation,
   BytesInput,
   Engine,
   EngineStats,
+  LevelStats,
   PutOptions,
   Range,
   ReadOptions,
@@ -19,15 +19,13 @@ import type {
 } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
 import { kindExpiring, kindTombstone, kindValue } from "./base/cursor.ts";
-import { expiryOf } from "./base/expiry.ts";
 import { describe } from "./base/text.ts";
 import { checkpoint } from "./checkpoint.ts";
 import type { SnapshotMark } from "./compaction/job.ts";
 import { pickRange } from "./compaction/picker.ts";
 import type { EngineParts } from "./components.ts";
 import { coded, EngineError } from "./errors.ts";
-import { approximateBytes, openScan } from "./iterator/open-scan.ts";
-import { boundsOf } from "./iterator/range.ts";
+import { boundsOf } from "./iterator/scan.ts";
 import { type KeyBounds, overlaps } from "./manifest/version.ts";
 import {
   putNames,
@@ -36,9 +34,10 @@ import {
   refuseUnknown,
   scanNames,
   writeNames,
-} from "./option-names.ts";
+} from "./options.ts";
+import { approximateBytes, openScan } from "./read/open-scan.ts";
 import type { TableMeta } from "./sstable/table-info.ts";
-import { statsOf } from "./stats.ts";
+import { expiryOf } from "./write/batch.ts";
 
 const nothing = new Uint8Array(0);
 /** Given by nobody, so that there is nothing to look for in it. */
@@ -250,4 +249,53 @@ export class LsmEngine implements Engine {
 
 function closed(): EngineError {
   return new EngineError("CLOSED", "the engine is closed");
+}
+
+/** The engine's numbers, gathered from the parts that count them. */
+
+export function statsOf(parts: EngineParts): EngineStats {
+  const { tree, segments, background, cache, commit, settings, snapshots, scans, space } = parts;
+  const { counters } = background;
+  const userBytes = commit.userBytes;
+  const written = segments.logBytes + counters.flushBytesWritten + counters.compactionBytesWritten;
+  return {
+    levels: tree.set.version.levels.map(levelStats),
+    memtableBytes: tree.active.memtable.end,
+    flushQueueBytes: tree.sealedBytes,
+    logBytes: [tree.active, ...tree.sealed].reduce((sum, { log }) => sum + log.written, 0),
+    userBytes,
+    logBytesWritten: segments.logBytes,
+    flushBytesWritten: counters.flushBytesWritten,
+    compactionBytesRead: counters.compactionBytesRead,
+    compactionBytesWritten: counters.compactionBytesWritten,
+    writeAmplification: userBytes === 0 ? 0 : written / userBytes,
+    flushes: counters.flushes,
+    compactions: counters.compactions,
+    trivialMoves: counters.trivialMoves,
+    backgroundJobs: background.jobs,
+    cacheBytes: cache.bytes,
+    cacheBytesMax: settings.cacheBytes,
+    cacheHits: cache.hits,
+    cacheMisses: cache.misses,
+    filterSkips: cache.filterSkips,
+    stallMs: segments.stallMs,
+    openScans: scans.size,
+    openSnapshots: snapshots.count,
+    readOnly: settings.readOnly,
+    diskFull: !settings.readOnly && space.isFull,
+    backgroundError: background.failure ?? commit.failure,
+    recovery: parts.report,
+  };
+}
+
+function levelStats(tables: readonly TableMeta[], level: number): LevelStats {
+  const sum = (count: (table: TableMeta) => number) =>
+    tables.reduce((total, table) => total + count(table), 0);
+  return {
+    level,
+    tables: tables.length,
+    bytes: sum((table) => table.bytes),
+    entries: sum((table) => table.entries),
+    tombstones: sum((table) => table.tombstones),
+  };
 }

@@ -7,7 +7,7 @@ import { manifestName, parseName } from "./base/file-names.ts";
 import { loadHash } from "./base/hash.ts";
 import { type Disk, readWhole } from "./env/disk.ts";
 import { nodeDisk } from "./env/node-disk.ts";
-import { parseCurrent } from "./manifest/current.ts";
+import { parseCurrent } from "./manifest/manifest.ts";
 import type { DescribedDamage } from "./repair/inspect-entry.ts";
 import { type DescribedRecords, describeRecords } from "./repair/inspect-records.ts";
 import { type DescribedTable, describeTableFile } from "./repair/inspect-table.ts";

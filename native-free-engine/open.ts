@@ -2,16 +2,16 @@
 import type { EngineOptions } from "./api.ts";
 import { parseName } from "./base/file-names.ts";
 import { loadHash } from "./base/hash.ts";
-import { namedWorkers } from "./compaction/syncing-workers.ts";
+import { namedWorkers } from "./compaction/workers.ts";
 import { assemble, type World } from "./components.ts";
 import { LsmEngine } from "./engine.ts";
 import { withFinalSyncs } from "./env/directory-sync-guard.ts";
 import type { Disk } from "./env/disk.ts";
+import { isNoRoom, mebibytes } from "./env/disk-space.ts";
 import { EngineError, isEngineError } from "./errors.ts";
 import { type Settings, settingsOf, type Tuning } from "./options.ts";
 import { refuseLevelDb } from "./recovery/foreign-database.ts";
 import { findDatabase, type Identity, recover, recoverReadOnly } from "./recovery/recovery.ts";
-import { isNoRoom, mebibytes } from "./write/disk-space.ts";
 
 /** What a test may choose besides. */
 export interface OpenContext {

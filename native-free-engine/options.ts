@@ -2,7 +2,17 @@
  * What a caller may choose, checked at the door, and the constants behind it. Tests pass other
  * constants (blocks of 256 bytes, a cache of one byte) through `Tuning`; users cannot.
  */
-import type { Codec, Compression, Durability, EngineOptions } from "./api.ts";
+import type {
+  Codec,
+  Compression,
+  Durability,
+  EngineOptions,
+  PutOptions,
+  Range,
+  ReadOptions,
+  ScanOptions,
+  WriteOptions,
+} from "./api.ts";
 import {
   cacheBytesMax,
   memtableBytesMax,
@@ -13,7 +23,6 @@ import {
 import { describe } from "./base/text.ts";
 import type { LevelLimits } from "./compaction/picker.ts";
 import { EngineError } from "./errors.ts";
-import { refuseUnknown } from "./option-names.ts";
 
 export interface Settings {
   readonly createIfMissing: boolean;
@@ -172,4 +181,34 @@ function oneOf<T extends string>(name: string, value: unknown, allowed: readonly
 function invalid(name: string, value: unknown, rule: string): EngineError {
   const shown = typeof value === "string" ? JSON.stringify(value) : String(value);
   return new EngineError("OPTION_INVALID", `option ${name} ${rule}, got ${shown.slice(0, 64)}`);
+}
+
+/**
+ * Options of calls, by name: one that is misspelt would be ignored, and a scan then go through the
+ * whole database. `for … in` makes no objects, so that puts with options can afford it.
+ */
+
+type NamesOf<T> = Readonly<Record<keyof T, true>>;
+
+export const readNames: NamesOf<ReadOptions> = { snapshot: true };
+export const writeNames: NamesOf<WriteOptions> = { sync: true, frees: true };
+export const putNames: NamesOf<PutOptions> = { ...writeNames, ttlMs: true };
+export const rangeNames: NamesOf<Range> = { gt: true, gte: true, lt: true, lte: true };
+export const scanNames: NamesOf<ScanOptions> = {
+  ...rangeNames,
+  ...readNames,
+  reverse: true,
+  limit: true,
+  values: true,
+  expiries: true,
+  patient: true,
+};
+
+/** Throws OPTION_INVALID for the first option that has none of these names. */
+export function refuseUnknown(options: object, names: Readonly<Record<string, true>>): void {
+  for (const name in options) {
+    if (names[name] === true) continue;
+    const known = Object.keys(names).join(", ");
+    throw new EngineError("OPTION_INVALID", `there is no option ${name}; there are ${known}`);
+  }
 }

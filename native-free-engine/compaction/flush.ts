@@ -5,8 +5,8 @@
 import { readU64 } from "../base/bytes.ts";
 import { kindExpiring, kindTombstone } from "../base/cursor.ts";
 import { pathIn, tableName } from "../base/file-names.ts";
-import { Retention } from "../base/visibility.ts";
 import type { Disk } from "../env/disk.ts";
+import { Retention } from "../iterator/visibility.ts";
 import { compareKeys, sortOperations, wordsOf } from "../memtable/sort-operations.ts";
 import { TableWriter } from "../sstable/writer.ts";
 import {

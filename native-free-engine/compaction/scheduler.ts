@@ -9,20 +9,20 @@ import { assert } from "../base/assert.ts";
 import { tableName } from "../base/file-names.ts";
 import type { Clock } from "../env/clock.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
+import { type DiskSpace, isNoRoom, mebibytes } from "../env/disk-space.ts";
 import { ShortageRetries } from "../env/shortage-retries.ts";
 import { coded, EngineError, isShortage, shortageError } from "../errors.ts";
-import type { ManifestChain } from "../manifest/chain.ts";
+import type { ManifestChain } from "../manifest/manifest.ts";
 import { type OpenTables, TableSet } from "../manifest/table-set.ts";
+import type { Version } from "../manifest/version.ts";
 import { applyEdit, bytesOf, type Edit, rawBytesOf } from "../manifest/version.ts";
 import type { SpareBuffers } from "../memtable/buffers.ts";
-import type { Segment } from "../memtable/segment.ts";
-import { codecAt, type Settings } from "../options.ts";
+import type { Segment } from "../memtable/memtable.ts";
+import type { Settings } from "../options.ts";
+import { codecAt } from "../options.ts";
 import type { Tree } from "../read/tree.ts";
 import type { Tails } from "../sstable/metadata.ts";
-import { type DiskSpace, isNoRoom } from "../write/disk-space.ts";
 import type { Commit } from "../write/group-commit.ts";
-import { MergeRoom } from "./compaction-space.ts";
-import { Quiet } from "./idle-detector.ts";
 import type { Job, JobResult, SnapshotMark } from "./job.ts";
 import { type PickState, type Plan, pickCompaction, pickIdle, pressure } from "./picker.ts";
 import { partsOf, runParts } from "./subcompactions.ts";
@@ -436,4 +436,103 @@ export class Background {
 
 function blended(rate: number, bytes: number, ms: number): number {
   return Math.max(1, rate + (bytes / ms - rate) * rateWeight);
+}
+
+/**
+ * Whether nobody has written much for a while, and nothing waits for its flush: a good time for
+ * work that nobody is in a hurry for, and for more threads than one.
+ */
+
+/** Writing less than this share of a memtable counts as quiet. */
+const quietShare = 1 / 64;
+
+export interface QuietParts {
+  readonly tree: Tree;
+  readonly settings: Settings;
+  readonly clock: Clock;
+}
+
+export class Quiet {
+  readonly #parts: QuietParts;
+  /** Since when few bytes were written, and what the sequence was then. */
+  #since = 0;
+  #sequence = 0;
+
+  constructor(parts: QuietParts) {
+    this.#parts = parts;
+  }
+
+  /**
+   * Between two full memtables may lie half a second of writing at full speed: taking that for
+   * quiet made a load of a million puts with 128 in flight 30 % slower, and write one of single
+   * puts 4.8 times instead of 3.2.
+   */
+  get holds(): boolean {
+    const { tree, settings, clock } = this.#parts;
+    const now = clock.elapsed();
+    const written = tree.sequence - this.#sequence;
+    if (tree.sealed.length > 0 || written > settings.memtableBytes * quietShare) {
+      this.#sequence = tree.sequence;
+      this.#since = now;
+    }
+    return now - this.#since >= settings.tuning.idleMs;
+  }
+}
+
+/**
+ * Room for merges on a disk that is almost full. What a merge reads can go only once all that it
+ * writes is there, and how much that will be nobody knows: as much as it reads, or nothing where
+ * all was deleted. Where all of it fits in any case, it runs as ever. Else it is tried in small
+ * parts, each begun only while there is room for as much as it reads; when there is none any more,
+ * it is given up, and what deletions need is still free.
+ */
+
+/** Each part opens all tables that the merge reads. */
+const partsMost = 256;
+
+interface Merge {
+  /** What it reads. */
+  readonly bytes: number;
+  readonly version: Version;
+  /** Whether somebody waits for it: he is told where it cannot be done. */
+  readonly isAsked: boolean;
+}
+
+export interface Admission {
+  readonly partBytesMax: number;
+  /** Called before each of so many parts; throws DISK_FULL where it may not fit. */
+  readonly check: (parts: number) => Promise<void>;
+}
+
+export class MergeRoom {
+  readonly #space: DiskSpace;
+  /** Where a merge was tried that might not fit: in the same version the next would fail, too. */
+  #triedIn: Version | undefined;
+
+  constructor(space: DiskSpace) {
+    this.#space = space;
+  }
+
+  /** Throws DISK_FULL where the merge is not to be begun now. */
+  async enter(merge: Merge): Promise<Admission> {
+    const { bytes, version, isAsked } = merge;
+    const room = await this.#space.roomToMerge(merge);
+    const check = async (parts: number): Promise<void> => {
+      const left = await this.#space.roomToMerge(merge);
+      if (left < bytes / parts) throw noRoom(bytes, left);
+    };
+    if (bytes <= room) return { partBytesMax: Number.POSITIVE_INFINITY, check };
+    // Two may run at a time.
+    const partBytesMax = room / 2;
+    const wasTried = !isAsked && version === this.#triedIn;
+    if (wasTried || bytes > partsMost * partBytesMax) throw noRoom(bytes, room);
+    this.#triedIn = version;
+    return { partBytesMax, check };
+  }
+}
+
+function noRoom(bytes: number, room: number): EngineError {
+  const left = mebibytes(Math.max(0, room));
+  const what = `tables of ${mebibytes(bytes)} cannot be merged: the disk has ${left} for that`;
+  return new EngineError("DISK_FULL", `${what} beside the reserve`);
 }

@@ -10,8 +10,8 @@ import { nodeDisk } from "../env/node-disk.ts";
 import { systemClock } from "../env/system-clock.ts";
 import { loadFilterPackage } from "../sstable/bloom-filter.ts";
 import type { Job, JobResult } from "./job.ts";
-import { runJob } from "./run-job.ts";
 import { describeFailure, type Failure } from "./thread-failure.ts";
+import { runJob } from "./workers.ts";
 
 /** The ping comes first: a thread that cannot load this file would never answer. */
 export type Task =

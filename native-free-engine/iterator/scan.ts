@@ -4,12 +4,11 @@
  * slow, it waits for asynchronous reads instead. The walk begins with the first batch, because a
  * large memtable that nobody has scanned yet has to be put in order before, in slices too.
  */
-
-import type { Pair, Scan } from "../api.ts";
+import type { BytesInput, Pair, Range, Scan } from "../api.ts";
 import { compareBytes } from "../base/bytes.ts";
 import { allocateOut, copyOut } from "../base/copy-out.ts";
 import { atEnd, blocked, kindExpiring } from "../base/cursor.ts";
-import { register, takeKey } from "../base/key-buffer.ts";
+import { copyOfKey, register, takeKey } from "../base/key-buffer.ts";
 import type { Turn } from "../env/event-loop-budget.ts";
 import { EngineError } from "../errors.ts";
 import type { EntryShown, Walk } from "./merging-iterator.ts";
@@ -229,4 +228,34 @@ function compareTo(cursor: EntryShown, key: Uint8Array): number {
   if (prefixLength > key.length) return 1;
   const rest = key.length - prefixLength;
   return compareBytes(bytes, cursor.suffixAt, cursor.suffixLength, key, prefixLength, rest);
+}
+
+/** Ranges at the door: gt, gte, lt and lte become [low, high) in bytes. */
+
+/** Checks and copies the bounds. Where gt and gte (or lt and lte) are given, gte (lte) holds. */
+export function boundsOf(range: Range): ScanBounds {
+  return {
+    low: bound(range.gte, range.gt),
+    high: range.lte === undefined ? bound(range.lt, undefined) : bound(undefined, range.lte),
+  };
+}
+
+export function isWithin({ low, high }: ScanBounds, key: BytesInput): boolean {
+  if (low === undefined && high === undefined) return true;
+  const length = takeKey(key);
+  if (low !== undefined && compareBytes(register, 0, length, low, 0, low.length) < 0) return false;
+  return high === undefined || compareBytes(register, 0, length, high, 0, high.length) < 0;
+}
+
+/** The key itself, or the smallest key above it. */
+function bound(
+  from: BytesInput | undefined,
+  above: BytesInput | undefined,
+): Uint8Array | undefined {
+  if (from !== undefined) return copyOfKey(from);
+  if (above === undefined) return undefined;
+  const length = takeKey(above);
+  const successor = new Uint8Array(length + 1);
+  successor.set(register.subarray(0, length));
+  return successor;
 }

@@ -6,11 +6,29 @@
  * bad sector not to take both, a seal begins the sector behind its edit's last. A seal is durable
  * with the next edit, or when the manifest is finished.
  */
+
 import { unreachable } from "../base/assert.ts";
 import { readU32 } from "../base/bytes.ts";
-import { manifestName, pathIn } from "../base/file-names.ts";
-import { type Disk, type DiskFile, readFullySync, writeFullySync } from "../env/disk.ts";
-import { type EngineError, ioError, type Place } from "../errors.ts";
+import {
+  currentName,
+  logName,
+  manifestName,
+  parseName,
+  pathIn,
+  temporarySuffix,
+} from "../base/file-names.ts";
+import { hash32 } from "../base/hash.ts";
+import type { Disk } from "../env/disk.ts";
+import { type DiskFile, readFullySync, writeFullySync } from "../env/disk.ts";
+import {
+  corruption,
+  type EngineError,
+  ioError,
+  isEngineError,
+  isShortage,
+  type Place,
+} from "../errors.ts";
+import { describeTable } from "../sstable/metadata.ts";
 import {
   fileHeaderBytes,
   manifestMagic,
@@ -30,8 +48,8 @@ import {
   type PayloadFields,
   parsePayload,
 } from "./json.ts";
-import type { ManifestState } from "./state.ts";
-import { type Edit, tryEdit } from "./version.ts";
+import type { Edit, ManifestState } from "./version.ts";
+import { tryEdit } from "./version.ts";
 
 export type ManifestFound =
   | { readonly kind: "ok"; readonly state: ManifestState; readonly tornBytes: number }
@@ -300,5 +318,198 @@ function readAll(disk: Disk, path: string, file: string): Uint8Array {
     }
   } catch (cause) {
     throw ioError({ file }, "read", cause);
+  }
+}
+
+/**
+ * CURRENT names the manifest that counts. Its whole content is the name, a space, eight hex digits
+ * of the name's hash32 with seed 0, and a newline. It is replaced by a rename, so a crash leaves
+ * the old one or the new one. A CURRENT that reads otherwise is refused and named, never guessed:
+ * an older manifest that happens to be around describes tables that are gone.
+ */
+
+export type CurrentFound =
+  | { readonly kind: "ok"; readonly number: number }
+  | { readonly kind: "missing" }
+  | { readonly kind: "damaged"; readonly what: string };
+
+/** Longer than any content that is right. */
+const readBytesMax = 64;
+
+export function readCurrent(disk: Disk, directory: string): CurrentFound {
+  const text = currentText(disk, directory);
+  return text === undefined ? { kind: "missing" } : parseCurrent(text);
+}
+
+/** What it says, right or not, as far as that could be right; undefined where there is none. */
+export function currentText(disk: Disk, directory: string): string | undefined {
+  const path = pathIn(directory, currentName);
+  try {
+    if (!disk.existsSync(path)) return undefined;
+    const file = disk.openSync(path, "read");
+    try {
+      const bytes = new Uint8Array(readBytesMax);
+      const length = readFullySync(file, bytes, 0, readBytesMax, 0);
+      return Buffer.from(bytes.buffer, 0, length).toString("latin1");
+    } finally {
+      file.closeSync();
+    }
+  } catch (cause) {
+    throw ioError({ file: currentName }, "read", cause);
+  }
+}
+
+/** Makes that manifest, which is durable with its name already, the one that counts. */
+export async function switchCurrent(disk: Disk, directory: string, number: number): Promise<void> {
+  const path = pathIn(directory, currentName);
+  const temporary = path + temporarySuffix;
+  try {
+    // A crash may have left one with any content.
+    if (disk.existsSync(temporary)) disk.removeSync(temporary);
+    const file = disk.openSync(temporary, "create");
+    try {
+      const bytes = Buffer.from(currentContent(number), "latin1");
+      writeFullySync(file, bytes, 0, bytes.length, 0);
+      await file.sync();
+    } finally {
+      file.closeSync();
+    }
+    disk.renameSync(temporary, path);
+    await disk.syncDirectory(directory);
+  } catch (cause) {
+    throw ioError({ file: currentName }, "replacement", cause);
+  }
+}
+
+export function currentContent(number: number): string {
+  const name = manifestName(number);
+  const bytes = Uint8Array.from(Buffer.from(name, "latin1"));
+  const sum = hash32(bytes, 0, bytes.length, 0).toString(16).padStart(8, "0");
+  return `${name} ${sum}\n`;
+}
+
+/** What the whole content of the file says. */
+export function parseCurrent(content: string): CurrentFound {
+  const { kind, number } = parseName(content.slice(0, Math.max(0, content.indexOf(" "))));
+  if (kind === "manifest" && content === currentContent(number)) return { kind: "ok", number };
+  const shown = JSON.stringify(content.slice(0, 40));
+  return { kind: "damaged", what: `it reads ${shown}, which is no manifest's name and checksum` };
+}
+
+/**
+ * The manifest in use, and its successor when it has grown long: a manifest gains a record with
+ * every flush, and a fresh one begins with one record of the whole state.
+ */
+
+export class ManifestChain {
+  readonly #disk: Disk;
+  readonly #directory: string;
+  readonly #rollBytes: number;
+  readonly #takeNumber: () => number;
+  readonly #state: () => ManifestState;
+  #current: ManifestWriter;
+
+  constructor(
+    first: ManifestWriter,
+    parts: {
+      readonly disk: Disk;
+      readonly directory: string;
+      readonly rollBytes: number;
+      readonly takeNumber: () => number;
+      /** The state without the edit that comes next. */
+      readonly state: () => ManifestState;
+    },
+  ) {
+    this.#current = first;
+    this.#disk = parts.disk;
+    this.#directory = parts.directory;
+    this.#rollBytes = parts.rollBytes;
+    this.#takeNumber = parts.takeNumber;
+    this.#state = parts.state;
+  }
+
+  /** Why nothing is appended any more, if so. */
+  get failure(): EngineError | undefined {
+    return this.#current.failure;
+  }
+
+  /** Durable when it resolves. One at a time. */
+  async append(edit: Edit): Promise<void> {
+    if (this.#current.outgrows(this.#rollBytes)) await this.#roll();
+    await this.#current.append(edit);
+  }
+
+  /** Makes all proof of what is in the manifest durable, and closes it: a clean shutdown. */
+  finish(): Promise<void> {
+    return this.#current.finish();
+  }
+
+  close(): void {
+    this.#current.close();
+  }
+
+  async #roll(): Promise<void> {
+    const before = this.#current;
+    const place = { disk: this.#disk, directory: this.#directory };
+    const number = this.#takeNumber();
+    let next: ManifestWriter | undefined;
+    try {
+      next = await ManifestWriter.create({ ...place, number, state: this.#state() });
+      await switchCurrent(this.#disk, this.#directory, number);
+    } catch (error) {
+      next?.close();
+      if (!isShortage(error)) throw error;
+      // A shortage can only occur before CURRENT is renamed. The next edit tries again.
+      this.#remove(number);
+      return;
+    }
+    this.#current = next;
+    before.close();
+    this.#remove(before.number);
+  }
+
+  #remove(number: number): void {
+    try {
+      this.#disk.removeSync(pathIn(this.#directory, manifestName(number)));
+    } catch {
+      // The next open removes what could not be removed now.
+    }
+  }
+}
+
+/**
+ * A manifest that lost its end to damage looks like an older one. What gives it away: a log goes
+ * only when the manifest says that a table has all of it. Where the log is gone and the manifest
+ * does not say so, but there is a table newer than all that it knows, it was cut short. (A crash
+ * cannot do that: a flush makes the log's name durable before there is a table from it.)
+ */
+
+/** Throws where the manifest lacks edits that it once had. `names` are the directory's files. */
+export function refuseLostEdits(
+  disk: Disk,
+  directory: string,
+  names: readonly string[],
+  state: ManifestState,
+): void {
+  if (names.includes(logName(state.logNumber))) return;
+  const known = new Set(state.version.levels.flat().map((table) => table.number));
+  for (const file of names) {
+    const { kind, number } = parseName(file);
+    // The table of a log has a higher number; a lower one is left from before the last recovery.
+    if (kind !== "table" || known.has(number) || number < state.logNumber) continue;
+    const path = `${directory}/${file}`;
+    if (lastSequenceOf(disk, path, number) <= state.lastSequence) continue;
+    const what = `newer than all that the manifest knows, and ${logName(state.logNumber)} is gone`;
+    throw corruption({ file, offset: 0 }, `${what}: the manifest has lost its end`);
+  }
+}
+
+/** What a table says of itself; one that was never finished says nothing. */
+function lastSequenceOf(disk: Disk, path: string, number: number): number {
+  try {
+    return describeTable({ disk, path, number }).meta.maxSequence;
+  } catch (error) {
+    if (isEngineError(error, "CORRUPTION")) return 0;
+    throw error;
   }
 }

@@ -4,6 +4,7 @@
  * newest first, and its tables may overlap; each deeper level is ordered by key and its tables are
  * disjoint, so that at most one of them can hold a key. What a shallower level says is newer.
  */
+
 import { assert } from "../base/assert.ts";
 import { compare } from "../base/bytes.ts";
 import { levelCount } from "../base/limits.ts";
@@ -197,4 +198,17 @@ function byKey(a: TableMeta, b: TableMeta): number {
 
 function refused(what: string): Edited {
   return { kind: "refused", what };
+}
+
+/** The state of a database, apart from the entries themselves: what the manifest records. */
+
+/** Everything the manifest knows. */
+export interface ManifestState {
+  readonly databaseId: string;
+  readonly hashSeed: number;
+  readonly version: Version;
+  readonly nextFile: number;
+  readonly lastSequence: number;
+  readonly logNumber: number;
+  readonly sealedLogs: readonly SealedLog[];
 }

@@ -7,6 +7,7 @@
  * Measured against a `Map` of strings: insert 69 against 176 ns, hit 180 against 230, and no
  * garbage. The arena is a SharedArrayBuffer, so that the flush thread reads it without a copy.
  */
+
 import { assert } from "../base/assert.ts";
 import { readU64, writeU64 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
@@ -21,6 +22,7 @@ import {
   operationHeaderBytes,
 } from "../wal/operation.ts";
 import { fileHeaderBytes, logMagic, recordHeaderBytes, writeFileHeader } from "../wal/record.ts";
+import type { Log } from "../wal/writer.ts";
 import {
   arenaBytesFor,
   grownArena,
@@ -384,4 +386,11 @@ export class Memtable {
     keys.set(this.#keys);
     this.#keys = keys;
   }
+}
+
+/** A stretch of the sequence: a memtable, and the commit log that its arena is the image of. */
+
+export interface Segment {
+  readonly memtable: Memtable;
+  readonly log: Log;
 }

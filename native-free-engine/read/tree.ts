@@ -5,8 +5,7 @@
  */
 
 import type { TableSet } from "../manifest/table-set.ts";
-import type { Memtable } from "../memtable/memtable.ts";
-import type { Segment } from "../memtable/segment.ts";
+import type { Memtable, Segment } from "../memtable/memtable.ts";
 
 /** A state of the tree at one instant. Must be released. */
 export interface View {

@@ -8,7 +8,7 @@
 import { parseName, pathIn } from "../base/file-names.ts";
 import { type Disk, readFullySync } from "../env/disk.ts";
 import { EngineError } from "../errors.ts";
-import { currentText } from "../manifest/current.ts";
+import { currentText } from "../manifest/manifest.ts";
 import { logMagic, manifestMagic } from "../wal/record.ts";
 
 /** Throws where the directory is theirs. Changes nothing, so it can come before the lock. */

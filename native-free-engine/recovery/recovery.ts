@@ -8,13 +8,17 @@ import { assert, unreachable } from "../base/assert.ts";
 import { currentName, logName, manifestName, parseName, tableName } from "../base/file-names.ts";
 import type { Disk } from "../env/disk.ts";
 import { corruption, EngineError } from "../errors.ts";
-import { readCurrent, switchCurrent } from "../manifest/current.ts";
-import { refuseLostEdits } from "../manifest/lost-edits.ts";
-import { ManifestWriter, readManifest } from "../manifest/manifest.ts";
-import type { ManifestState } from "../manifest/state.ts";
+import {
+  ManifestWriter,
+  readCurrent,
+  readManifest,
+  refuseLostEdits,
+  switchCurrent,
+} from "../manifest/manifest.ts";
+import type { ManifestState } from "../manifest/version.ts";
 import { emptyVersion, type Version } from "../manifest/version.ts";
+import type { Segment } from "../memtable/memtable.ts";
 import { Memtable } from "../memtable/memtable.ts";
-import type { Segment } from "../memtable/segment.ts";
 import type { Settings } from "../options.ts";
 import type { Tails } from "../sstable/metadata.ts";
 import { fileHeaderBytes } from "../wal/record.ts";

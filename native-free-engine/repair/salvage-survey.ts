@@ -8,11 +8,9 @@
 import { currentName, manifestName, parseName, pathIn, tableName } from "../base/file-names.ts";
 import { type Disk, readWhole } from "../env/disk.ts";
 import { EngineError, isEngineError } from "../errors.ts";
-import { readCurrent } from "../manifest/current.ts";
 import { decodeState, parsePayload } from "../manifest/json.ts";
-import { refuseLostEdits } from "../manifest/lost-edits.ts";
-import { readManifest } from "../manifest/manifest.ts";
-import type { ManifestState } from "../manifest/state.ts";
+import { readCurrent, readManifest, refuseLostEdits } from "../manifest/manifest.ts";
+import type { ManifestState } from "../manifest/version.ts";
 import type { Identity } from "../recovery/recovery.ts";
 import { describeTable } from "../sstable/metadata.ts";
 import type { TableMeta } from "../sstable/table-info.ts";

@@ -8,7 +8,7 @@ import { currentName, tableName } from "../base/file-names.ts";
 import { loadHash } from "../base/hash.ts";
 import { type Disk, readWhole } from "../env/disk.ts";
 import { corruption, EngineError, isEngineError } from "../errors.ts";
-import type { ManifestState } from "../manifest/state.ts";
+import type { ManifestState } from "../manifest/version.ts";
 import { settingsOf } from "../options.ts";
 import { type Found, findDatabase, replayNeeded } from "../recovery/recovery.ts";
 import { BlockCache } from "../sstable/block-cache.ts";

@@ -11,13 +11,12 @@ import { type Disk, type DiskFile, readFully, readFullySync } from "../env/disk.
 import type { ReadPace } from "../env/read-latency.ts";
 import { corruption, type EngineError } from "../errors.ts";
 import { damaged, entriesAt } from "./block.ts";
-import { type Body, ownBody } from "./block-body.ts";
+import { type Body, freshBytes, ownBody, type RunBuffers } from "./block-body.ts";
 import type { BlockCache } from "./block-cache.ts";
 import { decompress } from "./compression.ts";
 import { blockDamage, codecDeflate, codecValues, trailerBytes } from "./format.ts";
 import { openTableFile, readFailure } from "./metadata.ts";
 import { isPacked, unpackBody } from "./packed-block.ts";
-import { freshBytes, type RunBuffers } from "./run-buffers.ts";
 
 /** While the cache has room, a miss reads its neighbours too: that warms it 16 times faster. */
 const aroundBytes = 64 << 10;

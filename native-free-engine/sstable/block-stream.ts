@@ -4,11 +4,11 @@
  */
 
 import type { Body } from "./block-body.ts";
+import { type RunBuffers, runBytes } from "./block-body.ts";
 import type { BlockColumns, KeySpan } from "./block-columns.ts";
 import type { BlockReader, Run } from "./block-reader.ts";
 import type { KeyIndex } from "./key-index.ts";
 import { isPacked, unpackBody } from "./packed-block.ts";
-import { type RunBuffers, runBytes } from "./run-buffers.ts";
 
 export interface BlockStreamOptions {
   readonly span: KeySpan;

@@ -1,8 +1,8 @@
 /** One put or delete as the commit path takes it, and the way there from a caller's batch. */
+
 import { types } from "node:util";
 import type { BatchOperation } from "../api.ts";
 import { kindExpiring, kindTombstone, kindValue } from "../base/cursor.ts";
-import { absoluteExpiryOf, expiryOf } from "../base/expiry.ts";
 import { keyTooLarge } from "../base/key-buffer.ts";
 import { batchBytesMax, keyBytesMax, valueBytesMax } from "../base/limits.ts";
 import { describe, utf8Bytes } from "../base/text.ts";
@@ -78,4 +78,35 @@ function bytesOf(input: string | Uint8Array, what: string): number {
   if (typeof input === "string") return utf8Bytes(input);
   if (input instanceof Uint8Array || types.isUint8Array(input)) return input.length;
   throw new TypeError(`${what} must be a string or a Uint8Array, got ${describe(input)}`);
+}
+
+/** Times to live: checked, and turned into the absolute time at which an entry disappears. */
+
+/** Ten years: a longer one is a mistake in the unit. */
+export const ttlMsMax = 10 * 365 * 24 * 3600 * 1000;
+
+export function expiryOf(ttlMs: number, now: number): number {
+  if (typeof ttlMs !== "number") {
+    throw new TypeError(`ttlMs must be a number of milliseconds, got ${describe(ttlMs)}`);
+  }
+  if (!(ttlMs > 0 && ttlMs <= ttlMsMax)) {
+    throw new EngineError(
+      "TTL_INVALID",
+      `ttlMs is ${ttlMs}, it must be above 0 and at most ${ttlMsMax} (ten years)`,
+    );
+  }
+  return Math.ceil(now + ttlMs);
+}
+
+/** SSTables store expiry times in 48 bits. */
+const expiryMax = 2 ** 48 - 1;
+
+export function absoluteExpiryOf(expiresAtMs: number): number {
+  if (Number.isInteger(expiresAtMs) && expiresAtMs > 0 && expiresAtMs <= expiryMax) {
+    return expiresAtMs;
+  }
+  throw new EngineError(
+    "TTL_INVALID",
+    `expiresAtMs is ${String(expiresAtMs)}, it must be whole Unix milliseconds, 1 to ${expiryMax}`,
+  );
 }

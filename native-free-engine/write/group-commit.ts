@@ -8,16 +8,14 @@
  */
 
 import type { BatchOperation } from "../api.ts";
-import { type Deferred, defer } from "../base/deferred.ts";
 import type { Clock } from "../env/clock.ts";
 import type { Turn } from "../env/event-loop-budget.ts";
 import { ShortageRetries } from "../env/shortage-retries.ts";
-import { SyncPace } from "../env/sync-latency.ts";
 import { type EngineError, shortageError } from "../errors.ts";
-import type { Segment } from "../memtable/segment.ts";
+import type { Segment } from "../memtable/memtable.ts";
 import { sealRecord, typeGroup, typeSeal } from "../wal/record.ts";
 import { boundOf, checkBatch, copyOf, type Write, writeOf } from "./batch.ts";
-import { LogSyncs, type SyncSteps } from "./wal-syncer.ts";
+import { type Deferred, defer, LogSyncs, SyncPace, type SyncSteps } from "./wal-syncer.ts";
 
 /** A group beyond this is written without blocking the loop. */
 const blockingWriteMax = 1 << 20;

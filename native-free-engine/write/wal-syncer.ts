@@ -4,12 +4,10 @@
  * synced in their order, so that nothing is acknowledged before what came first.
  */
 
-import type { Deferred } from "../base/deferred.ts";
 import type { Clock } from "../env/clock.ts";
 import type { Turn } from "../env/event-loop-budget.ts";
-import type { SyncPace } from "../env/sync-latency.ts";
 import { EngineError } from "../errors.ts";
-import type { Segment } from "../memtable/segment.ts";
+import type { Segment } from "../memtable/memtable.ts";
 
 /** All that syncing needs from the engine. */
 export interface SyncSteps {
@@ -166,4 +164,45 @@ export class LogSyncs {
 /** Who waits for a sync has written already, whatever the failed flush or merge says of itself. */
 function unsure(cause: EngineError): EngineError {
   return new EngineError(cause.code, cause.message, { cause, applied: "maybe" });
+}
+
+/**
+ * Whether an fdatasync may block the loop. Where one takes 150 µs, a trip through the thread pool
+ * costs a quarter on top; where it takes milliseconds, blocking would hold up everyone else.
+ */
+
+/** Blocking is allowed while syncs stay under this on average. */
+const quickMs = 1;
+/** Weight of the newest sample. */
+const weight = 0.2;
+
+export class SyncPace {
+  /** Unknown disks count as slow until they have shown otherwise. */
+  #averageMs = 2 * quickMs;
+
+  isQuick(): boolean {
+    return this.#averageMs < quickMs;
+  }
+
+  note(ms: number): void {
+    // One outlier of 20 ms must not be averaged away: it sends the next syncs to the pool.
+    this.#averageMs += (ms - this.#averageMs) * weight;
+  }
+}
+
+/** A promise whose fate is decided elsewhere: an acknowledgement that is still owed. */
+export interface Deferred {
+  readonly promise: Promise<void>;
+  readonly resolve: () => void;
+  readonly reject: (error: unknown) => void;
+}
+
+export function defer(): Deferred {
+  let resolve: () => void = () => {};
+  let reject: (error: unknown) => void = () => {};
+  const promise = new Promise<void>((yes, no) => {
+    resolve = yes;
+    reject = no;
+  });
+  return { promise, resolve, reject };
 }

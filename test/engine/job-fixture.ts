@@ -15,7 +15,7 @@ import type {
   Job,
   JobResult,
 } from "../../native-free-engine/compaction/job.ts";
-import { runJob } from "../../native-free-engine/compaction/run-job.ts";
+import { runJob } from "../../native-free-engine/compaction/workers.ts";
 import { Memtable } from "../../native-free-engine/memtable/memtable.ts";
 import { BlockCache } from "../../native-free-engine/sstable/block-cache.ts";
 import { Table } from "../../native-free-engine/sstable/table.ts";

@@ -9,9 +9,12 @@ import { hash32, loadHash } from "../../native-free-engine/base/hash.ts";
 import { emptyFound, present } from "../../native-free-engine/base/lookup-result.ts";
 import { decodeLockRecord, encodeLockRecord } from "../../native-free-engine/env/lock-record.ts";
 import { corruption, isEngineError } from "../../native-free-engine/errors.ts";
-import { currentContent, parseCurrent } from "../../native-free-engine/manifest/current.ts";
 import { decodeEdit, decodeState, parsePayload } from "../../native-free-engine/manifest/json.ts";
-import { readManifest } from "../../native-free-engine/manifest/manifest.ts";
+import {
+  currentContent,
+  parseCurrent,
+  readManifest,
+} from "../../native-free-engine/manifest/manifest.ts";
 import { Memtable } from "../../native-free-engine/memtable/memtable.ts";
 import { describeRecords } from "../../native-free-engine/repair/inspect-records.ts";
 import { describeTableFile } from "../../native-free-engine/repair/inspect-table.ts";

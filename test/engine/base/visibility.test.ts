@@ -5,8 +5,8 @@
  */
 import { describe, expect, test } from "vitest";
 import { kindExpiring, kindTombstone, kindValue } from "../../../native-free-engine/base/cursor.ts";
-import { isHidden, Retention } from "../../../native-free-engine/base/visibility.ts";
 import type { SnapshotMark } from "../../../native-free-engine/compaction/job.ts";
+import { isHidden, Retention } from "../../../native-free-engine/iterator/visibility.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 
 /** A version of the key; `id` stands for its value. */

@@ -12,14 +12,14 @@ import {
   kindTombstone,
   kindValue,
 } from "../../../native-free-engine/base/cursor.ts";
-import { isHidden } from "../../../native-free-engine/base/visibility.ts";
-import { Merge, type MergeSource } from "../../../native-free-engine/compaction/merge.ts";
+import { Merge, type MergeSource } from "../../../native-free-engine/compaction/inputs.ts";
 import {
   BackwardWalk,
   ForwardWalk,
   type Sight,
   type Walk,
 } from "../../../native-free-engine/iterator/merging-iterator.ts";
+import { isHidden } from "../../../native-free-engine/iterator/visibility.ts";
 import { BlockBuilder } from "../../../native-free-engine/sstable/block-builder.ts";
 import { BlockColumns } from "../../../native-free-engine/sstable/block-columns.ts";
 import { seed } from "../../support/random.ts";

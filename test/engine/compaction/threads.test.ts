@@ -19,8 +19,11 @@ import {
   type Failure,
   restoreError,
 } from "../../../native-free-engine/compaction/thread-failure.ts";
-import { threadWorkers } from "../../../native-free-engine/compaction/thread-workers.ts";
-import { StallGuard, silentLooksMax } from "../../../native-free-engine/compaction/watchdog.ts";
+import {
+  StallGuard,
+  silentLooksMax,
+  threadWorkers,
+} from "../../../native-free-engine/compaction/thread-workers.ts";
 import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { systemClock } from "../../../native-free-engine/env/system-clock.ts";

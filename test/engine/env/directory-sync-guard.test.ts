@@ -1,8 +1,7 @@
 /** A failed sync of a directory is final, and what a job makes has a durable name. */
 import { beforeAll, describe, expect, test } from "vitest";
 import { loadHash } from "../../../native-free-engine/base/hash.ts";
-import { namedWorkers } from "../../../native-free-engine/compaction/syncing-workers.ts";
-import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
+import { inlineWorkers, namedWorkers } from "../../../native-free-engine/compaction/workers.ts";
 import { withFinalSyncs } from "../../../native-free-engine/env/directory-sync-guard.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ScriptClock } from "../../support/script-clock.ts";

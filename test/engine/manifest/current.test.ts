@@ -6,7 +6,7 @@ import {
   currentContent,
   readCurrent,
   switchCurrent,
-} from "../../../native-free-engine/manifest/current.ts";
+} from "../../../native-free-engine/manifest/manifest.ts";
 import { DiskCrashed, MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { randomFrom, seed } from "../../support/random.ts";
 

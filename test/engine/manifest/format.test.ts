@@ -4,9 +4,13 @@
  */
 import { expect, test } from "vitest";
 import { placeSeed } from "../../../native-free-engine/base/hash.ts";
-import { readCurrent, switchCurrent } from "../../../native-free-engine/manifest/current.ts";
-import { ManifestWriter, readManifest } from "../../../native-free-engine/manifest/manifest.ts";
-import type { ManifestState } from "../../../native-free-engine/manifest/state.ts";
+import {
+  ManifestWriter,
+  readCurrent,
+  readManifest,
+  switchCurrent,
+} from "../../../native-free-engine/manifest/manifest.ts";
+import type { ManifestState } from "../../../native-free-engine/manifest/version.ts";
 import { applyEdit, type Edit } from "../../../native-free-engine/manifest/version.ts";
 import { formatVersion } from "../../../native-free-engine/wal/record.ts";
 import { bytesInPage, hex } from "../../support/format-page.ts";

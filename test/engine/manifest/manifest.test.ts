@@ -3,9 +3,12 @@
  * damage, and nothing read from the disk is believed unchecked.
  */
 import { describe, expect, test } from "vitest";
-import { readCurrent, switchCurrent } from "../../../native-free-engine/manifest/current.ts";
 import { encodeState } from "../../../native-free-engine/manifest/json.ts";
-import { readManifest } from "../../../native-free-engine/manifest/manifest.ts";
+import {
+  readCurrent,
+  readManifest,
+  switchCurrent,
+} from "../../../native-free-engine/manifest/manifest.ts";
 import { DiskCrashed, type MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { randomFrom, seed } from "../../support/random.ts";
 import {

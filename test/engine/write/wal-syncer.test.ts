@@ -1,9 +1,8 @@
 /** Who is told that a write is durable, and when, while logs change under a running sync. */
 import { expect, test } from "vitest";
-import { type Deferred, defer } from "../../../native-free-engine/base/deferred.ts";
 import { EngineError } from "../../../native-free-engine/errors.ts";
-import type { Segment } from "../../../native-free-engine/memtable/segment.ts";
-import { LogSyncs } from "../../../native-free-engine/write/wal-syncer.ts";
+import type { Segment } from "../../../native-free-engine/memtable/memtable.ts";
+import { type Deferred, defer, LogSyncs } from "../../../native-free-engine/write/wal-syncer.ts";
 
 /** A log whose syncs end when the test says so. */
 function slowSegment(firstSequence: number) {

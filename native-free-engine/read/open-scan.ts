@@ -5,15 +5,14 @@ import type { Cursor } from "../base/cursor.ts";
 import { describe } from "../base/text.ts";
 import type { SnapshotMark } from "../compaction/job.ts";
 import type { EngineParts } from "../components.ts";
+import { RunCursor } from "../iterator/level-iterator.ts";
+import { BackwardWalk, ForwardWalk, type Walk } from "../iterator/merging-iterator.ts";
+import { boundsOf, EngineScan, type ScanBounds } from "../iterator/scan.ts";
 import type { TableHandle } from "../manifest/table-set.ts";
 import { overlapSpan, overlaps } from "../manifest/version.ts";
 import { MemtableCursor } from "../memtable/cursor.ts";
 import type { Memtable } from "../memtable/memtable.ts";
-import type { View } from "../read/tree.ts";
-import { RunCursor } from "./level-iterator.ts";
-import { BackwardWalk, ForwardWalk, type Walk } from "./merging-iterator.ts";
-import { boundsOf } from "./range.ts";
-import { EngineScan, type ScanBounds } from "./scan.ts";
+import type { View } from "./tree.ts";
 
 export function openScan(
   parts: EngineParts,

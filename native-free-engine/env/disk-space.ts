@@ -4,10 +4,11 @@
  * in the end, so half of the reserve is theirs; merges take what those leave who may still write
  * (merge-room.ts). Reads always go on.
  */
-import type { Clock } from "../env/clock.ts";
-import type { Disk } from "../env/disk.ts";
-import type { Turn } from "../env/event-loop-budget.ts";
+
 import { EngineError, isEngineError } from "../errors.ts";
+import type { Clock } from "./clock.ts";
+import type { Disk } from "./disk.ts";
+import type { Turn } from "./event-loop-budget.ts";
 
 /** While it is written to, and while writes are refused, the disk is asked this often. */
 const askAgainMs = 100;

@@ -6,8 +6,9 @@
  * readers, so of each stripe only the newest version counts. The oldest stripe, up to the first
  * snapshot, is special: everything older than a version in it is shadowed for every reader.
  */
+
+import { kindExpiring, kindTombstone } from "../base/cursor.ts";
 import type { SnapshotMark } from "../compaction/job.ts";
-import { kindExpiring, kindTombstone } from "./cursor.ts";
 
 /** Whether a reader at that time sees nothing where this entry is the newest. */
 export function isHidden(kind: number, expiry: number, time: number): boolean {
