@@ -7,6 +7,10 @@
  *    Of two contenders, the one that listens later always finds the other, in any container.
  * 3. Create the LOCK file, replacing that of a dead holder. Its record names the holder in errors.
  *    It also excludes 0.1.0, other hosts, and processes that could not take steps 1 and 2.
+ *
+ * process.exit() leaves the lock files behind, as a crash does. An "exit" listener must not remove
+ * them: later listeners, compaction threads and queued file operations can still write, and a
+ * contender in another container treats a missing socket as a dead holder.
  */
 import { randomUUID } from "node:crypto";
 import fs from "node:fs";

@@ -17,19 +17,28 @@ const commands = {
   close: () => engine.close(),
   /** Skips all cleanup. PID 1 of a container cannot send itself SIGKILL. */
   crash: () => process.reallyExit(1),
+  /** Exits without close(), and blocks in an "exit" listener until `gate` is deleted. */
+  exit(gate) {
+    process.on("exit", () => blockUntilDeleted(gate));
+    process.exit(0);
+  },
   setUser: (uid) => process.setuid(Number(uid)),
   /** Blocks before the next rename until `gate` is deleted, to pause during a takeover. */
   pauseBeforeRename(gate) {
     const { renameSync } = fs;
     fs.renameSync = (from, to) => {
       fs.renameSync = renameSync;
-      fs.writeFileSync(gate, "");
-      const cell = new Int32Array(new SharedArrayBuffer(4));
-      while (fs.existsSync(gate)) Atomics.wait(cell, 0, 0, 5);
+      blockUntilDeleted(gate);
       renameSync(from, to);
     };
   },
 };
+
+function blockUntilDeleted(gate) {
+  fs.writeFileSync(gate, "");
+  const cell = new Int32Array(new SharedArrayBuffer(4));
+  while (fs.existsSync(gate)) Atomics.wait(cell, 0, 0, 5);
+}
 
 async function execute([command, argument]) {
   try {

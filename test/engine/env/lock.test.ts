@@ -257,6 +257,25 @@ describe.runIf(hasContainers)("between containers", () => {
     },
   );
 
+  test("process.exit() holds the lock until the process has ended", async () => {
+    const holder = start();
+    const contender = start({ container: "contender" });
+    const gate = join(scratch, "gate");
+    expect(await holder.open()).toBe("OK");
+    const exited = holder.end(`${JSON.stringify(["exit", gate])}\n`);
+    await vi.waitUntil(() => fs.existsSync(gate), 10_000);
+    expect(await contender.open()).toBe("LOCKED");
+    fs.unlinkSync(gate);
+    await exited;
+
+    // fs.cpSync cannot copy the socket that is left behind.
+    const copy = join(scratch, "copy");
+    const filter = (path: string) => !fs.lstatSync(path).isSocket();
+    fs.cpSync(directory, copy, { recursive: true, filter });
+    expect(await contender.open()).toBe("OK");
+    expect((await start().send("open", copy)).code).toBe("OK");
+  });
+
   test("a reused PID namespace number does not hide a crash", async () => {
     const child = start({ container: "app" });
     expect(await child.open()).toBe("OK");
