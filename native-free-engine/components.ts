@@ -8,16 +8,14 @@ import { Background } from "./compaction/scheduler.ts";
 import type { Workers } from "./compaction/workers.ts";
 import type { Clock } from "./env/clock.ts";
 import { DescriptorCache } from "./env/descriptor-cache.ts";
-import type { Disk, DiskLock } from "./env/disk.ts";
-import { forwardTo } from "./env/disk.ts";
+import { type Disk, type DiskLock, forwardTo } from "./env/disk.ts";
 import { DiskSpace } from "./env/disk-space.ts";
 import { Turn } from "./env/event-loop-budget.ts";
 import { ReadPace } from "./env/read-latency.ts";
 import { EngineError, isShortage, shortageError } from "./errors.ts";
 import type { EngineScan } from "./iterator/scan.ts";
 import { ManifestChain } from "./manifest/manifest.ts";
-import { OpenTables } from "./manifest/table-set.ts";
-import { TableSet } from "./manifest/table-set.ts";
+import { OpenTables, TableSet } from "./manifest/table-set.ts";
 import type { ManifestState } from "./manifest/version.ts";
 import { SpareBuffers } from "./memtable/buffers.ts";
 import type { Settings } from "./options.ts";
@@ -162,7 +160,7 @@ function writePathOf(state: State, manifest: ManifestChain | undefined): WritePa
   const { hashSeed } = state.identity;
   const syncSoon =
     state.settings.durability === "interval"
-      ? intervalSync(clock, { commit: () => commit, background: () => background })
+      ? intervalSync(clock, () => ({ commit, background }))
       : undefined;
   const segments: Segments = new Segments({
     hashSeed,
@@ -207,19 +205,17 @@ function manifestState({ identity, tree, nextFile, sealedLogs }: State): Manifes
  */
 function intervalSync(
   clock: Clock,
-  parts: { readonly commit: () => Commit; readonly background: () => Background },
+  parts: () => Pick<WritePath, "commit" | "background">,
 ): () => void {
   let running = false;
   // A failure is kept by the commit path, which refuses every later write with it.
   const loop = async (): Promise<void> => {
+    const { commit, background } = parts();
     do {
       await clock.sleep(intervalMs);
-      if (parts.background().isStopping) break;
-      await parts
-        .commit()
-        .syncAll()
-        .catch(() => {});
-    } while (parts.commit().isBehind && parts.commit().failure === undefined);
+      if (background.isStopping) break;
+      await commit.syncAll().catch(() => {});
+    } while (commit.isBehind && commit.failure === undefined);
     running = false;
   };
   return () => {
@@ -235,18 +231,8 @@ function intervalSync(
  * damage from an unfinished tail. Whatever fails on the way, files and lock are let go of.
  */
 
-/** What has to be brought to an end. */
-interface Running {
-  readonly commit: Commit;
-  readonly background: Background;
-  readonly files: OpenTables;
-  readonly tree: Tree;
-  readonly workers: Workers;
-  readonly scans: ReadonlySet<EngineScan>;
-}
-
 export async function shutDown(
-  parts: Running,
+  parts: EngineParts,
   calls: Iterable<Promise<void>>,
   held: { readonly manifest: ManifestChain | undefined; readonly lock: DiskLock | undefined },
 ): Promise<void> {
@@ -290,7 +276,7 @@ function noRoom(cause: unknown): EngineError {
 }
 
 /** After this, every operation of the logs is provably durable. */
-async function sealLogs(parts: Running): Promise<void> {
+async function sealLogs(parts: EngineParts): Promise<void> {
   const { tree, commit, background } = parts;
   if (tree.active.memtable.end > fileHeaderBytes) commit.seal(tree.active);
   if (commit.failure !== undefined) throw commit.failure;

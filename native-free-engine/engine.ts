@@ -3,6 +3,7 @@
  * fills the active segment (segments.ts) that background.ts flushes when it is full; a point read
  * goes to reader.ts, a scan to open-scan.ts. Async methods never throw: they reject.
  */
+
 import type {
   BatchOperation,
   BytesInput,
@@ -21,11 +22,11 @@ import { absolutePath } from "./base/absolute-path.ts";
 import { kindExpiring, kindTombstone, kindValue } from "./base/cursor.ts";
 import { describe } from "./base/text.ts";
 import { checkpoint } from "./checkpoint.ts";
-import type { SnapshotMark } from "./compaction/job.ts";
 import { pickRange } from "./compaction/picker.ts";
 import type { EngineParts } from "./components.ts";
 import { coded, EngineError } from "./errors.ts";
 import { boundsOf } from "./iterator/scan.ts";
+import type { SnapshotMark } from "./iterator/visibility.ts";
 import { type KeyBounds, overlaps } from "./manifest/version.ts";
 import {
   putNames,
@@ -252,7 +253,6 @@ function closed(): EngineError {
 }
 
 /** The engine's numbers, gathered from the parts that count them. */
-
 export function statsOf(parts: EngineParts): EngineStats {
   const { tree, segments, background, cache, commit, settings, snapshots, scans, space } = parts;
   const { counters } = background;

@@ -21,8 +21,19 @@ import {
   openFilesMin,
 } from "./base/limits.ts";
 import { describe } from "./base/text.ts";
-import type { LevelLimits } from "./compaction/picker.ts";
 import { EngineError } from "./errors.ts";
+
+export interface LevelLimits {
+  /** Tables at level 0 that start a compaction; slow writes down; nearly stop them. */
+  readonly l0Trigger: number;
+  readonly l0SlowAt: number;
+  readonly l0StopAt: number;
+  /** Size of level 1; each deeper one is `growth` times the one above. */
+  readonly baseBytes: number;
+  readonly growth: number;
+  /** Size of the tables written. */
+  readonly tableBytes: number;
+}
 
 export interface Settings {
   readonly createIfMissing: boolean;
@@ -70,7 +81,7 @@ const defaultMemtableBytes = 16 << 20;
  */
 const defaultCacheBytes = 104 << 20;
 
-export function defaultTuning(memtableBytes: number): Tuning {
+function defaultTuning(memtableBytes: number): Tuning {
   return {
     blockBytes: 4096,
     limits: {
@@ -187,7 +198,6 @@ function invalid(name: string, value: unknown, rule: string): EngineError {
  * Options of calls, by name: one that is misspelt would be ignored, and a scan then go through the
  * whole database. `for … in` makes no objects, so that puts with options can afford it.
  */
-
 type NamesOf<T> = Readonly<Record<keyof T, true>>;
 
 export const readNames: NamesOf<ReadOptions> = { snapshot: true };

@@ -5,8 +5,7 @@
  * that were read ahead and then dropped by a seek do not count.
  */
 import type { Pair, Range, Scan } from "../api.ts";
-import type { ScanBounds } from "../iterator/scan.ts";
-import { boundsOf, isWithin } from "../iterator/scan.ts";
+import { boundsOf, isWithin, type ScanBounds } from "../iterator/scan.ts";
 import { abortError, levelError } from "./errors.ts";
 import { type FormatName, type Show, type Shown, showShared } from "./formats.ts";
 

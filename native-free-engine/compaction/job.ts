@@ -2,24 +2,11 @@
  * Flush and compaction as plain, clonable jobs: functions of a Disk and one of these records.
  * The same code runs in a Piscina thread and, in slices, on the caller's thread.
  */
-import type { Codec } from "../api.ts";
+
+import type { SnapshotMark } from "../iterator/visibility.ts";
 import type { BuiltTable, Tails } from "../sstable/metadata.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
-
-/** A live snapshot: what it may see, and the time at which it judges expiry. */
-export interface SnapshotMark {
-  readonly sequence: number;
-  readonly time: number;
-}
-
-/** How tables are to be written. */
-export interface TableShape {
-  readonly hashSeed: number;
-  readonly blockBytes: number;
-  readonly compression: Codec;
-  /** The level they are written for, 0 unless said: all that salvage has to tell old from new. */
-  readonly level?: number;
-}
+import type { TableShape } from "../sstable/writer.ts";
 
 export interface KeyRange {
   readonly smallest: Uint8Array;

@@ -6,6 +6,7 @@
  * a newer one; a merge takes every table of its output level that lies within its inputs' reach;
  * and a table is moved, unread, only to where it overlaps nothing.
  */
+
 import { compare } from "../base/bytes.ts";
 import { levelCount } from "../base/limits.ts";
 import {
@@ -16,20 +17,9 @@ import {
   type RemovedTable,
   type Version,
 } from "../manifest/version.ts";
+import type { LevelLimits } from "../options.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
 import type { KeyRange } from "./job.ts";
-
-export interface LevelLimits {
-  /** Tables at level 0 that start a compaction; slow writes down; nearly stop them. */
-  readonly l0Trigger: number;
-  readonly l0SlowAt: number;
-  readonly l0StopAt: number;
-  /** Size of level 1; each deeper one is `growth` times the one above. */
-  readonly baseBytes: number;
-  readonly growth: number;
-  /** Size of the tables written. */
-  readonly tableBytes: number;
-}
 
 /** Where each level's last pick ended: the next one goes on behind it. */
 export interface PickState {

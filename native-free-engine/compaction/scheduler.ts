@@ -12,18 +12,17 @@ import type { DescriptorCache } from "../env/descriptor-cache.ts";
 import { type DiskSpace, isNoRoom, mebibytes } from "../env/disk-space.ts";
 import { ShortageRetries } from "../env/shortage-retries.ts";
 import { coded, EngineError, isShortage, shortageError } from "../errors.ts";
+import type { SnapshotMark } from "../iterator/visibility.ts";
 import type { ManifestChain } from "../manifest/manifest.ts";
 import { type OpenTables, TableSet } from "../manifest/table-set.ts";
-import type { Version } from "../manifest/version.ts";
-import { applyEdit, bytesOf, type Edit, rawBytesOf } from "../manifest/version.ts";
+import { applyEdit, bytesOf, type Edit, rawBytesOf, type Version } from "../manifest/version.ts";
 import type { SpareBuffers } from "../memtable/buffers.ts";
 import type { Segment } from "../memtable/memtable.ts";
-import type { Settings } from "../options.ts";
-import { codecAt } from "../options.ts";
+import { codecAt, type Settings } from "../options.ts";
 import type { Tree } from "../read/tree.ts";
 import type { Tails } from "../sstable/metadata.ts";
 import type { Commit } from "../write/group-commit.ts";
-import type { Job, JobResult, SnapshotMark } from "./job.ts";
+import type { Job, JobResult } from "./job.ts";
 import { type PickState, type Plan, pickCompaction, pickIdle, pressure } from "./picker.ts";
 import { partsOf, runParts } from "./subcompactions.ts";
 import type { Workers } from "./workers.ts";
@@ -504,7 +503,7 @@ export interface Admission {
   readonly check: (parts: number) => Promise<void>;
 }
 
-export class MergeRoom {
+class MergeRoom {
   readonly #space: DiskSpace;
   /** Where a merge was tried that might not fit: in the same version the next would fail, too. */
   #triedIn: Version | undefined;

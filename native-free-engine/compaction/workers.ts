@@ -66,7 +66,6 @@ export function runJob(disk: Disk, job: Job): Generator<void, JobResult> {
  * before the manifest relies on them. The syncs are made here and not by the jobs, because the
  * disk given must be the one that remembers failed syncs (final-syncs.ts), and threads have none.
  */
-
 export function namedWorkers(disk: Disk, workers: Workers): Workers {
   return {
     isParallel: workers.isParallel,

@@ -3,8 +3,7 @@
  * newest version that the reader's sequence admits, in the newest source that has one, and hides
  * deleted and expired ones. Sources are given newest first.
  */
-import type { Cursor } from "../base/cursor.ts";
-import { atEnd, atEntry, blocked } from "../base/cursor.ts";
+import { atEnd, atEntry, blocked, type Cursor } from "../base/cursor.ts";
 import { isHidden } from "./visibility.ts";
 
 /** What the reader may see: versions up to a sequence, judged for expiry at a time. */
@@ -282,7 +281,7 @@ export type KeyPlace = Pick<
 >;
 
 /** A place to keep: the bytes it points to must not be written again. */
-export function emptyPlace(): { -readonly [Field in keyof KeyPlace]: KeyPlace[Field] } {
+function emptyPlace(): { -readonly [Field in keyof KeyPlace]: KeyPlace[Field] } {
   return {
     bytes: new Uint8Array(0),
     prefixAt: 0,

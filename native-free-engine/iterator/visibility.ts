@@ -8,7 +8,12 @@
  */
 
 import { kindExpiring, kindTombstone } from "../base/cursor.ts";
-import type { SnapshotMark } from "../compaction/job.ts";
+
+/** A live snapshot: what it may see, and the time at which it judges expiry. */
+export interface SnapshotMark {
+  readonly sequence: number;
+  readonly time: number;
+}
 
 /** Whether a reader at that time sees nothing where this entry is the newest. */
 export function isHidden(kind: number, expiry: number, time: number): boolean {

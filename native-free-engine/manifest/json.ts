@@ -7,8 +7,14 @@ import { compare } from "../base/bytes.ts";
 import { keyBytesMax, levelCount } from "../base/limits.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
 import type { SealedLog } from "../wal/replay.ts";
-import type { ManifestState } from "./version.ts";
-import { type AddedTable, type Edit, emptyVersion, type RemovedTable, tryEdit } from "./version.ts";
+import {
+  type AddedTable,
+  type Edit,
+  emptyVersion,
+  type ManifestState,
+  type RemovedTable,
+  tryEdit,
+} from "./version.ts";
 
 /** Fields by name, none of them checked. */
 export type PayloadFields = ReadonlyMap<string, unknown>;

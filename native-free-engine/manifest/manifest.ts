@@ -18,8 +18,7 @@ import {
   temporarySuffix,
 } from "../base/file-names.ts";
 import { hash32 } from "../base/hash.ts";
-import type { Disk } from "../env/disk.ts";
-import { type DiskFile, readFullySync, writeFullySync } from "../env/disk.ts";
+import { type Disk, type DiskFile, readFullySync, writeFullySync } from "../env/disk.ts";
 import {
   corruption,
   type EngineError,
@@ -48,8 +47,7 @@ import {
   type PayloadFields,
   parsePayload,
 } from "./json.ts";
-import type { Edit, ManifestState } from "./version.ts";
-import { tryEdit } from "./version.ts";
+import { type Edit, type ManifestState, tryEdit } from "./version.ts";
 
 export type ManifestFound =
   | { readonly kind: "ok"; readonly state: ManifestState; readonly tornBytes: number }
@@ -199,9 +197,8 @@ export function readManifest(options: {
 }): ManifestFound {
   const { disk, directory, number } = options;
   const file = manifestName(number);
-  const path = pathIn(directory, file);
-  if (!disk.existsSync(path)) return { kind: "missing" };
-  const bytes = readAll(disk, path, file);
+  const bytes = readFile(disk, directory, file);
+  if (bytes === undefined) return { kind: "missing" };
   const header = readFileHeader(bytes, bytes.length, { magic: manifestMagic, number });
   switch (header.kind) {
     case "tooNew":
@@ -307,11 +304,19 @@ function textOf(bytes: Uint8Array, at: number, length: number): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset + at, length).toString("utf8");
 }
 
-function readAll(disk: Disk, path: string, file: string): Uint8Array {
+/** Reads the whole file, or at most `limit` bytes. Returns undefined if it does not exist. */
+function readFile(
+  disk: Disk,
+  directory: string,
+  file: string,
+  limit?: number,
+): Uint8Array | undefined {
+  const path = pathIn(directory, file);
   try {
+    if (!disk.existsSync(path)) return undefined;
     const handle = disk.openSync(path, "read");
     try {
-      const bytes = new Uint8Array(handle.bytesSync());
+      const bytes = new Uint8Array(limit ?? handle.bytesSync());
       return bytes.subarray(0, readFullySync(handle, bytes, 0, bytes.length, 0));
     } finally {
       handle.closeSync();
@@ -327,7 +332,6 @@ function readAll(disk: Disk, path: string, file: string): Uint8Array {
  * the old one or the new one. A CURRENT that reads otherwise is refused and named, never guessed:
  * an older manifest that happens to be around describes tables that are gone.
  */
-
 export type CurrentFound =
   | { readonly kind: "ok"; readonly number: number }
   | { readonly kind: "missing" }
@@ -343,20 +347,8 @@ export function readCurrent(disk: Disk, directory: string): CurrentFound {
 
 /** What it says, right or not, as far as that could be right; undefined where there is none. */
 export function currentText(disk: Disk, directory: string): string | undefined {
-  const path = pathIn(directory, currentName);
-  try {
-    if (!disk.existsSync(path)) return undefined;
-    const file = disk.openSync(path, "read");
-    try {
-      const bytes = new Uint8Array(readBytesMax);
-      const length = readFullySync(file, bytes, 0, readBytesMax, 0);
-      return Buffer.from(bytes.buffer, 0, length).toString("latin1");
-    } finally {
-      file.closeSync();
-    }
-  } catch (cause) {
-    throw ioError({ file: currentName }, "read", cause);
-  }
+  const bytes = readFile(disk, directory, currentName, readBytesMax);
+  return bytes && Buffer.from(bytes).toString("latin1");
 }
 
 /** Makes that manifest, which is durable with its name already, the one that counts. */
@@ -396,36 +388,26 @@ export function parseCurrent(content: string): CurrentFound {
   return { kind: "damaged", what: `it reads ${shown}, which is no manifest's name and checksum` };
 }
 
+interface ChainOptions {
+  readonly disk: Disk;
+  readonly directory: string;
+  readonly rollBytes: number;
+  readonly takeNumber: () => number;
+  /** The state without the edit that comes next. */
+  readonly state: () => ManifestState;
+}
+
 /**
  * The manifest in use, and its successor when it has grown long: a manifest gains a record with
  * every flush, and a fresh one begins with one record of the whole state.
  */
-
 export class ManifestChain {
-  readonly #disk: Disk;
-  readonly #directory: string;
-  readonly #rollBytes: number;
-  readonly #takeNumber: () => number;
-  readonly #state: () => ManifestState;
+  readonly #options: ChainOptions;
   #current: ManifestWriter;
 
-  constructor(
-    first: ManifestWriter,
-    parts: {
-      readonly disk: Disk;
-      readonly directory: string;
-      readonly rollBytes: number;
-      readonly takeNumber: () => number;
-      /** The state without the edit that comes next. */
-      readonly state: () => ManifestState;
-    },
-  ) {
+  constructor(first: ManifestWriter, options: ChainOptions) {
     this.#current = first;
-    this.#disk = parts.disk;
-    this.#directory = parts.directory;
-    this.#rollBytes = parts.rollBytes;
-    this.#takeNumber = parts.takeNumber;
-    this.#state = parts.state;
+    this.#options = options;
   }
 
   /** Why nothing is appended any more, if so. */
@@ -435,7 +417,7 @@ export class ManifestChain {
 
   /** Durable when it resolves. One at a time. */
   async append(edit: Edit): Promise<void> {
-    if (this.#current.outgrows(this.#rollBytes)) await this.#roll();
+    if (this.#current.outgrows(this.#options.rollBytes)) await this.#roll();
     await this.#current.append(edit);
   }
 
@@ -450,12 +432,12 @@ export class ManifestChain {
 
   async #roll(): Promise<void> {
     const before = this.#current;
-    const place = { disk: this.#disk, directory: this.#directory };
-    const number = this.#takeNumber();
+    const { disk, directory } = this.#options;
+    const number = this.#options.takeNumber();
     let next: ManifestWriter | undefined;
     try {
-      next = await ManifestWriter.create({ ...place, number, state: this.#state() });
-      await switchCurrent(this.#disk, this.#directory, number);
+      next = await ManifestWriter.create({ disk, directory, number, state: this.#options.state() });
+      await switchCurrent(disk, directory, number);
     } catch (error) {
       next?.close();
       if (!isShortage(error)) throw error;
@@ -470,7 +452,7 @@ export class ManifestChain {
 
   #remove(number: number): void {
     try {
-      this.#disk.removeSync(pathIn(this.#directory, manifestName(number)));
+      this.#options.disk.removeSync(pathIn(this.#options.directory, manifestName(number)));
     } catch {
       // The next open removes what could not be removed now.
     }

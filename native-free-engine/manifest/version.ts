@@ -90,10 +90,6 @@ export function tryEdit(version: Version, edit: Edit): Edited {
   return { kind: "version", version: { levels } };
 }
 
-export function levelBytes(version: Version, level: number): number {
-  return bytesOf(version.levels[level] ?? []);
-}
-
 export function bytesOf(tables: readonly TableMeta[]): number {
   let bytes = 0;
   for (const table of tables) bytes += table.bytes;
@@ -136,15 +132,6 @@ export function overlapSpan(tables: readonly TableMeta[], bounds: KeyBounds): [n
       ? tables.length
       : firstWhere(tables, (table) => compare(table.smallest, largest) > 0);
   return [from, Math.max(from, to)];
-}
-
-/** By level, every table that reaches into the bounds. */
-export function tablesInRange(version: Version, bounds: KeyBounds): (readonly TableMeta[])[] {
-  return version.levels.map((tables, level) =>
-    level === 0
-      ? tables.filter((table) => overlaps(table, bounds))
-      : overlapping(tables, bounds.smallest, bounds.largest),
-  );
 }
 
 /** The first position from which on the claim holds: false before it, true behind it. */

@@ -389,7 +389,6 @@ export class Memtable {
 }
 
 /** A stretch of the sequence: a memtable, and the commit log that its arena is the image of. */
-
 export interface Segment {
   readonly memtable: Memtable;
   readonly log: Log;

@@ -223,7 +223,7 @@ export interface TellingBits {
  * Of the operations at these offsets, whose keys all share their first `skip` bytes. None when no
  * bit of the first 40 can be left out, which shows after a few dozens of random keys.
  */
-export function tellingBits(
+function tellingBits(
   arena: Uint8Array,
   words: Int32Array,
   offsets: Int32Array,

@@ -1,21 +1,32 @@
 /** From the tree to a scan: which sources take part, newest first, and how they are merged. */
+
 import type { Range, Scan, ScanOptions } from "../api.ts";
 import { compare, sharedPrefixBytes } from "../base/bytes.ts";
 import type { Cursor } from "../base/cursor.ts";
 import { describe } from "../base/text.ts";
-import type { SnapshotMark } from "../compaction/job.ts";
-import type { EngineParts } from "../components.ts";
+import type { Clock } from "../env/clock.ts";
+import type { Turn } from "../env/event-loop-budget.ts";
+import type { ReadPace } from "../env/read-latency.ts";
 import { RunCursor } from "../iterator/level-iterator.ts";
 import { BackwardWalk, ForwardWalk, type Walk } from "../iterator/merging-iterator.ts";
 import { boundsOf, EngineScan, type ScanBounds } from "../iterator/scan.ts";
+import type { SnapshotMark } from "../iterator/visibility.ts";
 import type { TableHandle } from "../manifest/table-set.ts";
 import { overlapSpan, overlaps } from "../manifest/version.ts";
 import { MemtableCursor } from "../memtable/cursor.ts";
 import type { Memtable } from "../memtable/memtable.ts";
-import type { View } from "./tree.ts";
+import type { Tree, View } from "./tree.ts";
+
+interface ScanContext {
+  readonly tree: Tree;
+  readonly clock: Clock;
+  readonly turn: Turn;
+  readonly pace: ReadPace;
+  readonly scans: Set<EngineScan>;
+}
 
 export function openScan(
-  parts: EngineParts,
+  parts: ScanContext,
   options: ScanOptions,
   mark: SnapshotMark | undefined,
 ): Scan {
@@ -50,7 +61,7 @@ export function openScan(
 }
 
 /** About how many bytes of tables and memtables lie within the bounds. */
-export function approximateBytes(parts: EngineParts, range: Range): number {
+export function approximateBytes(parts: ScanContext, range: Range): number {
   const { low, high } = boundsOf(range);
   const { tree } = parts;
   let bytes = 0;
@@ -94,7 +105,7 @@ function limitIn(memtable: Memtable, sequence: number): number {
 }
 
 /** Newest first: memtables, tables of level 0, then one cursor for each deeper level. */
-function cursorsOf(parts: EngineParts, view: View, bounds: ScanBounds, sequence: number): Cursor[] {
+function cursorsOf(parts: ScanContext, view: View, bounds: ScanBounds, sequence: number): Cursor[] {
   const within = { smallest: bounds.low, largest: bounds.high };
   const inRange = (handle: TableHandle) =>
     handle.meta.minSequence <= sequence && overlaps(handle.meta, within);

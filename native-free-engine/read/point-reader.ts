@@ -10,10 +10,10 @@ import { kindExpiring, kindTombstone } from "../base/cursor.ts";
 import { hash32 } from "../base/hash.ts";
 import { copyOfKey, register, takeKey } from "../base/key-buffer.ts";
 import { absent, emptyFound, type Found, needsDisk, present } from "../base/lookup-result.ts";
-import type { SnapshotMark } from "../compaction/job.ts";
 import type { Clock } from "../env/clock.ts";
 import type { Turn } from "../env/event-loop-budget.ts";
 import type { ReadPace } from "../env/read-latency.ts";
+import type { SnapshotMark } from "../iterator/visibility.ts";
 import { type TableHandle, type TableSet, tableFor } from "../manifest/table-set.ts";
 import type { Tree } from "./tree.ts";
 

@@ -2,9 +2,10 @@
  * Live snapshots: marks that flush and compaction respect, so that what each may see is kept. A
  * snapshot holds no files and no memtables, only its place in the sequence and its time.
  */
+
 import type { Snapshot } from "../api.ts";
-import type { SnapshotMark } from "../compaction/job.ts";
 import { EngineError } from "../errors.ts";
+import type { SnapshotMark } from "../iterator/visibility.ts";
 
 export class Snapshots {
   readonly #live = new Set<LiveSnapshot>();

@@ -15,10 +15,8 @@ import {
   refuseLostEdits,
   switchCurrent,
 } from "../manifest/manifest.ts";
-import type { ManifestState } from "../manifest/version.ts";
-import { emptyVersion, type Version } from "../manifest/version.ts";
-import type { Segment } from "../memtable/memtable.ts";
-import { Memtable } from "../memtable/memtable.ts";
+import { emptyVersion, type ManifestState, type Version } from "../manifest/version.ts";
+import { Memtable, type Segment } from "../memtable/memtable.ts";
 import type { Settings } from "../options.ts";
 import type { Tails } from "../sstable/metadata.ts";
 import { fileHeaderBytes } from "../wal/record.ts";

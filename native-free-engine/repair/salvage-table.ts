@@ -4,10 +4,10 @@
  * not compressed says where it begins, and one that is compressed can be found where the one
  * before it ends.
  */
+
 import { compare, readU32 } from "../base/bytes.ts";
 import { pathIn, tableName } from "../base/file-names.ts";
 import { placeSeed } from "../base/hash.ts";
-import type { TableShape } from "../compaction/job.ts";
 import { type Disk, readWhole } from "../env/disk.ts";
 import { isEngineError } from "../errors.ts";
 import { BlockColumns } from "../sstable/block-columns.ts";
@@ -15,7 +15,7 @@ import { decompress } from "../sstable/compression.ts";
 import { blockDamage, codecNone, codecValues, trailerBytes } from "../sstable/format.ts";
 import { decodeWholeTable, type Tail } from "../sstable/metadata.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
-import { TableWriter } from "../sstable/writer.ts";
+import { type TableShape, TableWriter } from "../sstable/writer.ts";
 
 /** A stretch of a file that could not be read. */
 export interface LostStretch {

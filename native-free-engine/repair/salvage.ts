@@ -16,14 +16,18 @@
 import { logName, parseName, pathIn, tableName } from "../base/file-names.ts";
 import { loadHash } from "../base/hash.ts";
 import { levelCount } from "../base/limits.ts";
-import type { Job, TableShape } from "../compaction/job.ts";
+import type { Job } from "../compaction/job.ts";
 import { inlineWorkers, namedWorkers, type Workers } from "../compaction/workers.ts";
 import type { Clock } from "../env/clock.ts";
 import type { Disk } from "../env/disk.ts";
 import { EngineError, isEngineError } from "../errors.ts";
 import { ManifestWriter, switchCurrent } from "../manifest/manifest.ts";
-import type { ManifestState } from "../manifest/version.ts";
-import { type AddedTable, applyEdit, emptyVersion } from "../manifest/version.ts";
+import {
+  type AddedTable,
+  applyEdit,
+  emptyVersion,
+  type ManifestState,
+} from "../manifest/version.ts";
 import { refuseLevelDb } from "../recovery/foreign-database.ts";
 import type { Identity } from "../recovery/recovery.ts";
 import { alignedSequence } from "../recovery/rewrite-logs.ts";
@@ -32,6 +36,7 @@ import { loadFilterPackage } from "../sstable/bloom-filter.ts";
 import { describeTable } from "../sstable/metadata.ts";
 import { Table } from "../sstable/table.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
+import type { TableShape } from "../sstable/writer.ts";
 import { type ReadLog, readLog } from "./salvage-log.ts";
 import { type Aged, orderByAge } from "./salvage-order.ts";
 import { lostDirectory, type Survey, survey } from "./salvage-survey.ts";

@@ -3,8 +3,7 @@
  * decoded as a whole into the caller's columns.
  */
 
-import type { Body } from "./block-body.ts";
-import { type RunBuffers, runBytes } from "./block-body.ts";
+import { type Body, type RunBuffers, runBytes } from "./block-body.ts";
 import type { BlockColumns, KeySpan } from "./block-columns.ts";
 import type { BlockReader, Run } from "./block-reader.ts";
 import type { KeyIndex } from "./key-index.ts";

@@ -3,12 +3,12 @@
  * `finish` returns (its name is not: the job syncs the directory once), and is removed by
  * `abandon` when the job fails.
  */
+import type { Codec } from "../api.ts";
 import { assert } from "../base/assert.ts";
 import { readVarint } from "../base/bytes.ts";
 import { type Cursor, kindExpiring, kindTombstone } from "../base/cursor.ts";
 import { hash32 } from "../base/hash.ts";
 import { keyBytesMax, valueBytesMax } from "../base/limits.ts";
-import type { TableShape } from "../compaction/job.ts";
 import { type Disk, type DiskFile, writeFullySync } from "../env/disk.ts";
 import { kindBits, packedBit } from "./block.ts";
 import { BlockBuilder } from "./block-builder.ts";
@@ -24,6 +24,15 @@ import {
 } from "./format.ts";
 import { type BuiltTable, decodeTail, encodeTail } from "./metadata.ts";
 import { metaOf, type Properties } from "./properties.ts";
+
+/** How tables are to be written. */
+export interface TableShape {
+  readonly hashSeed: number;
+  readonly blockBytes: number;
+  readonly compression: Codec;
+  /** The level they are written for, 0 unless said: all that salvage has to tell old from new. */
+  readonly level?: number;
+}
 
 /** Blocks are gathered to writes of about this size. */
 const writeBytes = 256 << 10;

@@ -101,7 +101,7 @@ export function expiryOf(ttlMs: number, now: number): number {
 /** SSTables store expiry times in 48 bits. */
 const expiryMax = 2 ** 48 - 1;
 
-export function absoluteExpiryOf(expiresAtMs: number): number {
+function absoluteExpiryOf(expiresAtMs: number): number {
   if (Number.isInteger(expiresAtMs) && expiresAtMs > 0 && expiresAtMs <= expiryMax) {
     return expiresAtMs;
   }

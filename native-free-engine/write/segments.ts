@@ -4,13 +4,11 @@
  */
 
 import { logName } from "../base/file-names.ts";
-import type { Background } from "../compaction/scheduler.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
 import type { Disk } from "../env/disk.ts";
 import type { OpenTables } from "../manifest/table-set.ts";
 import { arenaBytesFor, type SpareBuffers } from "../memtable/buffers.ts";
-import type { Segment } from "../memtable/memtable.ts";
-import { Memtable, overheadBytes } from "../memtable/memtable.ts";
+import { Memtable, overheadBytes, type Segment } from "../memtable/memtable.ts";
 import type { Settings } from "../options.ts";
 import type { Tree } from "../read/tree.ts";
 import { fileHeaderBytes } from "../wal/record.ts";
@@ -27,7 +25,7 @@ export interface SegmentParts {
   readonly files: OpenTables;
   readonly descriptors: DescriptorCache;
   readonly takeNumber: () => number;
-  readonly background: () => Background;
+  readonly background: () => { flushSoon(): void; readonly holdMsPerByte: number };
   readonly commit: () => Commit;
   /** More bytes are with the operating system. */
   readonly onWritten: () => void;

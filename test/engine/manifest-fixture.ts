@@ -3,8 +3,11 @@
  */
 import { loadHash } from "../../native-free-engine/base/hash.ts";
 import { ManifestWriter, readManifest } from "../../native-free-engine/manifest/manifest.ts";
-import type { ManifestState } from "../../native-free-engine/manifest/version.ts";
-import { applyEdit, type Edit } from "../../native-free-engine/manifest/version.ts";
+import {
+  applyEdit,
+  type Edit,
+  type ManifestState,
+} from "../../native-free-engine/manifest/version.ts";
 import {
   fileHeaderBytes,
   manifestMagic,

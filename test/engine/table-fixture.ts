@@ -1,14 +1,14 @@
 /**
  * Makes tables in memory out of plain entries, and random entries out of a seed.
  */
+
 import { compare } from "../../native-free-engine/base/bytes.ts";
 import { kindExpiring, kindTombstone, kindValue } from "../../native-free-engine/base/cursor.ts";
-import type { TableShape } from "../../native-free-engine/compaction/job.ts";
 import { BlockCache } from "../../native-free-engine/sstable/block-cache.ts";
 import type { BuiltTable } from "../../native-free-engine/sstable/metadata.ts";
 import { Table, type TableOptions } from "../../native-free-engine/sstable/table.ts";
 import type { TableMeta } from "../../native-free-engine/sstable/table-info.ts";
-import { TableWriter } from "../../native-free-engine/sstable/writer.ts";
+import { type TableShape, TableWriter } from "../../native-free-engine/sstable/writer.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 
 export interface Entry {

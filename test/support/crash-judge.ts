@@ -6,9 +6,10 @@
  * different moments often leave equal disks, since a write that did not get through changes
  * nothing. So of equal disks one is opened, and each is judged by what was promised at its moment.
  */
+
 import { checksum, loadHash } from "../../native-free-engine/base/hash.ts";
-import type { LevelLimits } from "../../native-free-engine/compaction/picker.ts";
 import { isEngineError } from "../../native-free-engine/errors.ts";
+import type { LevelLimits } from "../../native-free-engine/options.ts";
 import { countState } from "./crash-states.ts";
 import type { History, Mark } from "./history.ts";
 import type { MemoryDisk } from "./memory-disk/disk.ts";

@@ -3,10 +3,14 @@
  * small histories are tried with all small sets of snapshots, and then long random lives, in
  * which flushes and compactions follow each other while snapshots come and go.
  */
+
 import { describe, expect, test } from "vitest";
 import { kindExpiring, kindTombstone, kindValue } from "../../../native-free-engine/base/cursor.ts";
-import type { SnapshotMark } from "../../../native-free-engine/compaction/job.ts";
-import { isHidden, Retention } from "../../../native-free-engine/iterator/visibility.ts";
+import {
+  isHidden,
+  Retention,
+  type SnapshotMark,
+} from "../../../native-free-engine/iterator/visibility.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 
 /** A version of the key; `id` stands for its value. */

@@ -2,6 +2,7 @@
  * Flush and compaction as functions of a disk: what every reader sees is the same before and after,
  * and outputs are cut between keys. What happens when they fail: job-faults.test.ts.
  */
+
 import { beforeAll, describe, expect, test } from "vitest";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import {
@@ -12,12 +13,13 @@ import {
 } from "../../../native-free-engine/base/cursor.ts";
 import { loadHash } from "../../../native-free-engine/base/hash.ts";
 import { flush } from "../../../native-free-engine/compaction/flush.ts";
-import type { KeyRange, SnapshotMark } from "../../../native-free-engine/compaction/job.ts";
+import type { KeyRange } from "../../../native-free-engine/compaction/job.ts";
 import { RunCursor } from "../../../native-free-engine/iterator/level-iterator.ts";
 import {
   BackwardWalk,
   ForwardWalk,
 } from "../../../native-free-engine/iterator/merging-iterator.ts";
+import type { SnapshotMark } from "../../../native-free-engine/iterator/visibility.ts";
 import { loadFilterPackage } from "../../../native-free-engine/sstable/bloom-filter.ts";
 import type { Table } from "../../../native-free-engine/sstable/table.ts";
 import type { TableMeta } from "../../../native-free-engine/sstable/table-info.ts";

@@ -2,12 +2,12 @@
  * Plans carried out on a tree of plain maps, beside an oracle: after every step each key reads as
  * it was last written, and picking comes to an end.
  */
+
 import { expect, test } from "vitest";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { levelCount } from "../../../native-free-engine/base/limits.ts";
 import type { KeyRange } from "../../../native-free-engine/compaction/job.ts";
 import {
-  type LevelLimits,
   type Plan,
   pickCompaction,
   pickIdle,
@@ -20,6 +20,7 @@ import {
   emptyVersion,
   type Version,
 } from "../../../native-free-engine/manifest/version.ts";
+import type { LevelLimits } from "../../../native-free-engine/options.ts";
 import type { TableMeta } from "../../../native-free-engine/sstable/table-info.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { key } from "../version-fixture.ts";

@@ -2,11 +2,11 @@
  * Picking compactions: whatever the tree looks like, a plan leaves it sound, loses no order of old
  * and new, and repeating it ends with every level in shape.
  */
+
 import { describe, expect, test } from "vitest";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { levelCount } from "../../../native-free-engine/base/limits.ts";
 import {
-  type LevelLimits,
   type PickState,
   type Plan,
   pickCompaction,
@@ -16,6 +16,7 @@ import {
   scoreOf,
 } from "../../../native-free-engine/compaction/picker.ts";
 import { applyEdit, overlaps, type Version } from "../../../native-free-engine/manifest/version.ts";
+import type { LevelLimits } from "../../../native-free-engine/options.ts";
 import type { TableMeta } from "../../../native-free-engine/sstable/table-info.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { key, numbersOf, paperTable, versionOf } from "../version-fixture.ts";

@@ -10,8 +10,11 @@ import {
   readManifest,
   switchCurrent,
 } from "../../../native-free-engine/manifest/manifest.ts";
-import type { ManifestState } from "../../../native-free-engine/manifest/version.ts";
-import { applyEdit, type Edit } from "../../../native-free-engine/manifest/version.ts";
+import {
+  applyEdit,
+  type Edit,
+  type ManifestState,
+} from "../../../native-free-engine/manifest/version.ts";
 import { formatVersion } from "../../../native-free-engine/wal/record.ts";
 import { bytesInPage, hex } from "../../support/format-page.ts";
 import { directory, newDisk } from "../manifest-fixture.ts";

@@ -6,12 +6,11 @@ import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { levelCount } from "../../../native-free-engine/base/limits.ts";
 import {
   applyEdit,
+  bytesOf,
   type Edit,
   emptyVersion,
-  levelBytes,
   overlapping,
   overlaps,
-  tablesInRange,
   tryEdit,
 } from "../../../native-free-engine/manifest/version.ts";
 import type { TableMeta } from "../../../native-free-engine/sstable/table-info.ts";
@@ -137,16 +136,6 @@ describe("ranges", () => {
     const tables = [paperTable(1, "a", "b"), paperTable(2, "x", "y")];
     expect(overlapping(tables, key("m"), key("c"))).toEqual([]);
   });
-
-  test("select tables of all levels", () => {
-    const version = versionOf(
-      [paperTable(5, "a", "c"), paperTable(4, "x", "z")],
-      [paperTable(3, "a", "k"), paperTable(2, "m", "z")],
-      [paperTable(1, "a", "z")],
-    );
-    const within = { smallest: key("b"), largest: key("l") };
-    expect(tablesInRange(version, within).map(numbersOf)).toEqual([[5], [3], [1], [], [], [], []]);
-  });
 });
 
 test("a version stays sound and complete through random edits", () => {
@@ -177,7 +166,7 @@ test("a version stays sound and complete through random edits", () => {
       expect(compare(tables[i - 1]!.largest, tables[i]!.smallest)).toBeLessThan(0);
     }
   }
-  expect(levelBytes(version, 1)).toBe(1000 * version.levels[1]!.length);
+  expect(bytesOf(version.levels[1]!)).toBe(1000 * version.levels[1]!.length);
 });
 
 function digits(value: number): string {
