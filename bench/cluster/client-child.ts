@@ -79,7 +79,9 @@ function loadOf(
     case "write":
       return (seconds) =>
         closedLoop({
-          ...{ callers, seconds, answered: ignored },
+          callers,
+          seconds,
+          answered: ignored,
           operate: (caller) => write(ownOf(caller), caller),
         });
     case "read":
@@ -87,7 +89,9 @@ function loadOf(
       const replicas = workload === "read" ? 2 : 1;
       return (seconds) =>
         closedLoop({
-          ...{ callers, seconds, answered: checked },
+          callers,
+          seconds,
+          answered: checked,
           operate: (caller) => client.read({ index: chance.below(n), caller }, replicas),
         });
     }
@@ -95,7 +99,9 @@ function loadOf(
       const shuffle = new Shuffle(n, round);
       return (seconds) =>
         openLoop({
-          ...{ rate, answered: ignored, goesOn: (elapsedMs) => elapsedMs < seconds * 1000 },
+          rate,
+          answered: ignored,
+          goesOn: (elapsedMs) => elapsedMs < seconds * 1000,
           operate: (i) => {
             const caller = i % loadCallers;
             const index = shuffle.at(i % n);

@@ -95,7 +95,10 @@ async function play(
 function factsOf({ row: { workload }, measurement, shares }: Played): Fact[] {
   const { operations, clientCpuMs, serverCpuMs, counts, wireBytes, writtenBytes } = measurement;
   const fact = (name: string, unit: string, value: number, most?: number): Fact => ({
-    ...{ engine: ours, name: `${workload}: ${name}`, unit, value },
+    engine: ours,
+    name: `${workload}: ${name}`,
+    unit,
+    value,
     ...(most === undefined ? {} : { goal: { most } }),
   });
   const [coordinatorMs = 0, ...replicasMs] = serverCpuMs;

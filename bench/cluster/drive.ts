@@ -67,8 +67,11 @@ export async function closedLoop(load: ClosedLoad): Promise<Driven> {
   await Promise.all(Array.from({ length: callers }, (_, caller) => call(caller)));
   const tookSeconds = (performance.now() - began) / 1000;
   return {
-    ...{ operations, seconds: tookSeconds, latency: histogram.percentiles() },
-    ...{ failures: failures.count, said: failures.said },
+    operations,
+    seconds: tookSeconds,
+    latency: histogram.percentiles(),
+    failures: failures.count,
+    said: failures.said,
   };
 }
 
@@ -110,8 +113,11 @@ export async function openLoop(load: OpenLoad): Promise<Driven> {
   while (pending > 0) await new Promise((resolve) => setTimeout(resolve, grainMs));
   const seconds = (performance.now() - began) / 1000;
   return {
-    ...{ operations, seconds, latency: histogram.percentiles() },
-    ...{ failures: failures.count, said: failures.said },
+    operations,
+    seconds,
+    latency: histogram.percentiles(),
+    failures: failures.count,
+    said: failures.said,
   };
 }
 

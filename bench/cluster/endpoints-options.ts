@@ -90,7 +90,12 @@ function parse(argv: readonly string[]) {
     seconds: { ...text, default: "10" },
     routing: { ...text, default: "aware" },
     prefix: { ...text, default: "bench/" },
-    ...{ rate: text, r: text, w: text, bucket: text, json: text },
-    ...{ keep: flag, "no-load": flag },
+    rate: text,
+    r: text,
+    w: text,
+    bucket: text,
+    json: text,
+    keep: flag,
+    "no-load": flag,
   });
 }

@@ -160,7 +160,10 @@ function factsOf({ byKind }: Ran): Fact[] {
   return [...byKind].flatMap(([kind, histogram]) => {
     const { samples, p50Ms, p99Ms, p999Ms } = histogram.percentiles();
     const fact = (name: string, value: number): Fact => ({
-      ...{ engine: ours, name: `${kind} ${name}`, value, unit: "ms" },
+      engine: ours,
+      name: `${kind} ${name}`,
+      value,
+      unit: "ms",
     });
     if (samples === 0) return [];
     return [fact("p50", p50Ms), fact("p99", p99Ms), fact("p99.9", p999Ms)];
@@ -173,12 +176,26 @@ function rowOf(letter: Letter, { driven }: Ran, choices: EndpointsChoices): Row 
   const { name, what } = workloadNamed(`ycsb-${letter}`);
   const { operations, seconds, latency } = driven;
   const measurement = {
-    ...{ rate: operations / seconds, operations, seconds, latency, drainSeconds: 0 },
-    ...{ cutShort: false, cpuSeconds: 0, peakBytes: 0, diskBytes: 0, writtenBytes: undefined },
-    ...{ writeAmplification: undefined, spaceAmplification: undefined, details: undefined },
+    rate: operations / seconds,
+    operations,
+    seconds,
+    latency,
+    drainSeconds: 0,
+    cutShort: false,
+    cpuSeconds: 0,
+    peakBytes: 0,
+    diskBytes: 0,
+    writtenBytes: undefined,
+    writeAmplification: undefined,
+    spaceAmplification: undefined,
+    details: undefined,
   };
   return {
-    ...{ workload: name, what, n, valueBytes, callers: rate === undefined ? callers : 0 },
+    workload: name,
+    what,
+    n,
+    valueBytes,
+    callers: rate === undefined ? callers : 0,
     durability: "os",
     engines: [{ engine: ours, absent: undefined, rounds: [measurement] }],
   };

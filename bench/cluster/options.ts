@@ -97,6 +97,10 @@ function parse(argv: readonly string[]) {
     seconds: { ...text, default: "5" },
     rate: { ...text, default: "1000" },
     records: { ...text, default: "50000" },
-    ...{ stores: text, faults: text, json: text, dir: text, "peers-dir": text },
+    stores: text,
+    faults: text,
+    json: text,
+    dir: text,
+    "peers-dir": text,
   });
 }

@@ -52,7 +52,9 @@ function costsOf(choices: ClusterChoices, directory: string): PlannedScene {
   const request = { n, valueBytes, seconds, directory, isProfiled };
   const starts = isProfiled ? 3 : 1;
   return {
-    ...{ scene: "costs", n, rounds },
+    scene: "costs",
+    n,
+    rounds,
     seconds: starts * (startSeconds + n / fillRate) + 4 * seconds,
     play: (round) => costs({ ...request, round }),
   };
@@ -61,7 +63,9 @@ function costsOf(choices: ClusterChoices, directory: string): PlannedScene {
 /** Bytes of versions are the same each time. */
 function versionsOf({ n, valueBytes }: ClusterChoices, directory: string): PlannedScene {
   return {
-    ...{ scene: "versions", n, rounds: 1 },
+    scene: "versions",
+    n,
+    rounds: 1,
     seconds: 2 * startSeconds + (3 * n) / fillRate + cleanSeconds,
     play: () => versionBytes({ n, valueBytes, directory }),
   };
@@ -73,7 +77,9 @@ function faultsOf(choices: ClusterChoices, directory: string): PlannedScene[] {
   return faults
     .filter(({ name }) => chosen.length === 0 || chosen.some((begin) => name.startsWith(begin)))
     .map(({ name, stretches, play }) => ({
-      ...{ scene: name, n, rounds },
+      scene: name,
+      n,
+      rounds,
       seconds: startSeconds + n / fillRate + stretches * seconds,
       play: () => withScratch(directory, (scratch) => play({ ...load, directory: scratch })),
     }));

@@ -107,13 +107,18 @@ export function measurementOf(measured: ClusterMeasurement): Measurement {
   const serversMs = serverCpuMs.reduce((sum, ms) => sum + ms, 0);
   const perOperation = (amount: number): number => amount / Math.max(1, operations);
   return {
-    ...{ rate: operations / seconds, operations, seconds, latency },
-    ...{ drainSeconds: 0, cutShort: false },
+    rate: operations / seconds,
+    operations,
+    seconds,
+    latency,
+    drainSeconds: 0,
+    cutShort: false,
     cpuSeconds: (clientCpuMs + serversMs) / 1000,
     peakBytes: measured.peakBytes,
     diskBytes: measured.diskBytes,
     writtenBytes: measured.writtenBytes,
-    ...{ writeAmplification: undefined, spaceAmplification: undefined },
+    writeAmplification: undefined,
+    spaceAmplification: undefined,
     details: {
       "client µs": perOperation(clientCpuMs * 1000),
       "servers µs": perOperation(serversMs * 1000),

@@ -24,8 +24,10 @@ const pollMs = 250;
 /** Rounds within seconds, where they are minutes apart otherwise. */
 const settings = {
   tuning: {
-    ...{ "cleanup.intervalMs": 500, "cleanup.retryMs": 200 },
-    ...{ "cleanup.restMs": 300, "cleanup.surveyMs": 100 },
+    "cleanup.intervalMs": 500,
+    "cleanup.retryMs": 200,
+    "cleanup.restMs": 300,
+    "cleanup.surveyMs": 100,
   },
 };
 /** What this node holds of keys: see the first byte in RECORDS.md. */

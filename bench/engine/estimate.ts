@@ -13,9 +13,17 @@ export interface Shape {
 
 /** Operations (entries where a row counts those) a second, of an engine that is not the fastest. */
 const rates: Readonly<Record<Operation, number>> = {
-  ...{ batch: 200_000, put: 50_000, putDurable: 4_000, delete: 60_000, mix: 50_000 },
-  ...{ get: 120_000, getSync: 300_000, getMany: 200_000, missing: 200_000 },
-  ...{ scan: 500_000, seek: 20_000 },
+  batch: 200_000,
+  put: 50_000,
+  putDurable: 4_000,
+  delete: 60_000,
+  mix: 50_000,
+  get: 120_000,
+  getSync: 300_000,
+  getMany: 200_000,
+  missing: 200_000,
+  scan: 500_000,
+  seek: 20_000,
 };
 const writtenBytesPerSecond = 60e6;
 const readBytesPerSecond = 300e6;

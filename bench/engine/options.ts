@@ -108,8 +108,12 @@ function parse(argv: readonly string[]) {
     rounds: { ...text, default: "3" },
     callers: { ...text, default: "1,128" },
     seconds: { ...text, default: "30" },
-    ...{ peers: text, workloads: text, json: text, out: text },
-    ...{ dir: text, "peers-dir": text },
+    peers: text,
+    workloads: text,
+    json: text,
+    out: text,
+    dir: text,
+    "peers-dir": text,
   });
 }
 

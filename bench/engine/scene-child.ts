@@ -11,8 +11,17 @@ import { paced } from "./scenarios/paced.ts";
 import { openClean, openKilled, replayLog, writeAll, writeLog } from "./scenarios/recovery.ts";
 
 const scenes: Readonly<Record<string, Scene>> = {
-  ...{ growthSmall, growthLarge, loop, memory, paced, cold },
-  ...{ writeLog, replayLog, writeAll, openClean, openKilled },
+  growthSmall,
+  growthLarge,
+  loop,
+  memory,
+  paced,
+  cold,
+  writeLog,
+  replayLog,
+  writeAll,
+  openClean,
+  openKilled,
 };
 /** These leave a database as a crash leaves it. */
 const killed = ["writeLog", "openClean"];

@@ -47,7 +47,8 @@ export async function measure(
   const notes = notesOf(engines.targets, engines.unavailable, choices);
   const results = new Results(json, {
     command: `${command} ${argv.join(" ")}`.trim(),
-    ...{ environment, notes },
+    environment,
+    notes,
   });
   note(`this may take ${duration(seconds)}; ${diskNeeded(program, directory)}`);
   if (seconds > longSeconds) note("shorter: --rounds, --seconds, --n, --peers or --workloads");

@@ -37,8 +37,12 @@ export class Results {
   constructor(path: string | undefined, head: Pick<Report, "command" | "environment" | "notes">) {
     this.#path = path;
     this.#report = {
-      ...{ kind: "everwrite-bench", version: 1 },
-      ...{ ...head, rows: [], micro: [], scenes: [] },
+      kind: "everwrite-bench",
+      version: 1,
+      ...head,
+      rows: [],
+      micro: [],
+      scenes: [],
     };
     if (path === undefined) return;
     mkdirSync(dirname(path), { recursive: true });

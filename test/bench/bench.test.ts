@@ -311,10 +311,21 @@ describe("kvctl bench", () => {
 function report(engines: readonly (readonly [string, readonly number[]])[]): Report {
   const row = { workload: "readrandom", callers: 1, n: 1000, valueBytes: 100 };
   return {
-    ...{ kind: "everwrite-bench", version: 1, command: "", notes: [], micro: [], scenes: [] },
+    kind: "everwrite-bench",
+    version: 1,
+    command: "",
+    notes: [],
+    micro: [],
+    scenes: [],
     environment: {
-      ...{ node: "v20", everwrite: "0", platform: "linux x64", processor: "x", processors: 2 },
-      ...{ memoryBytes: 2 ** 30, load: 0, at: "" },
+      node: "v20",
+      everwrite: "0",
+      platform: "linux x64",
+      processor: "x",
+      processors: 2,
+      memoryBytes: 2 ** 30,
+      load: 0,
+      at: "",
     },
     rows: [
       {
@@ -375,9 +386,18 @@ function normal(chance: Chance): number {
 
 function measurement(rate: number): Measurement {
   return {
-    ...{ rate, operations: 1, seconds: 1, drainSeconds: 0, cutShort: false, cpuSeconds: 1 },
+    rate,
+    operations: 1,
+    seconds: 1,
+    drainSeconds: 0,
+    cutShort: false,
+    cpuSeconds: 1,
     latency: { p50Ms: 1, p99Ms: 1, p999Ms: 1, maxMs: 1, samples: 1 },
-    ...{ peakBytes: 1, diskBytes: 1, writtenBytes: 1 },
-    ...{ writeAmplification: undefined, spaceAmplification: undefined, details: undefined },
+    peakBytes: 1,
+    diskBytes: 1,
+    writtenBytes: 1,
+    writeAmplification: undefined,
+    spaceAmplification: undefined,
+    details: undefined,
   };
 }

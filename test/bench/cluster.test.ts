@@ -144,8 +144,12 @@ describe("rows", () => {
 
   test("a round that was lost taints the row", () => {
     const lost: Done = {
-      ...{ store: "redis", round: 2, workload: "write", callers: 64 },
-      ...{ measurement: undefined, failure: "its client ended with SIGKILL" },
+      store: "redis",
+      round: 2,
+      workload: "write",
+      callers: 64,
+      measurement: undefined,
+      failure: "its client ended with SIGKILL",
     };
     const done = [row("redis", 1, {}), lost];
     const made = rowsFrom({ ...request, unavailable: new Map(), done });
@@ -161,8 +165,11 @@ describe("rows", () => {
 
 test("messages are those of requests, hedged ones too, and not gossip", () => {
   const counts = {
-    ...{ "requests.get": 105, "requests.admin": 6 },
-    ...{ "sent.read": 110, "sent.read-reply": 110, "sent.gossip": 900 },
+    "requests.get": 105,
+    "requests.admin": 6,
+    "sent.read": 110,
+    "sent.read-reply": 110,
+    "sent.gossip": 900,
   };
   expect(messagesFor(counts, 100)).toBe(4.3);
 });
@@ -183,7 +190,10 @@ test("a profile is divided by where the code is, and waiting is left out", () =>
     timeDeltas: [1000, 10, 20, 15, 15, 30, 10],
   });
   expect(Object.fromEntries(shares)).toEqual({
-    ...{ "garbage collector": 0.1, codec: 0.2, protocol: 0.3, ws: 0.3 },
+    "garbage collector": 0.1,
+    codec: 0.2,
+    protocol: 0.3,
+    ws: 0.3,
     "sockets and streams of Node": 0.1,
   });
 });
@@ -229,8 +239,12 @@ describe("records of YCSB", () => {
   test("are removed with all that was written at the same time", async () => {
     const bucket = new OneKey();
     const records = new Records({
-      ...{ bucket: bucket as unknown as Bucket, n: 5, values, prefix: "p" },
-      ...{ r: undefined, w: undefined },
+      bucket: bucket as unknown as Bucket,
+      n: 5,
+      values,
+      prefix: "p",
+      r: undefined,
+      w: undefined,
     });
     await records.insert(1);
     await Promise.all([records.update(1), records.update(1)]);
@@ -250,7 +264,8 @@ describe("arguments", () => {
     expect(choices?.parts).toEqual(["speed", "paced", "costs", "faults"]);
     expect(choices?.stores).toEqual(allStores.map(({ name }) => name));
     expect(parseClusterChoices(["costs", "--stores", "redis,ws"])).toMatchObject({
-      ...{ parts: ["costs"], stores: ["redis", "(ws)"] },
+      parts: ["costs"],
+      stores: ["redis", "(ws)"],
     });
   });
 
@@ -313,10 +328,18 @@ function row(
   }: { operations?: number; failures?: number; p999Ms?: number },
 ): Done {
   const measurement: ClusterMeasurement = {
-    ...{ operations, seconds: 1, failures, said: failures > 0 ? ["no"] : [] },
+    operations,
+    seconds: 1,
+    failures,
+    said: failures > 0 ? ["no"] : [],
     latency: { p50Ms: 1, p99Ms: 1, p999Ms, maxMs: p999Ms, samples: operations },
-    ...{ clientCpuMs: 10, serverCpuMs: [10, 10, 10], peakBytes: 1, diskBytes: 1 },
-    ...{ writtenBytes: 1, wireBytes: 1, counts: {} },
+    clientCpuMs: 10,
+    serverCpuMs: [10, 10, 10],
+    peakBytes: 1,
+    diskBytes: 1,
+    writtenBytes: 1,
+    wireBytes: 1,
+    counts: {},
   };
   return { store, round, workload: "write", callers: 64, measurement };
 }

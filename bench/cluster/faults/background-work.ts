@@ -137,7 +137,10 @@ function facts(
   { quiet, busy, failed }: { quiet: number; busy: number; failed: number },
 ): Fact[] {
   const fact = (what: string, unit: string, value: number): Fact => ({
-    ...{ engine: ours, name: `${name}: ${what}`, unit, value },
+    engine: ours,
+    name: `${name}: ${what}`,
+    unit,
+    value,
   });
   return [
     fact("p99 in peace", "ms", quiet),

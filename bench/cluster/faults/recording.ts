@@ -119,7 +119,10 @@ function stretchOf(requests: readonly Request[]): Stretch {
     requests: requests.length,
     failed: requests.filter(({ isAnswered }) => !isAnswered).length,
     latency: {
-      ...{ p50Ms: at(0.5), p99Ms: at(0.99), p999Ms: at(0.999), maxMs: at(1) },
+      p50Ms: at(0.5),
+      p99Ms: at(0.99),
+      p999Ms: at(0.999),
+      maxMs: at(1),
       samples: took.length,
     },
   };

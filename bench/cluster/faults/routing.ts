@@ -102,7 +102,9 @@ async function rowOf(
   const { operations, latency, failures } = await closedLoop({ ...load, seconds });
   const { cpuMs, counts } = new Counted(await stats(endpoints)).since(before);
   return {
-    ...{ p50Ms: latency.p50Ms, p99Ms: latency.p99Ms, failures },
+    p50Ms: latency.p50Ms,
+    p99Ms: latency.p99Ms,
+    failures,
     nodeMicros: (1000 * cpuMs) / operations,
     messages: messagesFor(counts, operations),
   };
@@ -112,7 +114,10 @@ async function rowOf(
 function factsOf(kind: Kind, aware: readonly Row[], any: readonly Row[]): Fact[] {
   const middle = (values: readonly number[]): number => spreadOf(values)?.median ?? Number.NaN;
   const fact = (name: string, unit: string, value: number): Fact => ({
-    ...{ engine: ours, name: `routing, ${kind}: ${name}`, unit, value },
+    engine: ours,
+    name: `routing, ${kind}: ${name}`,
+    unit,
+    value,
   });
   const both = (name: string, unit: string, of: (row: Row) => number): Fact[] => {
     const ratios = aware.map((row, i) => of(row) / of(any[i] ?? row));

@@ -121,8 +121,12 @@ function memtable(): MicroCase[] {
   const keys = Array.from({ length: entries }, (_, i) => plain(keyOf(scattered(i, 1e6))));
   const value = plain(values.of(1));
   const options = {
-    ...{ logNumber: 1, firstSequence: 0, previous: { number: 0, end: 0 } },
-    ...{ hashSeed: seed, bytesMax, full: true },
+    logNumber: 1,
+    firstSequence: 0,
+    previous: { number: 0, end: 0 },
+    hashSeed: seed,
+    bytesMax,
+    full: true,
   };
   const fill = (into: Memtable): Memtable => {
     into.beginRecord();

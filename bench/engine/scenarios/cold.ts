@@ -56,7 +56,10 @@ export async function cold(request: SceneRequest): Promise<Fact[]> {
   }, timerMs);
   const began = performance.now();
   const driven = await drive({
-    ...{ operations: Number.MAX_SAFE_INTEGER, secondsMax: seconds, callers, sampleEvery: 1 },
+    operations: Number.MAX_SAFE_INTEGER,
+    secondsMax: seconds,
+    callers,
+    sampleEvery: 1,
     operate: (i) => opened.get(keyOf(scattered(i, n))),
     answered: () => {},
   });
