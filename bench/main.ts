@@ -1,4 +1,4 @@
-/** What `npm run bench` starts. */
+/** Entry point of `npm run bench`. */
 import { runBench } from "./run.ts";
 
 process.exitCode = await runBench(process.argv.slice(2), {

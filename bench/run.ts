@@ -1,7 +1,4 @@
-/**
- * The benchmark suite's door: `npm run bench -- …` in a checkout, `kvctl bench …` from an installed
- * package. What can be asked is in choices.ts.
- */
+/** Dispatches the commands of `npm run bench` and `kvctl bench`. */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -17,10 +14,7 @@ import { chartOf } from "./report/chart.ts";
 import { compareReports } from "./report/compare.ts";
 import { readReport } from "./report/report.ts";
 
-/**
- * Runs what the arguments ask for; resolves to the exit code. The credentials are for a cluster
- * that is named with -e.
- */
+/** Runs a benchmark command and returns its exit code. `credentials` apply only to `-e`. */
 export async function runBench(
   argv: readonly string[],
   output: BenchOutput,
@@ -42,7 +36,7 @@ export async function runBench(
       case "compare":
         return compareReports(readReport(first), readReport(second), output.print);
       case "chart":
-        output.note(`drew ${drawChart(first, choices)}`);
+        output.note(`saved ${drawChart(first, choices)}`);
         return 0;
       default:
         return await measure(choices, argv, output);
@@ -56,7 +50,7 @@ export async function runBench(
   }
 }
 
-/** In a checkout the README shows the chart; beside an installed package nothing is written. */
+/** Writes the chart and returns its path. In a checkout, the default is the manual's chart. */
 function drawChart(path: string, { out, chosen }: Choices): string {
   const sources = new URL("../../bench/", import.meta.url);
   const isCheckout = existsSync(new URL("run.ts", sources));

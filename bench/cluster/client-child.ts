@@ -1,7 +1,7 @@
 /**
- * The client process of one store in one round: writes all keys once, then runs the rows and sends
- * each as soon as it is measured. It reads what the servers have used itself, right at the ends of
- * a row.
+ * Client process for one store and one round. Loads all keys, runs each workload and sends each
+ * result to the parent. Samples the servers' resource usage immediately before and after a
+ * workload.
  */
 
 import { send, serve } from "../lib/child-process.ts";
@@ -14,7 +14,6 @@ import { loopbackBytes, usageOf } from "./process-usage.ts";
 import type { StoreClient } from "./store.ts";
 import { storeNamed } from "./stores/all.ts";
 
-/** The first writes go this many at a time. */
 const loadCallers = 64;
 
 serve(async (plan: ClientPlan) => {
@@ -36,7 +35,7 @@ serve(async (plan: ClientPlan) => {
     }
   }
   await client.close();
-  // A client of a peer may keep timers of its own.
+  // A third-party client may leave timers that would keep the process alive.
   process.disconnect();
   process.exit();
 });
@@ -69,10 +68,11 @@ function loadOf(
     client.write({ index, caller }, values.of(index, ++version));
   const checked = (answer: unknown): void => {
     const found = client.bytesIn(answer);
-    if (found !== valueBytes) throw new Error(`a read gave ${found} bytes, not ${valueBytes}`);
+    if (found !== valueBytes)
+      throw new Error(`read returned ${found} bytes, expected ${valueBytes}`);
   };
   const ignored = (): void => undefined;
-  // Callers write keys of their own, so that no two writes of a key are under way at a time.
+  // Each caller writes a disjoint set of keys, so that no key has concurrent writes.
   const share = Math.floor(n / callers);
   const ownOf = (caller: number): number => chance.below(share) * callers + caller;
   switch (workload) {

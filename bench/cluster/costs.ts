@@ -1,6 +1,6 @@
 /**
- * What one operation costs Everwrite: microseconds of each role, messages, hedges, bytes on the
- * wire and on the disks. One node coordinates everything, so that the roles are three processes.
+ * Measures the cost of one operation: CPU time per role, messages, hedged requests, and network and
+ * disk bytes. One node coordinates all requests, so that each role is a separate process.
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -20,7 +20,7 @@ export interface CostsRequest {
   readonly seconds: number;
   readonly directory: string;
   readonly round: number;
-  /** Also which parts of the code take the time; sampling slows everything down a little. */
+  /** Also break CPU time down by component. Profiling adds a small overhead. */
   readonly isProfiled: boolean;
 }
 
@@ -39,7 +39,7 @@ const fileOf: Readonly<Record<Role, string>> = {
   replica: "node-2",
 };
 
-/** A profile covers a whole process, so that each row then has one of its own. */
+/** A CPU profile covers a whole process, so profiling starts new processes for each workload. */
 export async function costs(request: CostsRequest): Promise<Fact[]> {
   if (!request.isProfiled) return (await play(request, rows)).flatMap(factsOf);
   const facts: Fact[] = [];
@@ -77,7 +77,7 @@ async function play(
         execArgv: isProfiled ? [...profiling, `--cpu-prof-name=client.cpuprofile`] : [],
         onMessage: (row) => done.push(row),
       });
-      if (ending !== "code 0") throw new Error(`the client ended with ${ending}`);
+      if (ending !== "code 0") throw new Error(`client process exited with ${ending}`);
     } finally {
       await running.stop();
     }
@@ -108,7 +108,7 @@ function factsOf({ row: { workload }, measurement, shares }: Played): Fact[] {
     coordinator: (1000 * coordinatorMs) / operations,
     replica: (1000 * replicaMs) / operations,
   };
-  // A hedge is one question more, and its answer.
+  // A hedged request adds two messages: the request and its reply.
   const hedges = (counts["notices.hedged"] ?? 0) / operations;
   const messages = messagesFor(counts, operations) - 2 * hedges;
   const facts = [
@@ -118,7 +118,7 @@ function factsOf({ row: { workload }, measurement, shares }: Played): Fact[] {
   ];
   if (workload === "write") facts.push(fact("bytes to disks", "B", writtenBytes / operations));
   else {
-    // Less is better, which the unit % would turn around in a comparison.
+    // The unit is not "%", because `compare` treats a higher percentage as better.
     facts.push(fact("hedges in a hundred", "hedges", 100 * hedges, hedgesPercentMost));
   }
   for (const [role, value] of Object.entries(micros) as [Role, number][]) {

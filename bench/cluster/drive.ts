@@ -1,8 +1,7 @@
 /**
- * The two ways to load a store. Closed: so many callers, each of which asks again when it has its
- * answer; this shows how much a store can do. Open: requests come at a rate, whatever the store
- * does, and each counts from when it was due; this shows what a request waits, also behind others
- * that the store kept waiting (the error of leaving those out has a name: coordinated omission).
+ * Load generators. The closed loop measures throughput: each caller sends its next request when the
+ * previous one completes. The open loop measures latency: it sends requests at a fixed rate and
+ * times each from its scheduled start, which avoids coordinated omission.
  */
 import { createHistogram, type RecordableHistogram } from "node:perf_hooks";
 import type { Percentiles } from "../lib/latency.ts";
@@ -12,7 +11,7 @@ export interface Driven {
   readonly seconds: number;
   readonly latency: Percentiles;
   readonly failures: number;
-  /** What the first few of them said. */
+  /** The first few distinct error messages. */
   readonly said: readonly string[];
 }
 
@@ -20,27 +19,27 @@ export interface ClosedLoad {
   readonly callers: number;
   readonly seconds: number;
   readonly operate: (caller: number) => unknown;
-  /** Throws when the answer is wrong. */
+  /** Throws if the result is wrong. */
   readonly answered: (answer: unknown) => void;
 }
 
 export interface OpenLoad {
-  /** Requests a second. */
+  /** Requests per second. */
   readonly rate: number;
-  /** Ends it: called before each grain of the clock. */
+  /** Called on each timer tick. The load stops when this returns false. */
   readonly goesOn: (elapsedMs: number) => boolean;
   readonly operate: (i: number) => unknown;
   readonly answered: (answer: unknown) => void;
-  /** Told when each request was due, how long it took since, and whether it was answered. */
+  /** Called after each request with its scheduled start, its latency and its outcome. */
   readonly onEnd?: (dueMs: number, tookMs: number, isAnswered: boolean) => void;
 }
 
-/** A store that answers nothing any more is not asked for ever. */
+/** The run aborts after this many failed requests. */
 const failuresMax = 10_000;
 const saidMax = 4;
-/** Timers fire in whole milliseconds, so requests are due on this grid. */
+/** Scheduling granularity. Timers fire in whole milliseconds. */
 const grainMs = 1;
-/** Requests that wait for an answer at a time; a store that is so far behind is not keeping up. */
+/** The run aborts when more requests than this are in flight. */
 const pendingMax = 8_192;
 
 export async function closedLoop(load: ClosedLoad): Promise<Driven> {
@@ -104,8 +103,9 @@ export async function openLoop(load: OpenLoad): Promise<Driven> {
     if (!goesOn(elapsedMs)) break;
     for (; grain * grainMs <= elapsedMs; grain++) {
       const due = Math.floor(((grain + 1) * grainMs * rate) / 1000);
-      if (pending > pendingMax) throw new Error(`it cannot keep up with ${rate} a second`);
-      // Owned by `pending`, and `ask` never rejects.
+      if (pending > pendingMax)
+        throw new Error(`the store cannot keep up with ${rate} requests/s; lower --rate`);
+      // `pending` tracks completion, and `sendRequest` never rejects.
       while (asked < due) void ask(grain * grainMs);
     }
     await new Promise((resolve) => setTimeout(resolve, grainMs));
@@ -133,14 +133,10 @@ class Failures {
     this.count += 1;
     const text = error instanceof Error ? error.message : String(error);
     if (this.#said.size < saidMax) this.#said.add(text);
-    if (this.count > failuresMax) throw new Error(`too much fails: ${text}`);
+    if (this.count > failuresMax)
+      throw new Error(`more than ${failuresMax} requests failed; last error: ${text}`);
   }
 }
-
-/**
- * Latencies by Node's own histogram: three significant digits from a nanosecond to a minute. It
- * needs no package, so that `kvctl bench -e` works wherever Everwrite is installed.
- */
 
 const nanosecondsMax = 60_000_000_000;
 
@@ -152,7 +148,7 @@ export class Histogram {
   });
 
   record(ms: number): void {
-    // Two looks at the clock may give the same time, and a histogram holds nothing below 1.
+    // Two clock readings can be equal, and the histogram rejects values below 1.
     this.#histogram.record(Math.max(1, Math.min(nanosecondsMax, Math.round(ms * 1e6))));
   }
 

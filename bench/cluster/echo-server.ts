@@ -1,7 +1,6 @@
-/** The process that sends back every frame; prints where it listens. */
+/** WebSocket echo server process. Prints its address once it is listening. */
 import { createRequire } from "node:module";
 
-/** As far as it is used here. */
 interface Server {
   on(event: string, listener: (...args: never[]) => void): void;
   address(): { readonly port: number };

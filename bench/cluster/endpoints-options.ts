@@ -11,7 +11,7 @@ export interface EndpointsChoices {
   readonly valueBytes: number;
   readonly callers: number;
   readonly seconds: number;
-  /** Requests a second, whatever the cluster does; undefined: each caller waits for its answer. */
+  /** Requests per second of an open loop, or undefined for a closed loop. */
   readonly rate: number | undefined;
   readonly r: number | undefined;
   readonly w: number | undefined;
@@ -24,38 +24,38 @@ export interface EndpointsChoices {
 }
 
 export const endpointsUsage = `\
-bench -e HOST:PORT,… [a b c f d e]   YCSB on a cluster that runs: loads records, runs the mixes that
-                                     are named (all of them by default), and removes the records
-a  50 % reads, 50 % updates          d  95 % reads of the latest, 5 % inserts
-b  95 % reads, 5 % updates           e  95 % scans of 1 to 100 entries, 5 % inserts
-c  reads only                        f  50 % reads, 50 % read-modify-writes
+bench -e HOST:PORT,… [a b c f d e]   run YCSB against an existing cluster: load records, run the
+                                     named workloads (default: all), then delete the records
+  a  50 % reads, 50 % updates          d  95 % reads of recent records, 5 % inserts
+  b  95 % reads, 5 % updates           e  95 % scans of 1 to 100 entries, 5 % inserts
+  c  reads only                        f  50 % reads, 50 % read-modify-writes
 
---n 10000            records
---value 100          bytes of a value
---callers 64         callers in flight
---seconds 10         of each mix
---rate R             so many requests a second instead, latency since each was due
---r N, --w N         replicas that must answer; the bucket's or the cluster's by default
---routing aware      straight to the owners of a key; any: to the nodes named, in turn
---bucket NAME        the key space; the one without a name by default
---prefix bench/      keys begin so
---no-load            the records are there, from an earlier run with --keep
---keep               leave the records
---json FILE          save the result, which bench compare takes
-and kvctl's: --token-file, --tls, --tls-ca, --tls-cert, --tls-key`;
+--n 10000            number of records
+--value 100          value size in bytes
+--callers 64         concurrent requests
+--seconds 10         duration of each workload
+--rate R             send R requests per second (open loop) instead of using --callers
+--r N, --w N         read and write quorums (default: those of the bucket or cluster)
+--routing aware      aware: send to an owner of the key; any: round-robin over the endpoints
+--bucket NAME        bucket to use (default: the unnamed bucket)
+--prefix bench/      key prefix
+--no-load            reuse the records of an earlier run with --keep
+--keep               do not delete the records
+--json FILE          save the results for bench compare
+kvctl's connection flags also apply: --token-file, --tls, --tls-ca, --tls-cert, --tls-key`;
 
-/** `undefined` when help was asked for. */
+/** Returns undefined for `--help`. */
 export function parseEndpointsChoices(argv: readonly string[]): EndpointsChoices | undefined {
   const { values, positionals } = parse(argv);
   if (values.help) return undefined;
   const chosen = positionals.map((name) => {
     const letter = letters.find((candidate) => candidate === name.toLowerCase());
     if (letter !== undefined) return letter;
-    throw new UsageError(`there is no mix ${name}; there are ${[...letters].sort().join(", ")}`);
+    throw new UsageError(`unknown workload ${name}; choose from ${[...letters].sort().join(", ")}`);
   });
   const { routing, endpoints = "" } = values;
   if (routing !== "aware" && routing !== "any") {
-    throw new UsageError(`--routing is aware or any, got ${routing}`);
+    throw new UsageError(`--routing must be aware or any, got ${routing}`);
   }
   const optional = (name: string, given: string | undefined, most: number) =>
     given === undefined ? undefined : numberIn(name, given, { least: 1, most });

@@ -1,6 +1,6 @@
 /**
- * `bench -e`: YCSB on a cluster that runs already, from this process. What its nodes counted of
- * themselves meanwhile is told where they let this client ask (the role admin).
+ * `bench -e`: runs YCSB from this process against an existing cluster. Also reports the nodes' CPU
+ * time and message counts if the client has the admin role.
  */
 import { type Client, type ConnectOptions, connect } from "../../src/index.ts";
 import { Chance, Values } from "../lib/keys.ts";
@@ -53,7 +53,7 @@ interface Run {
   readonly results: Results;
 }
 
-/** How many requests failed. */
+/** Returns the number of failed requests. */
 async function run({ choices, client, credentials, output, results }: Run): Promise<number> {
   const { n, valueBytes, bucket, prefix, r, w } = choices;
   const values = new Values(valueBytes);
@@ -62,7 +62,7 @@ async function run({ choices, client, credentials, output, results }: Run): Prom
   let failed = 0;
   if (choices.loads) {
     const took = await forEach(n, choices, (index) => records.insert(index));
-    output.note(`loaded ${n} records of ${valueBytes} B: ${count(n / took)} a second`);
+    output.note(`loaded ${n} records of ${valueBytes} B at ${count(n / took)}/s`);
   }
   const lines: string[][] = [];
   const costs: string[] = [];
@@ -87,9 +87,9 @@ async function run({ choices, client, credentials, output, results }: Run): Prom
     const scene: SceneResult = { scene: `ycsb-${letter}`, ...shape, facts, failures: [] };
     results.add({ rows: [rowOf(letter, ran, choices)], scenes: [scene] });
   }
-  const head = ["", "operations", "a second", "p50", "p99", "p99.9", "max", "failed"];
+  const head = ["", "operations", "ops/s", "p50", "p99", "p99.9", "max", "failed"];
   output.print(columns([head, ...lines]).trimEnd());
-  if (costs.length > 0) output.print(`nodes, for each operation: ${costs.join("; ")}`);
+  if (costs.length > 0) output.print(`server cost per operation: ${costs.join("; ")}`);
   if (records.siblings > 0) output.print(`reads that found siblings: ${records.siblings}`);
   if (!choices.keeps) {
     await forEach(records.end, choices, (index) => records.remove(index));
@@ -98,7 +98,7 @@ async function run({ choices, client, credentials, output, results }: Run): Prom
   return failed;
 }
 
-/** Every record once, as many at a time as there are callers; resolves to the seconds it took. */
+/** Calls `action` concurrently for each index below `end`. Returns the elapsed seconds. */
 async function forEach(
   end: number,
   { callers }: EndpointsChoices,
@@ -124,7 +124,7 @@ async function runMix(
   { callers, seconds, rate }: EndpointsChoices,
 ): Promise<Ran> {
   const { mix } = workloadNamed(`ycsb-${letter}`);
-  if (mix === undefined) throw new Error(`${letter} has no mix`);
+  if (mix === undefined) throw new Error(`workload ${letter} has no operation mix`);
   const next = operationsOf(records, mix, new Chance(callers));
   const byKind = new Map(kinds.map((kind) => [kind, new Histogram()]));
   const operate = async (): Promise<void> => {
@@ -170,7 +170,7 @@ function factsOf({ byKind }: Ran): Fact[] {
   });
 }
 
-/** As other rows, so that `bench compare` takes it; what only servers know is left open. */
+/** Builds a report row for `bench compare`. Server resource usage is unknown and left empty. */
 function rowOf(letter: Letter, { driven }: Ran, choices: EndpointsChoices): Row {
   const { n, valueBytes, callers, rate } = choices;
   const { name, what } = workloadNamed(`ycsb-${letter}`);

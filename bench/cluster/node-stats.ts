@@ -1,7 +1,7 @@
-/** What nodes count of themselves: asked of each one, and added up. */
+/** Fetches and sums the counters of cluster nodes. */
 import { type Client, type ConnectOptions, connect } from "../../src/index.ts";
 
-/** A node's answer to the operator's command `stats`. */
+/** The reply to the admin command `stats`. */
 export interface NodeStats {
   readonly node: number;
   readonly uptimeMs: number;
@@ -18,14 +18,14 @@ const between = [
   ...["sent.forward", "sent.forward-reply"],
 ];
 
-/** Of each node that is named; rejects when one does not answer. */
+/** Rejects if any endpoint does not reply. */
 export function stats(
   endpoints: readonly string[],
   options: ConnectOptions = {},
 ): Promise<NodeStats[]> {
   return Promise.all(
     endpoints.map(async (endpoint) => {
-      // Who asks for any node means the one it named.
+      // With routing "any", the client uses only the given endpoint.
       const client = await connect(endpoint, { ...options, routing: "any", timeoutMs: 2_000 });
       try {
         return (await client.admin("stats")) as NodeStats;
@@ -36,7 +36,7 @@ export function stats(
   );
 }
 
-/** All nodes together: `requests.get`, `sent.write`, `notices.hedged` and the like. */
+/** Sums over nodes. Keys look like `requests.get`, `sent.write` and `notices.hedged`. */
 export function countsOf(nodes: readonly NodeStats[]): Record<string, number> {
   const counts: Record<string, number> = {};
   for (const node of nodes) {
@@ -50,7 +50,6 @@ export function countsOf(nodes: readonly NodeStats[]): Record<string, number> {
   return counts;
 }
 
-/** What was counted between two times. */
 export function differenceOf(
   before: Readonly<Record<string, number>>,
   after: Readonly<Record<string, number>>,
@@ -59,17 +58,13 @@ export function differenceOf(
   return Object.fromEntries(names.map((name) => [name, (after[name] ?? 0) - (before[name] ?? 0)]));
 }
 
-/**
- * Messages for each operation of a client, requests and answers included, hedged ones too; what
- * nodes say to each other for other reasons is left out.
- */
+/** Counts requests and replies, including hedged ones. Excludes background traffic. */
 export function messagesFor(counts: Readonly<Record<string, number>>, operations: number): number {
   const of = (names: readonly string[]): number =>
     names.reduce((sum, name) => sum + (counts[name] ?? 0), 0);
   return (2 * of(requests) + of(between)) / Math.max(1, operations);
 }
 
-/** What all live nodes of a cluster have counted up to a time. */
 export class Counted {
   readonly #nodes: readonly NodeStats[];
 
@@ -77,14 +72,14 @@ export class Counted {
     this.#nodes = nodes;
   }
 
-  /** Processor time, and counts, between two times. */
+  /** Returns the increase in CPU time and counters since `before`. */
   since(before: Counted): { readonly cpuMs: number; readonly counts: Record<string, number> } {
     const counts = differenceOf(countsOf(before.#nodes), countsOf(this.#nodes));
     return { cpuMs: cpuMsOf(this.#nodes) - cpuMsOf(before.#nodes), counts };
   }
 }
 
-/** Undefined where a node does not answer, or this client may not ask. */
+/** Returns undefined if a live node does not reply or the client lacks the admin role. */
 export async function nodesCounted(
   client: Client,
   options: ConnectOptions,

@@ -1,4 +1,4 @@
-/** What can be asked of the cluster benchmark, and its arguments. */
+/** The arguments of `bench cluster`. */
 import { numberIn, numbersIn, parsed, UsageError } from "../lib/arguments.ts";
 import { allStores } from "./stores/all.ts";
 
@@ -7,7 +7,6 @@ export type Part = (typeof partNames)[number];
 
 export interface ClusterChoices {
   readonly parts: readonly Part[];
-  /** Names of stores. */
   readonly stores: readonly string[];
   readonly n: number;
   readonly valueBytes: number;
@@ -15,9 +14,9 @@ export interface ClusterChoices {
   readonly callers: readonly number[];
   readonly seconds: number;
   readonly rate: number;
-  /** Keys in the cluster while something happens to it. */
+  /** Number of keys in fault scenarios. */
   readonly records: number;
-  /** Parts of names of faults; none means all. */
+  /** Name prefixes of the fault scenarios to run. Empty selects all. */
   readonly faults: readonly string[];
   readonly directory: string | undefined;
   readonly peersDirectory: string | undefined;
@@ -28,41 +27,45 @@ const storeNames = allStores.map(({ name }) => bare(name));
 const usualParts: readonly Part[] = ["speed", "paced", "costs", "faults"];
 
 export const clusterUsage = `\
-bench cluster [PART…]  stores of three local processes side by side, and what Everwrite's cluster
-                       costs and stands; all parts but profile unless some are named
-  speed                writes and reads, as many as there can be, for each number of callers
-  paced                reads and writes at --rate, latency since each was due (open loop)
-  costs                an operation in microseconds of each role, messages, hedges, bytes; versions
-  profile              costs, with the parts of the code that take the time
-  faults               routing, a frozen node, a killed one, a join, an exchange, compaction
+bench cluster [PART…]  benchmark local clusters (default: every part except profile)
+  speed                write and read throughput of each store, on three nodes (closed loop)
+  paced                latency of each store at --rate (open loop)
+  costs                CPU time, messages and bytes per operation; version metadata size
+  profile              costs, with CPU time broken down by component
+  faults               latency under: routing, frozen, killed, joining, exchange (anti-entropy),
+                       compaction
 
---stores a,b           of ${storeNames.slice(0, 5).join(", ")},
-                       ${storeNames.slice(5).join(", ")}; those that are installed otherwise
---n 20000              keys that are written and read
---value 100            bytes of a value
---rounds 3             rounds, stores interleaved
---callers 1,64         callers in flight
---seconds 5            of each row, and of each stretch of a fault
---rate 1000            requests a second of paced rows and during faults
---records 50000        keys in the cluster during faults
---faults a,b           only those whose names begin so
---dir D                where servers keep their data; the system's temporary directory
---peers-dir D          where clients of peers are installed
---json FILE            save the result`;
+--stores a,b           any of ${storeNames.slice(0, 5).join(", ")},
+                       ${storeNames.slice(5).join(", ")} (default: all that are installed)
+--n 20000              number of keys
+--value 100            value size in bytes
+--rounds 3             number of rounds; stores are interleaved
+--callers 1,64         concurrent requests
+--seconds 5            duration of each workload and of each phase of a fault
+--rate 1000            requests per second for paced and faults
+--records 50000        number of keys for faults
+--faults a,b           run only the faults with these name prefixes
+--dir D                server data directory (default: the system's temporary directory)
+--peers-dir D          where to install the other stores' client libraries
+--json FILE            save the results`;
 
-/** `undefined` when help was asked for. */
+/** Returns undefined for `--help`. */
 export function parseClusterChoices(argv: readonly string[]): ClusterChoices | undefined {
   const { values, positionals } = parse(argv);
   if (values.help) return undefined;
   const parts = positionals.map((name) => {
     const part = partNames.find((candidate) => candidate === name);
     if (part !== undefined) return part;
-    throw new UsageError(`bench cluster has no part ${name}; there are ${partNames.join(", ")}`);
+    throw new UsageError(
+      `bench cluster: unknown part ${name}; choose from ${partNames.join(", ")}`,
+    );
   });
   const stores = values.stores?.split(",") ?? storeNames;
   const unknown = stores.find((name) => !storeNames.includes(name));
   if (unknown !== undefined) {
-    throw new UsageError(`--stores: there are ${storeNames.join(", ")}, but not ${unknown}`);
+    throw new UsageError(
+      `--stores: unknown store ${unknown}; choose from ${storeNames.join(", ")}`,
+    );
   }
   return {
     parts: parts.length === 0 ? usualParts : parts,
@@ -81,7 +84,7 @@ export function parseClusterChoices(argv: readonly string[]): ClusterChoices | u
   };
 }
 
-/** Names in brackets are of no stores; on a command line brackets would be the shell's. */
+/** Baselines such as "(ws)" are selected without the parentheses, which a shell would interpret. */
 function bare(name: string): string {
   return name.replace(/[()]/g, "");
 }

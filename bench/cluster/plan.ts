@@ -1,4 +1,4 @@
-/** What the client process of one store is asked to do in one round, and what it answers. */
+/** Input and output of the client process, which benchmarks one store for one round. */
 import type { Percentiles } from "../lib/latency.ts";
 
 export const workloadNames = ["write", "read", "read-one", "paced"] as const;
@@ -6,7 +6,7 @@ export type ClusterWorkload = (typeof workloadNames)[number];
 
 export interface ClusterRow {
   readonly workload: ClusterWorkload;
-  /** For `paced`, where nobody waits for anybody, 0. */
+  /** Concurrent callers, or 0 for the open-loop workload `paced`. */
   readonly callers: number;
 }
 
@@ -15,18 +15,17 @@ export interface ClientPlan {
   readonly round: number;
   readonly endpoints: readonly string[];
   readonly pids: readonly number[];
-  /** Of the servers. */
+  /** The servers' data directory. */
   readonly directory: string;
   readonly n: number;
   readonly valueBytes: number;
   readonly seconds: number;
   readonly warmUpSeconds: number;
-  /** Requests a second of `paced`. */
+  /** Requests per second for `paced`. */
   readonly rate: number;
   readonly rows: readonly ClusterRow[];
 }
 
-/** What one row gave. */
 export interface ClusterMeasurement {
   readonly operations: number;
   readonly seconds: number;
@@ -34,28 +33,26 @@ export interface ClusterMeasurement {
   readonly failures: number;
   readonly said: readonly string[];
   readonly clientCpuMs: number;
-  /** Of each server, in the order of the plan. */
+  /** In the order of `ClientPlan.pids`. */
   readonly serverCpuMs: readonly number[];
-  /** Resident at most, all servers and the client. */
+  /** Sum of the peak resident memory of the servers and the client. */
   readonly peakBytes: number;
-  /** Taken by the servers' directories. */
+  /** Disk space used by the servers. */
   readonly diskBytes: number;
   readonly writtenBytes: number;
   readonly wireBytes: number;
-  /** What the store itself counted meanwhile; empty where it counts nothing. */
+  /** Increase in the store's own counters. Empty if the store has none. */
   readonly counts: Readonly<Record<string, number>>;
 }
 
 export interface ClientDone extends ClusterRow {
   readonly measurement: ClusterMeasurement | undefined;
-  /** The row failed, for this reason. */
   readonly failure?: string;
 }
 
-/** As in tables: `read` asks two of three copies, `read-one` one. */
 export const meanings: Readonly<Record<ClusterWorkload, string>> = {
-  write: "writes of keys that are there, on two of three copies where the store waits for them",
-  read: "reads that two of three copies agree on, where the store can",
-  "read-one": "reads of one copy; the same as read where the store has no such choice",
-  paced: "as many reads as writes at a fixed rate, latency since each was due",
+  write: "overwrites, acknowledged by two of three replicas if the store supports it",
+  read: "reads from two of three replicas if the store supports it",
+  "read-one": "reads from one replica; same as read if the store has no read quorum",
+  paced: "50 % reads, 50 % writes at a fixed rate; latency from the scheduled start",
 };

@@ -1,7 +1,6 @@
 /**
- * What other processes have used so far, from Linux's /proc: processor time in ticks of 10 ms, the
- * peak of resident memory, bytes that went to the disk; and what went over the loopback, which is
- * everybody's, so that a machine that does nothing else is needed for that number.
+ * Reads resource usage of other processes from Linux's /proc. The loopback byte count is
+ * system-wide, so it is accurate only on an otherwise idle machine.
  */
 import { readFileSync } from "node:fs";
 
@@ -15,7 +14,7 @@ export interface ProcessUsage {
 const msPerTick = 10;
 
 export function usageOf(pid: number): ProcessUsage {
-  // The name of the process stands in brackets and may hold anything, blanks too.
+  // The process name is in parentheses and may contain spaces.
   const fields = read(`/proc/${pid}/stat`).split(") ").at(-1)?.split(" ") ?? [];
   const [userTicks, systemTicks] = [fields[11], fields[12]].map(Number);
   const peak = /^VmHWM:\s+(\d+) kB$/m.exec(read(`/proc/${pid}/status`));
@@ -27,7 +26,7 @@ export function usageOf(pid: number): ProcessUsage {
   };
 }
 
-/** Bytes that went over the loopback, headers and acknowledgements of TCP included. */
+/** Total loopback traffic, including TCP headers and ACKs. */
 export function loopbackBytes(): number {
   const found = /^\s*lo:\s*(\d+)/m.exec(read("/proc/net/dev"));
   return Number(found?.[1] ?? 0);

@@ -1,7 +1,7 @@
 /**
- * Which parts of the code took the time: the samples of a `.cpuprofile` by the file of the function
- * on top. Waiting is left out. Shares are of all that the thread that runs JavaScript did; threads
- * that flush and compact write profiles of their own, which are not looked at.
+ * Breaks a `.cpuprofile` down by component, using the source file of each sample's top frame.
+ * Covers the main thread only and excludes idle time. Flush and compaction threads are not
+ * included.
  */
 import { readFileSync } from "node:fs";
 
@@ -10,7 +10,7 @@ export type Role = "client" | "coordinator" | "replica";
 interface CallFrame {
   readonly functionName: string;
   readonly url: string;
-  /** From 0. */
+  /** Zero-based. */
   readonly lineNumber?: number;
 }
 
@@ -20,7 +20,7 @@ interface Profile {
   readonly timeDeltas: readonly number[];
 }
 
-/** The first that fits counts. */
+/** The first matching pattern wins. */
 const parts: readonly (readonly [part: string, pattern: RegExp])[] = [
   ["ws", /node_modules\/ws\//],
   ["codec", /\/src\/core\/wire\//],
@@ -43,7 +43,9 @@ export function breakdownOf(path: string): ReadonlyMap<string, number> {
   return sharesIn({ ...profile, nodes });
 }
 
-/** A built file holds many sources, each below a line with its path. `texts` are files seen. */
+/**
+ * Maps a frame in a bundle to its source file, using the path comment that precedes each module.
+ */
 export function sourceOf(
   { url, lineNumber = 0 }: CallFrame,
   texts: Map<string, readonly string[]>,
@@ -55,7 +57,7 @@ export function sourceOf(
   return path === undefined ? url : path.replace("// ", "/");
 }
 
-/** Shares of the time that was not idle, the largest first. */
+/** Returns each component's fraction of non-idle time, largest first. */
 export function sharesIn({ nodes, samples, timeDeltas }: Profile): ReadonlyMap<string, number> {
   const partOfNode = new Map(nodes.map(({ id, callFrame }) => [id, partOf(callFrame)]));
   const times = new Map<string, number>();
@@ -74,7 +76,7 @@ export function sharesIn({ nodes, samples, timeDeltas }: Profile): ReadonlyMap<s
 function partOf({ functionName, url }: CallFrame): string {
   if (functionName === "(idle)" || functionName === "(root)") return "idle";
   if (functionName === "(garbage collector)") return "garbage collector";
-  // Calls into the system and code of V8 and Node that is not JavaScript.
+  // System calls, and native code of V8 and Node.
   if (functionName === "(program)" || url === "") return "native code and system calls";
   return parts.find(([, pattern]) => pattern.test(url))?.[0] ?? "other";
 }

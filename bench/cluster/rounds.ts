@@ -1,7 +1,6 @@
 /**
- * Runs the rows of every store in rounds, stores interleaved: A B C A B C …, so that what disturbs
- * the machine for a while disturbs all of them. The servers of one store at a time are up, each
- * with new directories in each round; the client is a process of its own.
+ * Benchmarks the stores in interleaved rounds (A B C A B C …), so that machine noise affects all of
+ * them alike. One store runs at a time, with new data directories and a separate client process.
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -25,7 +24,7 @@ export interface RoundsRequest {
   readonly say: (line: string) => void;
 }
 
-/** One row of one store in one round. */
+/** The result of one workload on one store in one round. */
 export interface Done extends ClientDone {
   readonly store: string;
   readonly round: number;
@@ -33,7 +32,7 @@ export interface Done extends ClientDone {
 
 const startSeconds = 4;
 const spareMs = 60_000;
-/** Nobody writes more slowly than this, 64 at a time. */
+/** Lowest expected load rate in writes per second. Determines the client's timeout. */
 const slowestFill = 500;
 const usualFill = 8_000;
 
@@ -54,7 +53,6 @@ export async function runRounds(request: RoundsRequest): Promise<Done[]> {
   return all;
 }
 
-/** The forecast of `runRounds`. */
 export function roundsSeconds(request: Omit<RoundsRequest, "progress" | "say">): number {
   const { stores, rounds } = request;
   const each = stores.map((store) => storeSeconds(request, rowsOf(store, request.rows).length));
@@ -62,9 +60,8 @@ export function roundsSeconds(request: Omit<RoundsRequest, "progress" | "say">):
 }
 
 /**
- * Each row runs as long again before it counts, for every store. In its first seconds a process of
- * Node compiles what is hot, which took more processor time than the requests did (on a slow
- * machine: 920 µs a write in the first four seconds, 200 after sixteen).
+ * Every workload warms up for as long as it is measured, because JIT compilation dominates a new
+ * Node process: on a slow machine a write cost 920 µs in the first 4 s and 200 µs after 16 s.
  */
 export function warmUpSeconds(seconds: number): number {
   return seconds;
@@ -84,7 +81,7 @@ interface StoreRun {
   readonly round: number;
 }
 
-/** A row that the client did not get to, because it or a server failed, is a failure. */
+/** Workloads that did not run because the client or a server crashed are returned as failures. */
 async function runStore(request: RoundsRequest, run: StoreRun): Promise<ClientDone[]> {
   const done: ClientDone[] = [];
   let failure = "";
@@ -100,7 +97,7 @@ async function runStore(request: RoundsRequest, run: StoreRun): Promise<ClientDo
         const { rows, round } = run;
         const who = { store: run.store.name, round, endpoints, pids, directory: servers };
         const ending = await runClient({ ...shape, ...who, rows }, done);
-        failure = `its client ended with ${ending}`;
+        failure = `client process exited with ${ending}`;
       } finally {
         await running.stop();
       }

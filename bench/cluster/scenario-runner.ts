@@ -1,4 +1,4 @@
-/** What is measured of Everwrite's cluster alone: scenes, and how long each takes. */
+/** Selects the Everwrite-only cluster scenarios and estimates their duration. */
 import { withScratch } from "../lib/cleanup.ts";
 import type { Fact } from "../lib/scenario.ts";
 import { costs } from "./costs.ts";
@@ -13,14 +13,14 @@ export interface PlannedScene {
   readonly scene: string;
   readonly n: number;
   readonly rounds: number;
-  /** Of one round, about. */
+  /** Estimated duration of one round. */
   readonly seconds: number;
   readonly play: (round: number) => Promise<Fact[]>;
 }
 
 interface Fault {
   readonly name: string;
-  /** How many times --seconds it lasts, about. */
+  /** Estimated duration, as a multiple of `--seconds`. */
   readonly stretches: number;
   readonly play: (request: FaultRequest) => Promise<Fact[]>;
 }
@@ -60,7 +60,7 @@ function costsOf(choices: ClusterChoices, directory: string): PlannedScene {
   };
 }
 
-/** Bytes of versions are the same each time. */
+/** One round is enough, because the size of version metadata does not vary. */
 function versionsOf({ n, valueBytes }: ClusterChoices, directory: string): PlannedScene {
   return {
     scene: "versions",

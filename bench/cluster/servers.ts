@@ -1,7 +1,4 @@
-/**
- * Server processes: started on free ports of the loopback, given time to become ready, and ended
- * whatever happens: at a signal to the benchmark, at its exit, and after each use.
- */
+/** Starts server processes on loopback, and kills them if the benchmark exits or is interrupted. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { accessSync, constants } from "node:fs";
 import { createServer, connect as dial } from "node:net";
@@ -12,7 +9,7 @@ export interface Server {
   readonly pid: number;
   /** The first line of stdout. */
   readonly firstLine: Promise<string>;
-  /** Sends a signal and waits for the end; SIGKILL where that takes too long. */
+  /** Sends the signal and waits for the process to exit. Escalates to SIGKILL after 5 s. */
   stop(signal?: NodeJS.Signals): Promise<void>;
 }
 
@@ -41,16 +38,16 @@ export function startServer({ command, args, directory }: ServerRequest): Server
   const firstLine = new Promise<string>((resolve, reject) => {
     child.stdout?.once("data", (text: string) => resolve(text.split("\n", 1)[0] ?? ""));
     child.once("error", reject);
-    child.once("close", () => reject(new Error(`${command} ended: ${said().join("; ")}`)));
+    child.once("close", () => reject(new Error(`${command} exited: ${said().join("; ")}`)));
   });
-  // Most servers say nothing that anybody waits for.
+  // Most callers never await `firstLine`, so prevent an unhandled rejection.
   firstLine.catch(() => undefined);
   return {
     pid: child.pid ?? 0,
     firstLine,
     stop: async (signal = "SIGTERM") => {
       if (child.exitCode === null && child.signalCode === null) child.kill(signal);
-      // One that was stopped by SIGSTOP hears nothing else.
+      // A process stopped by SIGSTOP does not handle SIGTERM.
       const limit = setTimeout(kill, stopMsMax);
       await ended;
       clearTimeout(limit);
@@ -58,12 +55,11 @@ export function startServer({ command, args, directory }: ServerRequest): Server
   };
 }
 
-/** Several servers of one store. */
 export async function stopAll(servers: readonly Server[]): Promise<void> {
   await Promise.all(servers.map((server) => server.stop()));
 }
 
-/** Nobody has them now; between this and their use somebody might, which then fails loudly. */
+/** The ports are not reserved. If another process takes one, the server fails to start. */
 export async function freePorts(count: number): Promise<number[]> {
   const servers = Array.from({ length: count }, () => createServer());
   const ports = await Promise.all(
@@ -82,7 +78,7 @@ export async function freePorts(count: number): Promise<number[]> {
   return ports;
 }
 
-/** Asks until the answer is yes; throws what went wrong last when it takes too long. */
+/** Polls `isReady`. On timeout, throws an error that includes the last failure. */
 export async function untilReady(what: string, isReady: () => Promise<boolean>): Promise<void> {
   const until = performance.now() + readyMsMax;
   for (;;) {
@@ -92,12 +88,13 @@ export async function untilReady(what: string, isReady: () => Promise<boolean>):
     } catch (error) {
       why = error instanceof Error ? `: ${error.message}` : "";
     }
-    if (performance.now() > until) throw new Error(`${what} is not ready${why}`);
+    if (performance.now() > until)
+      throw new Error(`${what} is not ready after ${readyMsMax} ms${why}`);
     await new Promise((resolve) => setTimeout(resolve, pollMs));
   }
 }
 
-/** Sends one line and gives back what comes within a moment; for text protocols. */
+/** Sends one line of a text protocol and returns the response. */
 export function askLine(port: number, line: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = dial(port, "127.0.0.1", () => socket.write(`${line}\r\n`));
@@ -122,7 +119,7 @@ export function isInstalled(command: string): boolean {
   });
 }
 
-/** Reads what a process says, so that it is never held up by it; keeps the last lines. */
+/** Drains the child's output so that it never blocks. Returns a getter for the last lines. */
 function linesOf(child: ChildProcess): () => readonly string[] {
   let kept: string[] = [];
   for (const stream of [child.stdout, child.stderr]) {

@@ -1,59 +1,55 @@
 /**
- * A store of several local processes, as the cluster benchmark knows it: how its servers are
- * started, and how one client process writes and reads. An operation returns its answer or a
- * promise of it; the driver awaits it and asks `bytesIn` what came, so that no operation needs a
- * promise of its own around it.
+ * Adapter interface for the stores in the cluster benchmark. Operations return the client library's
+ * own result or promise, and `valueLength` inspects it later, which avoids a wrapper promise.
  */
 export interface RunningStore {
-  /** Where clients connect, HOST:PORT each. */
+  /** Client addresses as HOST:PORT. */
   readonly endpoints: readonly string[];
   readonly pids: readonly number[];
-  /** Ends all its processes; idempotent. */
+  /** Stops all server processes. Idempotent. */
   stop(): Promise<void>;
 }
 
 export interface ConnectRequest {
   readonly endpoints: readonly string[];
-  /** The keys that will be written and read. */
   readonly keys: readonly string[];
-  /** Operations in flight at most. */
+  /** Maximum number of concurrent operations. */
   readonly callers: number;
 }
 
 export interface Operation {
-  /** Of the key. No two writes of one key are under way at a time. */
+  /** Index of the key. A key never has concurrent writes. */
   readonly index: number;
-  /** Who of the callers it is, from 0. */
+  /** Zero-based index of the caller. */
   readonly caller: number;
 }
 
 export interface StoreClient {
   write(operation: Operation, value: Buffer): unknown;
-  /** `replicas`: how many must agree, where the store leaves the choice. */
+  /** `replicas` is the read quorum, for stores that support one. */
   read(operation: Operation, replicas: number): unknown;
-  /** The length of the value that an answer of `read` holds; -1 when it holds none. */
+  /** Returns the length of the value in a `read` result, or -1 if the key was not found. */
   bytesIn(answer: unknown): number;
-  /** What its nodes have counted so far, by names of its own; absent where they count nothing. */
+  /** Returns the servers' cumulative counters. */
   counts?(): Promise<Readonly<Record<string, number>>>;
   close(): Promise<void>;
 }
 
 export interface StoreInfo {
   readonly name: string;
-  /** Its client, to be installed; absent for what needs none. */
+  /** The npm package of the client library, installed on demand. */
   readonly package?: string;
-  /** Its server, which has to be there, and the Debian package that brings it. */
+  /** The required server binary and the Debian package that provides it. */
   readonly server?: { readonly command: string; readonly debian: string };
-  /** What a reader must know of its rows. */
+  /** Notes printed below the result tables. */
   readonly notes: readonly string[];
-  /** Rows that mean nothing for it. */
   readonly lacks?: readonly string[];
-  /** `directory` is empty, and removed by whoever asks. */
+  /** `directory` is empty. The caller removes it afterwards. */
   start(directory: string, options: StartOptions): Promise<RunningStore>;
   connect(request: ConnectRequest): Promise<StoreClient>;
 }
 
 export interface StartOptions {
-  /** Servers that run under Node write their processor profiles here. */
+  /** Directory for the CPU profiles of servers that run on Node. */
   readonly profiles?: string;
 }

@@ -1,4 +1,4 @@
-/** `bench cluster`: says what it will do, runs the parts that were asked for, prints and saves. */
+/** `bench cluster`: runs the selected parts, then prints and saves the results. */
 import { mkdirSync } from "node:fs";
 import { tmpdir } from "node:os";
 import type { BenchOutput } from "../lib/output.ts";
@@ -33,7 +33,7 @@ export async function runCluster(argv: readonly string[], output: BenchOutput): 
   const command = `${output.command} cluster ${argv.join(" ")}`.trim();
   const results = new Results(json, { command, environment, notes: notesFor(run) });
   const seconds = secondsFor(run);
-  output.note(`this may take ${duration(seconds)}`);
+  output.note(`estimated duration: ${duration(seconds)}`);
   output.print(describeEnvironment(environment));
   for (const warning of warnings(environment)) output.print(`warning: ${warning}`);
   const progress = new Progress(seconds, output.note);
@@ -54,12 +54,12 @@ interface Run {
   readonly choices: ClusterChoices;
   readonly directory: string;
   readonly output: BenchOutput;
-  /** All that were asked for, and why some of them cannot be had. */
+  /** All selected stores, including the unavailable ones. */
   readonly stores: readonly StoreInfo[];
   readonly unavailable: ReadonlyMap<string, string>;
 }
 
-/** Installs clients only where there is a server to talk to. */
+/** Installs a store's client library only if its server binary is present. */
 function storesFor(
   { parts, stores: names }: ClusterChoices,
   note: (line: string) => void,
@@ -72,7 +72,7 @@ function storesFor(
   for (const { name, server } of stores) {
     if (server === undefined || isInstalled(server.command)) continue;
     const { command, debian } = server;
-    unavailable.set(name, `there is no ${command}; Debian's package is ${debian}`);
+    unavailable.set(name, `${command} is not on the PATH; install it (Debian: ${debian})`);
   }
   const present = stores.filter(({ name }) => !unavailable.has(name));
   const packages = [...new Set(present.flatMap(({ package: needs }) => needs ?? []))];
@@ -81,19 +81,19 @@ function storesFor(
     const failure = needs === undefined ? undefined : failures.get(needs);
     if (failure !== undefined) unavailable.set(name, `its client ${failure}`);
   }
-  for (const [name, why] of unavailable) note(`${name}: — because ${why}`);
+  for (const [name, why] of unavailable) note(`${name}: skipped because ${why}`);
   return { stores, unavailable };
 }
 
 function notesFor({ choices, stores, unavailable }: Run): string[] {
   const { rounds, rate, n, valueBytes } = choices;
   return [
-    `medians of ${rounds} rounds, stores interleaved, with new servers and a client process each`,
-    `${n.toLocaleString("en-US")} keys of 16 B, values of ${valueBytes} B, all written once before`,
-    `paced: ${rate} requests a second, half of them writes; latency since each was due`,
-    "µs: processor time of all threads; wire: all bytes on the loopback, disk: pages made dirty",
+    `medians of ${rounds} interleaved rounds, each with new server and client processes`,
+    `${n.toLocaleString("en-US")} preloaded keys of 16 B, values of ${valueBytes} B`,
+    `paced: ${rate} requests/s, 50 % writes; latency from the scheduled start`,
+    "µs: CPU time of all threads; wire: all loopback traffic; disk: dirtied pages",
     ...stores.flatMap(({ name, notes }) => notes.map((line) => `${name}: ${line}`)),
-    ...[...unavailable].map(([name, why]) => `${name}: — because ${why}`),
+    ...[...unavailable].map(([name, why]) => `${name}: skipped because ${why}`),
   ];
 }
 

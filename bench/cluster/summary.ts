@@ -1,7 +1,4 @@
-/**
- * Rounds as rows of a report, in the form that all rows of the benchmark have, so that `compare`
- * and `chart` take them; and what the issue of speed asks of them, as facts with goals.
- */
+/** Converts cluster results to report rows, and computes Everwrite's ratios to other stores. */
 import type { EngineRow, Measurement, Row } from "../lib/measurement.ts";
 import type { Fact, SceneResult } from "../lib/scenario.ts";
 import { ours } from "../report/table.ts";
@@ -18,7 +15,7 @@ export interface Shape {
 export interface SummaryRequest extends Shape {
   readonly stores: readonly StoreInfo[];
   readonly rows: readonly ClusterRow[];
-  /** By the names of stores, why they could not be run. */
+  /** Maps a store name to the reason why the store could not run. */
   readonly unavailable: ReadonlyMap<string, string>;
   readonly done: readonly Done[];
 }
@@ -35,7 +32,7 @@ export function rowsFrom({ stores, rows, unavailable, done, ...shape }: SummaryR
       const failure = mine.find((one) => one.failure !== undefined)?.failure;
       const found = mine.flatMap(({ measurement }) => measurement ?? []);
       const failed = found.find(({ failures }) => failures > 0);
-      const said = failed === undefined ? undefined : `some failed: ${failed.said.join("; ")}`;
+      const said = failed === undefined ? undefined : `requests failed: ${failed.said.join("; ")}`;
       return {
         engine: name,
         absent: unavailable.get(name) ?? failure ?? said,
@@ -45,7 +42,7 @@ export function rowsFrom({ stores, rows, unavailable, done, ...shape }: SummaryR
   }));
 }
 
-/** How much of a peer's rate ours has to reach, in percent. */
+/** A throughput comparison. `least` is saved as its goal, in percent of the peer's rate. */
 interface RateGoal {
   readonly mine: string;
   readonly peer: string;
@@ -63,11 +60,11 @@ const rateGoals: readonly RateGoal[] = [
   { mine: "everwrite", peer: "redis", workload: "read", least: 100 },
   { mine: "everwrite", peer: "redis", workload: "read-one", least: 120 },
 ];
-/** The middle latency of one caller, by that of redis. */
+/** Goals for the median latency of one caller, as a multiple of Redis's. */
 const middleGoals = { write: 2.5, read: 2.5, "read-one": 1.2 } as const;
 const peers = ["redis", "redis-wait", "nats", "etcd"];
 
-/** Ratios are taken within a round, where both saw the same machine. */
+/** Computes each ratio within a round, so that both stores saw the same machine conditions. */
 export function goalsFrom(done: readonly Done[], shape: Shape): SceneResult {
   const facts: Fact[] = [];
   const rounds = [...new Set(done.map(({ round }) => round))];

@@ -1,4 +1,4 @@
-/** Rows of stores as text: rates side by side, then what a request waits, then what it costs. */
+/** Formats cluster results as tables of throughput, latency and cost per operation. */
 import {
   type EngineRow,
   type Measurement,
@@ -31,7 +31,7 @@ export function waitsTable(rows: readonly Row[]): string {
 export function costsTable(rows: readonly Row[]): string {
   const names = ["client µs", "servers µs", "wire bytes", "disk bytes", "messages"];
   return columns([
-    ["for each operation", "store", ...names],
+    ["per operation", "store", ...names],
     ...linesOf(rows, (engine) =>
       names.map((name) => middle(engine, ({ details }) => Number(details?.[name]), count)),
     ),

@@ -1,7 +1,4 @@
-/**
- * How many bytes beside its value a key takes in a node's record: after writes, and once a clean-up
- * round has shown that nobody needs the past any more (docs/formats/node.md).
- */
+/** Measures the version metadata stored per key, before and after tombstone GC. */
 import { connect, openEngine } from "../../src/index.ts";
 import { withScratch } from "../lib/cleanup.ts";
 import { keyOf, Values } from "../lib/keys.ts";
@@ -21,7 +18,7 @@ const writesEach = 3;
 const callers = 64;
 const cleanMsMax = 300_000;
 const pollMs = 250;
-/** Rounds within seconds, where they are minutes apart otherwise. */
+/** Runs GC rounds within seconds. By default they are minutes apart. */
 const settings = {
   tuning: {
     "cleanup.intervalMs": 500,
@@ -30,7 +27,7 @@ const settings = {
     "cleanup.surveyMs": 100,
   },
 };
-/** What this node holds of keys: see the first byte in RECORDS.md. */
+/** Engine key range of the user data (see docs/formats/node.md). */
 const ofData = { gte: Uint8Array.of(3), lt: Uint8Array.of(4) };
 
 export async function versionBytes(request: VersionsRequest): Promise<Fact[]> {
@@ -95,11 +92,12 @@ async function untilClean(nodes: readonly StartedNode[]): Promise<void> {
       const report = (await client.admin("cleanup").catch(() => ({ nodes: [] }))) as {
         readonly nodes: readonly { readonly reapable: number; readonly rounds: number }[];
       };
-      // Each partition's rounds are counted by the node that leads them.
+      // Only the node that leads a partition's GC counts its rounds.
       const rounds = report.nodes.reduce((sum, node) => sum + node.rounds, 0);
       const isClean = rounds > 0 && report.nodes.every(({ reapable }) => reapable === 0);
       if (report.nodes.length === nodes.length && isClean) return;
-      if (performance.now() > until) throw new Error(`no clean-up: ${JSON.stringify(report)}`);
+      if (performance.now() > until)
+        throw new Error(`tombstone GC timed out: ${JSON.stringify(report)}`);
       await new Promise((resolve) => setTimeout(resolve, pollMs));
     }
   } finally {
@@ -107,7 +105,6 @@ async function untilClean(nodes: readonly StartedNode[]): Promise<void> {
   }
 }
 
-/** The mean over all records of all nodes. */
 async function bytesIn(nodes: readonly StartedNode[], valueBytes: number): Promise<number> {
   let bytes = 0;
   let records = 0;

@@ -1,8 +1,4 @@
-/**
- * YCSB's operations on a cluster: which comes next, on which key, and what it does there. An update
- * carries the context of what was seen last, as a program's would: without one it would stay beside
- * the value as a sibling.
- */
+/** YCSB operations on a cluster. Updates pass the last causal context to avoid siblings. */
 import type { Bucket, Context, Found } from "../../src/index.ts";
 import { type Chance, keyOf, scattered, type Values, Zipf } from "../lib/keys.ts";
 import { type Mix, scanEntriesMax } from "../lib/workloads.ts";
@@ -19,12 +15,12 @@ export interface RecordsRequest {
   readonly w: number | undefined;
 }
 
-/** The records of one run: those that were loaded, and behind them those that were inserted. */
+/** The records of one run. Indexes below `n` are preloaded; those from `n` to `end` are inserts. */
 export class Records {
   readonly #request: RecordsRequest;
   readonly #contexts: (Context | undefined)[];
   #version = 0;
-  /** Reads that found several values: written at the same time, and not merged by anybody yet. */
+  /** Number of reads that returned siblings. */
   siblings = 0;
   end: number;
 
@@ -46,7 +42,7 @@ export class Records {
     return found;
   }
 
-  /** Without a context of an earlier write or read it reads first. */
+  /** Reads the key first if no causal context is cached. */
   async update(index: number): Promise<void> {
     const context = this.#contexts[index] ?? (await this.read(index)).context;
     await this.#put(index, context);
@@ -62,7 +58,7 @@ export class Records {
     await this.#put(index, context);
   }
 
-  /** A cluster has no order of keys: this reads so many from the beginning of the ring. */
+  /** A cluster has no key order, so this reads `count` entries from the start of the ring. */
   async scan(count: number): Promise<number> {
     const { bucket, prefix } = this.#request;
     let seen = 0;
@@ -71,8 +67,8 @@ export class Records {
   }
 
   /**
-   * Without a context, so that it is read first: what was seen last need not cover all that was
-   * written at the same time, and what it does not cover would stay.
+   * Passes no context, so that the client reads the key first. The cached context may miss
+   * concurrent writes, which would survive the delete.
    */
   async remove(index: number): Promise<void> {
     await this.#request.bucket.delete(this.#key(index));
@@ -90,14 +86,14 @@ export class Records {
   }
 }
 
-/** One operation after the other of a mix. */
+/** Returns a function that starts the next random operation of `mix`. */
 export function operationsOf(
   records: Records,
   mix: Mix,
   chance: Chance,
 ): () => { readonly kind: Kind; readonly done: Promise<unknown> } {
   const zipf = new Zipf(records.n, chance);
-  // Popular keys lie all over the key space, not side by side.
+  // Hashing the rank spreads popular keys over the key space.
   const pick = (): number =>
     mix.latest ? Math.max(0, records.end - 1 - zipf.rank()) : scattered(zipf.rank(), records.n);
   const { read, update, insert, scan } = mix;

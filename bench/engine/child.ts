@@ -1,7 +1,6 @@
 /**
- * The process that runs one plan. It gets the plan as its argument and sends each row as soon as
- * it is measured. An engine has a process of its own, so that none pays for another's garbage,
- * compiled code or page faults.
+ * Child process that runs one plan and sends each result to the parent. Each engine gets its own
+ * process, so that engines share no heap, JIT state or page faults.
  */
 
 import { send, serve } from "../lib/child-process.ts";

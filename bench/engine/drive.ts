@@ -1,20 +1,19 @@
 /**
- * The loop around every operation. `callers` of them are in flight: each caller awaits its
- * operation, then takes the next. With one caller this is `for (…) await operate(i)`. Operations
- * that run synchronously go through a loop without awaits.
+ * The measurement loop. Each of `callers` concurrent callers awaits an operation and then starts
+ * the next. `driveSync` is the equivalent for synchronous operations.
  */
 import { Latencies } from "../lib/latency.ts";
 
 export interface DriveRequest {
-  /** At most so many operations … */
+  /** Maximum number of operations. */
   readonly operations: number;
-  /** … and none is begun after this long. */
+  /** Time limit for starting new operations. */
   readonly secondsMax: number;
   readonly callers: number;
   /** One operation in this many is timed. */
   readonly sampleEvery: number;
   readonly operate: (i: number) => unknown;
-  /** Told what came of it: here, so that no operation needs a promise of its own around it. */
+  /** Receives each result. A callback avoids wrapping every operation in another promise. */
   readonly answered: (answer: unknown, i: number) => void;
 }
 
@@ -24,7 +23,6 @@ export interface Driven {
   readonly latencies: Latencies;
 }
 
-/** So many operations go by between two looks at the clock. */
 const clockEvery = 64;
 
 export async function drive(request: DriveRequest): Promise<Driven> {

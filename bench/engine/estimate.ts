@@ -1,7 +1,6 @@
 /**
- * How long a run will take and how much disk it needs at most, said before it begins. The rates are
- * rough ones of a small machine, for engines of all kinds; while a run goes on, `Progress` corrects
- * them by what its steps have taken so far.
+ * Estimates the duration and disk usage of a run from rough rates for a small machine.
+ * `BenchProgress` corrects the duration as steps complete.
  */
 import { keyBytes } from "../lib/keys.ts";
 import type { Operation, Workload } from "../lib/workloads.ts";
@@ -11,7 +10,7 @@ export interface Shape {
   readonly valueBytes: number;
 }
 
-/** Operations (entries where a row counts those) a second, of an engine that is not the fastest. */
+/** Operations per second of a typical engine. Batches and scans count entries. */
 const rates: Readonly<Record<Operation, number>> = {
   batch: 200_000,
   put: 50_000,
@@ -28,7 +27,7 @@ const rates: Readonly<Record<Operation, number>> = {
 const writtenBytesPerSecond = 60e6;
 const readBytesPerSecond = 300e6;
 const processSeconds = 0.4;
-/** Loading before the rows of a plan: its rest, and the quiet that shows an engine idle. */
+/** The pause after loading, plus the time to detect that the engine is idle. */
 const restSeconds = 1.3;
 /** A compaction or a checkpoint may hold two copies for a while, and LMDB's pages are half full. */
 const diskFactor = 3;
@@ -45,7 +44,7 @@ function rowSeconds(
 ): number {
   const entries = n * share;
   const throughput = durability === "read" ? readBytesPerSecond : writtenBytesPerSecond;
-  // Short scans cost as much as so many entries.
+  // A short scan costs about as much as 25 point operations.
   const perOperation = mix !== undefined && mix.scan > 50 ? 25 : 1;
   const seconds = (entries * perOperation) / rates[operation] + (entries * valueBytes) / throughput;
   return Math.min(operation === "scan" ? Number.POSITIVE_INFINITY : secondsMax, seconds);
@@ -53,13 +52,12 @@ function rowSeconds(
 
 export interface PlanLimits {
   readonly secondsMax: number;
-  /** It loads a database before its rows. */
+  /** Whether the plan loads the database first. */
   readonly loads: boolean;
-  /** How many times quicker its engine is than the rates above. */
+  /** The engine's speed as a multiple of `rates`. */
   readonly speed: number;
 }
 
-/** What one process of a plan takes. */
 export function planSeconds(
   rows: readonly Workload[],
   shape: Shape,
@@ -70,9 +68,9 @@ export function planSeconds(
   return processSeconds + loading + each.reduce((sum, seconds) => sum + seconds, 0);
 }
 
-/** One database at a time, and the largest decides. */
+/** Only one database exists at a time, so the largest data set determines the result. */
 export function diskBytesAtMost(shapes: readonly Shape[]): number {
   const sizes = shapes.map(({ n, valueBytes }) => n * (keyBytes + valueBytes));
-  // RocksDB, for one, takes 74 MiB for nothing.
+  // Allow for fixed overhead: an empty RocksDB database takes 74 MiB.
   return 100e6 + diskFactor * Math.max(0, ...sizes);
 }

@@ -1,4 +1,4 @@
-/** Fills a database in random order, each key once, by batches: quickest for every engine. */
+/** Loads a database in random key order. Uses batches, the fastest method for every engine. */
 import { keyBytes, Shuffle, type Values } from "../lib/keys.ts";
 import { batchEntries } from "../lib/workloads.ts";
 import { drained, entriesOf } from "./row-runner.ts";
@@ -8,14 +8,14 @@ export interface LoadRequest {
   readonly target: Target;
   readonly n: number;
   readonly values: Values;
-  /** Told after each batch how many entries are in. */
+  /** Called after each batch with the number of entries loaded so far. */
   readonly onBatch?: (entries: number) => void;
 }
 
-/** After loading, all engines get this long to put their trees in order. */
+/** Pause after loading, for the engine's background work. */
 const restMs = 1000;
 
-/** Returns when the last flush or compaction ended. */
+/** Returns the time at which the last flush or compaction ended. */
 export async function load({ target, n, values, onBatch }: LoadRequest): Promise<number> {
   const shuffle = new Shuffle(n, 1);
   for (let from = 0; from < n; from += batchEntries) {

@@ -1,4 +1,4 @@
-/** What can be asked of the benchmark, and the arguments read into it. */
+/** The arguments of the engine benchmarks, `bench compare` and `bench chart`. */
 import { numberIn, numbersIn, parsed, UsageError } from "../lib/arguments.ts";
 import { keysMax } from "../lib/keys.ts";
 import { workloads } from "../lib/workloads.ts";
@@ -27,42 +27,42 @@ const workloadNames = workloads.map(({ name }) => name);
 const commands = ["all", "engine", "micro", "compare", "chart", ...sceneNames] as const;
 
 export const usage = `\
-bench [all]                  micro, engine with values of 100, 1024 and 4096 bytes and with ten
-                             times the keys, and at that size every scene: hours
-bench engine                 whole engines side by side
-bench micro [SUITE…]         ${microNames.join(", ")}
-bench growth                 reads at a tenth of the keys and at all; the last tenth of a load
-bench loop                   how late timers fire while a database is filled
-bench paced                  50,000 puts a second, through flushes and compactions
+bench [all]                  micro; engine with values of 100, 1024 and 4096 bytes; then engine and
+                             growth to cold with ten times the keys (takes hours)
+bench engine                 compare storage engines on db_bench and YCSB workloads
+bench micro [SUITE…]         microbenchmarks: ${microNames.join(", ")}
+bench growth                 load rate, and read rates with 10 % and 100 % of the keys
+bench loop                   event-loop delay while loading a database
+bench paced                  latency at 50,000 puts per second
 bench memory                 resident memory while loading and reading
-bench recovery               replay of a 64 MiB log; opening a large database
-bench cold                   a disk that takes 5 ms a read, under 128 readers
-bench cluster [PART…]        stores of three processes side by side; -h explains its own options
-bench -e HOST:PORT,…         YCSB on a cluster that runs; -h explains its own options
-bench compare A.json B.json  which rows changed by more than noise; exit 1 if ours got worse
-bench chart FILE.json        draw the first data set of a result as SVG, or the --workloads of it
+bench recovery               time to replay a 64 MiB WAL and to open a large database
+bench cold                   128 readers on a simulated disk with 5 ms read latency
+bench cluster [PART…]        compare replicated stores; add -h for options
+bench -e HOST:PORT,…         run YCSB against an existing cluster; add -h for options
+bench compare A.json B.json  report significant changes; exit 1 if Everwrite regressed
+bench chart FILE.json        draw the first data set as SVG; filter with --workloads
 
---n 1000000            keys; several sizes by commas
---value 100            bytes of a value; several sizes by commas
---peers a,b            of ${peerNames.join(", ")}; or none
---rounds 3             rounds, engines interleaved
---workloads a,b        of ${workloadNames.slice(0, 7).join(", ")},
+--n 1000000            number of keys; accepts a comma-separated list
+--value 100            value size in bytes; accepts a comma-separated list
+--peers a,b            engines to compare with: ${peerNames.join(", ")}; or none
+--rounds 3             number of rounds; engines are interleaved
+--workloads a,b        any of ${workloadNames.slice(0, 7).join(", ")},
                        ${workloadNames.slice(7).join(", ")}
---callers 1,128        callers in flight
---seconds 30           no row begins an operation after so long
---dir D                where databases are made; the system's temporary directory
---peers-dir D          where peers are installed; below bench/ or in the user's cache directory
---json FILE            save the result, as it grows
---out FILE             where the chart goes; bench/chart.svg or ./everwrite-bench.svg`;
+--callers 1,128        concurrent operations
+--seconds 30           time limit per workload
+--dir D                database directory (default: the system's temporary directory)
+--peers-dir D          where to install other engines (default: bench/ or the user's cache)
+--json FILE            save the results after each stage
+--out FILE             chart file (default: docs/chart.svg in a checkout, or everwrite-bench.svg)`;
 
-/** `undefined` when help was asked for. */
+/** Returns undefined for `--help`. */
 export function parseChoices(argv: readonly string[]): Choices | undefined {
   const { values, positionals } = parse(argv);
   if (values.help) return undefined;
   const [name = "all", ...operands] = positionals;
   const command = commands.find((candidate) => candidate === name);
   if (command === undefined) {
-    throw new UsageError(`there is no benchmark ${name}; there are ${commands.join(", ")}`);
+    throw new UsageError(`unknown benchmark ${name}; choose from ${commands.join(", ")}`);
   }
   checkOperands(command, operands);
   const ns = numbersIn("n", values.n, { least: 1000, most: keysMax });
@@ -92,11 +92,13 @@ const operandsMax: Readonly<Record<string, number>> = {
 
 function checkOperands(command: string, operands: readonly string[]): void {
   const extra = operands[operandsMax[command] ?? 0];
-  if (extra !== undefined) throw new UsageError(`bench ${command} does not take ${extra}`);
+  if (extra !== undefined) throw new UsageError(`bench ${command}: unexpected argument ${extra}`);
   if (command === "micro") names("micro", operands.join(","), microNames);
   const needed = command === "compare" ? 2 : command === "chart" ? 1 : 0;
   if (operands.length >= needed) return;
-  throw new UsageError(`bench ${command} needs ${needed === 2 ? "two result files" : "a result"}`);
+  throw new UsageError(
+    `bench ${command} needs ${needed === 2 ? "two result files" : "a result file"}`,
+  );
 }
 
 function parse(argv: readonly string[]) {
@@ -122,5 +124,5 @@ function names(name: string, given: string | undefined, known: readonly string[]
   const parts = given.split(",");
   const unknown = parts.find((part) => !known.includes(part));
   if (unknown === undefined) return parts;
-  throw new UsageError(`${name}: there are ${known.join(", ")}, but not ${unknown}`);
+  throw new UsageError(`${name}: unknown name ${unknown}; choose from ${known.join(", ")}`);
 }

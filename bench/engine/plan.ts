@@ -1,8 +1,8 @@
-/** What one child process is asked to do, and what it answers. Both travel as JSON. */
+/** Input and output of the child process that benchmarks an engine. Both are sent as JSON. */
 import type { Measurement, RowKey } from "../lib/measurement.ts";
 import type { PlanKind } from "../lib/workloads.ts";
 
-/** One process, one engine, one database, one round. */
+/** The workloads that one process runs on one database in one round. */
 export interface Plan {
   readonly kind: PlanKind;
   readonly engine: string;
@@ -10,17 +10,16 @@ export interface Plan {
   readonly n: number;
   readonly valueBytes: number;
   readonly secondsMax: number;
-  /** Empty, for the database; whoever asks removes it. */
+  /** An empty directory for the database. The parent removes it. */
   readonly directory: string;
-  /** In the order in which they run. A fill plan has one. */
+  /** Workloads in execution order. A fill plan has exactly one. */
   readonly rows: readonly { readonly workload: string; readonly callers: number }[];
 }
 
-/** Sent as soon as a row is done, so that a crash loses only the row it is in. */
+/** Sent after each workload, so that a crash does not lose earlier results. */
 export interface RowDone extends RowKey {
   readonly kind: "row";
   readonly engine: string;
   readonly measurement: Measurement | undefined;
-  /** The row failed, for this reason. */
   readonly failure?: string;
 }

@@ -1,6 +1,6 @@
 /**
- * Runs plans in child processes, engines interleaved: A B C A B C …, so that what disturbs the
- * machine for a while disturbs all of them, and gathers the rows.
+ * Runs plans in child processes and collects the results. Engines are interleaved (A B C A B C …),
+ * so that machine noise affects all of them alike.
  */
 
 import { runChild } from "../lib/child-process.ts";
@@ -21,7 +21,7 @@ import type { TargetInfo } from "./target.ts";
 
 export interface SuiteRequest {
   readonly targets: readonly TargetInfo[];
-  /** Engines that could not be had, and why. */
+  /** Maps an engine name to the reason why the engine could not be installed. */
   readonly unavailable: ReadonlyMap<string, string>;
   readonly chosen: readonly string[];
   readonly callers: readonly number[];
@@ -31,7 +31,7 @@ export interface SuiteRequest {
   readonly directory: string;
   readonly say: (line: string) => void;
   readonly progress: Progress;
-  /** Told the rows of each stage once all its rounds are done, so that none need be lost. */
+  /** Called after each stage, so that results can be saved incrementally. */
   readonly onRows: (rows: readonly Row[]) => void;
 }
 
@@ -40,7 +40,7 @@ interface Stage extends Shape {
   readonly rows: Plan["rows"];
 }
 
-/** Loading before the rows may go as slowly as this many entries a second. */
+/** Lowest expected load rate in entries per second. Determines the child's timeout. */
 const slowestLoad = 5_000;
 const spareMs = 120_000;
 
@@ -52,7 +52,6 @@ export async function runSuite(request: SuiteRequest): Promise<void> {
   }
 }
 
-/** The forecast of `runSuite`. */
 export function suiteSeconds(
   request: StageChoices & Pick<SuiteRequest, "rounds"> & { readonly speeds: readonly number[] },
 ): number {
@@ -90,10 +89,13 @@ async function runStage(request: SuiteRequest, stage: Stage, title: string): Pro
 
 type StageChoices = Pick<SuiteRequest, "chosen" | "callers" | "sizes" | "secondsMax">;
 
-/** Fill rows have a database each; the others of a size share one, YCSB one for each `callers`. */
+/**
+ * A stage uses one database. Each data set has a stage per fill workload and caller count, one for
+ * all `stored` workloads, and a YCSB stage per caller count.
+ */
 function stagesOf({ chosen, callers, sizes }: StageChoices): Stage[] {
   const wanted = workloads.filter(({ name }) => chosen.length === 0 || chosen.includes(name));
-  // Rows that know one caller only stay that way; the others take any number.
+  // Single-caller workloads run only with one caller. The others accept any count.
   const rowsOf = ({ name, callers: usual }: Workload) =>
     callers
       .filter((count) => usual.length > 1 || usual.includes(count))
@@ -128,7 +130,7 @@ function stageSeconds(stage: Stage, secondsMax: number, speed = 1): number {
   return planSeconds(chosen, { n, valueBytes }, { secondsMax, loads: kind !== "fill", speed });
 }
 
-/** The rows it sent; those it did not get to, because it crashed or hung, are failures. */
+/** Workloads that did not complete because the child crashed or hung are returned as failures. */
 async function runPlan(plan: Plan, say: (line: string) => void): Promise<RowDone[]> {
   const done: RowDone[] = [];
   const perRowMs = plan.secondsMax * 3000;
@@ -143,7 +145,7 @@ async function runPlan(plan: Plan, say: (line: string) => void): Promise<RowDone
       say(`    ${rowLabel(row)}: ${row.failure ?? rate}`);
     },
   });
-  const failure = `the process ended with ${ending}`;
+  const failure = `benchmark process exited with ${ending}`;
   const lost = plan.rows.filter(
     ({ workload, callers }) =>
       !done.some((row) => row.workload === workload && row.callers === callers),

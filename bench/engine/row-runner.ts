@@ -1,7 +1,6 @@
 /**
- * Runs one row on an open engine and measures it. The answers are checked as they come: how many
- * keys were found, how many entries a scan gave, and now and then a whole value. A row whose
- * answers are wrong fails instead of having a rate.
+ * Runs and measures one workload on an open engine. Verifies hit counts, scan lengths and a sample
+ * of the values, and fails the workload if any is wrong.
  */
 
 import {
@@ -25,23 +24,22 @@ export interface RowRequest {
   readonly target: Target;
   readonly workload: Workload;
   readonly callers: number;
-  /** Keys in the database, or to be put into it. */
+  /** Number of keys in the data set. */
   readonly n: number;
   readonly values: Values;
   readonly secondsMax: number;
   readonly seed: number;
   readonly directory: string;
-  /** The driver alone: its answers mean nothing. */
+  /** Set for the no-op baseline, which returns dummy results. */
   readonly unchecked: boolean;
-  /** The workload's share is of so many operations; of n unless given. */
+  /** The operation count that `workload.share` scales. Defaults to `n`. */
   readonly operations?: number;
 }
 
-/** A whole value is compared once in so many gets. */
 const checkEvery = 1009;
 const warmUpSecondsMax = 0.5;
 
-/** `undefined` when the engine lacks the operation. */
+/** Returns undefined if the engine does not support the operation. */
 export async function runRow(request: RowRequest): Promise<Measurement | undefined> {
   const tally = emptyTally();
   const doing = operationOf(request, tally);
@@ -61,7 +59,7 @@ export async function runRow(request: RowRequest): Promise<Measurement | undefin
   resetPeak();
   const before = usage();
   const driven = await run({ operations, secondsMax });
-  // Reads leave no debt, and looking for some would only cost them time.
+  // Reads cause no background work, and checking for it would inflate their time.
   const leavesDebt = workload.durability !== "read";
   const ended = leavesDebt ? await drained(target, driven.endedAt) : driven.endedAt;
   const after = usage();
@@ -97,15 +95,14 @@ function operationsOf({ workload, n, operations = n }: RowRequest): number {
   return Math.max(1, Math.floor((operations * workload.share) / workload.unit));
 }
 
-/** Waits for flushes and compactions; returns when the last of them ended. */
+/** Waits for flushes and compactions, and returns the time at which the last one ended. */
 export async function drained(target: Target, endedAt: number): Promise<number> {
   if (target.drain === undefined) return endedAt;
   await target.drain();
-  // Where an engine cannot be asked, the quiet time that showed it idle is not counted.
+  // Exclude the idle period that `waitUntilIdle` needed to detect completion.
   return Math.max(endedAt, takeLastActive() ?? performance.now());
 }
 
-/** One operation, and what to make of its answer. */
 interface Doing {
   readonly operate: (i: number) => unknown;
   readonly answered?: (answer: unknown, i: number) => void;
@@ -121,7 +118,7 @@ function operationOf(request: RowRequest, tally: Tally): Doing | undefined {
     operate: (i) => {
       const index = indexOf(i);
       tally.givenBytes += entryBytes;
-      // SQLite, for one, skips the write of a value that is there already.
+      // Vary the value, because SQLite skips writes that change nothing.
       return put(keyOf(index), values.of(index, workload.plan === "fill" ? 0 : i + 1));
     },
   });
@@ -230,7 +227,7 @@ function readOperation(
   }
 }
 
-/** Entries number `from` and the following of a load. */
+/** Builds the entries at positions [from, from + count) of the load order. */
 export function entriesOf(
   from: number,
   count: number,
@@ -247,19 +244,19 @@ export function entriesOf(
 
 function checkValue(value: unknown, expected: Buffer, index: number): void {
   if (value instanceof Uint8Array && expected.equals(value)) return;
-  throw new Error(`wrong value of key ${index}`);
+  throw new Error(`wrong value for key ${index}`);
 }
 
 function check({ workload, n }: RowRequest, tally: Tally, operations: number): void {
   const { operation } = workload;
   if (operation === "scan" && tally.entries !== n) {
-    throw new Error(`a scan gave ${tally.entries} of ${n} entries`);
+    throw new Error(`scan found ${tally.entries} entries, expected ${n}`);
   }
   if (operation === "scan") return;
-  // A get may ask for what is still being inserted.
+  // A get may miss a key that is still being inserted.
   if (workload.mix !== undefined && workload.mix.insert > 0) return;
   const expected = operation === "missing" ? 0 : tally.asked;
   if (tally.found !== expected) {
-    throw new Error(`${tally.found} keys found of ${expected} in ${operations} operations`);
+    throw new Error(`found ${tally.found} keys in ${operations} operations, expected ${expected}`);
   }
 }

@@ -1,4 +1,4 @@
-/** Plays the named scenes, engines interleaved, and prints their facts with the goals. */
+/** Runs an engine scenario in child processes, with engines interleaved. */
 
 import { askChild } from "../lib/child-process.ts";
 import { withScratch } from "../lib/cleanup.ts";
@@ -13,7 +13,7 @@ export type SceneName = (typeof sceneNames)[number];
 
 export interface StageRequest {
   readonly scene: SceneName;
-  /** Recovery and cold reads are shown of ours alone: they look inside. */
+  /** Ignored by `recovery` and `cold`, which depend on Everwrite's own interfaces. */
   readonly engines: readonly string[];
   readonly n: number;
   readonly valueBytes: number;
@@ -44,7 +44,6 @@ export async function playScene(request: StageRequest): Promise<SceneResult> {
   return { scene, n, valueBytes, facts, failures };
 }
 
-/** The forecast of `playScene`. */
 export function sceneSeconds(
   scene: SceneName,
   request: Shape & { readonly engines: readonly string[]; readonly rounds: number },
@@ -58,7 +57,6 @@ function enginesOf(scene: SceneName, engines: readonly string[]): readonly strin
   return engines.filter((name) => name !== driver || scene === "paced");
 }
 
-/** Roughly, from what each scene does; see the scenes. */
 function onceSeconds(scene: SceneName, { n, valueBytes }: Shape): number {
   const load = 2 + loadSeconds({ n, valueBytes });
   const awaitedReads = 100_000;
@@ -81,7 +79,7 @@ function onceSeconds(scene: SceneName, { n, valueBytes }: Shape): number {
 }
 
 function unreachable(scene: never): never {
-  throw new Error(`there is no scene named ${String(scene)}`);
+  throw new Error(`unknown scenario ${String(scene)}`);
 }
 
 async function playOnce(request: StageRequest, engine: string): Promise<Fact[]> {

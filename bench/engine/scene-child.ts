@@ -1,4 +1,4 @@
-/** The process that plays one scene (or half of one) for one engine, and sends its facts. */
+/** Child process that runs one scenario phase on one engine and sends its metrics to the parent. */
 
 import { send, serve } from "../lib/child-process.ts";
 import { loadHistograms } from "../lib/latency.ts";
@@ -23,12 +23,12 @@ const scenes: Readonly<Record<string, Scene>> = {
   openClean,
   openKilled,
 };
-/** These leave a database as a crash leaves it. */
+/** Phases that end with SIGKILL to simulate a crash. */
 const killed = ["writeLog", "openClean"];
 
 serve(async (request: SceneRequest) => {
   const scene = scenes[request.scene];
-  if (scene === undefined) throw new Error(`there is no scene named ${request.scene}`);
+  if (scene === undefined) throw new Error(`unknown scenario ${request.scene}`);
   await loadHistograms();
   await send<readonly Fact[]>(await scene(request));
   if (killed.includes(request.scene)) process.kill(process.pid, "SIGKILL");

@@ -1,4 +1,4 @@
-/** What a command measures, in the order in which it does, and how long that may take. */
+/** Expands a command into the benchmarks to run, and estimates their duration. */
 
 import type { Shape } from "./estimate.ts";
 import { microNames, microSeconds } from "./micro/runner.ts";
@@ -9,7 +9,7 @@ import type { TargetInfo } from "./target.ts";
 
 export interface Program {
   readonly suites: readonly string[];
-  /** Data sets of the rows. */
+  /** Data sets for the engine comparison. */
   readonly sizes: readonly Shape[];
   readonly scenes: readonly (Shape & { readonly scene: SceneName })[];
 }

@@ -1,4 +1,4 @@
-/** Measures what was asked for, says how long it may take, prints tables and saves the results. */
+/** Runs the selected engine benchmarks, then prints and saves the results. */
 
 import { mkdirSync, statfsSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -22,14 +22,14 @@ import { allTargets } from "./targets/all.ts";
 
 interface Engines {
   readonly targets: readonly TargetInfo[];
-  /** By the names of engines, what their packages could not be had for. */
+  /** Maps an engine name to the reason why the engine could not be installed. */
   readonly unavailable: ReadonlyMap<string, string>;
   readonly available: readonly TargetInfo[];
 }
 
 const longSeconds = 3600;
 
-/** Resolves to the exit code: 1 when something of ours failed. */
+/** Resolves to the exit code: 1 if an Everwrite benchmark failed. */
 export async function measure(
   choices: Choices,
   argv: readonly string[],
@@ -41,7 +41,8 @@ export async function measure(
   const program = programOf(choices);
   const engines = installFor(program, choices, note);
   const seconds = programSeconds(program, choices, engines.available);
-  if (seconds === 0) throw new UsageError("no workload that was chosen takes so many callers");
+  if (seconds === 0)
+    throw new UsageError("the selected workloads support only one caller; use --callers 1");
   mkdirSync(directory, { recursive: true });
   const environment = environmentNow();
   const notes = notesOf(engines.targets, engines.unavailable, choices);
@@ -50,8 +51,9 @@ export async function measure(
     environment,
     notes,
   });
-  note(`this may take ${duration(seconds)}; ${diskNeeded(program, directory)}`);
-  if (seconds > longSeconds) note("shorter: --rounds, --seconds, --n, --peers or --workloads");
+  note(`estimated duration: ${duration(seconds)}; ${diskNeeded(program, directory)}`);
+  if (seconds > longSeconds)
+    note("to shorten the run, use --rounds, --seconds, --n, --peers or --workloads");
   print(describeEnvironment(environment));
   for (const warning of warnings(environment)) print(`warning: ${warning}`);
   const disturbances = watchHost();
@@ -101,7 +103,7 @@ async function run(
   }
 }
 
-/** Installs what the program needs; the peers only where engines are compared. */
+/** Installs the measurement tools, and the peers if the schedule compares engines. */
 function installFor(
   { suites, sizes, scenes }: Program,
   { peers }: Choices,
@@ -133,15 +135,17 @@ function installFor(
 function diskNeeded({ sizes, scenes }: Program, directory: string): string {
   const needed = diskBytesAtMost([...sizes, ...scenes]);
   const text = `up to ${bytes(needed)} of disk in ${directory}`;
-  if (sizes.length + scenes.length === 0) return "it needs no disk";
+  if (sizes.length + scenes.length === 0) return "no disk space needed";
   const { bavail, bsize } = statfsSync(directory);
   if (bavail * bsize < needed) {
-    throw new Error(`this may need ${text}, which has ${bytes(bavail * bsize)}; choose with --dir`);
+    throw new Error(
+      `the run needs ${text}, but ${bytes(bavail * bsize)} is free; choose another --dir`,
+    );
   }
   return text;
 }
 
-/** What went wrong, each with the engine's name before it. An operation it lacks is no failure. */
+/** Returns failures as "engine: message". An unsupported operation is not a failure. */
 function failuresOf({ rows, scenes }: Report): string[] {
   const ofRows = rows.flatMap(({ engines }) =>
     engines.flatMap(({ engine, absent }) =>
@@ -151,7 +155,7 @@ function failuresOf({ rows, scenes }: Report): string[] {
   return [...ofRows, ...scenes.flatMap(({ failures }) => failures)];
 }
 
-/** What a reader of the tables must know, and what may surprise him: printed below them. */
+/** Builds the notes printed below the result tables. */
 
 export function notesOf(
   targets: readonly TargetInfo[],
@@ -159,15 +163,15 @@ export function notesOf(
   { rounds, secondsMax }: Choices,
 ): string[] {
   return [
-    `medians of ${rounds} rounds, engines interleaved, one process each (lowest–highest)`,
-    "rates of writes count until no flush or compaction runs; drain s is the wait for that",
-    `a rate with * was ended after ${secondsMax} s, before all operations were done`,
-    "kill -9: what a put has survived when it resolves; power cut: fdatasync came before",
-    `percentiles: each operation of batch and durable rows, else one in ${sampledOneIn}`,
+    `median (min–max) of ${rounds} interleaved rounds, one process per engine`,
+    "write rates include the wait for flushes and compactions, shown as drain s",
+    `*: stopped at the time limit of ${secondsMax} s`,
+    "survives: the failure that an acknowledged put survives; power cut means fdatasync",
+    `latency: one in ${sampledOneIn} operations is sampled; all batches and synced puts are timed`,
     "written: write_bytes of /proc/self/io: a page changed again while still dirty counts once",
-    "w-amp: written by the bytes of keys and values that were given; s-amp: disk by the same",
+    "w-amp: bytes written / key and value bytes; s-amp: disk usage / key and value bytes",
     "peak: VmHWM during the row; cpu: all threads; disk: allocated blocks",
     ...targets.flatMap(({ name, notes }) => notes.map((line) => `${name}: ${line}`)),
-    ...[...unavailable].map(([name, why]) => `${name}: — because it ${why}`),
+    ...[...unavailable].map(([name, why]) => `${name}: skipped because it ${why}`),
   ];
 }

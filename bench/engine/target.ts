@@ -1,11 +1,11 @@
 /**
- * What the benchmark asks of an engine. The same calls for all of them, so that the loop around
- * them is the same code; where an engine lacks an operation the member is absent and the row
- * shows a dash. An operation may return its answer or a promise of it: the driver awaits it.
+ * Adapter interface for benchmarked engines, so that all run in the same measurement loop. An
+ * operation may return a value or a promise. Unsupported operations are omitted and shown as a
+ * dash.
  */
 export interface OpenRequest {
   readonly directory: string;
-  /** Every put of this row must survive a power cut. */
+  /** Whether puts must survive a power cut. */
   readonly durable: boolean;
 }
 
@@ -18,35 +18,34 @@ export interface ScanRequest {
   /** Begin at the first key at or above this one (at or below, in reverse). */
   readonly from?: Buffer;
   readonly reverse?: boolean;
-  /** At most so many entries; absent for all. */
+  /** Maximum number of entries. Unlimited by default. */
   readonly count?: number;
 }
 
 export interface Target {
   put(key: Buffer, value: Buffer): unknown;
-  /** As durable as the row says: survives a power cut once it resolves. */
+  /** A put that survives a power cut once it resolves. */
   putDurable?: ((key: Buffer, value: Buffer) => unknown) | undefined;
   delete(key: Buffer): unknown;
   batch(entries: readonly Entry[]): unknown;
   get(key: Buffer): unknown;
   getSync?: ((key: Buffer) => unknown) | undefined;
   getMany?: ((keys: readonly Buffer[]) => unknown) | undefined;
-  /** Reads keys and values, and resolves to how many entries there were. */
+  /** Reads keys and values, and returns the number of entries. */
   scan(request: ScanRequest): Promise<number>;
-  /** Resolves once no flush or compaction runs or is due. Absent: it never has such work. */
+  /** Waits for all flushes and compactions. Omitted by engines without background work. */
   drain?: (() => Promise<void>) | undefined;
-  /** What the engine says of itself, kept with the results. */
+  /** Returns engine statistics to save with the results. */
   describe?(): Readonly<Record<string, number | string>>;
   close(): Promise<void>;
 }
 
-/** How an engine is known in tables, and what a reader must know of its rows. */
 export interface TargetInfo {
   readonly name: string;
-  /** The package to install; absent for what needs none. */
+  /** The npm package to install on demand. */
   readonly package?: string;
   readonly notes: readonly string[];
-  /** How many times quicker than the usual engine it is, for forecasts; 1 unless given. */
+  /** Speed relative to a typical engine, for duration estimates. Defaults to 1. */
   readonly speed?: number;
   open(request: OpenRequest): Promise<Target>;
 }

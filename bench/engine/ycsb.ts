@@ -1,7 +1,4 @@
-/**
- * One YCSB operation after the other: which it is, and on which key. It counts the gets; what a
- * plain one found, its answer says.
- */
+/** Generates YCSB operations for an engine, and defines the counters that verify a workload. */
 import { type Chance, keyBytes, keyOf, scattered, type Values, Zipf } from "../lib/keys.ts";
 import { scanEntriesMax, type Workload } from "../lib/workloads.ts";
 import type { Target } from "./target.ts";
@@ -17,11 +14,11 @@ export interface MixRequest {
 export function mixOperation(request: MixRequest, tally: Tally): (i: number) => unknown {
   const { target, workload, n, values, chance } = request;
   const { mix } = workload;
-  if (mix === undefined) throw new Error(`${workload.name} has no mix`);
+  if (mix === undefined) throw new Error(`workload ${workload.name} has no operation mix`);
   const zipf = new Zipf(n, chance);
-  // Inserted keys come behind the loaded ones; workloads of one database reuse them.
+  // Inserts use indexes from n upwards. Later workloads on the same database reuse them.
   let end = n;
-  // Popular keys lie all over the key space, not side by side.
+  // Hashing the rank spreads popular keys over the key space.
   const pick = (): number =>
     mix.latest ? Math.max(0, end - 1 - zipf.rank()) : scattered(zipf.rank(), n);
   let version = 0;
@@ -51,14 +48,12 @@ export function mixOperation(request: MixRequest, tally: Tally): (i: number) => 
   };
 }
 
-/** What the operations of a row count while they run. */
 export interface Tally {
-  /** Gets and what they found. */
   asked: number;
   found: number;
-  /** Entries of scans. */
+  /** Entries returned by scans. */
   entries: number;
-  /** Bytes of keys and values given to be written. */
+  /** Key and value bytes passed to writes. */
   givenBytes: number;
 }
 

@@ -1,11 +1,11 @@
-/** What the command lines of the benchmarks have in common. */
+/** Argument parsing shared by the benchmark commands. */
 import { type ParseArgsConfig, parseArgs } from "node:util";
 
 export class UsageError extends Error {
   override readonly name = "UsageError";
 }
 
-/** Options and operands; what does not fit is a UsageError. */
+/** Throws `UsageError` for invalid arguments. */
 export function parsed<O extends NonNullable<ParseArgsConfig["options"]>>(
   argv: readonly string[],
   options: O,
@@ -28,11 +28,11 @@ export function numberIn(name: string, given: string, bounds: Bounds): number {
   throw new UsageError(`--${name} takes one number, got ${given}`);
 }
 
-/** Whole numbers by commas; 1e6 and 10_000 are numbers too. */
+/** Parses comma-separated integers. Accepts forms such as 1e6 and 10_000. */
 export function numbersIn(name: string, given: string, { least, most }: Bounds): number[] {
   return given.split(",").map((part) => {
     const number = Number(part.replaceAll("_", "") || Number.NaN);
     if (Number.isInteger(number) && number >= least && number <= most) return number;
-    throw new UsageError(`--${name} takes whole numbers from ${least} to ${most}, got ${part}`);
+    throw new UsageError(`--${name} takes integers from ${least} to ${most}, got ${part}`);
   });
 }

@@ -1,26 +1,24 @@
-/** Runs a script of this directory in a process of its own, which ends when this one does. */
+/** Both sides of running a benchmark in a child process. The child exits when its parent does. */
 import { fork, type StdioOptions } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { onExit } from "./cleanup.ts";
 
 export interface ChildRequest<T> {
-  /** A module beside this one, without its ending. */
+  /** Name of a script in dist/bench/, without the extension. */
   readonly script: string;
   readonly argument: string;
   readonly msMax: number;
-  /** Options of Node itself. */
   readonly execArgv?: readonly string[];
   readonly onMessage: (message: T) => void;
 }
 
-/** How a child ended: "code 0" is well. */
 export type Ending = `code ${number}` | NodeJS.Signals;
 
-/** Resolves when the child has ended, and all its messages have been heard. */
+/** Resolves after the child has exited and all its messages have been delivered. */
 export function runChild<T>(request: ChildRequest<T>): Promise<Ending> {
   const { script, argument, msMax, execArgv = [], onMessage } = request;
   const path = fileURLToPath(new URL(`../bench/${script}.js`, import.meta.url));
-  // Stdout is for results, and a child sends its own.
+  // Redirect the child's stdout to stderr, because stdout is reserved for results.
   const stdio: StdioOptions = ["ignore", 2, 2, "ipc"];
   const child = fork(path, [argument], { stdio, execArgv: [...process.execArgv, ...execArgv] });
   const kill = (): void => void child.kill("SIGKILL");
@@ -40,11 +38,11 @@ export interface Question {
   readonly script: string;
   readonly argument: string;
   readonly minutesMax: number;
-  /** For a child that is meant to end by a signal. */
+  /** Set for a child that kills itself to simulate a crash. */
   readonly mayDie?: boolean;
 }
 
-/** What a child sent that sends one thing. */
+/** Runs a child and returns its last message. Throws if the child fails or sends nothing. */
 export async function askChild<T>(question: Question): Promise<T> {
   const { script, argument, minutesMax, mayDie = false } = question;
   const sent: T[] = [];
@@ -53,14 +51,12 @@ export async function askChild<T>(question: Question): Promise<T> {
   const answer = sent.at(-1);
   const ended = ending === "code 0" || (mayDie && ending === "SIGKILL");
   if (ended && answer !== undefined) return answer;
-  throw new Error(`${script} ${argument} ended with ${ending}`);
+  throw new Error(`${script} ${argument} exited with ${ending}`);
 }
 
-/** A child process's side of fork-child.ts: takes its task, sends what it finds, and ends. */
-
-/** Does the work that the argument of this process asks for. */
+/** Entry point of a child: calls `work` with the JSON task from the command line. */
 export function serve<T>(work: (task: T) => Promise<void>): void {
-  // A parent that was killed has no use for the rest.
+  // Exit if the parent dies.
   process.once("disconnect", () => process.exit());
   work(JSON.parse(process.argv[2] ?? "null") as T).then(
     () => process.disconnect(),
@@ -73,7 +69,8 @@ export function serve<T>(work: (task: T) => Promise<void>): void {
 
 export function send<T extends object>(message: T): Promise<void> {
   return new Promise((resolve, reject) => {
-    if (process.send === undefined) throw new Error("this file is run by the benchmark");
+    if (process.send === undefined)
+      throw new Error("this script must be started by the benchmark runner");
     process.send(message, (error: Error | null) => (error === null ? resolve() : reject(error)));
   });
 }

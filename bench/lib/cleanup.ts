@@ -1,20 +1,17 @@
-/**
- * What must not outlive a run, however it ends: child processes, and directories of gigabytes. A
- * run that is interrupted leaves through `process.exit`, which can still kill and remove.
- */
+/** Kills child processes and removes temporary directories when a run exits or is interrupted. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
 
 const undos = new Set<() => void>();
 const exitCodes = { SIGINT: 130, SIGTERM: 143, SIGHUP: 129 } as const;
 
-/** Does `undo` when the process exits; the function it returns takes that back. */
+/** Registers a cleanup handler. Returns a function that unregisters it. */
 export function onExit(undo: () => void): () => void {
   undos.add(undo);
   return () => void undos.delete(undo);
 }
 
-/** A new directory for as long as `use` takes. */
+/** Calls `use` with a new temporary directory, then removes the directory. */
 export async function withScratch<T>(
   parent: string,
   use: (directory: string) => Promise<T>,
@@ -30,10 +27,12 @@ export async function withScratch<T>(
   }
 }
 
-/** Cleans up at exit, and lets a signal be one, until the returned function is called. */
+/**
+ * Runs the handlers on exit, SIGINT, SIGTERM and SIGHUP. Returns a function that uninstalls this.
+ */
 export function cleanUpAtExit(): () => void {
   const cleanUp = (): void => {
-    // Children first: they are begun in directories that exist.
+    // Reverse order kills each child before its directory is removed.
     for (const undo of [...undos].reverse()) undo();
   };
   const leave = (signal: NodeJS.Signals): void => {

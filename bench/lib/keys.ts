@@ -1,20 +1,18 @@
 /**
- * The keys and values that every engine gets, made the same way for all of them: keys of 16
- * digits as db_bench writes them, values that compress to about half, and the orders in which
- * keys come. Everything is seeded, so that each engine and each round does the same work.
+ * Generates 16-digit keys as in db_bench, values that compress to about half, and key orders. All
+ * generators are seeded, so that every engine does the same work.
  */
 export const keyBytes = 16;
 /** Keys are multiples of this, so that an absent key lies between two that are present. */
 const stride = 10;
-/** So that the digits fit in the integers that V8 is quick with. */
+/** Keeps `index * stride` within 32-bit integer arithmetic, which is fast in V8. */
 export const keysMax = 200_000_000;
 
-/** The key with this number. */
 export function keyOf(index: number): Buffer {
   return digits(index * stride);
 }
 
-/** A key that was never written, between two that may have been. */
+/** Returns a key that is never written and sorts between the keys `index` and `index + 1`. */
 export function missingKeyOf(index: number): Buffer {
   return digits(index * stride + 5);
 }
@@ -30,7 +28,7 @@ function digits(number: number): Buffer {
   return key;
 }
 
-/** A small generator (xorshift32): chance must cost the driver little. */
+/** A random number generator chosen for its low overhead. */
 export class Chance {
   #state: number;
 
@@ -38,12 +36,12 @@ export class Chance {
     this.#state = Math.imul(seed + 1, 0x9e3779b1) | 1;
   }
 
-  /** A whole number from 0 up to `bound`, without it. */
+  /** Returns an integer in [0, bound). */
   below(bound: number): number {
     return this.#next() % bound;
   }
 
-  /** From 0 up to 1, without it. */
+  /** Returns a number in [0, 1). */
   fraction(): number {
     return this.#next() / 2 ** 32;
   }
@@ -58,7 +56,7 @@ export class Chance {
   }
 }
 
-/** Every number below n once, in random order, without a list of them: a small Feistel network. */
+/** A pseudo-random permutation of [0, n) in constant memory, built on a Feistel network. */
 export class Shuffle {
   readonly #n: number;
   readonly #half: number;
@@ -72,7 +70,6 @@ export class Shuffle {
     this.#seed = seed;
   }
 
-  /** What comes at this place. */
   at(place: number): number {
     let x = place;
     do x = this.#mix(x);
@@ -93,7 +90,7 @@ export class Shuffle {
   }
 }
 
-/** A number below n for each number, as if by chance: the same each time it is asked. */
+/** Hashes `number` to an integer in [0, n). */
 export function scattered(number: number, n: number): number {
   let hash = Math.imul(number + 1, 0x9e3779b1);
   hash = Math.imul(hash ^ (hash >>> 15), 0x85ebca77);
@@ -103,7 +100,7 @@ export function scattered(number: number, n: number): number {
 
 const zipfConstant = 0.99;
 
-/** Ranks by Zipf's law, as YCSB draws them (Gray et al., SIGMOD 1994). */
+/** YCSB's Zipfian generator (Gray et al., SIGMOD 1994). */
 export class Zipf {
   readonly #n: number;
   readonly #zeta: number;
@@ -121,7 +118,7 @@ export class Zipf {
     this.#chance = chance;
   }
 
-  /** 0 is the most popular. */
+  /** Rank 0 is the most frequent. */
   rank(): number {
     const u = this.#chance.fraction();
     const uz = u * this.#zeta;
@@ -132,7 +129,7 @@ export class Zipf {
   }
 }
 
-/** Values of one size, cut from one megabyte that compresses to about half, as in db_bench. */
+/** Fixed-size values sliced from a 1 MiB pool that compresses to about half, as in db_bench. */
 export class Values {
   readonly bytes: number;
   readonly #pool: Buffer;
@@ -149,8 +146,10 @@ export class Values {
     }
   }
 
-  /** The value that belongs to a key: the same each time, so that what is read can be checked.
-   *  Versions differ, so that no engine can save itself the writing of one over another. */
+  /**
+   * Returns a deterministic value, so that reads can be verified. Versions differ, so that an
+   * engine cannot skip an overwrite.
+   */
   of(index: number, version = 0): Buffer {
     const at = (Math.imul(index, 0x61c88647) + version) & 0xfffff;
     return this.#pool.subarray(at, at + this.bytes);

@@ -1,7 +1,7 @@
 /**
- * Latencies, by hdr-histogram-js: three significant digits from 10 ns to a minute. Taking a time
- * costs about 40 ns, so quick operations are sampled, one in 17: an odd number, which does not
- * fall into step with 128 callers or batches of 64.
+ * Latency histograms from hdr-histogram-js: three significant digits from 10 ns to one minute.
+ * Reading the clock costs about 40 ns, so only one in 17 fast operations is timed. An odd interval
+ * avoids aliasing with 128 callers or batches of 64.
  */
 import type { Histogram } from "hdr-histogram-js";
 import { loadTool } from "./peers.ts";
@@ -33,7 +33,7 @@ export class Latencies {
   readonly #histogram: Histogram;
 
   constructor() {
-    if (library === undefined) throw new Error("loadHistograms was not awaited");
+    if (library === undefined) throw new Error("await loadHistograms() before recording latencies");
     this.#histogram = library.build({
       lowestDiscernibleValue: 1,
       highestTrackableValue: highestMs * unitsPerMs,

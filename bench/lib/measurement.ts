@@ -1,7 +1,7 @@
-/** What a row leaves behind: one measurement for each engine and round, and their summary. */
+/** Result types. A row holds one workload's measurements for every engine and round. */
 import type { Percentiles } from "./latency.ts";
 
-/** Which row: workload and its shape. Two runs are compared row by row. */
+/** Identifies a row. `bench compare` matches rows by these fields. */
 export interface RowKey {
   readonly workload: string;
   readonly callers: number;
@@ -9,36 +9,36 @@ export interface RowKey {
   readonly valueBytes: number;
 }
 
-/** What a put of the row has survived when it resolves. */
+/** Writes survive a process crash ("os") or a power cut. "read" marks read-only workloads. */
 export type DurabilityClass = "os" | "power cut" | "read";
 
 export interface Measurement {
-  /** Operations, or entries for batches and scans, a second; draining included. */
+  /** Operations per second, including `drainSeconds`. Batches and scans count entries. */
   readonly rate: number;
   readonly operations: number;
   readonly seconds: number;
-  /** How long, of those seconds, flushes and compactions went on behind the last write. */
+  /** The part of `seconds` spent waiting for flushes and compactions after the last write. */
   readonly drainSeconds: number;
-  /** The time limit ended it before all operations were done. */
+  /** Whether the time limit stopped the workload early. */
   readonly cutShort: boolean;
   readonly latency: Percentiles;
   readonly cpuSeconds: number;
   readonly peakBytes: number;
   readonly diskBytes: number;
   readonly writtenBytes: number | undefined;
-  /** Written bytes by bytes of keys and values given; absent for rows that only read. */
+  /** Bytes written divided by key and value bytes. Undefined for read-only workloads. */
   readonly writeAmplification: number | undefined;
-  /** Bytes on disk by bytes of the distinct keys and values given; loading rows only. */
+  /** Disk usage divided by key and value bytes. Defined only for fill workloads. */
   readonly spaceAmplification: number | undefined;
   readonly details: Readonly<Record<string, number | string>> | undefined;
 }
 
-/** Why an engine has no rate where nothing went wrong. */
+/** The value of `EngineRow.absent` for an unsupported operation. */
 export const lacking = "has no such operation";
 
 export interface EngineRow {
   readonly engine: string;
-  /** Why there is nothing: the operation is missing, or what went wrong. */
+  /** Why the result is missing or invalid: `unsupportedReason` or an error message. */
   readonly absent: string | undefined;
   readonly rounds: readonly Measurement[];
 }
@@ -49,7 +49,6 @@ export interface Row extends RowKey {
   readonly engines: readonly EngineRow[];
 }
 
-/** The middle one, and how far the rounds lie apart. */
 export interface Spread {
   readonly median: number;
   readonly min: number;
@@ -65,7 +64,7 @@ export function spreadOf(values: readonly number[]): Spread | undefined {
   return { median, min: sorted[0] ?? 0, max: sorted.at(-1) ?? 0 };
 }
 
-/** Where requests come at a rate, there are no callers. */
+/** Omits the caller count for single-caller and open-loop workloads. */
 export function rowLabel({ workload, callers }: RowKey): string {
   return callers <= 1 ? workload : `${workload} ×${callers}`;
 }

@@ -1,12 +1,11 @@
 /** Output streams and progress reporting of a benchmark run. */
 
-/** Who runs the suite, and where what it says goes. */
 export interface BenchOutput {
-  /** As in "npm run bench --": the results keep it, with its arguments. */
+  /** The command prefix to record in the report, such as "npm run bench --". */
   readonly command: string;
-  /** Results. */
+  /** Prints results. */
   print(text: string): void;
-  /** Progress, and what went wrong. */
+  /** Prints progress and errors. */
   note(line: string): void;
 }
 
@@ -16,7 +15,7 @@ export function duration(seconds: number): string {
   return `${(seconds / 3600).toFixed(1)} h`;
 }
 
-/** Says what begins, how much time has gone, and about how much is left. */
+/** Logs each step with the elapsed time and the estimated remaining time. */
 export class Progress {
   readonly #total: number;
   readonly #say: (line: string) => void;
@@ -24,7 +23,7 @@ export class Progress {
   readonly #beganAt: number;
   #done = 0;
 
-  /** The seconds that are forecast for all steps together. */
+  /** `seconds` is the estimated duration of all steps. */
   constructor(
     seconds: number,
     say: (line: string) => void,
@@ -38,14 +37,14 @@ export class Progress {
 
   begin(step: string): void {
     const gone = this.#now() - this.#beganAt;
-    // The first steps say little about the others: believe them as far as they go.
+    // Early steps are a poor sample, so phase in the observed pace over the first 10 % of the run.
     const believed = Math.min(1, (10 * this.#done) / this.#total);
     const pace = this.#done === 0 ? 1 : 1 - believed + (believed * gone) / this.#done;
     const left = Math.max(0, this.#total - this.#done) * pace;
-    this.#say(`${step} (${duration(gone)} gone, about ${duration(left)} left)`);
+    this.#say(`${step} (${duration(gone)} elapsed, about ${duration(left)} left)`);
   }
 
-  /** A step has ended that was forecast to take so long. */
+  /** Completes a step. `seconds` is its estimated duration, not the measured one. */
   end(seconds: number): void {
     this.#done += seconds;
   }

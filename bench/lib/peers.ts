@@ -1,8 +1,8 @@
 /**
- * The peers, and the packages that measure: where they are installed, and how. The peers are native
- * add-ons, so they are no dependencies of ours: bench/package.json pins them, and the first run
- * that asks for one installs it. In a checkout that is below bench/; an installed package may not
- * be writable, so there it is the user's cache directory, or the one that was named.
+ * Installs peers (the databases that Everwrite is compared with) and measurement tools on demand.
+ * Peers include native add-ons, so bench/package.json pins them separately from Everwrite's
+ * dependencies. A checkout installs them in bench/. An installed package may be read-only, so it
+ * uses the user's cache directory. `--peers-dir` overrides both.
  */
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -18,28 +18,27 @@ interface Manifest {
 }
 
 const installMinutesMax = 15;
-/** Two quick tries: npm's own patience keeps a machine without a network waiting for minutes. */
+/** Retry only once: with npm's defaults, an offline machine waits for minutes. */
 const patience = ["--fetch-retries=1", "--fetch-retry-mintimeout=1000", "--prefer-offline"];
 
-/** bench/ in the checkout or in the package; this file runs from dist/bench/, or in tests as is. */
+/** Relative URL of bench/. This module runs from a bundle in dist/, or from source in tests. */
 const here = import.meta.url.endsWith(".ts") ? "../" : "../../bench/";
 const source = fileURLToPath(new URL(here, import.meta.url));
 const isCheckout = existsSync(join(source, "run.ts"));
-/** Child processes inherit it, so that they look where the packages were installed. */
+/** Passes the installation directory to child processes. */
 const directoryVariable = "EVERWRITE_BENCH_PEERS";
 
-/** From now on the peers are in this directory. */
 export function usePeersDirectory(path: string): void {
   process.env[directoryVariable] = resolve(path);
 }
 
-/** Imports what was installed on demand; rejects when it is not there or does not load here. */
+/** Imports a package from the peers directory. Rejects if it is missing or fails to load. */
 export async function loadPeer<T>(name: string): Promise<T> {
   const require = createRequire(join(peersDirectory(), "package.json"));
   return (await import(pathToFileURL(require.resolve(name)).href)) as T;
 }
 
-/** Installs what is missing; says for each package that cannot be had why not. */
+/** Installs missing packages. Returns the reason for each failure, by package name. */
 export function installPeers(
   names: readonly string[],
   say: (line: string) => void,
@@ -51,7 +50,7 @@ export function installPeers(
   if (!names.every((name) => isInstalled(name))) {
     prepare(directory, names);
     say(`installing ${names.join(", ")} into ${join(directory, "node_modules")}`);
-    // Scripts run below, one peer at a time, so that one that fails takes no other with it.
+    // Install scripts run per package below, so that one failed build does not affect the others.
     const quietly = ["--ignore-scripts", "--no-package-lock", "--no-audit", "--no-fund"];
     complaint = npm(["install", ...quietly, ...patience]);
   }
@@ -68,32 +67,30 @@ export function installPeers(
 }
 
 /**
- * Installs what nothing can be measured without; throws one sentence when it cannot be had. A
- * checkout has these packages. Beside an installed Everwrite one may be found that belongs to
- * somebody else and is of another version, so there only what was installed here counts.
+ * Installs required measurement tools, or throws. A checkout has them as dev dependencies. An
+ * installed package ignores the application's copies, which may be other versions.
  */
 export function installTools(names: readonly string[], say: (line: string) => void): void {
   if (isCheckout) return;
   for (const [name, why] of installPeers(names, say)) {
     throw new Error(
       `the benchmark needs the package ${name}, which ${why}; ` +
-        "go online once, or name with --peers-dir a directory that has it",
+        "retry with network access, or set --peers-dir to a directory that has it",
     );
   }
 }
 
-/** `own` is the import of the package as the checkout has it. */
 export function loadTool<T>(name: string, own: () => Promise<T>): Promise<T> {
   return isCheckout ? own() : loadPeer<T>(name);
 }
 
-/** The directory whose node_modules holds the peers. */
+/** Returns the directory that contains the peers' node_modules. */
 function peersDirectory(): string {
   const chosen = process.env[directoryVariable];
   if (chosen !== undefined && chosen !== "") return chosen;
   if (isCheckout) return source;
   const { version = "0" } = manifestOf(join(source, ".."));
-  // Add-ons fit one line of Node, and each release of ours pins its own peers.
+  // Add-ons depend on the Node ABI, and each Everwrite release pins its own peer versions.
   return join(cacheDirectory(), "everwrite", `bench-${version}-node${process.versions.modules}`);
 }
 
@@ -103,7 +100,7 @@ function cacheDirectory(): string {
   return chosen === undefined || chosen === "" ? join(homedir(), ".cache") : chosen;
 }
 
-/** Adds these packages to what the directory asks for; whatever else it asks for stays. */
+/** Adds the pinned packages to the directory's package.json, keeping existing dependencies. */
 function prepare(directory: string, names: readonly string[]): void {
   if (directory === source) return;
   const { dependencies: pins = {} } = manifestOf(source);
@@ -117,7 +114,7 @@ function prepare(directory: string, names: readonly string[]): void {
     writeFileSync(path, `${JSON.stringify({ ...present, dependencies }, null, 2)}\n`);
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error);
-    throw new Error(`${why}; name with --peers-dir a directory that can be written`);
+    throw new Error(`${why}; set --peers-dir to a writable directory`);
   }
 }
 
@@ -125,7 +122,7 @@ function manifestOf(directory: string): Manifest {
   return JSON.parse(readFileSync(join(directory, "package.json"), "utf8")) as Manifest;
 }
 
-/** Runs npm in the directory of the peers; returns the last thing it complained of. */
+/** Runs npm in the peers directory. Returns an error line, or "" on success. */
 function npm(args: readonly string[]): string {
   const run = spawnSync("npm", [...args, "--prefix", peersDirectory()], {
     encoding: "utf8",
@@ -140,7 +137,7 @@ function npm(args: readonly string[]): string {
   return (errors[0] ?? lines.at(-1) ?? "npm failed").slice(0, 160);
 }
 
-/** Builds against the headers beside this Node, where it has them: then none are downloaded. */
+/** Points node-gyp at the local Node headers, if present, to avoid downloading them. */
 function headers(): Record<string, string> {
   const prefix = dirname(dirname(process.execPath));
   const present = existsSync(join(prefix, "include", "node", "node.h"));
@@ -151,7 +148,7 @@ function isInstalled(name: string): boolean {
   return existsSync(join(peersDirectory(), "node_modules", name, "package.json"));
 }
 
-/** Tried in a process of its own: an add-on that crashes must not take the benchmark with it. */
+/** Loads the package in a child process, because a broken add-on can crash the process. */
 function loads(name: string): boolean {
   if (!isInstalled(name)) return false;
   const probe =

@@ -1,9 +1,8 @@
 /**
- * What a row costs besides time: processor seconds of all threads, the peak of resident memory,
- * bytes written and bytes on disk. Memory and written bytes come from Linux's /proc and are absent
- * elsewhere. Written bytes are `write_bytes` of /proc/self/io: pages that the process made dirty,
- * whether through write or through a map. A page that is changed again while it is still dirty
- * counts once, which flatters engines that write in place and never sync.
+ * Measures this process's CPU time, peak resident memory, bytes written and disk usage. Bytes
+ * written are `write_bytes` of /proc/self/io (Linux only): pages dirtied by write or mmap. A page
+ * modified again while dirty counts once, which favours engines that write in place without
+ * syncing.
  */
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -15,9 +14,8 @@ export interface Usage {
 }
 
 const pollMs = 5;
-/** So long without work counts as idle. */
 const quietMs = 100;
-/** Below this share of one processor, threads only wait. */
+/** Threads that use less than this fraction of one CPU count as idle. */
 const idleShare = 0.1;
 
 export function usage(): Usage {
@@ -30,12 +28,12 @@ export function usage(): Usage {
   };
 }
 
-/** Lets the peak of resident memory begin anew, where the kernel can. */
+/** Resets the kernel's record of peak resident memory, if supported. */
 export function resetPeak(): void {
   try {
     writeFileSync("/proc/self/clear_refs", "5");
   } catch {
-    // The peak then is that of the whole process so far.
+    // Without a reset, the peak covers the lifetime of the process.
   }
 }
 
@@ -44,7 +42,7 @@ export function peakBytes(): number {
   return (found === null ? process.resourceUsage().maxRSS : Number(found[1])) * 1024;
 }
 
-/** Bytes that the files of a directory take on disk: allocated blocks, where those are known. */
+/** Returns the disk usage of a directory, from allocated blocks if available. */
 export function diskBytes(directory: string): number {
   let bytes = 0;
   for (const name of readdirSync(directory, { recursive: true, encoding: "utf8" })) {
@@ -52,16 +50,15 @@ export function diskBytes(directory: string): number {
       const file = statSync(join(directory, name));
       if (file.isFile()) bytes += file.blocks === undefined ? file.size : file.blocks * 512;
     } catch {
-      // Gone since it was listed: a compaction removed it.
+      // A compaction deleted the file after it was listed.
     }
   }
   return bytes;
 }
 
 /**
- * Resolves when the process has written nothing for 100 ms and no thread but this one has worked.
- * For engines that cannot be asked whether they compact; `takeLastActive` says when the quiet
- * began. This thread does not count: its own looking would pass for work.
+ * Waits for 100 ms without writes or background CPU use, for engines that do not report
+ * compactions. Ignores the main thread, because its polling would count as activity.
  */
 export async function untilIdle(): Promise<void> {
   let last = activity();
@@ -78,7 +75,7 @@ export async function untilIdle(): Promise<void> {
 interface Activity {
   readonly at: number;
   readonly writtenBytes: number | undefined;
-  /** Processor time of all threads but the first, which runs JavaScript. */
+  /** CPU time of all threads except the main thread. */
   readonly othersMs: number;
 }
 
@@ -95,7 +92,7 @@ function activity(): Activity {
 
 let lastActive: number | undefined;
 
-/** When the last `untilIdle` found work for the last time; asking clears it. */
+/** Returns and clears the time of the last activity that `waitUntilIdle` observed. */
 export function takeLastActive(): number | undefined {
   const at = lastActive;
   lastActive = undefined;

@@ -1,10 +1,13 @@
-/** A scene measures one promise that no row of the table shows, and gives facts, with goals. */
+/**
+ * A scenario is a benchmark that reports named metrics, such as recovery time. In result files,
+ * scenarios are called `scenes` and metrics `facts`.
+ */
 export interface SceneRequest {
   readonly scene: string;
   readonly engine: string;
   readonly n: number;
   readonly valueBytes: number;
-  /** An empty directory, or for the second half of a scene what the first half left. */
+  /** An empty directory, or the database left by the previous phase. */
   readonly directory: string;
 }
 
@@ -13,7 +16,7 @@ export interface Fact {
   readonly name: string;
   readonly value: number;
   readonly unit: string;
-  /** What the project wants of itself. */
+  /** Kept for compatibility of result files. Goals are neither printed nor enforced. */
   readonly goal?: { readonly most: number } | { readonly least: number };
 }
 
@@ -21,7 +24,7 @@ export interface SceneResult {
   readonly scene: string;
   readonly n: number;
   readonly valueBytes: number;
-  /** One fact a round. */
+  /** One entry per metric, engine and round. */
   readonly facts: readonly Fact[];
   readonly failures: readonly string[];
 }

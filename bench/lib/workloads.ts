@@ -1,7 +1,6 @@
 /**
- * The workloads, as data: db_bench's names and YCSB's letters. Each belongs to a plan, which is
- * what one process does with one database: `fill` plans begin with an empty one and have one row;
- * `stored` and `ycsb` load it first, outside the measured time, and then run their rows in order.
+ * Definitions of the db_bench and YCSB workloads. A `fill` plan runs one workload on an empty
+ * database. `stored` and `ycsb` plans load the database untimed, then run their workloads in order.
  */
 import type { DurabilityClass } from "./measurement.ts";
 
@@ -22,14 +21,14 @@ export type Operation =
 
 export type Order = "sequential" | "shuffled" | "random";
 
-/** YCSB: shares of a hundred. */
+/** The percentage of each operation in a YCSB workload. */
 export interface Mix {
   readonly read: number;
   readonly update: number;
   readonly insert: number;
   readonly scan: number;
   readonly readModifyWrite: number;
-  /** Reads prefer what was inserted last. */
+  /** Whether reads favour recently inserted keys. */
   readonly latest: boolean;
 }
 
@@ -41,9 +40,8 @@ export interface Workload {
   readonly callers: readonly number[];
   readonly durability: DurabilityClass;
   readonly order: Order;
-  /** Entries that one operation counts for. */
   readonly unit: number;
-  /** Operations as a share of n / unit. */
+  /** The workload runs `share * n / entriesPerOperation` operations. */
   readonly share: number;
   readonly reverse: boolean;
   readonly mix?: Mix;
@@ -51,7 +49,7 @@ export interface Workload {
 
 export const batchEntries = 1000;
 export const manyKeys = 100;
-/** YCSB E scans up to so many entries. */
+/** Maximum scan length in YCSB E. */
 export const scanEntriesMax = 100;
 
 const many: readonly number[] = [1, 128];
@@ -71,7 +69,7 @@ const noMix: Mix = {
   latest: false,
 };
 
-/** In the order in which a plan runs them: those that change the data come last. */
+/** In execution order. Within a plan, workloads that modify the data come last. */
 export const workloads: readonly Workload[] = [
   {
     ...fill,
@@ -135,7 +133,7 @@ export const workloads: readonly Workload[] = [
 
 export function workloadNamed(name: string): Workload {
   const found = workloads.find((workload) => workload.name === name);
-  if (found === undefined) throw new Error(`there is no workload named ${name}`);
+  if (found === undefined) throw new Error(`unknown workload ${name}`);
   return found;
 }
 

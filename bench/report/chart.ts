@@ -1,6 +1,6 @@
 /**
- * Draws a report as an SVG of bars: one block a row, one bar an engine, each row on its own scale
- * from zero, with the rate in digits behind each bar and a line for the range of its rounds.
+ * Renders a report as an SVG bar chart, with one group per workload and one bar per engine. Each
+ * group has its own scale from zero. A line on each bar shows the range across rounds.
  */
 
 import { type EngineRow, type Row, rowLabel } from "../lib/measurement.ts";
@@ -27,16 +27,14 @@ const colors: Readonly<Record<string, string>> = {
   etcd: "#9a6fb0",
 };
 
-/**
- * The rows of the report's first data set, of all workloads or those chosen; where requests come at
- * a rate, all rates are alike.
- */
+/** Charts the first data set. Skips open-loop workloads, because their rate is fixed. */
 export function chartOf(report: Report, chosen: readonly string[] = []): string {
   const all = report.rows.filter(
     ({ workload }) => chosen.length === 0 || chosen.includes(workload),
   );
   const first = all[0];
-  if (first === undefined) throw new Error("there are no rows to draw");
+  if (first === undefined)
+    throw new Error("the report has no rows to draw for the selected workloads");
   const rows = all.filter(
     ({ n, valueBytes, callers }) => n === first.n && valueBytes === first.valueBytes && callers > 0,
   );
@@ -56,9 +54,9 @@ export function chartOf(report: Report, chosen: readonly string[] = []): string 
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${y + 8}"`,
     ` viewBox="0 0 ${width} ${y + 8}" font-family="system-ui, sans-serif" font-size="11">\n`,
-    `<title>Operations a second of each engine, ${values}</title>\n`,
+    `<title>Operations per second by engine, ${values}</title>\n`,
     `<rect width="${width}" height="${y + 8}" fill="#ffffff"/>\n`,
-    text({ x: 16, y: 20, weight: 600 }, `Operations a second, more is better: ${values}`),
+    text({ x: 16, y: 20, weight: 600 }, `Operations per second, higher is better: ${values}`),
     text({ x: 16, y: 37, color: "#57606a" }, describeEnvironment(report.environment)),
     ...legend,
     ...drawn,

@@ -1,4 +1,4 @@
-/** Two results side by side: which rows and facts changed by more than noise (see judge.ts). */
+/** `bench compare`: lists the changes between two reports, classified by significance.ts. */
 
 import { rowLabel, sameRow, spreadOf } from "../lib/measurement.ts";
 import type { Fact, SceneResult } from "../lib/scenario.ts";
@@ -12,12 +12,12 @@ export interface Change extends Pair {
   readonly verdict: Verdict;
 }
 
-/** Facts in these units are better when there is more; in the other units, when there is less. */
+/** For all other units, lower is better. */
 const moreIsBetter = ["/s", "%"];
-/** So many of the peers' rows may seem changed by chance. */
+/** Fraction of peer results that may appear changed through noise alone. */
 const peersByChance = 0.1;
 
-/** Every row and fact that both results have; the driver alone is no engine to judge. */
+/** Compares the rows and metrics present in both reports, except for no-op baselines. */
 export function changesBetween(before: Report, after: Report): Change[] {
   const all = [...rowPairs(before, after), ...factPairs(before, after)];
   const pairs = all.filter(({ engine }) => !isDriver(engine));
@@ -25,7 +25,7 @@ export function changesBetween(before: Report, after: Report): Change[] {
   return pairs.map((pair, i) => ({ ...pair, verdict: verdicts[i] ?? "unsure" }));
 }
 
-/** Prints the changes; returns 1 if something of ours became worse, else 0. */
+/** Prints the changes. Returns 1 if Everwrite regressed, otherwise 0. */
 export function compareReports(before: Report, after: Report, say: (line: string) => void): number {
   const changes = changesBetween(before, after);
   if (changes.length === 0) throw new Error("the two results have no row in common");
@@ -57,19 +57,19 @@ function doubtsOf(changes: readonly Change[]): string[] {
   const moved = peers.filter(({ verdict }) => verdict !== "same").length;
   if (moved > peersByChance * peers.length) {
     doubts.push(
-      `${moved} of ${peers.length} rows of the peers changed too, and their code did not: ` +
-        "the machine did, so measure again",
+      `${moved} of ${peers.length} results of other databases also changed: ` +
+        "machine conditions differed, so measure again",
     );
   }
   const noticed = leastNoticed(changes.filter(({ isPeer }) => !isPeer));
   if (noticed !== undefined) {
     const percent = (100 * noticed).toFixed(0);
     doubts.push(
-      `losses below ${percent} % drown in the noise of the middle row; rounds lower that`,
+      `regressions below ${percent} % are within the median noise; use more --rounds to detect them`,
     );
   }
   if (changes.some(({ verdict }) => verdict === "unsure")) {
-    doubts.push(`unsure: fewer than ${roundsNeeded} rounds a side prove nothing, nor does a zero`);
+    doubts.push(`unsure: a comparison needs ${roundsNeeded} rounds per run and positive values`);
   }
   return doubts;
 }
@@ -104,7 +104,7 @@ function factPairs(before: Report, after: Report): Named[] {
         before: valuesOf(scene, engine, name),
         after: valuesOf(other, engine, name),
       };
-      // What has no unit is a count, neither good nor bad.
+      // Metrics without a unit are informational counts.
       if (values.after.length === 0 || unit === "") return [];
       const label = `${scene.scene}: ${name}, ${unit}`;
       return [{ ...named(label, engine), lessIsBetter: !moreIsBetter.includes(unit), ...values }];

@@ -1,4 +1,4 @@
-/** Where a run took place, for the head of its table, and what may have disturbed it. */
+/** Describes the benchmark machine and warns of conditions that distort results. */
 import { existsSync, readFileSync } from "node:fs";
 import { availableParallelism, cpus, freemem, loadavg, totalmem } from "node:os";
 
@@ -43,12 +43,12 @@ export function warnings(environment: Environment): string[] {
   return found;
 }
 
-/** Below this nobody can tell it from chance. */
+/** Less CPU steal time than this is indistinguishable from noise. */
 const stolenMsMin = 50;
 
 /**
- * Watches what the host of a virtual machine keeps from it. Where it allows less than all
- * processors at once, it stops one for 100 ms now and then, and requests wait that long.
+ * Returns a function that warns of CPU steal time since this call. A hypervisor that throttles a
+ * virtual machine can pause a CPU for 100 ms, which shows as request latency.
  */
 export function watchHost(): () => readonly string[] {
   const before = stolenMs();
@@ -56,11 +56,11 @@ export function watchHost(): () => readonly string[] {
     const stolen = stolenMs() - before;
     if (stolen < stolenMsMin) return [];
     const seconds = (stolen / 1000).toFixed(1);
-    return [`the host took ${seconds} s of processor time away: the longest waits may be its own`];
+    return [`${seconds} s of CPU steal time may have inflated tail latencies`];
   };
 }
 
-/** Since the system began, of all processors; 0 where it does not say. */
+/** Returns the steal time of all CPUs since boot, or 0 if unavailable. */
 function stolenMs(): number {
   if (!existsSync("/proc/stat")) return 0;
   const ticks = /^cpu +(?:\d+ +){7}(\d+)/.exec(readFileSync("/proc/stat", "utf8"))?.[1];

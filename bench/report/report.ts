@@ -1,7 +1,4 @@
-/**
- * What a run leaves behind, as one file of JSON: where it took place, and what its micro suites,
- * rows and scenes gave. It is saved whenever something is added, because a run may take hours.
- */
+/** The JSON result file. It is rewritten after every addition, because a run can take hours. */
 import { closeSync, mkdirSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import type { Row } from "../lib/measurement.ts";
@@ -28,12 +25,11 @@ export interface Report {
 
 type Parts = Pick<Report, "rows" | "micro" | "scenes">;
 
-/** A report as it grows. */
 export class Results {
   readonly #path: string | undefined;
   #report: Report;
 
-  /** Throws at once, and not after hours, when the file cannot be written. */
+  /** Throws if the file is not writable, so that the run fails before it starts. */
   constructor(path: string | undefined, head: Pick<Report, "command" | "environment" | "notes">) {
     this.#path = path;
     this.#report = {
@@ -69,9 +65,9 @@ export class Results {
 export function readReport(path: string): Report {
   const report = parse(path);
   if (report?.kind !== "everwrite-bench" || report.version !== 1 || report.rows === undefined) {
-    throw new Error(`${path} is not a result of this benchmark`);
+    throw new Error(`${path} is not a result file; create one with bench --json`);
   }
-  // A file may have been written before a run kept all its parts in one.
+  // Older files lack `micro` and `scenes`.
   return { micro: [], scenes: [], ...report } as Report;
 }
 

@@ -1,47 +1,46 @@
 /**
- * Tells a regression from noise. Rates are compared by their logarithms, so that a fifth more and
- * a fifth less weigh the same. A row counts as changed when all of this holds:
+ * Distinguishes regressions from noise. Compares logarithms, so that equal ratios in either
+ * direction have equal weight. A change is significant if all of these hold:
  *
- * - the ranges of the two runs do not overlap;
- * - the means lie four standard errors apart. Three rounds say little about how much they scatter,
- *   so a row that happens to scatter less than its neighbours (the other engines of the row, and
- *   the middle of all rows) is not believed to: theirs is taken instead;
- * - what the peers of the same row did between the two runs does not explain it: their code is the
- *   same, so when most of them moved, the machine did;
- * - it is at least 3 %.
+ * - The ranges of the two runs do not overlap.
+ * - The means differ by four standard errors. Three rounds estimate variance poorly, so the test
+ *   uses the largest of the pair's variance, the median for its row, and the overall median.
+ * - The change remains after subtracting the peers' median change in the same row. Their code is
+ *   unchanged, so that part is due to the machine.
+ * - The change is at least 3 %.
  *
- * Where no code changed, a table of forty rows is then without a single alarm in nineteen of twenty
- * comparisons (test/bench/bench.test.ts counts them); mere ranges would give four alarms in each.
+ * With unchanged code, 19 of 20 comparisons of 40 rows have no false positive (simulated in
+ * test/bench/bench.test.ts). Comparing ranges alone would give four per comparison.
  */
 import { spreadOf } from "../lib/measurement.ts";
 
 export type Verdict = "better" | "worse" | "same" | "unsure";
 
 export interface Pair {
-  /** Pairs of one row: other engines under the same work. */
+  /** Groups the pairs of different engines that ran the same workload. */
   readonly row: string;
-  /** Its code is the same in both runs. */
+  /** Whether this is another database, with the same code in both runs. */
   readonly isPeer: boolean;
   readonly lessIsBetter: boolean;
   readonly before: readonly number[];
   readonly after: readonly number[];
 }
 
-/** With fewer rounds than this, a row says nothing of how much it scatters. */
+/** Minimum number of rounds to estimate variance. */
 export const roundsNeeded = 3;
 const standardErrors = 4;
 const leastChange = Math.log(1.03);
-/** One peer that moved may be noise itself. */
+/** Minimum number of peers to estimate machine drift. A change in one peer may be noise. */
 const peersNeeded = 2;
 
 interface Weighed {
   readonly pair: Pair;
-  /** Of the logarithms: how far the means lie apart, and how much the rounds scatter. */
+  /** Difference between the means of the logarithms. `variance` is their pooled variance. */
   readonly change: number;
   readonly variance: number;
 }
 
-/** One verdict for each pair, in their order. */
+/** Returns one verdict per pair, in order. */
 export function judgeAll(pairs: readonly Pair[]): Verdict[] {
   const weighed = pairs.map(weigh);
   const known = weighed.flatMap((one) => one ?? []);
@@ -64,7 +63,7 @@ export function judgeAll(pairs: readonly Pair[]): Verdict[] {
   });
 }
 
-/** How much the middle row must lose to be called worse, as a share: what the scatter can hide. */
+/** Returns the smallest detectable regression, as a fraction, at the median noise level. */
 export function leastNoticed(pairs: readonly Pair[]): number | undefined {
   const losses = pairs.flatMap((pair) => {
     const { before, after } = pair;
@@ -77,7 +76,7 @@ export function leastNoticed(pairs: readonly Pair[]): number | undefined {
   return 1 - Math.exp(-Math.max(standardErrors * error, leastChange));
 }
 
-/** What of a change is left when that of the row's peers is taken away; never more than it was. */
+/** Subtracts the peers' median change. Never increases the magnitude or flips the sign. */
 function unexplained(change: number, row: readonly Weighed[]): number {
   const peers = row.filter(({ pair }) => pair.isPeer).map((peer) => peer.change);
   const drift = peers.length < peersNeeded ? 0 : (median(peers) ?? 0);
@@ -88,7 +87,7 @@ function unexplained(change: number, row: readonly Weighed[]): number {
 function weigh(pair: Pair): Weighed | undefined {
   const { before, after } = pair;
   if (Math.min(before.length, after.length) < roundsNeeded) return undefined;
-  // Nothing has a ratio to zero.
+  // Logarithms need positive values.
   if ([...before, ...after].some((value) => !(value > 0))) return undefined;
   const earlier = before.map(Math.log);
   const later = after.map(Math.log);

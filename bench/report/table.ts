@@ -1,4 +1,4 @@
-/** Results as text, for people: rates side by side, and below them what they cost. */
+/** Formats benchmark results as text tables. */
 import {
   type EngineRow,
   type Measurement,
@@ -13,17 +13,17 @@ import type { Report } from "./report.ts";
 export const ours = "everwrite";
 export const driver = "(driver)";
 
-/** Also with other settings: `everwrite-sync`. */
+/** Includes variants such as `everwrite-sync`. */
 export function isOurs(engine: string): boolean {
   return engine === ours || engine.startsWith(`${ours}-`);
 }
 
-/** What stands in brackets does nothing: it shows what the measuring itself costs. */
+/** Names in parentheses are no-op baselines, which measure the harness overhead. */
 export function isDriver(engine: string): boolean {
   return engine.startsWith("(");
 }
 
-/** Columns as wide as their widest cell; the first one to the left, the others to the right. */
+/** Aligns the first column left and the others right. */
 export function columns(lines: readonly (readonly string[])[]): string {
   const widths: number[] = [];
   for (const cells of lines) {
@@ -43,7 +43,7 @@ export function columns(lines: readonly (readonly string[])[]): string {
 export function ratesTable({ rows }: Report): string {
   const engines = rows[0]?.engines.map(({ engine }) => engine) ?? [];
   const parts = groupsOf(rows).map(([title, members]) => {
-    const head = ["operations/s", "survives", ...engines, "to best peer"];
+    const head = ["operations/s", "survives", ...engines, "vs best peer"];
     const lines = members.map((row) => [
       rowLabel(row),
       row.durability === "read" ? "" : row.durability === "os" ? "kill -9" : "power cut",
@@ -73,7 +73,7 @@ export function rateOf({ rounds }: EngineRow): Spread | undefined {
   return spreadOf(rounds.map(({ rate }) => rate));
 }
 
-/** The quickest engine that is neither ours nor the driver alone. */
+/** Returns the fastest engine other than Everwrite and the baselines. */
 export function bestPeer(row: Row): { readonly engine: string; readonly rate: Spread } | undefined {
   let best: { readonly engine: string; readonly rate: Spread } | undefined;
   for (const engine of row.engines) {
@@ -102,7 +102,6 @@ export function milliseconds(ms: number): string {
   return ms >= 1 ? `${ms.toPrecision(3)} ms` : `${(ms * 1000).toPrecision(3)} µs`;
 }
 
-/** Tables of one data set each. */
 function groupsOf(rows: readonly Row[]): [title: string, members: Row[]][] {
   const groups = new Map<string, Row[]>();
   for (const row of rows) {
@@ -115,7 +114,7 @@ function groupsOf(rows: readonly Row[]): [title: string, members: Row[]][] {
 
 export function rateCell(engine: EngineRow): string {
   const rate = rateOf(engine);
-  // A round that failed taints the row, whatever the other rounds gave.
+  // One failed round invalidates the result.
   if (engine.absent !== undefined) return rate === undefined ? "—" : "failed";
   if (rate === undefined) return "—";
   const cut = engine.rounds.some(({ cutShort }) => cutShort) ? "*" : "";
@@ -131,7 +130,7 @@ function ratioCell(row: Row): string {
   if (rate === undefined || best === undefined) return "—";
   const ratio = (rate.median / best.rate.median).toFixed(2);
   if (mine.rounds.length === 1) return `${ratio} ${best.engine}`;
-  // The pessimist's and the optimist's view of the same rounds.
+  // Worst-case and best-case ratios across rounds.
   const range = [rate.min / best.rate.max, rate.max / best.rate.min];
   return `${ratio} (${range.map((bound) => bound.toFixed(2)).join("–")}) ${best.engine}`;
 }

@@ -1,4 +1,4 @@
-/** The benchmark believes no engine: a row whose answers are wrong has no rate. */
+/** Tests that a workload fails if the engine returns wrong results. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -9,7 +9,7 @@ import { keyOf, Values } from "../../bench/lib/keys.ts";
 import { loadHistograms } from "../../bench/lib/latency.ts";
 import { workloads } from "../../bench/lib/workloads.ts";
 
-describe("the answers of an engine are checked", () => {
+describe("result verification", () => {
   const n = 500;
   const values = new Values(20);
   const readers = workloads.filter(
@@ -28,21 +28,21 @@ describe("the answers of an engine are checked", () => {
     return runRow({ ...limits, target, workload: all, callers, values });
   };
 
-  test.each(cases)("$name ×$callers has a rate where they are right", async (row) => {
+  test.each(cases)("$name ×$callers reports a rate for a correct engine", async (row) => {
     const measured = await run(mapTarget({ n, values }), row);
     expect(measured?.rate).toBeGreaterThan(0);
     expect(measured?.cutShort).toBe(false);
   });
 
   test.each(cases.filter(({ workload }) => workload.operation !== "missing"))(
-    "$name ×$callers fails where a fifth of the keys is lost",
+    "$name ×$callers fails if 20 percent of the keys are missing",
     async (row) => {
       await expect(run(mapTarget({ n, values, lost: 5 }), row)).rejects.toThrow(/found|gave/);
     },
   );
 });
 
-/** An engine in memory that holds n entries, or has lost every so-manieth of them. */
+/** An in-memory engine with n entries. Omits indexes that are multiples of `dropEvery`. */
 function mapTarget(holds: { n: number; values: Values; lost?: number }): Target {
   const { n, values, lost } = holds;
   const entries = new Map<string, Buffer>();

@@ -1,4 +1,4 @@
-/** The parts of the benchmark that could mislead: what it draws, counts, and calls a change. */
+/** Tests key generation, significance testing, estimates, reports and arguments. */
 import { spawn } from "node:child_process";
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -19,7 +19,7 @@ import { bestPeer, ratesTable } from "../../bench/report/table.ts";
 import { kvctl, kvctlPath } from "../cli/run-kvctl.ts";
 
 describe("keys", () => {
-  test.each([1, 2, 1000, 4097])("a shuffle of %i numbers gives each once", (n) => {
+  test.each([1, 2, 1000, 4097])("a permutation of %i numbers contains each once", (n) => {
     const shuffle = new Shuffle(n, 7);
     const seen = new Set(Array.from({ length: n }, (_, i) => shuffle.at(i)));
     expect(seen.size).toBe(n);
@@ -32,26 +32,26 @@ describe("keys", () => {
     expect(keyOf(199_999_999).toString()).toBe("0000001999999990");
   });
 
-  test("zipfian ranks are in range, and the first takes its share", () => {
+  test("Zipfian ranks are in range and rank 0 has the expected frequency", () => {
     const n = 1000;
     const zipf = new Zipf(n, new Chance(3));
     const draws = Array.from({ length: 20_000 }, () => zipf.rank());
     expect(Math.min(...draws)).toBe(0);
     expect(Math.max(...draws)).toBeLessThan(n);
-    // 1 / the sum of 1 / i^0.99 for 1,000 ranks.
+    // The expected frequency is 1 / sum(1 / i^0.99) over 1,000 ranks.
     const share = draws.filter((rank) => rank === 0).length / draws.length;
     expect(share).toBeGreaterThan(0.11);
     expect(share).toBeLessThan(0.15);
   });
 
-  test("versions of a value differ, and each is what it was", () => {
+  test("values are deterministic and differ between versions", () => {
     const values = new Values(100);
     expect(values.of(5, 1).equals(values.of(5))).toBe(false);
     expect(new Values(100).of(5, 1).equals(values.of(5, 1))).toBe(true);
   });
 });
 
-describe("judging a change", () => {
+describe("significance testing", () => {
   const judge = (before: readonly number[], after: readonly number[]) =>
     judgeAll([{ row: "a", isPeer: false, lessIsBetter: false, before, after }])[0];
 
@@ -60,25 +60,25 @@ describe("judging a change", () => {
     expect(judge([99, 100, 101], [100.5, 140, 141])).toBe("same");
   });
 
-  test("ranges that lie a little apart are noise, too, where rounds scatter much", () => {
+  test("a small gap between ranges is noise if the variance is high", () => {
     expect(judge([90, 100, 110], [75, 80, 89])).toBe("same");
     expect(judge([98, 100, 102], [75, 76, 77])).toBe("worse");
     expect(judge([98, 100, 102], [130, 131, 132])).toBe("better");
   });
 
-  test("less is better for times and bytes", () => {
+  test("an increase is a regression if lower is better", () => {
     const pair = { row: "a", isPeer: false, lessIsBetter: true };
     const values = { before: [98, 100, 102], after: [130, 131, 132] };
     expect(judgeAll([{ ...pair, ...values }])).toEqual(["worse"]);
   });
 
-  test("fewer than three rounds prove nothing, and neither does a zero", () => {
+  test("the verdict is unsure with fewer than three rounds or a zero value", () => {
     expect(judge([90, 90], [10, 10, 10])).toBe("unsure");
     expect(judge([90, 95, 96], [10, 20])).toBe("unsure");
     expect(judge([0, 0, 1], [10, 20, 30])).toBe("unsure");
   });
 
-  test("a change that the peers of the row share is the machine's", () => {
+  test("a slowdown shared by the peers is not a regression", () => {
     const ours = { row: "a", isPeer: false, lessIsBetter: false };
     const slower = { before: [99, 100, 101], after: [69, 70, 71] };
     const steady = { before: [99, 100, 101], after: [99, 100, 102] };
@@ -87,12 +87,12 @@ describe("judging a change", () => {
     const mine = { ...ours, ...slower };
     expect(first([mine, { ...peer, ...slower }, { ...peer, ...slower }])).toBe("same");
     expect(first([mine, { ...peer, ...steady }, { ...peer, ...steady }])).toBe("worse");
-    // Peers of another row say nothing of this one.
+    // Peers in another row do not affect this row.
     const elsewhere = { ...peer, ...slower, row: "b" };
     expect(first([mine, elsewhere, elsewhere])).toBe("worse");
   });
 
-  test("code that did not change raises an alarm in few comparisons of forty rows", () => {
+  test("fewer than 10 % of 40-row comparisons have a false positive", () => {
     const chance = new Chance(11);
     const alarms = Array.from({ length: 300 }, () => comparison(chance, { slower: 0 })).filter(
       (verdicts) => verdicts.some((verdict) => verdict !== "same"),
@@ -100,7 +100,7 @@ describe("judging a change", () => {
     expect(alarms.length, "of 300, seed 11").toBeLessThan(30);
   });
 
-  test("a fifth less is found where rounds scatter by a few percent", () => {
+  test("a 20 % regression is detected with noise of up to 5 %", () => {
     const chance = new Chance(12);
     const shape = { slower: 0.2, scatterMost: 0.05 };
     const found = Array.from({ length: 100 }, () => comparison(chance, shape)).filter(
@@ -109,7 +109,7 @@ describe("judging a change", () => {
     expect(found.length, "of 100, seed 12").toBeGreaterThan(80);
   });
 
-  test("what the scatter of rounds can hide shrinks with more of them", () => {
+  test("more rounds lower the minimum detectable regression", () => {
     const pair = { row: "a", isPeer: false, lessIsBetter: false };
     const three = [90, 100, 110];
     const nine = [...three, ...three, ...three];
@@ -129,7 +129,7 @@ describe("judging a change", () => {
     expect(() => compareReports(before, other, () => {})).toThrow(/no row in common/);
   });
 
-  test("facts of scenes are compared too, and what has no unit is left out", () => {
+  test("scenario metrics are compared unless they have no unit", () => {
     const fact = { engine: "everwrite", name: "open", unit: "ms", value: 1 };
     const scene = { scene: "recovery", n: 1000, valueBytes: 100, failures: [] };
     const withFacts = (...values: number[]): Report => ({
@@ -148,7 +148,7 @@ describe("judging a change", () => {
     expect(changes).toMatchObject([{ label: "recovery: open, ms", verdict: "worse" }]);
   });
 
-  test("only a regression of ours fails, and a moving machine is said to move", () => {
+  test("compare exits 1 only for an Everwrite regression and warns of machine drift", () => {
     const base = report([["everwrite", [100, 101, 102]], ...peersAt(100)]);
     const faster = report([["everwrite", [130, 131, 132]], ...peersAt(100)]);
     const slower = report([["everwrite", [80, 81, 82]], ...peersAt(100)]);
@@ -157,16 +157,16 @@ describe("judging a change", () => {
     expect(compared(base, slower).text).toContain("everwrite: 1 worse and 0 better, of 1");
     expect(compared(base, faster)).toMatchObject({ code: 0 });
     expect(compared(base, moved)).toMatchObject({ code: 0 });
-    expect(compared(base, moved).text).toContain("the machine did, so measure again");
+    expect(compared(base, moved).text).toContain("machine conditions differed, so measure again");
     expect(compared(base, slower).text).not.toContain("measure again");
   });
 });
 
-describe("a run says beforehand", () => {
+describe("estimates", () => {
   const shape = { n: 1_000_000, valueBytes: 100 };
   const choices = { chosen: [], callers: [1, 128], secondsMax: 30, sizes: [shape] };
 
-  test("how long it takes: more engines, rounds and keys take longer, and rows are bounded", () => {
+  test("duration scales with engines and rounds and respects the time limit", () => {
     const once = suiteSeconds({ ...choices, speeds: [1], rounds: 1 });
     expect(suiteSeconds({ ...choices, speeds: [1, 1, 1, 1, 1], rounds: 3 })).toBeCloseTo(15 * once);
     expect(once).toBeGreaterThan(60);
@@ -175,13 +175,13 @@ describe("a run says beforehand", () => {
     expect(suiteSeconds({ ...choices, sizes: [], speeds: [1, 1, 1, 1, 1], rounds: 3 })).toBe(0);
   });
 
-  test("how much disk: by its largest data set", () => {
+  test("disk usage depends on the largest data set", () => {
     const large = { n: 1_000_000, valueBytes: 4096 };
     expect(diskBytesAtMost([shape, large])).toBe(diskBytesAtMost([large]));
     expect(diskBytesAtMost([large])).toBeGreaterThan(2 * 4096e6);
   });
 
-  test("and on its way how much is left, by what its steps took", () => {
+  test("remaining time adjusts to the observed pace", () => {
     const lines: string[] = [];
     let now = 0;
     const progress = new Progress(
@@ -194,14 +194,14 @@ describe("a run says beforehand", () => {
     progress.end(50);
     progress.begin("second");
     expect(lines).toEqual([
-      "first (1 s gone, about 2 min left)",
-      "second (2 min gone, about 2 min left)",
+      "first (1 s elapsed, about 2 min left)",
+      "second (2 min elapsed, about 2 min left)",
     ]);
   });
 });
 
-describe("a result on disk", () => {
-  test("grows with each part, and what it lacks is empty when it is read", () => {
+describe("result file", () => {
+  test("is saved after each addition, and missing sections read as empty", () => {
     const directory = mkdtempSync(join(tmpdir(), "everwrite-bench-test-"));
     onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
     const path = join(directory, "new", "results.json");
@@ -220,7 +220,7 @@ describe("a result on disk", () => {
     expect(readReport(path).scenes).toEqual([]);
   });
 
-  test("is refused at once where it cannot be written", () => {
+  test("an unwritable path fails before the run starts", () => {
     const head = { command: "c", environment: report([]).environment, notes: [] };
     expect(() => new Results(join(tmpdir(), "."), head)).toThrow();
   });
@@ -234,7 +234,7 @@ describe("a report", () => {
     ["(driver)", [9000, 9000, 9000]],
   ]);
 
-  test("has medians, and ratios to the best peer, which the driver is not", () => {
+  test("shows medians and the ratio to the best peer, excluding the baseline", () => {
     expect(spreadOf([4, 1, 3, 2])).toEqual({ median: 2.5, min: 1, max: 4 });
     expect(bestPeer(shown.rows[0]!)?.engine).toBe("lmdb");
     const text = ratesTable(shown);
@@ -243,7 +243,7 @@ describe("a report", () => {
     expect(text).toMatch(/150 \(100–200\) +— /);
   });
 
-  test("is drawn with a dash for what a peer lacks", () => {
+  test("charts an unsupported operation as a dash", () => {
     const svg = chartOf(shown);
     expect(svg).toMatch(/^<svg [^>]+>/);
     expect(svg).toContain(">300<");
@@ -255,7 +255,7 @@ describe("a report", () => {
 });
 
 describe("arguments", () => {
-  test("sizes multiply", () => {
+  test("every key count is combined with every value size", () => {
     const choices = parseChoices(["engine", "--n", "1e6,1e7", "--value", "100,1024"]);
     expect(choices?.sizes.length).toBe(4);
   });
@@ -271,13 +271,13 @@ describe("arguments", () => {
     [["compare", "one.json"]],
     [["compare", "1.json", "2.json", "3.json"]],
     [["chart"]],
-  ])("%j is a mistake in usage", (argv) => {
+  ])("%j is a usage error", (argv) => {
     expect(() => parseChoices(argv)).toThrow(UsageError);
   });
 });
 
 describe("kvctl bench", () => {
-  test("reads its own arguments, and explains them", async () => {
+  test("prints help and rejects invalid arguments", async () => {
     const help = await kvctl(["bench", "-h"]);
     expect(help).toMatchObject({ code: 0, stderr: "" });
     expect(help.stdout).toContain("--peers-dir D");
@@ -286,7 +286,7 @@ describe("kvctl bench", () => {
     expect(missing).toMatchObject({ code: 1, stderr: expect.stringContaining("no.json") });
   });
 
-  test("takes no database", async () => {
+  test("rejects --db and suggests --dir", async () => {
     const ran = await kvctl(["--db", "data", "bench"]);
     expect(ran).toMatchObject({ code: 2, stderr: expect.stringContaining("--dir") });
   });
@@ -357,8 +357,8 @@ function compared(before: Report, after: Report): { code: number; text: string }
 }
 
 /**
- * Our verdicts on forty rows of five engines, three rounds each, of which each engine and row
- * scatters by its own share; only the first row of ours has changed.
+ * Returns Everwrite's verdicts for 40 rows of five engines and three rounds, each with a random
+ * noise level. Only Everwrite's first row changes, by the fraction `slowdown`.
  */
 function comparison(
   chance: Chance,
@@ -378,7 +378,7 @@ function comparison(
   return judgeAll(pairs).filter((_, i) => i % 5 === 0);
 }
 
-/** By Box and Muller. */
+/** Draws from the standard normal distribution (Box-Muller transform). */
 function normal(chance: Chance): number {
   const radius = Math.sqrt(-2 * Math.log(1 - chance.fraction()));
   return radius * Math.cos(2 * Math.PI * chance.fraction());

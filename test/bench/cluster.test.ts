@@ -1,4 +1,4 @@
-/** The parts of the cluster benchmark that could mislead: what it times, counts, and compares. */
+/** Tests the cluster benchmark's load generators, counters, summaries and arguments. */
 import { readFileSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { closedLoop, Histogram, openLoop } from "../../bench/cluster/drive.ts";
@@ -19,7 +19,7 @@ import { isDriver, isOurs } from "../../bench/report/table.ts";
 import { type Bucket, Context } from "../../src/index.ts";
 
 describe("latencies", () => {
-  test("percentiles are true to a thousandth, up to a minute", () => {
+  test("percentiles are accurate and latencies are capped at one minute", () => {
     const histogram = new Histogram();
     for (let i = 1; i <= 1000; i++) histogram.record(i);
     histogram.record(90_000);
@@ -42,8 +42,8 @@ describe("load", () => {
   const wait = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
   const ignore = (): void => undefined;
 
-  test("open: a request counts from when it was due, also behind one that stalls", async () => {
-    // All that is asked in the first tenth of a second is answered at its end.
+  test("open loop measures latency from the scheduled start during a stall", async () => {
+    // All requests sent in the first 100 ms complete at 100 ms.
     const began = performance.now();
     const operate = (): Promise<void> => wait(Math.max(1, began + 100 - performance.now()));
     const load = openLoop({ rate: 1000, goesOn: (ms) => ms < 1000, operate, answered: ignore });
@@ -52,12 +52,12 @@ describe("load", () => {
     expect(failures).toBe(0);
     expect(operations).toBeGreaterThanOrEqual(990);
     expect(operations).toBeLessThanOrEqual(1010);
-    // One in ten requests was due in that time, so that the slowest hundredth waited most of it.
+    // The stall affects 10 % of the requests, so p99 is close to its full duration.
     expect(latency.p50Ms).toBeLessThan(3);
     expect(latency.p99Ms).toBeGreaterThan(85);
   });
 
-  test("open: requests go out at their rate, however slow the answers are", async () => {
+  test("open loop keeps its rate when replies are slow", async () => {
     let asked = 0;
     const operate = (): Promise<void> => {
       asked += 1;
@@ -70,7 +70,7 @@ describe("load", () => {
     expect((await load).operations).toBe(asked);
   });
 
-  test("closed: each caller waits for its answer, and what fails is counted and told", async () => {
+  test("closed loop waits for each reply and reports failures", async () => {
     let asked = 0;
     const operate = async (): Promise<void> => {
       await wait(10);
@@ -86,7 +86,7 @@ describe("load", () => {
     expect(latency.p50Ms).toBeCloseTo(10, 0);
   });
 
-  test("a wrong answer is a failure", async () => {
+  test("a wrong result counts as a failure", async () => {
     const answered = (): void => {
       throw new Error("a read gave nothing");
     };
@@ -96,10 +96,10 @@ describe("load", () => {
   });
 });
 
-describe("goals", () => {
+describe("ratios to peers", () => {
   const shape = { n: 1000, valueBytes: 100 };
 
-  test("ratios are taken within a round, and show the middle of them", () => {
+  test("ratios are computed within each round", () => {
     const done = [1, 2, 3].flatMap((round) => [
       row("everwrite", round, { operations: 1000 * round }),
       row("redis", round, { operations: 2000 * round }),
@@ -110,7 +110,7 @@ describe("goals", () => {
     expect(shares[0]).toMatchObject({ unit: "%", goal: { least: 100 } });
   });
 
-  test("the worst latency is held against the best peer's", () => {
+  test("p99.9 is compared with the lowest p99.9 of any peer", () => {
     const done = [
       row("everwrite", 1, { p999Ms: 30 }),
       row("redis", 1, { p999Ms: 20 }),
@@ -120,7 +120,7 @@ describe("goals", () => {
     expect(worst).toMatchObject({ value: 3, goal: { most: 1 } });
   });
 
-  test("without a peer there is nothing to reach", () => {
+  test("no ratios are reported without a peer", () => {
     expect(goalsFrom([row("everwrite", 1, {})], shape).facts).toEqual([]);
   });
 });
@@ -130,19 +130,19 @@ describe("rows", () => {
   const rows = [{ workload: "write", callers: 64 }] as const;
   const request = { stores, rows, n: 1000, valueBytes: 100 };
 
-  test("a store that is not installed is a dash, and one with failed requests has failed", () => {
+  test("a missing store shows a dash, and a store with request errors shows failed", () => {
     const unavailable = new Map([["etcd", "there is no etcd"]]);
     const done = [row("everwrite", 1, { operations: 5000 }), row("redis", 1, { failures: 3 })];
     const made = rowsFrom({ ...request, unavailable, done });
     expect(made[0]?.engines.map(({ absent }) => absent)).toEqual([
       undefined,
-      "some failed: no",
+      "requests failed: no",
       "there is no etcd",
     ]);
     expect(storesTable(made)).toMatch(/write ×64 +5000 +failed +—/);
   });
 
-  test("a round that was lost taints the row", () => {
+  test("one failed round invalidates the row", () => {
     const lost: Done = {
       store: "redis",
       round: 2,
@@ -156,14 +156,14 @@ describe("rows", () => {
     expect(made[0]?.engines[1]?.absent).toBe("its client ended with SIGKILL");
   });
 
-  test("other settings of ours are ours, and what does nothing is nobody's", () => {
+  test("Everwrite variants and baselines are recognized by name", () => {
     const names = allStores.map(({ name }: StoreInfo) => name);
     expect(names.filter(isOurs)).toEqual(["everwrite", "everwrite-sync"]);
     expect(names.filter(isDriver)).toEqual(["(ws)", "(ws-batched)"]);
   });
 });
 
-test("messages are those of requests, hedged ones too, and not gossip", () => {
+test("message counts include hedged requests and exclude gossip", () => {
   const counts = {
     "requests.get": 105,
     "requests.admin": 6,
@@ -174,7 +174,7 @@ test("messages are those of requests, hedged ones too, and not gossip", () => {
   expect(messagesFor(counts, 100)).toBe(4.3);
 });
 
-test("a profile is divided by where the code is, and waiting is left out", () => {
+test("a CPU profile is broken down by component without idle time", () => {
   const frame = (functionName: string, url = "") => ({ functionName, url });
   const frames = [
     frame("(idle)"),
@@ -198,7 +198,7 @@ test("a profile is divided by where the code is, and waiting is left out", () =>
   });
 });
 
-test("what a profile names in a built file is told by its source", () => {
+test("a frame in a bundle resolves to its source file", () => {
   const built = new URL("../../dist/chunks/threads.js", import.meta.url);
   const lines = readFileSync(built, "utf8").split("\n");
   const lineNumber = lines.findIndex((line) => line.startsWith("function mayContain("));
@@ -207,10 +207,10 @@ test("what a profile names in a built file is told by its source", () => {
   );
 });
 
-describe("records of YCSB", () => {
+describe("YCSB records", () => {
   const values = new Values(10);
 
-  test("an update carries the context seen last, and reads where there is none", async () => {
+  test("update passes the cached context, or reads first if there is none", async () => {
     const calls: string[] = [];
     const context = (name: string): Context => new Context(Buffer.from(name));
     const bucket = {
@@ -236,7 +236,7 @@ describe("records of YCSB", () => {
     ]);
   });
 
-  test("are removed with all that was written at the same time", async () => {
+  test("remove also deletes concurrent writes", async () => {
     const bucket = new OneKey();
     const records = new Records({
       bucket: bucket as unknown as Bucket,
@@ -251,7 +251,7 @@ describe("records of YCSB", () => {
     expect(bucket.live.size).toBe(2);
     await records.remove(1);
     expect([...bucket.live]).toEqual([]);
-    // An answer to a read may say less than what is known already.
+    // A slow read can replace the cached context with an older one.
     await Promise.all([records.insert(2), records.read(2)]);
     await records.remove(2);
     expect([...bucket.live]).toEqual([]);
@@ -259,7 +259,7 @@ describe("records of YCSB", () => {
 });
 
 describe("arguments", () => {
-  test("all stores and parts but the profile unless some are named", () => {
+  test("the default is every store and every part except profile", () => {
     const choices = parseClusterChoices([]);
     expect(choices?.parts).toEqual(["speed", "paced", "costs", "faults"]);
     expect(choices?.stores).toEqual(allStores.map(({ name }) => name));
@@ -270,29 +270,29 @@ describe("arguments", () => {
   });
 
   test.each([[["speeed"]], [["--stores", "mongodb"]], [["--n", "7"]], [["--fast"]]])(
-    "bench cluster %j is a mistake in usage",
+    "bench cluster %j is a usage error",
     (argv) => {
       expect(() => parseClusterChoices(argv)).toThrow(UsageError);
     },
   );
 
   test.each([[["g"]], [["--rate", "0"]], [["--routing", "best"]], [["--callers", "1,2"]]])(
-    "bench -e X %j is a mistake in usage",
+    "bench -e X %j is a usage error",
     (argv) => {
       expect(() => parseEndpointsChoices(["-e", "x", ...argv])).toThrow(UsageError);
     },
   );
 });
 
-/** A bucket of one key: contexts are lists of the writes that somebody has seen. */
+/** A fake bucket with one key. A causal context is a list of write IDs. */
 class OneKey {
-  /** Those that no other write has superseded. */
+  /** IDs of the writes that have not been superseded. */
   readonly live = new Set<number>();
   #writes = 0;
 
   async get() {
     const context = contextOf([...this.live]);
-    // A slow answer: what it says is older than when it comes.
+    // Delay the reply, so that its context can be stale on arrival.
     await new Promise((resolve) => setImmediate(resolve));
     return { values: [...this.live], context };
   }

@@ -1,4 +1,4 @@
-/** kvctl bench on clusters: one that runs, and those that it starts and ends itself. */
+/** Tests `kvctl bench` against an existing cluster and against clusters that it starts. */
 import { spawn } from "node:child_process";
 import { mkdirSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -21,21 +21,21 @@ describe("kvctl -e … bench", () => {
   const run = (...args: string[]) => kvctl(["-e", cluster.nodes[0]?.address ?? "", ...args]);
   const small = ["--n", "200", "--callers", "8", "--seconds", "1"];
 
-  test("loads, runs the mixes, tells what they cost, and leaves nothing behind", async () => {
+  test("loads records, runs the workloads, reports costs and deletes the records", async () => {
     const json = join(scratch(), "ycsb.json");
     const ran = await run("bench", "a", "d", "f", ...small, "--json", json);
     expect(ran).toMatchObject({ code: 0, stderr: expect.stringContaining("loaded 200 records") });
     expect(ran.stdout).toMatch(/^A +[\d,]+ .* 0$/m);
     expect(ran.stdout).toMatch(/^ {2}read +[\d,]+ .*\n {2}update +[\d,]+ /m);
     expect(ran.stdout).toMatch(/^F .* 0\n {2}read .*\n {2}read-modify-write +[\d,]+ /m);
-    expect(ran.stdout).toMatch(/nodes, for each operation: A: [\d.,]+ µs, \d\.\d\d messages/);
+    expect(ran.stdout).toMatch(/server cost per operation: A: [\d.,]+ µs, \d\.\d\d messages/);
     const { rows } = JSON.parse(readFileSync(json, "utf8")) as { rows: { workload: string }[] };
     expect(rows.map(({ workload }) => workload)).toEqual(["ycsb-a", "ycsb-d", "ycsb-f"]);
     expect((await kvctl(["bench", "compare", json, json])).code).toBe(0);
     expect((await run("scan", "--limit", "5")).stdout).toBe("");
   });
 
-  test("goes on with the records of an earlier run, at a rate, in a bucket", async () => {
+  test("reuses kept records in a bucket with --no-load and --rate", async () => {
     const place = ["--bucket", "load", "--prefix", "y/", "--keep"];
     expect((await run("bench", "c", ...small, ...place)).code).toBe(0);
     const again = await run("bench", "b", ...small, ...place, "--no-load", "--rate", "50");
@@ -45,7 +45,7 @@ describe("kvctl -e … bench", () => {
     expect(kept.stdout.trim().split("\n").length).toBe(200);
   });
 
-  test("a cluster that is not there is unreachable, and a wrong word a mistake", async () => {
+  test("exits 2 for an unknown workload and 5 for an unreachable cluster", async () => {
     expect((await run("bench", "z")).code).toBe(2);
     const nowhere = await kvctl(["bench", "-e", unreachable, "a"]);
     expect(nowhere).toMatchObject({ code: 5, stdout: "" });
@@ -53,7 +53,7 @@ describe("kvctl -e … bench", () => {
 });
 
 describe("kvctl bench cluster", () => {
-  test("ends its servers and removes their data when it is interrupted", async () => {
+  test("stops its servers and removes their data when interrupted", async () => {
     const directory = join(scratch(), "data");
     mkdirSync(directory);
     const args = ["cluster", "faults", "--faults", "killed", "--dir", directory];
@@ -66,7 +66,7 @@ describe("kvctl bench cluster", () => {
     expect(readdirSync(directory)).toEqual([]);
   });
 
-  test("starts a cluster, measures it, and leaves neither a file nor a process", async () => {
+  test("starts a cluster, measures it and removes its data", async () => {
     const directory = join(scratch(), "data");
     mkdirSync(directory);
     const json = join(scratch(), "cluster.json");
@@ -88,7 +88,7 @@ describe("kvctl bench cluster", () => {
   });
 });
 
-/** Nodes that keep their data below a directory. */
+/** Counts the processes with a `--data` path under `directory`. */
 function processesOf(directory: string): number {
   const commands = readdirSync("/proc").flatMap((name) => {
     try {

@@ -1,7 +1,4 @@
-/**
- * What clients notice while the cluster works for itself: a node joins, a node with an old disk is
- * brought up to date by comparing trees, memtables are flushed and merged all the time.
- */
+/** Measures client latency during a join, during anti-entropy and during compaction. */
 import { cpSync, mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { Fact } from "../../lib/scenario.ts";
@@ -13,9 +10,9 @@ import { connectRecords, type FaultRequest, fill, record, sleep } from "./record
 
 const ratioMost = 2;
 const settleMsMax = 900_000;
-/** Until everybody has heard of a change. */
+/** Time allowed for a change to reach all nodes. */
 const noticeMs = 2_000;
-/** Small, so that something is flushed every few seconds and merged now and then. */
+/** Small enough to cause a flush every few seconds, and occasional compactions. */
 const busyMemtableBytes = 256 << 10;
 
 export async function joining(request: FaultRequest): Promise<Fact[]> {
@@ -31,7 +28,7 @@ export async function joining(request: FaultRequest): Promise<Fact[]> {
   });
 }
 
-/** Its directory is put back as it was before the records came: all of them have to come again. */
+/** Rolls one node back to a copy taken before the load, so that it must fetch every record. */
 export async function exchange(request: FaultRequest): Promise<Fact[]> {
   const place = { directory: request.directory, durability: "os" as const };
   const nodes = await startNodes({ ...place, nodes: 3 });
@@ -51,12 +48,12 @@ export async function exchange(request: FaultRequest): Promise<Fact[]> {
         cpSync(`${data}-old`, data, { recursive: true });
       });
     },
-    // It learns from the others that its disk is older than what it did.
+    // The node detects the rollback from its peers' incarnation records.
     act: () => sleep(noticeMs),
   });
 }
 
-/** Two clusters under the same load: the memtables of one are flushed and merged all the time. */
+/** Runs the same load on a default cluster and on one that flushes and compacts continuously. */
 export async function compaction(request: FaultRequest): Promise<Fact[]> {
   const p99: number[] = [];
   for (const settings of [{}, { memtableBytes: busyMemtableBytes }]) {
@@ -87,12 +84,12 @@ export async function compaction(request: FaultRequest): Promise<Fact[]> {
 
 interface Change {
   readonly name: string;
-  /** Done while the load goes on; what it takes is not looked at. */
+  /** Runs under load, but outside the measured windows. */
   prepare(): Promise<void>;
   act(): Promise<void>;
 }
 
-/** The stretch from the act until the cluster is whole again, beside the quiet one before. */
+/** Compares the baseline latency with the latency from `trigger` until the cluster is stable. */
 async function whileChanging(
   request: FaultRequest,
   nodes: readonly StartedNode[],

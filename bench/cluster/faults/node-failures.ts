@@ -1,19 +1,17 @@
-/**
- * A node that freezes, and one that dies, under load: what the clients of the others notice.
- */
+/** Measures client latency and errors while a node is frozen or killed. */
 import type { Fact } from "../../lib/scenario.ts";
 import { ours } from "../../report/table.ts";
 import { stopAll } from "../servers.ts";
 import { startNodes } from "../stores/everwrite.ts";
 import { connectRecords, type FaultRequest, fill, record, sleep } from "./recording.ts";
 
-/** A mute node is given up after 10 ms, or four times what is usual; the rest is the answer. */
+/** Allows for the hedge delay (10 ms, or four times the usual latency) plus the second request. */
 const hedgeMsMost = 50;
-/** 99.999 % are to succeed. */
+/** Corresponds to 99.999 % availability. */
 const failedMost = 10;
 const killedMsMost = 300;
 
-/** One of three nodes is stopped with SIGSTOP for a while: it keeps its connections and is mute. */
+/** Freezes one of three nodes with SIGSTOP: its connections stay open, but it does not reply. */
 export async function frozen(request: FaultRequest): Promise<Fact[]> {
   const { directory, seconds } = request;
   const nodes = await startNodes({ directory, nodes: 3, durability: "os" });
@@ -54,7 +52,7 @@ export async function frozen(request: FaultRequest): Promise<Fact[]> {
   }
 }
 
-/** One of five nodes is killed. */
+/** Kills one of five nodes with SIGKILL. */
 export async function killed(request: FaultRequest): Promise<Fact[]> {
   const { directory, seconds } = request;
   const nodes = await startNodes({ directory, nodes: 5, durability: "os" });

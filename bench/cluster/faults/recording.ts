@@ -1,6 +1,6 @@
 /**
- * A steady load while something happens, and what each request of it took since it was due: reads
- * and writes by turns, at a rate. What happens is looked at by stretches of time afterwards.
+ * Runs alternating reads and writes at a fixed rate during a fault. Records the latency of every
+ * request, so that any time window can be analysed afterwards.
  */
 
 import { keyOf, Shuffle, Values } from "../../lib/keys.ts";
@@ -13,11 +13,10 @@ export interface Records {
   readonly valueBytes: number;
 }
 
-/** What every scene is told. */
 export interface FaultRequest extends Records {
   readonly directory: string;
   readonly rate: number;
-  /** Of each stretch that has no end of its own. */
+  /** Duration of each fixed-length measurement window. */
   readonly seconds: number;
 }
 
@@ -32,7 +31,7 @@ type Clock = () => number;
 
 export interface Recording {
   readonly said: readonly string[];
-  /** The requests that were due in it. */
+  /** Summarizes the requests scheduled in [fromMs, toMs). */
   stretch(fromMs: number, toMs: number): Stretch;
 }
 
@@ -67,7 +66,7 @@ export async function fill(client: EverwriteClient, { n, valueBytes }: Records):
   await Promise.all(Array.from({ length: fillers }, call));
 }
 
-/** Keeps the load up while `meanwhile` lasts; before that it goes on for a while unseen. */
+/** Warms up, then keeps the load running until `scenario` completes. */
 export async function record(
   client: EverwriteClient,
   { n, valueBytes, rate }: FaultRequest,

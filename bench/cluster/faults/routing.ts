@@ -1,13 +1,11 @@
 /**
- * A client that asks the owners of a key, against one that asks any node in turn, as behind a load
- * balancer (Dynamo, section 6.4 and table 2). Six nodes, so that half of them own nothing of a key:
- * with three, each owns everything, and any node is an owner. Both clients take turns, so that both
- * see the same machine.
+ * Compares a client that routes to a key's owners with one that picks nodes round-robin, like a
+ * load balancer (Dynamo, section 6.4 and table 2). Uses six nodes, so that half of them do not own
+ * a given key. The clients alternate, so that both see the same machine conditions.
  *
- * One machine's loopback costs processor time only, and a request's other costs are the same for
- * both clients. On a network what counts is how often a request goes there and back, one after the
- * other: at an owner a write with w = 2 does twice, at any other node three times; a read of two
- * copies twice at either; a read of one copy once at an owner, else twice.
+ * On loopback an extra hop costs only CPU time. On a network, sequential round trips dominate.
+ * Through an owner and through a non-owner, a write with w = 2 takes 2 and 3, a read with r = 2
+ * takes 2 and 2, and a read with r = 1 takes 1 and 2.
  */
 import { Shuffle, Values } from "../../lib/keys.ts";
 import { spreadOf } from "../../lib/measurement.ts";
@@ -48,7 +46,7 @@ export async function routing(request: FaultRequest): Promise<Fact[]> {
     for (const how of ["aware", "any"] as const) {
       const client = await connectRecords(endpoints, request, how);
       await client.learn();
-      // Each writes keys of its own: the other's writes would stay beside them as siblings.
+      // The clients write disjoint keys. Shared keys would accumulate siblings.
       clients.push({ client, half: clients.length, rows: new Map<Kind, Row[]>() });
     }
     for (let turn = 0; turn < turns; turn++) {
@@ -68,7 +66,7 @@ export async function routing(request: FaultRequest): Promise<Fact[]> {
   }
 }
 
-/** Reads and writes only its half of the keys. */
+/** `half` selects the even (0) or odd (1) keys. */
 function operationOf(
   kind: Kind,
   {
@@ -110,7 +108,7 @@ async function rowOf(
   };
 }
 
-/** A ratio is the median of those of rows that came one after the other. */
+/** Each ratio is the median over pairs of consecutive samples. */
 function factsOf(kind: Kind, aware: readonly Row[], any: readonly Row[]): Fact[] {
   const middle = (values: readonly number[]): number => spreadOf(values)?.median ?? Number.NaN;
   const fact = (name: string, unit: string, value: number): Fact => ({

@@ -14,9 +14,8 @@ export const allStores: readonly StoreInfo[] = [
   ...echoStores,
 ];
 
-/** Also one that is in no table. */
 export function storeNamed(name: string): StoreInfo {
   const found = [...allStores, pinnedStore].find((store) => store.name === name);
-  if (found === undefined) throw new Error(`there is no store named ${name}`);
+  if (found === undefined) throw new Error(`unknown store ${name}`);
   return found;
 }

@@ -1,14 +1,12 @@
 /**
- * No store: a process that sends back what it gets, through the same WebSocket package and a single
- * hop. What it reaches is the most that any client of one process could see: once with a frame a
- * message, once with all messages of a turn of the event loop in one frame.
+ * Baselines that only echo messages over WebSocket, giving an upper bound for one network hop. One
+ * sends a frame per message; the other batches each event-loop turn into one frame.
  */
 import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
 import { startServer } from "../servers.ts";
 import type { StoreClient, StoreInfo } from "../store.ts";
 
-/** As far as it is used here. */
 interface Socket {
   binaryType: string;
   on(event: string, listener: (...args: never[]) => void): void;
@@ -20,7 +18,7 @@ interface Library {
   readonly WebSocket: new (url: string, options: object) => Socket;
 }
 
-/** Whole messages of one length each, so that a frame needs no lengths of its own. */
+/** Messages have a fixed size, so frames need no length prefixes. */
 const messageBytes = 100;
 
 export const echoStores: readonly StoreInfo[] = [
@@ -29,10 +27,10 @@ export const echoStores: readonly StoreInfo[] = [
 ];
 
 function echo(name: string, { isBatched }: { isBatched: boolean }): StoreInfo {
-  const frames = isBatched ? "all messages of a turn in one frame" : "one frame a message";
+  const frames = isBatched ? "one frame per event-loop turn" : "one frame per message";
   return {
     name,
-    notes: [`no store: one process sends back 100 bytes, ${frames}: the ceiling of one hop`],
+    notes: [`echoes 100 bytes, ${frames}; upper bound for one network hop`],
     start: async (directory) => {
       const script = fileURLToPath(new URL("../bench/echo-server.js", import.meta.url));
       const server = startServer({ command: process.execPath, args: [script], directory });
@@ -43,7 +41,7 @@ function echo(name: string, { isBatched }: { isBatched: boolean }): StoreInfo {
   };
 }
 
-/** More than there are callers; answers come in the order of the questions. */
+/** Size of the ring buffer of pending requests. Must exceed the number of callers. */
 const waitingMax = 1 << 14;
 
 async function connect(

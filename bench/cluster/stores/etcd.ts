@@ -1,4 +1,4 @@
-/** etcd: three servers, a log that is synced before each answer, and linearizable reads. */
+/** Adapter for etcd: three servers, a WAL sync before each reply, and linearizable reads. */
 import { join } from "node:path";
 import { loadPeer } from "../../lib/peers.ts";
 import { freePorts, startServer, stopAll, untilReady } from "../servers.ts";
@@ -8,7 +8,6 @@ interface Library {
   readonly Etcd3: new (options: object) => Connection;
 }
 
-/** As far as it is used here. */
 interface Connection {
   put(key: string): { value(value: Buffer): Promise<unknown> };
   get(key: string): { buffer(): Promise<Buffer | null> };
@@ -21,14 +20,14 @@ export const etcdStore: StoreInfo = {
   name: "etcd",
   package: "etcd3",
   server: { command: "etcd", debian: "etcd-server" },
-  notes: ["synced on two of three before each answer; reads are linearizable"],
+  notes: ["writes are synced on two of three nodes; reads are linearizable"],
   start,
   connect: async ({ endpoints, keys }): Promise<StoreClient> => {
     const { Etcd3 } = await loadPeer<Library>("etcd3");
     const hosts = endpoints.map((endpoint) => `http://${endpoint}`);
     const connection = new Etcd3({ hosts });
     return {
-      // Both are promises only once they are asked for.
+      // The put builder is a lazy thenable: it sends the request only when awaited.
       write: ({ index }, value) => connection.put(keys[index] ?? "").value(value),
       read: ({ index }) => connection.get(keys[index] ?? "").buffer(),
       bytesIn: (answer) => (answer as Buffer | null)?.length ?? -1,

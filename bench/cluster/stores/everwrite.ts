@@ -1,4 +1,4 @@
-/** Three nodes of the built package, as `kvctl serve` runs them: N = 3, W = 2, R = 2. */
+/** Adapter for Everwrite: three `kvctl serve` processes with n = 3, r = 2 and w = 2. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -14,7 +14,7 @@ export interface NodesRequest {
   readonly nodes: number;
   readonly durability: Durability;
   readonly profiles?: string | undefined;
-  /** Settings of every node, as in the file that --config names. */
+  /** Contents of each node's `--config` file. */
   readonly settings?: object;
 }
 
@@ -34,10 +34,7 @@ export const everwriteStores: readonly StoreInfo[] = [
   storeOf("everwrite-sync", "sync"),
 ];
 
-/**
- * One node coordinates everything, and the other two only hold copies: so what a process of each
- * role costs can be told apart.
- */
+/** Sends all requests to one node, so that coordinator and replica costs can be separated. */
 export const pinnedStore: StoreInfo = {
   ...storeOf("everwrite-pinned", "os"),
   connect: async ({ endpoints, keys }) => {
@@ -49,7 +46,9 @@ export const pinnedStore: StoreInfo = {
 
 function storeOf(name: string, durability: Durability): StoreInfo {
   const survives =
-    durability === "os" ? "its log is with the system on two nodes" : "two nodes have synced it";
+    durability === "os"
+      ? "two nodes have written it to the WAL, without fsync"
+      : "two nodes have synced it";
   return {
     name,
     notes: [`durability ${durability}: a write is acknowledged once ${survives}`],
@@ -66,7 +65,7 @@ function storeOf(name: string, durability: Durability): StoreInfo {
   };
 }
 
-/** A cluster of new nodes that agree who they are. */
+/** Starts a new cluster and waits until it is stable. */
 export async function startNodes(request: NodesRequest): Promise<StartedNode[]> {
   const started: StartedNode[] = [];
   try {
@@ -84,7 +83,7 @@ export async function startNodes(request: NodesRequest): Promise<StartedNode[]> 
   return started;
 }
 
-/** `listen`: where it stood before; absent for a free port. */
+/** Pass `listen` to restart a node on its previous address. The default is a free port. */
 export async function startNode(
   { directory, durability, profiles, settings = {} }: Omit<NodesRequest, "nodes">,
   { number, join: seed, listen }: { number: number; join?: string | undefined; listen?: string },
@@ -110,11 +109,11 @@ export async function startNode(
 
 interface Settled {
   readonly nodes: number;
-  /** All copies are the same, too, which they hardly ever are while something is written. */
+  /** Also wait until all replicas are identical, which rarely happens under write load. */
   readonly whole?: boolean;
 }
 
-/** Waits until each of so many nodes is live and nothing moves. */
+/** Waits until `nodes` nodes are live and no transfer or rebuild is running. */
 export async function untilSettled(
   endpoints: readonly string[],
   { nodes, whole = false }: Settled,
@@ -131,7 +130,7 @@ export async function untilSettled(
       const isStill = isLive && status.transfers === 0 && status.rebuilding === 0;
       if (isStill && (!whole || (status.hintsPending === 0 && status.rootsAgree))) return;
       if (performance.now() > until) {
-        throw new Error(`the cluster does not settle: ${JSON.stringify(status)}`);
+        throw new Error(`cluster is not stable after ${msMax} ms: ${JSON.stringify(status)}`);
       }
       await new Promise((resolve) => setTimeout(resolve, settlePollMs));
     }
@@ -140,7 +139,7 @@ export async function untilSettled(
   }
 }
 
-/** What `kvctl status --json` promises, as far as it is needed here. */
+/** The fields of `kvctl status --json` that are used here. */
 interface StatusPart {
   readonly nodes: readonly { readonly live: boolean }[];
   readonly transfers?: number;
@@ -149,7 +148,7 @@ interface StatusPart {
   readonly rootsAgree?: boolean;
 }
 
-/** `any`: the named nodes coordinate, in turn, whoever owns the key. */
+/** With routing "any", the endpoints coordinate round-robin, regardless of key ownership. */
 export async function connectTo(
   { endpoints, keys }: Pick<ConnectRequest, "endpoints" | "keys">,
   routing: "aware" | "any",
@@ -157,17 +156,14 @@ export async function connectTo(
   return new EverwriteClient(await connect(endpoints, { routing }), { endpoints, keys });
 }
 
-/**
- * Each write carries the context that the last one of its key left, as a program's would: without,
- * every write would stay beside the others as a sibling.
- */
+/** Passes each key's last causal context to its next write, so that writes create no siblings. */
 export class EverwriteClient implements StoreClient {
   readonly #client: Client;
   readonly #endpoints: readonly string[];
   readonly #keys: readonly Buffer[];
   readonly #contexts: (Context | undefined)[];
 
-  /** `endpoints`: the nodes whose counts are asked for. */
+  /** `endpoints` are the nodes that `counts` queries. */
   constructor(client: Client, { endpoints, keys }: Pick<ConnectRequest, "endpoints" | "keys">) {
     this.#client = client;
     this.#endpoints = endpoints;
@@ -189,7 +185,7 @@ export class EverwriteClient implements StoreClient {
     return (answer as Found).value?.length ?? -1;
   }
 
-  /** Reads every key, so that writes of what another client has written leave no siblings. */
+  /** Reads every key, so that overwriting another client's values creates no siblings. */
   async learn(): Promise<void> {
     let next = 0;
     const call = async (): Promise<void> => {
@@ -211,7 +207,7 @@ export class EverwriteClient implements StoreClient {
 
   #key(index: number): Buffer {
     const key = this.#keys[index];
-    if (key === undefined) throw new Error(`there is no key ${index}`);
+    if (key === undefined) throw new Error(`key index ${index} is out of range`);
     return key;
   }
 }

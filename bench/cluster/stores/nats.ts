@@ -9,7 +9,6 @@ interface Library {
   connect(options: object): Promise<Connection>;
 }
 
-/** As far as it is used here. */
 interface Connection {
   jetstream(): { views: { kv(name: string, options: object): Promise<Bucket> } };
   close(): Promise<void>;
@@ -27,7 +26,7 @@ export const natsStore: StoreInfo = {
   name: "nats",
   package: "nats",
   server: { command: "nats-server", debian: "nats-server" },
-  notes: ["JetStream KV, three replicas, files; synced every two minutes, as its default is"],
+  notes: ["JetStream KV, three replicas, file storage; syncs every two minutes (the default)"],
   start,
   connect: async ({ endpoints, keys }): Promise<StoreClient> => {
     const library = await loadPeer<Library>("nats");
@@ -42,7 +41,7 @@ export const natsStore: StoreInfo = {
   },
 };
 
-/** The servers take a while to choose who leads, and refuse until then. */
+/** Retries, because the servers reject requests until they have elected a leader. */
 async function bucketOf(connection: Connection): Promise<Bucket> {
   let bucket: Bucket | undefined;
   await untilReady("JetStream", async () => {
@@ -50,7 +49,7 @@ async function bucketOf(connection: Connection): Promise<Bucket> {
     bucket = await connection.jetstream().views.kv(bucketName, options);
     return true;
   });
-  if (bucket === undefined) throw new Error("there is no bucket");
+  if (bucket === undefined) throw new Error("JetStream did not create the bucket");
   return bucket;
 }
 

@@ -1,7 +1,7 @@
 /**
- * Redis: one primary with two replicas, each with its log synced once a second. Once as most run
- * it, where a SET is answered before any replica has it, and once with WAIT 1 behind each SET: two
- * of three copies.
+ * Adapters for Redis: one primary and two replicas, each syncing its AOF once per second. `redis`
+ * replicates asynchronously. `redis-wait` follows each SET with WAIT 1, to reach two of three
+ * nodes.
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -13,7 +13,6 @@ interface Library {
   createClient(options: object): Connection;
 }
 
-/** As far as it is used here. */
 interface Connection {
   connect(): Promise<unknown>;
   on(event: "error", listener: (error: Error) => void): void;
@@ -35,7 +34,7 @@ export const redisStores: readonly StoreInfo[] = [
   {
     ...base,
     name: "redis",
-    notes: ["appendfsync everysec; a SET is answered before a replica has it; one connection"],
+    notes: ["appendfsync everysec; asynchronous replication; one connection"],
     connect: async ({ endpoints, keys }) => {
       const primary = await openConnection(endpoints);
       return {
@@ -48,7 +47,7 @@ export const redisStores: readonly StoreInfo[] = [
   {
     ...base,
     name: "redis-wait",
-    notes: ["SET and WAIT 1 in one go; a connection each caller, since WAIT holds up its own"],
+    notes: ["pipelined SET and WAIT 1; one connection per caller, because WAIT blocks"],
     connect: connectWaiting,
   },
 ];
@@ -58,7 +57,7 @@ async function connectWaiting({ endpoints, keys, callers }: ConnectRequest): Pro
     Array.from({ length: callers }, () => openConnection(endpoints)),
   );
   const [first] = connections;
-  if (first === undefined) throw new Error("there are no callers");
+  if (first === undefined) throw new Error("at least one caller is required");
   return {
     ...readsThrough(keys, () => first),
     write: async ({ index, caller }, value) => {
@@ -67,7 +66,7 @@ async function connectWaiting({ endpoints, keys, callers }: ConnectRequest): Pro
         connection.set(keys[index] ?? "", value),
         connection.wait(1, waitMsMax),
       ]);
-      if (reached < 1) throw new Error("no replica has it");
+      if (reached < 1) throw new Error(`no replica acknowledged the write within ${waitMsMax} ms`);
     },
     close: async () => {
       for (const connection of connections) connection.destroy();
@@ -75,7 +74,7 @@ async function connectWaiting({ endpoints, keys, callers }: ConnectRequest): Pro
   };
 }
 
-/** Reads of all callers share one connection, which pipelines them by itself. */
+/** All reads share one connection, which pipelines them automatically. */
 function readsThrough(
   keys: readonly string[],
   connection: () => Connection,
@@ -90,7 +89,7 @@ async function openConnection([primary = ""]: readonly string[]): Promise<Connec
   const { createClient } = await loadPeer<Library>("redis");
   const [host, port] = primary.split(":");
   const connection = createClient({ socket: { host, port: Number(port) } });
-  // Without a listener an error would end the process; the command that it hits fails anyway.
+  // An unhandled error event would crash the process. The affected command still rejects.
   connection.on("error", () => undefined);
   await connection.connect();
   return connection;

@@ -1,14 +1,13 @@
 /**
- * benny's only importer: runs one micro suite and prints its rates. benny calls each case once
- * when it is added, so cases must not mind being called. Its own printing, which puts cursor codes
- * even into pipes, is left out.
+ * Runs a microbenchmark suite with benny. Cases must tolerate an extra call, which benny makes when
+ * they are added. benny's reporters are not used, because they write cursor codes even to pipes.
  */
 import { loadTool } from "../../lib/peers.ts";
 import type { MicroResult } from "../../report/report.ts";
 
 export interface MicroCase {
   readonly name: string;
-  /** Operations in one call: where one takes nanoseconds, a call does many. */
+  /** Fast operations are repeated within one call to amortize the call overhead. */
   readonly unit: number;
   readonly run: () => void;
 }

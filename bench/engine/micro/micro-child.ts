@@ -1,4 +1,4 @@
-/** Runs one micro suite, named by the argument, in this process alone, and sends its results. */
+/** Child process that runs one microbenchmark suite and sends the results to the parent. */
 
 import { send, serve } from "../../lib/child-process.ts";
 import { runMicroSuite } from "./harness.ts";
@@ -6,6 +6,6 @@ import { microSuites } from "./suites.ts";
 
 serve(async (name: string) => {
   const suite = microSuites.find((candidate) => candidate.name === name);
-  if (suite === undefined) throw new Error(`there is no micro suite named ${name}`);
+  if (suite === undefined) throw new Error(`unknown microbenchmark suite ${name}`);
   await send(await runMicroSuite(suite));
 });

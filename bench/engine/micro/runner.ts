@@ -1,4 +1,4 @@
-/** `micro`: the benny suites, each in a process of its own. */
+/** `bench micro`: runs each microbenchmark suite in a separate process. */
 
 import { askChild } from "../../lib/child-process.ts";
 import type { Progress } from "../../lib/output.ts";
@@ -6,7 +6,7 @@ import type { MicroResult } from "../../report/report.ts";
 import { columns } from "../../report/table.ts";
 
 const minutesMax = 5;
-/** A few cases of a good second, and what prepares them. */
+/** Estimated duration of a suite: setup, plus a few cases of about one second. */
 const suiteSeconds = 8;
 export const microNames = ["block-search", "filter", "memtable", "record", "checksum"] as const;
 
@@ -26,7 +26,6 @@ export async function runMicro(
   return results;
 }
 
-/** The forecast of `runMicro`. */
 export function microSeconds(names: readonly string[]): number {
   return names.length * suiteSeconds;
 }
@@ -38,5 +37,5 @@ export function microTable(results: readonly MicroResult[]): string {
     `±${marginPercent.toFixed(1)} %`,
     Math.round(1e9 / nanoseconds).toLocaleString("en-US"),
   ]);
-  return columns([["micro", "ns each", "margin", "a second"], ...lines]);
+  return columns([["micro", "ns/op", "margin", "ops/s"], ...lines]);
 }

@@ -1,7 +1,6 @@
 /**
- * The engine's hot leaves, one by one, on data of the usual shape: keys of 16 digits, values of 100
- * bytes, blocks of 4 KiB. Each call of a case does a thousand operations (or one on a large
- * block), because a nanosecond is less than the cost of calling.
+ * Microbenchmarks of the engine's hot paths, with 16-byte keys, 100-byte values and 4 KiB blocks.
+ * Most cases run 1,000 operations per call to amortize the call overhead.
  */
 
 import { kindValue } from "../../../native-free-engine/base/cursor.ts";
@@ -36,10 +35,10 @@ export const microSuites: readonly MicroSuite[] = [
   { name: "checksum", prepare: checksums },
 ];
 
-/** What `run` computes goes here, so that no compiler drops the work. */
+/** Accumulates results to prevent dead-code elimination. */
 const sink = new Float64Array(1);
 
-/** A Buffer and a Uint8Array at one place make V8 slower; the engine has only the latter there. */
+/** Mixing Buffer and Uint8Array at a call site slows V8 down. The engine passes only Uint8Array. */
 function plain(key: Buffer): Uint8Array {
   return Uint8Array.from(key);
 }
@@ -134,7 +133,7 @@ function memtable(): MicroCase[] {
     return into;
   };
   const filled = fill(new Memtable(options));
-  // Filled as the engine does it: over and over in the same memory.
+  // Reuse the buffers of the previous memtable, as the engine does.
   let spare = new Memtable(options);
   const absent = Array.from({ length: unit }, (_, i) => plain(missingKeyOf(i)));
   const find = (key: Uint8Array): number =>

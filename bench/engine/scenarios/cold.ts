@@ -1,7 +1,6 @@
 /**
- * Cold reads: the same database on a disk that takes 5 ms for each read, almost without a cache,
- * under 128 readers. Reads are slow only once the database is open. As in Node, four asynchronous
- * reads go on at once and the others queue behind them.
+ * Measures 128 readers on a simulated disk with 5 ms read latency and a 1 MiB cache. The delay
+ * starts after the database is open. As in Node's thread pool, four asynchronous reads run at once.
  */
 import { threadWorkers } from "../../../native-free-engine/compaction/thread-workers.ts";
 import type { Disk, DiskFile } from "../../../native-free-engine/env/disk.ts";
@@ -28,7 +27,7 @@ interface SlowDisk {
   slow: boolean;
   blockingReads: number;
   reads: number;
-  /** Resolves once one of the threads has spent the time of a read. */
+  /** Waits for a free simulated thread, then for the read latency. */
   readonly takeTurn: () => Promise<void>;
 }
 
@@ -40,7 +39,7 @@ export async function cold(request: SceneRequest): Promise<Fact[]> {
   const slow = slowDisk();
   const world = { disk: slow.disk, clock: systemClock };
   const opened = await openOn(
-    // As in production: what is compacted meanwhile is read by another thread.
+    // As in production, compactions read their input on worker threads.
     { ...world, workers: threadWorkers() },
     directory,
     { cacheBytes },
@@ -68,7 +67,7 @@ export async function cold(request: SceneRequest): Promise<Fact[]> {
   slow.slow = false;
   await opened.close();
   const delay = delays.percentiles();
-  // A small database is read from memory alone, which shows nothing.
+  // A small database is served from memory, so the goals do not apply.
   const wasCold = slow.reads > 0;
   const goalOf = (most: number) => (wasCold ? { goal: { most } } : {});
   return [

@@ -1,8 +1,7 @@
 /**
- * Growth: the same reads at a tenth of the keys and at all of them, and how fast the last tenth of
- * a random load goes in. Debt counts: the drain behind the load is a fact of its own and part of
- * the whole load's rate. The two sizes run in processes of their own and do equally many reads:
- * in one process the second would find its code compiled, and look quicker than it is.
+ * Compares read rates with 10 % and 100 % of the keys, and measures a load in random order. The
+ * load rate includes the wait for pending compactions. Both sizes do the same number of reads in
+ * separate processes, so that the second does not benefit from JIT warm-up.
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -19,7 +18,7 @@ import { targetNamed } from "../targets/all.ts";
 const secondsMax = 10;
 const keptLeast = 75;
 
-/** The reads, at a tenth of n. */
+/** Measures reads with n / 10 keys. */
 export async function growthSmall(request: SceneRequest): Promise<Fact[]> {
   const n = Math.floor(request.n / 10);
   return withTarget(request, "small", async (target, directory) => {
@@ -28,7 +27,7 @@ export async function growthSmall(request: SceneRequest): Promise<Fact[]> {
   });
 }
 
-/** The load and the reads, at n. */
+/** Measures the load and reads with n keys. */
 export async function growthLarge(request: SceneRequest): Promise<Fact[]> {
   return withTarget(request, "large", async (target, directory) => {
     const loaded = await timedLoad(request, target, directory);
@@ -37,7 +36,7 @@ export async function growthLarge(request: SceneRequest): Promise<Fact[]> {
   });
 }
 
-/** What share of the rates of the small size is left at the large one. */
+/** Reports each read rate at both sizes, and the large-size rate as a percentage of the small. */
 export function keptFacts(few: readonly Fact[], all: readonly Fact[]): Fact[] {
   return all.flatMap((fact): Fact[] => {
     const before = few.find(({ name }) => name === fact.name);

@@ -1,4 +1,4 @@
-/** The event loop while a database is filled at full speed: how late timers fire. */
+/** Measures event-loop delay while a database is loaded at full speed. */
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import { keyOf, Shuffle, Values } from "../../lib/keys.ts";
 import type { Fact, SceneRequest } from "../../lib/scenario.ts";
@@ -44,13 +44,13 @@ const maxGoal = { goal: { most: maxMostMs } };
 async function watched(operations: number, callers: number, operate: (i: number) => unknown) {
   const monitor = monitorEventLoopDelay({ resolution: periodMs });
   monitor.enable();
-  // One tick, so that the first delay counts too.
+  // Let the monitor tick once, so that it records the first delay.
   await new Promise((resolve) => setTimeout(resolve, 5));
   const began = performance.now();
   const answered = (): void => {};
   const limits = { operations: Math.floor(operations), secondsMax, callers, sampleEvery: 1009 };
   const driven = await drive({ ...limits, operate, answered });
-  // A loop that never turned shows its delay only at the next tick.
+  // If the load blocked the event loop, the monitor records that delay only on its next tick.
   await new Promise((resolve) => setTimeout(resolve, 5));
   monitor.disable();
   const ms = (nanoseconds: number): number => Math.max(0, nanoseconds / 1e6 - periodMs);

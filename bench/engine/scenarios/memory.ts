@@ -1,4 +1,4 @@
-/** Resident memory of a process that loads n keys and then reads at random, all by defaults. */
+/** Measures resident memory while loading n keys and reading at random, with default options. */
 import { keyOf, scattered, Values } from "../../lib/keys.ts";
 import { peakBytes, resetPeak } from "../../lib/resources.ts";
 import type { Fact, SceneRequest } from "../../lib/scenario.ts";

@@ -1,8 +1,7 @@
 /**
- * A paced load: 50,000 puts a second whatever the engine does, which flushes and compactions must
- * not disturb. Latency counts from when a put was due, so that puts which wait for a stalled
- * engine, or for the loop, count in full. The first two seconds, in which V8 compiles the engine,
- * are told apart.
+ * Measures put latency in an open loop at 50,000 puts per second. Latency is measured from each
+ * put's scheduled start, so it includes write stalls and event-loop delay. The first two seconds
+ * (JIT warm-up) are reported separately.
  */
 import { keyOf, Shuffle, Values } from "../../lib/keys.ts";
 import { Latencies } from "../../lib/latency.ts";
@@ -46,7 +45,7 @@ export async function paced(request: SceneRequest): Promise<Fact[]> {
   };
   while (next < n && failure === undefined && performance.now() - began < secondsMax * 1000) {
     const dueNow = Math.min(n, Math.floor((performance.now() - began) * putsPerMs));
-    // Owned by `pending`, and `put` never rejects.
+    // `pending` tracks completion, and `put` never rejects.
     while (next < dueNow) void put(began + next / putsPerMs);
     await new Promise((resolve) => setImmediate(resolve));
   }

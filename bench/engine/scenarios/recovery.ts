@@ -1,6 +1,6 @@
 /**
- * Opening: a log of 64 MiB after a kill, and a large database after a clean close and after a
- * kill. The halves run in processes of their own: the first is killed or closes, the second opens.
+ * Measures the time to replay a 64 MiB WAL, and to open a large database after a clean close and
+ * after a kill. Each phase runs in a separate process.
  */
 import { spawnSync } from "node:child_process";
 import { openEngine } from "../../../native-free-engine/index.ts";
@@ -15,7 +15,7 @@ const memtableBytes = 96 << 20;
 const replayMostMs = 1000;
 const openMostMs = 200;
 
-/** Leaves a log of 64 MiB behind; the caller of this process kills it. */
+/** Writes a 64 MiB WAL and leaves the engine open. The process is then killed. */
 export async function writeLog({ directory, valueBytes }: SceneRequest): Promise<Fact[]> {
   const values = new Values(valueBytes);
   const engine = await openEngine(directory, { memtableBytes });
@@ -39,7 +39,7 @@ export async function replayLog({ directory, engine }: SceneRequest): Promise<Fa
   ];
 }
 
-/** Leaves a database of n keys behind, closed or (where the caller kills this process) not. */
+/** Loads n keys and closes the database. */
 export async function writeAll(request: SceneRequest): Promise<Fact[]> {
   const { directory, n } = request;
   const target = await everwrite.open({ directory, durable: false });
@@ -49,11 +49,11 @@ export async function writeAll(request: SceneRequest): Promise<Fact[]> {
 }
 
 export async function openClean(request: SceneRequest): Promise<Fact[]> {
-  // A gigabyte was just written: whatever is synced now waits for the kernel to write that.
+  // The first open is reported separately: its fsync waits for the writeback of the load.
   const [open] = await timedOpen(request, "while the kernel still writes them");
   spawnSync("sync");
   const facts = await timedOpen(request, "after a clean close");
-  // The caller kills this process, which leaves the database as a crash would.
+  // Leave the engine open. The process is then killed to simulate a crash.
   const engine = await openEngine(request.directory);
   await engine.put("one", "more");
   const { goal: _, ...withoutGoal } = open!;

@@ -1,4 +1,4 @@
-/** What the two peers of the Level family have in common: the part of abstract-level we call. */
+/** Code shared by the classic-level and RocksDB adapters, which both use abstract-level. */
 import type { Entry, ScanRequest } from "../target.ts";
 
 export interface LevelIterator {

@@ -18,6 +18,6 @@ export const allTargets: readonly TargetInfo[] = [
 
 export function targetNamed(name: string): TargetInfo {
   const found = allTargets.find((target) => target.name === name);
-  if (found === undefined) throw new Error(`there is no engine named ${name}`);
+  if (found === undefined) throw new Error(`unknown engine ${name}`);
   return found;
 }

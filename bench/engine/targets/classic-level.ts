@@ -1,4 +1,4 @@
-/** classic-level: LevelDB in C++, the binding that most Node programs use today. */
+/** Adapter for classic-level, the Node binding of LevelDB. */
 import { loadPeer } from "../../lib/peers.ts";
 import { untilIdle } from "../../lib/resources.ts";
 import type { Target, TargetInfo } from "../target.ts";
@@ -13,7 +13,7 @@ export const classicLevel: TargetInfo = {
   package: "classic-level",
   notes: [
     "compresses with Snappy by default; scans by nextv(1000)",
-    "cannot be asked whether it compacts: drained when the process has stopped working",
+    "does not report compactions; counts as drained when the process is idle",
   ],
   async open({ directory }): Promise<Target> {
     const module = await loadPeer<{

@@ -1,4 +1,4 @@
-/** Everwrite as a program gets it: the built package, all options at their defaults. */
+/** Adapter for Everwrite's engine, through its public API with default options. */
 import { openEngine } from "../../../native-free-engine/index.ts";
 import type { ScanRequest, Target, TargetInfo } from "../target.ts";
 

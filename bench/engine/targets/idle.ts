@@ -1,6 +1,6 @@
 /**
- * An engine that does nothing: what it reaches is the harness's own cost (making keys and values,
- * awaiting, sampling), and so the most that any engine could show.
+ * A no-op engine. It measures the harness overhead (generating keys and values, awaiting,
+ * sampling), which bounds the rate of every real engine.
  */
 import type { Target, TargetInfo } from "../target.ts";
 
@@ -8,7 +8,7 @@ const value = Buffer.alloc(0);
 
 export const idle: TargetInfo = {
   name: "(driver)",
-  notes: ["does nothing: the harness's own cost, the ceiling of every row"],
+  notes: ["no-op baseline: the highest rate that the harness can measure"],
   speed: 20,
   open: async (): Promise<Target> => ({
     put: () => Promise.resolve(),

@@ -1,6 +1,6 @@
 /**
- * LMDB by lmdb-js. Its puts resolve after the commit, so unsynced rows open it with `noSync`,
- * which is what the others do there; in durable rows each put also awaits `flushed`.
+ * Adapter for lmdb-js. Its puts resolve after the commit, so unsynced workloads use `noSync` to
+ * match the other engines. In synced workloads each put also awaits `flushed`.
  */
 import { loadPeer } from "../../lib/peers.ts";
 import type { ScanRequest, Target, TargetInfo } from "../target.ts";
@@ -25,8 +25,8 @@ export const lmdb: TargetInfo = {
   name: "lmdb",
   package: "lmdb",
   notes: [
-    "noSync in unsynced rows, because its puts resolve after the commit; put and flushed else",
-    "reads are synchronous by nature; its map counts as resident memory",
+    "unsynced workloads use noSync; synced workloads await put and flushed",
+    "reads are always synchronous; the memory map counts as resident memory",
   ],
   async open({ directory, durable }): Promise<Target> {
     const module = await loadPeer<{ open: (options: object) => Lmdb }>("lmdb");
@@ -45,7 +45,7 @@ export const lmdb: TargetInfo = {
       delete: (key) => database.remove(key),
       batch: (entries) =>
         database.transaction(() => {
-          // Owned by the transaction, which the caller awaits.
+          // The caller awaits the transaction, which covers these puts.
           for (const { key, value } of entries) void database.put(key, value);
         }),
       get: (key) => database.get(key),

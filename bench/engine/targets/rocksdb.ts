@@ -1,4 +1,4 @@
-/** RocksDB by @nxtedition/rocksdb, an abstract-level of the first generation. */
+/** Adapter for @nxtedition/rocksdb, which implements abstract-level 1. */
 import { loadPeer } from "../../lib/peers.ts";
 import type { Target, TargetInfo } from "../target.ts";
 import { bytesOptions, type Level, putAll, scanLevel } from "./abstract-level.ts";
@@ -8,7 +8,7 @@ interface RocksLevel extends Level {
 }
 
 const drainPollMs = 5;
-/** Each is "0" once there is nothing left to do. */
+/** RocksDB properties that are all "0" when no background work remains. */
 const pending = [
   "rocksdb.mem-table-flush-pending",
   "rocksdb.num-running-flushes",
@@ -20,7 +20,7 @@ export const rocksdb: TargetInfo = {
   name: "rocksdb",
   package: "@nxtedition/rocksdb",
   notes: [
-    "its put with sync: true flushes nothing (seen in the kernel's counters): no durable rows",
+    "synced workloads are skipped: kernel counters show no flush with sync: true",
     "offers no synchronous get",
   ],
   async open({ directory }): Promise<Target> {
@@ -37,7 +37,7 @@ export const rocksdb: TargetInfo = {
         try {
           return await level.get(key);
         } catch (error) {
-          // This generation of abstract-level says so by an error.
+          // abstract-level 1 throws for a missing key.
           if ((error as { code?: unknown }).code === "LEVEL_NOT_FOUND") return undefined;
           throw error;
         }

@@ -1,4 +1,4 @@
-/** SQLite by better-sqlite3: one table without row ids, WAL, everything synchronous. */
+/** Adapter for better-sqlite3: one WITHOUT ROWID table in WAL mode, with synchronous calls. */
 import { join } from "node:path";
 import { loadPeer } from "../../lib/peers.ts";
 import type { ScanRequest, Target, TargetInfo } from "../target.ts";
