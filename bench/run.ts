@@ -4,13 +4,13 @@ import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
 import { type ConnectOptions, clusterCodes, isClusterError } from "../src/index.ts";
 import { runOnEndpoints } from "./cluster/endpoints.ts";
-import { runCluster } from "./cluster/suite.ts";
-import { type Choices, parseChoices, usage } from "./engine/options.ts";
-import { measure } from "./engine/suite.ts";
+import { runClusterSuite } from "./cluster/suite.ts";
+import { type BenchOptions, benchUsage, parseBenchOptions } from "./engine/options.ts";
+import { runEngineSuite } from "./engine/suite.ts";
 import { UsageError } from "./lib/arguments.ts";
-import { cleanUpAtExit } from "./lib/cleanup.ts";
+import { installExitCleanup } from "./lib/cleanup.ts";
 import type { BenchOutput } from "./lib/output.ts";
-import { chartOf } from "./report/chart.ts";
+import { renderBenchChart } from "./report/chart.ts";
 import { compareReports } from "./report/compare.ts";
 import { readReport } from "./report/report.ts";
 
@@ -20,44 +20,46 @@ export async function runBench(
   output: BenchOutput,
   credentials: ConnectOptions = {},
 ): Promise<number> {
-  const cleanUpNoMore = cleanUpAtExit();
+  const uninstallCleanup = installExitCleanup();
   try {
     if (argv.some((word) => /^(-e|--endpoints($|=))/.test(word))) {
       return await runOnEndpoints(argv, output, credentials);
     }
-    if (argv[0] === "cluster") return await runCluster(argv.slice(1), output);
-    const choices = parseChoices(argv);
-    if (choices === undefined) {
-      output.print(usage);
+    if (argv[0] === "cluster") return await runClusterSuite(argv.slice(1), output);
+    const options = parseBenchOptions(argv);
+    if (options === undefined) {
+      output.print(benchUsage);
       return 0;
     }
-    const [first = "", second = ""] = choices.operands;
-    switch (choices.command) {
+    const [first = "", second = ""] = options.operands;
+    switch (options.command) {
       case "compare":
         return compareReports(readReport(first), readReport(second), output.print);
       case "chart":
-        output.note(`saved ${drawChart(first, choices)}`);
+        output.note(`saved ${drawChart(first, options)}`);
         return 0;
       default:
-        return await measure(choices, argv, output);
+        return await runEngineSuite(options, argv, output);
     }
   } catch (error) {
     output.note(error instanceof Error ? error.message : String(error));
     if (isClusterError(error)) return clusterCodes[error.code].exit;
     return error instanceof UsageError ? 2 : 1;
   } finally {
-    cleanUpNoMore();
+    uninstallCleanup();
   }
 }
 
 /** Writes the chart and returns its path. In a checkout, the default is the manual's chart. */
-function drawChart(path: string, { out, chosen }: Choices): string {
+function drawChart(path: string, { out, selectedWorkloads }: BenchOptions): string {
   const sources = new URL("../../bench/", import.meta.url);
   const isCheckout = existsSync(new URL("run.ts", sources));
-  const usual = isCheckout ? fileURLToPath(new URL("chart.svg", sources)) : "everwrite-bench.svg";
-  const target = out ?? usual;
-  const drawn = chartOf(readReport(path), chosen);
+  const defaultPath = isCheckout
+    ? fileURLToPath(new URL("chart.svg", sources))
+    : "everwrite-bench.svg";
+  const target = out ?? defaultPath;
+  const svg = renderBenchChart(readReport(path), selectedWorkloads);
   mkdirSync(dirname(target), { recursive: true });
-  writeFileSync(target, drawn);
+  writeFileSync(target, svg);
   return target;
 }

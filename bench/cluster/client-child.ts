@@ -4,34 +4,34 @@
  * workload.
  */
 
-import { send, serve } from "../lib/child-process.ts";
-import { Chance, keyOf, Shuffle, Values } from "../lib/keys.ts";
+import { runChildTask, sendToParent } from "../lib/child-process.ts";
+import { keyAt, Permutation, ValuePool, Xorshift32 } from "../lib/keys.ts";
 import { diskBytes } from "../lib/resources.ts";
-import { closedLoop, type Driven, openLoop } from "./drive.ts";
-import { differenceOf } from "./node-stats.ts";
-import type { ClientDone, ClientPlan, ClusterMeasurement, ClusterRow } from "./plan.ts";
-import { loopbackBytes, usageOf } from "./process-usage.ts";
+import { closedLoop, type LoadResult, openLoop } from "./drive.ts";
+import { counterDeltas } from "./node-stats.ts";
+import type { ClientPlan, ClientResult, ClusterMeasurement, ClusterRow } from "./plan.ts";
+import { loopbackBytes, readProcessUsage } from "./process-usage.ts";
 import type { StoreClient } from "./store.ts";
-import { storeNamed } from "./stores/all.ts";
+import { getStore } from "./stores/all.ts";
 
 const loadCallers = 64;
 
-serve(async (plan: ClientPlan) => {
+runChildTask(async (plan: ClientPlan) => {
   const { n, endpoints, rows } = plan;
-  const keys = Array.from({ length: n }, (_, i) => keyOf(i).toString());
+  const keys = Array.from({ length: n }, (_, i) => keyAt(i).toString());
   const callers = Math.max(loadCallers, ...rows.map((row) => row.callers));
-  const client = await storeNamed(plan.store).connect({ endpoints, keys, callers });
-  const values = new Values(plan.valueBytes);
+  const client = await getStore(plan.store).connect({ endpoints, keys, callers });
+  const values = new ValuePool(plan.valueBytes);
   await fill(client, n, values);
   for (const row of rows) {
     try {
-      const load = loadOf(plan, row, { client, values });
+      const load = createWorkload(plan, row, { client, values });
       if (plan.warmUpSeconds > 0) await load(plan.warmUpSeconds);
-      const measurement = await measured(plan, client, () => load(plan.seconds));
-      await send<ClientDone>({ ...row, measurement });
+      const measurement = await measure(plan, client, () => load(plan.seconds));
+      await sendToParent<ClientResult>({ ...row, measurement });
     } catch (error) {
       const failure = error instanceof Error ? error.message : String(error);
-      await send<ClientDone>({ ...row, measurement: undefined, failure });
+      await sendToParent<ClientResult>({ ...row, measurement: undefined, failure });
     }
   }
   await client.close();
@@ -40,49 +40,50 @@ serve(async (plan: ClientPlan) => {
   process.exit();
 });
 
-async function fill(client: StoreClient, n: number, values: Values): Promise<void> {
+async function fill(client: StoreClient, n: number, values: ValuePool): Promise<void> {
   let next = 0;
-  const call = async (caller: number): Promise<void> => {
+  const runCaller = async (caller: number): Promise<void> => {
     while (next < n) {
       const index = next++;
-      await client.write({ index, caller }, values.of(index));
+      await client.write({ index, caller }, values.valueAt(index));
     }
   };
-  await Promise.all(Array.from({ length: loadCallers }, (_, caller) => call(caller)));
+  await Promise.all(Array.from({ length: loadCallers }, (_, caller) => runCaller(caller)));
 }
 
-interface Means {
+interface WorkloadDeps {
   readonly client: StoreClient;
-  readonly values: Values;
+  readonly values: ValuePool;
 }
 
-function loadOf(
+function createWorkload(
   plan: ClientPlan,
   { workload, callers }: ClusterRow,
-  { client, values }: Means,
-): (seconds: number) => Promise<Driven> {
+  { client, values }: WorkloadDeps,
+): (seconds: number) => Promise<LoadResult> {
   const { n, valueBytes, rate, round } = plan;
-  const chance = new Chance(7 * round + callers);
+  const random = new Xorshift32(7 * round + callers);
   let version = 0;
   const write = (index: number, caller: number): unknown =>
-    client.write({ index, caller }, values.of(index, ++version));
-  const checked = (answer: unknown): void => {
-    const found = client.bytesIn(answer);
+    client.write({ index, caller }, values.valueAt(index, ++version));
+  const checkRead = (answer: unknown): void => {
+    const found = client.valueLength(answer);
     if (found !== valueBytes)
       throw new Error(`read returned ${found} bytes, expected ${valueBytes}`);
   };
-  const ignored = (): void => undefined;
+  const ignore = (): void => undefined;
   // Each caller writes a disjoint set of keys, so that no key has concurrent writes.
-  const share = Math.floor(n / callers);
-  const ownOf = (caller: number): number => chance.below(share) * callers + caller;
+  const keysPerCaller = Math.floor(n / callers);
+  const pickKeyForCaller = (caller: number): number =>
+    random.below(keysPerCaller) * callers + caller;
   switch (workload) {
     case "write":
       return (seconds) =>
         closedLoop({
           callers,
           seconds,
-          answered: ignored,
-          operate: (caller) => write(ownOf(caller), caller),
+          onResult: ignore,
+          operate: (caller) => write(pickKeyForCaller(caller), caller),
         });
     case "read":
     case "read-one": {
@@ -91,17 +92,17 @@ function loadOf(
         closedLoop({
           callers,
           seconds,
-          answered: checked,
-          operate: (caller) => client.read({ index: chance.below(n), caller }, replicas),
+          onResult: checkRead,
+          operate: (caller) => client.read({ index: random.below(n), caller }, replicas),
         });
     }
     case "paced": {
-      const shuffle = new Shuffle(n, round);
+      const shuffle = new Permutation(n, round);
       return (seconds) =>
         openLoop({
           rate,
-          answered: ignored,
-          goesOn: (elapsedMs) => elapsedMs < seconds * 1000,
+          onResult: ignore,
+          shouldContinue: (elapsedMs) => elapsedMs < seconds * 1000,
           operate: (i) => {
             const caller = i % loadCallers;
             const index = shuffle.at(i % n);
@@ -113,35 +114,35 @@ function loadOf(
   }
 }
 
-async function measured(
+async function measure(
   plan: ClientPlan,
   client: StoreClient,
-  load: () => Promise<Driven>,
+  load: () => Promise<LoadResult>,
 ): Promise<ClusterMeasurement> {
   const countsBefore = (await client.counts?.()) ?? {};
-  const before = snapshot(plan);
-  const driven = await load();
-  const after = snapshot(plan);
+  const before = sampleUsage(plan);
+  const loadResult = await load();
+  const after = sampleUsage(plan);
   const countsAfter = (await client.counts?.()) ?? {};
   const peaks = [...after.servers, after.client].map(({ peakBytes }) => peakBytes);
   return {
-    ...driven,
+    ...loadResult,
     clientCpuMs: after.client.cpuMs - before.client.cpuMs,
     serverCpuMs: after.servers.map(({ cpuMs }, i) => cpuMs - (before.servers[i]?.cpuMs ?? 0)),
     peakBytes: peaks.reduce((sum, bytes) => sum + bytes, 0),
     diskBytes: diskBytes(plan.directory),
-    writtenBytes: writtenIn(after) - writtenIn(before),
+    writtenBytes: totalWrittenBytes(after) - totalWrittenBytes(before),
     wireBytes: after.wireBytes - before.wireBytes,
-    counts: differenceOf(countsBefore, countsAfter),
+    counts: counterDeltas(countsBefore, countsAfter),
   };
 }
 
-function snapshot({ pids }: ClientPlan) {
+function sampleUsage({ pids }: ClientPlan) {
   const { user, system } = process.cpuUsage();
-  const client = { ...usageOf(process.pid), cpuMs: (user + system) / 1000 };
-  return { servers: pids.map(usageOf), client, wireBytes: loopbackBytes() };
+  const client = { ...readProcessUsage(process.pid), cpuMs: (user + system) / 1000 };
+  return { servers: pids.map(readProcessUsage), client, wireBytes: loopbackBytes() };
 }
 
-function writtenIn({ servers }: ReturnType<typeof snapshot>): number {
+function totalWrittenBytes({ servers }: ReturnType<typeof sampleUsage>): number {
   return servers.reduce((sum, { writtenBytes }) => sum + writtenBytes, 0);
 }

@@ -6,54 +6,54 @@
 import { createHistogram, type RecordableHistogram } from "node:perf_hooks";
 import type { Percentiles } from "../lib/latency.ts";
 
-export interface Driven {
+export interface LoadResult {
   readonly operations: number;
   readonly seconds: number;
   readonly latency: Percentiles;
   readonly failures: number;
   /** The first few distinct error messages. */
-  readonly said: readonly string[];
+  readonly errorMessages: readonly string[];
 }
 
-export interface ClosedLoad {
+export interface ClosedLoopOptions {
   readonly callers: number;
   readonly seconds: number;
   readonly operate: (caller: number) => unknown;
   /** Throws if the result is wrong. */
-  readonly answered: (answer: unknown) => void;
+  readonly onResult: (answer: unknown) => void;
 }
 
-export interface OpenLoad {
+export interface OpenLoopOptions {
   /** Requests per second. */
   readonly rate: number;
   /** Called on each timer tick. The load stops when this returns false. */
-  readonly goesOn: (elapsedMs: number) => boolean;
+  readonly shouldContinue: (elapsedMs: number) => boolean;
   readonly operate: (i: number) => unknown;
-  readonly answered: (answer: unknown) => void;
+  readonly onResult: (answer: unknown) => void;
   /** Called after each request with its scheduled start, its latency and its outcome. */
-  readonly onEnd?: (dueMs: number, tookMs: number, isAnswered: boolean) => void;
+  readonly onRequestEnd?: (dueMs: number, latencyMs: number, succeeded: boolean) => void;
 }
 
 /** The run aborts after this many failed requests. */
 const failuresMax = 10_000;
-const saidMax = 4;
+const errorMessagesMax = 4;
 /** Scheduling granularity. Timers fire in whole milliseconds. */
-const grainMs = 1;
+const tickMs = 1;
 /** The run aborts when more requests than this are in flight. */
 const pendingMax = 8_192;
 
-export async function closedLoop(load: ClosedLoad): Promise<Driven> {
-  const { callers, seconds, operate, answered } = load;
-  const histogram = new Histogram();
-  const failures = new Failures();
+export async function closedLoop(load: ClosedLoopOptions): Promise<LoadResult> {
+  const { callers, seconds, operate, onResult } = load;
+  const histogram = new LatencyHistogram();
+  const failures = new FailureCounter();
   let operations = 0;
-  const began = performance.now();
-  const until = began + seconds * 1000;
-  const call = async (caller: number): Promise<void> => {
+  const startedAt = performance.now();
+  const deadline = startedAt + seconds * 1000;
+  const runCaller = async (caller: number): Promise<void> => {
     let since = performance.now();
-    while (since < until) {
+    while (since < deadline) {
       try {
-        answered(await operate(caller));
+        onResult(await operate(caller));
         operations += 1;
       } catch (error) {
         failures.add(error);
@@ -63,76 +63,76 @@ export async function closedLoop(load: ClosedLoad): Promise<Driven> {
       since = now;
     }
   };
-  await Promise.all(Array.from({ length: callers }, (_, caller) => call(caller)));
-  const tookSeconds = (performance.now() - began) / 1000;
+  await Promise.all(Array.from({ length: callers }, (_, caller) => runCaller(caller)));
+  const elapsedSeconds = (performance.now() - startedAt) / 1000;
   return {
     operations,
-    seconds: tookSeconds,
+    seconds: elapsedSeconds,
     latency: histogram.percentiles(),
     failures: failures.count,
-    said: failures.said,
+    errorMessages: failures.errorMessages,
   };
 }
 
-export async function openLoop(load: OpenLoad): Promise<Driven> {
-  const { rate, goesOn, operate, answered, onEnd } = load;
-  const histogram = new Histogram();
-  const failures = new Failures();
+export async function openLoop(load: OpenLoopOptions): Promise<LoadResult> {
+  const { rate, shouldContinue, operate, onResult, onRequestEnd } = load;
+  const histogram = new LatencyHistogram();
+  const failures = new FailureCounter();
   let operations = 0;
   let pending = 0;
-  let asked = 0;
-  const began = performance.now();
-  const ask = async (dueMs: number): Promise<void> => {
+  let sent = 0;
+  const startedAt = performance.now();
+  const sendRequest = async (dueMs: number): Promise<void> => {
     pending += 1;
-    let isAnswered = false;
+    let succeeded = false;
     try {
-      answered(await operate(asked++));
+      onResult(await operate(sent++));
       operations += 1;
-      isAnswered = true;
+      succeeded = true;
     } catch (error) {
       failures.add(error);
     }
     pending -= 1;
-    const tookMs = performance.now() - began - dueMs;
-    histogram.record(tookMs);
-    onEnd?.(dueMs, tookMs, isAnswered);
+    const latencyMs = performance.now() - startedAt - dueMs;
+    histogram.record(latencyMs);
+    onRequestEnd?.(dueMs, latencyMs, succeeded);
   };
-  let grain = 0;
+  let tick = 0;
   for (;;) {
-    const elapsedMs = performance.now() - began;
-    if (!goesOn(elapsedMs)) break;
-    for (; grain * grainMs <= elapsedMs; grain++) {
-      const due = Math.floor(((grain + 1) * grainMs * rate) / 1000);
+    const elapsedMs = performance.now() - startedAt;
+    if (!shouldContinue(elapsedMs)) break;
+    for (; tick * tickMs <= elapsedMs; tick++) {
+      const due = Math.floor(((tick + 1) * tickMs * rate) / 1000);
       if (pending > pendingMax)
         throw new Error(`the store cannot keep up with ${rate} requests/s; lower --rate`);
       // `pending` tracks completion, and `sendRequest` never rejects.
-      while (asked < due) void ask(grain * grainMs);
+      while (sent < due) void sendRequest(tick * tickMs);
     }
-    await new Promise((resolve) => setTimeout(resolve, grainMs));
+    await new Promise((resolve) => setTimeout(resolve, tickMs));
   }
-  while (pending > 0) await new Promise((resolve) => setTimeout(resolve, grainMs));
-  const seconds = (performance.now() - began) / 1000;
+  while (pending > 0) await new Promise((resolve) => setTimeout(resolve, tickMs));
+  const seconds = (performance.now() - startedAt) / 1000;
   return {
     operations,
     seconds,
     latency: histogram.percentiles(),
     failures: failures.count,
-    said: failures.said,
+    errorMessages: failures.errorMessages,
   };
 }
 
-class Failures {
-  readonly #said = new Set<string>();
+class FailureCounter {
+  readonly #errorMessages = new Set<string>();
   count = 0;
 
-  get said(): readonly string[] {
-    return [...this.#said];
+  get errorMessages(): readonly string[] {
+    return [...this.#errorMessages];
   }
 
   add(error: unknown): void {
     this.count += 1;
     const text = error instanceof Error ? error.message : String(error);
-    if (this.#said.size < saidMax) this.#said.add(text);
+    if (this.#errorMessages.size < errorMessagesMax) this.#errorMessages.add(text);
     if (this.count > failuresMax)
       throw new Error(`more than ${failuresMax} requests failed; last error: ${text}`);
   }
@@ -140,7 +140,7 @@ class Failures {
 
 const nanosecondsMax = 60_000_000_000;
 
-export class Histogram {
+export class LatencyHistogram {
   readonly #histogram: RecordableHistogram = createHistogram({
     lowest: 1,
     highest: nanosecondsMax,

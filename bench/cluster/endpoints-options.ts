@@ -1,12 +1,12 @@
 /** The arguments of `bench -e`. */
-import { numberIn, parsed, UsageError } from "../lib/arguments.ts";
+import { parseBenchArguments, parseIntegerFlag, UsageError } from "../lib/arguments.ts";
 
-export const letters = ["a", "b", "c", "f", "d", "e"] as const;
-export type Letter = (typeof letters)[number];
+export const ycsbLetters = ["a", "b", "c", "f", "d", "e"] as const;
+export type YcsbLetter = (typeof ycsbLetters)[number];
 
-export interface EndpointsChoices {
+export interface EndpointsOptions {
   readonly endpoints: string;
-  readonly letters: readonly Letter[];
+  readonly ycsbLetters: readonly YcsbLetter[];
   readonly n: number;
   readonly valueBytes: number;
   readonly callers: number;
@@ -18,8 +18,8 @@ export interface EndpointsChoices {
   readonly routing: "aware" | "any";
   readonly bucket: string;
   readonly prefix: string;
-  readonly loads: boolean;
-  readonly keeps: boolean;
+  readonly loadRecords: boolean;
+  readonly keepRecords: boolean;
   readonly json: string | undefined;
 }
 
@@ -45,35 +45,37 @@ bench -e HOST:PORT,… [a b c f d e]   run YCSB against an existing cluster: loa
 kvctl's connection flags also apply: --token-file, --tls, --tls-ca, --tls-cert, --tls-key`;
 
 /** Returns undefined for `--help`. */
-export function parseEndpointsChoices(argv: readonly string[]): EndpointsChoices | undefined {
+export function parseEndpointsOptions(argv: readonly string[]): EndpointsOptions | undefined {
   const { values, positionals } = parse(argv);
   if (values.help) return undefined;
   const chosen = positionals.map((name) => {
-    const letter = letters.find((candidate) => candidate === name.toLowerCase());
+    const letter = ycsbLetters.find((candidate) => candidate === name.toLowerCase());
     if (letter !== undefined) return letter;
-    throw new UsageError(`unknown workload ${name}; choose from ${[...letters].sort().join(", ")}`);
+    throw new UsageError(
+      `unknown workload ${name}; choose from ${[...ycsbLetters].sort().join(", ")}`,
+    );
   });
   const { routing, endpoints = "" } = values;
   if (routing !== "aware" && routing !== "any") {
     throw new UsageError(`--routing must be aware or any, got ${routing}`);
   }
-  const optional = (name: string, given: string | undefined, most: number) =>
-    given === undefined ? undefined : numberIn(name, given, { least: 1, most });
+  const optional = (name: string, given: string | undefined, max: number) =>
+    given === undefined ? undefined : parseIntegerFlag(name, given, { min: 1, max });
   return {
     endpoints,
-    letters: chosen.length === 0 ? letters : chosen,
-    n: numberIn("n", values.n, { least: 100, most: 100_000_000 }),
-    valueBytes: numberIn("value", values.value, { least: 1, most: 1 << 20 }),
-    callers: numberIn("callers", values.callers, { least: 1, most: 4_000 }),
-    seconds: numberIn("seconds", values.seconds, { least: 1, most: 86_400 }),
+    ycsbLetters: chosen.length === 0 ? ycsbLetters : chosen,
+    n: parseIntegerFlag("n", values.n, { min: 100, max: 100_000_000 }),
+    valueBytes: parseIntegerFlag("value", values.value, { min: 1, max: 1 << 20 }),
+    callers: parseIntegerFlag("callers", values.callers, { min: 1, max: 4_000 }),
+    seconds: parseIntegerFlag("seconds", values.seconds, { min: 1, max: 86_400 }),
     rate: optional("rate", values.rate, 1_000_000),
     r: optional("r", values.r, 7),
     w: optional("w", values.w, 7),
     routing,
     bucket: values.bucket ?? "",
     prefix: values.prefix,
-    loads: !values["no-load"],
-    keeps: values.keep,
+    loadRecords: !values["no-load"],
+    keepRecords: values.keep,
     json: values.json,
   };
 }
@@ -81,7 +83,7 @@ export function parseEndpointsChoices(argv: readonly string[]): EndpointsChoices
 function parse(argv: readonly string[]) {
   const text = { type: "string" } as const;
   const flag = { type: "boolean", default: false } as const;
-  return parsed(argv, {
+  return parseBenchArguments(argv, {
     help: { type: "boolean", short: "h", default: false },
     endpoints: { type: "string", short: "e" },
     n: { ...text, default: "10000" },

@@ -3,23 +3,28 @@
  * time and message counts if the client has the admin role.
  */
 import { type Client, type ConnectOptions, connect } from "../../src/index.ts";
-import { Chance, Values } from "../lib/keys.ts";
-import type { Row } from "../lib/measurement.ts";
+import { ValuePool, Xorshift32 } from "../lib/keys.ts";
+import type { ReportRow } from "../lib/measurement.ts";
 import type { BenchOutput } from "../lib/output.ts";
-import type { Fact, SceneResult } from "../lib/scenario.ts";
-import { workloadNamed } from "../lib/workloads.ts";
-import { environmentNow } from "../report/environment.ts";
-import { Results } from "../report/report.ts";
-import { columns, count, milliseconds, ours } from "../report/table.ts";
-import { closedLoop, type Driven, Histogram, openLoop } from "./drive.ts";
+import type { BenchMetric, ScenarioReport } from "../lib/scenario.ts";
+import { getWorkload } from "../lib/workloads.ts";
+import { captureEnvironment } from "../report/environment.ts";
+import { ReportWriter } from "../report/report.ts";
+import { alignColumns, everwriteName, formatFigure, formatLatency } from "../report/table.ts";
+import { closedLoop, LatencyHistogram, type LoadResult, openLoop } from "./drive.ts";
 import {
-  type EndpointsChoices,
+  type EndpointsOptions,
   endpointsUsage,
-  type Letter,
-  parseEndpointsChoices,
+  parseEndpointsOptions,
+  type YcsbLetter,
 } from "./endpoints-options.ts";
-import { messagesFor, nodesCounted } from "./node-stats.ts";
-import { type Kind, kinds, operationsOf, Records } from "./ycsb.ts";
+import { messagesPerOperation, snapshotLiveNodes } from "./node-stats.ts";
+import {
+  createOperationGenerator,
+  type YcsbOperationKind,
+  YcsbRecords,
+  ycsbOperationKinds,
+} from "./ycsb.ts";
 
 /** Resolves to the exit code: 1 when a request failed. */
 export async function runOnEndpoints(
@@ -27,128 +32,135 @@ export async function runOnEndpoints(
   output: BenchOutput,
   credentials: ConnectOptions,
 ): Promise<number> {
-  const choices = parseEndpointsChoices(argv);
-  if (choices === undefined) {
+  const options = parseEndpointsOptions(argv);
+  if (options === undefined) {
     output.print(endpointsUsage);
     return 0;
   }
   const command = `${output.command} ${argv.join(" ")}`;
-  const head = { command, environment: environmentNow(), notes: [] };
-  const results = new Results(choices.json, head);
-  const client = await connect(choices.endpoints, { ...credentials, routing: choices.routing });
+  const head = { command, environment: captureEnvironment(), notes: [] };
+  const results = new ReportWriter(options.json, head);
+  const client = await connect(options.endpoints, { ...credentials, routing: options.routing });
   try {
-    const failed = await run({ choices, client, credentials, output, results });
-    if (choices.json !== undefined) output.note(`saved ${choices.json}`);
+    const failed = await run({ options, client, credentials, output, results });
+    if (options.json !== undefined) output.note(`saved ${options.json}`);
     return failed === 0 ? 0 : 1;
   } finally {
     await client.close();
   }
 }
 
-interface Run {
-  readonly choices: EndpointsChoices;
+interface RunContext {
+  readonly options: EndpointsOptions;
   readonly client: Client;
   readonly credentials: ConnectOptions;
   readonly output: BenchOutput;
-  readonly results: Results;
+  readonly results: ReportWriter;
 }
 
 /** Returns the number of failed requests. */
-async function run({ choices, client, credentials, output, results }: Run): Promise<number> {
-  const { n, valueBytes, bucket, prefix, r, w } = choices;
-  const values = new Values(valueBytes);
-  const place = bucket === "" ? client : client.bucket(bucket);
-  const records = new Records({ bucket: place, n, values, prefix, r, w });
+async function run({ options, client, credentials, output, results }: RunContext): Promise<number> {
+  const { n, valueBytes, bucket, prefix, r, w } = options;
+  const values = new ValuePool(valueBytes);
+  const target = bucket === "" ? client : client.bucket(bucket);
+  const records = new YcsbRecords({ bucket: target, n, values, prefix, r, w });
   let failed = 0;
-  if (choices.loads) {
-    const took = await forEach(n, choices, (index) => records.insert(index));
-    output.note(`loaded ${n} records of ${valueBytes} B at ${count(n / took)}/s`);
+  if (options.loadRecords) {
+    const seconds = await forEachRecord(n, options, (index) => records.insert(index));
+    output.note(`loaded ${n} records of ${valueBytes} B at ${formatFigure(n / seconds)}/s`);
   }
   const lines: string[][] = [];
   const costs: string[] = [];
-  for (const letter of choices.letters) {
-    output.note(`YCSB ${letter.toUpperCase()}: ${workloadNamed(`ycsb-${letter}`).what}`);
-    const before = await nodesCounted(client, credentials);
-    const ran = await runMix(records, letter, choices);
-    const after = await nodesCounted(client, credentials);
-    failed += ran.driven.failures;
-    lines.push(...linesOf(letter, ran));
-    const facts = factsOf(ran);
+  for (const letter of options.ycsbLetters) {
+    output.note(`YCSB ${letter.toUpperCase()}: ${getWorkload(`ycsb-${letter}`).what}`);
+    const before = await snapshotLiveNodes(client, credentials);
+    const result = await runMix(records, letter, options);
+    const after = await snapshotLiveNodes(client, credentials);
+    failed += result.loadResult.failures;
+    lines.push(...tableLines(letter, result));
+    const facts = toMetrics(result);
     if (before !== undefined && after !== undefined) {
       const { cpuMs, counts } = after.since(before);
-      const { operations } = ran.driven;
+      const { operations } = result.loadResult;
       const micros = (1000 * cpuMs) / operations;
-      const messages = messagesFor(counts, operations);
-      const fact = { engine: ours, name: "CPU of nodes", value: micros, unit: "µs" };
-      facts.push(fact, { engine: ours, name: "messages", value: messages, unit: "messages" });
-      costs.push(`${letter.toUpperCase()}: ${count(micros)} µs, ${messages.toFixed(2)} messages`);
+      const messages = messagesPerOperation(counts, operations);
+      const metric = { engine: everwriteName, name: "CPU of nodes", value: micros, unit: "µs" };
+      facts.push(metric, {
+        engine: everwriteName,
+        name: "messages",
+        value: messages,
+        unit: "messages",
+      });
+      costs.push(
+        `${letter.toUpperCase()}: ${formatFigure(micros)} µs, ${messages.toFixed(2)} messages`,
+      );
     }
-    const shape = { n, valueBytes };
-    const scene: SceneResult = { scene: `ycsb-${letter}`, ...shape, facts, failures: [] };
-    results.add({ rows: [rowOf(letter, ran, choices)], scenes: [scene] });
+    const dataset = { n, valueBytes };
+    const scene: ScenarioReport = { scene: `ycsb-${letter}`, ...dataset, facts, failures: [] };
+    results.add({ rows: [toReportRow(letter, result, options)], scenes: [scene] });
   }
   const head = ["", "operations", "ops/s", "p50", "p99", "p99.9", "max", "failed"];
-  output.print(columns([head, ...lines]).trimEnd());
+  output.print(alignColumns([head, ...lines]).trimEnd());
   if (costs.length > 0) output.print(`server cost per operation: ${costs.join("; ")}`);
   if (records.siblings > 0) output.print(`reads that found siblings: ${records.siblings}`);
-  if (!choices.keeps) {
-    await forEach(records.end, choices, (index) => records.remove(index));
+  if (!options.keepRecords) {
+    await forEachRecord(records.end, options, (index) => records.remove(index));
     output.note("removed the records");
   }
   return failed;
 }
 
 /** Calls `action` concurrently for each index below `end`. Returns the elapsed seconds. */
-async function forEach(
+async function forEachRecord(
   end: number,
-  { callers }: EndpointsChoices,
-  act: (index: number) => Promise<void>,
+  { callers }: EndpointsOptions,
+  action: (index: number) => Promise<void>,
 ): Promise<number> {
-  const began = performance.now();
+  const startedAt = performance.now();
   let next = 0;
-  const call = async (): Promise<void> => {
-    while (next < end) await act(next++);
+  const runCaller = async (): Promise<void> => {
+    while (next < end) await action(next++);
   };
-  await Promise.all(Array.from({ length: callers }, call));
-  return (performance.now() - began) / 1000;
+  await Promise.all(Array.from({ length: callers }, runCaller));
+  return (performance.now() - startedAt) / 1000;
 }
 
-interface Ran {
-  readonly driven: Driven;
-  readonly byKind: ReadonlyMap<Kind, Histogram>;
+interface MixResult {
+  readonly loadResult: LoadResult;
+  readonly byKind: ReadonlyMap<YcsbOperationKind, LatencyHistogram>;
 }
 
 async function runMix(
-  records: Records,
-  letter: Letter,
-  { callers, seconds, rate }: EndpointsChoices,
-): Promise<Ran> {
-  const { mix } = workloadNamed(`ycsb-${letter}`);
+  records: YcsbRecords,
+  letter: YcsbLetter,
+  { callers, seconds, rate }: EndpointsOptions,
+): Promise<MixResult> {
+  const { mix } = getWorkload(`ycsb-${letter}`);
   if (mix === undefined) throw new Error(`workload ${letter} has no operation mix`);
-  const next = operationsOf(records, mix, new Chance(callers));
-  const byKind = new Map(kinds.map((kind) => [kind, new Histogram()]));
+  const next = createOperationGenerator(records, mix, new Xorshift32(callers));
+  const byKind = new Map(ycsbOperationKinds.map((kind) => [kind, new LatencyHistogram()]));
   const operate = async (): Promise<void> => {
-    const began = performance.now();
+    const startedAt = performance.now();
     const { kind, done } = next();
     await done;
-    byKind.get(kind)?.record(performance.now() - began);
+    byKind.get(kind)?.record(performance.now() - startedAt);
   };
-  const answered = (): void => undefined;
-  const driven =
+  const onResult = (): void => undefined;
+  const loadResult =
     rate === undefined
-      ? await closedLoop({ callers, seconds, operate, answered })
-      : await openLoop({ rate, operate, answered, goesOn: (ms) => ms < seconds * 1000 });
-  return { driven, byKind };
+      ? await closedLoop({ callers, seconds, operate, onResult })
+      : await openLoop({ rate, operate, onResult, shouldContinue: (ms) => ms < seconds * 1000 });
+  return { loadResult, byKind };
 }
 
-function linesOf(letter: Letter, { driven, byKind }: Ran): string[][] {
-  const { operations, seconds, latency, failures, said } = driven;
+function tableLines(letter: YcsbLetter, { loadResult, byKind }: MixResult): string[][] {
+  const { operations, seconds, latency, failures, errorMessages } = loadResult;
   const line = (name: string, samples: number, found: typeof latency, failed: string): string[] => [
-    ...[name, samples.toLocaleString("en-US"), count(samples / seconds)],
-    ...[found.p50Ms, found.p99Ms, found.p999Ms, found.maxMs].map(milliseconds),
+    ...[name, samples.toLocaleString("en-US"), formatFigure(samples / seconds)],
+    ...[found.p50Ms, found.p99Ms, found.p999Ms, found.maxMs].map(formatLatency),
     failed,
   ];
-  const failed = failures === 0 ? "0" : `${failures}: ${said.join("; ")}`;
+  const failed = failures === 0 ? "0" : `${failures}: ${errorMessages.join("; ")}`;
   const parts = [...byKind].flatMap(([kind, histogram]) => {
     const found = histogram.percentiles();
     return found.samples === 0 ? [] : [line(`  ${kind}`, found.samples, found, "")];
@@ -156,25 +168,29 @@ function linesOf(letter: Letter, { driven, byKind }: Ran): string[][] {
   return [line(letter.toUpperCase(), operations, latency, failed), ...parts];
 }
 
-function factsOf({ byKind }: Ran): Fact[] {
+function toMetrics({ byKind }: MixResult): BenchMetric[] {
   return [...byKind].flatMap(([kind, histogram]) => {
     const { samples, p50Ms, p99Ms, p999Ms } = histogram.percentiles();
-    const fact = (name: string, value: number): Fact => ({
-      engine: ours,
+    const metric = (name: string, value: number): BenchMetric => ({
+      engine: everwriteName,
       name: `${kind} ${name}`,
       value,
       unit: "ms",
     });
     if (samples === 0) return [];
-    return [fact("p50", p50Ms), fact("p99", p99Ms), fact("p99.9", p999Ms)];
+    return [metric("p50", p50Ms), metric("p99", p99Ms), metric("p99.9", p999Ms)];
   });
 }
 
 /** Builds a report row for `bench compare`. Server resource usage is unknown and left empty. */
-function rowOf(letter: Letter, { driven }: Ran, choices: EndpointsChoices): Row {
-  const { n, valueBytes, callers, rate } = choices;
-  const { name, what } = workloadNamed(`ycsb-${letter}`);
-  const { operations, seconds, latency } = driven;
+function toReportRow(
+  letter: YcsbLetter,
+  { loadResult }: MixResult,
+  options: EndpointsOptions,
+): ReportRow {
+  const { n, valueBytes, callers, rate } = options;
+  const { name, what } = getWorkload(`ycsb-${letter}`);
+  const { operations, seconds, latency } = loadResult;
   const measurement = {
     rate: operations / seconds,
     operations,
@@ -197,6 +213,6 @@ function rowOf(letter: Letter, { driven }: Ran, choices: EndpointsChoices): Row 
     valueBytes,
     callers: rate === undefined ? callers : 0,
     durability: "os",
-    engines: [{ engine: ours, absent: undefined, rounds: [measurement] }],
+    engines: [{ engine: everwriteName, absent: undefined, rounds: [measurement] }],
   };
 }

@@ -2,7 +2,7 @@
 import { type Client, type ConnectOptions, connect } from "../../src/index.ts";
 
 /** The reply to the admin command `stats`. */
-export interface NodeStats {
+export interface NodeStatsReply {
   readonly node: number;
   readonly uptimeMs: number;
   readonly cpuMs: number;
@@ -13,22 +13,22 @@ export interface NodeStats {
 }
 
 const requests = ["requests.get", "requests.put"];
-const between = [
+const peerMessageCounters = [
   ...["sent.read", "sent.read-reply", "sent.write", "sent.write-reply"],
   ...["sent.forward", "sent.forward-reply"],
 ];
 
 /** Rejects if any endpoint does not reply. */
-export function stats(
+export function fetchNodeStats(
   endpoints: readonly string[],
   options: ConnectOptions = {},
-): Promise<NodeStats[]> {
+): Promise<NodeStatsReply[]> {
   return Promise.all(
     endpoints.map(async (endpoint) => {
       // With routing "any", the client uses only the given endpoint.
       const client = await connect(endpoint, { ...options, routing: "any", timeoutMs: 2_000 });
       try {
-        return (await client.admin("stats")) as NodeStats;
+        return (await client.admin("stats")) as NodeStatsReply;
       } finally {
         await client.close();
       }
@@ -37,7 +37,7 @@ export function stats(
 }
 
 /** Sums over nodes. Keys look like `requests.get`, `sent.write` and `notices.hedged`. */
-export function countsOf(nodes: readonly NodeStats[]): Record<string, number> {
+export function sumCounters(nodes: readonly NodeStatsReply[]): Record<string, number> {
   const counts: Record<string, number> = {};
   for (const node of nodes) {
     for (const part of ["requests", "sent", "notices"] as const) {
@@ -50,7 +50,7 @@ export function countsOf(nodes: readonly NodeStats[]): Record<string, number> {
   return counts;
 }
 
-export function differenceOf(
+export function counterDeltas(
   before: Readonly<Record<string, number>>,
   after: Readonly<Record<string, number>>,
 ): Record<string, number> {
@@ -59,42 +59,48 @@ export function differenceOf(
 }
 
 /** Counts requests and replies, including hedged ones. Excludes background traffic. */
-export function messagesFor(counts: Readonly<Record<string, number>>, operations: number): number {
-  const of = (names: readonly string[]): number =>
+export function messagesPerOperation(
+  counts: Readonly<Record<string, number>>,
+  operations: number,
+): number {
+  const total = (names: readonly string[]): number =>
     names.reduce((sum, name) => sum + (counts[name] ?? 0), 0);
-  return (2 * of(requests) + of(between)) / Math.max(1, operations);
+  return (2 * total(requests) + total(peerMessageCounters)) / Math.max(1, operations);
 }
 
-export class Counted {
-  readonly #nodes: readonly NodeStats[];
+export class StatsSnapshot {
+  readonly #nodes: readonly NodeStatsReply[];
 
-  constructor(nodes: readonly NodeStats[]) {
+  constructor(nodes: readonly NodeStatsReply[]) {
     this.#nodes = nodes;
   }
 
   /** Returns the increase in CPU time and counters since `before`. */
-  since(before: Counted): { readonly cpuMs: number; readonly counts: Record<string, number> } {
-    const counts = differenceOf(countsOf(before.#nodes), countsOf(this.#nodes));
-    return { cpuMs: cpuMsOf(this.#nodes) - cpuMsOf(before.#nodes), counts };
+  since(before: StatsSnapshot): {
+    readonly cpuMs: number;
+    readonly counts: Record<string, number>;
+  } {
+    const counts = counterDeltas(sumCounters(before.#nodes), sumCounters(this.#nodes));
+    return { cpuMs: totalCpuMs(this.#nodes) - totalCpuMs(before.#nodes), counts };
   }
 }
 
 /** Returns undefined if a live node does not reply or the client lacks the admin role. */
-export async function nodesCounted(
+export async function snapshotLiveNodes(
   client: Client,
   options: ConnectOptions,
-): Promise<Counted | undefined> {
+): Promise<StatsSnapshot | undefined> {
   try {
     const { nodes } = (await client.admin("status")) as {
       readonly nodes: readonly { readonly address: string; readonly live: boolean }[];
     };
     const live = nodes.filter((node) => node.live).map(({ address }) => address);
-    return new Counted(await stats(live, options));
+    return new StatsSnapshot(await fetchNodeStats(live, options));
   } catch {
     return undefined;
   }
 }
 
-function cpuMsOf(nodes: readonly NodeStats[]): number {
+function totalCpuMs(nodes: readonly NodeStatsReply[]): number {
   return nodes.reduce((sum, { cpuMs }) => sum + cpuMs, 0);
 }

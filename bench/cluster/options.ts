@@ -1,12 +1,17 @@
 /** The arguments of `bench cluster`. */
-import { numberIn, numbersIn, parsed, UsageError } from "../lib/arguments.ts";
+import {
+  parseBenchArguments,
+  parseIntegerFlag,
+  parseIntegerList,
+  UsageError,
+} from "../lib/arguments.ts";
 import { allStores } from "./stores/all.ts";
 
 export const partNames = ["speed", "paced", "costs", "profile", "faults"] as const;
-export type Part = (typeof partNames)[number];
+export type ClusterBenchPart = (typeof partNames)[number];
 
-export interface ClusterChoices {
-  readonly parts: readonly Part[];
+export interface ClusterBenchOptions {
+  readonly parts: readonly ClusterBenchPart[];
   readonly stores: readonly string[];
   readonly n: number;
   readonly valueBytes: number;
@@ -23,8 +28,8 @@ export interface ClusterChoices {
   readonly json: string | undefined;
 }
 
-const storeNames = allStores.map(({ name }) => bare(name));
-const usualParts: readonly Part[] = ["speed", "paced", "costs", "faults"];
+const storeNames = allStores.map(({ name }) => stripParentheses(name));
+const defaultParts: readonly ClusterBenchPart[] = ["speed", "paced", "costs", "faults"];
 
 export const clusterUsage = `\
 bench cluster [PART…]  benchmark local clusters (default: every part except profile)
@@ -50,7 +55,7 @@ bench cluster [PART…]  benchmark local clusters (default: every part except pr
 --json FILE            save the results`;
 
 /** Returns undefined for `--help`. */
-export function parseClusterChoices(argv: readonly string[]): ClusterChoices | undefined {
+export function parseClusterOptions(argv: readonly string[]): ClusterBenchOptions | undefined {
   const { values, positionals } = parse(argv);
   if (values.help) return undefined;
   const parts = positionals.map((name) => {
@@ -68,15 +73,17 @@ export function parseClusterChoices(argv: readonly string[]): ClusterChoices | u
     );
   }
   return {
-    parts: parts.length === 0 ? usualParts : parts,
-    stores: allStores.filter(({ name }) => stores.includes(bare(name))).map(({ name }) => name),
-    n: numberIn("n", values.n, { least: 1000, most: 10_000_000 }),
-    valueBytes: numberIn("value", values.value, { least: 1, most: 1 << 20 }),
-    rounds: numberIn("rounds", values.rounds, { least: 1, most: 100 }),
-    callers: numbersIn("callers", values.callers, { least: 1, most: 1000 }),
-    seconds: numberIn("seconds", values.seconds, { least: 1, most: 3600 }),
-    rate: numberIn("rate", values.rate, { least: 1, most: 1_000_000 }),
-    records: numberIn("records", values.records, { least: 1000, most: 10_000_000 }),
+    parts: parts.length === 0 ? defaultParts : parts,
+    stores: allStores
+      .filter(({ name }) => stores.includes(stripParentheses(name)))
+      .map(({ name }) => name),
+    n: parseIntegerFlag("n", values.n, { min: 1000, max: 10_000_000 }),
+    valueBytes: parseIntegerFlag("value", values.value, { min: 1, max: 1 << 20 }),
+    rounds: parseIntegerFlag("rounds", values.rounds, { min: 1, max: 100 }),
+    callers: parseIntegerList("callers", values.callers, { min: 1, max: 1000 }),
+    seconds: parseIntegerFlag("seconds", values.seconds, { min: 1, max: 3600 }),
+    rate: parseIntegerFlag("rate", values.rate, { min: 1, max: 1_000_000 }),
+    records: parseIntegerFlag("records", values.records, { min: 1000, max: 10_000_000 }),
     faults: values.faults?.split(",") ?? [],
     directory: values.dir,
     peersDirectory: values["peers-dir"],
@@ -85,13 +92,13 @@ export function parseClusterChoices(argv: readonly string[]): ClusterChoices | u
 }
 
 /** Baselines such as "(ws)" are selected without the parentheses, which a shell would interpret. */
-function bare(name: string): string {
+function stripParentheses(name: string): string {
   return name.replace(/[()]/g, "");
 }
 
 function parse(argv: readonly string[]) {
   const text = { type: "string" } as const;
-  return parsed(argv, {
+  return parseBenchArguments(argv, {
     help: { type: "boolean", short: "h", default: false },
     n: { ...text, default: "20000" },
     value: { ...text, default: "100" },

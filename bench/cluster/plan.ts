@@ -31,7 +31,7 @@ export interface ClusterMeasurement {
   readonly seconds: number;
   readonly latency: Percentiles;
   readonly failures: number;
-  readonly said: readonly string[];
+  readonly errorMessages: readonly string[];
   readonly clientCpuMs: number;
   /** In the order of `ClientPlan.pids`. */
   readonly serverCpuMs: readonly number[];
@@ -45,12 +45,12 @@ export interface ClusterMeasurement {
   readonly counts: Readonly<Record<string, number>>;
 }
 
-export interface ClientDone extends ClusterRow {
+export interface ClientResult extends ClusterRow {
   readonly measurement: ClusterMeasurement | undefined;
   readonly failure?: string;
 }
 
-export const meanings: Readonly<Record<ClusterWorkload, string>> = {
+export const workloadDescriptions: Readonly<Record<ClusterWorkload, string>> = {
   write: "overwrites, acknowledged by two of three replicas if the store supports it",
   read: "reads from two of three replicas if the store supports it",
   "read-one": "reads from one replica; same as read if the store has no read quorum",

@@ -13,12 +13,12 @@ export interface ProcessUsage {
 
 const msPerTick = 10;
 
-export function usageOf(pid: number): ProcessUsage {
+export function readProcessUsage(pid: number): ProcessUsage {
   // The process name is in parentheses and may contain spaces.
-  const fields = read(`/proc/${pid}/stat`).split(") ").at(-1)?.split(" ") ?? [];
+  const fields = readOrEmpty(`/proc/${pid}/stat`).split(") ").at(-1)?.split(" ") ?? [];
   const [userTicks, systemTicks] = [fields[11], fields[12]].map(Number);
-  const peak = /^VmHWM:\s+(\d+) kB$/m.exec(read(`/proc/${pid}/status`));
-  const written = /^write_bytes: (\d+)$/m.exec(read(`/proc/${pid}/io`));
+  const peak = /^VmHWM:\s+(\d+) kB$/m.exec(readOrEmpty(`/proc/${pid}/status`));
+  const written = /^write_bytes: (\d+)$/m.exec(readOrEmpty(`/proc/${pid}/io`));
   return {
     cpuMs: ((userTicks ?? 0) + (systemTicks ?? 0)) * msPerTick,
     peakBytes: Number(peak?.[1] ?? 0) * 1024,
@@ -28,11 +28,11 @@ export function usageOf(pid: number): ProcessUsage {
 
 /** Total loopback traffic, including TCP headers and ACKs. */
 export function loopbackBytes(): number {
-  const found = /^\s*lo:\s*(\d+)/m.exec(read("/proc/net/dev"));
+  const found = /^\s*lo:\s*(\d+)/m.exec(readOrEmpty("/proc/net/dev"));
   return Number(found?.[1] ?? 0);
 }
 
-function read(path: string): string {
+function readOrEmpty(path: string): string {
   try {
     return readFileSync(path, "utf8");
   } catch {

@@ -5,7 +5,7 @@
  */
 import { readFileSync } from "node:fs";
 
-export type Role = "client" | "coordinator" | "replica";
+export type ProcessRole = "client" | "coordinator" | "replica";
 
 interface CallFrame {
   readonly functionName: string;
@@ -21,7 +21,7 @@ interface Profile {
 }
 
 /** The first matching pattern wins. */
-const parts: readonly (readonly [part: string, pattern: RegExp])[] = [
+const components: readonly (readonly [part: string, pattern: RegExp])[] = [
   ["ws", /node_modules\/ws\//],
   ["codec", /\/src\/core\/wire\//],
   ["protocol", /\/src\/core\//],
@@ -34,49 +34,53 @@ const parts: readonly (readonly [part: string, pattern: RegExp])[] = [
   ["the rest of Node", /^node:/],
 ];
 
-export function breakdownOf(path: string): ReadonlyMap<string, number> {
+export function readCpuBreakdown(path: string): ReadonlyMap<string, number> {
   const profile = JSON.parse(readFileSync(path, "utf8")) as Profile;
-  const texts = new Map<string, readonly string[]>();
+  const fileCache = new Map<string, readonly string[]>();
   const nodes = profile.nodes.map(({ id, callFrame }) => {
-    return { id, callFrame: { ...callFrame, url: sourceOf(callFrame, texts) } };
+    return { id, callFrame: { ...callFrame, url: resolveSourceFile(callFrame, fileCache) } };
   });
-  return sharesIn({ ...profile, nodes });
+  return cpuSharesByComponent({ ...profile, nodes });
 }
 
 /**
  * Maps a frame in a bundle to its source file, using the path comment that precedes each module.
  */
-export function sourceOf(
+export function resolveSourceFile(
   { url, lineNumber = 0 }: CallFrame,
-  texts: Map<string, readonly string[]>,
+  fileCache: Map<string, readonly string[]>,
 ): string {
   if (!/^file:.*\/dist\/[^/]+\/[^/]+\.js$/.test(url) || url.includes("/node_modules/")) return url;
-  const lines = texts.get(url) ?? readFileSync(new URL(url), "utf8").split("\n");
-  texts.set(url, lines);
+  const lines = fileCache.get(url) ?? readFileSync(new URL(url), "utf8").split("\n");
+  fileCache.set(url, lines);
   const path = lines.slice(0, lineNumber + 1).findLast((line) => /^\/\/ \S+\.ts$/.test(line));
   return path === undefined ? url : path.replace("// ", "/");
 }
 
 /** Returns each component's fraction of non-idle time, largest first. */
-export function sharesIn({ nodes, samples, timeDeltas }: Profile): ReadonlyMap<string, number> {
-  const partOfNode = new Map(nodes.map(({ id, callFrame }) => [id, partOf(callFrame)]));
+export function cpuSharesByComponent({
+  nodes,
+  samples,
+  timeDeltas,
+}: Profile): ReadonlyMap<string, number> {
+  const componentByNode = new Map(nodes.map(({ id, callFrame }) => [id, classifyFrame(callFrame)]));
   const times = new Map<string, number>();
   let total = 0;
   for (const [i, id] of samples.entries()) {
-    const part = partOfNode.get(id) ?? "other";
-    if (part === "idle") continue;
+    const component = componentByNode.get(id) ?? "other";
+    if (component === "idle") continue;
     const time = Math.max(0, timeDeltas[i] ?? 0);
     total += time;
-    times.set(part, (times.get(part) ?? 0) + time);
+    times.set(component, (times.get(component) ?? 0) + time);
   }
-  const shares = [...times].map(([part, time]): [string, number] => [part, time / total]);
+  const shares = [...times].map(([component, time]): [string, number] => [component, time / total]);
   return new Map(shares.sort(([, a], [, b]) => b - a));
 }
 
-function partOf({ functionName, url }: CallFrame): string {
+function classifyFrame({ functionName, url }: CallFrame): string {
   if (functionName === "(idle)" || functionName === "(root)") return "idle";
   if (functionName === "(garbage collector)") return "garbage collector";
   // System calls, and native code of V8 and Node.
   if (functionName === "(program)" || url === "") return "native code and system calls";
-  return parts.find(([, pattern]) => pattern.test(url))?.[0] ?? "other";
+  return components.find(([, pattern]) => pattern.test(url))?.[0] ?? "other";
 }

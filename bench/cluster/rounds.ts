@@ -5,14 +5,14 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { runChild } from "../lib/child-process.ts";
-import { withScratch } from "../lib/cleanup.ts";
+import { withTempDirectory } from "../lib/cleanup.ts";
 import { rowLabel } from "../lib/measurement.ts";
-import type { Progress } from "../lib/output.ts";
-import type { ClientDone, ClientPlan, ClusterRow } from "./plan.ts";
-import type { StoreInfo } from "./store.ts";
+import type { BenchProgress } from "../lib/output.ts";
+import type { ClientPlan, ClientResult, ClusterRow } from "./plan.ts";
+import type { StoreAdapter } from "./store.ts";
 
-export interface RoundsRequest {
-  readonly stores: readonly StoreInfo[];
+export interface RoundsOptions {
+  readonly stores: readonly StoreAdapter[];
   readonly rows: readonly ClusterRow[];
   readonly rounds: number;
   readonly n: number;
@@ -20,43 +20,46 @@ export interface RoundsRequest {
   readonly seconds: number;
   readonly rate: number;
   readonly directory: string;
-  readonly progress: Progress;
-  readonly say: (line: string) => void;
+  readonly progress: BenchProgress;
+  readonly log: (line: string) => void;
 }
 
 /** The result of one workload on one store in one round. */
-export interface Done extends ClientDone {
+export interface RoundResult extends ClientResult {
   readonly store: string;
   readonly round: number;
 }
 
 const startSeconds = 4;
-const spareMs = 60_000;
+const timeoutMarginMs = 60_000;
 /** Lowest expected load rate in writes per second. Determines the client's timeout. */
-const slowestFill = 500;
-const usualFill = 8_000;
+const loadRateMin = 500;
+const typicalLoadRate = 8_000;
 
-export async function runRounds(request: RoundsRequest): Promise<Done[]> {
-  const { stores, rounds, progress, say, n, valueBytes } = request;
-  const shape = { n, valueBytes };
-  const all: Done[] = [];
+export async function runRounds(request: RoundsOptions): Promise<RoundResult[]> {
+  const { stores, rounds, progress, log, n, valueBytes } = request;
+  const dataset = { n, valueBytes };
+  const all: RoundResult[] = [];
   for (let round = 1; round <= rounds; round++) {
     for (const store of stores) {
       progress.begin(`round ${round} of ${rounds}: ${store.name}`);
-      const rows = rowsOf(store, request.rows);
-      const done = await runStore(request, { store, rows, round });
-      for (const row of done) say(`    ${rowLabel({ ...row, ...shape })}: ${summaryOf(row)}`);
-      all.push(...done.map((row) => ({ ...row, store: store.name, round })));
-      progress.end(storeSeconds(request, rows.length));
+      const rows = supportedRows(store, request.rows);
+      const results = await runStore(request, { store, rows, round });
+      for (const row of results)
+        log(`    ${rowLabel({ ...row, ...dataset })}: ${formatResult(row)}`);
+      all.push(...results.map((row) => ({ ...row, store: store.name, round })));
+      progress.end(estimateStoreSeconds(request, rows.length));
     }
   }
   return all;
 }
 
-export function roundsSeconds(request: Omit<RoundsRequest, "progress" | "say">): number {
+export function estimateRoundsSeconds(request: Omit<RoundsOptions, "progress" | "say">): number {
   const { stores, rounds } = request;
-  const each = stores.map((store) => storeSeconds(request, rowsOf(store, request.rows).length));
-  return rounds * each.reduce((sum, seconds) => sum + seconds, 0);
+  const durations = stores.map((store) =>
+    estimateStoreSeconds(request, supportedRows(store, request.rows).length),
+  );
+  return rounds * durations.reduce((sum, seconds) => sum + seconds, 0);
 }
 
 /**
@@ -67,37 +70,43 @@ export function warmUpSeconds(seconds: number): number {
   return seconds;
 }
 
-function storeSeconds({ n, seconds }: { n: number; seconds: number }, rows: number): number {
-  return startSeconds + n / usualFill + rows * (seconds + warmUpSeconds(seconds));
+function estimateStoreSeconds(
+  { n, seconds }: { n: number; seconds: number },
+  rows: number,
+): number {
+  return startSeconds + n / typicalLoadRate + rows * (seconds + warmUpSeconds(seconds));
 }
 
-function rowsOf({ lacks = [] }: StoreInfo, rows: readonly ClusterRow[]): readonly ClusterRow[] {
-  return rows.filter(({ workload }) => !lacks.includes(workload));
+function supportedRows(
+  { unsupportedWorkloads = [] }: StoreAdapter,
+  rows: readonly ClusterRow[],
+): readonly ClusterRow[] {
+  return rows.filter(({ workload }) => !unsupportedWorkloads.includes(workload));
 }
 
 interface StoreRun {
-  readonly store: StoreInfo;
+  readonly store: StoreAdapter;
   readonly rows: readonly ClusterRow[];
   readonly round: number;
 }
 
 /** Workloads that did not run because the client or a server crashed are returned as failures. */
-async function runStore(request: RoundsRequest, run: StoreRun): Promise<ClientDone[]> {
-  const done: ClientDone[] = [];
+async function runStore(request: RoundsOptions, run: StoreRun): Promise<ClientResult[]> {
+  const results: ClientResult[] = [];
   let failure = "";
   try {
-    await withScratch(request.directory, async (scratch) => {
+    await withTempDirectory(request.directory, async (scratch) => {
       const servers = join(scratch, "servers");
       mkdirSync(servers);
       const running = await run.store.start(servers, {});
       try {
         const { n, valueBytes, seconds, rate } = request;
-        const shape = { n, valueBytes, seconds, rate, warmUpSeconds: warmUpSeconds(seconds) };
+        const dataset = { n, valueBytes, seconds, rate, warmUpSeconds: warmUpSeconds(seconds) };
         const { endpoints, pids } = running;
         const { rows, round } = run;
-        const who = { store: run.store.name, round, endpoints, pids, directory: servers };
-        const ending = await runClient({ ...shape, ...who, rows }, done);
-        failure = `client process exited with ${ending}`;
+        const target = { store: run.store.name, round, endpoints, pids, directory: servers };
+        const exitStatus = await runClient({ ...dataset, ...target, rows }, results);
+        failure = `client process exited with ${exitStatus}`;
       } finally {
         await running.stop();
       }
@@ -106,24 +115,24 @@ async function runStore(request: RoundsRequest, run: StoreRun): Promise<ClientDo
     failure = error instanceof Error ? error.message : String(error);
   }
   const isDone = (row: ClusterRow): boolean =>
-    done.some(({ workload, callers }) => workload === row.workload && callers === row.callers);
-  const lost = run.rows.filter((row) => !isDone(row));
-  return [...done, ...lost.map((row) => ({ ...row, measurement: undefined, failure }))];
+    results.some(({ workload, callers }) => workload === row.workload && callers === row.callers);
+  const missing = run.rows.filter((row) => !isDone(row));
+  return [...results, ...missing.map((row) => ({ ...row, measurement: undefined, failure }))];
 }
 
-function runClient(plan: ClientPlan, done: ClientDone[]): Promise<string> {
+function runClient(plan: ClientPlan, results: ClientResult[]): Promise<string> {
   const perRowMs = 3000 * (plan.seconds + plan.warmUpSeconds);
-  return runChild<ClientDone>({
+  return runChild<ClientResult>({
     script: "client-child",
     argument: JSON.stringify(plan),
-    msMax: spareMs + (1000 * plan.n) / slowestFill + plan.rows.length * perRowMs,
-    onMessage: (row) => done.push(row),
+    timeoutMs: timeoutMarginMs + (1000 * plan.n) / loadRateMin + plan.rows.length * perRowMs,
+    onMessage: (row) => results.push(row),
   });
 }
 
-function summaryOf({ measurement, failure }: ClientDone): string {
+function formatResult({ measurement, failure }: ClientResult): string {
   if (measurement === undefined) return failure ?? "nothing";
-  const { operations, seconds, failures, said } = measurement;
+  const { operations, seconds, failures, errorMessages } = measurement;
   const rate = `${Math.round(operations / seconds).toLocaleString("en-US")}/s`;
-  return failures === 0 ? rate : `${rate}, ${failures} failed: ${said.join("; ")}`;
+  return failures === 0 ? rate : `${rate}, ${failures} failed: ${errorMessages.join("; ")}`;
 }

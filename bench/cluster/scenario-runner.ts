@@ -1,53 +1,55 @@
 /** Selects the Everwrite-only cluster scenarios and estimates their duration. */
-import { withScratch } from "../lib/cleanup.ts";
-import type { Fact } from "../lib/scenario.ts";
-import { costs } from "./costs.ts";
-import { compaction, exchange, joining } from "./faults/background-work.ts";
-import { frozen, killed } from "./faults/node-failures.ts";
-import type { FaultRequest } from "./faults/recording.ts";
-import { routing } from "./faults/routing.ts";
-import type { ClusterChoices } from "./options.ts";
-import { versionBytes } from "./versions.ts";
+import { withTempDirectory } from "../lib/cleanup.ts";
+import type { BenchMetric } from "../lib/scenario.ts";
+import { measureCosts } from "./costs.ts";
+import { measureAntiEntropy, measureCompaction, measureJoin } from "./faults/background-work.ts";
+import { measureFrozenNode, measureKilledNode } from "./faults/node-failures.ts";
+import type { FaultOptions } from "./faults/recording.ts";
+import { measureRouting } from "./faults/routing.ts";
+import type { ClusterBenchOptions } from "./options.ts";
+import { measureVersionBytes } from "./versions.ts";
 
-export interface PlannedScene {
+export interface PlannedScenario {
   readonly scene: string;
   readonly n: number;
   readonly rounds: number;
   /** Estimated duration of one round. */
   readonly seconds: number;
-  readonly play: (round: number) => Promise<Fact[]>;
+  readonly execute: (round: number) => Promise<BenchMetric[]>;
 }
 
 interface Fault {
   readonly name: string;
   /** Estimated duration, as a multiple of `--seconds`. */
-  readonly stretches: number;
-  readonly play: (request: FaultRequest) => Promise<Fact[]>;
+  readonly windows: number;
+  readonly execute: (request: FaultOptions) => Promise<BenchMetric[]>;
 }
 
 const faults: readonly Fault[] = [
-  { name: "routing", stretches: 8, play: routing },
-  { name: "frozen", stretches: 3, play: frozen },
-  { name: "killed", stretches: 2, play: killed },
-  { name: "joining", stretches: 5, play: joining },
-  { name: "exchange", stretches: 5, play: exchange },
-  { name: "compaction", stretches: 2, play: compaction },
+  { name: "routing", windows: 8, execute: measureRouting },
+  { name: "frozen", windows: 3, execute: measureFrozenNode },
+  { name: "killed", windows: 2, execute: measureKilledNode },
+  { name: "joining", windows: 5, execute: measureJoin },
+  { name: "exchange", windows: 5, execute: measureAntiEntropy },
+  { name: "compaction", windows: 2, execute: measureCompaction },
 ];
 const startSeconds = 10;
-const cleanSeconds = 20;
+const gcSeconds = 20;
 const fillRate = 8_000;
 
-export function scenesFor(choices: ClusterChoices, directory: string): PlannedScene[] {
-  const { parts } = choices;
+export function planScenarios(options: ClusterBenchOptions, directory: string): PlannedScenario[] {
+  const { parts } = options;
   return [
-    ...(parts.includes("costs") || parts.includes("profile") ? [costsOf(choices, directory)] : []),
-    ...(parts.includes("costs") ? [versionsOf(choices, directory)] : []),
-    ...(parts.includes("faults") ? faultsOf(choices, directory) : []),
+    ...(parts.includes("costs") || parts.includes("profile")
+      ? [planCosts(options, directory)]
+      : []),
+    ...(parts.includes("costs") ? [planVersions(options, directory)] : []),
+    ...(parts.includes("faults") ? planFaults(options, directory) : []),
   ];
 }
 
-function costsOf(choices: ClusterChoices, directory: string): PlannedScene {
-  const { n, valueBytes, seconds, rounds, parts } = choices;
+function planCosts(options: ClusterBenchOptions, directory: string): PlannedScenario {
+  const { n, valueBytes, seconds, rounds, parts } = options;
   const isProfiled = parts.includes("profile");
   const request = { n, valueBytes, seconds, directory, isProfiled };
   const starts = isProfiled ? 3 : 1;
@@ -56,31 +58,32 @@ function costsOf(choices: ClusterChoices, directory: string): PlannedScene {
     n,
     rounds,
     seconds: starts * (startSeconds + n / fillRate) + 4 * seconds,
-    play: (round) => costs({ ...request, round }),
+    execute: (round) => measureCosts({ ...request, round }),
   };
 }
 
 /** One round is enough, because the size of version metadata does not vary. */
-function versionsOf({ n, valueBytes }: ClusterChoices, directory: string): PlannedScene {
+function planVersions({ n, valueBytes }: ClusterBenchOptions, directory: string): PlannedScenario {
   return {
     scene: "versions",
     n,
     rounds: 1,
-    seconds: 2 * startSeconds + (3 * n) / fillRate + cleanSeconds,
-    play: () => versionBytes({ n, valueBytes, directory }),
+    seconds: 2 * startSeconds + (3 * n) / fillRate + gcSeconds,
+    execute: () => measureVersionBytes({ n, valueBytes, directory }),
   };
 }
 
-function faultsOf(choices: ClusterChoices, directory: string): PlannedScene[] {
-  const { records: n, valueBytes, rate, seconds, rounds, faults: chosen } = choices;
+function planFaults(options: ClusterBenchOptions, directory: string): PlannedScenario[] {
+  const { records: n, valueBytes, rate, seconds, rounds, faults: chosen } = options;
   const load = { n, valueBytes, rate, seconds };
   return faults
-    .filter(({ name }) => chosen.length === 0 || chosen.some((begin) => name.startsWith(begin)))
-    .map(({ name, stretches, play }) => ({
+    .filter(({ name }) => chosen.length === 0 || chosen.some((prefix) => name.startsWith(prefix)))
+    .map(({ name, windows, execute }) => ({
       scene: name,
       n,
       rounds,
-      seconds: startSeconds + n / fillRate + stretches * seconds,
-      play: () => withScratch(directory, (scratch) => play({ ...load, directory: scratch })),
+      seconds: startSeconds + n / fillRate + windows * seconds,
+      play: () =>
+        withTempDirectory(directory, (scratch) => execute({ ...load, directory: scratch })),
     }));
 }

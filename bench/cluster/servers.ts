@@ -5,7 +5,7 @@ import { createServer, connect as dial } from "node:net";
 import { delimiter, join } from "node:path";
 import { onExit } from "../lib/cleanup.ts";
 
-export interface Server {
+export interface ServerProcess {
   readonly pid: number;
   /** The first line of stdout. */
   readonly firstLine: Promise<string>;
@@ -13,7 +13,7 @@ export interface Server {
   stop(signal?: NodeJS.Signals): Promise<void>;
 }
 
-export interface ServerRequest {
+export interface ServerProcessOptions {
   readonly command: string;
   readonly args: readonly string[];
   readonly directory: string;
@@ -24,21 +24,21 @@ const readyMsMax = 30_000;
 const pollMs = 50;
 const linesKept = 5;
 
-export function startServer({ command, args, directory }: ServerRequest): Server {
+export function startServer({ command, args, directory }: ServerProcessOptions): ServerProcess {
   const child = spawn(command, args, { cwd: directory, stdio: ["ignore", "pipe", "pipe"] });
   const kill = (): void => void child.kill("SIGKILL");
-  const forget = onExit(kill);
-  const said = linesOf(child);
-  const ended = new Promise<void>((resolve) => {
+  const unregister = onExit(kill);
+  const lastLines = captureOutput(child);
+  const exited = new Promise<void>((resolve) => {
     child.once("close", () => {
-      forget();
+      unregister();
       resolve();
     });
   });
   const firstLine = new Promise<string>((resolve, reject) => {
     child.stdout?.once("data", (text: string) => resolve(text.split("\n", 1)[0] ?? ""));
     child.once("error", reject);
-    child.once("close", () => reject(new Error(`${command} exited: ${said().join("; ")}`)));
+    child.once("close", () => reject(new Error(`${command} exited: ${lastLines().join("; ")}`)));
   });
   // Most callers never await `firstLine`, so prevent an unhandled rejection.
   firstLine.catch(() => undefined);
@@ -49,13 +49,13 @@ export function startServer({ command, args, directory }: ServerRequest): Server
       if (child.exitCode === null && child.signalCode === null) child.kill(signal);
       // A process stopped by SIGSTOP does not handle SIGTERM.
       const limit = setTimeout(kill, stopMsMax);
-      await ended;
+      await exited;
       clearTimeout(limit);
     },
   };
 }
 
-export async function stopAll(servers: readonly Server[]): Promise<void> {
+export async function stopAll(servers: readonly ServerProcess[]): Promise<void> {
   await Promise.all(servers.map((server) => server.stop()));
 }
 
@@ -79,23 +79,23 @@ export async function freePorts(count: number): Promise<number[]> {
 }
 
 /** Polls `isReady`. On timeout, throws an error that includes the last failure. */
-export async function untilReady(what: string, isReady: () => Promise<boolean>): Promise<void> {
-  const until = performance.now() + readyMsMax;
+export async function waitUntilReady(name: string, isReady: () => Promise<boolean>): Promise<void> {
+  const deadline = performance.now() + readyMsMax;
   for (;;) {
-    let why = "";
+    let reason = "";
     try {
       if (await isReady()) return;
     } catch (error) {
-      why = error instanceof Error ? `: ${error.message}` : "";
+      reason = error instanceof Error ? `: ${error.message}` : "";
     }
-    if (performance.now() > until)
-      throw new Error(`${what} is not ready after ${readyMsMax} ms${why}`);
+    if (performance.now() > deadline)
+      throw new Error(`${name} is not ready after ${readyMsMax} ms${reason}`);
     await new Promise((resolve) => setTimeout(resolve, pollMs));
   }
 }
 
 /** Sends one line of a text protocol and returns the response. */
-export function askLine(port: number, line: string): Promise<string> {
+export function sendLine(port: number, line: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = dial(port, "127.0.0.1", () => socket.write(`${line}\r\n`));
     let answer = "";
@@ -120,7 +120,7 @@ export function isInstalled(command: string): boolean {
 }
 
 /** Drains the child's output so that it never blocks. Returns a getter for the last lines. */
-function linesOf(child: ChildProcess): () => readonly string[] {
+function captureOutput(child: ChildProcess): () => readonly string[] {
   let kept: string[] = [];
   for (const stream of [child.stdout, child.stderr]) {
     stream?.setEncoding("utf8").on("data", (text: string) => {

@@ -10,14 +10,14 @@ export interface RunningStore {
   stop(): Promise<void>;
 }
 
-export interface ConnectRequest {
+export interface StoreConnectOptions {
   readonly endpoints: readonly string[];
   readonly keys: readonly string[];
   /** Maximum number of concurrent operations. */
   readonly callers: number;
 }
 
-export interface Operation {
+export interface StoreOperation {
   /** Index of the key. A key never has concurrent writes. */
   readonly index: number;
   /** Zero-based index of the caller. */
@@ -25,17 +25,17 @@ export interface Operation {
 }
 
 export interface StoreClient {
-  write(operation: Operation, value: Buffer): unknown;
+  write(operation: StoreOperation, value: Buffer): unknown;
   /** `replicas` is the read quorum, for stores that support one. */
-  read(operation: Operation, replicas: number): unknown;
+  read(operation: StoreOperation, replicas: number): unknown;
   /** Returns the length of the value in a `read` result, or -1 if the key was not found. */
-  bytesIn(answer: unknown): number;
+  valueLength(answer: unknown): number;
   /** Returns the servers' cumulative counters. */
   counts?(): Promise<Readonly<Record<string, number>>>;
   close(): Promise<void>;
 }
 
-export interface StoreInfo {
+export interface StoreAdapter {
   readonly name: string;
   /** The npm package of the client library, installed on demand. */
   readonly package?: string;
@@ -43,13 +43,13 @@ export interface StoreInfo {
   readonly server?: { readonly command: string; readonly debian: string };
   /** Notes printed below the result tables. */
   readonly notes: readonly string[];
-  readonly lacks?: readonly string[];
+  readonly unsupportedWorkloads?: readonly string[];
   /** `directory` is empty. The caller removes it afterwards. */
-  start(directory: string, options: StartOptions): Promise<RunningStore>;
-  connect(request: ConnectRequest): Promise<StoreClient>;
+  start(directory: string, options: StoreStartOptions): Promise<RunningStore>;
+  connect(request: StoreConnectOptions): Promise<StoreClient>;
 }
 
-export interface StartOptions {
+export interface StoreStartOptions {
   /** Directory for the CPU profiles of servers that run on Node. */
   readonly profiles?: string;
 }

@@ -2,68 +2,76 @@
 import { mkdirSync } from "node:fs";
 import { tmpdir } from "node:os";
 import type { BenchOutput } from "../lib/output.ts";
-import { duration, Progress } from "../lib/output.ts";
+import { BenchProgress, formatRoughDuration } from "../lib/output.ts";
 import { installPeers, usePeersDirectory } from "../lib/peers.ts";
-import type { Fact, SceneResult } from "../lib/scenario.ts";
-import { describeEnvironment, environmentNow, warnings, watchHost } from "../report/environment.ts";
-import { Results } from "../report/report.ts";
-import { factsTable, ours } from "../report/table.ts";
-import { type ClusterChoices, clusterUsage, parseClusterChoices } from "./options.ts";
+import type { BenchMetric, ScenarioReport } from "../lib/scenario.ts";
+import {
+  captureEnvironment,
+  describeEnvironment,
+  environmentWarnings,
+  watchStealTime,
+} from "../report/environment.ts";
+import { ReportWriter } from "../report/report.ts";
+import { everwriteName, metricsTable } from "../report/table.ts";
+import { type ClusterBenchOptions, clusterUsage, parseClusterOptions } from "./options.ts";
 import type { ClusterRow } from "./plan.ts";
-import { roundsSeconds, runRounds } from "./rounds.ts";
-import { scenesFor } from "./scenario-runner.ts";
+import { estimateRoundsSeconds, runRounds } from "./rounds.ts";
+import { planScenarios } from "./scenario-runner.ts";
 import { isInstalled } from "./servers.ts";
-import type { StoreInfo } from "./store.ts";
+import type { StoreAdapter } from "./store.ts";
 import { allStores } from "./stores/all.ts";
-import { goalsFrom, rowsFrom } from "./summary.ts";
-import { costsTable, storesTable, waitsTable } from "./tables.ts";
+import { computePeerRatios, toReportRows } from "./summary.ts";
+import { clusterCostsTable, clusterLatencyTable, clusterThroughputTable } from "./tables.ts";
 
 /** Resolves to the exit code. */
-export async function runCluster(argv: readonly string[], output: BenchOutput): Promise<number> {
-  const choices = parseClusterChoices(argv);
-  if (choices === undefined) {
+export async function runClusterSuite(
+  argv: readonly string[],
+  output: BenchOutput,
+): Promise<number> {
+  const options = parseClusterOptions(argv);
+  if (options === undefined) {
     output.print(clusterUsage);
     return 0;
   }
-  const { json, peersDirectory, directory = tmpdir() } = choices;
+  const { json, peersDirectory, directory = tmpdir() } = options;
   if (peersDirectory !== undefined) usePeersDirectory(peersDirectory);
   mkdirSync(directory, { recursive: true });
-  const run: Run = { choices, directory, output, ...storesFor(choices, output.note) };
-  const environment = environmentNow();
+  const run: RunContext = { options, directory, output, ...prepareStores(options, output.note) };
+  const environment = captureEnvironment();
   const command = `${output.command} cluster ${argv.join(" ")}`.trim();
-  const results = new Results(json, { command, environment, notes: notesFor(run) });
-  const seconds = secondsFor(run);
-  output.note(`estimated duration: ${duration(seconds)}`);
+  const results = new ReportWriter(json, { command, environment, notes: buildNotes(run) });
+  const seconds = estimateSeconds(run);
+  output.note(`estimated duration: ${formatRoughDuration(seconds)}`);
   output.print(describeEnvironment(environment));
-  for (const warning of warnings(environment)) output.print(`warning: ${warning}`);
-  const progress = new Progress(seconds, output.note);
-  const disturbances = watchHost();
+  for (const warning of environmentWarnings(environment)) output.print(`warning: ${warning}`);
+  const progress = new BenchProgress(seconds, output.note);
+  const stealWarnings = watchStealTime();
   await compareStores(run, results, progress);
-  await playScenes(run, results, progress);
+  await runScenarios(run, results, progress);
   for (const line of results.report.notes) output.print(`- ${line}`);
-  for (const line of disturbances()) output.print(`warning: ${line}`);
+  for (const line of stealWarnings()) output.print(`warning: ${line}`);
   if (json !== undefined) output.note(`saved ${json}`);
   const { rows, scenes } = results.report;
-  const lost = rows.some(({ engines }) =>
-    engines.some(({ engine, absent }) => engine.startsWith(ours) && absent !== undefined),
+  const hasFailedRow = rows.some(({ engines }) =>
+    engines.some(({ engine, absent }) => engine.startsWith(everwriteName) && absent !== undefined),
   );
-  return lost || scenes.some(({ failures }) => failures.length > 0) ? 1 : 0;
+  return hasFailedRow || scenes.some(({ failures }) => failures.length > 0) ? 1 : 0;
 }
 
-interface Run {
-  readonly choices: ClusterChoices;
+interface RunContext {
+  readonly options: ClusterBenchOptions;
   readonly directory: string;
   readonly output: BenchOutput;
   /** All selected stores, including the unavailable ones. */
-  readonly stores: readonly StoreInfo[];
+  readonly stores: readonly StoreAdapter[];
   readonly unavailable: ReadonlyMap<string, string>;
 }
 
 /** Installs a store's client library only if its server binary is present. */
-function storesFor(
-  { parts, stores: names }: ClusterChoices,
+function prepareStores(
+  { parts, stores: names }: ClusterBenchOptions,
   note: (line: string) => void,
-): Pick<Run, "stores" | "unavailable"> {
+): Pick<RunContext, "stores" | "unavailable"> {
   if (!parts.includes("speed") && !parts.includes("paced")) {
     return { stores: [], unavailable: new Map() };
   }
@@ -75,18 +83,18 @@ function storesFor(
     unavailable.set(name, `${command} is not on the PATH; install it (Debian: ${debian})`);
   }
   const present = stores.filter(({ name }) => !unavailable.has(name));
-  const packages = [...new Set(present.flatMap(({ package: needs }) => needs ?? []))];
+  const packages = [...new Set(present.flatMap(({ package: packageName }) => packageName ?? []))];
   const failures = installPeers(packages, note);
-  for (const { name, package: needs } of present) {
-    const failure = needs === undefined ? undefined : failures.get(needs);
+  for (const { name, package: packageName } of present) {
+    const failure = packageName === undefined ? undefined : failures.get(packageName);
     if (failure !== undefined) unavailable.set(name, `its client ${failure}`);
   }
   for (const [name, why] of unavailable) note(`${name}: skipped because ${why}`);
   return { stores, unavailable };
 }
 
-function notesFor({ choices, stores, unavailable }: Run): string[] {
-  const { rounds, rate, n, valueBytes } = choices;
+function buildNotes({ options, stores, unavailable }: RunContext): string[] {
+  const { rounds, rate, n, valueBytes } = options;
   return [
     `medians of ${rounds} interleaved rounds, each with new server and client processes`,
     `${n.toLocaleString("en-US")} preloaded keys of 16 B, values of ${valueBytes} B`,
@@ -97,7 +105,7 @@ function notesFor({ choices, stores, unavailable }: Run): string[] {
   ];
 }
 
-function rowsFor({ parts, callers }: ClusterChoices): ClusterRow[] {
+function selectRows({ parts, callers }: ClusterBenchOptions): ClusterRow[] {
   const closed = (["write", "read", "read-one"] as const).flatMap((workload) =>
     callers.map((count) => ({ workload, callers: count })),
   );
@@ -107,52 +115,62 @@ function rowsFor({ parts, callers }: ClusterChoices): ClusterRow[] {
   ];
 }
 
-function roundsFor({ choices, directory, stores, unavailable }: Run) {
-  const { rounds, n, valueBytes, seconds, rate } = choices;
+function roundsOptions({ options, directory, stores, unavailable }: RunContext) {
+  const { rounds, n, valueBytes, seconds, rate } = options;
   const available = stores.filter(({ name }) => !unavailable.has(name));
-  const rows = rowsFor(choices);
+  const rows = selectRows(options);
   return { stores: available, rows, rounds, n, valueBytes, seconds, rate, directory };
 }
 
-async function compareStores(run: Run, results: Results, progress: Progress): Promise<void> {
+async function compareStores(
+  run: RunContext,
+  results: ReportWriter,
+  progress: BenchProgress,
+): Promise<void> {
   const { stores, unavailable, output } = run;
-  const request = roundsFor(run);
+  const request = roundsOptions(run);
   const { rows, n, valueBytes } = request;
   if (rows.length === 0 || stores.length === 0) return;
-  const done = await runRounds({ ...request, progress, say: output.note });
-  const measured = rowsFrom({ stores, rows, unavailable, done, n, valueBytes });
-  const goals = goalsFrom(done, { n, valueBytes });
-  results.add({ rows: measured, scenes: goals.facts.length > 0 ? [goals] : [] });
-  output.print(`\n${storesTable(measured)}\n${waitsTable(measured)}\n${costsTable(measured)}`);
-  if (goals.facts.length > 0) output.print(factsTable(goals));
+  const roundResults = await runRounds({ ...request, progress, log: output.note });
+  const measured = toReportRows({ stores, rows, unavailable, roundResults, n, valueBytes });
+  const ratios = computePeerRatios(roundResults, { n, valueBytes });
+  results.add({ rows: measured, scenes: ratios.facts.length > 0 ? [ratios] : [] });
+  output.print(
+    `\n${clusterThroughputTable(measured)}\n${clusterLatencyTable(measured)}\n${clusterCostsTable(measured)}`,
+  );
+  if (ratios.facts.length > 0) output.print(metricsTable(ratios));
 }
 
-async function playScenes(
-  { choices, directory, output }: Run,
-  results: Results,
-  progress: Progress,
+async function runScenarios(
+  { options, directory, output }: RunContext,
+  results: ReportWriter,
+  progress: BenchProgress,
 ): Promise<void> {
-  for (const { scene, n, rounds, seconds, play } of scenesFor(choices, directory)) {
-    const facts: Fact[] = [];
+  for (const { scene, n, rounds, seconds, execute } of planScenarios(options, directory)) {
+    const facts: BenchMetric[] = [];
     const failures: string[] = [];
     for (let round = 1; round <= rounds; round++) {
       progress.begin(`${scene}, round ${round} of ${rounds}`);
       try {
-        facts.push(...(await play(round)));
+        facts.push(...(await execute(round)));
       } catch (error) {
-        failures.push(`${ours}: ${error instanceof Error ? error.message : String(error)}`);
+        failures.push(
+          `${everwriteName}: ${error instanceof Error ? error.message : String(error)}`,
+        );
       }
       progress.end(seconds);
     }
-    const { valueBytes } = choices;
-    const played: SceneResult = { scene, n, valueBytes, facts, failures };
-    results.add({ scenes: [played] });
-    output.print(`\n${factsTable(played).trimEnd()}`);
+    const { valueBytes } = options;
+    const result: ScenarioReport = { scene, n, valueBytes, facts, failures };
+    results.add({ scenes: [result] });
+    output.print(`\n${metricsTable(result).trimEnd()}`);
   }
 }
 
-function secondsFor(run: Run): number {
-  const scenes = scenesFor(run.choices, run.directory);
-  const each = scenes.map(({ rounds, seconds }) => rounds * seconds);
-  return roundsSeconds(roundsFor(run)) + each.reduce((sum, seconds) => sum + seconds, 0);
+function estimateSeconds(run: RunContext): number {
+  const scenes = planScenarios(run.options, run.directory);
+  const durations = scenes.map(({ rounds, seconds }) => rounds * seconds);
+  return (
+    estimateRoundsSeconds(roundsOptions(run)) + durations.reduce((sum, seconds) => sum + seconds, 0)
+  );
 }

@@ -2,19 +2,19 @@
 import {
   type EngineRow,
   type Measurement,
-  type Row,
+  medianAndRange,
+  type ReportRow,
   rowLabel,
-  spreadOf,
 } from "../lib/measurement.ts";
-import { columns, count, milliseconds, rateCell } from "../report/table.ts";
+import { alignColumns, formatFigure, formatLatency, rateCell } from "../report/table.ts";
 
-export function storesTable(rows: readonly Row[]): string {
+export function clusterThroughputTable(rows: readonly ReportRow[]): string {
   const stores = rows[0]?.engines.map(({ engine }) => engine) ?? [];
   const rates = rows.map((row) => [rowLabel(row), ...row.engines.map(rateCell)]);
-  return columns([["operations/s", ...stores], ...rates]);
+  return alignColumns([["operations/s", ...stores], ...rates]);
 }
 
-export function waitsTable(rows: readonly Row[]): string {
+export function clusterLatencyTable(rows: readonly ReportRow[]): string {
   const head = ["latency", "store", "p50", "p99", "p99.9", "max"];
   const picks: readonly ((round: Measurement) => number)[] = [
     ({ latency }) => latency.p50Ms,
@@ -22,24 +22,26 @@ export function waitsTable(rows: readonly Row[]): string {
     ({ latency }) => latency.p999Ms,
     ({ latency }) => latency.maxMs,
   ];
-  return columns([
+  return alignColumns([
     head,
-    ...linesOf(rows, (engine) => picks.map((pick) => middle(engine, pick, milliseconds))),
+    ...tableLines(rows, (engine) => picks.map((pick) => medianCell(engine, pick, formatLatency))),
   ]);
 }
 
-export function costsTable(rows: readonly Row[]): string {
+export function clusterCostsTable(rows: readonly ReportRow[]): string {
   const names = ["client µs", "servers µs", "wire bytes", "disk bytes", "messages"];
-  return columns([
+  return alignColumns([
     ["per operation", "store", ...names],
-    ...linesOf(rows, (engine) =>
-      names.map((name) => middle(engine, ({ details }) => Number(details?.[name]), count)),
+    ...tableLines(rows, (engine) =>
+      names.map((name) =>
+        medianCell(engine, ({ details }) => Number(details?.[name]), formatFigure),
+      ),
     ),
   ]);
 }
 
-function linesOf(
-  rows: readonly Row[],
+function tableLines(
+  rows: readonly ReportRow[],
   cellsOf: (engine: EngineRow) => readonly string[],
 ): (readonly string[])[] {
   return rows.flatMap((row) =>
@@ -49,12 +51,12 @@ function linesOf(
   );
 }
 
-function middle(
+function medianCell(
   { rounds }: EngineRow,
   pick: (round: Measurement) => number,
-  form: (value: number) => string,
+  format: (value: number) => string,
 ): string {
   const values = rounds.map(pick).filter((value) => Number.isFinite(value));
-  const found = spreadOf(values);
-  return found === undefined ? "—" : form(found.median);
+  const found = medianAndRange(values);
+  return found === undefined ? "—" : format(found.median);
 }

@@ -1,22 +1,27 @@
 /** Measures the version metadata stored per key, before and after tombstone GC. */
 import { connect, openEngine } from "../../src/index.ts";
-import { withScratch } from "../lib/cleanup.ts";
-import { keyOf, Values } from "../lib/keys.ts";
-import type { Fact } from "../lib/scenario.ts";
-import { ours } from "../report/table.ts";
+import { withTempDirectory } from "../lib/cleanup.ts";
+import { keyAt, ValuePool } from "../lib/keys.ts";
+import type { BenchMetric } from "../lib/scenario.ts";
+import { everwriteName } from "../report/table.ts";
 import { stopAll } from "./servers.ts";
-import { connectTo, type StartedNode, startNode, startNodes } from "./stores/everwrite.ts";
+import {
+  connectEverwrite,
+  type StartedNode,
+  spawnBenchCluster,
+  spawnBenchNode,
+} from "./stores/everwrite.ts";
 
-export interface VersionsRequest {
+export interface VersionsOptions {
   readonly n: number;
   readonly valueBytes: number;
   readonly directory: string;
 }
 
-const versionBytesMost = 12;
-const writesEach = 3;
+const versionBytesMax = 12;
+const writesPerKey = 3;
 const callers = 64;
-const cleanMsMax = 300_000;
+const gcTimeoutMs = 300_000;
 const pollMs = 250;
 /** Runs GC rounds within seconds. By default they are minutes apart. */
 const settings = {
@@ -28,37 +33,39 @@ const settings = {
   },
 };
 /** Engine key range of the user data (see docs/formats/node.md). */
-const ofData = { gte: Uint8Array.of(3), lt: Uint8Array.of(4) };
+const dataRange = { gte: Uint8Array.of(3), lt: Uint8Array.of(4) };
 
-export async function versionBytes(request: VersionsRequest): Promise<Fact[]> {
+export async function measureVersionBytes(request: VersionsOptions): Promise<BenchMetric[]> {
   const { n, valueBytes } = request;
-  return withScratch(request.directory, async (directory) => {
-    const place = { directory, durability: "os" as const };
-    const nodes = await startNodes({ ...place, nodes: 3 });
+  return withTempDirectory(request.directory, async (directory) => {
+    const nodeOptions = { directory, durability: "os" as const };
+    const nodes = await spawnBenchCluster({ ...nodeOptions, nodes: 3 });
     try {
       await write(nodes, { n, valueBytes });
     } finally {
       await stopAll(nodes.map(({ server }) => server));
     }
-    const before = await bytesIn(nodes, valueBytes);
-    const again: StartedNode[] = [];
+    const before = await meanMetadataBytes(nodes, valueBytes);
+    const restarted: StartedNode[] = [];
     try {
       for (const [i, { address }] of nodes.entries()) {
-        again.push(await startNode({ ...place, settings }, { number: i + 1, listen: address }));
+        restarted.push(
+          await spawnBenchNode({ ...nodeOptions, settings }, { number: i + 1, listen: address }),
+        );
       }
-      await untilClean(again);
+      await waitForGc(restarted);
     } finally {
-      await stopAll(again.map(({ server }) => server));
+      await stopAll(restarted.map(({ server }) => server));
     }
-    const after = await bytesIn(again, valueBytes);
-    const fact = { engine: ours, unit: "B" };
+    const after = await meanMetadataBytes(restarted, valueBytes);
+    const metric = { engine: everwriteName, unit: "B" };
     return [
-      { ...fact, name: "version of a key, after writes", value: before },
+      { ...metric, name: "version of a key, after writes", value: before },
       {
-        ...fact,
+        ...metric,
         name: "version of a key, cleaned up",
         value: after,
-        goal: { most: versionBytesMost },
+        goal: { most: versionBytesMax },
       },
     ];
   });
@@ -68,25 +75,28 @@ async function write(
   nodes: readonly StartedNode[],
   { n, valueBytes }: { n: number; valueBytes: number },
 ): Promise<void> {
-  const values = new Values(valueBytes);
-  const keys = Array.from({ length: n }, (_, i) => keyOf(i).toString());
-  const client = await connectTo({ endpoints: nodes.map(({ address }) => address), keys }, "aware");
+  const values = new ValuePool(valueBytes);
+  const keys = Array.from({ length: n }, (_, i) => keyAt(i).toString());
+  const client = await connectEverwrite(
+    { endpoints: nodes.map(({ address }) => address), keys },
+    "aware",
+  );
   let next = 0;
-  const call = async (): Promise<void> => {
+  const runCaller = async (): Promise<void> => {
     while (next < n) {
       const index = next++;
-      for (let version = 0; version < writesEach; version++) {
-        await client.write({ index }, values.of(index, version));
+      for (let version = 0; version < writesPerKey; version++) {
+        await client.write({ index }, values.valueAt(index, version));
       }
     }
   };
-  await Promise.all(Array.from({ length: callers }, call));
+  await Promise.all(Array.from({ length: callers }, runCaller));
   await client.close();
 }
 
-async function untilClean(nodes: readonly StartedNode[]): Promise<void> {
+async function waitForGc(nodes: readonly StartedNode[]): Promise<void> {
   const client = await connect(nodes.map(({ address }) => address));
-  const until = performance.now() + cleanMsMax;
+  const deadline = performance.now() + gcTimeoutMs;
   try {
     for (;;) {
       const report = (await client.admin("cleanup").catch(() => ({ nodes: [] }))) as {
@@ -96,7 +106,7 @@ async function untilClean(nodes: readonly StartedNode[]): Promise<void> {
       const rounds = report.nodes.reduce((sum, node) => sum + node.rounds, 0);
       const isClean = rounds > 0 && report.nodes.every(({ reapable }) => reapable === 0);
       if (report.nodes.length === nodes.length && isClean) return;
-      if (performance.now() > until)
+      if (performance.now() > deadline)
         throw new Error(`tombstone GC timed out: ${JSON.stringify(report)}`);
       await new Promise((resolve) => setTimeout(resolve, pollMs));
     }
@@ -105,12 +115,15 @@ async function untilClean(nodes: readonly StartedNode[]): Promise<void> {
   }
 }
 
-async function bytesIn(nodes: readonly StartedNode[], valueBytes: number): Promise<number> {
+async function meanMetadataBytes(
+  nodes: readonly StartedNode[],
+  valueBytes: number,
+): Promise<number> {
   let bytes = 0;
   let records = 0;
   for (const { data } of nodes) {
     const engine = await openEngine(data, { readOnly: true });
-    for await (const [, record] of engine.scan(ofData)) {
+    for await (const [, record] of engine.scan(dataRange)) {
       bytes += record.length - valueBytes;
       records += 1;
     }

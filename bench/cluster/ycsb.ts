@@ -1,41 +1,47 @@
 /** YCSB operations on a cluster. Updates pass the last causal context to avoid siblings. */
 import type { Bucket, Context, Found } from "../../src/index.ts";
-import { type Chance, keyOf, scattered, type Values, Zipf } from "../lib/keys.ts";
-import { type Mix, scanEntriesMax } from "../lib/workloads.ts";
+import { hashToRange, keyAt, type ValuePool, type Xorshift32, Zipf } from "../lib/keys.ts";
+import { scanEntriesMax, type YcsbMix } from "../lib/workloads.ts";
 
-export const kinds = ["read", "update", "insert", "scan", "read-modify-write"] as const;
-export type Kind = (typeof kinds)[number];
+export const ycsbOperationKinds = [
+  "read",
+  "update",
+  "insert",
+  "scan",
+  "read-modify-write",
+] as const;
+export type YcsbOperationKind = (typeof ycsbOperationKinds)[number];
 
-export interface RecordsRequest {
+export interface YcsbRecordsOptions {
   readonly bucket: Bucket;
   readonly n: number;
-  readonly values: Values;
+  readonly values: ValuePool;
   readonly prefix: string;
   readonly r: number | undefined;
   readonly w: number | undefined;
 }
 
 /** The records of one run. Indexes below `n` are preloaded; those from `n` to `end` are inserts. */
-export class Records {
-  readonly #request: RecordsRequest;
+export class YcsbRecords {
+  readonly #options: YcsbRecordsOptions;
   readonly #contexts: (Context | undefined)[];
   #version = 0;
   /** Number of reads that returned siblings. */
   siblings = 0;
   end: number;
 
-  constructor(request: RecordsRequest) {
-    this.#request = request;
+  constructor(request: YcsbRecordsOptions) {
+    this.#options = request;
     this.#contexts = new Array(request.n).fill(undefined);
     this.end = request.n;
   }
 
   get n(): number {
-    return this.#request.n;
+    return this.#options.n;
   }
 
   async read(index: number): Promise<Found> {
-    const { bucket, r } = this.#request;
+    const { bucket, r } = this.#options;
     const found = await bucket.get(this.#key(index), { r });
     if (found.values.length > 1) this.siblings += 1;
     this.#contexts[index] = found.context;
@@ -60,7 +66,7 @@ export class Records {
 
   /** A cluster has no key order, so this reads `count` entries from the start of the ring. */
   async scan(count: number): Promise<number> {
-    const { bucket, prefix } = this.#request;
+    const { bucket, prefix } = this.#options;
     let seen = 0;
     for await (const _ of bucket.scan({ prefix, limit: count })) seen += 1;
     return seen;
@@ -71,41 +77,41 @@ export class Records {
    * concurrent writes, which would survive the delete.
    */
   async remove(index: number): Promise<void> {
-    await this.#request.bucket.delete(this.#key(index));
+    await this.#options.bucket.delete(this.#key(index));
   }
 
   async #put(index: number, context: Context | undefined): Promise<void> {
-    const { bucket, values, w } = this.#request;
+    const { bucket, values, w } = this.#options;
     this.#version += 1;
-    const value = values.of(index, this.#version);
+    const value = values.valueAt(index, this.#version);
     this.#contexts[index] = (await bucket.put(this.#key(index), value, { context, w })).context;
   }
 
   #key(index: number): string {
-    return `${this.#request.prefix}${keyOf(index)}`;
+    return `${this.#options.prefix}${keyAt(index)}`;
   }
 }
 
 /** Returns a function that starts the next random operation of `mix`. */
-export function operationsOf(
-  records: Records,
-  mix: Mix,
-  chance: Chance,
-): () => { readonly kind: Kind; readonly done: Promise<unknown> } {
-  const zipf = new Zipf(records.n, chance);
+export function createOperationGenerator(
+  records: YcsbRecords,
+  mix: YcsbMix,
+  random: Xorshift32,
+): () => { readonly kind: YcsbOperationKind; readonly done: Promise<unknown> } {
+  const zipf = new Zipf(records.n, random);
   // Hashing the rank spreads popular keys over the key space.
   const pick = (): number =>
-    mix.latest ? Math.max(0, records.end - 1 - zipf.rank()) : scattered(zipf.rank(), records.n);
+    mix.latest ? Math.max(0, records.end - 1 - zipf.rank()) : hashToRange(zipf.rank(), records.n);
   const { read, update, insert, scan } = mix;
   return () => {
-    const draw = chance.below(100);
+    const draw = random.below(100);
     if (draw < read) return { kind: "read", done: records.read(pick()) };
     if (draw < read + update) return { kind: "update", done: records.update(pick()) };
     if (draw < read + update + insert) {
       return { kind: "insert", done: records.insert(records.end++) };
     }
     if (draw < read + update + insert + scan) {
-      return { kind: "scan", done: records.scan(1 + chance.below(scanEntriesMax)) };
+      return { kind: "scan", done: records.scan(1 + random.below(scanEntriesMax)) };
     }
     return { kind: "read-modify-write", done: records.readModifyWrite(pick()) };
   };

@@ -3,40 +3,46 @@
  * process, so that engines share no heap, JIT state or page faults.
  */
 
-import { send, serve } from "../lib/child-process.ts";
-import { Values } from "../lib/keys.ts";
+import { runChildTask, sendToParent } from "../lib/child-process.ts";
+import { ValuePool } from "../lib/keys.ts";
 import { loadHistograms } from "../lib/latency.ts";
-import { workloadNamed } from "../lib/workloads.ts";
-import { loadAndRest } from "./load.ts";
-import type { Plan, RowDone } from "./plan.ts";
+import { getWorkload } from "../lib/workloads.ts";
+import { loadAndQuiesce } from "./load.ts";
+import type { EnginePlan, RowResult } from "./plan.ts";
 import { runRow } from "./row-runner.ts";
-import { targetNamed } from "./targets/all.ts";
+import { getTarget } from "./targets/all.ts";
 
-serve(async (plan: Plan) => {
+runChildTask(async (plan: EnginePlan) => {
   await loadHistograms();
   const { engine, n, valueBytes, secondsMax, round, directory } = plan;
   const chosen = plan.rows.map(({ workload, callers }) => ({
-    ...workloadNamed(workload),
+    ...getWorkload(workload),
     callers,
   }));
   const durable = chosen.some(({ durability }) => durability === "power cut");
-  const values = new Values(valueBytes);
-  const target = await targetNamed(engine).open({ directory, durable });
-  if (plan.kind !== "fill") await loadAndRest({ target, n, values });
+  const values = new ValuePool(valueBytes);
+  const target = await getTarget(engine).open({ directory, durable });
+  if (plan.kind !== "fill") await loadAndQuiesce({ target, n, values });
   for (const { callers, ...workload } of chosen) {
     const key = { workload: workload.name, callers, n, valueBytes };
     const settings = { workload: { ...workload, callers: [callers] }, callers, n, values };
-    const where = { target, directory, secondsMax, seed: 7 * round + callers };
+    const context = { target, directory, secondsMax, seed: 7 * round + callers };
     try {
       const measurement = await runRow({
         ...settings,
-        ...where,
-        unchecked: engine === "(driver)",
+        ...context,
+        skipVerification: engine === "(driver)",
       });
-      await send<RowDone>({ kind: "row", engine, ...key, measurement });
+      await sendToParent<RowResult>({ kind: "row", engine, ...key, measurement });
     } catch (error) {
       const failure = error instanceof Error ? error.message : String(error);
-      await send<RowDone>({ kind: "row", engine, ...key, measurement: undefined, failure });
+      await sendToParent<RowResult>({
+        kind: "row",
+        engine,
+        ...key,
+        measurement: undefined,
+        failure,
+      });
     }
   }
   await target.close();

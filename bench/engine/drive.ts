@@ -2,9 +2,9 @@
  * The measurement loop. Each of `callers` concurrent callers awaits an operation and then starts
  * the next. `driveSync` is the equivalent for synchronous operations.
  */
-import { Latencies } from "../lib/latency.ts";
+import { LatencyRecorder } from "../lib/latency.ts";
 
-export interface DriveRequest {
+export interface DriveOptions {
   /** Maximum number of operations. */
   readonly operations: number;
   /** Time limit for starting new operations. */
@@ -14,57 +14,57 @@ export interface DriveRequest {
   readonly sampleEvery: number;
   readonly operate: (i: number) => unknown;
   /** Receives each result. A callback avoids wrapping every operation in another promise. */
-  readonly answered: (answer: unknown, i: number) => void;
+  readonly onResult: (answer: unknown, i: number) => void;
 }
 
-export interface Driven {
+export interface DriveResult {
   readonly operations: number;
   readonly endedAt: number;
-  readonly latencies: Latencies;
+  readonly latencies: LatencyRecorder;
 }
 
-const clockEvery = 64;
+const operationsPerDeadlineCheck = 64;
 
-export async function drive(request: DriveRequest): Promise<Driven> {
-  const { callers, sampleEvery, operate, answered } = request;
-  const latencies = new Latencies();
+export async function drive(request: DriveOptions): Promise<DriveResult> {
+  const { callers, sampleEvery, operate, onResult } = request;
+  const latencies = new LatencyRecorder();
   const deadline = performance.now() + request.secondsMax * 1000;
   let limit = request.operations;
   let next = 0;
-  const call = async (): Promise<void> => {
+  const runCaller = async (): Promise<void> => {
     while (next < limit) {
       const i = next++;
-      if (i % clockEvery === 0 && performance.now() > deadline) limit = next;
+      if (i % operationsPerDeadlineCheck === 0 && performance.now() > deadline) limit = next;
       if (i % sampleEvery === 0) {
-        const began = performance.now();
+        const startedAt = performance.now();
         const answer = await operate(i);
-        latencies.record(performance.now() - began);
-        answered(answer, i);
+        latencies.record(performance.now() - startedAt);
+        onResult(answer, i);
       } else {
-        answered(await operate(i), i);
+        onResult(await operate(i), i);
       }
     }
   };
   const inFlight: Promise<void>[] = [];
-  for (let caller = 0; caller < callers; caller++) inFlight.push(call());
+  for (let caller = 0; caller < callers; caller++) inFlight.push(runCaller());
   await Promise.all(inFlight);
   return { operations: next, endedAt: performance.now(), latencies };
 }
 
-export function driveSync(request: Omit<DriveRequest, "callers">): Driven {
-  const { operations, sampleEvery, operate, answered } = request;
-  const latencies = new Latencies();
+export function driveSync(request: Omit<DriveOptions, "callers">): DriveResult {
+  const { operations, sampleEvery, operate, onResult } = request;
+  const latencies = new LatencyRecorder();
   const deadline = performance.now() + request.secondsMax * 1000;
   let i = 0;
   for (; i < operations; i++) {
-    if (i % clockEvery === 0 && performance.now() > deadline) break;
+    if (i % operationsPerDeadlineCheck === 0 && performance.now() > deadline) break;
     if (i % sampleEvery === 0) {
-      const began = performance.now();
+      const startedAt = performance.now();
       const answer = operate(i);
-      latencies.record(performance.now() - began);
-      answered(answer, i);
+      latencies.record(performance.now() - startedAt);
+      onResult(answer, i);
     } else {
-      answered(operate(i), i);
+      onResult(operate(i), i);
     }
   }
   return { operations: i, endedAt: performance.now(), latencies };

@@ -3,15 +3,15 @@
  * `BenchProgress` corrects the duration as steps complete.
  */
 import { keyBytes } from "../lib/keys.ts";
-import type { Operation, Workload } from "../lib/workloads.ts";
+import type { Workload, WorkloadOperation } from "../lib/workloads.ts";
 
-export interface Shape {
+export interface DatasetSize {
   readonly n: number;
   readonly valueBytes: number;
 }
 
 /** Operations per second of a typical engine. Batches and scans count entries. */
-const rates: Readonly<Record<Operation, number>> = {
+const rates: Readonly<Record<WorkloadOperation, number>> = {
   batch: 200_000,
   put: 50_000,
   putDurable: 4_000,
@@ -28,18 +28,18 @@ const writtenBytesPerSecond = 60e6;
 const readBytesPerSecond = 300e6;
 const processSeconds = 0.4;
 /** The pause after loading, plus the time to detect that the engine is idle. */
-const restSeconds = 1.3;
+const pauseSeconds = 1.3;
 /** A compaction or a checkpoint may hold two copies for a while, and LMDB's pages are half full. */
 const diskFactor = 3;
 
-export function loadSeconds({ n, valueBytes }: Shape): number {
+export function estimateLoadSeconds({ n, valueBytes }: DatasetSize): number {
   const bytes = n * (keyBytes + valueBytes);
   return n / rates.batch + bytes / writtenBytesPerSecond;
 }
 
-function rowSeconds(
+function estimateRowSeconds(
   { operation, share, durability, mix }: Workload,
-  { n, valueBytes }: Shape,
+  { n, valueBytes }: DatasetSize,
   secondsMax: number,
 ): number {
   const entries = n * share;
@@ -53,24 +53,24 @@ function rowSeconds(
 export interface PlanLimits {
   readonly secondsMax: number;
   /** Whether the plan loads the database first. */
-  readonly loads: boolean;
+  readonly preloads: boolean;
   /** The engine's speed as a multiple of `rates`. */
   readonly speed: number;
 }
 
-export function planSeconds(
+export function estimatePlanSeconds(
   rows: readonly Workload[],
-  shape: Shape,
-  { secondsMax, loads, speed }: PlanLimits,
+  dataset: DatasetSize,
+  { secondsMax, preloads, speed }: PlanLimits,
 ): number {
-  const loading = loads ? restSeconds + loadSeconds(shape) / speed : 0;
-  const each = rows.map((row) => rowSeconds(row, shape, secondsMax * speed) / speed);
-  return processSeconds + loading + each.reduce((sum, seconds) => sum + seconds, 0);
+  const loading = preloads ? pauseSeconds + estimateLoadSeconds(dataset) / speed : 0;
+  const durations = rows.map((row) => estimateRowSeconds(row, dataset, secondsMax * speed) / speed);
+  return processSeconds + loading + durations.reduce((sum, seconds) => sum + seconds, 0);
 }
 
 /** Only one database exists at a time, so the largest data set determines the result. */
-export function diskBytesAtMost(shapes: readonly Shape[]): number {
-  const sizes = shapes.map(({ n, valueBytes }) => n * (keyBytes + valueBytes));
+export function estimateDiskBytes(datasets: readonly DatasetSize[]): number {
+  const sizes = datasets.map(({ n, valueBytes }) => n * (keyBytes + valueBytes));
   // Allow for fixed overhead: an empty RocksDB database takes 74 MiB.
   return 100e6 + diskFactor * Math.max(0, ...sizes);
 }

@@ -1,19 +1,24 @@
 /** The arguments of the engine benchmarks, `bench compare` and `bench chart`. */
-import { numberIn, numbersIn, parsed, UsageError } from "../lib/arguments.ts";
+import {
+  parseBenchArguments,
+  parseIntegerFlag,
+  parseIntegerList,
+  UsageError,
+} from "../lib/arguments.ts";
 import { keysMax } from "../lib/keys.ts";
 import { workloads } from "../lib/workloads.ts";
-import type { Shape } from "./estimate.ts";
+import type { DatasetSize } from "./estimate.ts";
 import { microNames } from "./micro/runner.ts";
-import { type SceneName, sceneNames } from "./scenario-runner.ts";
+import { type EngineScenarioName, engineScenarioNames } from "./scenario-runner.ts";
 import { allTargets } from "./targets/all.ts";
 
-export interface Choices {
-  readonly command: "all" | "engine" | "micro" | "compare" | "chart" | SceneName;
+export interface BenchOptions {
+  readonly command: "all" | "engine" | "micro" | "compare" | "chart" | EngineScenarioName;
   readonly operands: readonly string[];
-  readonly sizes: readonly Shape[];
+  readonly sizes: readonly DatasetSize[];
   readonly peers: readonly string[];
   readonly rounds: number;
-  readonly chosen: readonly string[];
+  readonly selectedWorkloads: readonly string[];
   readonly callers: readonly number[];
   readonly secondsMax: number;
   readonly directory: string | undefined;
@@ -22,11 +27,13 @@ export interface Choices {
   readonly out: string | undefined;
 }
 
-const peerNames = allTargets.flatMap(({ name, package: needs }) => (needs ? [name] : []));
+const peerNames = allTargets.flatMap(({ name, package: packageName }) =>
+  packageName ? [name] : [],
+);
 const workloadNames = workloads.map(({ name }) => name);
-const commands = ["all", "engine", "micro", "compare", "chart", ...sceneNames] as const;
+const commands = ["all", "engine", "micro", "compare", "chart", ...engineScenarioNames] as const;
 
-export const usage = `\
+export const benchUsage = `\
 bench [all]                  micro; engine with values of 100, 1024 and 4096 bytes; then engine and
                              growth to cold with ten times the keys (takes hours)
 bench engine                 compare storage engines on db_bench and YCSB workloads
@@ -56,7 +63,7 @@ bench chart FILE.json        draw the first data set as SVG; filter with --workl
 --out FILE             chart file (default: docs/chart.svg in a checkout, or everwrite-bench.svg)`;
 
 /** Returns undefined for `--help`. */
-export function parseChoices(argv: readonly string[]): Choices | undefined {
+export function parseBenchOptions(argv: readonly string[]): BenchOptions | undefined {
   const { values, positionals } = parse(argv);
   if (values.help) return undefined;
   const [name = "all", ...operands] = positionals;
@@ -65,18 +72,18 @@ export function parseChoices(argv: readonly string[]): Choices | undefined {
     throw new UsageError(`unknown benchmark ${name}; choose from ${commands.join(", ")}`);
   }
   checkOperands(command, operands);
-  const ns = numbersIn("n", values.n, { least: 1000, most: keysMax });
-  const valueBytes = numbersIn("value", values.value, { least: 1, most: 1 << 20 });
-  const peers = values.peers === "none" ? [] : names("peers", values.peers, peerNames);
+  const ns = parseIntegerList("n", values.n, { min: 1000, max: keysMax });
+  const valueBytes = parseIntegerList("value", values.value, { min: 1, max: 1 << 20 });
+  const peers = values.peers === "none" ? [] : parseNames("peers", values.peers, peerNames);
   return {
     command,
     operands,
     sizes: ns.flatMap((n) => valueBytes.map((bytes) => ({ n, valueBytes: bytes }))),
     peers: values.peers === undefined ? peerNames : peers,
-    rounds: numberIn("rounds", values.rounds, { least: 1, most: 100 }),
-    chosen: names("workloads", values.workloads, workloadNames),
-    callers: numbersIn("callers", values.callers, { least: 1, most: 10_000 }),
-    secondsMax: numberIn("seconds", values.seconds, { least: 1, most: 86_400 }),
+    rounds: parseIntegerFlag("rounds", values.rounds, { min: 1, max: 100 }),
+    selectedWorkloads: parseNames("workloads", values.workloads, workloadNames),
+    callers: parseIntegerList("callers", values.callers, { min: 1, max: 10_000 }),
+    secondsMax: parseIntegerFlag("seconds", values.seconds, { min: 1, max: 86_400 }),
     directory: values.dir,
     peersDirectory: values["peers-dir"],
     json: values.json,
@@ -93,7 +100,7 @@ const operandsMax: Readonly<Record<string, number>> = {
 function checkOperands(command: string, operands: readonly string[]): void {
   const extra = operands[operandsMax[command] ?? 0];
   if (extra !== undefined) throw new UsageError(`bench ${command}: unexpected argument ${extra}`);
-  if (command === "micro") names("micro", operands.join(","), microNames);
+  if (command === "micro") parseNames("micro", operands.join(","), microNames);
   const needed = command === "compare" ? 2 : command === "chart" ? 1 : 0;
   if (operands.length >= needed) return;
   throw new UsageError(
@@ -103,7 +110,7 @@ function checkOperands(command: string, operands: readonly string[]): void {
 
 function parse(argv: readonly string[]) {
   const text = { type: "string" } as const;
-  return parsed(argv, {
+  return parseBenchArguments(argv, {
     help: { type: "boolean", short: "h", default: false },
     n: { ...text, default: "1000000" },
     value: { ...text, default: "100" },
@@ -119,7 +126,7 @@ function parse(argv: readonly string[]) {
   });
 }
 
-function names(name: string, given: string | undefined, known: readonly string[]): string[] {
+function parseNames(name: string, given: string | undefined, known: readonly string[]): string[] {
   if (given === undefined || given === "") return [];
   const parts = given.split(",");
   const unknown = parts.find((part) => !known.includes(part));

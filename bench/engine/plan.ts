@@ -3,7 +3,7 @@ import type { Measurement, RowKey } from "../lib/measurement.ts";
 import type { PlanKind } from "../lib/workloads.ts";
 
 /** The workloads that one process runs on one database in one round. */
-export interface Plan {
+export interface EnginePlan {
   readonly kind: PlanKind;
   readonly engine: string;
   readonly round: number;
@@ -17,7 +17,7 @@ export interface Plan {
 }
 
 /** Sent after each workload, so that a crash does not lose earlier results. */
-export interface RowDone extends RowKey {
+export interface RowResult extends RowKey {
   readonly kind: "row";
   readonly engine: string;
   readonly measurement: Measurement | undefined;

@@ -4,118 +4,121 @@
  */
 
 import { runChild } from "../lib/child-process.ts";
-import { withScratch } from "../lib/cleanup.ts";
+import { withTempDirectory } from "../lib/cleanup.ts";
 import {
   type EngineRow,
-  lacking,
   type Measurement,
-  type Row,
+  type ReportRow,
   rowLabel,
   sameRow,
+  unsupportedReason,
 } from "../lib/measurement.ts";
-import type { Progress } from "../lib/output.ts";
-import { type PlanKind, type Workload, workloadNamed, workloads } from "../lib/workloads.ts";
-import { planSeconds, type Shape } from "./estimate.ts";
-import type { Plan, RowDone } from "./plan.ts";
-import type { TargetInfo } from "./target.ts";
+import type { BenchProgress } from "../lib/output.ts";
+import { getWorkload, type PlanKind, type Workload, workloads } from "../lib/workloads.ts";
+import { type DatasetSize, estimatePlanSeconds } from "./estimate.ts";
+import type { EnginePlan, RowResult } from "./plan.ts";
+import type { TargetAdapter } from "./target.ts";
 
-export interface SuiteRequest {
-  readonly targets: readonly TargetInfo[];
+export interface StagesOptions {
+  readonly targets: readonly TargetAdapter[];
   /** Maps an engine name to the reason why the engine could not be installed. */
   readonly unavailable: ReadonlyMap<string, string>;
-  readonly chosen: readonly string[];
+  readonly selectedWorkloads: readonly string[];
   readonly callers: readonly number[];
-  readonly sizes: readonly Shape[];
+  readonly sizes: readonly DatasetSize[];
   readonly rounds: number;
   readonly secondsMax: number;
   readonly directory: string;
-  readonly say: (line: string) => void;
-  readonly progress: Progress;
+  readonly log: (line: string) => void;
+  readonly progress: BenchProgress;
   /** Called after each stage, so that results can be saved incrementally. */
-  readonly onRows: (rows: readonly Row[]) => void;
+  readonly onRows: (rows: readonly ReportRow[]) => void;
 }
 
-interface Stage extends Shape {
+interface Stage extends DatasetSize {
   readonly kind: PlanKind;
-  readonly rows: Plan["rows"];
+  readonly rows: EnginePlan["rows"];
 }
 
 /** Lowest expected load rate in entries per second. Determines the child's timeout. */
-const slowestLoad = 5_000;
-const spareMs = 120_000;
+const loadRateMin = 5_000;
+const timeoutMarginMs = 120_000;
 
-export async function runSuite(request: SuiteRequest): Promise<void> {
-  const stages = stagesOf(request);
+export async function runStages(request: StagesOptions): Promise<void> {
+  const stages = planStages(request);
   for (const [at, stage] of stages.entries()) {
-    const title = `stage ${at + 1} of ${stages.length}: ${titleOf(stage)}`;
+    const title = `stage ${at + 1} of ${stages.length}: ${stageTitle(stage)}`;
     request.onRows(await runStage(request, stage, title));
   }
 }
 
-export function suiteSeconds(
-  request: StageChoices & Pick<SuiteRequest, "rounds"> & { readonly speeds: readonly number[] },
+export function estimateStagesSeconds(
+  request: StageSelection & Pick<StagesOptions, "rounds"> & { readonly speeds: readonly number[] },
 ): number {
   const { speeds, rounds, secondsMax } = request;
-  const plans = stagesOf(request).flatMap((stage) =>
-    speeds.map((speed) => stageSeconds(stage, secondsMax, speed)),
+  const plans = planStages(request).flatMap((stage) =>
+    speeds.map((speed) => estimateStageSeconds(stage, secondsMax, speed)),
   );
   return rounds * plans.reduce((sum, seconds) => sum + seconds, 0);
 }
 
-async function runStage(request: SuiteRequest, stage: Stage, title: string): Promise<Row[]> {
+async function runStage(request: StagesOptions, stage: Stage, title: string): Promise<ReportRow[]> {
   const { targets, unavailable, rounds, progress, secondsMax } = request;
-  const gathered = new Map<string, RowDone[]>();
+  const resultsByEngine = new Map<string, RowResult[]>();
   for (let round = 1; round <= rounds; round++) {
     for (const { name, speed } of targets) {
       if (unavailable.has(name)) continue;
       progress.begin(`${title}, round ${round} of ${rounds}: ${name}`);
-      const done = await withScratch(request.directory, (directory) =>
-        runPlan({ ...stage, secondsMax, directory, engine: name, round }, request.say),
+      const done = await withTempDirectory(request.directory, (directory) =>
+        runPlan({ ...stage, secondsMax, directory, engine: name, round }, request.log),
       );
-      progress.end(stageSeconds(stage, secondsMax, speed));
-      gathered.set(name, [...(gathered.get(name) ?? []), ...done]);
+      progress.end(estimateStageSeconds(stage, secondsMax, speed));
+      resultsByEngine.set(name, [...(resultsByEngine.get(name) ?? []), ...done]);
     }
   }
-  return stage.rows.map(({ workload, callers }): Row => {
+  return stage.rows.map(({ workload, callers }): ReportRow => {
     const key = { workload, callers, n: stage.n, valueBytes: stage.valueBytes };
     const engines = targets.map(({ name }): EngineRow => {
-      const mine = (gathered.get(name) ?? []).filter((done) => sameRow(done, key));
-      return engineRow(name, mine, unavailable.get(name));
+      const results = (resultsByEngine.get(name) ?? []).filter((done) => sameRow(done, key));
+      return engineRow(name, results, unavailable.get(name));
     });
-    const { what, durability } = workloadNamed(workload);
+    const { what, durability } = getWorkload(workload);
     return { ...key, what, durability, engines };
   });
 }
 
-type StageChoices = Pick<SuiteRequest, "chosen" | "callers" | "sizes" | "secondsMax">;
+type StageSelection = Pick<StagesOptions, "chosen" | "callers" | "sizes" | "secondsMax">;
 
 /**
  * A stage uses one database. Each data set has a stage per fill workload and caller count, one for
  * all `stored` workloads, and a YCSB stage per caller count.
  */
-function stagesOf({ chosen, callers, sizes }: StageChoices): Stage[] {
-  const wanted = workloads.filter(({ name }) => chosen.length === 0 || chosen.includes(name));
+function planStages({ selectedWorkloads, callers, sizes }: StageSelection): Stage[] {
+  const selected = workloads.filter(
+    ({ name }) => selectedWorkloads.length === 0 || selectedWorkloads.includes(name),
+  );
   // Single-caller workloads run only with one caller. The others accept any count.
-  const rowsOf = ({ name, callers: usual }: Workload) =>
+  const rowsOf = ({ name, callers: defaultCallers }: Workload) =>
     callers
-      .filter((count) => usual.length > 1 || usual.includes(count))
+      .filter((count) => defaultCallers.length > 1 || defaultCallers.includes(count))
       .map((count) => ({ workload: name, callers: count }));
-  const of = (kind: PlanKind) => wanted.filter(({ plan }) => plan === kind).flatMap(rowsOf);
-  return sizes.flatMap((shape) => {
+  const rowsOfKind = (kind: PlanKind) =>
+    selected.filter(({ plan }) => plan === kind).flatMap(rowsOf);
+  return sizes.flatMap((dataset) => {
     const stages: Stage[] = [
-      ...of("fill").map((row) => ({ ...shape, kind: "fill" as const, rows: [row] })),
-      { ...shape, kind: "stored", rows: of("stored") },
+      ...rowsOfKind("fill").map((row) => ({ ...dataset, kind: "fill" as const, rows: [row] })),
+      { ...dataset, kind: "stored", rows: rowsOfKind("stored") },
       ...callers.map((count) => ({
-        ...shape,
+        ...dataset,
         kind: "ycsb" as const,
-        rows: of("ycsb").filter((row) => row.callers === count),
+        rows: rowsOfKind("ycsb").filter((row) => row.callers === count),
       })),
     ];
     return stages.filter(({ rows }) => rows.length > 0);
   });
 }
 
-function titleOf({ kind, rows, n, valueBytes }: Stage): string {
+function stageTitle({ kind, rows, n, valueBytes }: Stage): string {
   const [first] = rows;
   if (first === undefined) return kind;
   const workload = kind === "fill" ? first.workload : kind;
@@ -124,34 +127,38 @@ function titleOf({ kind, rows, n, valueBytes }: Stage): string {
   return `${rowLabel({ workload, callers, n, valueBytes })}, ${size}`;
 }
 
-function stageSeconds(stage: Stage, secondsMax: number, speed = 1): number {
+function estimateStageSeconds(stage: Stage, secondsMax: number, speed = 1): number {
   const { kind, rows, n, valueBytes } = stage;
-  const chosen = rows.map(({ workload }) => workloadNamed(workload));
-  return planSeconds(chosen, { n, valueBytes }, { secondsMax, loads: kind !== "fill", speed });
+  const chosen = rows.map(({ workload }) => getWorkload(workload));
+  return estimatePlanSeconds(
+    chosen,
+    { n, valueBytes },
+    { secondsMax, preloads: kind !== "fill", speed },
+  );
 }
 
 /** Workloads that did not complete because the child crashed or hung are returned as failures. */
-async function runPlan(plan: Plan, say: (line: string) => void): Promise<RowDone[]> {
-  const done: RowDone[] = [];
+async function runPlan(plan: EnginePlan, log: (line: string) => void): Promise<RowResult[]> {
+  const done: RowResult[] = [];
   const perRowMs = plan.secondsMax * 3000;
-  const loadMs = (plan.n / slowestLoad) * 1000;
-  const ending = await runChild<RowDone>({
+  const loadMs = (plan.n / loadRateMin) * 1000;
+  const exitStatus = await runChild<RowResult>({
     script: "child",
     argument: JSON.stringify(plan),
-    msMax: spareMs + loadMs + plan.rows.length * perRowMs,
+    timeoutMs: timeoutMarginMs + loadMs + plan.rows.length * perRowMs,
     onMessage: (row) => {
       done.push(row);
       const rate = row.measurement === undefined ? "—" : `${Math.round(row.measurement.rate)}/s`;
-      say(`    ${rowLabel(row)}: ${row.failure ?? rate}`);
+      log(`    ${rowLabel(row)}: ${row.failure ?? rate}`);
     },
   });
-  const failure = `benchmark process exited with ${ending}`;
-  const lost = plan.rows.filter(
+  const failure = `benchmark process exited with ${exitStatus}`;
+  const missing = plan.rows.filter(
     ({ workload, callers }) =>
       !done.some((row) => row.workload === workload && row.callers === callers),
   );
   const { engine, n, valueBytes } = plan;
-  const failed = lost.map((row): RowDone => {
+  const failed = missing.map((row): RowResult => {
     return { kind: "row", engine, n, valueBytes, ...row, measurement: undefined, failure };
   });
   return [...done, ...failed];
@@ -159,13 +166,13 @@ async function runPlan(plan: Plan, say: (line: string) => void): Promise<RowDone
 
 function engineRow(
   engine: string,
-  done: readonly RowDone[],
+  done: readonly RowResult[],
   unavailable: string | undefined,
 ): EngineRow {
   const rounds = done.flatMap(({ measurement }): Measurement[] =>
     measurement === undefined ? [] : [measurement],
   );
   const failure = done.find((row) => row.failure !== undefined)?.failure;
-  const absent = rounds.length > 0 ? undefined : (unavailable ?? failure ?? lacking);
+  const absent = rounds.length > 0 ? undefined : (unavailable ?? failure ?? unsupportedReason);
   return { engine, absent: failure === undefined ? absent : failure, rounds };
 }

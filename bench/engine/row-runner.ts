@@ -4,122 +4,141 @@
  */
 
 import {
-  Chance,
+  hashToRange,
+  keyAt,
   keyBytes,
-  keyOf,
-  missingKeyOf,
-  Shuffle,
-  scattered,
-  type Values,
+  missingKeyAt,
+  Permutation,
+  type ValuePool,
+  Xorshift32,
 } from "../lib/keys.ts";
-import { sampledOneIn } from "../lib/latency.ts";
+import { latencySampleInterval } from "../lib/latency.ts";
 import type { Measurement } from "../lib/measurement.ts";
-import { diskBytes, peakBytes, resetPeak, takeLastActive, usage } from "../lib/resources.ts";
-import { batchEntries, manyKeys, type Workload } from "../lib/workloads.ts";
-import { type Driven, drive, driveSync } from "./drive.ts";
-import type { Entry, Target } from "./target.ts";
-import { emptyTally, mixOperation, type Tally } from "./ycsb.ts";
+import {
+  diskBytes,
+  peakBytes,
+  resetPeakMemory,
+  sampleResources,
+  takeLastActive,
+} from "../lib/resources.ts";
+import { batchEntries, keysPerGetMany, type Workload } from "../lib/workloads.ts";
+import { type DriveResult, drive, driveSync } from "./drive.ts";
+import type { BatchEntry, BenchTarget } from "./target.ts";
+import { emptyWorkloadCounters, mixOperation, type WorkloadCounters } from "./ycsb.ts";
 
-export interface RowRequest {
-  readonly target: Target;
+export interface RowOptions {
+  readonly target: BenchTarget;
   readonly workload: Workload;
   readonly callers: number;
   /** Number of keys in the data set. */
   readonly n: number;
-  readonly values: Values;
+  readonly values: ValuePool;
   readonly secondsMax: number;
   readonly seed: number;
   readonly directory: string;
   /** Set for the no-op baseline, which returns dummy results. */
-  readonly unchecked: boolean;
+  readonly skipVerification: boolean;
   /** The operation count that `workload.share` scales. Defaults to `n`. */
   readonly operations?: number;
 }
 
-const checkEvery = 1009;
+const getsPerValueCheck = 1009;
 const warmUpSecondsMax = 0.5;
 
 /** Returns undefined if the engine does not support the operation. */
-export async function runRow(request: RowRequest): Promise<Measurement | undefined> {
-  const tally = emptyTally();
-  const doing = operationOf(request, tally);
-  if (doing === undefined) return undefined;
-  const { operate, answered = ignore } = doing;
+export async function runRow(request: RowOptions): Promise<Measurement | undefined> {
+  const counters = emptyWorkloadCounters();
+  const handlers = createOperation(request, counters);
+  if (handlers === undefined) return undefined;
+  const { operate, onResult = ignore } = handlers;
   const { workload, target, callers, secondsMax } = request;
-  const operations = operationsOf(request);
-  const sampleEvery = workload.unit > 1 || workload.durability === "power cut" ? 1 : sampledOneIn;
-  const run = async (limits: { operations: number; secondsMax: number }): Promise<Driven> =>
+  const operations = operationCount(request);
+  const sampleEvery =
+    workload.entriesPerOperation > 1 || workload.durability === "power cut"
+      ? 1
+      : latencySampleInterval;
+  const run = async (limits: { operations: number; secondsMax: number }): Promise<DriveResult> =>
     workload.operation === "getSync"
-      ? driveSync({ ...limits, sampleEvery, operate, answered })
-      : drive({ ...limits, callers, sampleEvery, operate, answered });
+      ? driveSync({ ...limits, sampleEvery, operate, onResult })
+      : drive({ ...limits, callers, sampleEvery, operate, onResult });
   if (workload.durability === "read" && workload.operation !== "scan") {
     await run({ operations: Math.ceil(operations / 10), secondsMax: warmUpSecondsMax });
-    Object.assign(tally, emptyTally());
+    Object.assign(counters, emptyWorkloadCounters());
   }
-  resetPeak();
-  const before = usage();
-  const driven = await run({ operations, secondsMax });
+  resetPeakMemory();
+  const before = sampleResources();
+  const loadResult = await run({ operations, secondsMax });
   // Reads cause no background work, and checking for it would inflate their time.
-  const leavesDebt = workload.durability !== "read";
-  const ended = leavesDebt ? await drained(target, driven.endedAt) : driven.endedAt;
-  const after = usage();
-  if (!request.unchecked) check(request, tally, driven.operations);
+  const needsDrain = workload.durability !== "read";
+  const ended = needsDrain
+    ? await drainBackgroundWork(target, loadResult.endedAt)
+    : loadResult.endedAt;
+  const after = sampleResources();
+  if (!request.skipVerification) verifyCounts(request, counters, loadResult.operations);
   const seconds = (ended - before.at) / 1000;
-  const counted = workload.operation === "scan" ? tally.entries : driven.operations * workload.unit;
+  const counted =
+    workload.operation === "scan"
+      ? counters.entries
+      : loadResult.operations * workload.entriesPerOperation;
   const writtenBytes =
     after.writtenBytes === undefined || before.writtenBytes === undefined
       ? undefined
       : after.writtenBytes - before.writtenBytes;
   const onDisk = diskBytes(request.directory);
-  const writes = tally.givenBytes > 0 && writtenBytes !== undefined && !request.unchecked;
+  const writes = counters.userBytes > 0 && writtenBytes !== undefined && !request.skipVerification;
   return {
     rate: counted / seconds,
     operations: counted,
     seconds,
-    drainSeconds: (ended - driven.endedAt) / 1000,
-    cutShort: driven.operations < operations,
-    latency: driven.latencies.percentiles(),
+    drainSeconds: (ended - loadResult.endedAt) / 1000,
+    cutShort: loadResult.operations < operations,
+    latency: loadResult.latencies.percentiles(),
     cpuSeconds: (after.cpuMs - before.cpuMs) / 1000,
     peakBytes: peakBytes(),
     diskBytes: onDisk,
     writtenBytes,
-    writeAmplification: writes ? writtenBytes / tally.givenBytes : undefined,
+    writeAmplification: writes ? writtenBytes / counters.userBytes : undefined,
     spaceAmplification:
-      workload.plan === "fill" && !request.unchecked ? onDisk / tally.givenBytes : undefined,
+      workload.plan === "fill" && !request.skipVerification
+        ? onDisk / counters.userBytes
+        : undefined,
     details: target.describe?.(),
   };
 }
 
-function operationsOf({ workload, n, operations = n }: RowRequest): number {
+function operationCount({ workload, n, operations = n }: RowOptions): number {
   if (workload.operation === "scan") return 1;
-  return Math.max(1, Math.floor((operations * workload.share) / workload.unit));
+  return Math.max(1, Math.floor((operations * workload.share) / workload.entriesPerOperation));
 }
 
 /** Waits for flushes and compactions, and returns the time at which the last one ended. */
-export async function drained(target: Target, endedAt: number): Promise<number> {
+export async function drainBackgroundWork(target: BenchTarget, endedAt: number): Promise<number> {
   if (target.drain === undefined) return endedAt;
   await target.drain();
   // Exclude the idle period that `waitUntilIdle` needed to detect completion.
   return Math.max(endedAt, takeLastActive() ?? performance.now());
 }
 
-interface Doing {
+interface OperationHandlers {
   readonly operate: (i: number) => unknown;
-  readonly answered?: (answer: unknown, i: number) => void;
+  readonly onResult?: (answer: unknown, i: number) => void;
 }
 
 function ignore(): void {}
 
-function operationOf(request: RowRequest, tally: Tally): Doing | undefined {
+function createOperation(
+  request: RowOptions,
+  counters: WorkloadCounters,
+): OperationHandlers | undefined {
   const { workload, target, values, seed } = request;
-  const indexOf = orderOf(request);
+  const indexOf = keyOrder(request);
   const entryBytes = keyBytes + values.bytes;
-  const putWith = (put: (key: Buffer, value: Buffer) => unknown): Doing => ({
+  const putWith = (put: (key: Buffer, value: Buffer) => unknown): OperationHandlers => ({
     operate: (i) => {
       const index = indexOf(i);
-      tally.givenBytes += entryBytes;
+      counters.userBytes += entryBytes;
       // Vary the value, because SQLite skips writes that change nothing.
-      return put(keyOf(index), values.of(index, workload.plan === "fill" ? 0 : i + 1));
+      return put(keyAt(index), values.valueAt(index, workload.plan === "fill" ? 0 : i + 1));
     },
   });
   switch (workload.operation) {
@@ -132,112 +151,113 @@ function operationOf(request: RowRequest, tally: Tally): Doing | undefined {
     case "batch":
       return {
         operate: (i) => {
-          tally.givenBytes += batchEntries * entryBytes;
-          return target.batch(entriesOf(i * batchEntries, batchEntries, indexOf, values));
+          counters.userBytes += batchEntries * entryBytes;
+          return target.batch(buildEntries(i * batchEntries, batchEntries, indexOf, values));
         },
       };
     case "delete":
       return {
         operate: (i) => {
-          tally.givenBytes += keyBytes;
-          return target.delete(keyOf(indexOf(i)));
+          counters.userBytes += keyBytes;
+          return target.delete(keyAt(indexOf(i)));
         },
       };
     case "mix":
       return {
-        operate: mixOperation({ ...request, chance: new Chance(seed) }, tally),
-        answered: (answer) => {
-          if (answer instanceof Uint8Array) tally.found += 1;
+        operate: mixOperation({ ...request, random: new Xorshift32(seed) }, counters),
+        onResult: (answer) => {
+          if (answer instanceof Uint8Array) counters.found += 1;
         },
       };
     case "scan":
     case "seek":
-      return scanOperation(request, tally, indexOf);
+      return scanOperation(request, counters, indexOf);
     default:
-      return readOperation(request, tally, indexOf);
+      return readOperation(request, counters, indexOf);
   }
 }
 
-function orderOf({ workload, n, seed }: RowRequest): (i: number) => number {
+function keyOrder({ workload, n, seed }: RowOptions): (i: number) => number {
   if (workload.order === "sequential") return (i) => i;
-  const shuffle = new Shuffle(n, seed);
+  const shuffle = new Permutation(n, seed);
   if (workload.order === "shuffled") return (i) => shuffle.at(i);
   const salt = Math.imul(seed, 0x27d4eb2f);
-  return (i) => scattered(i ^ salt, n);
+  return (i) => hashToRange(i ^ salt, n);
 }
 
 function scanOperation(
-  { workload, target, n, unchecked }: RowRequest,
-  tally: Tally,
+  { workload, target, n, skipVerification }: RowOptions,
+  counters: WorkloadCounters,
   indexOf: (i: number) => number,
-): Doing {
+): OperationHandlers {
   if (workload.operation === "scan") {
-    const all = unchecked ? { count: n } : {};
+    const all = skipVerification ? { count: n } : {};
     return {
       operate: () => target.scan({ ...all, reverse: workload.reverse }),
-      answered: (entries) => {
-        tally.entries += Number(entries);
+      onResult: (entries) => {
+        counters.entries += Number(entries);
       },
     };
   }
   return {
-    operate: (i) => target.scan({ from: keyOf(indexOf(i)), count: 1 }),
-    answered: (entries) => {
-      tally.asked += 1;
-      tally.found += Number(entries);
+    operate: (i) => target.scan({ from: keyAt(indexOf(i)), count: 1 }),
+    onResult: (entries) => {
+      counters.lookups += 1;
+      counters.found += Number(entries);
     },
   };
 }
 
 function readOperation(
-  { workload, target, values, unchecked }: RowRequest,
-  tally: Tally,
+  { workload, target, values, skipVerification }: RowOptions,
+  counters: WorkloadCounters,
   indexOf: (i: number) => number,
-): Doing | undefined {
+): OperationHandlers | undefined {
   const { getSync, getMany } = target;
-  const answered = (value: unknown, i: number): void => {
-    tally.asked += 1;
+  const onResult = (value: unknown, i: number): void => {
+    counters.lookups += 1;
     if (value === undefined) return;
-    tally.found += 1;
-    if (tally.asked % checkEvery !== 0 || unchecked) return;
+    counters.found += 1;
+    if (counters.lookups % getsPerValueCheck !== 0 || skipVerification) return;
     const index = indexOf(i);
-    checkValue(value, values.of(index), index);
+    checkValue(value, values.valueAt(index), index);
   };
   switch (workload.operation) {
     case "getSync":
       if (getSync === undefined) return undefined;
-      return { operate: (i) => getSync(keyOf(indexOf(i))), answered };
+      return { operate: (i) => getSync(keyAt(indexOf(i))), onResult };
     case "getMany":
       if (getMany === undefined) return undefined;
       return {
         operate: (i) => {
           const keys: Buffer[] = [];
-          for (let k = 0; k < manyKeys; k++) keys.push(keyOf(indexOf(i * manyKeys + k)));
+          for (let k = 0; k < keysPerGetMany; k++)
+            keys.push(keyAt(indexOf(i * keysPerGetMany + k)));
           return getMany(keys);
         },
-        answered: (found, i) => {
+        onResult: (found, i) => {
           const all = found as readonly unknown[];
-          for (let k = 0; k < manyKeys; k++) answered(all[k], i * manyKeys + k);
+          for (let k = 0; k < keysPerGetMany; k++) onResult(all[k], i * keysPerGetMany + k);
         },
       };
     case "missing":
-      return { operate: (i) => target.get(missingKeyOf(indexOf(i))), answered };
+      return { operate: (i) => target.get(missingKeyAt(indexOf(i))), onResult };
     default:
-      return { operate: (i) => target.get(keyOf(indexOf(i))), answered };
+      return { operate: (i) => target.get(keyAt(indexOf(i))), onResult };
   }
 }
 
 /** Builds the entries at positions [from, from + count) of the load order. */
-export function entriesOf(
+export function buildEntries(
   from: number,
   count: number,
   indexOf: (i: number) => number,
-  values: Values,
-): Entry[] {
-  const entries: Entry[] = [];
+  values: ValuePool,
+): BatchEntry[] {
+  const entries: BatchEntry[] = [];
   for (let i = from; i < from + count; i++) {
     const index = indexOf(i);
-    entries.push({ key: keyOf(index), value: values.of(index) });
+    entries.push({ key: keyAt(index), value: values.valueAt(index) });
   }
   return entries;
 }
@@ -247,16 +267,22 @@ function checkValue(value: unknown, expected: Buffer, index: number): void {
   throw new Error(`wrong value for key ${index}`);
 }
 
-function check({ workload, n }: RowRequest, tally: Tally, operations: number): void {
+function verifyCounts(
+  { workload, n }: RowOptions,
+  counters: WorkloadCounters,
+  operations: number,
+): void {
   const { operation } = workload;
-  if (operation === "scan" && tally.entries !== n) {
-    throw new Error(`scan found ${tally.entries} entries, expected ${n}`);
+  if (operation === "scan" && counters.entries !== n) {
+    throw new Error(`scan found ${counters.entries} entries, expected ${n}`);
   }
   if (operation === "scan") return;
   // A get may miss a key that is still being inserted.
   if (workload.mix !== undefined && workload.mix.insert > 0) return;
-  const expected = operation === "missing" ? 0 : tally.asked;
-  if (tally.found !== expected) {
-    throw new Error(`found ${tally.found} keys in ${operations} operations, expected ${expected}`);
+  const expected = operation === "missing" ? 0 : counters.lookups;
+  if (counters.found !== expected) {
+    throw new Error(
+      `found ${counters.found} keys in ${operations} operations, expected ${expected}`,
+    );
   }
 }

@@ -1,64 +1,71 @@
 /** Runs an engine scenario in child processes, with engines interleaved. */
 
-import { askChild } from "../lib/child-process.ts";
-import { withScratch } from "../lib/cleanup.ts";
-import type { Progress } from "../lib/output.ts";
-import type { Fact, SceneResult } from "../lib/scenario.ts";
-import { driver, ours } from "../report/table.ts";
-import { loadSeconds, type Shape } from "./estimate.ts";
-import { keptFacts } from "./scenarios/growth.ts";
+import { runChildForResult } from "../lib/child-process.ts";
+import { withTempDirectory } from "../lib/cleanup.ts";
+import type { BenchProgress } from "../lib/output.ts";
+import type { BenchMetric, ScenarioReport } from "../lib/scenario.ts";
+import { baselineName, everwriteName } from "../report/table.ts";
+import { type DatasetSize, estimateLoadSeconds } from "./estimate.ts";
+import { compareSizes } from "./scenarios/growth.ts";
 
-export const sceneNames = ["growth", "loop", "paced", "memory", "recovery", "cold"] as const;
-export type SceneName = (typeof sceneNames)[number];
+export const engineScenarioNames = [
+  "growth",
+  "loop",
+  "paced",
+  "memory",
+  "recovery",
+  "cold",
+] as const;
+export type EngineScenarioName = (typeof engineScenarioNames)[number];
 
-export interface StageRequest {
-  readonly scene: SceneName;
+export interface ScenarioRunOptions {
+  readonly scene: EngineScenarioName;
   /** Ignored by `recovery` and `cold`, which depend on Everwrite's own interfaces. */
   readonly engines: readonly string[];
   readonly n: number;
   readonly valueBytes: number;
   readonly rounds: number;
   readonly directory: string;
-  readonly progress: Progress;
+  readonly progress: BenchProgress;
 }
 
 const minutesMax = 60;
-const alone: readonly SceneName[] = ["recovery", "cold"];
+const everwriteOnly: readonly EngineScenarioName[] = ["recovery", "cold"];
 
-export async function playScene(request: StageRequest): Promise<SceneResult> {
+export async function runEngineScenario(request: ScenarioRunOptions): Promise<ScenarioReport> {
   const { scene, n, valueBytes, rounds, progress } = request;
-  const engines = enginesOf(scene, request.engines);
-  const facts: Fact[] = [];
+  const engines = selectEngines(scene, request.engines);
+  const facts: BenchMetric[] = [];
   const failures: string[] = [];
   for (let round = 1; round <= rounds; round++) {
     for (const engine of engines) {
       progress.begin(`${scene}, round ${round} of ${rounds}: ${engine}`);
       try {
-        facts.push(...(await playOnce(request, engine)));
+        facts.push(...(await runRound(request, engine)));
       } catch (error) {
         failures.push(`${engine}: ${error instanceof Error ? error.message : String(error)}`);
       }
-      progress.end(onceSeconds(scene, request));
+      progress.end(estimateRoundSeconds(scene, request));
     }
   }
   return { scene, n, valueBytes, facts, failures };
 }
 
-export function sceneSeconds(
-  scene: SceneName,
-  request: Shape & { readonly engines: readonly string[]; readonly rounds: number },
+export function estimateScenarioSeconds(
+  scene: EngineScenarioName,
+  request: DatasetSize & { readonly engines: readonly string[]; readonly rounds: number },
 ): number {
-  const times = enginesOf(scene, request.engines).length * request.rounds;
-  return times * onceSeconds(scene, request);
+  const times = selectEngines(scene, request.engines).length * request.rounds;
+  return times * estimateRoundSeconds(scene, request);
 }
 
-function enginesOf(scene: SceneName, engines: readonly string[]): readonly string[] {
-  if (alone.includes(scene)) return [ours];
-  return engines.filter((name) => name !== driver || scene === "paced");
+function selectEngines(scene: EngineScenarioName, engines: readonly string[]): readonly string[] {
+  if (everwriteOnly.includes(scene)) return [everwriteName];
+  return engines.filter((name) => name !== baselineName || scene === "paced");
 }
 
-function onceSeconds(scene: SceneName, { n, valueBytes }: Shape): number {
-  const load = 2 + loadSeconds({ n, valueBytes });
+function estimateRoundSeconds(scene: EngineScenarioName, { n, valueBytes }: DatasetSize): number {
+  const load = 2 + estimateLoadSeconds({ n, valueBytes });
   const awaitedReads = 100_000;
   switch (scene) {
     case "growth":
@@ -82,26 +89,35 @@ function unreachable(scene: never): never {
   throw new Error(`unknown scenario ${String(scene)}`);
 }
 
-async function playOnce(request: StageRequest, engine: string): Promise<Fact[]> {
+async function runRound(request: ScenarioRunOptions, engine: string): Promise<BenchMetric[]> {
   const { scene, n, valueBytes } = request;
-  const play = (part: string, directory: string): Promise<Fact[]> => {
-    const argument = JSON.stringify({ scene: part, engine, n, valueBytes, directory });
-    return askChild<Fact[]>({ script: "scene-child", argument, minutesMax, mayDie: true });
+  const runInChild = (phase: string, directory: string): Promise<BenchMetric[]> => {
+    const argument = JSON.stringify({ scene: phase, engine, n, valueBytes, directory });
+    return runChildForResult<BenchMetric[]>({
+      script: "scene-child",
+      argument,
+      minutesMax,
+      allowSigkill: true,
+    });
   };
-  const inScratch = (use: (ask: (part: string) => Promise<Fact[]>) => Promise<Fact[]>) =>
-    withScratch(request.directory, (directory) => use((part) => play(part, directory)));
+  const inTempDirectory = (
+    use: (runPhase: (phase: string) => Promise<BenchMetric[]>) => Promise<BenchMetric[]>,
+  ) =>
+    withTempDirectory(request.directory, (directory) =>
+      use((phase) => runInChild(phase, directory)),
+    );
   if (scene === "growth") {
-    const few = await inScratch((ask) => ask("growthSmall"));
-    return keptFacts(few, await inScratch((ask) => ask("growthLarge")));
+    const small = await inTempDirectory((runPhase) => runPhase("growthSmall"));
+    return compareSizes(small, await inTempDirectory((runPhase) => runPhase("growthLarge")));
   }
-  if (scene !== "recovery") return inScratch((ask) => ask(scene));
-  const replayed = await inScratch(async (ask) => {
-    await ask("writeLog");
-    return ask("replayLog");
+  if (scene !== "recovery") return inTempDirectory((runPhase) => runPhase(scene));
+  const replayed = await inTempDirectory(async (runPhase) => {
+    await runPhase("writeLog");
+    return runPhase("replayLog");
   });
-  const opened = await inScratch(async (ask) => {
-    await ask("writeAll");
-    return [...(await ask("openClean")), ...(await ask("openKilled"))];
+  const opened = await inTempDirectory(async (runPhase) => {
+    await runPhase("writeAll");
+    return [...(await runPhase("openClean")), ...(await runPhase("openKilled"))];
   });
   return [...replayed, ...opened];
 }

@@ -1,8 +1,8 @@
 /** Child process that runs one scenario phase on one engine and sends its metrics to the parent. */
 
-import { send, serve } from "../lib/child-process.ts";
+import { runChildTask, sendToParent } from "../lib/child-process.ts";
 import { loadHistograms } from "../lib/latency.ts";
-import type { Fact, Scene, SceneRequest } from "../lib/scenario.ts";
+import type { BenchMetric, ScenarioInput, ScenarioPhase } from "../lib/scenario.ts";
 import { cold } from "./scenarios/cold.ts";
 import { growthLarge, growthSmall } from "./scenarios/growth.ts";
 import { loop } from "./scenarios/loop.ts";
@@ -10,7 +10,7 @@ import { memory } from "./scenarios/memory.ts";
 import { paced } from "./scenarios/paced.ts";
 import { openClean, openKilled, replayLog, writeAll, writeLog } from "./scenarios/recovery.ts";
 
-const scenes: Readonly<Record<string, Scene>> = {
+const phases: Readonly<Record<string, ScenarioPhase>> = {
   growthSmall,
   growthLarge,
   loop,
@@ -24,12 +24,12 @@ const scenes: Readonly<Record<string, Scene>> = {
   openKilled,
 };
 /** Phases that end with SIGKILL to simulate a crash. */
-const killed = ["writeLog", "openClean"];
+const crashingPhases = ["writeLog", "openClean"];
 
-serve(async (request: SceneRequest) => {
-  const scene = scenes[request.scene];
-  if (scene === undefined) throw new Error(`unknown scenario ${request.scene}`);
+runChildTask(async (request: ScenarioInput) => {
+  const phase = phases[request.scene];
+  if (phase === undefined) throw new Error(`unknown scenario ${request.scene}`);
   await loadHistograms();
-  await send<readonly Fact[]>(await scene(request));
-  if (killed.includes(request.scene)) process.kill(process.pid, "SIGKILL");
+  await sendToParent<readonly BenchMetric[]>(await phase(request));
+  if (crashingPhases.includes(request.scene)) process.kill(process.pid, "SIGKILL");
 });

@@ -1,21 +1,25 @@
 /** Expands a command into the benchmarks to run, and estimates their duration. */
 
-import type { Shape } from "./estimate.ts";
-import { microNames, microSeconds } from "./micro/runner.ts";
-import type { Choices } from "./options.ts";
-import { suiteSeconds } from "./rounds.ts";
-import { type SceneName, sceneNames, sceneSeconds } from "./scenario-runner.ts";
-import type { TargetInfo } from "./target.ts";
+import type { DatasetSize } from "./estimate.ts";
+import { estimateMicroSeconds, microNames } from "./micro/runner.ts";
+import type { BenchOptions } from "./options.ts";
+import { estimateStagesSeconds } from "./rounds.ts";
+import {
+  type EngineScenarioName,
+  engineScenarioNames,
+  estimateScenarioSeconds,
+} from "./scenario-runner.ts";
+import type { TargetAdapter } from "./target.ts";
 
-export interface Program {
+export interface BenchSchedule {
   readonly suites: readonly string[];
   /** Data sets for the engine comparison. */
-  readonly sizes: readonly Shape[];
-  readonly scenes: readonly (Shape & { readonly scene: SceneName })[];
+  readonly sizes: readonly DatasetSize[];
+  readonly scenarios: readonly (DatasetSize & { readonly scene: EngineScenarioName })[];
 }
 
-export function programOf({ command, operands, sizes }: Choices): Program {
-  const none: Program = { suites: [], sizes: [], scenes: [] };
+export function buildSchedule({ command, operands, sizes }: BenchOptions): BenchSchedule {
+  const none: BenchSchedule = { suites: [], sizes: [], scenarios: [] };
   switch (command) {
     case "all": {
       const n = sizes[0]?.n ?? 0;
@@ -23,7 +27,7 @@ export function programOf({ command, operands, sizes }: Choices): Program {
       return {
         suites: microNames,
         sizes: [...[100, 1024, 4096].map((valueBytes) => ({ n, valueBytes })), large],
-        scenes: sceneNames.map((scene) => ({ scene, ...large })),
+        scenarios: engineScenarioNames.map((scene) => ({ scene, ...large })),
       };
     }
     case "micro":
@@ -34,22 +38,24 @@ export function programOf({ command, operands, sizes }: Choices): Program {
     case "chart":
       return none;
     default:
-      return { ...none, scenes: sizes.map((shape) => ({ scene: command, ...shape })) };
+      return { ...none, scenarios: sizes.map((dataset) => ({ scene: command, ...dataset })) };
   }
 }
 
-export function programSeconds(
-  { suites, sizes, scenes }: Program,
-  choices: Choices,
-  targets: readonly TargetInfo[],
+export function estimateScheduleSeconds(
+  { suites, sizes, scenarios }: BenchSchedule,
+  options: BenchOptions,
+  targets: readonly TargetAdapter[],
 ): number {
-  const { rounds } = choices;
+  const { rounds } = options;
   const engines = targets.map(({ name }) => name);
   const speeds = targets.map(({ speed = 1 }) => speed);
-  const played = scenes.map((scene) => sceneSeconds(scene.scene, { ...scene, engines, rounds }));
+  const durations = scenarios.map((scene) =>
+    estimateScenarioSeconds(scene.scene, { ...scene, engines, rounds }),
+  );
   return (
-    microSeconds(suites) +
-    suiteSeconds({ ...choices, sizes, speeds }) +
-    played.reduce((sum, seconds) => sum + seconds, 0)
+    estimateMicroSeconds(suites) +
+    estimateStagesSeconds({ ...options, sizes, speeds }) +
+    durations.reduce((sum, seconds) => sum + seconds, 0)
   );
 }

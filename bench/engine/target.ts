@@ -3,18 +3,18 @@
  * operation may return a value or a promise. Unsupported operations are omitted and shown as a
  * dash.
  */
-export interface OpenRequest {
+export interface TargetOpenOptions {
   readonly directory: string;
   /** Whether puts must survive a power cut. */
   readonly durable: boolean;
 }
 
-export interface Entry {
+export interface BatchEntry {
   readonly key: Buffer;
   readonly value: Buffer;
 }
 
-export interface ScanRequest {
+export interface TargetScanOptions {
   /** Begin at the first key at or above this one (at or below, in reverse). */
   readonly from?: Buffer;
   readonly reverse?: boolean;
@@ -22,17 +22,17 @@ export interface ScanRequest {
   readonly count?: number;
 }
 
-export interface Target {
+export interface BenchTarget {
   put(key: Buffer, value: Buffer): unknown;
   /** A put that survives a power cut once it resolves. */
   putDurable?: ((key: Buffer, value: Buffer) => unknown) | undefined;
   delete(key: Buffer): unknown;
-  batch(entries: readonly Entry[]): unknown;
+  batch(entries: readonly BatchEntry[]): unknown;
   get(key: Buffer): unknown;
   getSync?: ((key: Buffer) => unknown) | undefined;
   getMany?: ((keys: readonly Buffer[]) => unknown) | undefined;
   /** Reads keys and values, and returns the number of entries. */
-  scan(request: ScanRequest): Promise<number>;
+  scan(request: TargetScanOptions): Promise<number>;
   /** Waits for all flushes and compactions. Omitted by engines without background work. */
   drain?: (() => Promise<void>) | undefined;
   /** Returns engine statistics to save with the results. */
@@ -40,12 +40,12 @@ export interface Target {
   close(): Promise<void>;
 }
 
-export interface TargetInfo {
+export interface TargetAdapter {
   readonly name: string;
   /** The npm package to install on demand. */
   readonly package?: string;
   readonly notes: readonly string[];
   /** Speed relative to a typical engine, for duration estimates. Defaults to 1. */
   readonly speed?: number;
-  open(request: OpenRequest): Promise<Target>;
+  open(request: TargetOpenOptions): Promise<BenchTarget>;
 }

@@ -1,62 +1,72 @@
 /** Generates YCSB operations for an engine, and defines the counters that verify a workload. */
-import { type Chance, keyBytes, keyOf, scattered, type Values, Zipf } from "../lib/keys.ts";
+import {
+  hashToRange,
+  keyAt,
+  keyBytes,
+  type ValuePool,
+  type Xorshift32,
+  Zipf,
+} from "../lib/keys.ts";
 import { scanEntriesMax, type Workload } from "../lib/workloads.ts";
-import type { Target } from "./target.ts";
+import type { BenchTarget } from "./target.ts";
 
-export interface MixRequest {
-  readonly target: Target;
+export interface MixOptions {
+  readonly target: BenchTarget;
   readonly workload: Workload;
   readonly n: number;
-  readonly values: Values;
-  readonly chance: Chance;
+  readonly values: ValuePool;
+  readonly random: Xorshift32;
 }
 
-export function mixOperation(request: MixRequest, tally: Tally): (i: number) => unknown {
-  const { target, workload, n, values, chance } = request;
+export function mixOperation(
+  request: MixOptions,
+  counters: WorkloadCounters,
+): (i: number) => unknown {
+  const { target, workload, n, values, random } = request;
   const { mix } = workload;
   if (mix === undefined) throw new Error(`workload ${workload.name} has no operation mix`);
-  const zipf = new Zipf(n, chance);
+  const zipf = new Zipf(n, random);
   // Inserts use indexes from n upwards. Later workloads on the same database reuse them.
   let end = n;
   // Hashing the rank spreads popular keys over the key space.
   const pick = (): number =>
-    mix.latest ? Math.max(0, end - 1 - zipf.rank()) : scattered(zipf.rank(), n);
+    mix.latest ? Math.max(0, end - 1 - zipf.rank()) : hashToRange(zipf.rank(), n);
   let version = 0;
   const put = (index: number): unknown => {
-    tally.givenBytes += keyBytes + values.bytes;
+    counters.userBytes += keyBytes + values.bytes;
     version += 1;
-    return target.put(keyOf(index), values.of(index, version));
+    return target.put(keyAt(index), values.valueAt(index, version));
   };
   const { read, update, insert, scan } = mix;
   return (): unknown => {
-    const draw = chance.below(100);
+    const draw = random.below(100);
     if (draw < read) {
-      tally.asked += 1;
-      return target.get(keyOf(pick()));
+      counters.lookups += 1;
+      return target.get(keyAt(pick()));
     }
     if (draw < read + update) return put(pick());
     if (draw < read + update + insert) return put(end++);
     if (draw < read + update + insert + scan) {
-      return target.scan({ from: keyOf(pick()), count: 1 + chance.below(scanEntriesMax) });
+      return target.scan({ from: keyAt(pick()), count: 1 + random.below(scanEntriesMax) });
     }
     const index = pick();
-    tally.asked += 1;
+    counters.lookups += 1;
     return (async () => {
-      if ((await target.get(keyOf(index))) !== undefined) tally.found += 1;
+      if ((await target.get(keyAt(index))) !== undefined) counters.found += 1;
       await put(index);
     })();
   };
 }
 
-export interface Tally {
-  asked: number;
+export interface WorkloadCounters {
+  lookups: number;
   found: number;
   /** Entries returned by scans. */
   entries: number;
   /** Key and value bytes passed to writes. */
-  givenBytes: number;
+  userBytes: number;
 }
 
-export function emptyTally(): Tally {
-  return { asked: 0, found: 0, entries: 0, givenBytes: 0 };
+export function emptyWorkloadCounters(): WorkloadCounters {
+  return { lookups: 0, found: 0, entries: 0, userBytes: 0 };
 }

@@ -6,7 +6,7 @@ export class UsageError extends Error {
 }
 
 /** Throws `UsageError` for invalid arguments. */
-export function parsed<O extends NonNullable<ParseArgsConfig["options"]>>(
+export function parseBenchArguments<O extends NonNullable<ParseArgsConfig["options"]>>(
   argv: readonly string[],
   options: O,
 ): ReturnType<typeof parseArgs<{ args: string[]; allowPositionals: true; options: O }>> {
@@ -18,21 +18,21 @@ export function parsed<O extends NonNullable<ParseArgsConfig["options"]>>(
 }
 
 interface Bounds {
-  readonly least: number;
-  readonly most: number;
+  readonly min: number;
+  readonly max: number;
 }
 
-export function numberIn(name: string, given: string, bounds: Bounds): number {
-  const [only, second] = numbersIn(name, given, bounds);
+export function parseIntegerFlag(name: string, text: string, bounds: Bounds): number {
+  const [only, second] = parseIntegerList(name, text, bounds);
   if (only !== undefined && second === undefined) return only;
-  throw new UsageError(`--${name} takes one number, got ${given}`);
+  throw new UsageError(`--${name} takes one number, got ${text}`);
 }
 
 /** Parses comma-separated integers. Accepts forms such as 1e6 and 10_000. */
-export function numbersIn(name: string, given: string, { least, most }: Bounds): number[] {
-  return given.split(",").map((part) => {
+export function parseIntegerList(name: string, text: string, { min, max }: Bounds): number[] {
+  return text.split(",").map((part) => {
     const number = Number(part.replaceAll("_", "") || Number.NaN);
-    if (Number.isInteger(number) && number >= least && number <= most) return number;
-    throw new UsageError(`--${name} takes integers from ${least} to ${most}, got ${part}`);
+    if (Number.isInteger(number) && number >= min && number <= max) return number;
+    throw new UsageError(`--${name} takes integers from ${min} to ${max}, got ${part}`);
   });
 }

@@ -3,59 +3,64 @@ import { fork, type StdioOptions } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { onExit } from "./cleanup.ts";
 
-export interface ChildRequest<T> {
+export interface ChildOptions<T> {
   /** Name of a script in dist/bench/, without the extension. */
   readonly script: string;
   readonly argument: string;
-  readonly msMax: number;
+  readonly timeoutMs: number;
   readonly execArgv?: readonly string[];
   readonly onMessage: (message: T) => void;
 }
 
-export type Ending = `code ${number}` | NodeJS.Signals;
+export type ChildExitStatus = `code ${number}` | NodeJS.Signals;
 
 /** Resolves after the child has exited and all its messages have been delivered. */
-export function runChild<T>(request: ChildRequest<T>): Promise<Ending> {
-  const { script, argument, msMax, execArgv = [], onMessage } = request;
+export function runChild<T>(request: ChildOptions<T>): Promise<ChildExitStatus> {
+  const { script, argument, timeoutMs, execArgv = [], onMessage } = request;
   const path = fileURLToPath(new URL(`../bench/${script}.js`, import.meta.url));
   // Redirect the child's stdout to stderr, because stdout is reserved for results.
   const stdio: StdioOptions = ["ignore", 2, 2, "ipc"];
   const child = fork(path, [argument], { stdio, execArgv: [...process.execArgv, ...execArgv] });
   const kill = (): void => void child.kill("SIGKILL");
-  const forget = onExit(kill);
-  const limit = setTimeout(kill, msMax);
+  const unregister = onExit(kill);
+  const timer = setTimeout(kill, timeoutMs);
   child.on("message", (message) => onMessage(message as T));
   return new Promise((resolve) => {
     child.on("close", (code, signal) => {
-      clearTimeout(limit);
-      forget();
+      clearTimeout(timer);
+      unregister();
       resolve(signal ?? `code ${code ?? 1}`);
     });
   });
 }
 
-export interface Question {
+export interface ChildResultOptions {
   readonly script: string;
   readonly argument: string;
   readonly minutesMax: number;
   /** Set for a child that kills itself to simulate a crash. */
-  readonly mayDie?: boolean;
+  readonly allowSigkill?: boolean;
 }
 
 /** Runs a child and returns its last message. Throws if the child fails or sends nothing. */
-export async function askChild<T>(question: Question): Promise<T> {
-  const { script, argument, minutesMax, mayDie = false } = question;
+export async function runChildForResult<T>(options: ChildResultOptions): Promise<T> {
+  const { script, argument, minutesMax, allowSigkill = false } = options;
   const sent: T[] = [];
   const onMessage = (message: T): void => void sent.push(message);
-  const ending = await runChild({ script, argument, msMax: minutesMax * 60_000, onMessage });
+  const exitStatus = await runChild({
+    script,
+    argument,
+    timeoutMs: minutesMax * 60_000,
+    onMessage,
+  });
   const answer = sent.at(-1);
-  const ended = ending === "code 0" || (mayDie && ending === "SIGKILL");
-  if (ended && answer !== undefined) return answer;
-  throw new Error(`${script} ${argument} exited with ${ending}`);
+  const succeeded = exitStatus === "code 0" || (allowSigkill && exitStatus === "SIGKILL");
+  if (succeeded && answer !== undefined) return answer;
+  throw new Error(`${script} ${argument} exited with ${exitStatus}`);
 }
 
 /** Entry point of a child: calls `work` with the JSON task from the command line. */
-export function serve<T>(work: (task: T) => Promise<void>): void {
+export function runChildTask<T>(work: (task: T) => Promise<void>): void {
   // Exit if the parent dies.
   process.once("disconnect", () => process.exit());
   work(JSON.parse(process.argv[2] ?? "null") as T).then(
@@ -67,7 +72,7 @@ export function serve<T>(work: (task: T) => Promise<void>): void {
   );
 }
 
-export function send<T extends object>(message: T): Promise<void> {
+export function sendToParent<T extends object>(message: T): Promise<void> {
   return new Promise((resolve, reject) => {
     if (process.send === undefined)
       throw new Error("this script must be started by the benchmark runner");

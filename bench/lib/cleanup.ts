@@ -2,47 +2,47 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
 
-const undos = new Set<() => void>();
+const handlers = new Set<() => void>();
 const exitCodes = { SIGINT: 130, SIGTERM: 143, SIGHUP: 129 } as const;
 
 /** Registers a cleanup handler. Returns a function that unregisters it. */
-export function onExit(undo: () => void): () => void {
-  undos.add(undo);
-  return () => void undos.delete(undo);
+export function onExit(handler: () => void): () => void {
+  handlers.add(handler);
+  return () => void handlers.delete(handler);
 }
 
 /** Calls `use` with a new temporary directory, then removes the directory. */
-export async function withScratch<T>(
+export async function withTempDirectory<T>(
   parent: string,
   use: (directory: string) => Promise<T>,
 ): Promise<T> {
   const directory = mkdtempSync(join(parent, "everwrite-bench-"));
   const remove = (): void => rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
-  const forget = onExit(remove);
+  const unregister = onExit(remove);
   try {
     return await use(directory);
   } finally {
     remove();
-    forget();
+    unregister();
   }
 }
 
 /**
  * Runs the handlers on exit, SIGINT, SIGTERM and SIGHUP. Returns a function that uninstalls this.
  */
-export function cleanUpAtExit(): () => void {
+export function installExitCleanup(): () => void {
   const cleanUp = (): void => {
     // Reverse order kills each child before its directory is removed.
-    for (const undo of [...undos].reverse()) undo();
+    for (const handler of [...handlers].reverse()) handler();
   };
-  const leave = (signal: NodeJS.Signals): void => {
+  const exitOnSignal = (signal: NodeJS.Signals): void => {
     process.exit(exitCodes[signal as keyof typeof exitCodes]);
   };
   const signals = Object.keys(exitCodes) as NodeJS.Signals[];
   process.on("exit", cleanUp);
-  for (const signal of signals) process.on(signal, leave);
+  for (const signal of signals) process.on(signal, exitOnSignal);
   return () => {
     process.off("exit", cleanUp);
-    for (const signal of signals) process.off(signal, leave);
+    for (const signal of signals) process.off(signal, exitOnSignal);
   };
 }

@@ -8,16 +8,16 @@ const stride = 10;
 /** Keeps `index * stride` within 32-bit integer arithmetic, which is fast in V8. */
 export const keysMax = 200_000_000;
 
-export function keyOf(index: number): Buffer {
-  return digits(index * stride);
+export function keyAt(index: number): Buffer {
+  return encodeDecimalKey(index * stride);
 }
 
 /** Returns a key that is never written and sorts between the keys `index` and `index + 1`. */
-export function missingKeyOf(index: number): Buffer {
-  return digits(index * stride + 5);
+export function missingKeyAt(index: number): Buffer {
+  return encodeDecimalKey(index * stride + 5);
 }
 
-function digits(number: number): Buffer {
+function encodeDecimalKey(number: number): Buffer {
   const key = Buffer.allocUnsafe(keyBytes);
   let rest = number | 0;
   for (let at = keyBytes - 1; at >= 0; at--) {
@@ -29,7 +29,7 @@ function digits(number: number): Buffer {
 }
 
 /** A random number generator chosen for its low overhead. */
-export class Chance {
+export class Xorshift32 {
   #state: number;
 
   constructor(seed: number) {
@@ -57,7 +57,7 @@ export class Chance {
 }
 
 /** A pseudo-random permutation of [0, n) in constant memory, built on a Feistel network. */
-export class Shuffle {
+export class Permutation {
   readonly #n: number;
   readonly #half: number;
   readonly #mask: number;
@@ -70,8 +70,8 @@ export class Shuffle {
     this.#seed = seed;
   }
 
-  at(place: number): number {
-    let x = place;
+  at(position: number): number {
+    let x = position;
     do x = this.#mix(x);
     while (x >= this.#n);
     return x;
@@ -91,7 +91,7 @@ export class Shuffle {
 }
 
 /** Hashes `number` to an integer in [0, n). */
-export function scattered(number: number, n: number): number {
+export function hashToRange(number: number, n: number): number {
   let hash = Math.imul(number + 1, 0x9e3779b1);
   hash = Math.imul(hash ^ (hash >>> 15), 0x85ebca77);
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
@@ -106,21 +106,21 @@ export class Zipf {
   readonly #zeta: number;
   readonly #alpha = 1 / (1 - zipfConstant);
   readonly #eta: number;
-  readonly #chance: Chance;
+  readonly #random: Xorshift32;
 
-  constructor(n: number, chance: Chance) {
+  constructor(n: number, chance: Xorshift32) {
     let zeta = 0;
     for (let i = 1; i <= n; i++) zeta += 1 / i ** zipfConstant;
     const zetaOfTwo = 1 + 1 / 2 ** zipfConstant;
     this.#n = n;
     this.#zeta = zeta;
     this.#eta = (1 - (2 / n) ** (1 - zipfConstant)) / (1 - zetaOfTwo / zeta);
-    this.#chance = chance;
+    this.#random = chance;
   }
 
   /** Rank 0 is the most frequent. */
   rank(): number {
-    const u = this.#chance.fraction();
+    const u = this.#random.fraction();
     const uz = u * this.#zeta;
     if (uz < 1) return 0;
     if (uz < 1 + 0.5 ** zipfConstant) return 1;
@@ -130,13 +130,13 @@ export class Zipf {
 }
 
 /** Fixed-size values sliced from a 1 MiB pool that compresses to about half, as in db_bench. */
-export class Values {
+export class ValuePool {
   readonly bytes: number;
   readonly #pool: Buffer;
 
   constructor(bytes: number) {
     this.bytes = bytes;
-    const chance = new Chance(301);
+    const chance = new Xorshift32(301);
     this.#pool = Buffer.alloc((1 << 20) + bytes);
     for (let at = 0; at < this.#pool.length; at += 100) {
       for (let i = 0; i < 50 && at + i < this.#pool.length; i++) {
@@ -150,7 +150,7 @@ export class Values {
    * Returns a deterministic value, so that reads can be verified. Versions differ, so that an
    * engine cannot skip an overwrite.
    */
-  of(index: number, version = 0): Buffer {
+  valueAt(index: number, version = 0): Buffer {
     const at = (Math.imul(index, 0x61c88647) + version) & 0xfffff;
     return this.#pool.subarray(at, at + this.bytes);
   }

@@ -6,7 +6,7 @@
 import type { Histogram } from "hdr-histogram-js";
 import { loadTool } from "./peers.ts";
 
-export const sampledOneIn = 17;
+export const latencySampleInterval = 17;
 
 export interface Percentiles {
   readonly p50Ms: number;
@@ -29,7 +29,7 @@ export async function loadHistograms(): Promise<void> {
   library ??= await loadTool<Library>(histogramPackage, () => import("hdr-histogram-js"));
 }
 
-export class Latencies {
+export class LatencyRecorder {
   readonly #histogram: Histogram;
 
   constructor() {

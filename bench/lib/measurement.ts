@@ -34,7 +34,7 @@ export interface Measurement {
 }
 
 /** The value of `EngineRow.absent` for an unsupported operation. */
-export const lacking = "has no such operation";
+export const unsupportedReason = "has no such operation";
 
 export interface EngineRow {
   readonly engine: string;
@@ -43,19 +43,19 @@ export interface EngineRow {
   readonly rounds: readonly Measurement[];
 }
 
-export interface Row extends RowKey {
+export interface ReportRow extends RowKey {
   readonly durability: DurabilityClass;
   readonly what: string;
   readonly engines: readonly EngineRow[];
 }
 
-export interface Spread {
+export interface MedianAndRange {
   readonly median: number;
   readonly min: number;
   readonly max: number;
 }
 
-export function spreadOf(values: readonly number[]): Spread | undefined {
+export function medianAndRange(values: readonly number[]): MedianAndRange | undefined {
   if (values.length === 0) return undefined;
   const sorted = [...values].sort((a, b) => a - b);
   const middle = sorted.length >> 1;

@@ -9,19 +9,19 @@ export interface BenchOutput {
   note(line: string): void;
 }
 
-export function duration(seconds: number): string {
+export function formatRoughDuration(seconds: number): string {
   if (seconds < 90) return `${Math.max(1, Math.round(seconds))} s`;
   if (seconds < 90 * 60) return `${Math.round(seconds / 60)} min`;
   return `${(seconds / 3600).toFixed(1)} h`;
 }
 
 /** Logs each step with the elapsed time and the estimated remaining time. */
-export class Progress {
-  readonly #total: number;
-  readonly #say: (line: string) => void;
+export class BenchProgress {
+  readonly #totalSeconds: number;
+  readonly #log: (line: string) => void;
   readonly #now: () => number;
-  readonly #beganAt: number;
-  #done = 0;
+  readonly #startedAt: number;
+  #completedSeconds = 0;
 
   /** `seconds` is the estimated duration of all steps. */
   constructor(
@@ -29,23 +29,26 @@ export class Progress {
     say: (line: string) => void,
     now: () => number = () => performance.now() / 1000,
   ) {
-    this.#total = seconds;
-    this.#say = say;
+    this.#totalSeconds = seconds;
+    this.#log = say;
     this.#now = now;
-    this.#beganAt = now();
+    this.#startedAt = now();
   }
 
   begin(step: string): void {
-    const gone = this.#now() - this.#beganAt;
+    const elapsed = this.#now() - this.#startedAt;
     // Early steps are a poor sample, so phase in the observed pace over the first 10 % of the run.
-    const believed = Math.min(1, (10 * this.#done) / this.#total);
-    const pace = this.#done === 0 ? 1 : 1 - believed + (believed * gone) / this.#done;
-    const left = Math.max(0, this.#total - this.#done) * pace;
-    this.#say(`${step} (${duration(gone)} elapsed, about ${duration(left)} left)`);
+    const weight = Math.min(1, (10 * this.#completedSeconds) / this.#totalSeconds);
+    const pace =
+      this.#completedSeconds === 0 ? 1 : 1 - weight + (weight * elapsed) / this.#completedSeconds;
+    const left = Math.max(0, this.#totalSeconds - this.#completedSeconds) * pace;
+    this.#log(
+      `${step} (${formatRoughDuration(elapsed)} elapsed, about ${formatRoughDuration(left)} left)`,
+    );
   }
 
   /** Completes a step. `seconds` is its estimated duration, not the measured one. */
   end(seconds: number): void {
-    this.#done += seconds;
+    this.#completedSeconds += seconds;
   }
 }

@@ -11,7 +11,7 @@ import { homedir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 
-interface Manifest {
+interface PackageJson {
   readonly private?: boolean;
   readonly version?: string;
   readonly dependencies?: Readonly<Record<string, string>>;
@@ -19,12 +19,12 @@ interface Manifest {
 
 const installMinutesMax = 15;
 /** Retry only once: with npm's defaults, an offline machine waits for minutes. */
-const patience = ["--fetch-retries=1", "--fetch-retry-mintimeout=1000", "--prefer-offline"];
+const retryFlags = ["--fetch-retries=1", "--fetch-retry-mintimeout=1000", "--prefer-offline"];
 
 /** Relative URL of bench/. This module runs from a bundle in dist/, or from source in tests. */
-const here = import.meta.url.endsWith(".ts") ? "../" : "../../bench/";
-const source = fileURLToPath(new URL(here, import.meta.url));
-const isCheckout = existsSync(join(source, "run.ts"));
+const benchUrl = import.meta.url.endsWith(".ts") ? "../" : "../../bench/";
+const benchDirectory = fileURLToPath(new URL(benchUrl, import.meta.url));
+const isCheckout = existsSync(join(benchDirectory, "run.ts"));
 /** Passes the installation directory to child processes. */
 const directoryVariable = "EVERWRITE_BENCH_PEERS";
 
@@ -41,27 +41,27 @@ export async function loadPeer<T>(name: string): Promise<T> {
 /** Installs missing packages. Returns the reason for each failure, by package name. */
 export function installPeers(
   names: readonly string[],
-  say: (line: string) => void,
+  log: (line: string) => void,
 ): ReadonlyMap<string, string> {
   const failures = new Map<string, string>();
-  if (names.every((name) => loads(name))) return failures;
+  if (names.every((name) => canLoad(name))) return failures;
   const directory = peersDirectory();
-  let complaint = "";
+  let npmError = "";
   if (!names.every((name) => isInstalled(name))) {
-    prepare(directory, names);
-    say(`installing ${names.join(", ")} into ${join(directory, "node_modules")}`);
+    addDependencies(directory, names);
+    log(`installing ${names.join(", ")} into ${join(directory, "node_modules")}`);
     // Install scripts run per package below, so that one failed build does not affect the others.
-    const quietly = ["--ignore-scripts", "--no-package-lock", "--no-audit", "--no-fund"];
-    complaint = npm(["install", ...quietly, ...patience]);
+    const installFlags = ["--ignore-scripts", "--no-package-lock", "--no-audit", "--no-fund"];
+    npmError = runNpm(["install", ...installFlags, ...retryFlags]);
   }
   for (const name of names) {
-    if (loads(name)) continue;
+    if (canLoad(name)) continue;
     if (isInstalled(name)) {
-      say(`fetching or building the binary of ${name}`);
-      complaint = npm(["rebuild", name, ...patience]);
-      if (loads(name)) continue;
+      log(`fetching or building the binary of ${name}`);
+      npmError = runNpm(["rebuild", name, ...retryFlags]);
+      if (canLoad(name)) continue;
     }
-    failures.set(name, `cannot be installed here: ${complaint || "it does not load"}`);
+    failures.set(name, `cannot be installed here: ${npmError || "it does not load"}`);
   }
   return failures;
 }
@@ -70,26 +70,26 @@ export function installPeers(
  * Installs required measurement tools, or throws. A checkout has them as dev dependencies. An
  * installed package ignores the application's copies, which may be other versions.
  */
-export function installTools(names: readonly string[], say: (line: string) => void): void {
+export function installTools(names: readonly string[], log: (line: string) => void): void {
   if (isCheckout) return;
-  for (const [name, why] of installPeers(names, say)) {
+  for (const [name, reason] of installPeers(names, log)) {
     throw new Error(
-      `the benchmark needs the package ${name}, which ${why}; ` +
+      `the benchmark needs the package ${name}, which ${reason}; ` +
         "retry with network access, or set --peers-dir to a directory that has it",
     );
   }
 }
 
-export function loadTool<T>(name: string, own: () => Promise<T>): Promise<T> {
-  return isCheckout ? own() : loadPeer<T>(name);
+export function loadTool<T>(name: string, importFromCheckout: () => Promise<T>): Promise<T> {
+  return isCheckout ? importFromCheckout() : loadPeer<T>(name);
 }
 
 /** Returns the directory that contains the peers' node_modules. */
 function peersDirectory(): string {
   const chosen = process.env[directoryVariable];
   if (chosen !== undefined && chosen !== "") return chosen;
-  if (isCheckout) return source;
-  const { version = "0" } = manifestOf(join(source, ".."));
+  if (isCheckout) return benchDirectory;
+  const { version = "0" } = readPackageJson(join(benchDirectory, ".."));
   // Add-ons depend on the Node ABI, and each Everwrite release pins its own peer versions.
   return join(cacheDirectory(), "everwrite", `bench-${version}-node${process.versions.modules}`);
 }
@@ -101,33 +101,33 @@ function cacheDirectory(): string {
 }
 
 /** Adds the pinned packages to the directory's package.json, keeping existing dependencies. */
-function prepare(directory: string, names: readonly string[]): void {
-  if (directory === source) return;
-  const { dependencies: pins = {} } = manifestOf(source);
+function addDependencies(directory: string, names: readonly string[]): void {
+  if (directory === benchDirectory) return;
+  const { dependencies: pins = {} } = readPackageJson(benchDirectory);
   const wanted = Object.entries(pins).filter(([name]) => names.includes(name));
   try {
     mkdirSync(directory, { recursive: true });
     const path = join(directory, "package.json");
-    const fresh: Manifest = { private: true };
-    const present = existsSync(path) ? manifestOf(directory) : fresh;
+    const fresh: PackageJson = { private: true };
+    const present = existsSync(path) ? readPackageJson(directory) : fresh;
     const dependencies = { ...present.dependencies, ...Object.fromEntries(wanted) };
     writeFileSync(path, `${JSON.stringify({ ...present, dependencies }, null, 2)}\n`);
   } catch (error) {
-    const why = error instanceof Error ? error.message : String(error);
-    throw new Error(`${why}; set --peers-dir to a writable directory`);
+    const reason = error instanceof Error ? error.message : String(error);
+    throw new Error(`${reason}; set --peers-dir to a writable directory`);
   }
 }
 
-function manifestOf(directory: string): Manifest {
-  return JSON.parse(readFileSync(join(directory, "package.json"), "utf8")) as Manifest;
+function readPackageJson(directory: string): PackageJson {
+  return JSON.parse(readFileSync(join(directory, "package.json"), "utf8")) as PackageJson;
 }
 
 /** Runs npm in the peers directory. Returns an error line, or "" on success. */
-function npm(args: readonly string[]): string {
+function runNpm(args: readonly string[]): string {
   const run = spawnSync("npm", [...args, "--prefix", peersDirectory()], {
     encoding: "utf8",
     cwd: peersDirectory(),
-    env: { ...process.env, ...headers() },
+    env: { ...process.env, ...localHeadersEnv() },
     shell: process.platform === "win32",
     timeout: installMinutesMax * 60_000,
   });
@@ -138,7 +138,7 @@ function npm(args: readonly string[]): string {
 }
 
 /** Points node-gyp at the local Node headers, if present, to avoid downloading them. */
-function headers(): Record<string, string> {
+function localHeadersEnv(): Record<string, string> {
   const prefix = dirname(dirname(process.execPath));
   const present = existsSync(join(prefix, "include", "node", "node.h"));
   return present && !process.env["npm_config_nodedir"] ? { npm_config_nodedir: prefix } : {};
@@ -149,7 +149,7 @@ function isInstalled(name: string): boolean {
 }
 
 /** Loads the package in a child process, because a broken add-on can crash the process. */
-function loads(name: string): boolean {
+function canLoad(name: string): boolean {
   if (!isInstalled(name)) return false;
   const probe =
     name === "better-sqlite3"

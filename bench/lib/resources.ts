@@ -7,18 +7,18 @@
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-export interface Usage {
+export interface ResourceSample {
   readonly at: number;
   readonly cpuMs: number;
   readonly writtenBytes: number | undefined;
 }
 
 const pollMs = 5;
-const quietMs = 100;
+const idleAfterMs = 100;
 /** Threads that use less than this fraction of one CPU count as idle. */
 const idleShare = 0.1;
 
-export function usage(): Usage {
+export function sampleResources(): ResourceSample {
   const { user, system } = process.cpuUsage();
   const found = /^write_bytes: (\d+)$/m.exec(readProc("/proc/self/io"));
   return {
@@ -29,7 +29,7 @@ export function usage(): Usage {
 }
 
 /** Resets the kernel's record of peak resident memory, if supported. */
-export function resetPeak(): void {
+export function resetPeakMemory(): void {
   try {
     writeFileSync("/proc/self/clear_refs", "5");
   } catch {
@@ -60,13 +60,13 @@ export function diskBytes(directory: string): number {
  * Waits for 100 ms without writes or background CPU use, for engines that do not report
  * compactions. Ignores the main thread, because its polling would count as activity.
  */
-export async function untilIdle(): Promise<void> {
-  let last = activity();
+export async function waitUntilIdle(): Promise<void> {
+  let last = sampleActivity();
   lastActive = last.at;
-  while (performance.now() - lastActive < quietMs) {
+  while (performance.now() - lastActive < idleAfterMs) {
     await new Promise((resolve) => setTimeout(resolve, pollMs));
-    const now = activity();
-    const share = (now.othersMs - last.othersMs) / (now.at - last.at);
+    const now = sampleActivity();
+    const share = (now.backgroundCpuMs - last.backgroundCpuMs) / (now.at - last.at);
     if (share > idleShare || now.writtenBytes !== last.writtenBytes) lastActive = now.at;
     last = now;
   }
@@ -76,18 +76,18 @@ interface Activity {
   readonly at: number;
   readonly writtenBytes: number | undefined;
   /** CPU time of all threads except the main thread. */
-  readonly othersMs: number;
+  readonly backgroundCpuMs: number;
 }
 
-function activity(): Activity {
-  const { at, writtenBytes } = usage();
-  let othersMs = 0;
+function sampleActivity(): Activity {
+  const { at, writtenBytes } = sampleResources();
+  let backgroundCpuMs = 0;
   for (const thread of listProc("/proc/self/task")) {
     if (thread === String(process.pid)) continue;
     const [nanoseconds = "0"] = readProc(`/proc/self/task/${thread}/schedstat`).split(" ", 1);
-    othersMs += Number(nanoseconds) / 1e6;
+    backgroundCpuMs += Number(nanoseconds) / 1e6;
   }
-  return { at, writtenBytes, othersMs };
+  return { at, writtenBytes, backgroundCpuMs };
 }
 
 let lastActive: number | undefined;

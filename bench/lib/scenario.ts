@@ -2,7 +2,7 @@
  * A scenario is a benchmark that reports named metrics, such as recovery time. In result files,
  * scenarios are called `scenes` and metrics `facts`.
  */
-export interface SceneRequest {
+export interface ScenarioInput {
   readonly scene: string;
   readonly engine: string;
   readonly n: number;
@@ -11,7 +11,7 @@ export interface SceneRequest {
   readonly directory: string;
 }
 
-export interface Fact {
+export interface BenchMetric {
   readonly engine: string;
   readonly name: string;
   readonly value: number;
@@ -20,18 +20,18 @@ export interface Fact {
   readonly goal?: { readonly most: number } | { readonly least: number };
 }
 
-export interface SceneResult {
+export interface ScenarioReport {
   readonly scene: string;
   readonly n: number;
   readonly valueBytes: number;
   /** One entry per metric, engine and round. */
-  readonly facts: readonly Fact[];
+  readonly facts: readonly BenchMetric[];
   readonly failures: readonly string[];
 }
 
-export type Scene = (request: SceneRequest) => Promise<Fact[]>;
+export type ScenarioPhase = (request: ScenarioInput) => Promise<BenchMetric[]>;
 
-export function meets({ value, goal }: Fact): boolean | undefined {
+export function meets({ value, goal }: BenchMetric): boolean | undefined {
   if (goal === undefined) return undefined;
   return "most" in goal ? value <= goal.most : value >= goal.least;
 }

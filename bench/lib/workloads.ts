@@ -6,7 +6,7 @@ import type { DurabilityClass } from "./measurement.ts";
 
 export type PlanKind = "fill" | "stored" | "ycsb";
 
-export type Operation =
+export type WorkloadOperation =
   | "batch"
   | "put"
   | "putDurable"
@@ -19,10 +19,10 @@ export type Operation =
   | "delete"
   | "mix";
 
-export type Order = "sequential" | "shuffled" | "random";
+export type KeyOrder = "sequential" | "shuffled" | "random";
 
 /** The percentage of each operation in a YCSB workload. */
-export interface Mix {
+export interface YcsbMix {
   readonly read: number;
   readonly update: number;
   readonly insert: number;
@@ -36,31 +36,31 @@ export interface Workload {
   readonly name: string;
   readonly what: string;
   readonly plan: PlanKind;
-  readonly operation: Operation;
+  readonly operation: WorkloadOperation;
   readonly callers: readonly number[];
   readonly durability: DurabilityClass;
-  readonly order: Order;
-  readonly unit: number;
+  readonly order: KeyOrder;
+  readonly entriesPerOperation: number;
   /** The workload runs `share * n / entriesPerOperation` operations. */
   readonly share: number;
   readonly reverse: boolean;
-  readonly mix?: Mix;
+  readonly mix?: YcsbMix;
 }
 
 export const batchEntries = 1000;
-export const manyKeys = 100;
+export const keysPerGetMany = 100;
 /** Maximum scan length in YCSB E. */
 export const scanEntriesMax = 100;
 
-const many: readonly number[] = [1, 128];
-const one: readonly number[] = [1];
-const base = { callers: many, unit: 1, share: 1, reverse: false };
+const defaultCallers: readonly number[] = [1, 128];
+const singleCaller: readonly number[] = [1];
+const base = { callers: defaultCallers, unit: 1, share: 1, reverse: false };
 
 const fill = { ...base, plan: "fill", durability: "os", order: "shuffled" } as const;
 const read = { ...base, plan: "stored", durability: "read", order: "random" } as const;
 const change = { ...base, plan: "stored", durability: "os", order: "random" } as const;
 
-const noMix: Mix = {
+const noMix: YcsbMix = {
   read: 0,
   update: 0,
   insert: 0,
@@ -76,8 +76,8 @@ export const workloads: readonly Workload[] = [
     name: "fillbatch",
     what: "batches of 1,000 puts, each key once, in random order",
     operation: "batch",
-    callers: one,
-    unit: batchEntries,
+    callers: singleCaller,
+    entriesPerOperation: batchEntries,
   },
   { ...fill, name: "fillseq", what: "puts in key order", operation: "put", order: "sequential" },
   { ...fill, name: "fillrandom", what: "puts, each key once, in random order", operation: "put" },
@@ -90,7 +90,13 @@ export const workloads: readonly Workload[] = [
     share: 0.05,
   },
   { ...read, name: "readrandom", what: "awaited gets of present keys", operation: "get" },
-  { ...read, name: "getsync", what: "synchronous gets", operation: "getSync", callers: one },
+  {
+    ...read,
+    name: "getsync",
+    what: "synchronous gets",
+    operation: "getSync",
+    callers: singleCaller,
+  },
   {
     ...read,
     name: "readmissing",
@@ -102,16 +108,22 @@ export const workloads: readonly Workload[] = [
     name: "readmany",
     what: "getMany of 100 keys, counted in keys",
     operation: "getMany",
-    callers: one,
-    unit: manyKeys,
+    callers: singleCaller,
+    entriesPerOperation: keysPerGetMany,
   },
-  { ...read, name: "readseq", what: "a full scan, in entries", operation: "scan", callers: one },
+  {
+    ...read,
+    name: "readseq",
+    what: "a full scan, in entries",
+    operation: "scan",
+    callers: singleCaller,
+  },
   {
     ...read,
     name: "readreverse",
     what: "a full scan from the end, in entries",
     operation: "scan",
-    callers: one,
+    callers: singleCaller,
     reverse: true,
   },
   {
@@ -131,13 +143,13 @@ export const workloads: readonly Workload[] = [
   ycsb("e", "95 % scans of 1 to 100 entries, 5 % inserts", { scan: 95, insert: 5 }, 0.05),
 ];
 
-export function workloadNamed(name: string): Workload {
+export function getWorkload(name: string): Workload {
   const found = workloads.find((workload) => workload.name === name);
   if (found === undefined) throw new Error(`unknown workload ${name}`);
   return found;
 }
 
-function ycsb(letter: string, what: string, mix: Partial<Mix>, share = 1): Workload {
+function ycsb(letter: string, what: string, mix: Partial<YcsbMix>, share = 1): Workload {
   return {
     ...base,
     name: `ycsb-${letter}`,

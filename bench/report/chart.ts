@@ -3,10 +3,10 @@
  * group has its own scale from zero. A line on each bar shows the range across rounds.
  */
 
-import { type EngineRow, type Row, rowLabel } from "../lib/measurement.ts";
+import { type EngineRow, type ReportRow, rowLabel } from "../lib/measurement.ts";
 import { describeEnvironment } from "./environment.ts";
-import type { Report } from "./report.ts";
-import { count, ours, rateOf } from "./table.ts";
+import type { BenchReport } from "./report.ts";
+import { everwriteName, formatFigure, rateSummary } from "./table.ts";
 
 const width = 860;
 const labelWidth = 190;
@@ -28,9 +28,12 @@ const colors: Readonly<Record<string, string>> = {
 };
 
 /** Charts the first data set. Skips open-loop workloads, because their rate is fixed. */
-export function chartOf(report: Report, chosen: readonly string[] = []): string {
+export function renderBenchChart(
+  report: BenchReport,
+  selectedWorkloads: readonly string[] = [],
+): string {
   const all = report.rows.filter(
-    ({ workload }) => chosen.length === 0 || chosen.includes(workload),
+    ({ workload }) => selectedWorkloads.length === 0 || selectedWorkloads.includes(workload),
   );
   const first = all[0];
   if (first === undefined)
@@ -43,7 +46,7 @@ export function chartOf(report: Report, chosen: readonly string[] = []): string 
   let y = headHeight;
   for (const row of rows) {
     drawn.push(drawRow(row, y));
-    y += barsOf(row).length * barHeight + rowGap;
+    y += chartedEngines(row).length * barHeight + rowGap;
   }
   const values = `${first.n.toLocaleString("en-US")} keys of 16 B, values of ${first.valueBytes} B`;
   const legend = engines.map(({ engine }, i) => {
@@ -64,23 +67,23 @@ export function chartOf(report: Report, chosen: readonly string[] = []): string 
   ].join("");
 }
 
-function barsOf(row: Row): EngineRow[] {
+function chartedEngines(row: ReportRow): EngineRow[] {
   return row.engines.filter(({ engine }) => engine in colors);
 }
 
-function drawRow(row: Row, top: number): string {
-  const bars = barsOf(row);
-  const most = Math.max(1, ...bars.map((bar) => rateOf(bar)?.max ?? 0));
+function drawRow(row: ReportRow, top: number): string {
+  const bars = chartedEngines(row);
+  const rateMax = Math.max(1, ...bars.map((bar) => rateSummary(bar)?.max ?? 0));
   const middle = top + (bars.length * barHeight) / 2 + 4;
   const parts = [text({ x: 16, y: middle, weight: 600 }, rowLabel(row))];
   for (const [i, bar] of bars.entries()) {
     const y = top + i * barHeight;
-    const rate = bar.absent === undefined ? rateOf(bar) : undefined;
+    const rate = bar.absent === undefined ? rateSummary(bar) : undefined;
     if (rate === undefined) {
       parts.push(text({ x: labelWidth, y: y + 10, color: "#57606a" }, "—"));
       continue;
     }
-    const scale = (value: number): number => (value / most) * barsWidth;
+    const scale = (value: number): number => (value / rateMax) * barsWidth;
     const at = (value: number): string => (labelWidth + scale(value)).toFixed(1);
     const line = y + (barHeight - 2) / 2;
     parts.push(
@@ -91,24 +94,24 @@ function drawRow(row: Row, top: number): string {
         {
           x: labelWidth + scale(Math.max(rate.median, rate.max)) + 6,
           y: y + 10,
-          weight: bar.engine === ours ? 600 : 400,
+          weight: bar.engine === everwriteName ? 600 : 400,
         },
-        count(rate.median),
+        formatFigure(rate.median),
       ),
     );
   }
   return parts.join("");
 }
 
-interface TextPlace {
+interface TextStyle {
   readonly x: number;
   readonly y: number;
   readonly weight?: number;
   readonly color?: string;
 }
 
-function text({ x, y, weight = 400, color = "#24292f" }: TextPlace, content: string): string {
-  const safe = content.replaceAll("&", "&amp;").replaceAll("<", "&lt;");
+function text({ x, y, weight = 400, color = "#24292f" }: TextStyle, content: string): string {
+  const escaped = content.replaceAll("&", "&amp;").replaceAll("<", "&lt;");
   const place = `x="${x.toFixed(1)}" y="${y.toFixed(1)}"`;
-  return `<text ${place} font-weight="${weight}" fill="${color}">${safe}</text>\n`;
+  return `<text ${place} font-weight="${weight}" fill="${color}">${escaped}</text>\n`;
 }

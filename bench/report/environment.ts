@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { availableParallelism, cpus, freemem, loadavg, totalmem } from "node:os";
 
-export interface Environment {
+export interface BenchEnvironment {
   readonly node: string;
   readonly everwrite: string;
   readonly platform: string;
@@ -13,7 +13,7 @@ export interface Environment {
   readonly at: string;
 }
 
-export function environmentNow(): Environment {
+export function captureEnvironment(): BenchEnvironment {
   const manifest = new URL("../../package.json", import.meta.url);
   const { version } = JSON.parse(readFileSync(manifest, "utf8")) as { version: string };
   return {
@@ -28,13 +28,13 @@ export function environmentNow(): Environment {
   };
 }
 
-export function describeEnvironment(environment: Environment): string {
+export function describeEnvironment(environment: BenchEnvironment): string {
   const { node, everwrite, platform, processor, processors, memoryBytes } = environment;
   const machine = `${processors} × ${processor}, ${Math.round(memoryBytes / 2 ** 30)} GiB`;
   return `everwrite ${everwrite}, node ${node}, ${platform}, ${machine}`;
 }
 
-export function warnings(environment: Environment): string[] {
+export function environmentWarnings(environment: BenchEnvironment): string[] {
   const found: string[] = [];
   if (environment.load > 0.5) {
     found.push(`the machine is busy: load ${environment.load.toFixed(2)} at the start`);
@@ -50,7 +50,7 @@ const stolenMsMin = 50;
  * Returns a function that warns of CPU steal time since this call. A hypervisor that throttles a
  * virtual machine can pause a CPU for 100 ms, which shows as request latency.
  */
-export function watchHost(): () => readonly string[] {
+export function watchStealTime(): () => readonly string[] {
   const before = stolenMs();
   return () => {
     const stolen = stolenMs() - before;

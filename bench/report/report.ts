@@ -1,9 +1,9 @@
 /** The JSON result file. It is rewritten after every addition, because a run can take hours. */
 import { closeSync, mkdirSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
-import type { Row } from "../lib/measurement.ts";
-import type { SceneResult } from "../lib/scenario.ts";
-import type { Environment } from "./environment.ts";
+import type { ReportRow } from "../lib/measurement.ts";
+import type { ScenarioReport } from "../lib/scenario.ts";
+import type { BenchEnvironment } from "./environment.ts";
 
 export interface MicroResult {
   readonly suite: string;
@@ -12,25 +12,28 @@ export interface MicroResult {
   readonly marginPercent: number;
 }
 
-export interface Report {
+export interface BenchReport {
   readonly kind: "everwrite-bench";
   readonly version: 1;
   readonly command: string;
-  readonly environment: Environment;
+  readonly environment: BenchEnvironment;
   readonly notes: readonly string[];
-  readonly rows: readonly Row[];
+  readonly rows: readonly ReportRow[];
   readonly micro: readonly MicroResult[];
-  readonly scenes: readonly SceneResult[];
+  readonly scenes: readonly ScenarioReport[];
 }
 
-type Parts = Pick<Report, "rows" | "micro" | "scenes">;
+type ReportSections = Pick<BenchReport, "rows" | "micro" | "scenes">;
 
-export class Results {
+export class ReportWriter {
   readonly #path: string | undefined;
-  #report: Report;
+  #report: BenchReport;
 
   /** Throws if the file is not writable, so that the run fails before it starts. */
-  constructor(path: string | undefined, head: Pick<Report, "command" | "environment" | "notes">) {
+  constructor(
+    path: string | undefined,
+    head: Pick<BenchReport, "command" | "environment" | "notes">,
+  ) {
     this.#path = path;
     this.#report = {
       kind: "everwrite-bench",
@@ -45,36 +48,36 @@ export class Results {
     closeSync(openSync(path, "a"));
   }
 
-  get report(): Report {
+  get report(): BenchReport {
     return this.#report;
   }
 
-  add({ rows = [], micro = [], scenes = [] }: Partial<Parts>): void {
-    const { rows: earlier, micro: suites, scenes: played } = this.#report;
+  add({ rows = [], micro = [], scenes = [] }: Partial<ReportSections>): void {
+    const { rows: previousRows, micro: previousMicro, scenes: previousScenarios } = this.#report;
     this.#report = {
       ...this.#report,
-      rows: [...earlier, ...rows],
-      micro: [...suites, ...micro],
-      scenes: [...played, ...scenes],
+      rows: [...previousRows, ...rows],
+      micro: [...previousMicro, ...micro],
+      scenes: [...previousScenarios, ...scenes],
     };
     if (this.#path === undefined) return;
     writeFileSync(this.#path, `${JSON.stringify(this.#report, null, 2)}\n`);
   }
 }
 
-export function readReport(path: string): Report {
+export function readReport(path: string): BenchReport {
   const report = parse(path);
   if (report?.kind !== "everwrite-bench" || report.version !== 1 || report.rows === undefined) {
     throw new Error(`${path} is not a result file; create one with bench --json`);
   }
   // Older files lack `micro` and `scenes`.
-  return { micro: [], scenes: [], ...report } as Report;
+  return { micro: [], scenes: [], ...report } as BenchReport;
 }
 
-function parse(path: string): Partial<Report> | undefined {
+function parse(path: string): Partial<BenchReport> | undefined {
   const text = readFileSync(path, "utf8");
   try {
-    return JSON.parse(text) as Partial<Report>;
+    return JSON.parse(text) as Partial<BenchReport>;
   } catch {
     return undefined;
   }

@@ -12,11 +12,11 @@
  * With unchanged code, 19 of 20 comparisons of 40 rows have no false positive (simulated in
  * test/bench/bench.test.ts). Comparing ranges alone would give four per comparison.
  */
-import { spreadOf } from "../lib/measurement.ts";
+import { medianAndRange } from "../lib/measurement.ts";
 
-export type Verdict = "better" | "worse" | "same" | "unsure";
+export type ChangeVerdict = "better" | "worse" | "same" | "unsure";
 
-export interface Pair {
+export interface SamplePair {
   /** Groups the pairs of different engines that ran the same workload. */
   readonly row: string;
   /** Whether this is another database, with the same code in both runs. */
@@ -29,73 +29,73 @@ export interface Pair {
 /** Minimum number of rounds to estimate variance. */
 export const roundsNeeded = 3;
 const standardErrors = 4;
-const leastChange = Math.log(1.03);
+const logChangeMin = Math.log(1.03);
 /** Minimum number of peers to estimate machine drift. A change in one peer may be noise. */
 const peersNeeded = 2;
 
-interface Weighed {
-  readonly pair: Pair;
+interface PairStats {
+  readonly pair: SamplePair;
   /** Difference between the means of the logarithms. `variance` is their pooled variance. */
   readonly change: number;
   readonly variance: number;
 }
 
 /** Returns one verdict per pair, in order. */
-export function judgeAll(pairs: readonly Pair[]): Verdict[] {
-  const weighed = pairs.map(weigh);
-  const known = weighed.flatMap((one) => one ?? []);
-  const usual = median(known.map(({ variance }) => variance)) ?? 0;
-  const rows = new Map<string, Weighed[]>();
-  for (const one of known) rows.set(one.pair.row, [...(rows.get(one.pair.row) ?? []), one]);
-  return weighed.map((one) => {
-    if (one === undefined) return "unsure";
-    const { pair, change, variance } = one;
+export function classifyChanges(pairs: readonly SamplePair[]): ChangeVerdict[] {
+  const allStats = pairs.map(computeStats);
+  const known = allStats.flatMap((stats) => stats ?? []);
+  const overallVariance = median(known.map(({ variance }) => variance)) ?? 0;
+  const rows = new Map<string, PairStats[]>();
+  for (const stats of known) rows.set(stats.pair.row, [...(rows.get(stats.pair.row) ?? []), stats]);
+  return allStats.map((stats) => {
+    if (stats === undefined) return "unsure";
+    const { pair, change, variance } = stats;
     const row = rows.get(pair.row) ?? [];
-    const neighbours = median(row.map((other) => other.variance)) ?? 0;
+    const rowVariance = median(row.map((other) => other.variance)) ?? 0;
     const { before, after } = pair;
     const error = Math.sqrt(
-      Math.max(variance, neighbours, usual) * (1 / before.length + 1 / after.length),
+      Math.max(variance, rowVariance, overallVariance) * (1 / before.length + 1 / after.length),
     );
-    const left = pair.isPeer ? change : unexplained(change, row);
-    const isChange = Math.abs(left) > Math.max(standardErrors * error, leastChange);
+    const netChange = pair.isPeer ? change : subtractPeerDrift(change, row);
+    const isChange = Math.abs(netChange) > Math.max(standardErrors * error, logChangeMin);
     if (!isChange || overlap(before, after)) return "same";
-    return left > 0 === pair.lessIsBetter ? "worse" : "better";
+    return netChange > 0 === pair.lessIsBetter ? "worse" : "better";
   });
 }
 
 /** Returns the smallest detectable regression, as a fraction, at the median noise level. */
-export function leastNoticed(pairs: readonly Pair[]): number | undefined {
+export function minDetectableRegression(pairs: readonly SamplePair[]): number | undefined {
   const losses = pairs.flatMap((pair) => {
     const { before, after } = pair;
-    const variance = weigh(pair)?.variance;
+    const variance = computeStats(pair)?.variance;
     if (variance === undefined) return [];
     return Math.sqrt(variance * (1 / before.length + 1 / after.length));
   });
   const error = median(losses);
   if (error === undefined) return undefined;
-  return 1 - Math.exp(-Math.max(standardErrors * error, leastChange));
+  return 1 - Math.exp(-Math.max(standardErrors * error, logChangeMin));
 }
 
 /** Subtracts the peers' median change. Never increases the magnitude or flips the sign. */
-function unexplained(change: number, row: readonly Weighed[]): number {
+function subtractPeerDrift(change: number, row: readonly PairStats[]): number {
   const peers = row.filter(({ pair }) => pair.isPeer).map((peer) => peer.change);
   const drift = peers.length < peersNeeded ? 0 : (median(peers) ?? 0);
   if (Math.sign(drift) !== Math.sign(change)) return change;
   return Math.sign(change) * Math.max(0, Math.abs(change) - Math.abs(drift));
 }
 
-function weigh(pair: Pair): Weighed | undefined {
+function computeStats(pair: SamplePair): PairStats | undefined {
   const { before, after } = pair;
   if (Math.min(before.length, after.length) < roundsNeeded) return undefined;
   // Logarithms need positive values.
   if ([...before, ...after].some((value) => !(value > 0))) return undefined;
   const earlier = before.map(Math.log);
   const later = after.map(Math.log);
-  const freedom = before.length + after.length - 2;
+  const degreesOfFreedom = before.length + after.length - 2;
   return {
     pair,
     change: mean(later) - mean(earlier),
-    variance: (squares(earlier) + squares(later)) / freedom,
+    variance: (sumSquaredDeviations(earlier) + sumSquaredDeviations(later)) / degreesOfFreedom,
   };
 }
 
@@ -103,9 +103,9 @@ function overlap(a: readonly number[], b: readonly number[]): boolean {
   return Math.min(...a) <= Math.max(...b) && Math.min(...b) <= Math.max(...a);
 }
 
-function squares(values: readonly number[]): number {
-  const middle = mean(values);
-  return values.reduce((sum, value) => sum + (value - middle) ** 2, 0);
+function sumSquaredDeviations(values: readonly number[]): number {
+  const average = mean(values);
+  return values.reduce((sum, value) => sum + (value - average) ** 2, 0);
 }
 
 function mean(values: readonly number[]): number {
@@ -113,5 +113,5 @@ function mean(values: readonly number[]): number {
 }
 
 function median(values: readonly number[]): number | undefined {
-  return spreadOf(values)?.median;
+  return medianAndRange(values)?.median;
 }

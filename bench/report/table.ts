@@ -2,29 +2,29 @@
 import {
   type EngineRow,
   type Measurement,
-  type Row,
+  type MedianAndRange,
+  medianAndRange,
+  type ReportRow,
   rowLabel,
-  type Spread,
-  spreadOf,
 } from "../lib/measurement.ts";
-import { type Fact, meets, type SceneResult } from "../lib/scenario.ts";
-import type { Report } from "./report.ts";
+import { type BenchMetric, meets, type ScenarioReport } from "../lib/scenario.ts";
+import type { BenchReport } from "./report.ts";
 
-export const ours = "everwrite";
-export const driver = "(driver)";
+export const everwriteName = "everwrite";
+export const baselineName = "(driver)";
 
 /** Includes variants such as `everwrite-sync`. */
-export function isOurs(engine: string): boolean {
-  return engine === ours || engine.startsWith(`${ours}-`);
+export function isEverwrite(engine: string): boolean {
+  return engine === everwriteName || engine.startsWith(`${everwriteName}-`);
 }
 
 /** Names in parentheses are no-op baselines, which measure the harness overhead. */
-export function isDriver(engine: string): boolean {
+export function isBaseline(engine: string): boolean {
   return engine.startsWith("(");
 }
 
 /** Aligns the first column left and the others right. */
-export function columns(lines: readonly (readonly string[])[]): string {
+export function alignColumns(lines: readonly (readonly string[])[]): string {
   const widths: number[] = [];
   for (const cells of lines) {
     for (const [i, cell] of cells.entries()) widths[i] = Math.max(widths[i] ?? 0, cell.length);
@@ -40,9 +40,9 @@ export function columns(lines: readonly (readonly string[])[]): string {
     .join("");
 }
 
-export function ratesTable({ rows }: Report): string {
+export function ratesTable({ rows }: BenchReport): string {
   const engines = rows[0]?.engines.map(({ engine }) => engine) ?? [];
-  const parts = groupsOf(rows).map(([title, members]) => {
+  const parts = groupByDataset(rows).map(([title, members]) => {
     const head = ["operations/s", "survives", ...engines, "vs best peer"];
     const lines = members.map((row) => [
       rowLabel(row),
@@ -50,60 +50,62 @@ export function ratesTable({ rows }: Report): string {
       ...row.engines.map(rateCell),
       ratioCell(row),
     ]);
-    return `${title}\n${columns([head, ...lines])}`;
+    return `${title}\n${alignColumns([head, ...lines])}`;
   });
   return parts.join("\n");
 }
 
-export function costsTable({ rows }: Report): string {
+export function costsTable({ rows }: BenchReport): string {
   const head = [
     ...["row", "engine", "p50", "p99", "p99.9", "max", "cpu s", "µs/op", "peak", "disk"],
     ...["written", "w-amp", "s-amp", "drain s"],
   ];
-  const parts = groupsOf(rows).map(([title, members]) => {
+  const parts = groupByDataset(rows).map(([title, members]) => {
     const lines = members.flatMap((row) =>
       row.engines.filter(({ rounds }) => rounds.length > 0).map((engine) => costLine(row, engine)),
     );
-    return `${title}\n${columns([head, ...lines])}`;
+    return `${title}\n${alignColumns([head, ...lines])}`;
   });
   return parts.join("\n");
 }
 
-export function rateOf({ rounds }: EngineRow): Spread | undefined {
-  return spreadOf(rounds.map(({ rate }) => rate));
+export function rateSummary({ rounds }: EngineRow): MedianAndRange | undefined {
+  return medianAndRange(rounds.map(({ rate }) => rate));
 }
 
 /** Returns the fastest engine other than Everwrite and the baselines. */
-export function bestPeer(row: Row): { readonly engine: string; readonly rate: Spread } | undefined {
-  let best: { readonly engine: string; readonly rate: Spread } | undefined;
+export function bestPeer(
+  row: ReportRow,
+): { readonly engine: string; readonly rate: MedianAndRange } | undefined {
+  let best: { readonly engine: string; readonly rate: MedianAndRange } | undefined;
   for (const engine of row.engines) {
-    if (isOurs(engine.engine) || isDriver(engine.engine)) continue;
-    const rate = rateOf(engine);
+    if (isEverwrite(engine.engine) || isBaseline(engine.engine)) continue;
+    const rate = rateSummary(engine);
     if (rate === undefined || (best !== undefined && best.rate.median >= rate.median)) continue;
     best = { engine: engine.engine, rate };
   }
   return best;
 }
 
-export function count(number: number): string {
+export function formatFigure(number: number): string {
   if (number >= 9_995) return Math.round(number).toLocaleString("en-US");
   return Math.abs(number) >= 100 || number === 0
     ? String(Math.round(number))
     : number.toPrecision(3);
 }
 
-export function bytes(number: number): string {
+export function formatSize(number: number): string {
   if (number >= 2 ** 30) return `${(number / 2 ** 30).toFixed(2)} GiB`;
   return `${(number / 2 ** 20).toFixed(number >= 10 * 2 ** 20 ? 0 : 1)} MiB`;
 }
 
-export function milliseconds(ms: number): string {
+export function formatLatency(ms: number): string {
   if (ms >= 999.5) return `${(ms / 1000).toPrecision(3)} s`;
   return ms >= 1 ? `${ms.toPrecision(3)} ms` : `${(ms * 1000).toPrecision(3)} µs`;
 }
 
-function groupsOf(rows: readonly Row[]): [title: string, members: Row[]][] {
-  const groups = new Map<string, Row[]>();
+function groupByDataset(rows: readonly ReportRow[]): [title: string, members: ReportRow[]][] {
+  const groups = new Map<string, ReportRow[]>();
   for (const row of rows) {
     const value = row.valueBytes >= 1024 ? `${row.valueBytes / 1024} KiB` : `${row.valueBytes} B`;
     const title = `${row.n.toLocaleString("en-US")} keys of 16 B, values of ${value}`;
@@ -113,117 +115,119 @@ function groupsOf(rows: readonly Row[]): [title: string, members: Row[]][] {
 }
 
 export function rateCell(engine: EngineRow): string {
-  const rate = rateOf(engine);
+  const rate = rateSummary(engine);
   // One failed round invalidates the result.
   if (engine.absent !== undefined) return rate === undefined ? "—" : "failed";
   if (rate === undefined) return "—";
   const cut = engine.rounds.some(({ cutShort }) => cutShort) ? "*" : "";
-  if (engine.rounds.length === 1) return `${count(rate.median)}${cut}`;
-  return `${count(rate.median)}${cut} (${short(rate.min)}–${short(rate.max)})`;
+  if (engine.rounds.length === 1) return `${formatFigure(rate.median)}${cut}`;
+  return `${formatFigure(rate.median)}${cut} (${abbreviateRate(rate.min)}–${abbreviateRate(rate.max)})`;
 }
 
-function ratioCell(row: Row): string {
-  const mine = row.engines.find(({ engine }) => engine === ours);
+function ratioCell(row: ReportRow): string {
+  const everwrite = row.engines.find(({ engine }) => engine === everwriteName);
   const best = bestPeer(row);
-  const rate = mine === undefined ? undefined : rateOf(mine);
-  if (mine === undefined || mine.absent !== undefined) return "—";
+  const rate = everwrite === undefined ? undefined : rateSummary(everwrite);
+  if (everwrite === undefined || everwrite.absent !== undefined) return "—";
   if (rate === undefined || best === undefined) return "—";
   const ratio = (rate.median / best.rate.median).toFixed(2);
-  if (mine.rounds.length === 1) return `${ratio} ${best.engine}`;
+  if (everwrite.rounds.length === 1) return `${ratio} ${best.engine}`;
   // Worst-case and best-case ratios across rounds.
   const range = [rate.min / best.rate.max, rate.max / best.rate.min];
   return `${ratio} (${range.map((bound) => bound.toFixed(2)).join("–")}) ${best.engine}`;
 }
 
-function costLine(row: Row, engine: EngineRow): string[] {
-  const middle = (pick: (round: Measurement) => number | undefined): number | undefined =>
-    spreadOf(engine.rounds.flatMap((round) => pick(round) ?? []))?.median;
-  const show = (number: number | undefined, form: (number: number) => string): string =>
-    number === undefined ? "—" : form(number);
+function costLine(row: ReportRow, engine: EngineRow): string[] {
+  const median = (pick: (round: Measurement) => number | undefined): number | undefined =>
+    medianAndRange(engine.rounds.flatMap((round) => pick(round) ?? []))?.median;
+  const show = (number: number | undefined, format: (number: number) => string): string =>
+    number === undefined ? "—" : format(number);
   const fixed = (number: number): string => number.toFixed(2);
   return [
     rowLabel(row),
     engine.engine,
     show(
-      middle(({ latency }) => latency.p50Ms),
-      milliseconds,
+      median(({ latency }) => latency.p50Ms),
+      formatLatency,
     ),
     show(
-      middle(({ latency }) => latency.p99Ms),
-      milliseconds,
+      median(({ latency }) => latency.p99Ms),
+      formatLatency,
     ),
     show(
-      middle(({ latency }) => latency.p999Ms),
-      milliseconds,
+      median(({ latency }) => latency.p999Ms),
+      formatLatency,
     ),
     show(
-      middle(({ latency }) => latency.maxMs),
-      milliseconds,
+      median(({ latency }) => latency.maxMs),
+      formatLatency,
     ),
     show(
-      middle(({ cpuSeconds }) => cpuSeconds),
+      median(({ cpuSeconds }) => cpuSeconds),
       fixed,
     ),
     show(
-      middle(({ cpuSeconds, operations }) => (cpuSeconds / operations) * 1e6),
+      median(({ cpuSeconds, operations }) => (cpuSeconds / operations) * 1e6),
       fixed,
     ),
     show(
-      middle(({ peakBytes }) => peakBytes),
-      bytes,
+      median(({ peakBytes }) => peakBytes),
+      formatSize,
     ),
     show(
-      middle(({ diskBytes }) => diskBytes),
-      bytes,
+      median(({ diskBytes }) => diskBytes),
+      formatSize,
     ),
     show(
-      middle(({ writtenBytes }) => writtenBytes),
-      bytes,
+      median(({ writtenBytes }) => writtenBytes),
+      formatSize,
     ),
     show(
-      middle(({ writeAmplification }) => writeAmplification),
+      median(({ writeAmplification }) => writeAmplification),
       fixed,
     ),
     show(
-      middle(({ spaceAmplification }) => spaceAmplification),
+      median(({ spaceAmplification }) => spaceAmplification),
       fixed,
     ),
     show(
-      middle(({ drainSeconds }) => drainSeconds),
+      median(({ drainSeconds }) => drainSeconds),
       fixed,
     ),
   ];
 }
 
-function short(rate: number): string {
+function abbreviateRate(rate: number): string {
   if (rate >= 999_500) return `${(rate / 1e6).toFixed(2)}M`;
   if (rate >= 9_950) return `${Math.round(rate / 1000)}k`;
   return rate >= 1000 ? `${(rate / 1000).toFixed(1)}k` : String(Math.round(rate));
 }
 
-export function factsTable({ scene, n, valueBytes, facts, failures }: SceneResult): string {
-  const seen = new Map<string, Fact[]>();
-  for (const fact of facts) {
-    const key = `${fact.name}\n${fact.engine}`;
-    seen.set(key, [...(seen.get(key) ?? []), fact]);
+export function metricsTable({ scene, n, valueBytes, facts, failures }: ScenarioReport): string {
+  const seen = new Map<string, BenchMetric[]>();
+  for (const metric of facts) {
+    const key = `${metric.name}\n${metric.engine}`;
+    seen.set(key, [...(seen.get(key) ?? []), metric]);
   }
   const lines = [...seen.values()].flatMap((rounds) => {
-    const fact = rounds[0];
-    const spread = spreadOf(rounds.map(({ value }) => value));
-    if (fact === undefined || spread === undefined) return [];
+    const metric = rounds[0];
+    const spread = medianAndRange(rounds.map(({ value }) => value));
+    if (metric === undefined || spread === undefined) return [];
     const { median, min, max } = spread;
-    const range = rounds.length > 1 ? `${count(min)}–${count(max)}` : "";
+    const range = rounds.length > 1 ? `${formatFigure(min)}–${formatFigure(max)}` : "";
     // The goals are those of this project; a peer's value is there to compare.
-    const met = fact.engine === ours ? meets({ ...fact, value: median }) : undefined;
-    const goal = met === undefined ? "" : `${goalText(fact)}: ${met ? "met" : "missed"}`;
-    return [[fact.name, fact.engine, `${count(median)} ${fact.unit}`.trim(), range, goal]];
+    const met = metric.engine === everwriteName ? meets({ ...metric, value: median }) : undefined;
+    const goal = met === undefined ? "" : `${goalText(metric)}: ${met ? "met" : "missed"}`;
+    return [
+      [metric.name, metric.engine, `${formatFigure(median)} ${metric.unit}`.trim(), range, goal],
+    ];
   });
   const title = `${scene}: ${n.toLocaleString("en-US")} keys, values of ${valueBytes} B`;
   const failed = failures.map((failure) => `failed: ${failure}\n`).join("");
-  return `${title}\n${columns(lines)}${failed}`;
+  return `${title}\n${alignColumns(lines)}${failed}`;
 }
 
-function goalText({ goal, unit }: Fact): string {
+function goalText({ goal, unit }: BenchMetric): string {
   if (goal === undefined) return "";
   const text = "most" in goal ? `≤ ${goal.most}` : `≥ ${goal.least}`;
   return `goal ${text} ${unit}`.trim();

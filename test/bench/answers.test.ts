@@ -4,14 +4,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { runRow } from "../../bench/engine/row-runner.ts";
-import type { Target } from "../../bench/engine/target.ts";
-import { keyOf, Values } from "../../bench/lib/keys.ts";
+import type { BenchTarget } from "../../bench/engine/target.ts";
+import { keyAt, ValuePool } from "../../bench/lib/keys.ts";
 import { loadHistograms } from "../../bench/lib/latency.ts";
 import { workloads } from "../../bench/lib/workloads.ts";
 
 describe("result verification", () => {
   const n = 500;
-  const values = new Values(20);
+  const values = new ValuePool(20);
   const readers = workloads.filter(
     ({ durability, operation, mix }) =>
       durability === "read" || (operation === "mix" && mix?.insert === 0),
@@ -19,7 +19,7 @@ describe("result verification", () => {
   const cases = readers.flatMap((workload) =>
     workload.callers.map((callers) => ({ name: workload.name, callers, workload })),
   );
-  const run = async (target: Target, { callers, workload }: (typeof cases)[number]) => {
+  const run = async (target: BenchTarget, { callers, workload }: (typeof cases)[number]) => {
     await loadHistograms();
     const directory = mkdtempSync(join(tmpdir(), "everwrite-bench-test-"));
     onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
@@ -37,17 +37,18 @@ describe("result verification", () => {
   test.each(cases.filter(({ workload }) => workload.operation !== "missing"))(
     "$name ×$callers fails if 20 percent of the keys are missing",
     async (row) => {
-      await expect(run(mapTarget({ n, values, lost: 5 }), row)).rejects.toThrow(/found|gave/);
+      await expect(run(mapTarget({ n, values, dropEvery: 5 }), row)).rejects.toThrow(/found|gave/);
     },
   );
 });
 
 /** An in-memory engine with n entries. Omits indexes that are multiples of `dropEvery`. */
-function mapTarget(holds: { n: number; values: Values; lost?: number }): Target {
-  const { n, values, lost } = holds;
+function mapTarget(options: { n: number; values: ValuePool; dropEvery?: number }): BenchTarget {
+  const { n, values, dropEvery } = options;
   const entries = new Map<string, Buffer>();
   for (let i = 0; i < n; i++) {
-    if (lost === undefined || i % lost !== 0) entries.set(keyOf(i).toString(), values.of(i));
+    if (dropEvery === undefined || i % dropEvery !== 0)
+      entries.set(keyAt(i).toString(), values.valueAt(i));
   }
   const get = (key: Buffer) => entries.get(key.toString());
   const put = async (key: Buffer, value: Buffer) => void entries.set(key.toString(), value);

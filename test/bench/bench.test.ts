@@ -4,37 +4,48 @@ import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { diskBytesAtMost } from "../../bench/engine/estimate.ts";
-import { parseChoices } from "../../bench/engine/options.ts";
-import { suiteSeconds } from "../../bench/engine/rounds.ts";
+import { estimateDiskBytes } from "../../bench/engine/estimate.ts";
+import { parseBenchOptions } from "../../bench/engine/options.ts";
+import { estimateStagesSeconds } from "../../bench/engine/rounds.ts";
 import { UsageError } from "../../bench/lib/arguments.ts";
-import { Chance, keyOf, missingKeyOf, Shuffle, Values, Zipf } from "../../bench/lib/keys.ts";
-import { type Measurement, spreadOf } from "../../bench/lib/measurement.ts";
-import { Progress } from "../../bench/lib/output.ts";
-import { chartOf } from "../../bench/report/chart.ts";
+import {
+  keyAt,
+  missingKeyAt,
+  Permutation,
+  ValuePool,
+  Xorshift32,
+  Zipf,
+} from "../../bench/lib/keys.ts";
+import { type Measurement, medianAndRange } from "../../bench/lib/measurement.ts";
+import { BenchProgress } from "../../bench/lib/output.ts";
+import { renderBenchChart } from "../../bench/report/chart.ts";
 import { changesBetween, compareReports } from "../../bench/report/compare.ts";
-import { type Report, Results, readReport } from "../../bench/report/report.ts";
-import { judgeAll, leastNoticed, type Pair } from "../../bench/report/significance.ts";
+import { type BenchReport, ReportWriter, readReport } from "../../bench/report/report.ts";
+import {
+  classifyChanges,
+  minDetectableRegression,
+  type SamplePair,
+} from "../../bench/report/significance.ts";
 import { bestPeer, ratesTable } from "../../bench/report/table.ts";
 import { kvctl, kvctlPath } from "../cli/run-kvctl.ts";
 
 describe("keys", () => {
   test.each([1, 2, 1000, 4097])("a permutation of %i numbers contains each once", (n) => {
-    const shuffle = new Shuffle(n, 7);
+    const shuffle = new Permutation(n, 7);
     const seen = new Set(Array.from({ length: n }, (_, i) => shuffle.at(i)));
     expect(seen.size).toBe(n);
     expect(Math.max(...seen)).toBe(n - 1);
   });
 
   test("a missing key lies between two present ones", () => {
-    expect(keyOf(41).compare(missingKeyOf(41))).toBe(-1);
-    expect(missingKeyOf(41).compare(keyOf(42))).toBe(-1);
-    expect(keyOf(199_999_999).toString()).toBe("0000001999999990");
+    expect(keyAt(41).compare(missingKeyAt(41))).toBe(-1);
+    expect(missingKeyAt(41).compare(keyAt(42))).toBe(-1);
+    expect(keyAt(199_999_999).toString()).toBe("0000001999999990");
   });
 
   test("Zipfian ranks are in range and rank 0 has the expected frequency", () => {
     const n = 1000;
-    const zipf = new Zipf(n, new Chance(3));
+    const zipf = new Zipf(n, new Xorshift32(3));
     const draws = Array.from({ length: 20_000 }, () => zipf.rank());
     expect(Math.min(...draws)).toBe(0);
     expect(Math.max(...draws)).toBeLessThan(n);
@@ -45,37 +56,37 @@ describe("keys", () => {
   });
 
   test("values are deterministic and differ between versions", () => {
-    const values = new Values(100);
-    expect(values.of(5, 1).equals(values.of(5))).toBe(false);
-    expect(new Values(100).of(5, 1).equals(values.of(5, 1))).toBe(true);
+    const values = new ValuePool(100);
+    expect(values.valueAt(5, 1).equals(values.valueAt(5))).toBe(false);
+    expect(new ValuePool(100).valueAt(5, 1).equals(values.valueAt(5, 1))).toBe(true);
   });
 });
 
 describe("significance testing", () => {
-  const judge = (before: readonly number[], after: readonly number[]) =>
-    judgeAll([{ row: "a", isPeer: false, lessIsBetter: false, before, after }])[0];
+  const classify = (before: readonly number[], after: readonly number[]) =>
+    classifyChanges([{ row: "a", isPeer: false, lessIsBetter: false, before, after }])[0];
 
   test("ranges that overlap are noise", () => {
-    expect(judge([90, 100, 110], [70, 80, 91])).toBe("same");
-    expect(judge([99, 100, 101], [100.5, 140, 141])).toBe("same");
+    expect(classify([90, 100, 110], [70, 80, 91])).toBe("same");
+    expect(classify([99, 100, 101], [100.5, 140, 141])).toBe("same");
   });
 
   test("a small gap between ranges is noise if the variance is high", () => {
-    expect(judge([90, 100, 110], [75, 80, 89])).toBe("same");
-    expect(judge([98, 100, 102], [75, 76, 77])).toBe("worse");
-    expect(judge([98, 100, 102], [130, 131, 132])).toBe("better");
+    expect(classify([90, 100, 110], [75, 80, 89])).toBe("same");
+    expect(classify([98, 100, 102], [75, 76, 77])).toBe("worse");
+    expect(classify([98, 100, 102], [130, 131, 132])).toBe("better");
   });
 
   test("an increase is a regression if lower is better", () => {
     const pair = { row: "a", isPeer: false, lessIsBetter: true };
     const values = { before: [98, 100, 102], after: [130, 131, 132] };
-    expect(judgeAll([{ ...pair, ...values }])).toEqual(["worse"]);
+    expect(classifyChanges([{ ...pair, ...values }])).toEqual(["worse"]);
   });
 
   test("the verdict is unsure with fewer than three rounds or a zero value", () => {
-    expect(judge([90, 90], [10, 10, 10])).toBe("unsure");
-    expect(judge([90, 95, 96], [10, 20])).toBe("unsure");
-    expect(judge([0, 0, 1], [10, 20, 30])).toBe("unsure");
+    expect(classify([90, 90], [10, 10, 10])).toBe("unsure");
+    expect(classify([90, 95, 96], [10, 20])).toBe("unsure");
+    expect(classify([0, 0, 1], [10, 20, 30])).toBe("unsure");
   });
 
   test("a slowdown shared by the peers is not a regression", () => {
@@ -83,7 +94,7 @@ describe("significance testing", () => {
     const slower = { before: [99, 100, 101], after: [69, 70, 71] };
     const steady = { before: [99, 100, 101], after: [99, 100, 102] };
     const peer = { ...ours, isPeer: true };
-    const first = (pairs: readonly Pair[]) => judgeAll(pairs)[0];
+    const first = (pairs: readonly SamplePair[]) => classifyChanges(pairs)[0];
     const mine = { ...ours, ...slower };
     expect(first([mine, { ...peer, ...slower }, { ...peer, ...slower }])).toBe("same");
     expect(first([mine, { ...peer, ...steady }, { ...peer, ...steady }])).toBe("worse");
@@ -93,17 +104,17 @@ describe("significance testing", () => {
   });
 
   test("fewer than 10 % of 40-row comparisons have a false positive", () => {
-    const chance = new Chance(11);
-    const alarms = Array.from({ length: 300 }, () => comparison(chance, { slower: 0 })).filter(
-      (verdicts) => verdicts.some((verdict) => verdict !== "same"),
-    );
-    expect(alarms.length, "of 300, seed 11").toBeLessThan(30);
+    const random = new Xorshift32(11);
+    const falsePositives = Array.from({ length: 300 }, () =>
+      simulateComparison(random, { slowdown: 0 }),
+    ).filter((verdicts) => verdicts.some((verdict) => verdict !== "same"));
+    expect(falsePositives.length, "of 300, seed 11").toBeLessThan(30);
   });
 
   test("a 20 % regression is detected with noise of up to 5 %", () => {
-    const chance = new Chance(12);
-    const shape = { slower: 0.2, scatterMost: 0.05 };
-    const found = Array.from({ length: 100 }, () => comparison(chance, shape)).filter(
+    const random = new Xorshift32(12);
+    const dataset = { slower: 0.2, scatterMost: 0.05 };
+    const found = Array.from({ length: 100 }, () => simulateComparison(random, dataset)).filter(
       ([changed]) => changed === "worse",
     );
     expect(found.length, "of 100, seed 12").toBeGreaterThan(80);
@@ -113,11 +124,11 @@ describe("significance testing", () => {
     const pair = { row: "a", isPeer: false, lessIsBetter: false };
     const three = [90, 100, 110];
     const nine = [...three, ...three, ...three];
-    const few = leastNoticed([{ ...pair, before: three, after: three }]) ?? 0;
-    const many = leastNoticed([{ ...pair, before: nine, after: nine }]) ?? 0;
+    const few = minDetectableRegression([{ ...pair, before: three, after: three }]) ?? 0;
+    const many = minDetectableRegression([{ ...pair, before: nine, after: nine }]) ?? 0;
     expect(few).toBeGreaterThan(1.5 * many);
     expect(many).toBeGreaterThan(0.03);
-    expect(leastNoticed([{ ...pair, before: [1], after: three }])).toBeUndefined();
+    expect(minDetectableRegression([{ ...pair, before: [1], after: three }])).toBeUndefined();
   });
 
   test("rows are matched by workload, callers and size", () => {
@@ -130,21 +141,21 @@ describe("significance testing", () => {
   });
 
   test("scenario metrics are compared unless they have no unit", () => {
-    const fact = { engine: "everwrite", name: "open", unit: "ms", value: 1 };
+    const metric = { engine: "everwrite", name: "open", unit: "ms", value: 1 };
     const scene = { scene: "recovery", n: 1000, valueBytes: 100, failures: [] };
-    const withFacts = (...values: number[]): Report => ({
+    const withMetrics = (...values: number[]): BenchReport => ({
       ...report([]),
       scenes: [
         {
           ...scene,
           facts: values.flatMap((value) => [
-            { ...fact, value },
-            { ...fact, name: "entries", unit: "", value },
+            { ...metric, value },
+            { ...metric, name: "entries", unit: "", value },
           ]),
         },
       ],
     });
-    const changes = changesBetween(withFacts(10, 10.1, 10.2), withFacts(15, 15.1, 15.2));
+    const changes = changesBetween(withMetrics(10, 10.1, 10.2), withMetrics(15, 15.1, 15.2));
     expect(changes).toMatchObject([{ label: "recovery: open, ms", verdict: "worse" }]);
   });
 
@@ -153,38 +164,42 @@ describe("significance testing", () => {
     const faster = report([["everwrite", [130, 131, 132]], ...peersAt(100)]);
     const slower = report([["everwrite", [80, 81, 82]], ...peersAt(100)]);
     const moved = report([["everwrite", [80, 81, 82]], ...peersAt(80)]);
-    expect(compared(base, slower)).toMatchObject({ code: 1 });
-    expect(compared(base, slower).text).toContain("everwrite: 1 worse and 0 better, of 1");
-    expect(compared(base, faster)).toMatchObject({ code: 0 });
-    expect(compared(base, moved)).toMatchObject({ code: 0 });
-    expect(compared(base, moved).text).toContain("machine conditions differed, so measure again");
-    expect(compared(base, slower).text).not.toContain("measure again");
+    expect(runCompare(base, slower)).toMatchObject({ code: 1 });
+    expect(runCompare(base, slower).text).toContain("everwrite: 1 worse and 0 better, of 1");
+    expect(runCompare(base, faster)).toMatchObject({ code: 0 });
+    expect(runCompare(base, moved)).toMatchObject({ code: 0 });
+    expect(runCompare(base, moved).text).toContain("machine conditions differed, so measure again");
+    expect(runCompare(base, slower).text).not.toContain("measure again");
   });
 });
 
 describe("estimates", () => {
-  const shape = { n: 1_000_000, valueBytes: 100 };
-  const choices = { chosen: [], callers: [1, 128], secondsMax: 30, sizes: [shape] };
+  const dataset = { n: 1_000_000, valueBytes: 100 };
+  const options = { chosen: [], callers: [1, 128], secondsMax: 30, sizes: [dataset] };
 
   test("duration scales with engines and rounds and respects the time limit", () => {
-    const once = suiteSeconds({ ...choices, speeds: [1], rounds: 1 });
-    expect(suiteSeconds({ ...choices, speeds: [1, 1, 1, 1, 1], rounds: 3 })).toBeCloseTo(15 * once);
+    const once = estimateStagesSeconds({ ...options, speeds: [1], rounds: 1 });
+    expect(estimateStagesSeconds({ ...options, speeds: [1, 1, 1, 1, 1], rounds: 3 })).toBeCloseTo(
+      15 * once,
+    );
     expect(once).toBeGreaterThan(60);
-    const huge = { ...choices, chosen: ["fillrandom"], sizes: [{ ...shape, n: 1e8 }] };
-    expect(suiteSeconds({ ...huge, speeds: [1], rounds: 1 })).toBeLessThan(2 * 31);
-    expect(suiteSeconds({ ...choices, sizes: [], speeds: [1, 1, 1, 1, 1], rounds: 3 })).toBe(0);
+    const huge = { ...options, chosen: ["fillrandom"], sizes: [{ ...dataset, n: 1e8 }] };
+    expect(estimateStagesSeconds({ ...huge, speeds: [1], rounds: 1 })).toBeLessThan(2 * 31);
+    expect(
+      estimateStagesSeconds({ ...options, sizes: [], speeds: [1, 1, 1, 1, 1], rounds: 3 }),
+    ).toBe(0);
   });
 
   test("disk usage depends on the largest data set", () => {
     const large = { n: 1_000_000, valueBytes: 4096 };
-    expect(diskBytesAtMost([shape, large])).toBe(diskBytesAtMost([large]));
-    expect(diskBytesAtMost([large])).toBeGreaterThan(2 * 4096e6);
+    expect(estimateDiskBytes([dataset, large])).toBe(estimateDiskBytes([large]));
+    expect(estimateDiskBytes([large])).toBeGreaterThan(2 * 4096e6);
   });
 
   test("remaining time adjusts to the observed pace", () => {
     const lines: string[] = [];
     let now = 0;
-    const progress = new Progress(
+    const progress = new BenchProgress(
       100,
       (line) => lines.push(line),
       () => now,
@@ -206,7 +221,7 @@ describe("result file", () => {
     onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
     const path = join(directory, "new", "results.json");
     const { environment } = report([]);
-    const results = new Results(path, { command: "c", environment, notes: [] });
+    const results = new ReportWriter(path, { command: "c", environment, notes: [] });
     const { rows } = report([["everwrite", [1]]]);
     results.add({ rows });
     expect(readReport(path)).toMatchObject({ command: "c", scenes: [], micro: [] });
@@ -222,7 +237,7 @@ describe("result file", () => {
 
   test("an unwritable path fails before the run starts", () => {
     const head = { command: "c", environment: report([]).environment, notes: [] };
-    expect(() => new Results(join(tmpdir(), "."), head)).toThrow();
+    expect(() => new ReportWriter(join(tmpdir(), "."), head)).toThrow();
   });
 });
 
@@ -235,7 +250,7 @@ describe("a report", () => {
   ]);
 
   test("shows medians and the ratio to the best peer, excluding the baseline", () => {
-    expect(spreadOf([4, 1, 3, 2])).toEqual({ median: 2.5, min: 1, max: 4 });
+    expect(medianAndRange([4, 1, 3, 2])).toEqual({ median: 2.5, min: 1, max: 4 });
     expect(bestPeer(shown.rows[0]!)?.engine).toBe("lmdb");
     const text = ratesTable(shown);
     expect(text).toContain("300 (200–400)");
@@ -244,20 +259,20 @@ describe("a report", () => {
   });
 
   test("charts an unsupported operation as a dash", () => {
-    const svg = chartOf(shown);
+    const svg = renderBenchChart(shown);
     expect(svg).toMatch(/^<svg [^>]+>/);
     expect(svg).toContain(">300<");
     expect(svg).toContain(">—<");
     expect(svg).not.toContain("9,000");
-    expect(chartOf(shown, [shown.rows[0]!.workload])).toBe(svg);
-    expect(() => chartOf(shown, ["readseq"])).toThrow("no rows");
+    expect(renderBenchChart(shown, [shown.rows[0]!.workload])).toBe(svg);
+    expect(() => renderBenchChart(shown, ["readseq"])).toThrow("no rows");
   });
 });
 
 describe("arguments", () => {
   test("every key count is combined with every value size", () => {
-    const choices = parseChoices(["engine", "--n", "1e6,1e7", "--value", "100,1024"]);
-    expect(choices?.sizes.length).toBe(4);
+    const options = parseBenchOptions(["engine", "--n", "1e6,1e7", "--value", "100,1024"]);
+    expect(options?.sizes.length).toBe(4);
   });
 
   test.each([
@@ -272,7 +287,7 @@ describe("arguments", () => {
     [["compare", "1.json", "2.json", "3.json"]],
     [["chart"]],
   ])("%j is a usage error", (argv) => {
-    expect(() => parseChoices(argv)).toThrow(UsageError);
+    expect(() => parseBenchOptions(argv)).toThrow(UsageError);
   });
 });
 
@@ -296,19 +311,19 @@ describe("kvctl bench", () => {
     onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
     const args = ["engine", "--peers", "none", "--n", "1000000", "--dir", directory];
     const child = spawn(process.execPath, [kvctlPath, "bench", ...args]);
-    const left = new Promise((resolve) => child.on("close", resolve));
+    const exited = new Promise((resolve) => child.on("close", resolve));
     child.stderr.setEncoding("utf8");
     for await (const text of child.stderr) {
       if (!String(text).includes("stage 1")) continue;
       child.kill("SIGINT");
       break;
     }
-    expect(await left).toBe(130);
+    expect(await exited).toBe(130);
     expect(readdirSync(directory)).toEqual([]);
   });
 });
 
-function report(engines: readonly (readonly [string, readonly number[]])[]): Report {
+function report(engines: readonly (readonly [string, readonly number[]])[]): BenchReport {
   const row = { workload: "readrandom", callers: 1, n: 1000, valueBytes: 100 };
   return {
     kind: "everwrite-bench",
@@ -350,7 +365,7 @@ function peersAt(rate: number): [string, number[]][] {
   ];
 }
 
-function compared(before: Report, after: Report): { code: number; text: string } {
+function runCompare(before: BenchReport, after: BenchReport): { code: number; text: string } {
   const lines: string[] = [];
   const code = compareReports(before, after, (line) => lines.push(line));
   return { code, text: lines.join("\n") };
@@ -360,28 +375,28 @@ function compared(before: Report, after: Report): { code: number; text: string }
  * Returns Everwrite's verdicts for 40 rows of five engines and three rounds, each with a random
  * noise level. Only Everwrite's first row changes, by the fraction `slowdown`.
  */
-function comparison(
-  chance: Chance,
-  { slower, scatterMost = 0.12 }: { slower: number; scatterMost?: number },
+function simulateComparison(
+  random: Xorshift32,
+  { slowdown, noiseMax = 0.12 }: { slowdown: number; noiseMax?: number },
 ): (string | undefined)[] {
-  const pairs: Pair[] = [];
+  const pairs: SamplePair[] = [];
   for (let row = 0; row < 40; row++) {
     for (let engine = 0; engine < 5; engine++) {
-      const scatter = 0.02 + (scatterMost - 0.02) * chance.fraction();
+      const noise = 0.02 + (noiseMax - 0.02) * random.fraction();
       const rounds = (change: number): number[] =>
-        [1, 2, 3].map(() => Math.exp(change + scatter * normal(chance)));
-      const change = row === 0 && engine === 0 ? Math.log(1 - slower) : 0;
+        [1, 2, 3].map(() => Math.exp(change + noise * normal(random)));
+      const change = row === 0 && engine === 0 ? Math.log(1 - slowdown) : 0;
       const values = { before: rounds(0), after: rounds(change) };
       pairs.push({ row: String(row), isPeer: engine > 0, lessIsBetter: false, ...values });
     }
   }
-  return judgeAll(pairs).filter((_, i) => i % 5 === 0);
+  return classifyChanges(pairs).filter((_, i) => i % 5 === 0);
 }
 
 /** Draws from the standard normal distribution (Box-Muller transform). */
-function normal(chance: Chance): number {
-  const radius = Math.sqrt(-2 * Math.log(1 - chance.fraction()));
-  return radius * Math.cos(2 * Math.PI * chance.fraction());
+function normal(random: Xorshift32): number {
+  const radius = Math.sqrt(-2 * Math.log(1 - random.fraction()));
+  return radius * Math.cos(2 * Math.PI * random.fraction());
 }
 
 function measurement(rate: number): Measurement {

@@ -1,26 +1,26 @@
 /** Tests the cluster benchmark's load generators, counters, summaries and arguments. */
 import { readFileSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { closedLoop, Histogram, openLoop } from "../../bench/cluster/drive.ts";
-import { parseEndpointsChoices } from "../../bench/cluster/endpoints-options.ts";
-import { messagesFor } from "../../bench/cluster/node-stats.ts";
-import { parseClusterChoices } from "../../bench/cluster/options.ts";
+import { closedLoop, LatencyHistogram, openLoop } from "../../bench/cluster/drive.ts";
+import { parseEndpointsOptions } from "../../bench/cluster/endpoints-options.ts";
+import { messagesPerOperation } from "../../bench/cluster/node-stats.ts";
+import { parseClusterOptions } from "../../bench/cluster/options.ts";
 import type { ClusterMeasurement } from "../../bench/cluster/plan.ts";
-import { sharesIn, sourceOf } from "../../bench/cluster/profile.ts";
-import type { Done } from "../../bench/cluster/rounds.ts";
-import type { StoreInfo } from "../../bench/cluster/store.ts";
+import { cpuSharesByComponent, resolveSourceFile } from "../../bench/cluster/profile.ts";
+import type { RoundResult } from "../../bench/cluster/rounds.ts";
+import type { StoreAdapter } from "../../bench/cluster/store.ts";
 import { allStores } from "../../bench/cluster/stores/all.ts";
-import { goalsFrom, rowsFrom } from "../../bench/cluster/summary.ts";
-import { storesTable } from "../../bench/cluster/tables.ts";
-import { Records } from "../../bench/cluster/ycsb.ts";
+import { computePeerRatios, toReportRows } from "../../bench/cluster/summary.ts";
+import { clusterThroughputTable } from "../../bench/cluster/tables.ts";
+import { YcsbRecords } from "../../bench/cluster/ycsb.ts";
 import { UsageError } from "../../bench/lib/arguments.ts";
-import { Values } from "../../bench/lib/keys.ts";
-import { isDriver, isOurs } from "../../bench/report/table.ts";
+import { ValuePool } from "../../bench/lib/keys.ts";
+import { isBaseline, isEverwrite } from "../../bench/report/table.ts";
 import { type Bucket, Context } from "../../src/index.ts";
 
 describe("latencies", () => {
   test("percentiles are accurate and latencies are capped at one minute", () => {
-    const histogram = new Histogram();
+    const histogram = new LatencyHistogram();
     for (let i = 1; i <= 1000; i++) histogram.record(i);
     histogram.record(90_000);
     const { p50Ms, p99Ms, maxMs, samples } = histogram.percentiles();
@@ -44,9 +44,14 @@ describe("load", () => {
 
   test("open loop measures latency from the scheduled start during a stall", async () => {
     // All requests sent in the first 100 ms complete at 100 ms.
-    const began = performance.now();
-    const operate = (): Promise<void> => wait(Math.max(1, began + 100 - performance.now()));
-    const load = openLoop({ rate: 1000, goesOn: (ms) => ms < 1000, operate, answered: ignore });
+    const startedAt = performance.now();
+    const operate = (): Promise<void> => wait(Math.max(1, startedAt + 100 - performance.now()));
+    const load = openLoop({
+      rate: 1000,
+      shouldContinue: (ms) => ms < 1000,
+      operate,
+      onResult: ignore,
+    });
     await vi.advanceTimersByTimeAsync(1200);
     const { operations, latency, failures } = await load;
     expect(failures).toBe(0);
@@ -58,53 +63,58 @@ describe("load", () => {
   });
 
   test("open loop keeps its rate when replies are slow", async () => {
-    let asked = 0;
+    let sent = 0;
     const operate = (): Promise<void> => {
-      asked += 1;
+      sent += 1;
       return wait(500);
     };
-    const load = openLoop({ rate: 200, goesOn: (ms) => ms < 1000, operate, answered: ignore });
+    const load = openLoop({
+      rate: 200,
+      shouldContinue: (ms) => ms < 1000,
+      operate,
+      onResult: ignore,
+    });
     await vi.advanceTimersByTimeAsync(900);
-    expect(asked).toBeGreaterThanOrEqual(175);
+    expect(sent).toBeGreaterThanOrEqual(175);
     await vi.advanceTimersByTimeAsync(1000);
-    expect((await load).operations).toBe(asked);
+    expect((await load).operations).toBe(sent);
   });
 
   test("closed loop waits for each reply and reports failures", async () => {
-    let asked = 0;
+    let sent = 0;
     const operate = async (): Promise<void> => {
       await wait(10);
-      asked += 1;
-      if (asked % 10 === 0) throw new Error("the tenth");
+      sent += 1;
+      if (sent % 10 === 0) throw new Error("the tenth");
     };
-    const load = closedLoop({ callers: 4, seconds: 1, operate, answered: ignore });
+    const load = closedLoop({ callers: 4, seconds: 1, operate, onResult: ignore });
     await vi.advanceTimersByTimeAsync(1100);
-    const { operations, failures, said, latency } = await load;
+    const { operations, failures, errorMessages, latency } = await load;
     expect(operations + failures).toBe(400);
     expect(failures).toBe(40);
-    expect(said).toEqual(["the tenth"]);
+    expect(errorMessages).toEqual(["the tenth"]);
     expect(latency.p50Ms).toBeCloseTo(10, 0);
   });
 
   test("a wrong result counts as a failure", async () => {
-    const answered = (): void => {
+    const onResult = (): void => {
       throw new Error("a read gave nothing");
     };
-    const load = closedLoop({ callers: 1, seconds: 0.05, operate: () => wait(10), answered });
+    const load = closedLoop({ callers: 1, seconds: 0.05, operate: () => wait(10), onResult });
     await vi.advanceTimersByTimeAsync(100);
     expect(await load).toMatchObject({ operations: 0, said: ["a read gave nothing"] });
   });
 });
 
 describe("ratios to peers", () => {
-  const shape = { n: 1000, valueBytes: 100 };
+  const dataset = { n: 1000, valueBytes: 100 };
 
   test("ratios are computed within each round", () => {
     const done = [1, 2, 3].flatMap((round) => [
-      row("everwrite", round, { operations: 1000 * round }),
-      row("redis", round, { operations: 2000 * round }),
+      roundResult("everwrite", round, { operations: 1000 * round }),
+      roundResult("redis", round, { operations: 2000 * round }),
     ]);
-    const { facts } = goalsFrom(done, shape);
+    const { facts } = computePeerRatios(done, dataset);
     const shares = facts.filter(({ name }) => name === "everwrite, write ×64: of redis's rate");
     expect(shares.map(({ value }) => value)).toEqual([50, 50, 50]);
     expect(shares[0]).toMatchObject({ unit: "%", goal: { least: 100 } });
@@ -112,16 +122,16 @@ describe("ratios to peers", () => {
 
   test("p99.9 is compared with the lowest p99.9 of any peer", () => {
     const done = [
-      row("everwrite", 1, { p999Ms: 30 }),
-      row("redis", 1, { p999Ms: 20 }),
-      row("nats", 1, { p999Ms: 10 }),
+      roundResult("everwrite", 1, { p999Ms: 30 }),
+      roundResult("redis", 1, { p999Ms: 20 }),
+      roundResult("nats", 1, { p999Ms: 10 }),
     ];
-    const worst = goalsFrom(done, shape).facts.find(({ name }) => name.includes("p99.9"));
+    const worst = computePeerRatios(done, dataset).facts.find(({ name }) => name.includes("p99.9"));
     expect(worst).toMatchObject({ value: 3, goal: { most: 1 } });
   });
 
   test("no ratios are reported without a peer", () => {
-    expect(goalsFrom([row("everwrite", 1, {})], shape).facts).toEqual([]);
+    expect(computePeerRatios([roundResult("everwrite", 1, {})], dataset).facts).toEqual([]);
   });
 });
 
@@ -132,18 +142,21 @@ describe("rows", () => {
 
   test("a missing store shows a dash, and a store with request errors shows failed", () => {
     const unavailable = new Map([["etcd", "there is no etcd"]]);
-    const done = [row("everwrite", 1, { operations: 5000 }), row("redis", 1, { failures: 3 })];
-    const made = rowsFrom({ ...request, unavailable, done });
-    expect(made[0]?.engines.map(({ absent }) => absent)).toEqual([
+    const roundResults = [
+      roundResult("everwrite", 1, { operations: 5000 }),
+      roundResult("redis", 1, { failures: 3 }),
+    ];
+    const reportRows = toReportRows({ ...request, unavailable, roundResults });
+    expect(reportRows[0]?.engines.map(({ absent }) => absent)).toEqual([
       undefined,
       "requests failed: no",
       "there is no etcd",
     ]);
-    expect(storesTable(made)).toMatch(/write ×64 +5000 +failed +—/);
+    expect(clusterThroughputTable(reportRows)).toMatch(/write ×64 +5000 +failed +—/);
   });
 
   test("one failed round invalidates the row", () => {
-    const lost: Done = {
+    const lost: RoundResult = {
       store: "redis",
       round: 2,
       workload: "write",
@@ -151,15 +164,15 @@ describe("rows", () => {
       measurement: undefined,
       failure: "its client ended with SIGKILL",
     };
-    const done = [row("redis", 1, {}), lost];
-    const made = rowsFrom({ ...request, unavailable: new Map(), done });
-    expect(made[0]?.engines[1]?.absent).toBe("its client ended with SIGKILL");
+    const roundResults = [roundResult("redis", 1, {}), lost];
+    const reportRows = toReportRows({ ...request, unavailable: new Map(), roundResults });
+    expect(reportRows[0]?.engines[1]?.absent).toBe("its client ended with SIGKILL");
   });
 
   test("Everwrite variants and baselines are recognized by name", () => {
-    const names = allStores.map(({ name }: StoreInfo) => name);
-    expect(names.filter(isOurs)).toEqual(["everwrite", "everwrite-sync"]);
-    expect(names.filter(isDriver)).toEqual(["(ws)", "(ws-batched)"]);
+    const names = allStores.map(({ name }: StoreAdapter) => name);
+    expect(names.filter(isEverwrite)).toEqual(["everwrite", "everwrite-sync"]);
+    expect(names.filter(isBaseline)).toEqual(["(ws)", "(ws-batched)"]);
   });
 });
 
@@ -171,7 +184,7 @@ test("message counts include hedged requests and exclude gossip", () => {
     "sent.read-reply": 110,
     "sent.gossip": 900,
   };
-  expect(messagesFor(counts, 100)).toBe(4.3);
+  expect(messagesPerOperation(counts, 100)).toBe(4.3);
 });
 
 test("a CPU profile is broken down by component without idle time", () => {
@@ -184,7 +197,7 @@ test("a CPU profile is broken down by component without idle time", () => {
     frame("sendFrame", "file:///x/node_modules/ws/lib/sender.js"),
     frame("writev", "node:internal/stream_base_commons"),
   ];
-  const shares = sharesIn({
+  const shares = cpuSharesByComponent({
     nodes: frames.map((callFrame, id) => ({ id, callFrame })),
     samples: [0, 1, 2, 3, 3, 4, 5],
     timeDeltas: [1000, 10, 20, 15, 15, 30, 10],
@@ -202,13 +215,13 @@ test("a frame in a bundle resolves to its source file", () => {
   const built = new URL("../../dist/chunks/threads.js", import.meta.url);
   const lines = readFileSync(built, "utf8").split("\n");
   const lineNumber = lines.findIndex((line) => line.startsWith("function mayContain("));
-  expect(sourceOf({ functionName: "mayContain", url: built.href, lineNumber }, new Map())).toBe(
-    "/native-free-engine/table/filter.ts",
-  );
+  expect(
+    resolveSourceFile({ functionName: "mayContain", url: built.href, lineNumber }, new Map()),
+  ).toBe("/native-free-engine/table/filter.ts");
 });
 
 describe("YCSB records", () => {
-  const values = new Values(10);
+  const values = new ValuePool(10);
 
   test("update passes the cached context, or reads first if there is none", async () => {
     const calls: string[] = [];
@@ -224,7 +237,14 @@ describe("YCSB records", () => {
         return { context: context("put") };
       },
     } as unknown as Bucket;
-    const records = new Records({ bucket, n: 5, values, prefix: "p", r: undefined, w: undefined });
+    const records = new YcsbRecords({
+      bucket,
+      n: 5,
+      values,
+      prefix: "p",
+      r: undefined,
+      w: undefined,
+    });
     await records.insert(1);
     await records.update(1);
     await records.update(2);
@@ -237,8 +257,8 @@ describe("YCSB records", () => {
   });
 
   test("remove also deletes concurrent writes", async () => {
-    const bucket = new OneKey();
-    const records = new Records({
+    const bucket = new SingleKeyBucket();
+    const records = new YcsbRecords({
       bucket: bucket as unknown as Bucket,
       n: 5,
       values,
@@ -260,10 +280,10 @@ describe("YCSB records", () => {
 
 describe("arguments", () => {
   test("the default is every store and every part except profile", () => {
-    const choices = parseClusterChoices([]);
-    expect(choices?.parts).toEqual(["speed", "paced", "costs", "faults"]);
-    expect(choices?.stores).toEqual(allStores.map(({ name }) => name));
-    expect(parseClusterChoices(["costs", "--stores", "redis,ws"])).toMatchObject({
+    const options = parseClusterOptions([]);
+    expect(options?.parts).toEqual(["speed", "paced", "costs", "faults"]);
+    expect(options?.stores).toEqual(allStores.map(({ name }) => name));
+    expect(parseClusterOptions(["costs", "--stores", "redis,ws"])).toMatchObject({
       parts: ["costs"],
       stores: ["redis", "(ws)"],
     });
@@ -272,53 +292,54 @@ describe("arguments", () => {
   test.each([[["speeed"]], [["--stores", "mongodb"]], [["--n", "7"]], [["--fast"]]])(
     "bench cluster %j is a usage error",
     (argv) => {
-      expect(() => parseClusterChoices(argv)).toThrow(UsageError);
+      expect(() => parseClusterOptions(argv)).toThrow(UsageError);
     },
   );
 
   test.each([[["g"]], [["--rate", "0"]], [["--routing", "best"]], [["--callers", "1,2"]]])(
     "bench -e X %j is a usage error",
     (argv) => {
-      expect(() => parseEndpointsChoices(["-e", "x", ...argv])).toThrow(UsageError);
+      expect(() => parseEndpointsOptions(["-e", "x", ...argv])).toThrow(UsageError);
     },
   );
 });
 
 /** A fake bucket with one key. A causal context is a list of write IDs. */
-class OneKey {
+class SingleKeyBucket {
   /** IDs of the writes that have not been superseded. */
   readonly live = new Set<number>();
   #writes = 0;
 
   async get() {
-    const context = contextOf([...this.live]);
+    const context = encodeContext([...this.live]);
     // Delay the reply, so that its context can be stale on arrival.
     await new Promise((resolve) => setImmediate(resolve));
     return { values: [...this.live], context };
   }
 
   async put(_key: string, _value: unknown, { context }: { context?: Context }) {
-    const seen = seenIn(context);
+    const seen = decodeContext(context);
     for (const write of seen) this.live.delete(write);
     this.#writes += 1;
     this.live.add(this.#writes);
-    return { context: contextOf([...seen, this.#writes]) };
+    return { context: encodeContext([...seen, this.#writes]) };
   }
 
   async delete(_key: string, { context }: { context?: Context } = {}) {
-    for (const write of seenIn(context ?? (await this.get()).context)) this.live.delete(write);
+    for (const write of decodeContext(context ?? (await this.get()).context))
+      this.live.delete(write);
   }
 }
 
-function contextOf(writes: readonly number[]): Context {
+function encodeContext(writes: readonly number[]): Context {
   return new Context(Buffer.from(JSON.stringify(writes)));
 }
 
-function seenIn(context: Context | undefined): number[] {
+function decodeContext(context: Context | undefined): number[] {
   return context === undefined ? [] : JSON.parse(Buffer.from(context.bytes).toString());
 }
 
-function row(
+function roundResult(
   store: string,
   round: number,
   {
@@ -326,12 +347,12 @@ function row(
     failures = 0,
     p999Ms = 1,
   }: { operations?: number; failures?: number; p999Ms?: number },
-): Done {
+): RoundResult {
   const measurement: ClusterMeasurement = {
     operations,
     seconds: 1,
     failures,
-    said: failures > 0 ? ["no"] : [],
+    errorMessages: failures > 0 ? ["no"] : [],
     latency: { p50Ms: 1, p99Ms: 1, p999Ms, maxMs: p999Ms, samples: operations },
     clientCpuMs: 10,
     serverCpuMs: [10, 10, 10],

@@ -47,8 +47,8 @@ describe("kvctl -e … bench", () => {
 
   test("exits 2 for an unknown workload and 5 for an unreachable cluster", async () => {
     expect((await run("bench", "z")).code).toBe(2);
-    const nowhere = await kvctl(["bench", "-e", unreachable, "a"]);
-    expect(nowhere).toMatchObject({ code: 5, stdout: "" });
+    const result = await kvctl(["bench", "-e", unreachable, "a"]);
+    expect(result).toMatchObject({ code: 5, stdout: "" });
   });
 });
 
@@ -59,10 +59,10 @@ describe("kvctl bench cluster", () => {
     const args = ["cluster", "faults", "--faults", "killed", "--dir", directory];
     const child = spawn(process.execPath, [kvctlPath, "bench", ...args], { stdio: "ignore" });
     const ended = new Promise((resolve) => child.on("close", resolve));
-    await expect.poll(() => processesOf(directory), { timeout: 120_000 }).toBeGreaterThan(0);
+    await expect.poll(() => countNodeProcesses(directory), { timeout: 120_000 }).toBeGreaterThan(0);
     child.kill("SIGINT");
     expect(await ended).toBe(130);
-    await expect.poll(() => processesOf(directory), { timeout: 120_000 }).toBe(0);
+    await expect.poll(() => countNodeProcesses(directory), { timeout: 120_000 }).toBe(0);
     expect(readdirSync(directory)).toEqual([]);
   });
 
@@ -89,7 +89,7 @@ describe("kvctl bench cluster", () => {
 });
 
 /** Counts the processes with a `--data` path under `directory`. */
-function processesOf(directory: string): number {
+function countNodeProcesses(directory: string): number {
   const commands = readdirSync("/proc").flatMap((name) => {
     try {
       return /^\d+$/.test(name) ? readFileSync(`/proc/${name}/cmdline`, "utf8").split("\0") : [];

@@ -1,46 +1,57 @@
 /** Measures client latency during a join, during anti-entropy and during compaction. */
 import { cpSync, mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import type { Fact } from "../../lib/scenario.ts";
-import { ours } from "../../report/table.ts";
-import { stats } from "../node-stats.ts";
+import type { BenchMetric } from "../../lib/scenario.ts";
+import { everwriteName } from "../../report/table.ts";
+import { fetchNodeStats } from "../node-stats.ts";
 import { stopAll } from "../servers.ts";
-import { type StartedNode, startNode, startNodes, untilSettled } from "../stores/everwrite.ts";
-import { connectRecords, type FaultRequest, fill, record, sleep } from "./recording.ts";
+import {
+  type StartedNode,
+  spawnBenchCluster,
+  spawnBenchNode,
+  waitUntilStable,
+} from "../stores/everwrite.ts";
+import {
+  connectForDataset,
+  type FaultOptions,
+  loadDataset,
+  recordLoad,
+  sleep,
+} from "./recording.ts";
 
-const ratioMost = 2;
-const settleMsMax = 900_000;
+const p99RatioMax = 2;
+const stableTimeoutMs = 900_000;
 /** Time allowed for a change to reach all nodes. */
-const noticeMs = 2_000;
+const propagationMs = 2_000;
 /** Small enough to cause a flush every few seconds, and occasional compactions. */
 const busyMemtableBytes = 256 << 10;
 
-export async function joining(request: FaultRequest): Promise<Fact[]> {
-  const place = { directory: request.directory, durability: "os" as const };
-  const nodes = await startNodes({ ...place, nodes: 3 });
-  return whileChanging(request, nodes, {
+export async function measureJoin(request: FaultOptions): Promise<BenchMetric[]> {
+  const nodeOptions = { directory: request.directory, durability: "os" as const };
+  const nodes = await spawnBenchCluster({ ...nodeOptions, nodes: 3 });
+  return measureDuringChange(request, nodes, {
     name: "a node joins",
     prepare: () => Promise.resolve(),
-    act: async () => {
-      nodes.push(await startNode(place, { number: 4, join: nodes[0]?.address }));
-      await sleep(noticeMs);
+    trigger: async () => {
+      nodes.push(await spawnBenchNode(nodeOptions, { number: 4, join: nodes[0]?.address }));
+      await sleep(propagationMs);
     },
   });
 }
 
 /** Rolls one node back to a copy taken before the load, so that it must fetch every record. */
-export async function exchange(request: FaultRequest): Promise<Fact[]> {
-  const place = { directory: request.directory, durability: "os" as const };
-  const nodes = await startNodes({ ...place, nodes: 3 });
-  const restart = async (between: (data: string) => void): Promise<void> => {
+export async function measureAntiEntropy(request: FaultOptions): Promise<BenchMetric[]> {
+  const nodeOptions = { directory: request.directory, durability: "os" as const };
+  const nodes = await spawnBenchCluster({ ...nodeOptions, nodes: 3 });
+  const restart = async (whileStopped: (data: string) => void): Promise<void> => {
     const old = nodes.pop();
     if (old === undefined) return;
     await old.server.stop();
-    between(old.data);
-    nodes.push(await startNode(place, { number: 3, listen: old.address }));
+    whileStopped(old.data);
+    nodes.push(await spawnBenchNode(nodeOptions, { number: 3, listen: old.address }));
   };
   await restart((data) => cpSync(data, `${data}-old`, { recursive: true }));
-  return whileChanging(request, nodes, {
+  return measureDuringChange(request, nodes, {
     name: "an old disk comes back",
     prepare: async () => {
       await restart((data) => {
@@ -49,100 +60,108 @@ export async function exchange(request: FaultRequest): Promise<Fact[]> {
       });
     },
     // The node detects the rollback from its peers' incarnation records.
-    act: () => sleep(noticeMs),
+    trigger: () => sleep(propagationMs),
   });
 }
 
 /** Runs the same load on a default cluster and on one that flushes and compacts continuously. */
-export async function compaction(request: FaultRequest): Promise<Fact[]> {
+export async function measureCompaction(request: FaultOptions): Promise<BenchMetric[]> {
   const p99: number[] = [];
   for (const settings of [{}, { memtableBytes: busyMemtableBytes }]) {
     const directory = join(request.directory, String(p99.length));
     mkdirSync(directory);
-    const nodes = await startNodes({ directory, nodes: 3, durability: "os", settings });
+    const nodes = await spawnBenchCluster({ directory, nodes: 3, durability: "os", settings });
     try {
-      const client = await connectRecords(
+      const client = await connectForDataset(
         nodes.map(({ address }) => address),
         request,
       );
-      await fill(client, request);
+      await loadDataset(client, request);
       let [from, to] = [0, 0];
-      const recording = await record(client, request, async (clock) => {
+      const recording = await recordLoad(client, request, async (clock) => {
         from = clock();
         await sleep(request.seconds * 1000);
         to = clock();
       });
       await client.close();
-      p99.push(recording.stretch(from, to).latency.p99Ms);
+      p99.push(recording.window(from, to).latency.p99Ms);
     } finally {
       await stopAll(nodes.map(({ server }) => server));
     }
   }
-  const [quiet = Number.NaN, busy = Number.NaN] = p99;
-  return facts("compaction works", { quiet, busy, failed: 0 });
+  const [baseline = Number.NaN, during = Number.NaN] = p99;
+  return latencyMetrics("compaction works", { baseline, during, failed: 0 });
 }
 
-interface Change {
+interface ClusterChange {
   readonly name: string;
   /** Runs under load, but outside the measured windows. */
   prepare(): Promise<void>;
-  act(): Promise<void>;
+  trigger(): Promise<void>;
 }
 
 /** Compares the baseline latency with the latency from `trigger` until the cluster is stable. */
-async function whileChanging(
-  request: FaultRequest,
+async function measureDuringChange(
+  request: FaultOptions,
   nodes: readonly StartedNode[],
-  { name, prepare, act }: Change,
-): Promise<Fact[]> {
+  { name, prepare, trigger }: ClusterChange,
+): Promise<BenchMetric[]> {
   const endpoints = nodes.map(({ address }) => address);
   try {
-    const client = await connectRecords(endpoints, request);
-    await fill(client, request);
-    await untilSettled(endpoints, { nodes: nodes.length, whole: true }, settleMsMax);
-    let [quietFrom, quietTo, from, to] = [0, 0, 0, 0];
-    const recording = await record(client, request, async (clock) => {
+    const client = await connectForDataset(endpoints, request);
+    await loadDataset(client, request);
+    await waitUntilStable(endpoints, { nodes: nodes.length, converged: true }, stableTimeoutMs);
+    let [quietFrom, baselineTo, from, to] = [0, 0, 0, 0];
+    const recording = await recordLoad(client, request, async (clock) => {
       quietFrom = clock();
       await sleep(request.seconds * 1000);
-      quietTo = clock();
+      baselineTo = clock();
       await prepare();
       from = clock();
-      await act();
-      await untilSettled(endpoints, { nodes: nodes.length }, settleMsMax);
+      await trigger();
+      await waitUntilStable(endpoints, { nodes: nodes.length }, stableTimeoutMs);
       to = clock();
     });
     await client.close();
-    const [last] = await stats(nodes.slice(-1).map(({ address }) => address));
-    const { failed } = recording.stretch(quietFrom, to);
-    const quiet = recording.stretch(quietFrom, quietTo).latency.p99Ms;
-    const busy = recording.stretch(from, to).latency.p99Ms;
+    const [last] = await fetchNodeStats(nodes.slice(-1).map(({ address }) => address));
+    const { failed } = recording.window(quietFrom, to);
+    const baseline = recording.window(quietFrom, baselineTo).latency.p99Ms;
+    const during = recording.window(from, to).latency.p99Ms;
     const { streamed = 0, exchanged = 0 } = last?.notices ?? {};
-    const filled = streamed + exchanged;
-    const took = (to - from) / 1000;
+    const partitionsReceived = streamed + exchanged;
+    const seconds = (to - from) / 1000;
     return [
-      ...facts(name, { quiet, busy, failed }),
-      { engine: ours, name: `${name}: took`, unit: "s", value: took },
-      { engine: ours, name: `${name}: partitions that came to it`, unit: "", value: filled },
+      ...latencyMetrics(name, { baseline, during, failed }),
+      { engine: everwriteName, name: `${name}: took`, unit: "s", value: seconds },
+      {
+        engine: everwriteName,
+        name: `${name}: partitions that came to it`,
+        unit: "",
+        value: partitionsReceived,
+      },
     ];
   } finally {
     await stopAll(nodes.map(({ server }) => server));
   }
 }
 
-function facts(
+function latencyMetrics(
   name: string,
-  { quiet, busy, failed }: { quiet: number; busy: number; failed: number },
-): Fact[] {
-  const fact = (what: string, unit: string, value: number): Fact => ({
-    engine: ours,
+  { baseline, during, failed }: { baseline: number; during: number; failed: number },
+): BenchMetric[] {
+  const metric = (what: string, unit: string, value: number): BenchMetric => ({
+    engine: everwriteName,
     name: `${name}: ${what}`,
     unit,
     value,
   });
   return [
-    fact("p99 in peace", "ms", quiet),
-    fact("p99 meanwhile", "ms", busy),
-    { ...fact("p99 meanwhile by that in peace", "×", busy / quiet), goal: { most: ratioMost } },
-    { ...fact("failed", "requests", failed), goal: { most: 0 } },
+    metric("p99 in peace", "ms", baseline),
+    metric("p99 meanwhile", "ms", during),
+    {
+      ...metric("p99 meanwhile by that in peace", "×", during / baseline),
+      goal: { most: p99RatioMax },
+    },
+    { ...metric("failed", "requests", failed), goal: { most: 0 } },
   ];
 }

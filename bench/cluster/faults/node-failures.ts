@@ -1,51 +1,61 @@
 /** Measures client latency and errors while a node is frozen or killed. */
-import type { Fact } from "../../lib/scenario.ts";
-import { ours } from "../../report/table.ts";
+import type { BenchMetric } from "../../lib/scenario.ts";
+import { everwriteName } from "../../report/table.ts";
 import { stopAll } from "../servers.ts";
-import { startNodes } from "../stores/everwrite.ts";
-import { connectRecords, type FaultRequest, fill, record, sleep } from "./recording.ts";
+import { spawnBenchCluster } from "../stores/everwrite.ts";
+import {
+  connectForDataset,
+  type FaultOptions,
+  loadDataset,
+  recordLoad,
+  sleep,
+} from "./recording.ts";
 
 /** Allows for the hedge delay (10 ms, or four times the usual latency) plus the second request. */
-const hedgeMsMost = 50;
+const addedP99MsMax = 50;
 /** Corresponds to 99.999 % availability. */
-const failedMost = 10;
-const killedMsMost = 300;
+const failuresPerMillionMax = 10;
+const killedP999MsMax = 300;
 
 /** Freezes one of three nodes with SIGSTOP: its connections stay open, but it does not reply. */
-export async function frozen(request: FaultRequest): Promise<Fact[]> {
+export async function measureFrozenNode(request: FaultOptions): Promise<BenchMetric[]> {
   const { directory, seconds } = request;
-  const nodes = await startNodes({ directory, nodes: 3, durability: "os" });
+  const nodes = await spawnBenchCluster({ directory, nodes: 3, durability: "os" });
   const frozenPid = nodes.at(-1)?.server.pid ?? 0;
   try {
-    const client = await connectRecords(
+    const client = await connectForDataset(
       nodes.map(({ address }) => address),
       request,
     );
-    await fill(client, request);
-    let [quietFrom, frozenFrom, thawedFrom, end] = [0, 0, 0, 0];
-    const recording = await record(client, request, async (clock) => {
+    await loadDataset(client, request);
+    let [quietFrom, frozenFrom, resumedFrom, end] = [0, 0, 0, 0];
+    const recording = await recordLoad(client, request, async (clock) => {
       quietFrom = clock();
       await sleep(seconds * 1000);
       frozenFrom = clock();
       process.kill(frozenPid, "SIGSTOP");
       await sleep(seconds * 1000);
       process.kill(frozenPid, "SIGCONT");
-      thawedFrom = clock();
+      resumedFrom = clock();
       await sleep(seconds * 1000);
       end = clock();
     });
     await client.close();
-    const quiet = recording.stretch(quietFrom, frozenFrom).latency;
-    const stopped = recording.stretch(frozenFrom, thawedFrom);
-    const { failed } = recording.stretch(quietFrom, end);
+    const baseline = recording.window(quietFrom, frozenFrom).latency;
+    const stopped = recording.window(frozenFrom, resumedFrom);
+    const { failed } = recording.window(quietFrom, end);
     const { p50Ms, p99Ms, p999Ms, maxMs } = stopped.latency;
     return [
-      ms("one of three frozen: p99 before", quiet.p99Ms),
-      ms("one of three frozen: p50", p50Ms),
-      ms("one of three frozen: p99 above that before", p99Ms - quiet.p99Ms, hedgeMsMost),
-      ms("one of three frozen: p99.9", p999Ms),
-      ms("one of three frozen: slowest", maxMs),
-      { ...fact("one of three frozen: failed", "requests", failed), goal: { most: 0 } },
+      latencyMetric("one of three frozen: p99 before", baseline.p99Ms),
+      latencyMetric("one of three frozen: p50", p50Ms),
+      latencyMetric(
+        "one of three frozen: p99 above that before",
+        p99Ms - baseline.p99Ms,
+        addedP99MsMax,
+      ),
+      latencyMetric("one of three frozen: p99.9", p999Ms),
+      latencyMetric("one of three frozen: slowest", maxMs),
+      { ...metric("one of three frozen: failed", "requests", failed), goal: { most: 0 } },
     ];
   } finally {
     await stopAll(nodes.map(({ server }) => server));
@@ -53,17 +63,17 @@ export async function frozen(request: FaultRequest): Promise<Fact[]> {
 }
 
 /** Kills one of five nodes with SIGKILL. */
-export async function killed(request: FaultRequest): Promise<Fact[]> {
+export async function measureKilledNode(request: FaultOptions): Promise<BenchMetric[]> {
   const { directory, seconds } = request;
-  const nodes = await startNodes({ directory, nodes: 5, durability: "os" });
+  const nodes = await spawnBenchCluster({ directory, nodes: 5, durability: "os" });
   try {
-    const client = await connectRecords(
+    const client = await connectForDataset(
       nodes.map(({ address }) => address),
       request,
     );
-    await fill(client, request);
+    await loadDataset(client, request);
     let [quietFrom, killedFrom, end] = [0, 0, 0];
-    const recording = await record(client, request, async (clock) => {
+    const recording = await recordLoad(client, request, async (clock) => {
       quietFrom = clock();
       await sleep(seconds * 1000);
       killedFrom = clock();
@@ -72,19 +82,19 @@ export async function killed(request: FaultRequest): Promise<Fact[]> {
       end = clock();
     });
     await client.close();
-    const quiet = recording.stretch(quietFrom, killedFrom).latency;
-    const after = recording.stretch(killedFrom, end);
-    const all = recording.stretch(quietFrom, end);
+    const baseline = recording.window(quietFrom, killedFrom).latency;
+    const after = recording.window(killedFrom, end);
+    const all = recording.window(quietFrom, end);
     const failed = (1e6 * all.failed) / all.requests;
     return [
-      ms("one of five killed: p99.9 before", quiet.p999Ms),
-      ms("one of five killed: p99", after.latency.p99Ms),
-      ms("one of five killed: p99.9", after.latency.p999Ms, killedMsMost),
-      ms("one of five killed: slowest", after.latency.maxMs),
-      fact("one of five killed: requests", "", all.requests),
+      latencyMetric("one of five killed: p99.9 before", baseline.p999Ms),
+      latencyMetric("one of five killed: p99", after.latency.p99Ms),
+      latencyMetric("one of five killed: p99.9", after.latency.p999Ms, killedP999MsMax),
+      latencyMetric("one of five killed: slowest", after.latency.maxMs),
+      metric("one of five killed: requests", "", all.requests),
       {
-        ...fact("one of five killed: failed in a million", "requests", failed),
-        goal: { most: failedMost },
+        ...metric("one of five killed: failed in a million", "requests", failed),
+        goal: { most: failuresPerMillionMax },
       },
     ];
   } finally {
@@ -92,10 +102,10 @@ export async function killed(request: FaultRequest): Promise<Fact[]> {
   }
 }
 
-function fact(name: string, unit: string, value: number): Fact {
-  return { engine: ours, name, unit, value };
+function metric(name: string, unit: string, value: number): BenchMetric {
+  return { engine: everwriteName, name, unit, value };
 }
 
-function ms(name: string, value: number, most?: number): Fact {
-  return { ...fact(name, "ms", value), ...(most === undefined ? {} : { goal: { most } }) };
+function latencyMetric(name: string, value: number, most?: number): BenchMetric {
+  return { ...metric(name, "ms", value), ...(most === undefined ? {} : { goal: { most } }) };
 }

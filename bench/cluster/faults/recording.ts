@@ -3,24 +3,24 @@
  * request, so that any time window can be analysed afterwards.
  */
 
-import { keyOf, Shuffle, Values } from "../../lib/keys.ts";
+import { keyAt, Permutation, ValuePool } from "../../lib/keys.ts";
 import type { Percentiles } from "../../lib/latency.ts";
 import { openLoop } from "../drive.ts";
-import { connectTo, type EverwriteClient } from "../stores/everwrite.ts";
+import { connectEverwrite, type EverwriteClient } from "../stores/everwrite.ts";
 
-export interface Records {
+export interface FaultDataset {
   readonly n: number;
   readonly valueBytes: number;
 }
 
-export interface FaultRequest extends Records {
+export interface FaultOptions extends FaultDataset {
   readonly directory: string;
   readonly rate: number;
   /** Duration of each fixed-length measurement window. */
   readonly seconds: number;
 }
 
-export interface Stretch {
+export interface WindowStats {
   readonly requests: number;
   readonly failed: number;
   readonly latency: Percentiles;
@@ -29,80 +29,85 @@ export interface Stretch {
 /** Milliseconds since the load began. */
 type Clock = () => number;
 
-export interface Recording {
-  readonly said: readonly string[];
+export interface LoadRecording {
+  readonly errorMessages: readonly string[];
   /** Summarizes the requests scheduled in [fromMs, toMs). */
-  stretch(fromMs: number, toMs: number): Stretch;
+  window(fromMs: number, toMs: number): WindowStats;
 }
 
-interface Request {
+interface RequestSample {
   readonly dueMs: number;
-  readonly tookMs: number;
-  readonly isAnswered: boolean;
+  readonly latencyMs: number;
+  readonly succeeded: boolean;
 }
 
-const fillers = 64;
+const loadCallers = 64;
 const warmUpMs = 2_000;
 
-export async function connectRecords(
+export async function connectForDataset(
   endpoints: readonly string[],
-  { n }: Pick<Records, "n">,
+  { n }: Pick<FaultDataset, "n">,
   routing: "aware" | "any" = "aware",
 ): Promise<EverwriteClient> {
-  const keys = Array.from({ length: n }, (_, i) => keyOf(i).toString());
-  return connectTo({ endpoints, keys }, routing);
+  const keys = Array.from({ length: n }, (_, i) => keyAt(i).toString());
+  return connectEverwrite({ endpoints, keys }, routing);
 }
 
 /** Writes every key once. */
-export async function fill(client: EverwriteClient, { n, valueBytes }: Records): Promise<void> {
-  const values = new Values(valueBytes);
+export async function loadDataset(
+  client: EverwriteClient,
+  { n, valueBytes }: FaultDataset,
+): Promise<void> {
+  const values = new ValuePool(valueBytes);
   let next = 0;
-  const call = async (): Promise<void> => {
+  const runCaller = async (): Promise<void> => {
     while (next < n) {
       const index = next++;
-      await client.write({ index }, values.of(index));
+      await client.write({ index }, values.valueAt(index));
     }
   };
-  await Promise.all(Array.from({ length: fillers }, call));
+  await Promise.all(Array.from({ length: loadCallers }, runCaller));
 }
 
 /** Warms up, then keeps the load running until `scenario` completes. */
-export async function record(
+export async function recordLoad(
   client: EverwriteClient,
-  { n, valueBytes, rate }: FaultRequest,
-  meanwhile: (clock: Clock) => Promise<void>,
-): Promise<Recording> {
-  const values = new Values(valueBytes);
-  const shuffle = new Shuffle(n, 5);
-  const requests: Request[] = [];
-  let isOver = false;
+  { n, valueBytes, rate }: FaultOptions,
+  scenario: (clock: Clock) => Promise<void>,
+): Promise<LoadRecording> {
+  const values = new ValuePool(valueBytes);
+  const shuffle = new Permutation(n, 5);
+  const requests: RequestSample[] = [];
+  let isDone = false;
   let failure: unknown;
-  const began = performance.now();
-  const clock = (): number => performance.now() - began;
-  const happened = sleep(warmUpMs)
-    .then(() => meanwhile(clock))
+  const startedAt = performance.now();
+  const clock = (): number => performance.now() - startedAt;
+  const scenarioDone = sleep(warmUpMs)
+    .then(() => scenario(clock))
     .catch((error: unknown) => {
       failure = error;
     })
     .finally(() => {
-      isOver = true;
+      isDone = true;
     });
-  const { said } = await openLoop({
+  const { errorMessages } = await openLoop({
     rate,
-    goesOn: () => !isOver,
+    shouldContinue: () => !isDone,
     operate: (i) => {
       const index = shuffle.at(i % n);
-      return i % 2 === 0 ? client.write({ index }, values.of(index, i)) : client.read({ index }, 2);
+      return i % 2 === 0
+        ? client.write({ index }, values.valueAt(index, i))
+        : client.read({ index }, 2);
     },
-    answered: () => undefined,
-    onEnd: (dueMs, tookMs, isAnswered) => requests.push({ dueMs, tookMs, isAnswered }),
+    onResult: () => undefined,
+    onRequestEnd: (dueMs, latencyMs, succeeded) => requests.push({ dueMs, latencyMs, succeeded }),
   });
-  await happened;
+  await scenarioDone;
   if (failure !== undefined) throw failure;
   return {
-    said,
-    stretch: (fromMs, toMs) =>
-      stretchOf(requests.filter(({ dueMs }) => dueMs >= fromMs && dueMs < toMs)),
+    errorMessages,
+    window: (fromMs, toMs) =>
+      summarizeWindow(requests.filter(({ dueMs }) => dueMs >= fromMs && dueMs < toMs)),
   };
 }
 
@@ -110,19 +115,19 @@ export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-function stretchOf(requests: readonly Request[]): Stretch {
-  const took = requests.map(({ tookMs }) => tookMs).sort((a, b) => a - b);
+function summarizeWindow(requests: readonly RequestSample[]): WindowStats {
+  const latencies = requests.map(({ latencyMs }) => latencyMs).sort((a, b) => a - b);
   const at = (share: number): number =>
-    took[Math.max(0, Math.ceil(share * took.length) - 1)] ?? Number.NaN;
+    latencies[Math.max(0, Math.ceil(share * latencies.length) - 1)] ?? Number.NaN;
   return {
     requests: requests.length,
-    failed: requests.filter(({ isAnswered }) => !isAnswered).length,
+    failed: requests.filter(({ succeeded }) => !succeeded).length,
     latency: {
       p50Ms: at(0.5),
       p99Ms: at(0.99),
       p999Ms: at(0.999),
       maxMs: at(1),
-      samples: took.length,
+      samples: latencies.length,
     },
   };
 }

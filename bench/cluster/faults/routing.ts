@@ -7,26 +7,26 @@
  * Through an owner and through a non-owner, a write with w = 2 takes 2 and 3, a read with r = 2
  * takes 2 and 2, and a read with r = 1 takes 1 and 2.
  */
-import { Shuffle, Values } from "../../lib/keys.ts";
-import { spreadOf } from "../../lib/measurement.ts";
-import type { Fact } from "../../lib/scenario.ts";
-import { ours } from "../../report/table.ts";
+import { Permutation, ValuePool } from "../../lib/keys.ts";
+import { medianAndRange } from "../../lib/measurement.ts";
+import type { BenchMetric } from "../../lib/scenario.ts";
+import { everwriteName } from "../../report/table.ts";
 import { closedLoop } from "../drive.ts";
-import { Counted, messagesFor, stats } from "../node-stats.ts";
+import { fetchNodeStats, messagesPerOperation, StatsSnapshot } from "../node-stats.ts";
 import { stopAll } from "../servers.ts";
-import { type EverwriteClient, startNodes } from "../stores/everwrite.ts";
-import { connectRecords, type FaultRequest, fill } from "./recording.ts";
+import { type EverwriteClient, spawnBenchCluster } from "../stores/everwrite.ts";
+import { connectForDataset, type FaultOptions, loadDataset } from "./recording.ts";
 
-const nodesCount = 6;
-const turns = 5;
+const nodeCount = 6;
+const samplesPerClient = 5;
 const callers = 64;
 const warmUpSeconds = 0.3;
-const ratioMost = 0.6;
+const p99RatioMax = 0.6;
 
 const kinds = ["write", "read of two", "read of one"] as const;
 type Kind = (typeof kinds)[number];
 
-interface Row {
+interface Sample {
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly nodeMicros: number;
@@ -34,105 +34,109 @@ interface Row {
   readonly failures: number;
 }
 
-export async function routing(request: FaultRequest): Promise<Fact[]> {
+export async function measureRouting(request: FaultOptions): Promise<BenchMetric[]> {
   const { directory } = request;
-  const nodes = await startNodes({ directory, nodes: nodesCount, durability: "os" });
+  const nodes = await spawnBenchCluster({ directory, nodes: nodeCount, durability: "os" });
   const endpoints = nodes.map(({ address }) => address);
   try {
-    const filler = await connectRecords(endpoints, request);
-    await fill(filler, request);
-    await filler.close();
+    const loader = await connectForDataset(endpoints, request);
+    await loadDataset(loader, request);
+    await loader.close();
     const clients = [];
-    for (const how of ["aware", "any"] as const) {
-      const client = await connectRecords(endpoints, request, how);
-      await client.learn();
+    for (const mode of ["aware", "any"] as const) {
+      const client = await connectForDataset(endpoints, request, mode);
+      await client.loadContexts();
       // The clients write disjoint keys. Shared keys would accumulate siblings.
-      clients.push({ client, half: clients.length, rows: new Map<Kind, Row[]>() });
+      clients.push({ client, half: clients.length, rows: new Map<Kind, Sample[]>() });
     }
-    for (let turn = 0; turn < turns; turn++) {
+    for (let turn = 0; turn < samplesPerClient; turn++) {
       for (const kind of kinds) {
         for (const { client, half, rows } of clients) {
-          const operate = operationOf(kind, { client, half, ...request });
-          const row = await rowOf(operate, { endpoints, seconds: request.seconds / turns });
+          const operate = createOperation(kind, { client, half, ...request });
+          const row = await takeSample(operate, {
+            endpoints,
+            seconds: request.seconds / samplesPerClient,
+          });
           rows.set(kind, [...(rows.get(kind) ?? []), row]);
         }
       }
     }
     for (const { client } of clients) await client.close();
     const [aware = new Map(), any = new Map()] = clients.map(({ rows }) => rows);
-    return kinds.flatMap((kind) => factsOf(kind, aware.get(kind) ?? [], any.get(kind) ?? []));
+    return kinds.flatMap((kind) => toMetrics(kind, aware.get(kind) ?? [], any.get(kind) ?? []));
   } finally {
     await stopAll(nodes.map(({ server }) => server));
   }
 }
 
 /** `half` selects the even (0) or odd (1) keys. */
-function operationOf(
+function createOperation(
   kind: Kind,
   {
     client,
     half,
     n,
     valueBytes,
-  }: Pick<FaultRequest, "n" | "valueBytes"> & {
+  }: Pick<FaultOptions, "n" | "valueBytes"> & {
     readonly client: EverwriteClient;
     readonly half: number;
   },
 ): () => Promise<unknown> {
-  const values = new Values(valueBytes);
-  const shuffle = new Shuffle(n >> 1, 5);
+  const values = new ValuePool(valueBytes);
+  const shuffle = new Permutation(n >> 1, 5);
   let next = 0;
   return () => {
     const i = next++;
     const index = 2 * shuffle.at(i % (n >> 1)) + half;
-    if (kind === "write") return client.write({ index }, values.of(index, i));
+    if (kind === "write") return client.write({ index }, values.valueAt(index, i));
     return client.read({ index }, kind === "read of two" ? 2 : 1);
   };
 }
 
-async function rowOf(
+async function takeSample(
   operate: () => Promise<unknown>,
   { endpoints, seconds }: { readonly endpoints: readonly string[]; readonly seconds: number },
-): Promise<Row> {
-  const load = { callers, operate, answered: () => undefined };
+): Promise<Sample> {
+  const load = { callers, operate, onResult: () => undefined };
   await closedLoop({ ...load, seconds: warmUpSeconds });
-  const before = new Counted(await stats(endpoints));
+  const before = new StatsSnapshot(await fetchNodeStats(endpoints));
   const { operations, latency, failures } = await closedLoop({ ...load, seconds });
-  const { cpuMs, counts } = new Counted(await stats(endpoints)).since(before);
+  const { cpuMs, counts } = new StatsSnapshot(await fetchNodeStats(endpoints)).since(before);
   return {
     p50Ms: latency.p50Ms,
     p99Ms: latency.p99Ms,
     failures,
     nodeMicros: (1000 * cpuMs) / operations,
-    messages: messagesFor(counts, operations),
+    messages: messagesPerOperation(counts, operations),
   };
 }
 
 /** Each ratio is the median over pairs of consecutive samples. */
-function factsOf(kind: Kind, aware: readonly Row[], any: readonly Row[]): Fact[] {
-  const middle = (values: readonly number[]): number => spreadOf(values)?.median ?? Number.NaN;
-  const fact = (name: string, unit: string, value: number): Fact => ({
-    engine: ours,
+function toMetrics(kind: Kind, aware: readonly Sample[], any: readonly Sample[]): BenchMetric[] {
+  const median = (values: readonly number[]): number =>
+    medianAndRange(values)?.median ?? Number.NaN;
+  const metric = (name: string, unit: string, value: number): BenchMetric => ({
+    engine: everwriteName,
     name: `routing, ${kind}: ${name}`,
     unit,
     value,
   });
-  const both = (name: string, unit: string, of: (row: Row) => number): Fact[] => {
+  const compareModes = (name: string, unit: string, of: (row: Sample) => number): BenchMetric[] => {
     const ratios = aware.map((row, i) => of(row) / of(any[i] ?? row));
     return [
-      fact(`${name} at an owner`, unit, middle(aware.map(of))),
-      fact(`${name} at any node`, unit, middle(any.map(of))),
-      fact(`${name}, owner by any`, "×", middle(ratios)),
+      metric(`${name} at an owner`, unit, median(aware.map(of))),
+      metric(`${name} at any node`, unit, median(any.map(of))),
+      metric(`${name}, owner by any`, "×", median(ratios)),
     ];
   };
-  const p99 = both("p99", "ms", ({ p99Ms }) => p99Ms);
+  const p99 = compareModes("p99", "ms", ({ p99Ms }) => p99Ms);
   const failed = [...aware, ...any].reduce((sum, { failures }) => sum + failures, 0);
   return [
-    ...both("messages", "", ({ messages }) => messages),
-    ...both("processor time of the nodes", "µs", ({ nodeMicros }) => nodeMicros),
-    ...both("p50", "ms", ({ p50Ms }) => p50Ms),
+    ...compareModes("messages", "", ({ messages }) => messages),
+    ...compareModes("processor time of the nodes", "µs", ({ nodeMicros }) => nodeMicros),
+    ...compareModes("p50", "ms", ({ p50Ms }) => p50Ms),
     ...p99.slice(0, 2),
-    ...p99.slice(2).map((ratio) => ({ ...ratio, goal: { most: ratioMost } })),
-    fact("failed", "requests", failed),
+    ...p99.slice(2).map((ratio) => ({ ...ratio, goal: { most: p99RatioMax } })),
+    metric("failed", "requests", failed),
   ];
 }

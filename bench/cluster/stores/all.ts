@@ -1,12 +1,12 @@
 /** The stores that can be compared, in the order of the tables. */
-import type { StoreInfo } from "../store.ts";
+import type { StoreAdapter } from "../store.ts";
 import { echoStores } from "./echo.ts";
 import { etcdStore } from "./etcd.ts";
 import { everwriteStores, pinnedStore } from "./everwrite.ts";
 import { natsStore } from "./nats.ts";
 import { redisStores } from "./redis.ts";
 
-export const allStores: readonly StoreInfo[] = [
+export const allStores: readonly StoreAdapter[] = [
   ...everwriteStores,
   ...redisStores,
   natsStore,
@@ -14,7 +14,7 @@ export const allStores: readonly StoreInfo[] = [
   ...echoStores,
 ];
 
-export function storeNamed(name: string): StoreInfo {
+export function getStore(name: string): StoreAdapter {
   const found = [...allStores, pinnedStore].find((store) => store.name === name);
   if (found === undefined) throw new Error(`unknown store ${name}`);
   return found;

@@ -5,7 +5,7 @@
 import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
 import { startServer } from "../servers.ts";
-import type { StoreClient, StoreInfo } from "../store.ts";
+import type { StoreAdapter, StoreClient } from "../store.ts";
 
 interface Socket {
   binaryType: string;
@@ -21,12 +21,12 @@ interface Library {
 /** Messages have a fixed size, so frames need no length prefixes. */
 const messageBytes = 100;
 
-export const echoStores: readonly StoreInfo[] = [
-  echo("(ws)", { isBatched: false }),
-  echo("(ws-batched)", { isBatched: true }),
+export const echoStores: readonly StoreAdapter[] = [
+  createEchoStore("(ws)", { isBatched: false }),
+  createEchoStore("(ws-batched)", { isBatched: true }),
 ];
 
-function echo(name: string, { isBatched }: { isBatched: boolean }): StoreInfo {
+function createEchoStore(name: string, { isBatched }: { isBatched: boolean }): StoreAdapter {
   const frames = isBatched ? "one frame per event-loop turn" : "one frame per message";
   return {
     name,
@@ -58,35 +58,35 @@ async function connect(
     socket.on("error", reject);
   });
   const waiting: ((bytes: number) => void)[] = [];
-  let answered = 0;
+  let received = 0;
   socket.on("message", (frame: Buffer) => {
     for (let at = 0; at < frame.length; at += messageBytes) {
-      waiting[answered % waitingMax]?.(messageBytes);
-      answered += 1;
+      waiting[received % waitingMax]?.(messageBytes);
+      received += 1;
     }
   });
-  let asked = 0;
-  let turn: Buffer[] = [];
+  let sent = 0;
+  let batch: Buffer[] = [];
   const flush = (): void => {
-    const frame = turn.length === 1 ? turn[0] : Buffer.concat(turn);
-    turn = [];
+    const frame = batch.length === 1 ? batch[0] : Buffer.concat(batch);
+    batch = [];
     if (frame !== undefined) socket.send(frame);
   };
   const send = (message: Buffer): void => {
     if (!isBatched) socket.send(message);
-    else if (turn.push(message) === 1) setImmediate(flush);
+    else if (batch.push(message) === 1) setImmediate(flush);
   };
   const message = Buffer.alloc(messageBytes, "x");
-  const ask = (): Promise<number> =>
+  const roundTrip = (): Promise<number> =>
     new Promise((resolve) => {
-      waiting[asked % waitingMax] = resolve;
-      asked += 1;
+      waiting[sent % waitingMax] = resolve;
+      sent += 1;
       send(message);
     });
   return {
-    write: ask,
-    read: ask,
-    bytesIn: (answer) => answer as number,
+    write: roundTrip,
+    read: roundTrip,
+    valueLength: (answer) => answer as number,
     close: async () => socket.terminate(),
   };
 }

@@ -1,8 +1,8 @@
 /** Adapter for etcd: three servers, a WAL sync before each reply, and linearizable reads. */
 import { join } from "node:path";
 import { loadPeer } from "../../lib/peers.ts";
-import { freePorts, startServer, stopAll, untilReady } from "../servers.ts";
-import type { RunningStore, StoreClient, StoreInfo } from "../store.ts";
+import { freePorts, startServer, stopAll, waitUntilReady } from "../servers.ts";
+import type { RunningStore, StoreAdapter, StoreClient } from "../store.ts";
 
 interface Library {
   readonly Etcd3: new (options: object) => Connection;
@@ -16,7 +16,7 @@ interface Connection {
 
 const servers = 3;
 
-export const etcdStore: StoreInfo = {
+export const etcdStore: StoreAdapter = {
   name: "etcd",
   package: "etcd3",
   server: { command: "etcd", debian: "etcd-server" },
@@ -30,7 +30,7 @@ export const etcdStore: StoreInfo = {
       // The put builder is a lazy thenable: it sends the request only when awaited.
       write: ({ index }, value) => connection.put(keys[index] ?? "").value(value),
       read: ({ index }) => connection.get(keys[index] ?? "").buffer(),
-      bytesIn: (answer) => (answer as Buffer | null)?.length ?? -1,
+      valueLength: (answer) => (answer as Buffer | null)?.length ?? -1,
       close: async () => connection.close(),
     };
   },
@@ -57,7 +57,7 @@ async function start(directory: string): Promise<RunningStore> {
   });
   const stop = (): Promise<void> => stopAll(started);
   try {
-    await untilReady("etcd", async () => {
+    await waitUntilReady("etcd", async () => {
       const answers = await Promise.all(
         members.map(({ client }) => fetch(`http://${client}/health`).then((a) => a.text())),
       );

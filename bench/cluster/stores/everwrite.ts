@@ -3,40 +3,40 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { type Client, type Context, connect, type Found } from "../../../src/index.ts";
-import { countsOf, stats } from "../node-stats.ts";
-import { type Server, startServer, stopAll } from "../servers.ts";
-import type { ConnectRequest, Operation, StoreClient, StoreInfo } from "../store.ts";
+import { fetchNodeStats, sumCounters } from "../node-stats.ts";
+import { type ServerProcess, startServer, stopAll } from "../servers.ts";
+import type { StoreAdapter, StoreClient, StoreConnectOptions, StoreOperation } from "../store.ts";
 
-export type Durability = "os" | "sync";
+export type NodeDurability = "os" | "sync";
 
-export interface NodesRequest {
+export interface BenchNodesOptions {
   readonly directory: string;
   readonly nodes: number;
-  readonly durability: Durability;
+  readonly durability: NodeDurability;
   readonly profiles?: string | undefined;
   /** Contents of each node's `--config` file. */
   readonly settings?: object;
 }
 
 export interface StartedNode {
-  readonly server: Server;
+  readonly server: ServerProcess;
   readonly address: string;
   readonly data: string;
 }
 
 const kvctl = fileURLToPath(new URL("../bin/kvctl.js", import.meta.url));
-const settleMsMax = 60_000;
-const settlePollMs = 100;
-const learners = 64;
+const stableTimeoutMs = 60_000;
+const stablePollMs = 100;
+const contextReaders = 64;
 
-export const everwriteStores: readonly StoreInfo[] = [
-  storeOf("everwrite", "os"),
-  storeOf("everwrite-sync", "sync"),
+export const everwriteStores: readonly StoreAdapter[] = [
+  createStore("everwrite", "os"),
+  createStore("everwrite-sync", "sync"),
 ];
 
 /** Sends all requests to one node, so that coordinator and replica costs can be separated. */
-export const pinnedStore: StoreInfo = {
-  ...storeOf("everwrite-pinned", "os"),
+export const pinnedStore: StoreAdapter = {
+  ...createStore("everwrite-pinned", "os"),
   connect: async ({ endpoints, keys }) => {
     const [coordinator = ""] = endpoints;
     const client = await connect(coordinator, { routing: "any" });
@@ -44,16 +44,16 @@ export const pinnedStore: StoreInfo = {
   },
 };
 
-function storeOf(name: string, durability: Durability): StoreInfo {
-  const survives =
+function createStore(name: string, durability: NodeDurability): StoreAdapter {
+  const ackCondition =
     durability === "os"
       ? "two nodes have written it to the WAL, without fsync"
       : "two nodes have synced it";
   return {
     name,
-    notes: [`durability ${durability}: a write is acknowledged once ${survives}`],
+    notes: [`durability ${durability}: a write is acknowledged once ${ackCondition}`],
     start: async (directory, { profiles }) => {
-      const nodes = await startNodes({ directory, nodes: 3, durability, profiles });
+      const nodes = await spawnBenchCluster({ directory, nodes: 3, durability, profiles });
       const servers = nodes.map(({ server }) => server);
       return {
         endpoints: nodes.map(({ address }) => address),
@@ -61,18 +61,18 @@ function storeOf(name: string, durability: Durability): StoreInfo {
         stop: () => stopAll(servers),
       };
     },
-    connect: (request) => connectTo(request, "aware"),
+    connect: (request) => connectEverwrite(request, "aware"),
   };
 }
 
 /** Starts a new cluster and waits until it is stable. */
-export async function startNodes(request: NodesRequest): Promise<StartedNode[]> {
+export async function spawnBenchCluster(request: BenchNodesOptions): Promise<StartedNode[]> {
   const started: StartedNode[] = [];
   try {
     for (let i = 0; i < request.nodes; i++) {
-      started.push(await startNode(request, { number: i + 1, join: started[0]?.address }));
+      started.push(await spawnBenchNode(request, { number: i + 1, join: started[0]?.address }));
     }
-    await untilSettled(
+    await waitUntilStable(
       started.map(({ address }) => address),
       { nodes: request.nodes },
     );
@@ -84,8 +84,8 @@ export async function startNodes(request: NodesRequest): Promise<StartedNode[]> 
 }
 
 /** Pass `listen` to restart a node on its previous address. The default is a free port. */
-export async function startNode(
-  { directory, durability, profiles, settings = {} }: Omit<NodesRequest, "nodes">,
+export async function spawnBenchNode(
+  { directory, durability, profiles, settings = {} }: Omit<BenchNodesOptions, "nodes">,
   { number, join: seed, listen }: { number: number; join?: string | undefined; listen?: string },
 ): Promise<StartedNode> {
   const data = join(directory, `n${number}`);
@@ -107,32 +107,32 @@ export async function startNode(
   return { server, address, data };
 }
 
-interface Settled {
+interface StableCondition {
   readonly nodes: number;
   /** Also wait until all replicas are identical, which rarely happens under write load. */
-  readonly whole?: boolean;
+  readonly converged?: boolean;
 }
 
 /** Waits until `nodes` nodes are live and no transfer or rebuild is running. */
-export async function untilSettled(
+export async function waitUntilStable(
   endpoints: readonly string[],
-  { nodes, whole = false }: Settled,
-  msMax = settleMsMax,
+  { nodes, converged = false }: StableCondition,
+  msMax = stableTimeoutMs,
 ): Promise<void> {
   const client = await connect(endpoints);
-  const until = performance.now() + msMax;
+  const deadline = performance.now() + msMax;
   try {
     for (;;) {
       const status = (await client.admin("status", {}, { timeoutMs: 20_000 }).catch(() => ({
         nodes: [],
-      }))) as StatusPart;
+      }))) as ClusterStatus;
       const isLive = status.nodes.length === nodes && status.nodes.every(({ live }) => live);
-      const isStill = isLive && status.transfers === 0 && status.rebuilding === 0;
-      if (isStill && (!whole || (status.hintsPending === 0 && status.rootsAgree))) return;
-      if (performance.now() > until) {
+      const isStable = isLive && status.transfers === 0 && status.rebuilding === 0;
+      if (isStable && (!converged || (status.hintsPending === 0 && status.rootsAgree))) return;
+      if (performance.now() > deadline) {
         throw new Error(`cluster is not stable after ${msMax} ms: ${JSON.stringify(status)}`);
       }
-      await new Promise((resolve) => setTimeout(resolve, settlePollMs));
+      await new Promise((resolve) => setTimeout(resolve, stablePollMs));
     }
   } finally {
     await client.close();
@@ -140,7 +140,7 @@ export async function untilSettled(
 }
 
 /** The fields of `kvctl status --json` that are used here. */
-interface StatusPart {
+interface ClusterStatus {
   readonly nodes: readonly { readonly live: boolean }[];
   readonly transfers?: number;
   readonly rebuilding?: number;
@@ -149,8 +149,8 @@ interface StatusPart {
 }
 
 /** With routing "any", the endpoints coordinate round-robin, regardless of key ownership. */
-export async function connectTo(
-  { endpoints, keys }: Pick<ConnectRequest, "endpoints" | "keys">,
+export async function connectEverwrite(
+  { endpoints, keys }: Pick<StoreConnectOptions, "endpoints" | "keys">,
   routing: "aware" | "any",
 ): Promise<EverwriteClient> {
   return new EverwriteClient(await connect(endpoints, { routing }), { endpoints, keys });
@@ -164,41 +164,44 @@ export class EverwriteClient implements StoreClient {
   readonly #contexts: (Context | undefined)[];
 
   /** `endpoints` are the nodes that `counts` queries. */
-  constructor(client: Client, { endpoints, keys }: Pick<ConnectRequest, "endpoints" | "keys">) {
+  constructor(
+    client: Client,
+    { endpoints, keys }: Pick<StoreConnectOptions, "endpoints" | "keys">,
+  ) {
     this.#client = client;
     this.#endpoints = endpoints;
     this.#keys = keys.map((key) => Buffer.from(key));
     this.#contexts = new Array(keys.length).fill(undefined);
   }
 
-  async write({ index }: Pick<Operation, "index">, value: Buffer): Promise<void> {
+  async write({ index }: Pick<StoreOperation, "index">, value: Buffer): Promise<void> {
     const context = this.#contexts[index];
     const stored = await this.#client.put(this.#key(index), value, { context });
     this.#contexts[index] = stored.context;
   }
 
-  read({ index }: Pick<Operation, "index">, replicas: number): Promise<Found> {
+  read({ index }: Pick<StoreOperation, "index">, replicas: number): Promise<Found> {
     return this.#client.get(this.#key(index), { r: replicas });
   }
 
-  bytesIn(answer: unknown): number {
+  valueLength(answer: unknown): number {
     return (answer as Found).value?.length ?? -1;
   }
 
   /** Reads every key, so that overwriting another client's values creates no siblings. */
-  async learn(): Promise<void> {
+  async loadContexts(): Promise<void> {
     let next = 0;
-    const call = async (): Promise<void> => {
+    const runCaller = async (): Promise<void> => {
       while (next < this.#keys.length) {
         const index = next++;
         this.#contexts[index] = (await this.read({ index }, 2)).context;
       }
     };
-    await Promise.all(Array.from({ length: learners }, call));
+    await Promise.all(Array.from({ length: contextReaders }, runCaller));
   }
 
   async counts(): Promise<Readonly<Record<string, number>>> {
-    return countsOf(await stats(this.#endpoints));
+    return sumCounters(await fetchNodeStats(this.#endpoints));
   }
 
   close(): Promise<void> {

@@ -2,8 +2,8 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { loadPeer } from "../../lib/peers.ts";
-import { freePorts, startServer, stopAll, untilReady } from "../servers.ts";
-import type { RunningStore, StoreClient, StoreInfo } from "../store.ts";
+import { freePorts, startServer, stopAll, waitUntilReady } from "../servers.ts";
+import type { RunningStore, StoreAdapter, StoreClient } from "../store.ts";
 
 interface Library {
   connect(options: object): Promise<Connection>;
@@ -22,7 +22,7 @@ interface Bucket {
 const servers = 3;
 const bucketName = "bench";
 
-export const natsStore: StoreInfo = {
+export const natsStore: StoreAdapter = {
   name: "nats",
   package: "nats",
   server: { command: "nats-server", debian: "nats-server" },
@@ -31,20 +31,20 @@ export const natsStore: StoreInfo = {
   connect: async ({ endpoints, keys }): Promise<StoreClient> => {
     const library = await loadPeer<Library>("nats");
     const connection = await library.connect({ servers: [...endpoints] });
-    const bucket = await bucketOf(connection);
+    const bucket = await createBucket(connection);
     return {
       write: ({ index }, value) => bucket.put(keys[index] ?? "", value),
       read: ({ index }) => bucket.get(keys[index] ?? ""),
-      bytesIn: (answer) => (answer as { value: Uint8Array } | null)?.value.length ?? -1,
+      valueLength: (answer) => (answer as { value: Uint8Array } | null)?.value.length ?? -1,
       close: () => connection.close(),
     };
   },
 };
 
 /** Retries, because the servers reject requests until they have elected a leader. */
-async function bucketOf(connection: Connection): Promise<Bucket> {
+async function createBucket(connection: Connection): Promise<Bucket> {
   let bucket: Bucket | undefined;
-  await untilReady("JetStream", async () => {
+  await waitUntilReady("JetStream", async () => {
     const options = { replicas: servers, storage: "file", history: 1 };
     bucket = await connection.jetstream().views.kv(bucketName, options);
     return true;
@@ -59,24 +59,24 @@ async function start(directory: string): Promise<RunningStore> {
   const routePorts = ports.slice(servers, 2 * servers);
   const routes = routePorts.map((port) => `nats-route://127.0.0.1:${port}`).join(", ");
   const started = clientPorts.map((port, i) => {
-    const place = join(directory, `n${i}`);
-    mkdirSync(place);
-    const config = join(place, "server.conf");
+    const dataDirectory = join(directory, `n${i}`);
+    mkdirSync(dataDirectory);
+    const config = join(dataDirectory, "server.conf");
     writeFileSync(
       config,
       [
         `server_name: n${i}`,
         `listen: 127.0.0.1:${port}`,
         `http: 127.0.0.1:${ports[2 * servers + i]}`,
-        `jetstream { store_dir: ${JSON.stringify(place)} }`,
+        `jetstream { store_dir: ${JSON.stringify(dataDirectory)} }`,
         `cluster { name: bench, listen: 127.0.0.1:${routePorts[i]}, routes: [${routes}] }`,
       ].join("\n"),
     );
-    return startServer({ command: "nats-server", args: ["-c", config], directory: place });
+    return startServer({ command: "nats-server", args: ["-c", config], directory: dataDirectory });
   });
   const stop = (): Promise<void> => stopAll(started);
   try {
-    await untilReady("nats", async () => {
+    await waitUntilReady("nats", async () => {
       const answers = await Promise.all(
         ports
           .slice(2 * servers)

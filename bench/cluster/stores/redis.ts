@@ -6,8 +6,8 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { loadPeer } from "../../lib/peers.ts";
-import { askLine, freePorts, startServer, stopAll, untilReady } from "../servers.ts";
-import type { ConnectRequest, RunningStore, StoreClient, StoreInfo } from "../store.ts";
+import { freePorts, sendLine, startServer, stopAll, waitUntilReady } from "../servers.ts";
+import type { RunningStore, StoreAdapter, StoreClient, StoreConnectOptions } from "../store.ts";
 
 interface Library {
   createClient(options: object): Connection;
@@ -30,7 +30,7 @@ const base = {
   start,
 } as const;
 
-export const redisStores: readonly StoreInfo[] = [
+export const redisStores: readonly StoreAdapter[] = [
   {
     ...base,
     name: "redis",
@@ -38,7 +38,7 @@ export const redisStores: readonly StoreInfo[] = [
     connect: async ({ endpoints, keys }) => {
       const primary = await openConnection(endpoints);
       return {
-        ...readsThrough(keys, () => primary),
+        ...readMethods(keys, () => primary),
         write: ({ index }, value) => primary.set(keys[index] ?? "", value),
         close: async () => primary.destroy(),
       };
@@ -48,25 +48,29 @@ export const redisStores: readonly StoreInfo[] = [
     ...base,
     name: "redis-wait",
     notes: ["pipelined SET and WAIT 1; one connection per caller, because WAIT blocks"],
-    connect: connectWaiting,
+    connect: connectWithWait,
   },
 ];
 
-async function connectWaiting({ endpoints, keys, callers }: ConnectRequest): Promise<StoreClient> {
+async function connectWithWait({
+  endpoints,
+  keys,
+  callers,
+}: StoreConnectOptions): Promise<StoreClient> {
   const connections = await Promise.all(
     Array.from({ length: callers }, () => openConnection(endpoints)),
   );
   const [first] = connections;
   if (first === undefined) throw new Error("at least one caller is required");
   return {
-    ...readsThrough(keys, () => first),
+    ...readMethods(keys, () => first),
     write: async ({ index, caller }, value) => {
       const connection = connections[caller] ?? first;
-      const [, reached] = await Promise.all([
+      const [, acks] = await Promise.all([
         connection.set(keys[index] ?? "", value),
         connection.wait(1, waitMsMax),
       ]);
-      if (reached < 1) throw new Error(`no replica acknowledged the write within ${waitMsMax} ms`);
+      if (acks < 1) throw new Error(`no replica acknowledged the write within ${waitMsMax} ms`);
     },
     close: async () => {
       for (const connection of connections) connection.destroy();
@@ -75,13 +79,13 @@ async function connectWaiting({ endpoints, keys, callers }: ConnectRequest): Pro
 }
 
 /** All reads share one connection, which pipelines them automatically. */
-function readsThrough(
+function readMethods(
   keys: readonly string[],
   connection: () => Connection,
 ): Pick<StoreClient, "read" | "bytesIn"> {
   return {
     read: ({ index }) => connection().get(keys[index] ?? ""),
-    bytesIn: (answer) => (typeof answer === "string" ? answer.length : -1),
+    valueLength: (answer) => (typeof answer === "string" ? answer.length : -1),
   };
 }
 
@@ -99,20 +103,20 @@ async function start(directory: string): Promise<RunningStore> {
   const ports = await freePorts(1 + replicas);
   const [primary = 0] = ports;
   const servers = ports.map((port, i) => {
-    const place = join(directory, `r${i}`);
-    mkdirSync(place);
+    const dataDirectory = join(directory, `r${i}`);
+    mkdirSync(dataDirectory);
     const args = [
-      ...["--port", String(port), "--bind", "127.0.0.1", "--dir", place, "--save", ""],
+      ...["--port", String(port), "--bind", "127.0.0.1", "--dir", dataDirectory, "--save", ""],
       ...["--appendonly", "yes", "--appendfsync", "everysec", "--daemonize", "no"],
       ...(i === 0 ? ["--repl-diskless-sync-delay", "0"] : []),
       ...(i === 0 ? [] : ["--replicaof", "127.0.0.1", String(primary)]),
     ];
-    return startServer({ command: "redis-server", args, directory: place });
+    return startServer({ command: "redis-server", args, directory: dataDirectory });
   });
   const stop = (): Promise<void> => stopAll(servers);
   try {
-    await untilReady("redis", async () => {
-      const replication = await askLine(primary, "INFO replication");
+    await waitUntilReady("redis", async () => {
+      const replication = await sendLine(primary, "INFO replication");
       return (replication.match(/state=online/g) ?? []).length === replicas;
     });
   } catch (error) {

@@ -8,7 +8,7 @@ import type { MicroResult } from "../../report/report.ts";
 export interface MicroCase {
   readonly name: string;
   /** Fast operations are repeated within one call to amortize the call overhead. */
-  readonly unit: number;
+  readonly operationsPerCall: number;
   readonly run: () => void;
 }
 
@@ -29,7 +29,13 @@ export async function runMicroSuite(suite: MicroSuite): Promise<MicroResult[]> {
     ...cases.map(({ name, run }) => benny.add(name, run, { minSamples: 20, maxTime: 1 })),
   );
   return summary.results.map(({ name, ops, margin }): MicroResult => {
-    const unit = cases.find((candidate) => candidate.name === name)?.unit ?? 1;
-    return { suite: suite.name, name, nanoseconds: 1e9 / (ops * unit), marginPercent: margin };
+    const operationsPerCall =
+      cases.find((candidate) => candidate.name === name)?.operationsPerCall ?? 1;
+    return {
+      suite: suite.name,
+      name,
+      nanoseconds: 1e9 / (ops * operationsPerCall),
+      marginPercent: margin,
+    };
   });
 }

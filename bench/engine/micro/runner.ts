@@ -1,9 +1,9 @@
 /** `bench micro`: runs each microbenchmark suite in a separate process. */
 
-import { askChild } from "../../lib/child-process.ts";
-import type { Progress } from "../../lib/output.ts";
+import { runChildForResult } from "../../lib/child-process.ts";
+import type { BenchProgress } from "../../lib/output.ts";
 import type { MicroResult } from "../../report/report.ts";
-import { columns } from "../../report/table.ts";
+import { alignColumns } from "../../report/table.ts";
 
 const minutesMax = 5;
 /** Estimated duration of a suite: setup, plus a few cases of about one second. */
@@ -12,21 +12,21 @@ export const microNames = ["block-search", "filter", "memtable", "record", "chec
 
 export async function runMicro(
   names: readonly string[],
-  progress: Progress,
+  progress: BenchProgress,
 ): Promise<MicroResult[]> {
   const results: MicroResult[] = [];
   for (const name of names) {
     progress.begin(`micro: ${name}`);
     const argument = JSON.stringify(name);
     results.push(
-      ...(await askChild<MicroResult[]>({ script: "micro-child", argument, minutesMax })),
+      ...(await runChildForResult<MicroResult[]>({ script: "micro-child", argument, minutesMax })),
     );
     progress.end(suiteSeconds);
   }
   return results;
 }
 
-export function microSeconds(names: readonly string[]): number {
+export function estimateMicroSeconds(names: readonly string[]): number {
   return names.length * suiteSeconds;
 }
 
@@ -37,5 +37,5 @@ export function microTable(results: readonly MicroResult[]): string {
     `±${marginPercent.toFixed(1)} %`,
     Math.round(1e9 / nanoseconds).toLocaleString("en-US"),
   ]);
-  return columns([["micro", "ns/op", "margin", "ops/s"], ...lines]);
+  return alignColumns([["micro", "ns/op", "margin", "ops/s"], ...lines]);
 }

@@ -19,12 +19,12 @@ import {
   recordHeaderBytes,
   sealRecord,
 } from "../../../native-free-engine/wal/record.ts";
-import { keyOf, missingKeyOf, scattered, Values } from "../../lib/keys.ts";
+import { hashToRange, keyAt, missingKeyAt, ValuePool } from "../../lib/keys.ts";
 import type { MicroCase, MicroSuite } from "./harness.ts";
 
 const seed = 7;
-const unit = 1000;
-const newest = Number.MAX_SAFE_INTEGER;
+const operationsPerCall = 1000;
+const latestSequence = Number.MAX_SAFE_INTEGER;
 const found = emptyFound();
 
 export const microSuites: readonly MicroSuite[] = [
@@ -39,7 +39,7 @@ export const microSuites: readonly MicroSuite[] = [
 const sink = new Float64Array(1);
 
 /** Mixing Buffer and Uint8Array at a call site slows V8 down. The engine passes only Uint8Array. */
-function plain(key: Buffer): Uint8Array {
+function toUint8Array(key: Buffer): Uint8Array {
   return Uint8Array.from(key);
 }
 
@@ -47,13 +47,13 @@ function hashOf(key: Uint8Array): number {
   return hash32(key, 0, key.length, seed);
 }
 
-function many(name: string, run: (i: number) => number): MicroCase {
+function repeatedCase(name: string, run: (i: number) => number): MicroCase {
   return {
     name,
-    unit,
+    operationsPerCall,
     run: () => {
       let sum = 0;
-      for (let i = 0; i < unit; i++) sum += run(i);
+      for (let i = 0; i < operationsPerCall; i++) sum += run(i);
       sink[0]! += sum;
     },
   };
@@ -62,32 +62,38 @@ function many(name: string, run: (i: number) => number): MicroCase {
 function blockSearch(): MicroCase[] {
   const blocks = 20_000;
   const entries = 32;
-  const values = new Values(100);
+  const values = new ValuePool(100);
   const bytes = new Uint8Array(blocks * 4096);
   const ends = new Int32Array(blocks);
   const builder = new BlockBuilder(4096 - 8);
   for (let block = 0; block < blocks; block++) {
     for (let i = 0; i < entries; i++) {
-      const key = plain(keyOf(block * entries + i));
-      const value = values.of(i);
+      const key = toUint8Array(keyAt(block * entries + i));
+      const value = values.valueAt(i);
       const shared = builder.sharedWithLast(key, 0, 16);
       builder.add(key, 0, 16, shared, value, 0, 100, kindValue, 0, 0, hashOf(key) >>> 24);
     }
     ends[block] = builder.encode(bytes, block * 4096);
   }
-  const keys = Array.from({ length: unit }, (_, i) => scattered(i, blocks * entries));
-  const present = keys.map((index) => plain(keyOf(index)));
-  const missing = keys.map((index) => plain(missingKeyOf(index)));
+  const keys = Array.from({ length: operationsPerCall }, (_, i) =>
+    hashToRange(i, blocks * entries),
+  );
+  const present = keys.map((index) => toUint8Array(keyAt(index)));
+  const missing = keys.map((index) => toUint8Array(missingKeyAt(index)));
   const search = (block: number, key: Uint8Array): number =>
-    searchBlock(bytes, block * 4096, ends[block]!, key, 0, 16, hashOf(key), newest, found);
-  let turn = 0;
+    searchBlock(bytes, block * 4096, ends[block]!, key, 0, 16, hashOf(key), latestSequence, found);
+  let coldBlock = 0;
   return [
-    many("hit in a hot block", (i) => search(0, present[i & 31]!)),
-    many("hit, another block each time", (i) => search((keys[i]! / entries) | 0, present[i]!)),
-    many("miss, another block each time", (i) => search((keys[i]! / entries) | 0, missing[i]!)),
-    many("miss in a cold block", (i) => {
-      turn = (turn + 7919) % blocks;
-      return search(turn, missing[i]!);
+    repeatedCase("hit in a hot block", (i) => search(0, present[i & 31]!)),
+    repeatedCase("hit, another block each time", (i) =>
+      search((keys[i]! / entries) | 0, present[i]!),
+    ),
+    repeatedCase("miss, another block each time", (i) =>
+      search((keys[i]! / entries) | 0, missing[i]!),
+    ),
+    repeatedCase("miss in a cold block", (i) => {
+      coldBlock = (coldBlock + 7919) % blocks;
+      return search(coldBlock, missing[i]!);
     }),
   ];
 }
@@ -95,17 +101,22 @@ function blockSearch(): MicroCase[] {
 async function filterProbe(): Promise<MicroCase[]> {
   await loadFilterPackage();
   const keys = 250_000;
-  const hashes = Int32Array.from({ length: keys }, (_, i) => hashOf(plain(keyOf(i))));
+  const hashes = Int32Array.from({ length: keys }, (_, i) => hashOf(toUint8Array(keyAt(i))));
   const { bits, bitCount, probes } = buildFilter(hashes, keys, seed);
-  const present = Int32Array.from({ length: unit }, (_, i) => hashes[scattered(i, keys)]!);
-  const absent = Int32Array.from({ length: unit }, (_, i) => hashOf(plain(missingKeyOf(i))));
+  const present = Int32Array.from(
+    { length: operationsPerCall },
+    (_, i) => hashes[hashToRange(i, keys)]!,
+  );
+  const absent = Int32Array.from({ length: operationsPerCall }, (_, i) =>
+    hashOf(toUint8Array(missingKeyAt(i))),
+  );
   const probe = (hash: number): number => (mayContain(bits, bitCount, probes, hash) ? 1 : 0);
   return [
-    many("probe of a present key", (i) => probe(present[i]!)),
-    many("probe of an absent key", (i) => probe(absent[i]!)),
+    repeatedCase("probe of a present key", (i) => probe(present[i]!)),
+    repeatedCase("probe of an absent key", (i) => probe(absent[i]!)),
     {
       name: "build, a key",
-      unit: keys,
+      operationsPerCall: keys,
       run: () => {
         sink[0]! += buildFilter(hashes, keys, seed).bits[0]!;
       },
@@ -116,9 +127,9 @@ async function filterProbe(): Promise<MicroCase[]> {
 function memtable(): MicroCase[] {
   const bytesMax = 16 << 20;
   const entries = 64_000;
-  const values = new Values(100);
-  const keys = Array.from({ length: entries }, (_, i) => plain(keyOf(scattered(i, 1e6))));
-  const value = plain(values.of(1));
+  const values = new ValuePool(100);
+  const keys = Array.from({ length: entries }, (_, i) => toUint8Array(keyAt(hashToRange(i, 1e6))));
+  const value = toUint8Array(values.valueAt(1));
   const options = {
     logNumber: 1,
     firstSequence: 0,
@@ -135,20 +146,20 @@ function memtable(): MicroCase[] {
   const filled = fill(new Memtable(options));
   // Reuse the buffers of the previous memtable, as the engine does.
   let spare = new Memtable(options);
-  const absent = Array.from({ length: unit }, (_, i) => plain(missingKeyOf(i)));
+  const absent = Array.from({ length: operationsPerCall }, (_, i) => toUint8Array(missingKeyAt(i)));
   const find = (key: Uint8Array): number =>
     filled.find(key, 16, hashOf(key), filled.end, found) ? 1 : 0;
   return [
     {
       name: "insert",
-      unit: entries,
+      operationsPerCall: entries,
       run: () => {
         spare = fill(new Memtable({ ...options, buffers: spare.giveBuffers() }));
         sink[0]! += spare.keyCount;
       },
     },
-    many("find a present key", (i) => find(keys[(i * 61) % entries]!)),
-    many("find an absent key", (i) => find(absent[i]!)),
+    repeatedCase("find a present key", (i) => find(keys[(i * 61) % entries]!)),
+    repeatedCase("find an absent key", (i) => find(absent[i]!)),
   ];
 }
 
@@ -163,11 +174,14 @@ async function recordCodec(): Promise<MicroCase[]> {
     const fields = { type: 1, payloadBytes, operations: 1, durableSequence: 0 };
     sealRecord(bytes, 0, 1, fields);
     return [
-      many(`seal a record ${name}`, () => {
+      repeatedCase(`seal a record ${name}`, () => {
         sealRecord(bytes, 0, 1, fields);
         return bytes[0]!;
       }),
-      many(`read a record ${name}`, () => readRecord(bytes, 0, bytes.length, 1).kind.length),
+      repeatedCase(
+        `read a record ${name}`,
+        () => readRecord(bytes, 0, bytes.length, 1).kind.length,
+      ),
     ];
   });
 }
@@ -177,10 +191,10 @@ async function checksums(): Promise<MicroCase[]> {
   const bytes = new Uint8Array(1 << 20).fill(7);
   const sizes = [16, 100, 1024, 4096, 65_536];
   return [
-    ...sizes.map((size) => many(`${size} B`, () => checksum(bytes, 0, size, seed) & 1)),
+    ...sizes.map((size) => repeatedCase(`${size} B`, () => checksum(bytes, 0, size, seed) & 1)),
     {
       name: "1 MiB",
-      unit: 1,
+      operationsPerCall: 1,
       run: () => {
         sink[0]! += checksum(bytes, 0, 1 << 20, seed);
       },

@@ -7,11 +7,11 @@ import type { Disk, DiskFile } from "../../../native-free-engine/env/disk.ts";
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { systemClock } from "../../../native-free-engine/env/system-clock.ts";
 import { openOn } from "../../../native-free-engine/open.ts";
-import { keyOf, scattered, Values } from "../../lib/keys.ts";
-import { Latencies } from "../../lib/latency.ts";
-import type { Fact, SceneRequest } from "../../lib/scenario.ts";
+import { hashToRange, keyAt, ValuePool } from "../../lib/keys.ts";
+import { LatencyRecorder } from "../../lib/latency.ts";
+import type { BenchMetric, ScenarioInput } from "../../lib/scenario.ts";
 import { drive } from "../drive.ts";
-import { loadAndRest } from "../load.ts";
+import { loadAndQuiesce } from "../load.ts";
 import { everwrite } from "../targets/everwrite.ts";
 
 const readMs = 5;
@@ -20,7 +20,7 @@ const callers = 128;
 const seconds = 5;
 const cacheBytes = 1 << 20;
 const timerMs = 1;
-const p99MostMs = 10;
+const p99MsMax = 10;
 
 interface SlowDisk {
   readonly disk: Disk;
@@ -28,13 +28,13 @@ interface SlowDisk {
   blockingReads: number;
   reads: number;
   /** Waits for a free simulated thread, then for the read latency. */
-  readonly takeTurn: () => Promise<void>;
+  readonly simulateRead: () => Promise<void>;
 }
 
-export async function cold(request: SceneRequest): Promise<Fact[]> {
+export async function cold(request: ScenarioInput): Promise<BenchMetric[]> {
   const { directory, engine, n } = request;
   const target = await everwrite.open({ directory, durable: false });
-  await loadAndRest({ target, n, values: new Values(request.valueBytes) });
+  await loadAndQuiesce({ target, n, values: new ValuePool(request.valueBytes) });
   await target.close();
   const slow = slowDisk();
   const world = { disk: slow.disk, clock: systemClock };
@@ -46,37 +46,37 @@ export async function cold(request: SceneRequest): Promise<Fact[]> {
     { memoryBytes: 2 ** 30, newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }) },
   );
   slow.slow = true;
-  const delays = new Latencies();
+  const delays = new LatencyRecorder();
   let last = performance.now();
   const timer = setInterval(() => {
     const now = performance.now();
     delays.record(Math.max(0, now - last - timerMs));
     last = now;
   }, timerMs);
-  const began = performance.now();
-  const driven = await drive({
+  const startedAt = performance.now();
+  const loadResult = await drive({
     operations: Number.MAX_SAFE_INTEGER,
     secondsMax: seconds,
     callers,
     sampleEvery: 1,
-    operate: (i) => opened.get(keyOf(scattered(i, n))),
-    answered: () => {},
+    operate: (i) => opened.get(keyAt(hashToRange(i, n))),
+    onResult: () => {},
   });
   clearInterval(timer);
-  const rate = (1000 * driven.operations) / (driven.endedAt - began);
+  const rate = (1000 * loadResult.operations) / (loadResult.endedAt - startedAt);
   slow.slow = false;
   await opened.close();
   const delay = delays.percentiles();
   // A small database is served from memory, so the goals do not apply.
   const wasCold = slow.reads > 0;
-  const goalOf = (most: number) => (wasCold ? { goal: { most } } : {});
+  const goalIfCold = (most: number) => (wasCold ? { goal: { most } } : {});
   return [
-    { engine, name: "timer delay p99", value: delay.p99Ms, unit: "ms", ...goalOf(p99MostMs) },
+    { engine, name: "timer delay p99", value: delay.p99Ms, unit: "ms", ...goalIfCold(p99MsMax) },
     { engine, name: "timer delay max", value: delay.maxMs, unit: "ms" },
     { engine, name: "reads of the disk", value: slow.reads, unit: "" },
-    { engine, name: "of them blocking", value: slow.blockingReads, unit: "", ...goalOf(1) },
+    { engine, name: "of them blocking", value: slow.blockingReads, unit: "", ...goalIfCold(1) },
     { engine, name: "gets ×128", value: rate, unit: "/s" },
-    { engine, name: "get p99", value: driven.latencies.percentiles().p99Ms, unit: "ms" },
+    { engine, name: "get p99", value: loadResult.latencies.percentiles().p99Ms, unit: "ms" },
   ];
 }
 
@@ -86,7 +86,7 @@ function slowDisk(): SlowDisk {
     slow: false,
     blockingReads: 0,
     reads: 0,
-    takeTurn: threadPool(),
+    simulateRead: threadPool(),
     disk: {
       ...disk,
       openSync: (path, mode) => slowFile(disk.openSync(path, mode), () => state),
@@ -109,7 +109,7 @@ function slowFile(file: DiskFile, state: () => SlowDisk): DiskFile {
     read: async (target, at, length, position) => {
       if (state().slow) {
         state().reads += 1;
-        await state().takeTurn();
+        await state().simulateRead();
       }
       return file.read(target, at, length, position);
     },

@@ -5,62 +5,65 @@
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { Values } from "../../lib/keys.ts";
+import { ValuePool } from "../../lib/keys.ts";
 import { rowLabel } from "../../lib/measurement.ts";
-import { diskBytes, usage } from "../../lib/resources.ts";
-import type { Fact, SceneRequest } from "../../lib/scenario.ts";
+import { diskBytes, sampleResources } from "../../lib/resources.ts";
+import type { BenchMetric, ScenarioInput } from "../../lib/scenario.ts";
 import { workloads } from "../../lib/workloads.ts";
-import { givenBytes, load, loadAndRest, rest } from "../load.ts";
+import { datasetBytes, loadAndQuiesce, loadDatabase, quiesce } from "../load.ts";
 import { runRow } from "../row-runner.ts";
-import type { Target } from "../target.ts";
-import { targetNamed } from "../targets/all.ts";
+import type { BenchTarget } from "../target.ts";
+import { getTarget } from "../targets/all.ts";
 
 const secondsMax = 10;
-const keptLeast = 75;
+const retainedPercentMin = 75;
 
 /** Measures reads with n / 10 keys. */
-export async function growthSmall(request: SceneRequest): Promise<Fact[]> {
+export async function growthSmall(request: ScenarioInput): Promise<BenchMetric[]> {
   const n = Math.floor(request.n / 10);
   return withTarget(request, "small", async (target, directory) => {
-    await loadAndRest({ target, n, values: new Values(request.valueBytes) });
+    await loadAndQuiesce({ target, n, values: new ValuePool(request.valueBytes) });
     return readRates({ request, target, directory, n });
   });
 }
 
 /** Measures the load and reads with n keys. */
-export async function growthLarge(request: SceneRequest): Promise<Fact[]> {
+export async function growthLarge(request: ScenarioInput): Promise<BenchMetric[]> {
   return withTarget(request, "large", async (target, directory) => {
     const loaded = await timedLoad(request, target, directory);
-    await rest(target);
+    await quiesce(target);
     return [...loaded, ...(await readRates({ request, target, directory, n: request.n }))];
   });
 }
 
 /** Reports each read rate at both sizes, and the large-size rate as a percentage of the small. */
-export function keptFacts(few: readonly Fact[], all: readonly Fact[]): Fact[] {
-  return all.flatMap((fact): Fact[] => {
-    const before = few.find(({ name }) => name === fact.name);
-    if (before === undefined) return [fact];
-    const { engine, name } = fact;
-    const kept = { engine, name: `${name}, kept`, value: (100 * fact.value) / before.value };
+export function compareSizes(
+  small: readonly BenchMetric[],
+  large: readonly BenchMetric[],
+): BenchMetric[] {
+  return large.flatMap((metric): BenchMetric[] => {
+    const before = small.find(({ name }) => name === metric.name);
+    if (before === undefined) return [metric];
+    const { engine, name } = metric;
+    const retained = { engine, name: `${name}, kept`, value: (100 * metric.value) / before.value };
     return [
       { ...before, name: `${name}, a tenth of the keys` },
-      { ...fact, name: `${name}, all keys` },
-      { ...kept, unit: "%", goal: { least: keptLeast } },
+      { ...metric, name: `${name}, all keys` },
+      { ...retained, unit: "%", goal: { least: retainedPercentMin } },
     ];
   });
 }
 
 async function timedLoad(
-  { engine, n, valueBytes }: SceneRequest,
-  target: Target,
+  { engine, n, valueBytes }: ScenarioInput,
+  target: BenchTarget,
   directory: string,
-): Promise<Fact[]> {
-  const values = new Values(valueBytes);
-  const before = usage();
+): Promise<BenchMetric[]> {
+  const values = new ValuePool(valueBytes);
+  const before = sampleResources();
   let lastTenthAt = before.at;
   let filledAt = before.at;
-  const ended = await load({
+  const ended = await loadDatabase({
     target,
     n,
     values,
@@ -69,45 +72,50 @@ async function timedLoad(
       if (entries <= 0.9 * n) lastTenthAt = filledAt;
     },
   });
-  const after = usage();
-  const given = givenBytes(n, values);
-  const facts: Fact[] = [
-    fact("load, drained", (1000 * n) / (ended - before.at), "/s"),
-    fact("load, last tenth", (1000 * (n / 10)) / (filledAt - lastTenthAt), "/s"),
-    fact("load, last tenth with drain", (1000 * (n / 10)) / (ended - lastTenthAt), "/s"),
-    fact("drain behind the load", (ended - filledAt) / 1000, "s"),
-    fact("space amplification", diskBytes(directory) / given, "×"),
+  const after = sampleResources();
+  const userBytes = datasetBytes(n, values);
+  const facts: BenchMetric[] = [
+    metric("load, drained", (1000 * n) / (ended - before.at), "/s"),
+    metric("load, last tenth", (1000 * (n / 10)) / (filledAt - lastTenthAt), "/s"),
+    metric("load, last tenth with drain", (1000 * (n / 10)) / (ended - lastTenthAt), "/s"),
+    metric("drain behind the load", (ended - filledAt) / 1000, "s"),
+    metric("space amplification", diskBytes(directory) / userBytes, "×"),
   ];
   if (after.writtenBytes !== undefined && before.writtenBytes !== undefined) {
     const written = after.writtenBytes - before.writtenBytes;
-    facts.push(fact("write amplification", written / given, "×"));
+    facts.push(metric("write amplification", written / userBytes, "×"));
   }
   return facts;
 
-  function fact(name: string, value: number, unit: string): Fact {
+  function metric(name: string, value: number, unit: string): BenchMetric {
     return { engine, name, value, unit };
   }
 }
 
-interface ReadRequest {
-  readonly request: SceneRequest;
-  readonly target: Target;
+interface ReadRatesOptions {
+  readonly request: ScenarioInput;
+  readonly target: BenchTarget;
   readonly directory: string;
   readonly n: number;
 }
 
-async function readRates({ request, target, directory, n }: ReadRequest): Promise<Fact[]> {
+async function readRates({
+  request,
+  target,
+  directory,
+  n,
+}: ReadRatesOptions): Promise<BenchMetric[]> {
   const { engine } = request;
-  const facts: Fact[] = [];
-  const values = new Values(request.valueBytes);
+  const facts: BenchMetric[] = [];
+  const values = new ValuePool(request.valueBytes);
   const operations = Math.floor(request.n / 10);
   const reads = workloads.filter(
     ({ plan, durability }) => plan === "stored" && durability === "read",
   );
   for (const workload of reads) {
     for (const callers of workload.callers) {
-      const shape = { target, workload, callers, n, operations, values, secondsMax, directory };
-      const measured = await runRow({ ...shape, seed: callers, unchecked: false });
+      const dataset = { target, workload, callers, n, operations, values, secondsMax, directory };
+      const measured = await runRow({ ...dataset, seed: callers, skipVerification: false });
       const name = rowLabel({ workload: workload.name, callers, n, valueBytes: values.bytes });
       if (measured !== undefined) facts.push({ engine, name, value: measured.rate, unit: "/s" });
     }
@@ -116,15 +124,15 @@ async function readRates({ request, target, directory, n }: ReadRequest): Promis
 }
 
 async function withTarget<T>(
-  { engine, directory }: SceneRequest,
+  { engine, directory }: ScenarioInput,
   name: string,
-  use: (target: Target, directory: string) => Promise<T>,
+  use: (target: BenchTarget, directory: string) => Promise<T>,
 ): Promise<T> {
-  const place = join(directory, name);
-  mkdirSync(place);
-  const target = await targetNamed(engine).open({ directory: place, durable: false });
+  const path = join(directory, name);
+  mkdirSync(path);
+  const target = await getTarget(engine).open({ directory: path, durable: false });
   try {
-    return await use(target, place);
+    return await use(target, path);
   } finally {
     await target.close();
   }

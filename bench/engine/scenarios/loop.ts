@@ -1,31 +1,31 @@
 /** Measures event-loop delay while a database is loaded at full speed. */
 import { monitorEventLoopDelay } from "node:perf_hooks";
-import { keyOf, Shuffle, Values } from "../../lib/keys.ts";
-import type { Fact, SceneRequest } from "../../lib/scenario.ts";
+import { keyAt, Permutation, ValuePool } from "../../lib/keys.ts";
+import type { BenchMetric, ScenarioInput } from "../../lib/scenario.ts";
 import { batchEntries } from "../../lib/workloads.ts";
 import { drive } from "../drive.ts";
-import { entriesOf } from "../row-runner.ts";
-import { targetNamed } from "../targets/all.ts";
+import { buildEntries } from "../row-runner.ts";
+import { getTarget } from "../targets/all.ts";
 
-const p99MostMs = 10;
-const maxMostMs = 50;
+const p99MsMax = 10;
+const delayMsMax = 50;
 const secondsMax = 120;
 /** The monitor records the time between two ticks of a timer of this period. */
 const periodMs = 1;
 
-export async function loop(request: SceneRequest): Promise<Fact[]> {
+export async function loop(request: ScenarioInput): Promise<BenchMetric[]> {
   const { engine, n, directory } = request;
-  const values = new Values(request.valueBytes);
-  const target = await targetNamed(engine).open({ directory, durable: false });
-  const shuffle = new Shuffle(n, 1);
+  const values = new ValuePool(request.valueBytes);
+  const target = await getTarget(engine).open({ directory, durable: false });
+  const shuffle = new Permutation(n, 1);
   const half = Math.floor(n / 2);
   const indexOf = (i: number): number => shuffle.at(i);
-  const batches = await watched(half / batchEntries, 1, (i) =>
-    target.batch(entriesOf(i * batchEntries, batchEntries, indexOf, values)),
+  const batches = await measureLoopDelay(half / batchEntries, 1, (i) =>
+    target.batch(buildEntries(i * batchEntries, batchEntries, indexOf, values)),
   );
-  const puts = await watched(n - half, 128, (i) => {
+  const puts = await measureLoopDelay(n - half, 128, (i) => {
     const index = indexOf(half + i);
-    return target.put(keyOf(index), values.of(index));
+    return target.put(keyAt(index), values.valueAt(index));
   });
   await target.close();
   return [
@@ -38,18 +38,22 @@ export async function loop(request: SceneRequest): Promise<Fact[]> {
   ];
 }
 
-const p99Goal = { goal: { most: p99MostMs } };
-const maxGoal = { goal: { most: maxMostMs } };
+const p99Goal = { goal: { most: p99MsMax } };
+const maxGoal = { goal: { most: delayMsMax } };
 
-async function watched(operations: number, callers: number, operate: (i: number) => unknown) {
+async function measureLoopDelay(
+  operations: number,
+  callers: number,
+  operate: (i: number) => unknown,
+) {
   const monitor = monitorEventLoopDelay({ resolution: periodMs });
   monitor.enable();
   // Let the monitor tick once, so that it records the first delay.
   await new Promise((resolve) => setTimeout(resolve, 5));
-  const began = performance.now();
-  const answered = (): void => {};
+  const startedAt = performance.now();
+  const onResult = (): void => {};
   const limits = { operations: Math.floor(operations), secondsMax, callers, sampleEvery: 1009 };
-  const driven = await drive({ ...limits, operate, answered });
+  const loadResult = await drive({ ...limits, operate, onResult });
   // If the load blocked the event loop, the monitor records that delay only on its next tick.
   await new Promise((resolve) => setTimeout(resolve, 5));
   monitor.disable();
@@ -57,6 +61,6 @@ async function watched(operations: number, callers: number, operate: (i: number)
   return {
     p99: ms(monitor.percentile(99)),
     max: ms(monitor.max),
-    rate: (1000 * driven.operations) / (driven.endedAt - began),
+    rate: (1000 * loadResult.operations) / (loadResult.endedAt - startedAt),
   };
 }

@@ -3,69 +3,69 @@
  * put's scheduled start, so it includes write stalls and event-loop delay. The first two seconds
  * (JIT warm-up) are reported separately.
  */
-import { keyOf, Shuffle, Values } from "../../lib/keys.ts";
-import { Latencies } from "../../lib/latency.ts";
-import type { Fact, SceneRequest } from "../../lib/scenario.ts";
-import { targetNamed } from "../targets/all.ts";
+import { keyAt, Permutation, ValuePool } from "../../lib/keys.ts";
+import { LatencyRecorder } from "../../lib/latency.ts";
+import type { BenchMetric, ScenarioInput } from "../../lib/scenario.ts";
+import { getTarget } from "../targets/all.ts";
 
 const putsPerMs = 50;
-const p999MostMs = 5;
+const p999MsMax = 5;
 const secondsMax = 300;
 const warmUpMs = 2000;
 
-export async function paced(request: SceneRequest): Promise<Fact[]> {
+export async function paced(request: ScenarioInput): Promise<BenchMetric[]> {
   const { engine, n, directory } = request;
-  const values = new Values(request.valueBytes);
-  const target = await targetNamed(engine).open({ directory, durable: false });
-  const shuffle = new Shuffle(n, 1);
-  const sinceDue = new Latencies();
-  const sinceCall = new Latencies();
-  const whileCold = new Latencies();
+  const values = new ValuePool(request.valueBytes);
+  const target = await getTarget(engine).open({ directory, durable: false });
+  const shuffle = new Permutation(n, 1);
+  const sinceScheduled = new LatencyRecorder();
+  const sinceCall = new LatencyRecorder();
+  const duringWarmUp = new LatencyRecorder();
   let failure: unknown;
   let pending = 0;
   let next = 0;
-  const began = performance.now();
+  const startedAt = performance.now();
   const put = async (due: number): Promise<void> => {
     const index = shuffle.at(next++);
     const called = performance.now();
     pending += 1;
     try {
-      await target.put(keyOf(index), values.of(index));
+      await target.put(keyAt(index), values.valueAt(index));
     } catch (error) {
       failure ??= error;
     }
     pending -= 1;
     const now = performance.now();
-    if (due - began < warmUpMs) {
-      whileCold.record(now - due);
+    if (due - startedAt < warmUpMs) {
+      duringWarmUp.record(now - due);
     } else {
-      sinceDue.record(now - due);
+      sinceScheduled.record(now - due);
       sinceCall.record(now - called);
     }
   };
-  while (next < n && failure === undefined && performance.now() - began < secondsMax * 1000) {
-    const dueNow = Math.min(n, Math.floor((performance.now() - began) * putsPerMs));
+  while (next < n && failure === undefined && performance.now() - startedAt < secondsMax * 1000) {
+    const dueNow = Math.min(n, Math.floor((performance.now() - startedAt) * putsPerMs));
     // `pending` tracks completion, and `put` never rejects.
-    while (next < dueNow) void put(began + next / putsPerMs);
+    while (next < dueNow) void put(startedAt + next / putsPerMs);
     await new Promise((resolve) => setImmediate(resolve));
   }
   while (pending > 0) await new Promise((resolve) => setTimeout(resolve, 1));
-  const seconds = (performance.now() - began) / 1000;
+  const seconds = (performance.now() - startedAt) / 1000;
   if (failure !== undefined) throw failure;
   const notes = target.describe?.() ?? {};
   await target.close();
-  const due = sinceDue.percentiles();
-  const call = sinceCall.percentiles();
-  const ms = (name: string, value: number): Fact => ({ engine, name, value, unit: "ms" });
+  const due = sinceScheduled.percentiles();
+  const fromCall = sinceCall.percentiles();
+  const ms = (name: string, value: number): BenchMetric => ({ engine, name, value, unit: "ms" });
   return [
     { engine, name: "puts a second, reached", value: next / seconds, unit: "/s" },
     ms("put since due, p50", due.p50Ms),
     ms("put since due, p99", due.p99Ms),
-    { ...ms("put since due, p99.9", due.p999Ms), goal: { most: p999MostMs } },
+    { ...ms("put since due, p99.9", due.p999Ms), goal: { most: p999MsMax } },
     ms("put since due, max", due.maxMs),
-    ms("put since called, p99.9", call.p999Ms),
-    ms("put since due, p99.9 of the first 2 s", whileCold.percentiles().p999Ms),
-    ...["flushes", "compactions"].flatMap((name): Fact[] => {
+    ms("put since called, p99.9", fromCall.p999Ms),
+    ms("put since due, p99.9 of the first 2 s", duringWarmUp.percentiles().p999Ms),
+    ...["flushes", "compactions"].flatMap((name): BenchMetric[] => {
       const value = notes[name];
       return typeof value === "number" ? [{ engine, name, value, unit: "" }] : [];
     }),

@@ -1,12 +1,12 @@
 /** Code shared by the classic-level and RocksDB adapters, which both use abstract-level. */
-import type { Entry, ScanRequest } from "../target.ts";
+import type { BatchEntry, TargetScanOptions } from "../target.ts";
 
-export interface LevelIterator {
+export interface PeerLevelIterator {
   nextv(count: number): Promise<[Buffer, Buffer][]>;
   close(): Promise<void>;
 }
 
-export interface Level {
+export interface PeerLevel {
   open(): Promise<void>;
   close(): Promise<void>;
   put(key: Buffer, value: Buffer, options?: { sync: boolean }): Promise<void>;
@@ -14,16 +14,16 @@ export interface Level {
   batch(operations: readonly object[]): Promise<void>;
   get(key: Buffer): Promise<Buffer | undefined>;
   getMany(keys: readonly Buffer[]): Promise<(Buffer | undefined)[]>;
-  iterator(options: object): LevelIterator;
+  iterator(options: object): PeerLevelIterator;
 }
 
 export const bytesOptions = { keyEncoding: "buffer", valueEncoding: "buffer" } as const;
 
-export function putAll(level: Level, entries: readonly Entry[]): Promise<void> {
+export function putAll(level: PeerLevel, entries: readonly BatchEntry[]): Promise<void> {
   return level.batch(entries.map(({ key, value }) => ({ type: "put", key, value })));
 }
 
-export async function scanLevel(level: Level, request: ScanRequest): Promise<number> {
+export async function scanLevel(level: PeerLevel, request: TargetScanOptions): Promise<number> {
   const { from, reverse = false, count } = request;
   const start = from === undefined ? {} : reverse ? { lte: from } : { gte: from };
   const iterator = level.iterator({ ...start, reverse, limit: count ?? -1 });

@@ -1,22 +1,22 @@
 /** The engines that can be compared, in the order of the tables. */
-import type { TargetInfo } from "../target.ts";
+import type { TargetAdapter } from "../target.ts";
 import { classicLevel } from "./classic-level.ts";
 import { everwrite } from "./everwrite.ts";
-import { idle } from "./idle.ts";
+import { noopTarget } from "./idle.ts";
 import { lmdb } from "./lmdb.ts";
 import { rocksdb } from "./rocksdb.ts";
 import { sqlite } from "./sqlite.ts";
 
-export const allTargets: readonly TargetInfo[] = [
+export const allTargets: readonly TargetAdapter[] = [
   everwrite,
   classicLevel,
   lmdb,
   rocksdb,
   sqlite,
-  idle,
+  noopTarget,
 ];
 
-export function targetNamed(name: string): TargetInfo {
+export function getTarget(name: string): TargetAdapter {
   const found = allTargets.find((target) => target.name === name);
   if (found === undefined) throw new Error(`unknown engine ${name}`);
   return found;

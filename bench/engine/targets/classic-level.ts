@@ -1,23 +1,23 @@
 /** Adapter for classic-level, the Node binding of LevelDB. */
 import { loadPeer } from "../../lib/peers.ts";
-import { untilIdle } from "../../lib/resources.ts";
-import type { Target, TargetInfo } from "../target.ts";
-import { bytesOptions, type Level, putAll, scanLevel } from "./abstract-level.ts";
+import { waitUntilIdle } from "../../lib/resources.ts";
+import type { BenchTarget, TargetAdapter } from "../target.ts";
+import { bytesOptions, type PeerLevel, putAll, scanLevel } from "./abstract-level.ts";
 
-interface ClassicLevel extends Level {
+interface ClassicLevel extends PeerLevel {
   getSync(key: Buffer): Buffer | undefined;
 }
 
-export const classicLevel: TargetInfo = {
+export const classicLevel: TargetAdapter = {
   name: "classic-level",
   package: "classic-level",
   notes: [
     "compresses with Snappy by default; scans by nextv(1000)",
     "does not report compactions; counts as drained when the process is idle",
   ],
-  async open({ directory }): Promise<Target> {
+  async open({ directory }): Promise<BenchTarget> {
     const module = await loadPeer<{
-      ClassicLevel: new (place: string, options: object) => ClassicLevel;
+      ClassicLevel: new (path: string, options: object) => ClassicLevel;
     }>("classic-level");
     const level = new module.ClassicLevel(directory, bytesOptions);
     await level.open();
@@ -30,7 +30,7 @@ export const classicLevel: TargetInfo = {
       getSync: (key) => level.getSync(key),
       getMany: (keys) => level.getMany(keys),
       scan: (request) => scanLevel(level, request),
-      drain: untilIdle,
+      drain: waitUntilIdle,
       close: () => level.close(),
     };
   },

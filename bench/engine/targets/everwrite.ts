@@ -1,14 +1,14 @@
 /** Adapter for Everwrite's engine, through its public API with default options. */
 import { openEngine } from "../../../native-free-engine/index.ts";
-import type { ScanRequest, Target, TargetInfo } from "../target.ts";
+import type { BenchTarget, TargetAdapter, TargetScanOptions } from "../target.ts";
 
 const drainPollMs = 2;
 
-export const everwrite: TargetInfo = {
+export const everwrite: TargetAdapter = {
   name: "everwrite",
   notes: ["all options at their defaults; scans by nextMany(1000)"],
   speed: 3,
-  async open({ directory }): Promise<Target> {
+  async open({ directory }): Promise<BenchTarget> {
     const engine = await openEngine(directory);
     return {
       put: (key, value) => engine.put(key, value),
@@ -19,7 +19,7 @@ export const everwrite: TargetInfo = {
       get: (key) => engine.get(key),
       getSync: (key) => engine.getSync(key),
       getMany: (keys) => engine.getMany(keys),
-      scan: async ({ from, reverse = false, count }: ScanRequest) => {
+      scan: async ({ from, reverse = false, count }: TargetScanOptions) => {
         const start = from === undefined ? {} : reverse ? { lte: from } : { gte: from };
         const limit = count === undefined ? {} : { limit: count };
         const scan = engine.scan({ ...start, ...limit, reverse });

@@ -2,15 +2,15 @@
  * A no-op engine. It measures the harness overhead (generating keys and values, awaiting,
  * sampling), which bounds the rate of every real engine.
  */
-import type { Target, TargetInfo } from "../target.ts";
+import type { BenchTarget, TargetAdapter } from "../target.ts";
 
 const value = Buffer.alloc(0);
 
-export const idle: TargetInfo = {
+export const noopTarget: TargetAdapter = {
   name: "(driver)",
   notes: ["no-op baseline: the highest rate that the harness can measure"],
   speed: 20,
-  open: async (): Promise<Target> => ({
+  open: async (): Promise<BenchTarget> => ({
     put: () => Promise.resolve(),
     putDurable: () => Promise.resolve(),
     delete: () => Promise.resolve(),

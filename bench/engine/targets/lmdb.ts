@@ -3,7 +3,7 @@
  * match the other engines. In synced workloads each put also awaits `flushed`.
  */
 import { loadPeer } from "../../lib/peers.ts";
-import type { ScanRequest, Target, TargetInfo } from "../target.ts";
+import type { BenchTarget, TargetAdapter, TargetScanOptions } from "../target.ts";
 
 interface LmdbEntry {
   readonly key: Buffer;
@@ -21,14 +21,14 @@ interface Lmdb {
   close(): Promise<void>;
 }
 
-export const lmdb: TargetInfo = {
+export const lmdb: TargetAdapter = {
   name: "lmdb",
   package: "lmdb",
   notes: [
     "unsynced workloads use noSync; synced workloads await put and flushed",
     "reads are always synchronous; the memory map counts as resident memory",
   ],
-  async open({ directory, durable }): Promise<Target> {
+  async open({ directory, durable }): Promise<BenchTarget> {
     const module = await loadPeer<{ open: (options: object) => Lmdb }>("lmdb");
     const database = module.open({
       path: directory,
@@ -51,7 +51,7 @@ export const lmdb: TargetInfo = {
       get: (key) => database.get(key),
       getSync: (key) => database.get(key),
       getMany: (keys) => database.getMany(keys),
-      scan: async ({ from, reverse = false, count }: ScanRequest) => {
+      scan: async ({ from, reverse = false, count }: TargetScanOptions) => {
         const start = from === undefined ? {} : { start: from };
         const limit = count === undefined ? {} : { limit: count };
         let entries = 0;

@@ -1,31 +1,31 @@
 /** Adapter for @nxtedition/rocksdb, which implements abstract-level 1. */
 import { loadPeer } from "../../lib/peers.ts";
-import type { Target, TargetInfo } from "../target.ts";
-import { bytesOptions, type Level, putAll, scanLevel } from "./abstract-level.ts";
+import type { BenchTarget, TargetAdapter } from "../target.ts";
+import { bytesOptions, type PeerLevel, putAll, scanLevel } from "./abstract-level.ts";
 
-interface RocksLevel extends Level {
+interface RocksLevel extends PeerLevel {
   getProperty(name: string): string;
 }
 
 const drainPollMs = 5;
 /** RocksDB properties that are all "0" when no background work remains. */
-const pending = [
+const pendingWorkProperties = [
   "rocksdb.mem-table-flush-pending",
   "rocksdb.num-running-flushes",
   "rocksdb.compaction-pending",
   "rocksdb.num-running-compactions",
 ];
 
-export const rocksdb: TargetInfo = {
+export const rocksdb: TargetAdapter = {
   name: "rocksdb",
   package: "@nxtedition/rocksdb",
   notes: [
     "synced workloads are skipped: kernel counters show no flush with sync: true",
     "offers no synchronous get",
   ],
-  async open({ directory }): Promise<Target> {
+  async open({ directory }): Promise<BenchTarget> {
     const module = await loadPeer<{
-      RocksLevel: new (place: string, options: object) => RocksLevel;
+      RocksLevel: new (path: string, options: object) => RocksLevel;
     }>("@nxtedition/rocksdb");
     const level = new module.RocksLevel(directory, bytesOptions);
     await level.open();
@@ -45,7 +45,7 @@ export const rocksdb: TargetInfo = {
       getMany: (keys) => level.getMany(keys),
       scan: (request) => scanLevel(level, request),
       drain: async () => {
-        while (pending.some((name) => level.getProperty(name) !== "0")) {
+        while (pendingWorkProperties.some((name) => level.getProperty(name) !== "0")) {
           await new Promise((resolve) => setTimeout(resolve, drainPollMs));
         }
       },

@@ -1,7 +1,7 @@
 /** Adapter for better-sqlite3: one WITHOUT ROWID table in WAL mode, with synchronous calls. */
 import { join } from "node:path";
 import { loadPeer } from "../../lib/peers.ts";
-import type { ScanRequest, Target, TargetInfo } from "../target.ts";
+import type { BenchTarget, TargetAdapter, TargetScanOptions } from "../target.ts";
 
 interface Statement {
   run(...values: readonly unknown[]): unknown;
@@ -16,14 +16,14 @@ interface Sqlite {
   close(): unknown;
 }
 
-export const sqlite: TargetInfo = {
+export const sqlite: TargetAdapter = {
   name: "sqlite",
   package: "better-sqlite3",
   notes: [
     "WAL; synchronous=NORMAL in unsynced rows (syncs only at checkpoints), FULL in durable ones",
     "getMany is a loop of gets",
   ],
-  async open({ directory, durable }): Promise<Target> {
+  async open({ directory, durable }): Promise<BenchTarget> {
     const module = await loadPeer<{ default: new (path: string) => Sqlite }>("better-sqlite3");
     const database = new module.default(join(directory, "bench.sqlite"));
     database.pragma("journal_mode = WAL");
@@ -31,19 +31,19 @@ export const sqlite: TargetInfo = {
     database.exec(
       "CREATE TABLE IF NOT EXISTS entries (key BLOB PRIMARY KEY, value BLOB) WITHOUT ROWID",
     );
-    return targetOf(database);
+    return createTarget(database);
   },
 };
 
-function targetOf(database: Sqlite): Target {
+function createTarget(database: Sqlite): BenchTarget {
   const put = database.prepare("INSERT OR REPLACE INTO entries VALUES (?, ?)");
   const remove = database.prepare("DELETE FROM entries WHERE key = ?");
   const get = database.prepare("SELECT value FROM entries WHERE key = ?");
   const begin = database.prepare("BEGIN");
   const commit = database.prepare("COMMIT");
   const columns = "SELECT key, value FROM entries";
-  const up = database.prepare(`${columns} WHERE key >= ? ORDER BY key LIMIT ?`);
-  const down = database.prepare(`${columns} WHERE key <= ? ORDER BY key DESC LIMIT ?`);
+  const scanForward = database.prepare(`${columns} WHERE key >= ? ORDER BY key LIMIT ?`);
+  const scanReverse = database.prepare(`${columns} WHERE key <= ? ORDER BY key DESC LIMIT ?`);
   const lowest = Buffer.alloc(0);
   const highest = Buffer.alloc(32, 0xff);
   const find = (key: Buffer): Buffer | undefined => get.get(key)?.value;
@@ -59,8 +59,8 @@ function targetOf(database: Sqlite): Target {
     get: find,
     getSync: find,
     getMany: (keys) => keys.map(find),
-    scan: async ({ from, reverse = false, count = -1 }: ScanRequest) => {
-      const statement = reverse ? down : up;
+    scan: async ({ from, reverse = false, count = -1 }: TargetScanOptions) => {
+      const statement = reverse ? scanReverse : scanForward;
       let entries = 0;
       let bytes = 0;
       for (const { key, value } of statement.iterate(from ?? (reverse ? highest : lowest), count)) {
