@@ -7,7 +7,7 @@
 import { runChildTask, sendToParent } from "../lib/child-process.ts";
 import { keyAt, Permutation, ValuePool, Xorshift32 } from "../lib/keys.ts";
 import { diskBytes } from "../lib/resources.ts";
-import { closedLoop, type LoadResult, openLoop } from "./drive.ts";
+import { closedLoop, type LoadResult, openLoop } from "./load-generator.ts";
 import { counterDeltas } from "./node-stats.ts";
 import type { ClientPlan, ClientResult, ClusterMeasurement, ClusterRow } from "./plan.ts";
 import { loopbackBytes, readProcessUsage } from "./process-usage.ts";

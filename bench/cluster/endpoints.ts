@@ -11,13 +11,13 @@ import { getWorkload } from "../lib/workloads.ts";
 import { captureEnvironment } from "../report/environment.ts";
 import { ReportWriter } from "../report/report.ts";
 import { alignColumns, everwriteName, formatFigure, formatLatency } from "../report/table.ts";
-import { closedLoop, LatencyHistogram, type LoadResult, openLoop } from "./drive.ts";
 import {
   type EndpointsOptions,
   endpointsUsage,
   parseEndpointsOptions,
   type YcsbLetter,
 } from "./endpoints-options.ts";
+import { closedLoop, LatencyHistogram, type LoadResult, openLoop } from "./load-generator.ts";
 import { messagesPerOperation, snapshotLiveNodes } from "./node-stats.ts";
 import {
   createOperationGenerator,

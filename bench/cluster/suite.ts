@@ -16,7 +16,7 @@ import { everwriteName, metricsTable } from "../report/table.ts";
 import { type ClusterBenchOptions, clusterUsage, parseClusterOptions } from "./options.ts";
 import type { ClusterRow } from "./plan.ts";
 import { estimateRoundsSeconds, runRounds } from "./rounds.ts";
-import { planScenarios } from "./scenario-runner.ts";
+import { planScenarios } from "./scenarios.ts";
 import { isInstalled } from "./servers.ts";
 import type { StoreAdapter } from "./store.ts";
 import { allStores } from "./stores/all.ts";

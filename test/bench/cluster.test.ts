@@ -1,8 +1,8 @@
 /** Tests the cluster benchmark's load generators, counters, summaries and arguments. */
 import { readFileSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { closedLoop, LatencyHistogram, openLoop } from "../../bench/cluster/drive.ts";
 import { parseEndpointsOptions } from "../../bench/cluster/endpoints-options.ts";
+import { closedLoop, LatencyHistogram, openLoop } from "../../bench/cluster/load-generator.ts";
 import { messagesPerOperation } from "../../bench/cluster/node-stats.ts";
 import { parseClusterOptions } from "../../bench/cluster/options.ts";
 import type { ClusterMeasurement } from "../../bench/cluster/plan.ts";

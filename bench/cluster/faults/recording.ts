@@ -5,7 +5,7 @@
 
 import { keyAt, Permutation, ValuePool } from "../../lib/keys.ts";
 import type { Percentiles } from "../../lib/latency.ts";
-import { openLoop } from "../drive.ts";
+import { openLoop } from "../load-generator.ts";
 import { connectEverwrite, type EverwriteClient } from "../stores/everwrite.ts";
 
 export interface FaultDataset {

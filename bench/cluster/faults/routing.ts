@@ -11,7 +11,7 @@ import { Permutation, ValuePool } from "../../lib/keys.ts";
 import { medianAndRange } from "../../lib/measurement.ts";
 import type { BenchMetric } from "../../lib/scenario.ts";
 import { everwriteName } from "../../report/table.ts";
-import { closedLoop } from "../drive.ts";
+import { closedLoop } from "../load-generator.ts";
 import { fetchNodeStats, messagesPerOperation, StatsSnapshot } from "../node-stats.ts";
 import { stopAll } from "../servers.ts";
 import { type EverwriteClient, spawnBenchCluster } from "../stores/everwrite.ts";

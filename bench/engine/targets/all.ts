@@ -2,8 +2,8 @@
 import type { TargetAdapter } from "../target.ts";
 import { classicLevel } from "./classic-level.ts";
 import { everwrite } from "./everwrite.ts";
-import { noopTarget } from "./idle.ts";
 import { lmdb } from "./lmdb.ts";
+import { noopTarget } from "./noop.ts";
 import { rocksdb } from "./rocksdb.ts";
 import { sqlite } from "./sqlite.ts";
 
