@@ -1,4 +1,4 @@
-/** The certificates of a closed cluster, made by kvctl as a user would make them. */
+/** Creates the cluster's TLS certificates with `kvctl cert`. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TlsOptions } from "../../src/index.ts";

@@ -1,7 +1,6 @@
 /**
- * The cluster under test: processes of `kvctl serve`, each behind its proxy, with or without TLS,
- * on the loopback or in namespaces of their own. It knows who should be a member, starts whoever
- * ended, and cleans up.
+ * The cluster under test: `kvctl serve` processes, each behind a proxy, on the loopback interface
+ * or in separate network namespaces.
  */
 import { rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
@@ -21,7 +20,7 @@ import { byProcess } from "./who-dials.ts";
 export type Door = typeof import("../../src/index.ts");
 
 export interface ClusterParts {
-  /** The built package. */
+  /** Directory of the built package. */
   readonly package: string;
   readonly door: Door;
   readonly scratch: string;
@@ -29,11 +28,11 @@ export interface ClusterParts {
   readonly isClosed: boolean;
   readonly hub: Hub | undefined;
   readonly undoing: Undoing;
-  /** Where a node's directory shall be, if not beside the others. */
+  /** Returns the mount point for a node's data, or undefined to use `scratch`. */
   volumeOf(place: Place): string | undefined;
 }
 
-/** Small tables and short intervals: much of what takes hours happens within a run. */
+/** Small memtables and short intervals make compaction and tombstone GC happen within a run. */
 const settings = {
   memtableBytes: 1 << 18,
   durability: "sync",
@@ -42,13 +41,13 @@ const settings = {
     "cleanup.surveyMs": 500,
     "cleanup.intervalMs": 3_000,
     "cleanup.retryMs": 2_000,
-    // Above twice the deadline of the longest call here, as the real one is.
+    // As in production, this exceeds twice the longest request timeout.
     "cleanup.restMs": 12_000,
   },
 };
 
 const loopback = "127.0.0.1";
-/** Below those that the system hands out by itself, so that nobody takes one in between. */
+/** Below the ephemeral range, so the kernel does not reassign a port while its node is down. */
 const ports = { low: 12_000, high: 30_000 };
 export const copies = 3;
 
@@ -72,7 +71,7 @@ export class Cluster {
     });
   }
 
-  /** HOST:PORT of the proxy of each node that has not left. */
+  /** Proxy addresses of the members. */
   get addresses(): readonly string[] {
     return this.present.map(({ place }) => this.addressOf(place));
   }
@@ -81,7 +80,7 @@ export class Cluster {
     return this.#proxies[place - 1]?.address ?? "";
   }
 
-  /** All that have not left. */
+  /** Nodes that have not left the cluster, running or not. */
   get present(): readonly NodeProcess[] {
     return this.nodes.filter(({ state }) => state !== "gone");
   }
@@ -90,7 +89,7 @@ export class Cluster {
     return this.nodes.filter(({ state }) => state === "up");
   }
 
-  /** A node that does not run yet. */
+  /** Creates a node and its proxy without starting the node. */
   async add(): Promise<NodeProcess> {
     const { scratch, hub, random } = this.#parts;
     const place = this.nodes.length + 1;
@@ -126,15 +125,14 @@ export class Cluster {
     return new Map(running);
   }
 
-  /** Starts it, or starts it again: then it goes on as who it was. */
+  /** Starts or restarts a node. A restarted node keeps its identity. */
   start(node: NodeProcess): void {
     const others = this.addresses.filter((address) => address !== this.addressOf(node.place));
-    // Only the first one founds, and only once.
+    // Only node 1 bootstraps the cluster, and only on its first start.
     const isFounder = node.place === 1 && node.id === undefined;
     node.start(isFounder ? [] : others);
   }
 
-  /** A machine with an empty disk in the place of that node. */
   wipe(node: NodeProcess): void {
     rmSync(node.directory, { recursive: true, force: true, maxRetries: 3 });
   }
@@ -144,7 +142,7 @@ export class Cluster {
     return this.#parts.door.connect(this.addresses, { ...options, ...(tls && { tls }) });
   }
 
-  /** Resolves once it holds; rejects with what was seen last when it does not in time. */
+  /** Polls the status until `condition` holds. The timeout error includes the last result. */
   async until(
     client: Client,
     { msMax, holds }: { readonly msMax: number; holds(status: Status): boolean },
@@ -162,11 +160,11 @@ export class Cluster {
       await new Promise((resolve) => setTimeout(resolve, 200));
     }
     const said = seen instanceof Error ? seen.message : JSON.stringify(seen);
-    throw new Error(`not within ${msMax} ms: ${said}`);
+    throw new Error(`timed out after ${msMax} ms; last status: ${said}`);
   }
 }
 
-/** A whole cluster of nodes that answer, with nothing on its way and all replicas equal. */
+/** Whether all `size` nodes are live, no transfers or hints are pending, and replicas agree. */
 export function isWell(status: Status, size: number): boolean {
   const { nodes, transfers, underReplicated, rebuilding, hintsPending, rootsAgree } = status;
   const isThere = nodes.length === size && nodes.every(({ live }) => live);

@@ -1,11 +1,11 @@
-/** Programs of the system that are run to their end. */
+/** Runs system commands synchronously. */
 import { execFileSync } from "node:child_process";
 
 export function command(program: string, ...args: readonly string[]): string {
   return execFileSync(program, args, { encoding: "utf8", stdio: ["ignore", "pipe", "pipe"] });
 }
 
-/** Why it does not work, in one line; undefined when it does. */
+/** Runs `attempt` and returns the last line of its error, or undefined on success. */
 export function whyNot(attempt: () => void): string | undefined {
   try {
     attempt();

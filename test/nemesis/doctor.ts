@@ -1,6 +1,5 @@
 /**
- * Which faults this machine lets us make. Each ability is tried for real, once; what is missing is
- * said with its reason, so that nobody takes a run without it for a run with it.
+ * Probes which faults this machine can inject, so that a run can report what it skipped and why.
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -15,26 +14,26 @@ export type Ability = "signals" | "links" | "descriptors" | "memory-disk" | "ima
 export interface Finding {
   readonly ability: Ability;
   readonly means: string;
-  /** Undefined: it works here. */
+  /** Why the capability is unavailable, or undefined if it is available. */
   readonly why: string | undefined;
 }
 
 const means: Readonly<Record<Ability, string>> = {
   signals: "kill -9, SIGTERM, SIGSTOP",
-  links: "proxies that know who dials: cuts, delays, dead connections, flipped bits",
-  descriptors: "processes that run out of file descriptors (prlimit)",
+  links: "per-link proxies: partitions, delays, half-open connections, bit flips",
+  descriptors: "file descriptor exhaustion (prlimit)",
   "memory-disk": "a small tmpfs that fills up",
-  image: "a loop-mounted ext4 that loses its power",
-  namespaces: "network namespaces: packets that vanish without a word",
+  image: "power cuts on a loop-mounted ext4 image",
+  namespaces: "silent packet loss in network namespaces",
 };
 
-/** Works in `scratch`, an empty directory, and leaves nothing behind. */
+/** Tries each capability once in the empty directory `scratch`. */
 export function examine(scratch: string): readonly Finding[] {
   const isLinux = process.platform === "linux";
   const isRoot = process.getuid?.() === 0;
   const attempts: Readonly<Record<Ability, () => void>> = {
-    signals: () => refuse(process.platform === "win32", "this system has no such signals"),
-    links: () => refuse(!canTellDiallers(), "the system does not tell who holds a port"),
+    signals: () => refuse(process.platform === "win32", "POSIX signals are not available"),
+    links: () => refuse(!canTellDiallers(), "/proc/net/tcp or /proc/self/fd is missing"),
     descriptors: () => {
       command("prlimit", "--version");
     },
@@ -62,7 +61,6 @@ export function examine(scratch: string): readonly Finding[] {
   }));
 }
 
-/** A table for people. */
 export function describeFindings(findings: readonly Finding[]): string {
   return findings
     .map(({ ability, means: what, why }) => {

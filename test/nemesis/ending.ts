@@ -1,7 +1,4 @@
-/**
- * The second half of a run: everything is healed, calls succeed again, replicas come to agree
- * within a bounded time, and then it is looked at what there is, through clients and on the disks.
- */
+/** The end of a run: heals all faults, waits for convergence and collects the final state. */
 import { join } from "node:path";
 import type { RingState } from "../../src/index.ts";
 import { copies, type Door, isWell } from "./cluster.ts";
@@ -23,7 +20,7 @@ const resumeMsMax = 60_000;
 const readMsMax = 20_000;
 const stopMsMax = 60_000;
 
-/** Gives how long replicas took to agree after the last call. What does not happen is a wrong. */
+/** Returns the time in ms from the last call to convergence. A timeout is a violation. */
 export async function settle({ scene, lanes, history, ...rest }: Ending): Promise<number> {
   const { cluster, client, mending } = scene;
   const { wrongs, settleMsMax } = rest;
@@ -47,7 +44,7 @@ export async function settle({ scene, lanes, history, ...rest }: Ending): Promis
       status.nodes.every(({ state }) => state === "member") &&
       isWell(status, cluster.present.length);
     await cluster.until(client, { msMax: settleMsMax, holds }).catch((error: Error) => {
-      wrongs.push(`the replicas did not come to agree ${error.message}`);
+      wrongs.push(`replicas did not converge: ${error.message}`);
     });
     return history.nowMs - quietAtMs;
   } finally {
@@ -55,7 +52,7 @@ export async function settle({ scene, lanes, history, ...rest }: Ending): Promis
   }
 }
 
-/** What the cluster shows, and then, once it has stopped, what each directory holds. */
+/** Reads every key through a client, then stops the nodes and exports their directories. */
 export async function gather(
   { scene, history, wrongs }: Omit<Ending, "lanes" | "settleMsMax">,
   parts: { readonly door: Door; readonly package: string },
@@ -68,7 +65,7 @@ export async function gather(
       const found = await client.get(key, { r: copies, strict: true, timeoutMs: readMsMax });
       reads.set(key, shownIn(parts.door, key, found.values));
     } catch (error) {
-      wrongs.push(`${key} cannot be read at the end: ${String(error)}`);
+      wrongs.push(`final read of ${key} failed: ${String(error)}`);
     }
   }
   const nodes = cluster.present;

@@ -1,13 +1,13 @@
-/** Disks that are full, that are slow, and that lose their power. */
+/** Disk faults: full disks, slow syncs and power cuts. */
 import { areMostReady, isOn, type Kind, victim } from "./kind.ts";
 import { wait } from "./lanes.ts";
 import { between } from "./schedule.ts";
 
-/** A node looks whether there is room whenever a log is full. */
+/** Time for a node to notice a full disk. It checks free space when a WAL file fills. */
 const fillingMs = 5_000;
-/** Longer than others wait before they bring what they kept. */
+/** Exceeds the delay before fallback nodes deliver their hints. */
 const refusingMs = 5_000;
-/** At most so long before the power goes, nothing reaches the disk any more. */
+/** Maximum time for which syncs stall before a power cut. */
 const sagMsMax = 1_500;
 
 export const fullDisk: Kind = {
@@ -21,17 +21,16 @@ export const fullDisk: Kind = {
     if (memory === undefined || nodes.length === 0) return "";
     for (const node of nodes) node.excuse("disk");
     memory.fill(leftBytes);
-    // For the rest of the run: a start that met the full disk may end long after it was freed.
+    // Disk exits stay allowed: a node that starts on a full disk may exit long after it is freed.
     mending.later(ms, () => memory.free());
     const who = nodes.map(({ place }) => place).join(" ");
-    return `the disk of ${who} has ${leftBytes} bytes left, for ${ms} ms`;
+    return `disk of node ${who} has ${leftBytes} bytes free for ${ms} ms`;
   },
 };
 
 /**
- * The nodes of one rack have no room left and then stand still, so that others keep what is written
- * for them. Of some keys there is nothing then but what others keep; and who should take it over,
- * when the rack goes on, refuses it until there is room again.
+ * Fills the disks of one rack and pauses its nodes, so that some writes exist only as hints. The
+ * resumed nodes reject those hints until space is freed.
  */
 export const fullRack: Kind = {
   name: "full-rack",
@@ -54,12 +53,12 @@ export const fullRack: Kind = {
       mending.later(stillMs, goOn);
     });
     const who = nodes.map(({ place }) => place).join(" ");
-    const soon = `soon they stand still for ${stillMs} ms`;
-    return `the disks of ${who} have ${leftBytes} bytes left, and ${soon}`;
+    const soon = `will be paused for ${stillMs} ms`;
+    return `nodes ${who} have ${leftBytes} bytes free and ${soon}`;
   },
 };
 
-/** All disks, as when they are one system's, or that of one node. */
+/** Delays the syncs of one node, or of all nodes as on shared storage. */
 export const slowDisk: Kind = {
   name: "slow-disk",
   everyMs: 8_000,
@@ -76,11 +75,11 @@ export const slowDisk: Kind = {
       for (const node of nodes) node.syncs.letGo();
     });
     const who = nodes.map(({ place }) => place).join(" ");
-    return `each sync of ${who} takes ${syncMs} ms longer, for ${ms} ms`;
+    return `syncs on nodes ${who} take ${syncMs} ms longer for ${ms} ms`;
   },
 };
 
-/** The nodes of one rack, whose disks lose what was not synced. */
+/** Cuts the power to one rack. Its nodes lose all unsynced data. */
 export const powerCut: Kind = {
   name: "power-cut",
   everyMs: 18_000,
@@ -91,10 +90,10 @@ export const powerCut: Kind = {
     const sagMs = Math.max(0, between(random, -sagMsMax, sagMsMax));
     const nodes = cluster.nodes.filter((node) => isOn(node, image));
     if (image === undefined || nodes.length === 0 || !areMostReady(scene)) return "";
-    // Whoever acknowledges meanwhile what it has not synced, loses it.
+    // Stalled syncs expose a node that acknowledges writes before syncing them.
     if (sagMs > 0) for (const node of nodes) node.syncs.holdBack(sagMsMax);
     await wait(sagMs);
-    // They must not see the disk fail and say so to others: without power nobody says anything.
+    // Freeze the nodes first, because a node without power cannot report disk errors to peers.
     for (const node of nodes) node.hold();
     image.cutPower();
     await Promise.all(nodes.map((node) => node.kill()));
@@ -105,7 +104,7 @@ export const powerCut: Kind = {
       mending.later(awayMs, () => cluster.start(node));
     }
     const who = nodes.map(({ place }) => place).join(" ");
-    const cut = `sag for ${sagMs} ms, lose their power, and are back after ${awayMs} ms`;
-    return `the disks of ${who} ${cut}`;
+    const cut = `stall syncs for ${sagMs} ms, lose power and restart after ${awayMs} ms`;
+    return `nodes ${who} ${cut}`;
   },
 };

@@ -1,4 +1,4 @@
-/** Nodes that come, go, and come back with an empty disk, while everything else goes on. */
+/** Membership faults: nodes join, leave or restart with an empty disk. */
 import type { Status } from "../../src/index.ts";
 import { type Kind, type Scene, victim } from "./kind.ts";
 import { pick } from "./schedule.ts";
@@ -32,14 +32,14 @@ export const leave: Kind = {
     try {
       await client.admin("leave", { node: cluster.addressOf(node.place) }, { timeoutMs: 3_000 });
     } catch (error) {
-      // It may be agreed all the same, or be agreed later.
-      return `node ${node.place} is asked to leave: ${(error as { code?: string }).code}`;
+      // The leave may still commit despite the error.
+      return `leave of node ${node.place} returned ${(error as { code?: string }).code}`;
     }
     return `node ${node.place} leaves`;
   },
 };
 
-/** Once a run: so no acknowledged write loses more than one of its copies for good. */
+/** Happens at most once per run, so an acknowledged write loses at most one replica. */
 export const wipe: Kind = {
   name: "wipe",
   everyMs: 20_000,
@@ -54,11 +54,11 @@ export const wipe: Kind = {
     node.wasWiped = true;
     node.excuse("joining");
     cluster.start(node);
-    return `node ${node.place} is back with an empty disk`;
+    return `node ${node.place} restarts with an empty disk`;
   },
 };
 
-/** One change of membership at a time; the others wait for it anyway. */
+/** The cluster serializes membership changes, so the faults start only one at a time. */
 async function isAtRest({ client, cluster }: Scene): Promise<boolean> {
   try {
     const status = (await client.admin("status", {}, { timeoutMs: 2_000 })) as Status;

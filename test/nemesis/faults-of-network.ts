@@ -1,10 +1,10 @@
-/** Links that are cut, slow, dead or spoilt, and packets that vanish. */
+/** Network faults: partitions, slow links, half-open connections, corruption and packet loss. */
 import type { Random } from "../../src/core/base/random.ts";
 import type { Kind, Scene } from "./kind.ts";
 import { calm, clients, type Link, linksBetween, type Place } from "./links.ts";
 import { between, pick } from "./schedule.ts";
 
-/** Two sides, or one way only, or all but one in between, or one alone. */
+/** A one-way or two-way partition, an isolated host, or two sides bridged by one node. */
 export const cut: Kind = {
   name: "cut",
   everyMs: 8_000,
@@ -16,7 +16,7 @@ export const cut: Kind = {
     if (links.length === 0) return "";
     scene.cluster.links.cut(links);
     scene.mending.later(ms, () => scene.cluster.links.mend(links, { reset }));
-    return `${what} for ${ms} ms, and then connections ${reset ? "break" : "go on"}`;
+    return `${what} for ${ms} ms, then connections ${reset ? "reset" : "resume"}`;
   },
 };
 
@@ -38,16 +38,19 @@ function someCut(
   ];
   const name = (side: readonly Place[]): string => side.map((at) => at || "clients").join(" ");
   if (shape === 0) {
-    return { links: linksBetween(left, right), what: `${name(left)} unheard by ${name(right)}` };
+    return {
+      links: linksBetween(left, right),
+      what: `${name(left)} cannot send to ${name(right)}`,
+    };
   }
   if (shape === 1) {
     const others = places.filter((place) => place !== lone);
-    return { links: both([lone], others), what: `${name([lone])} alone` };
+    return { links: both([lone], others), what: `${name([lone])} isolated` };
   }
   const sides = [left, right].map((side) => side.filter((at) => shape === 2 || at !== bridge));
   const [here = [], there = []] = sides;
-  const over = shape === 3 ? ` but for ${bridge}` : "";
-  return { links: both(here, there), what: `${name(here)} and ${name(there)} apart${over}` };
+  const over = shape === 3 ? `, bridged by ${bridge},` : "";
+  return { links: both(here, there), what: `${name(here)} partitioned from ${name(there)}${over}` };
 }
 
 export const weather: Kind = {
@@ -63,12 +66,12 @@ export const weather: Kind = {
     const bytesPerSecond = isNarrow ? between(random, 10_000, 300_000) : calm.bytesPerSecond;
     scene.cluster.links.setWeather(links, { ...calm, delayMs, jitterMs, bytesPerSecond });
     scene.mending.later(ms, () => scene.cluster.links.clear(links));
-    const rate = isNarrow ? `, ${bytesPerSecond} bytes a second` : "";
+    const rate = isNarrow ? `, ${bytesPerSecond} bytes/s` : "";
     return `${links.length} links take ${delayMs} to ${delayMs + jitterMs} ms${rate}, for ${ms} ms`;
   },
 };
 
-/** A dead connection that nobody closes: each side only hears nothing any more. */
+/** Discards all traffic on a link's current connections without closing them. */
 export const halfOpen: Kind = {
   name: "half-open",
   everyMs: 9_000,
@@ -77,11 +80,11 @@ export const halfOpen: Kind = {
     const link = pick(allLinks(scene), random);
     const muted = link === undefined ? 0 : scene.cluster.links.mute(link);
     if (link === undefined || muted === 0) return "";
-    return `${muted} connections from ${link.from} to ${link.to} die unnoticed`;
+    return `${muted} connections from ${link.from} to ${link.to} become half-open`;
   },
 };
 
-/** Only with TLS: plain frames trust TCP with this. */
+/** Requires TLS, because plaintext frames rely on TCP to detect corruption. */
 export const corruption: Kind = {
   name: "corruption",
   everyMs: 12_000,
@@ -93,11 +96,11 @@ export const corruption: Kind = {
     if (!scene.isClosed) return "";
     scene.cluster.links.setWeather(links, { ...calm, corruptOneIn });
     scene.mending.later(ms, () => scene.cluster.links.clear(links));
-    return `one piece in ${corruptOneIn} is spoilt on ${links.length} links, for ${ms} ms`;
+    return `1 chunk in ${corruptOneIn} is corrupted on ${links.length} links for ${ms} ms`;
   },
 };
 
-/** The kernel itself drops what it should carry, and no connection hears of it. */
+/** Makes the kernel drop a node's packets without resetting its connections. */
 export const vanish: Kind = {
   name: "vanish",
   everyMs: 10_000,
@@ -111,8 +114,8 @@ export const vanish: Kind = {
     if (choice !== 1) hub.lose(place, "mute");
     if (choice !== 2) hub.lose(place, "deaf");
     mending.later(ms, () => hub.find(place));
-    const how = ["neither heard nor hearing", "deaf", "mute"][choice];
-    return `node ${place} is ${how} for ${ms} ms`;
+    const how = ["all", "deaf", "mute"][choice];
+    return `node ${place} loses ${how} packets for ${ms} ms`;
   },
 };
 

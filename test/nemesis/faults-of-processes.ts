@@ -1,4 +1,4 @@
-/** Processes that end, stand still, or run out of what the system gives them. */
+/** Process faults: kills, graceful stops, pauses and file descriptor exhaustion. */
 import { readdirSync } from "node:fs";
 import { command } from "./commands.ts";
 import { areMostReady, type Kind, victim } from "./kind.ts";
@@ -17,11 +17,11 @@ export const kill: Kind = {
     if (node === undefined) return "";
     await node.kill();
     scene.mending.later(awayMs, () => scene.cluster.start(node));
-    return `node ${node.place} is killed, and back after ${awayMs} ms`;
+    return `node ${node.place} is killed and restarts after ${awayMs} ms`;
   },
 };
 
-/** All at once: only what every acknowledgement stands on is left. */
+/** Kills all nodes at once, so that no write survives in a peer's memory. */
 export const blackout: Kind = {
   name: "blackout",
   everyMs: 22_000,
@@ -45,16 +45,16 @@ export const stop: Kind = {
     const awayMs = between(random, 0, 3_000);
     const node = victim(scene, random);
     if (node === undefined) return "";
-    // Others go on striking meanwhile, also at this one.
+    // Stop in the background, so that other faults can hit the node during shutdown.
     scene.mending.later(0, async () => {
       await node.stop(stopMsMax);
       scene.mending.later(awayMs, () => scene.cluster.start(node));
     });
-    return `node ${node.place} is asked to stop, and back after ${awayMs} ms`;
+    return `node ${node.place} gets SIGTERM and restarts after ${awayMs} ms`;
   },
 };
 
-/** Longer than any time-out of others, and it knows nothing of it. */
+/** Suspends a node with SIGSTOP for up to 6 s, which exceeds its peers' timeouts. */
 export const pause: Kind = {
   name: "pause",
   everyMs: 8_000,
@@ -65,7 +65,7 @@ export const pause: Kind = {
     if (node === undefined) return "";
     node.pause();
     scene.mending.later(ms, () => node.resume());
-    return `node ${node.place} stands still for ${ms} ms`;
+    return `node ${node.place} is paused for ${ms} ms`;
   },
 };
 
@@ -83,15 +83,15 @@ export const descriptors: Kind = {
     node.excuse("descriptors");
     limitOpenFiles(pid, highest + 1 + spare);
     scene.mending.later(ms, () => {
-      // It may have ended since, and its number may be another's only after a long time.
+      // The process may have exited in the meantime.
       if (node.pid === pid) limitOpenFiles(pid, openFilesUsual);
       scene.mending.later(3_000, () => node.forgive("descriptors"));
     });
-    return `node ${node.place} may open ${spare} files more, for ${ms} ms`;
+    return `node ${node.place} has ${spare} spare file descriptors for ${ms} ms`;
   },
 };
 
-/** The soft limit alone, which may be raised again. */
+/** Sets only the soft limit, so that it can be raised again. */
 function limitOpenFiles(pid: number, count: number): void {
   command("prlimit", "--pid", String(pid), `--nofile=${count}:`);
 }

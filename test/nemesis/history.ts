@@ -1,6 +1,6 @@
 /**
- * What clients did and saw, in memory for the checks and line by line in a file that outlives a
- * crash of anything else. Every call has one end, and that within its time.
+ * Records client operations, in memory for the checker and in an NDJSON file for debugging. Also
+ * checks that every call completes within its timeout.
  */
 import { closeSync, openSync, writeSync } from "node:fs";
 import type { Applied } from "../../src/index.ts";
@@ -14,11 +14,11 @@ interface CallSeen {
   readonly workload: string;
   readonly atMs: number;
   readonly tookMs: number;
-  /** Undefined: it succeeded. */
+  /** The error code, or undefined on success. */
   readonly code: string | undefined;
 }
 
-/** A process that is starved may be so late with an answer. */
+/** Time by which a call may exceed its timeout on an overloaded machine. */
 const lateMsMax = 10_000;
 
 export class History {
@@ -27,7 +27,7 @@ export class History {
   readonly calls: CallSeen[] = [];
   readonly #file: number;
   readonly #begunAt = performance.now();
-  /** By key, what was written there and not surely refused. */
+  /** Attempted writes, by key and value. */
   readonly #known = new Map<string, Map<string, HistoryWrite>>();
   readonly #under = new Set<string>();
   #last = 0;
@@ -40,7 +40,7 @@ export class History {
     return Math.round(performance.now() - this.#begunAt);
   }
 
-  /** A call that the clients make: counted, timed, and its failure kept. */
+  /** Runs a client call and records its duration and error. */
   async call<T>(
     { workload, what, timeoutMs }: { workload: string; what: string; timeoutMs: number },
     run: () => Promise<T>,
@@ -65,7 +65,7 @@ export class History {
     }
   }
 
-  /** Noted before it is sent, so that whoever reads it can be told that it was written. */
+  /** Records a write before it is sent, because a read may see it before it is acknowledged. */
   begin(write: Omit<HistoryWrite, "outcome">): HistoryWrite {
     const noted: HistoryWrite = { ...write, outcome: "maybe" };
     this.writes.push(noted);
@@ -82,21 +82,20 @@ export class History {
     this.say({ write: write.key, value: write.value, knew: write.knew, outcome });
   }
 
-  /** What is read was written there, and not surely refused before. */
+  /** Checks that each value comes from a write to `key` that was not rejected. */
   read(key: string, values: readonly string[]): void {
     const known = this.#known.get(key);
     for (const value of values) {
       const write = known?.get(value);
-      if (write === undefined) this.wrongs.push(`${key}: ${value} was read and never written`);
+      if (write === undefined) this.wrongs.push(`${key}: read ${value}, which was never written`);
       else if (write.outcome === "failed") {
-        this.wrongs.push(`${key}: ${value} was read and had been refused`);
+        this.wrongs.push(`${key}: read ${value} from a rejected write`);
       }
     }
   }
 
-  /** Calls that never came to an end. */
   close(): void {
-    for (const name of this.#under) this.wrongs.push(`${name} never ended`);
+    for (const name of this.#under) this.wrongs.push(`${name} never completed`);
     closeSync(this.#file);
   }
 
@@ -109,11 +108,11 @@ export interface Failure {
   readonly applied: Applied;
   readonly code: string;
   readonly message: string;
-  /** Nothing that a cluster in trouble may answer. */
+  /** True if no injected fault explains the error. */
   readonly isBug: boolean;
 }
 
-/** What a caller may meet while nodes die: the rest is a mistake, ours or the cluster's. */
+/** Errors that injected faults can cause. Any other error is a bug in the cluster or the test. */
 const fair = new Set([
   ...["QUORUM_UNAVAILABLE", "SESSION_NOT_SATISFIED", "OVERLOADED", "NOT_READY", "HINTS_FULL"],
   ...["DISK_FULL", "WRITE_TIMEOUT", "READ_TIMEOUT", "CONNECTION_LOST", "NO_ENDPOINT"],
@@ -134,9 +133,9 @@ function failureOf(error: unknown): Failure {
 export interface CallCounts {
   readonly made: number;
   readonly done: number;
-  /** By code. */
+  /** Counts by error code. */
   readonly failures: Readonly<Record<string, number>>;
-  /** The longest time without any call that succeeded. */
+  /** The longest time without a successful call. */
   readonly longestGapMs: number;
 }
 
@@ -153,7 +152,7 @@ export function countsOf(calls: readonly CallSeen[]): CallCounts {
   return { made: calls.length, done: ends.length, failures, longestGapMs };
 }
 
-/** An operation that failed is in doubt, unless the cluster said that it is not. */
+/** A failed write is indeterminate unless its error states whether it was applied. */
 export function outcomeOf(failure: Failure | undefined): HistoryWrite["outcome"] {
   if (failure === undefined || failure.applied === "yes") return "acked";
   return failure.applied === "no" ? "failed" : "maybe";

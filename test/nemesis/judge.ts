@@ -1,7 +1,4 @@
-/**
- * The verdict on a run, from what clients saw and what every owner's directory holds, exported by
- * processes of their own once all nodes have stopped. The rules are those of the simulator.
- */
+/** Checks the client history against exports of the stopped nodes, using the simulator's rules. */
 import { spawn } from "node:child_process";
 import { keyOf, partitionOf } from "../../src/core/base/key.ts";
 import type { RingState } from "../../src/index.ts";
@@ -10,7 +7,7 @@ import type { Door } from "./cluster.ts";
 import type { HistoryWrite } from "./history.ts";
 import { workloadOf, workloads } from "./workloads.ts";
 
-/** One line of an export. */
+/** One line of `kvctl export`. */
 export interface Entry {
   readonly key: string;
   readonly value?: string;
@@ -24,15 +21,15 @@ export interface Evidence {
   readonly door: Door;
   readonly writes: readonly HistoryWrite[];
   readonly ring: Pick<RingState, "owners" | "n">;
-  /** By the number of the node in the ring. */
+  /** Exports by node ID. */
   readonly contents: ReadonlyMap<number, Contents>;
-  /** What a client reads at the end, by key. */
+  /** Results of the final client reads, by key. */
   readonly reads: ReadonlyMap<string, readonly string[]>;
 }
 
 const absent: Held = { values: [], versions: "" };
 
-/** Everything that is wrong, in words. */
+/** Returns one message per violation. */
 export function judge({ door, writes, ring, contents, reads }: Evidence): string[] {
   const wrongs: string[] = [];
   const held = new Map<string, readonly Held[]>();
@@ -46,21 +43,20 @@ export function judge({ door, writes, ring, contents, reads }: Evidence): string
     const [first = absent] = copies;
     const read = reads.get(key);
     if (read !== undefined && !isSameSet(read, first.values)) {
-      wrongs.push(`${key}: a client reads ${read.join()}, stored is ${first.values.join()}`);
+      wrongs.push(
+        `${key}: client read ${read.join()}, but the replica holds ${first.values.join()}`,
+      );
     }
   }
   for (const [id, entries] of contents) {
     for (const key of entries.keys()) {
-      if (!keys.has(key)) wrongs.push(`node ${id} holds ${key}, which nobody wrote`);
+      if (!keys.has(key)) wrongs.push(`node ${id} holds ${key}, which was never written`);
     }
   }
   return [...wrongs, ...findWrongs(writes, held)];
 }
 
-/**
- * Where a clean-up round has taken the past of a key from some of its copies when the nodes are
- * stopped, only the dots of the values can be compared.
- */
+/** Compares only dots if tombstone GC has stripped the version metadata from some replicas. */
 function comparable(copies: readonly Held[]): readonly Held[] {
   const isBare = ({ versions }: Held): boolean => versions === "" || versions.startsWith(";;");
   if (!copies.some(isBare)) return copies;
@@ -81,14 +77,14 @@ function heldOf(door: Door, entry: Entry | undefined): Held {
   return { values: shownIn(door, entry.key, bytes), versions: entry.versions };
 }
 
-/** The names of what is stored under a key. */
+/** Returns the IDs of the writes that the stored values represent. */
 export function shownIn(door: Door, key: string, values: readonly Uint8Array[]): readonly string[] {
   const workload = workloads[workloadOf(key)];
   if (workload === undefined) return values.map((bytes) => Buffer.from(bytes).toString());
   try {
     return workload.shown(door, values);
   } catch (error) {
-    return [`a broken value (${String(error)})`];
+    return [`corrupt value (${String(error)})`];
   }
 }
 
@@ -96,7 +92,6 @@ function isSameSet(a: readonly string[], b: readonly string[]): boolean {
   return a.length === b.length && a.every((item) => b.includes(item));
 }
 
-/** Rejects when the directory cannot be read. */
 export async function exportOf(kvctl: string, directory: string): Promise<Contents> {
   const child = spawn(process.execPath, [kvctl, "--db", directory, "export"], {
     stdio: ["ignore", "pipe", "pipe"],

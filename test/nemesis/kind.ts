@@ -1,4 +1,4 @@
-/** What a kind of fault is, and what all of them work on. */
+/** The interface of a fault, and helpers for choosing its target. */
 import type { Random } from "../../src/core/base/random.ts";
 import type { Client } from "../../src/index.ts";
 import type { Cluster } from "./cluster.ts";
@@ -11,32 +11,31 @@ import type { ImageVolume, MemoryVolume } from "./volumes.ts";
 
 export interface Scene {
   readonly cluster: Cluster;
-  /** For an operator's commands. */
+  /** Client for admin commands. */
   readonly client: Client;
   readonly mending: Mending;
   readonly isClosed: boolean;
   readonly hub: Hub | undefined;
   readonly memory: MemoryVolume | undefined;
   readonly image: ImageVolume | undefined;
-  /** How many members the cluster was founded with. */
+  /** Initial number of members. */
   readonly size: number;
 }
 
 export interface Kind {
   readonly name: string;
-  /** From one to the next it takes up to twice so long. */
   readonly everyMs: number;
   readonly needs: readonly Ability[];
-  /** Does one thing, and says what. Empty: nothing could be done now. */
+  /** Injects the fault and returns a description, or "" if the fault does not apply right now. */
   readonly strike: (scene: Scene, random: Random) => string | Promise<string>;
 }
 
-/** So many nodes go on serving when one of them is struck: a majority of the usual five. */
+/** Nodes that must stay ready besides the target: a majority of the default five. */
 const readyMin = 3;
 
 /**
- * One that runs, if others are enough without it. A node that is still starting does not count,
- * so a slow machine is not struck faster than its nodes come back.
+ * Picks a running node if enough other nodes are ready. Starting nodes do not count as ready, so
+ * faults cannot outpace restarts on a slow machine.
  */
 export function victim({ cluster }: Scene, random: Random): NodeProcess | undefined {
   const node = pick(cluster.live, random);
@@ -45,7 +44,6 @@ export function victim({ cluster }: Scene, random: Random): NodeProcess | undefi
   return others.length >= readyMin ? node : undefined;
 }
 
-/** Whether there is much to lose: nearly all serve. */
 export function areMostReady({ cluster, size }: Scene): boolean {
   return cluster.live.filter(({ isReady }) => isReady).length >= size - 1;
 }

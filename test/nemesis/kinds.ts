@@ -1,4 +1,4 @@
-/** Every kind of fault that a run knows. */
+/** The faults that --only and --without select from. */
 import { fullDisk, fullRack, powerCut, slowDisk } from "./faults-of-disks.ts";
 import { join, leave, wipe } from "./faults-of-members.ts";
 import { corruption, cut, halfOpen, vanish, weather } from "./faults-of-network.ts";

@@ -1,4 +1,4 @@
-/** The clients of a run: lanes that do their workloads until they are told to stop. */
+/** Client workers that each repeat one workload until stopped. */
 import type { Cluster, Door } from "./cluster.ts";
 import type { History } from "./history.ts";
 import { streamOf } from "./schedule.ts";
@@ -13,7 +13,7 @@ export interface LanesParts {
   readonly undoing: Undoing;
 }
 
-/** What a call may take, retries included. */
+/** Timeout of a call, including retries. */
 export const callMsMax = 3_000;
 const pauseMs = { low: 5, high: 40 };
 
@@ -22,7 +22,7 @@ export class Lanes {
   readonly #running: Promise<void>[] = [];
   #isOver = false;
 
-  /** Of each workload one lane at a client that goes to owners, and one at one that does not. */
+  /** Starts two workers per workload, one for each client routing mode. */
   static async start({ seed, cluster, door, history, undoing }: LanesParts): Promise<Lanes> {
     const lanes = new Lanes(history);
     for (const [i, routing] of (["aware", "any"] as const).entries()) {
@@ -46,13 +46,13 @@ export class Lanes {
     this.#history = history;
   }
 
-  /** Resolves once every call has ended. */
+  /** Resolves when all pending calls have completed. */
   async stop(): Promise<void> {
     this.#isOver = true;
     await Promise.all(this.#running);
   }
 
-  /** Whether each workload had a call that began since and succeeded. */
+  /** Whether every workload has a successful call that started at or after `sinceMs`. */
   haveAllSucceededSince(sinceMs: number): boolean {
     const good = this.#history.calls.filter(({ atMs, code }) => atMs >= sinceMs && !code);
     return workloadNames.every((name) => good.some(({ workload }) => workload === name));
@@ -70,14 +70,14 @@ export function wait(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, Math.max(0, ms)));
 }
 
-/** Rejects when it does not come to hold in time. */
 export async function until(
   holds: () => boolean,
   { msMax, what }: { readonly msMax: number; readonly what: string },
 ): Promise<void> {
   const giveUpAt = performance.now() + msMax;
   while (!holds()) {
-    if (performance.now() > giveUpAt) throw new Error(`waited ${msMax} ms in vain for ${what}`);
+    if (performance.now() > giveUpAt)
+      throw new Error(`timed out after ${msMax} ms waiting for ${what}`);
     await wait(50);
   }
 }

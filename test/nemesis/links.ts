@@ -1,7 +1,6 @@
 /**
- * What happens on the way from one place to another. A link is directed: what is cut one way may
- * still pass the other. Places are numbers: 0 stands for the clients, others for nodes. Bytes on a
- * link that is cut wait, as they do in TCP; they are never lost from the middle of a stream.
+ * The state of the directed links between hosts. Host 0 is the clients, and the others are nodes.
+ * As in TCP, a cut link delays bytes and never drops them from the middle of a stream.
  */
 
 export type Place = number;
@@ -11,7 +10,7 @@ export interface Weather {
   readonly delayMs: number;
   readonly jitterMs: number;
   readonly bytesPerSecond: number;
-  /** One piece in so many has a bit flipped; 0: none. */
+  /** On average, one in this many chunks gets a bit flip. 0 disables corruption. */
   readonly corruptOneIn: number;
 }
 
@@ -27,15 +26,13 @@ export interface Link {
   readonly to: Place;
 }
 
-/** A connection as links see it. */
 export interface Passing {
-  /** From the one who dialled to the other. */
+  /** Points from the connecting host to the accepting host. */
   readonly link: Link;
-  /** The rules have changed. */
   look(): void;
-  /** Both sides see it break. */
+  /** Sends a TCP reset to both ends. */
   reset(): void;
-  /** Neither side sees anything ever again. */
+  /** Discards all further traffic without closing either end. */
   mute(): void;
 }
 
@@ -64,7 +61,7 @@ export class Links {
     for (const link of links) this.#cuts.add(nameOf(link));
   }
 
-  /** With `reset`, connections that were cut break, as behind a router that forgot them. */
+  /** With `reset`, also resets the links' connections, like a router that lost its state. */
   mend(links: readonly Link[], { reset }: { readonly reset: boolean }): void {
     for (const link of links) {
       this.#cuts.delete(nameOf(link));
@@ -82,7 +79,7 @@ export class Links {
     this.#look();
   }
 
-  /** Gives how many connections there were. */
+  /** Returns the number of affected connections. */
   mute(link: Link): number {
     const on = this.#on(link);
     for (const passing of on) passing.mute();
@@ -104,7 +101,7 @@ export class Links {
   }
 }
 
-/** Each from one side to the other. */
+/** Returns the links from every host in `left` to every host in `right`. */
 export function linksBetween(left: readonly Place[], right: readonly Place[]): Link[] {
   return left.flatMap((from) => right.map((to) => ({ from, to })));
 }

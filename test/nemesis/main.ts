@@ -1,6 +1,6 @@
 /**
- * `npm run nemesis`: runs from the command line; run.mjs compiles this and says what there is to
- * choose. Where namespaces are to be had, it starts itself again inside one of its own.
+ * Command line of `npm run nemesis`; run.mjs documents the flags. If network namespaces are
+ * available, the program re-executes itself inside a new one.
  */
 import { spawn } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
@@ -17,33 +17,32 @@ const { values } = parseArgs({
   options: {
     package: { type: "string", default: "dist" },
     seed: { type: "string", default: "1" },
-    /** So many seeds, from that one on. */
+    /** Number of consecutive seeds to run. */
     seeds: { type: "string", default: "1" },
     seconds: { type: "string", default: "120" },
     nodes: { type: "string", default: "5" },
     without: { type: "string", multiple: true, default: [] },
-    /** Only these kinds. */
     only: { type: "string", multiple: true, default: [] },
     pace: { type: "string", default: "1" },
-    /** yes, no, or left out: every second seed. */
+    /** "yes" or "no". By default, odd seeds use TLS. */
     tls: { type: "string" },
     keep: { type: "string" },
     hub: { type: "string" },
     doctor: { type: "boolean", default: false },
     json: { type: "boolean", default: false },
-    /** The package is broken on purpose: a run that finds nothing has failed. */
+    /** The package is a mutant, so the run fails if it finds no violation. */
     broken: { type: "boolean", default: false },
   },
 });
 
-/** What is broken on purpose need not be given time. */
+/** A mutant may never converge, so it gets a shorter timeout. */
 const settleMsMax = values.broken ? 20_000 : 180_000;
 const exits = { ok: 0, wrong: 1, usage: 2, interrupted: 130 };
 
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
   process.on(signal, () => process.exit(exits.interrupted));
 }
-// Whatever may still be open: the verdict is in.
+// Exit even if handles are still open.
 process.exit(await main());
 
 async function main(): Promise<number> {
@@ -52,7 +51,7 @@ async function main(): Promise<number> {
   const names = kinds.map(({ name }) => name);
   const unknown = [...without, ...only].filter((name) => !names.includes(name));
   if (unknown.length > 0) {
-    say(`there is no fault ${unknown.join(", ")}; there are ${names.join(", ")}`);
+    say(`unknown fault ${unknown.join(", ")}; choose from ${names.join(", ")}`);
     return exits.usage;
   }
   const left = only.length === 0 ? without : names.filter((name) => !only.includes(name));
@@ -82,7 +81,7 @@ function doctor(): number {
   }
 }
 
-/** The run says why, where there is none: it examines the machine again. */
+/** Returns the namespace's name, or undefined if unsupported. The run reports the reason later. */
 function hubIn(undoing: Undoing): string | undefined {
   const scratch = mkdtempSync(join(tmpdir(), "everwrite-doctor-"));
   try {
@@ -94,13 +93,13 @@ function hubIn(undoing: Undoing): string | undefined {
   }
 }
 
-/** The same once more, where nothing but what it makes itself can be reached. */
+/** Re-executes this program in the namespace, isolated from the host's network. */
 function runInside(hub: string): Promise<number> {
   const args = ["--hub", hub, ...process.argv.slice(2)];
   const inside = [`--net=/run/netns/${hub}`, "--", process.execPath, process.argv[1] ?? ""];
   const child = spawn("nsenter", [...inside, ...args], { stdio: "inherit" });
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
-    // It ends by itself then, having cleaned up, and so does this process.
+    // Forward the signal and wait for the child to clean up and exit.
     process.removeAllListeners(signal).on(signal, () => child.kill(signal));
   }
   return new Promise((resolve) => {
@@ -131,7 +130,7 @@ async function runAll(without: readonly string[]): Promise<number> {
     if (outcome.wrongs.length > 0) found += 1;
     if (found > 0) break;
   }
-  if (values.broken) say(found > 0 ? "noticed" : "SURVIVED: no run noticed anything");
+  if (values.broken) say(found > 0 ? "noticed" : "SURVIVED: no run detected the mutant");
   return found > 0 === values.broken ? exits.ok : exits.wrong;
 }
 
@@ -141,18 +140,19 @@ function textOf(outcome: Outcome): string {
   const failures = Object.entries(calls.failures).map(([code, count]) => `${code} ${count}`);
   const struck = Object.entries(strikes).map(([kind, count]) => `${kind} ${count}`);
   const lines = [
-    ...wrongs.slice(0, 50).map((wrong) => `WRONG ${wrong}`),
+    ...wrongs.slice(0, 50).map((wrong) => `VIOLATION ${wrong}`),
     ...skipped.map((kind) => `SKIPPED ${kind}: ${whyOf(kind, findings)}`),
     `faults: ${struck.join(", ")}`,
-    ...deaths.map((death) => `as its fault allows: ${death}`),
-    `availability: ${share} % of ${calls.made} calls succeeded; longest time without one ` +
+    ...deaths.map((death) => `expected exit: ${death}`),
+    `availability: ${share} % of ${calls.made} calls succeeded; longest outage ` +
       `${(calls.longestGapMs / 1_000).toFixed(1)} s; ${failures.join(", ")}`,
-    `writes: ${writes.acked} acknowledged, ${writes.maybe} in doubt, ${writes.failed} refused, ` +
-      `on ${outcome.keys} keys; replicas agreed after ${(outcome.settleMs / 1_000).toFixed(1)} s`,
-    `seed ${seed}: ${wrongs.length === 0 ? "ok" : `FAILED, ${wrongs.length} wrongs`}`,
+    `writes: ${writes.acked} acknowledged, ${writes.maybe} indeterminate, ` +
+      `${writes.failed} rejected, on ${outcome.keys} keys; ` +
+      `replicas converged after ${(outcome.settleMs / 1_000).toFixed(1)} s`,
+    `seed ${seed}: ${wrongs.length === 0 ? "ok" : `FAILED, ${wrongs.length} violations`}`,
   ];
   if (wrongs.length > 0) {
-    lines.push(`again: npm run nemesis -- --seed ${seed} --seconds ${values.seconds}`);
+    lines.push(`repeat with: npm run nemesis -- --seed ${seed} --seconds ${values.seconds}`);
   }
   return `${lines.join("\n")}\n`;
 }
@@ -160,7 +160,7 @@ function textOf(outcome: Outcome): string {
 function whyOf(kind: string, findings: Outcome["findings"]): string {
   const needs = kinds.find(({ name }) => name === kind)?.needs ?? [];
   const missing = findings.filter(({ ability, why }) => needs.includes(ability) && why);
-  return missing.map(({ why }) => why).join("; ") || "the run is in no namespace";
+  return missing.map(({ why }) => why).join("; ") || "not running in a network namespace";
 }
 
 function listOf(given: readonly string[]): readonly string[] {

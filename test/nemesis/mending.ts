@@ -1,7 +1,4 @@
-/**
- * What faults broke and will mend: each mend is due after a while, and at once when the run heals.
- * A mend runs once.
- */
+/** Schedules the actions that undo faults. Each runs once, after its delay or when the run ends. */
 
 interface Due {
   readonly timer: NodeJS.Timeout;
@@ -18,13 +15,13 @@ export class Mending {
     this.#failed = failed;
   }
 
-  /** `mend` may be a promise; what it rejects with is told. */
+  /** `heal` may be async. Its errors go to `onError`. */
   later(ms: number, mend: () => unknown): void {
     const due: Due = { mend, timer: setTimeout(() => this.#run(due), this.#isOver ? 0 : ms) };
     this.#due.add(due);
   }
 
-  /** Everything now, and resolves when it is done. */
+  /** Runs all pending actions now, including those that they schedule. */
   async all(): Promise<void> {
     this.#isOver = true;
     while (this.#due.size + this.#running.size > 0) {

@@ -1,7 +1,6 @@
 /**
- * A network of our own: a namespace with a bridge (the hub), in which the run itself happens, and
- * one namespace for each node. Nothing of it is seen outside. A route can be turned into a black
- * hole, and then packets vanish without a word, as behind a broken switch.
+ * An isolated network: one namespace per node, and a hub namespace with the bridge and the test
+ * process. Blackhole routes drop packets silently, like a faulty switch.
  */
 import { command } from "./commands.ts";
 import type { Place } from "./links.ts";
@@ -15,16 +14,15 @@ export interface Hub {
   readonly name: string;
   addNode(place: Place): void;
   hostOf(place: Place): string;
-  /** What a program has to be prefixed with to run where that node does. */
+  /** Returns the command prefix that runs a program in the node's namespace. */
   enter(place: Place): readonly string[];
-  /** From now on nothing that it sends arrives (`mute`), or nothing that is sent to it (`deaf`). */
   lose(place: Place, what: "mute" | "deaf"): void;
   find(place: Place): void;
   isLost(place: Place): boolean;
   readonly whoDials: WhoDials;
 }
 
-/** Makes it, or with `isThere` uses the one that a parent process has made. */
+/** Creates the hub namespace, or with `exists` uses the one that the parent process created. */
 export function openHub(name: string, undoing: Undoing, isThere = false): Hub {
   const inHub = (...args: readonly string[]): string => command("ip", "-n", name, ...args);
   const nameOf = (place: Place): string => `${name}-${place}`;

@@ -1,7 +1,6 @@
 /**
- * One run: a cluster of real processes does all workloads while faults strike by a seed, is healed,
- * has to come together within a bounded time, and is judged. Everything that a run starts or mounts
- * is gone when it ends, however it ends.
+ * One nemesis run: injects seeded faults into a cluster of real processes under load, heals it,
+ * waits for convergence and checks the result. Processes and mounts are removed even on failure.
  */
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -24,23 +23,22 @@ import { mountImage, mountMemory } from "./volumes.ts";
 
 export interface NemesisOptions {
   readonly seed: number;
-  /** How long faults last. */
+  /** Duration of the fault phase. */
   readonly seconds: number;
   readonly nodes: number;
-  /** The folder of the built package. */
+  /** Directory of the built package. */
   readonly package: string;
-  /** Kinds of faults that are left out. */
+  /** Names of the faults to exclude. */
   readonly without: readonly string[];
-  /** Faults come so many times as often as usual. */
+  /** Multiplier for the fault rate. */
   readonly pace: number;
-  /** With TLS, and everybody proves who they are. */
+  /** Enables mutual TLS. */
   readonly isClosed: boolean;
-  /** The namespace that this process runs in, if it is one that was made for it. */
+  /** The hub namespace, if this process runs in one. */
   readonly hub?: string | undefined;
-  /** Keep the logs, the history and the nodes' directories there. */
+  /** Directory in which to keep the logs, the history and the node data. */
   readonly keep?: string | undefined;
   readonly settleMsMax: number;
-  /** Told what happens as it happens. */
   readonly say: (line: string) => void;
 }
 
@@ -48,9 +46,9 @@ export interface Outcome {
   readonly seed: number;
   readonly findings: readonly Finding[];
   readonly wrongs: readonly string[];
-  /** How often each kind struck. */
+  /** Number of injections, by fault name. */
   readonly strikes: Readonly<Record<string, number>>;
-  /** Kinds that this machine does not offer. */
+  /** Faults that this machine does not support. */
   readonly skipped: readonly string[];
   readonly deaths: readonly string[];
   readonly calls: CallCounts;
@@ -106,7 +104,7 @@ class Run {
     const door = (await import(place.href)) as Door;
     const [scene, history, wrongs] = [await this.#open(door, usable), this.#history, this.#wrongs];
     const { cluster } = scene;
-    this.#say("", `${cluster.nodes.length} nodes serve`);
+    this.#say("", `${cluster.nodes.length} nodes are ready`);
     const undoing = this.#undoing;
     const lanes = await Lanes.start({ seed, cluster, door, history, undoing });
     const paced = chosen.filter(isOffered).map(({ name, everyMs }) => {
@@ -116,7 +114,7 @@ class Run {
     await this.#strikeAll(scene, schedule);
     this.#say("", "healing");
     const settleMs = await settle({ scene, lanes, history, wrongs, settleMsMax });
-    this.#say("", `replicas agreed after ${settleMs} ms`);
+    this.#say("", `replicas converged after ${settleMs} ms`);
     const parts = { door, package: this.#options.package };
     const evidence = await gather({ scene, history, wrongs }, parts);
     history.close();
@@ -138,7 +136,7 @@ class Run {
     const works = findings.filter(({ why }) => why === undefined).map(({ ability }) => ability);
     const usable = new Set(works);
     if (this.#options.hub === undefined) usable.delete("namespaces");
-    // There addresses tell who dials.
+    // With namespaces, the source address identifies the connecting host.
     else usable.add("links");
     return usable;
   }
@@ -156,20 +154,20 @@ class Run {
     const cluster = new Cluster({
       ...{ package: this.#options.package, door, scratch, isClosed, hub, undoing },
       random: streamOf(seed, "places"),
-      // The last has the small disk. As many as there are copies share one supply of power: of
-      // some keys nothing is left but what they have synced.
+      // The last node uses the small tmpfs. The three nodes before it share the ext4 image, so a
+      // power cut hits every replica of some keys.
       volumeOf: (place) => {
         if (place === size) return memory?.path;
         return place < size && place >= size - copies ? image?.path : undefined;
       },
     });
-    const mending = new Mending((error) => this.#wrongs.push(`a mend failed: ${String(error)}`));
+    const mending = new Mending((error) => this.#wrongs.push(`healing failed: ${String(error)}`));
     for (let i = 0; i < size; i++) await cluster.add();
     const [founder, ...others] = cluster.nodes;
     for (const nodes of [founder === undefined ? [] : [founder], others]) {
       for (const node of nodes) cluster.start(node);
       const areReady = (): boolean => nodes.every(({ isReady }) => isReady);
-      await until(areReady, { msMax: startMsMax, what: "nodes to serve" });
+      await until(areReady, { msMax: startMsMax, what: "nodes to become ready" });
     }
     const client = await cluster.connect({ routing: "any", timeoutMs: callMsMax });
     undoing.add("closing a client", () => void client.close().catch(() => undefined));
@@ -187,7 +185,7 @@ class Run {
     try {
       for (const { atMs, kind, random } of schedule) {
         await wait(beganAt + atMs - performance.now());
-        // On a slow machine strikes take longer than their turn: what is late is left out.
+        // Injection can fall behind on a slow machine. Skip the faults left at the deadline.
         if (performance.now() > endsAt) break;
         const what = await this.#strike(scene, kind, random);
         if (what === "") continue;
@@ -200,12 +198,14 @@ class Run {
     }
   }
 
-  /** What was done. A fault that could not be made shows that the run is not what it seems. */
+  /**
+   * A failed injection is a violation, because the run would otherwise test less than it reports.
+   */
   async #strike(scene: Scene, name: string, random: Random): Promise<string> {
     try {
       return (await kinds.find((one) => one.name === name)?.strike(scene, random)) ?? "";
     } catch (error) {
-      this.#wrongs.push(`the fault ${name} could not be made: ${String(error)}`);
+      this.#wrongs.push(`cannot inject fault ${name}: ${String(error)}`);
       return "";
     }
   }

@@ -1,7 +1,6 @@
 /**
- * One node of the cluster under test: a `kvctl serve` of its own that is started again and again on
- * the same directory. Everything that it says on stderr goes to a file, and what no fault explains
- * is remembered: a process that ended by itself, a bug that it logged, a stack trace.
+ * A restartable `kvctl serve` process. Its output goes to a log file. Unexpected exits, logged
+ * internal errors and stack traces are recorded as violations.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { createWriteStream, type WriteStream } from "node:fs";
@@ -13,20 +12,18 @@ export interface NodeParts {
   readonly directory: string;
   readonly syncs: SlowSyncs;
   readonly logFile: string;
-  /** The program and its first arguments, such as one that enters a namespace. */
+  /** The command and its leading arguments, including any namespace prefix. */
   readonly program: readonly string[];
-  /** Arguments of `serve`, without those that tell whom to join. */
+  /** Arguments of `serve`, except --join. */
   readonly flags: readonly string[];
 }
 
-/** Why a process that ends by itself, or fails to start, is right to do so. */
+/** A condition under which a node may exit or fail to start. */
 export type Excuse = "disk" | "descriptors" | "joining" | "leaving";
 
 type State = "down" | "up" | "paused" | "gone";
 
-/** Lines that only a bug writes. */
 const alarming = /core\.failed|node\.damage|Unhandled|Uncaught|AssertionError|^\s+at .+:\d+:\d+/;
-/** With which codes a node may end under which excuse. */
 const mayEndWith: Readonly<Record<Excuse, RegExp>> = {
   disk: /^(LOG_FAILED|IO|DISK_FULL|WORKER|CLOSED)$/,
   descriptors: /^(LOG_FAILED|IO|RESOURCE_EXHAUSTED|WORKER|CLOSED)$/,
@@ -37,16 +34,13 @@ const mayEndWith: Readonly<Record<Excuse, RegExp>> = {
 export class NodeProcess {
   readonly place: Place;
   readonly directory: string;
-  /** How long its disk takes. */
   readonly syncs: SlowSyncs;
-  /** What no fault explains. */
   readonly wrongs: string[] = [];
-  /** Ends that were excused, in words. */
+  /** Descriptions of the exits that a fault explains. */
   readonly deaths: string[] = [];
-  /** Its number in the ring, once it has told. */
+  /** The node ID from the ready line. */
   id: number | undefined;
   state: State = "down";
-  /** Its first disk is gone for good. */
   wasWiped = false;
   readonly #parts: NodeParts;
   readonly #log: WriteStream;
@@ -56,7 +50,7 @@ export class NodeProcess {
   #isReady = false;
   #isHeld = false;
   #hasRun = false;
-  /** Set when the end of the present process was asked for, with the code that it must have. */
+  /** Set when the test stops the process. "clean" requires exit code 0. */
   #expected: "any" | "clean" | undefined;
   #tail = "";
   #failure = { code: "", said: "" };
@@ -78,12 +72,12 @@ export class NodeProcess {
     return this.#isReady && this.state === "up";
   }
 
-  /** It ended although nobody asked for that, and has not been started since. */
+  /** Whether the process exited by itself and has not been restarted. */
   get hasDied(): boolean {
     return this.state === "down" && this.#hasRun && this.#expected === undefined;
   }
 
-  /** From now on such an end is no wrong. A process that lives on keeps its excuse. */
+  /** Tolerates exits for `cause`, across restarts, until `disallowExit` is called. */
   excuse(why: Excuse): void {
     this.#excuses.add(why);
   }
@@ -96,7 +90,7 @@ export class NodeProcess {
     if (this.#child !== undefined || this.#isHeld || this.state === "gone") return;
     const [program = "", ...first] = this.#parts.program;
     const more = join.length === 0 ? [] : ["--join", join.join(",")];
-    // In a group of its own: an interrupt at the terminal is for whoever runs the nodes.
+    // A separate process group keeps Ctrl-C from reaching the node directly.
     const child = spawn(program, [...first, ...this.#parts.flags, ...more], {
       stdio: ["ignore", "pipe", "pipe"],
       detached: true,
@@ -119,23 +113,22 @@ export class NodeProcess {
     child.stderr?.setEncoding("utf8").on("data", (text: string) => this.#read(text));
   }
 
-  /** As a power failure would end it. */
   async kill(): Promise<void> {
     this.#expected = "any";
     this.#child?.kill("SIGKILL");
     await this.#ended;
   }
 
-  /** Asks it to end, and waits for at most so long before it is killed; that is a wrong. */
+  /** Sends SIGTERM. After `timeoutMs`, records a violation and sends SIGKILL. */
   async stop(msMax: number): Promise<void> {
     const child = this.#child;
     if (child === undefined) return;
     this.resume();
-    // Before it is ready nothing handles the signal, and the system ends it.
+    // A node has no SIGTERM handler until it is ready.
     this.#expected = this.#isReady ? "clean" : "any";
     child.kill("SIGTERM");
     const giveUp = setTimeout(() => {
-      this.wrongs.push(`node ${this.place} did not end within ${msMax} ms of SIGTERM`);
+      this.wrongs.push(`node ${this.place} did not exit within ${msMax} ms of SIGTERM`);
       this.#expected = "any";
       child.kill("SIGKILL");
     }, msMax);
@@ -155,7 +148,7 @@ export class NodeProcess {
     this.state = "up";
   }
 
-  /** It stands still, and is not started either, until it is released. */
+  /** Pauses the process and blocks restarts until `unfreeze` is called. */
   hold(): void {
     this.pause();
     this.#isHeld = true;
@@ -165,7 +158,7 @@ export class NodeProcess {
     this.#isHeld = false;
   }
 
-  /** For good, and without waiting: the run ends now. */
+  /** Kills the process without waiting and blocks restarts. */
   abandon(): void {
     this.#isHeld = true;
     this.#expected = "any";
@@ -196,7 +189,7 @@ export class NodeProcess {
     for (const line of lines) {
       const code = /^\{"error":.*"code":"(\w+)"/.exec(line)?.[1];
       if (code !== undefined) this.#failure = { code, said: line.slice(0, 600) };
-      if (alarming.test(line)) this.wrongs.push(`node ${this.place} says ${line.slice(0, 400)}`);
+      if (alarming.test(line)) this.wrongs.push(`node ${this.place} logged ${line.slice(0, 400)}`);
     }
   }
 
@@ -208,9 +201,9 @@ export class NodeProcess {
     const isClean = code === 0 && signal === null;
     const isRight =
       hasLeft || this.#expected === "any" || isExcused || (isClean && this.#expected === "clean");
-    if (!isRight) this.wrongs.push(`node ${this.place} ended: ${how} ${said}`.trim());
-    else if (isExcused) this.deaths.push(`node ${this.place} ended: ${how}`);
-    this.#write(`--- ended: ${how}\n`);
+    if (!isRight) this.wrongs.push(`node ${this.place} exited: ${how} ${said}`.trim());
+    else if (isExcused) this.deaths.push(`node ${this.place} exited: ${how}`);
+    this.#write(`--- exited: ${how}\n`);
     this.#child = undefined;
     this.#isReady = false;
     const isRefused = failure === "IDENTITY_MISMATCH" && this.#excuses.has("leaving");

@@ -1,8 +1,7 @@
 /**
- * A TCP proxy before each node: others know a node by the address of its proxy only. Whoever dials
- * is told apart, so each pair of nodes has two links (links.ts) that can be cut, slowed down or
- * spoilt one by one. What waits for a slow or cut link is held here up to a bound; beyond it the
- * sender is not read any more.
+ * A TCP proxy in front of each node, which advertises the proxy's address. The proxy identifies the
+ * source of each connection and applies the faults of that link (links.ts). It buffers up to 4 MiB
+ * per direction, then applies backpressure.
  */
 import { connect, createServer, type Server, type Socket } from "node:net";
 import type { Random } from "../../src/core/base/random.ts";
@@ -13,13 +12,13 @@ export interface Endpoint {
   readonly port: number;
 }
 
-/** Tells who dials from the other end of a connection that was just accepted. */
+/** Identifies the host that opened an accepted connection. */
 export type WhoDials = (remote: Endpoint, local: Endpoint) => Place;
 
 export interface ProxyParts {
   readonly place: Place;
   readonly host: string;
-  /** Where the node itself listens. */
+  /** The node's listen address. */
   readonly target: Endpoint;
   readonly links: Links;
   readonly random: Random;
@@ -107,7 +106,7 @@ class Relay implements Passing {
   }
 
   look(): void {
-    // To be heard at all it has to pass both ways.
+    // Do not connect to the node while the link to it is cut.
     const { from, to } = this.link;
     const { links } = this.#parts;
     if (this.#isOver || (this.#listener === undefined && links.isCut({ from, to }))) return;
@@ -129,7 +128,7 @@ class Relay implements Passing {
     const { from, to } = this.link;
     const listener = connect({ ...target, noDelay: true });
     this.#listener = listener;
-    // Nobody listens there: the dialler is told as if it had asked there itself.
+    // Pass a refused connection on to the source as a reset.
     listener.on("error", () => {
       if (this.#pipes.length === 0) dialler.resetAndDestroy();
     });
@@ -144,7 +143,7 @@ class Relay implements Passing {
     });
   }
 
-  /** One of the two is gone. The other hears of it through its pipe, if it is to hear at all. */
+  /** Handles the close of either socket. The pipe forwards the close, subject to link faults. */
   #closed(): void {
     const { dialler, onClose } = this.#parts;
     const isWaiting = this.#pipes.length === 0;
@@ -166,7 +165,7 @@ interface PipeParts {
 
 interface Parcel {
   readonly dueAt: number;
-  /** Undefined: the end. */
+  /** Undefined marks the end of the stream. */
   readonly bytes: Buffer | undefined;
 }
 

@@ -1,15 +1,13 @@
 /**
- * `npm run nemesis`: five real processes, six workloads, and faults from a seed.
+ * Runs six workloads on a cluster of real processes while injecting seeded faults.
  *
  *   npm run nemesis [-- --seed 1 --seeds 1 --seconds 120 --nodes 5 --tls yes|no
  *                       --without KIND,… --only KIND,… --pace 1 --keep DIR --json]
- *   npm run nemesis -- --doctor           which faults this machine offers
- *   npm run nemesis -- --mutant NAME      with a broken package (test/mutants/NAME.patch): a run
- *                                         that notices nothing has failed
+ *   npm run nemesis -- --doctor         list the faults that this machine supports
+ *   npm run nemesis -- --mutant NAME    apply test/mutants/NAME.patch and expect a violation
  *
- * The nodes are those of dist/, or of the folder that --package names. Exits 0 when nothing was
- * wrong, 1 when something was, 130 when it was interrupted. With --keep, the nodes' logs, their
- * directories and the clients' history stay in DIR.
+ * Nodes run from dist/, or from --package DIR. --keep saves the logs, node data and client history.
+ * Exits 0 on success, 1 on failure and 130 when interrupted.
  */
 import { spawn, spawnSync } from "node:child_process";
 import { cpSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
@@ -39,17 +37,17 @@ async function run() {
   } else if (!args.includes("--package")) chosen.push("--package", join(root, "dist"));
   const program = [compiledPath("nemesis"), ...chosen, ...args];
   const child = spawn(process.execPath, program, { stdio: "inherit" });
-  // It cleans up, and then says how it ended.
+  // Forward signals, so that the child cleans up and sets the exit code.
   for (const signal of signals)
     process.removeAllListeners(signal).on(signal, () => child.kill(signal));
   return new Promise((resolve) => child.on("close", (code) => resolve(code ?? 1)));
 }
 
-/** A built copy of the sources with that patch in it. */
+/** Copies, patches and builds the sources. Returns whether it succeeded. */
 function breakCopy(name, directory) {
   const patch = readPatches().find((one) => one.name === name);
   if (patch === undefined) {
-    console.error(`there is no test/mutants/${name}.patch`);
+    console.error(`test/mutants/${name}.patch does not exist`);
     return false;
   }
   for (const part of ["native-free-engine", "src", "bin", "bench", "package.json"]) {

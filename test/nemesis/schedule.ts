@@ -1,7 +1,6 @@
 /**
- * When which fault strikes, from a seed. Each kind has a stream of chance of its own, and each
- * strike another, so that with one kind switched off the others strike at the same times and draw
- * the same.
+ * Derives the fault schedule from a seed. Each fault and each injection has its own random stream,
+ * so disabling one fault does not change the times or parameters of the others.
  */
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
 
@@ -13,11 +12,11 @@ export interface Strike {
 
 export interface Scheduled {
   readonly name: string;
-  /** From one to the next it takes up to twice so long. */
+  /** Intervals are uniformly distributed up to twice this value. */
   readonly everyMs: number;
 }
 
-/** In the order of time. */
+/** Returns the injections in time order. */
 export function scheduleOf(
   seed: number,
   { ms, kinds }: { readonly ms: number; readonly kinds: readonly Scheduled[] },
@@ -33,13 +32,12 @@ export function scheduleOf(
   return strikes.sort((a, b) => a.atMs - b.atMs);
 }
 
-/** The chance of one part of a run. */
 export function streamOf(seed: number, name: string): Random {
   const hash = [...name].reduce((sum, letter) => Math.imul(sum, 31) + letter.charCodeAt(0), 7);
   return seededRandom(Math.imul(seed + 1, 0x9e3779b1) ^ hash);
 }
 
-/** One of them; undefined where there is none. Draws in any case. */
+/** Consumes a random number even for an empty list, so that later numbers do not shift. */
 export function pick<T>(from: readonly T[], random: Random): T | undefined {
   const at = random.below(2 ** 32);
   return from.length === 0 ? undefined : from[at % from.length];

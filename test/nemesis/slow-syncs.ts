@@ -1,8 +1,6 @@
 /**
- * A disk that takes its time, in front of whatever disk there is: a node is started with a module
- * that holds each sync of its files back for so many milliseconds as a file says. What the system
- * has been given is safe from kill -9 however slow the disk is; what still waits behind a sync is
- * not, and nor is it from a cut of the power.
+ * Simulates a slow disk. A preloaded module delays each fdatasync by the milliseconds given in a
+ * control file. Writes queued behind a delayed sync are lost on SIGKILL or a power cut.
  */
 import { rmSync, writeFileSync } from "node:fs";
 
@@ -40,7 +38,7 @@ export class SlowSyncs {
     this.#file = file;
   }
 
-  /** For the node's own Node. */
+  /** Node.js flags that preload the module. */
   get flags(): readonly string[] {
     return ["--import", `data:text/javascript,${encodeURIComponent(moduleFor(this.#file))}`];
   }

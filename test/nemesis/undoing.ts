@@ -1,7 +1,6 @@
 /**
- * What a run has to leave behind as it found it: processes, mounts, namespaces, directories. Each
- * step is undone once, the last first, and without waiting, so that this works while the process
- * exits too.
+ * Removes a run's processes, mounts, namespaces and directories. Steps run once, in reverse order.
+ * They are synchronous so that they also work in an exit handler.
  */
 
 interface Step {
@@ -11,7 +10,6 @@ interface Step {
 
 export class Undoing {
   readonly #steps = new Set<Step>();
-  /** What could not be undone, in words. */
   readonly failures: string[] = [];
   readonly #atExit = (): void => this.all();
 
@@ -19,7 +17,7 @@ export class Undoing {
     process.on("exit", this.#atExit);
   }
 
-  /** Gives a function that undoes it now. */
+  /** Returns a function that runs the step early. */
   add(what: string, undo: () => void): () => void {
     const step: Step = { what, undo };
     this.#steps.add(step);

@@ -1,7 +1,6 @@
 /**
- * File systems of our own under the nodes' directories: a small one in memory that can be filled
- * up, and one in an image whose power can be cut (ioctl FS_IOC_SHUTDOWN without flushing the
- * journal: what was not synced is gone after the next mount). Both need root.
+ * File systems for disk faults: a small tmpfs, and an ext4 image that simulates power cuts with
+ * FS_IOC_SHUTDOWN, without flushing the journal. Both require root.
  */
 import {
   closeSync,
@@ -18,19 +17,19 @@ import type { Undoing } from "./undoing.ts";
 
 export interface MemoryVolume {
   readonly path: string;
-  /** Leaves so many bytes. */
+  /** Fills the volume until at most `freeBytes` remain. */
   fill(leftBytes: number): void;
   free(): void;
 }
 
 export interface ImageVolume {
   readonly path: string;
-  /** Leaves so many bytes, if there are more. */
+  /** Fills the volume until at most `freeBytes` remain. */
   fill(leftBytes: number): void;
   free(): void;
-  /** Nothing that was not synced survives this. Whoever has files open there has to end first. */
+  /** Discards all unsynced data. */
   cutPower(): void;
-  /** Afterwards the volume is as a disk is after such a cut. */
+  /** Recovers from a power cut. Processes with open files on the volume must exit first. */
   mountAgain(): void;
 }
 
@@ -55,7 +54,7 @@ export function mountMemory(path: string, bytes: number, undoing: Undoing): Memo
           writeSync(file, piece, 0, Math.min(left, piece.length));
         }
       } catch {
-        // It is full, which is what was wanted.
+        // The volume is already full.
       } finally {
         closeSync(file);
       }
@@ -99,7 +98,7 @@ export function mountImage(path: string, bytes: number, undoing: Undoing): Image
       command("umount", path);
       mount();
       isOff = false;
-      // That it was removed may be among what the cut has undone.
+      // The power cut may have undone the removal of the ballast file.
       if (!isFull) clear();
     },
   };
@@ -114,7 +113,7 @@ function unmount(path: string): void {
   try {
     command("umount", path);
   } catch {
-    // Files may still be open in it: then it goes when the last of them is closed.
+    // A lazy unmount completes when the last open file is closed.
     command("umount", "--lazy", path);
   }
 }

@@ -1,6 +1,5 @@
 /**
- * Who is at the other end of a connection on the loopback: Linux says which process holds a port.
- * Where it does not, everybody counts as a client, and links can only be told apart by their end.
+ * Finds the node that opened a loopback connection, using /proc. Other sources count as clients.
  */
 import { existsSync, readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { clients, type Place } from "./links.ts";
@@ -12,7 +11,7 @@ export function canTellDiallers(): boolean {
   return existsSync(table) && existsSync("/proc/self/fd");
 }
 
-/** `processes` gives the process of each place, if it runs. */
+/** `processes` returns the PID of each running node. */
 export function byProcess(processes: () => ReadonlyMap<Place, number>): WhoDials {
   return (remote, local) => {
     const inode = inodeOf(remote, local);
@@ -22,7 +21,7 @@ export function byProcess(processes: () => ReadonlyMap<Place, number>): WhoDials
   };
 }
 
-/** The socket of the dialler: its local end is what is remote to us. */
+/** Returns the inode of the connecting socket, which has `remote` as its local address. */
 function inodeOf(remote: Endpoint, local: Endpoint): string | undefined {
   const ends = [portIn(remote), portIn(local)];
   for (const line of readFileSync(table, "latin1").split("\n")) {
@@ -42,7 +41,7 @@ function holdsSocket(pid: number, inode: string): boolean {
     const directory = `/proc/${pid}/fd`;
     return readdirSync(directory).some((fd) => isLinkTo(`${directory}/${fd}`, inode));
   } catch {
-    // The process has just ended.
+    // The process has just exited.
     return false;
   }
 }

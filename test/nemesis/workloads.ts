@@ -1,15 +1,14 @@
 /**
- * What clients do, each lane one thing after the other. Every workload notes its writes in one
- * form: a value that is its own, on a key, and which values it supersedes. So one set of rules
- * judges all of them at the end; `shown` says which of those values a stored value stands for.
+ * Client workloads. Each records a write as a key, a unique write ID and the IDs that it
+ * supersedes, so one checker covers them all.
  *
- * - register: read, and write over what was read; in a session, so nothing may go back
- * - pile: blind writes, a few to each of ever new keys: nothing that comes later hides a loss; and
- *   large ones, so that logs fill; what lies deep is read and deleted
- * - churn: blind writes, writes over what was read, deletes
- * - set: elements are only ever added
- * - cart: items come and go (an OR-Set; its tags are the values)
- * - counter: each lane counts for itself (a PN-Counter; its counts are the values)
+ * - register: read-modify-write in a session, which must read its own writes
+ * - pile: blind writes to new keys, so that no overwrite hides a loss. Large values fill the WAL.
+ *   Old keys are read and deleted.
+ * - churn: blind writes, overwrites and deletes
+ * - set: additions to a grow-only set
+ * - cart: additions to and removals from an OR-Set, with tags as write IDs
+ * - counter: increments of a PN-Counter, with per-worker counts as write IDs
  */
 import type { Random } from "../../src/core/base/random.ts";
 import type { Bucket, Client, Crdt, OrSet } from "../../src/index.ts";
@@ -26,20 +25,20 @@ export interface LaneParts {
   readonly timeoutMs: number;
 }
 
-/** One step; gives how many lanes of it there are, and what its stored values stand for. */
+/** `createStep` returns one iteration of a worker. `writeIds` maps stored values to write IDs. */
 export interface Workload {
   readonly lane: (parts: LaneParts) => () => Promise<void>;
   readonly shown: (door: Door, values: readonly Uint8Array[]) => readonly string[];
 }
 
 const keysPerWorkload = 6;
-/** A set or cart gets so many operations, and then the next begins. */
+/** The set and cart workloads move to a new key after this many operations. */
 const operationsPerKey = 60;
 const writesPerPile = 2;
 const pilesMax = 200;
 const fillingBytesMax = 400;
 const pileBytesMax = 10_000;
-/** Of a value that nobody wrote. */
+/** Characters of a corrupt value to include in a message. */
 const shownMax = 600;
 const items = ["milk", "bread", "apples", "tea"];
 
@@ -55,12 +54,11 @@ export const workloads = {
 export type WorkloadName = keyof typeof workloads;
 export const workloadNames = Object.keys(workloads) as readonly WorkloadName[];
 
-/** The workload that writes a key. */
 export function workloadOf(key: string): WorkloadName {
   return key.slice(0, key.indexOf("/")) as WorkloadName;
 }
 
-/** Calls and writes of one lane. */
+/** Records one worker's calls and writes in the history. */
 class Lane {
   readonly parts: LaneParts;
   readonly #workload: WorkloadName;
@@ -93,7 +91,7 @@ class Lane {
     return { values, context: got.done.context };
   }
 
-  /** `send` makes the call; what it adds to `knew` is superseded too. */
+  /** `send` makes the call and may append to the write's list of superseded IDs. */
   async write(
     write: { readonly key: string; readonly value: string | undefined; readonly knew: string[] },
     send: () => Promise<unknown>,
@@ -112,7 +110,7 @@ function register(parts: LaneParts): () => Promise<void> {
   const lane = new Lane(parts, "register");
   const { client, random, history, timeoutMs } = parts;
   const session = client.session();
-  /** By key, the last write of this session that was acknowledged. */
+  /** The session's last acknowledged write, by key. */
   const own = new Map<string, string>();
   return async () => {
     const key = `register/${random.below(keysPerWorkload)}`;
@@ -123,7 +121,7 @@ function register(parts: LaneParts): () => Promise<void> {
       const isOver = history.writes.some(
         (write) => write.key === key && write.outcome !== "failed" && write.knew.includes(mine),
       );
-      if (!isOver) history.wrongs.push(`${key}: a session wrote ${mine} and does not read it`);
+      if (!isOver) history.wrongs.push(`${key}: session did not read its own write ${mine}`);
     }
     const value = lane.next;
     const { context } = seen;
@@ -234,10 +232,10 @@ function counter(parts: LaneParts): () => Promise<void> {
   const { pnCounter } = door;
   const key = "counter/0";
   let count = 0;
-  /** From the last one that was acknowledged on: those before it are under it. */
+  /** The last acknowledged write and all later attempts. The next write supersedes them. */
   let before: string[] = [];
   return async () => {
-    // A writer knows its own count, whatever a read shows: that is what makes it a writer.
+    // Track the count locally, because a read may return a stale count for this writer.
     count += 1 + random.below(3);
     const mine = { up: new Map([[name, count]]), down: new Map<string, number>() };
     const value = `${name}=${count}`;
@@ -252,7 +250,7 @@ function counter(parts: LaneParts): () => Promise<void> {
   };
 }
 
-/** The bytes of a value: its name, and a length and filling that follow from it. */
+/** Returns the write ID plus padding derived from it, which makes corruption detectable. */
 export function bytesFor(name: string): string {
   return filled(name, fillingBytesMax);
 }
@@ -268,7 +266,7 @@ function namesIn(fillingMax: number) {
       const text = Buffer.from(bytes).toString();
       const name = text.slice(0, text.indexOf(":"));
       if (filled(name, fillingMax) === text) return name;
-      return `the broken value ${JSON.stringify(text.slice(0, shownMax))}`;
+      return `corrupt value ${JSON.stringify(text.slice(0, shownMax))}`;
     });
 }
 
@@ -276,7 +274,7 @@ function elementsIn(door: Door, values: readonly Uint8Array[]): readonly string[
   return [...merged(door, door.gSet, values)];
 }
 
-/** Those that count: what was removed once stays so, wherever an old copy shows it. */
+/** Returns the live tags. A removed tag stays removed even if a stale sibling still has it. */
 function tagsIn(door: Door, values: readonly Uint8Array[]): readonly string[] {
   const { items: held, removed } = merged(door, door.orSet, values);
   return [...held.values()].flatMap((tags) => [...tags]).filter((tag) => !removed.has(tag));
@@ -289,6 +287,6 @@ function countsIn(door: Door, values: readonly Uint8Array[]): readonly string[] 
 
 function merged<State>(door: Door, crdt: Crdt<State>, values: readonly Uint8Array[]): State {
   const state = door.fromSiblings(crdt, values);
-  if (state === undefined) throw new Error("a value is not of the type that was written there");
+  if (state === undefined) throw new Error("stored value is not of the expected CRDT type");
   return state;
 }
