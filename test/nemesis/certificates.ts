@@ -2,25 +2,25 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TlsOptions } from "../../src/index.ts";
-import { command } from "./commands.ts";
+import { runSystemCommand } from "./commands.ts";
 
-export interface Papers {
+export interface ClusterCertificates {
   readonly nodeFlags: readonly string[];
   readonly client: TlsOptions;
 }
 
-export function certify(
+export function createClusterCertificates(
   directory: string,
-  parts: { readonly hosts: readonly string[]; readonly package: string },
-): Papers {
-  const kvctl = join(parts.package, "bin", "kvctl.js");
+  options: { readonly hosts: readonly string[]; readonly package: string },
+): ClusterCertificates {
+  const kvctl = join(options.package, "bin", "kvctl.js");
   const cert = (...args: readonly string[]): void => {
-    command(process.execPath, kvctl, "cert", ...args, "--dir", directory);
+    runSystemCommand(process.execPath, kvctl, "cert", ...args, "--dir", directory);
   };
   const file = (name: string): string => join(directory, name);
   const read = (name: string): string => readFileSync(file(name), "utf8");
   cert("create-ca");
-  cert("create-node", parts.hosts.join(","));
+  cert("create-node", options.hosts.join(","));
   cert("create-client", "nemesis", "--role", "admin");
   return {
     nodeFlags: [

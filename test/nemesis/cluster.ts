@@ -7,29 +7,29 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import type { Random } from "../../src/core/base/random.ts";
 import type { Client, Status } from "../../src/index.ts";
-import { certify, type Papers } from "./certificates.ts";
-import { Links, type Place } from "./links.ts";
-import { type Hub, hubHost } from "./namespaces.ts";
+import { type ClusterCertificates, createClusterCertificates } from "./certificates.ts";
+import { type HostId, LinkTable } from "./links.ts";
+import { hubIp, type NamespaceNetwork } from "./namespaces.ts";
 import { NodeProcess } from "./node-process.ts";
 import { NodeProxy } from "./proxy.ts";
 import { between } from "./schedule.ts";
 import { SlowSyncs } from "./slow-syncs.ts";
-import type { Undoing } from "./undoing.ts";
-import { byProcess } from "./who-dials.ts";
+import type { Teardown } from "./undoing.ts";
+import { procSourceResolver } from "./who-dials.ts";
 
-export type Door = typeof import("../../src/index.ts");
+export type PackageApi = typeof import("../../src/index.ts");
 
-export interface ClusterParts {
+export interface NemesisClusterOptions {
   /** Directory of the built package. */
   readonly package: string;
-  readonly door: Door;
+  readonly api: PackageApi;
   readonly scratch: string;
   readonly random: Random;
-  readonly isClosed: boolean;
-  readonly hub: Hub | undefined;
-  readonly undoing: Undoing;
+  readonly usesTls: boolean;
+  readonly network: NamespaceNetwork | undefined;
+  readonly teardown: Teardown;
   /** Returns the mount point for a node's data, or undefined to use `scratch`. */
-  volumeOf(place: Place): string | undefined;
+  volumeOf(place: HostId): string | undefined;
 }
 
 /** Small memtables and short intervals make compaction and tombstone GC happen within a run. */
@@ -49,39 +49,42 @@ const settings = {
 const loopback = "127.0.0.1";
 /** Below the ephemeral range, so the kernel does not reassign a port while its node is down. */
 const ports = { low: 12_000, high: 30_000 };
-export const copies = 3;
+export const replicaCount = 3;
 
-export class Cluster {
-  readonly links = new Links();
+export class NemesisCluster {
+  readonly links = new LinkTable();
   readonly nodes: NodeProcess[] = [];
-  readonly #parts: ClusterParts;
-  readonly #papers: Papers | undefined;
+  readonly #options: NemesisClusterOptions;
+  readonly #certificates: ClusterCertificates | undefined;
   readonly #proxies: NodeProxy[] = [];
 
-  constructor(parts: ClusterParts) {
-    this.#parts = parts;
-    const hosts = [parts.hub === undefined ? loopback : hubHost];
-    this.#papers = parts.isClosed
-      ? certify(join(parts.scratch, "certs"), { hosts, package: parts.package })
+  constructor(options: NemesisClusterOptions) {
+    this.#options = options;
+    const hosts = [options.network === undefined ? loopback : hubIp];
+    this.#certificates = options.usesTls
+      ? createClusterCertificates(join(options.scratch, "certs"), {
+          hosts,
+          package: options.package,
+        })
       : undefined;
-    writeFileSync(join(parts.scratch, "node.json"), JSON.stringify(settings));
-    parts.undoing.add("stopping the nodes", () => {
-      for (const node of this.nodes) node.abandon();
+    writeFileSync(join(options.scratch, "node.json"), JSON.stringify(settings));
+    options.teardown.add("stopping the nodes", () => {
+      for (const node of this.nodes) node.destroy();
       for (const proxy of this.#proxies) proxy.close();
     });
   }
 
   /** Proxy addresses of the members. */
   get addresses(): readonly string[] {
-    return this.present.map(({ place }) => this.addressOf(place));
+    return this.members.map(({ place }) => this.addressOf(place));
   }
 
-  addressOf(place: Place): string {
+  addressOf(place: HostId): string {
     return this.#proxies[place - 1]?.address ?? "";
   }
 
   /** Nodes that have not left the cluster, running or not. */
-  get present(): readonly NodeProcess[] {
+  get members(): readonly NodeProcess[] {
     return this.nodes.filter(({ state }) => state !== "gone");
   }
 
@@ -91,34 +94,37 @@ export class Cluster {
 
   /** Creates a node and its proxy without starting the node. */
   async add(): Promise<NodeProcess> {
-    const { scratch, hub, random } = this.#parts;
+    const { scratch, network, random } = this.#options;
     const place = this.nodes.length + 1;
-    hub?.addNode(place);
-    const host = hub === undefined ? loopback : hub.hostOf(place);
-    const target = { host, port: hub === undefined ? await freePort(random) : 7_400 };
-    const whoDials = hub?.whoDials ?? byProcess(() => this.#processes());
-    const parts = { place, target, links: this.links, random, whoDials };
-    const proxy = await NodeProxy.open({ ...parts, host: hub === undefined ? loopback : hubHost });
+    network?.addNode(place);
+    const host = network === undefined ? loopback : network.ipOf(place);
+    const target = { host, port: network === undefined ? await freePort(random) : 7_400 };
+    const whoDials = network?.whoDials ?? procSourceResolver(() => this.#processes());
+    const options = { place, target, links: this.links, random, whoDials };
+    const proxy = await NodeProxy.open({
+      ...options,
+      host: network === undefined ? loopback : hubIp,
+    });
     this.#proxies.push(proxy);
-    const volume = this.#parts.volumeOf(place) ?? scratch;
+    const volume = this.#options.volumeOf(place) ?? scratch;
     const directory = join(volume, `n${place}`);
-    const kvctl = join(this.#parts.package, "bin", "kvctl.js");
+    const kvctl = join(this.#options.package, "bin", "kvctl.js");
     const syncs = new SlowSyncs(join(scratch, `n${place}.sync-ms`));
-    const started = [process.execPath, ...syncs.flags, kvctl, "serve", "--json"];
+    const serveCommand = [process.execPath, ...syncs.flags, kvctl, "serve", "--json"];
     const node = new NodeProcess({
       ...{ place, directory, syncs, logFile: join(scratch, `n${place}.log`) },
-      program: [...(hub?.enter(place) ?? []), ...started],
+      program: [...(network?.commandPrefix(place) ?? []), ...serveCommand],
       flags: [
         ...["--data", directory, "--listen", `${host}:${target.port}`],
         ...["--advertise", proxy.address, "--config", join(scratch, "node.json")],
-        ...(this.#papers?.nodeFlags ?? (hub === undefined ? [] : ["--insecure"])),
+        ...(this.#certificates?.nodeFlags ?? (network === undefined ? [] : ["--insecure"])),
       ],
     });
     this.nodes.push(node);
     return node;
   }
 
-  #processes(): ReadonlyMap<Place, number> {
+  #processes(): ReadonlyMap<HostId, number> {
     const running = this.nodes.flatMap(({ place, pid }) =>
       pid === undefined ? [] : [[place, pid] as const],
     );
@@ -129,8 +135,8 @@ export class Cluster {
   start(node: NodeProcess): void {
     const others = this.addresses.filter((address) => address !== this.addressOf(node.place));
     // Only node 1 bootstraps the cluster, and only on its first start.
-    const isFounder = node.place === 1 && node.id === undefined;
-    node.start(isFounder ? [] : others);
+    const bootstraps = node.place === 1 && node.id === undefined;
+    node.start(bootstraps ? [] : others);
   }
 
   wipe(node: NodeProcess): void {
@@ -138,38 +144,38 @@ export class Cluster {
   }
 
   connect(options: { readonly routing: "aware" | "any"; readonly timeoutMs: number }) {
-    const tls = this.#papers?.client;
-    return this.#parts.door.connect(this.addresses, { ...options, ...(tls && { tls }) });
+    const tls = this.#certificates?.client;
+    return this.#options.api.connect(this.addresses, { ...options, ...(tls && { tls }) });
   }
 
   /** Polls the status until `condition` holds. The timeout error includes the last result. */
-  async until(
+  async waitForStatus(
     client: Client,
-    { msMax, holds }: { readonly msMax: number; holds(status: Status): boolean },
+    { timeoutMs, condition }: { readonly timeoutMs: number; condition(status: Status): boolean },
   ): Promise<void> {
-    const giveUpAt = performance.now() + msMax;
-    let seen: unknown;
-    while (performance.now() < giveUpAt) {
+    const deadline = performance.now() + timeoutMs;
+    let lastResult: unknown;
+    while (performance.now() < deadline) {
       try {
         const status = (await client.admin("status", {}, { timeoutMs: 10_000 })) as Status;
-        seen = status;
-        if (holds(status)) return;
+        lastResult = status;
+        if (condition(status)) return;
       } catch (error) {
-        seen = error;
+        lastResult = error;
       }
       await new Promise((resolve) => setTimeout(resolve, 200));
     }
-    const said = seen instanceof Error ? seen.message : JSON.stringify(seen);
-    throw new Error(`timed out after ${msMax} ms; last status: ${said}`);
+    const detail = lastResult instanceof Error ? lastResult.message : JSON.stringify(lastResult);
+    throw new Error(`timed out after ${timeoutMs} ms; last status: ${detail}`);
   }
 }
 
 /** Whether all `size` nodes are live, no transfers or hints are pending, and replicas agree. */
-export function isWell(status: Status, size: number): boolean {
+export function isConverged(status: Status, size: number): boolean {
   const { nodes, transfers, underReplicated, rebuilding, hintsPending, rootsAgree } = status;
-  const isThere = nodes.length === size && nodes.every(({ live }) => live);
-  const isStill = transfers + underReplicated + rebuilding + hintsPending === 0;
-  return isThere && isStill && rootsAgree;
+  const allLive = nodes.length === size && nodes.every(({ live }) => live);
+  const isIdle = transfers + underReplicated + rebuilding + hintsPending === 0;
+  return allLive && isIdle && rootsAgree;
 }
 
 async function freePort(random: Random): Promise<number> {

@@ -3,22 +3,28 @@
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { command, whyNot } from "./commands.ts";
-import { openHub } from "./namespaces.ts";
-import { Undoing } from "./undoing.ts";
+import { failureReason, runSystemCommand } from "./commands.ts";
+import { openNamespaceNetwork } from "./namespaces.ts";
+import { Teardown } from "./undoing.ts";
 import { mountImage, mountMemory } from "./volumes.ts";
-import { canTellDiallers } from "./who-dials.ts";
+import { canResolveSources } from "./who-dials.ts";
 
-export type Ability = "signals" | "links" | "descriptors" | "memory-disk" | "image" | "namespaces";
+export type Capability =
+  | "signals"
+  | "links"
+  | "descriptors"
+  | "memory-disk"
+  | "image"
+  | "namespaces";
 
-export interface Finding {
-  readonly ability: Ability;
+export interface ProbeResult {
+  readonly ability: Capability;
   readonly means: string;
   /** Why the capability is unavailable, or undefined if it is available. */
   readonly why: string | undefined;
 }
 
-const means: Readonly<Record<Ability, string>> = {
+const means: Readonly<Record<Capability, string>> = {
   signals: "kill -9, SIGTERM, SIGSTOP",
   links: "per-link proxies: partitions, delays, half-open connections, bit flips",
   descriptors: "file descriptor exhaustion (prlimit)",
@@ -28,63 +34,65 @@ const means: Readonly<Record<Ability, string>> = {
 };
 
 /** Tries each capability once in the empty directory `scratch`. */
-export function examine(scratch: string): readonly Finding[] {
+export function probeCapabilities(scratch: string): readonly ProbeResult[] {
   const isLinux = process.platform === "linux";
   const isRoot = process.getuid?.() === 0;
-  const attempts: Readonly<Record<Ability, () => void>> = {
-    signals: () => refuse(process.platform === "win32", "POSIX signals are not available"),
-    links: () => refuse(!canTellDiallers(), "/proc/net/tcp or /proc/self/fd is missing"),
+  const probes: Readonly<Record<Capability, () => void>> = {
+    signals: () => throwIf(process.platform === "win32", "POSIX signals are not available"),
+    links: () => throwIf(!canResolveSources(), "/proc/net/tcp or /proc/self/fd is missing"),
     descriptors: () => {
-      command("prlimit", "--version");
+      runSystemCommand("prlimit", "--version");
     },
     "memory-disk": () => {
-      refuse(!isLinux || !isRoot, "mounting needs root, on Linux");
-      tried(scratch, "tmpfs", (path, undoing) => mountMemory(path, 4 << 20, undoing));
+      throwIf(!isLinux || !isRoot, "mounting needs root, on Linux");
+      probeIn(scratch, "tmpfs", (path, teardown) => mountMemory(path, 4 << 20, teardown));
     },
     image: () => {
-      refuse(!isLinux || !isRoot, "mounting needs root, on Linux");
-      tried(scratch, "image", (path, undoing) => mountImage(path, 16 << 20, undoing).cutPower());
+      throwIf(!isLinux || !isRoot, "mounting needs root, on Linux");
+      probeIn(scratch, "image", (path, teardown) =>
+        mountImage(path, 16 << 20, teardown).cutPower(),
+      );
     },
     namespaces: () => {
-      refuse(!isLinux || !isRoot, "namespaces need root, on Linux");
-      tried(scratch, "net", (_path, undoing) => {
-        const hub = openHub(`ew-doctor-${process.pid}`, undoing);
-        hub.addNode(1);
-        command("nsenter", "--version");
+      throwIf(!isLinux || !isRoot, "namespaces need root, on Linux");
+      probeIn(scratch, "net", (_path, teardown) => {
+        const network = openNamespaceNetwork(`ew-doctor-${process.pid}`, teardown);
+        network.addNode(1);
+        runSystemCommand("nsenter", "--version");
       });
     },
   };
-  return (Object.keys(attempts) as Ability[]).map((ability) => ({
+  return (Object.keys(probes) as Capability[]).map((ability) => ({
     ability,
     means: means[ability],
-    why: whyNot(attempts[ability]),
+    why: failureReason(probes[ability]),
   }));
 }
 
-export function describeFindings(findings: readonly Finding[]): string {
-  return findings
-    .map(({ ability, means: what, why }) => {
+export function formatProbeResults(results: readonly ProbeResult[]): string {
+  return results
+    .map(({ ability, means: description, why }) => {
       const verdict = why === undefined ? "yes" : `SKIPPED: ${why}`;
-      return `  ${ability.padEnd(12)} ${what}: ${verdict}\n`;
+      return `  ${ability.padEnd(12)} ${description}: ${verdict}\n`;
     })
     .join("");
 }
 
-function refuse(isMissing: boolean, why: string): void {
+function throwIf(isMissing: boolean, why: string): void {
   if (isMissing) throw new Error(why);
 }
 
-function tried(
+function probeIn(
   scratch: string,
   name: string,
-  attempt: (path: string, undoing: Undoing) => unknown,
+  attempt: (path: string, teardown: Teardown) => unknown,
 ): void {
-  const undoing = new Undoing();
+  const teardown = new Teardown();
   try {
     const path = join(scratch, `doctor-${name}`);
     mkdirSync(path, { recursive: true });
-    attempt(path, undoing);
+    attempt(path, teardown);
   } finally {
-    undoing.all();
+    teardown.run();
   }
 }

@@ -1,30 +1,30 @@
 /** Disk faults: full disks, slow syncs and power cuts. */
-import { areMostReady, isOn, type Kind, victim } from "./kind.ts";
+import { areMostReady, isOnVolume, type NemesisFault, pickTarget } from "./kind.ts";
 import { wait } from "./lanes.ts";
 import { between } from "./schedule.ts";
 
 /** Time for a node to notice a full disk. It checks free space when a WAL file fills. */
-const fillingMs = 5_000;
+const fullDiskDetectionMs = 5_000;
 /** Exceeds the delay before fallback nodes deliver their hints. */
-const refusingMs = 5_000;
+const hintRejectionMs = 5_000;
 /** Maximum time for which syncs stall before a power cut. */
-const sagMsMax = 1_500;
+const syncStallMsMax = 1_500;
 
-export const fullDisk: Kind = {
+export const fullDisk: NemesisFault = {
   name: "full-disk",
-  everyMs: 14_000,
+  meanIntervalMs: 14_000,
   needs: ["memory-disk"],
-  strike: ({ memory, cluster, mending }, random) => {
+  inject: ({ memory, cluster, healer }, random) => {
     const ms = between(random, 1_000, 6_000);
-    const leftBytes = random.below(1 << 18);
-    const nodes = cluster.nodes.filter((node) => isOn(node, memory));
+    const freeBytes = random.below(1 << 18);
+    const nodes = cluster.nodes.filter((node) => isOnVolume(node, memory));
     if (memory === undefined || nodes.length === 0) return "";
-    for (const node of nodes) node.excuse("disk");
-    memory.fill(leftBytes);
+    for (const node of nodes) node.allowExit("disk");
+    memory.fill(freeBytes);
     // Disk exits stay allowed: a node that starts on a full disk may exit long after it is freed.
-    mending.later(ms, () => memory.free());
-    const who = nodes.map(({ place }) => place).join(" ");
-    return `disk of node ${who} has ${leftBytes} bytes free for ${ms} ms`;
+    healer.schedule(ms, () => memory.free());
+    const nodeList = nodes.map(({ place }) => place).join(" ");
+    return `disk of node ${nodeList} has ${freeBytes} bytes free for ${ms} ms`;
   },
 };
 
@@ -32,79 +32,79 @@ export const fullDisk: Kind = {
  * Fills the disks of one rack and pauses its nodes, so that some writes exist only as hints. The
  * resumed nodes reject those hints until space is freed.
  */
-export const fullRack: Kind = {
+export const fullRack: NemesisFault = {
   name: "full-rack",
-  everyMs: 20_000,
+  meanIntervalMs: 20_000,
   needs: ["image", "signals"],
-  strike: (scene, random) => {
-    const { image, cluster, mending } = scene;
-    const leftBytes = between(random, 1 << 18, 1 << 19);
-    const stillMs = between(random, 5_000, 7_000);
-    const nodes = cluster.nodes.filter((node) => isOn(node, image));
-    if (image === undefined || nodes.length === 0 || !areMostReady(scene)) return "";
-    for (const node of nodes) node.excuse("disk");
-    image.fill(leftBytes);
-    const goOn = (): void => {
+  inject: (context, random) => {
+    const { image, cluster, healer } = context;
+    const freeBytes = between(random, 1 << 18, 1 << 19);
+    const pauseMs = between(random, 5_000, 7_000);
+    const nodes = cluster.nodes.filter((node) => isOnVolume(node, image));
+    if (image === undefined || nodes.length === 0 || !areMostReady(context)) return "";
+    for (const node of nodes) node.allowExit("disk");
+    image.fill(freeBytes);
+    const resume = (): void => {
       for (const node of nodes) node.resume();
-      mending.later(refusingMs, () => image.free());
+      healer.schedule(hintRejectionMs, () => image.free());
     };
-    mending.later(fillingMs, () => {
+    healer.schedule(fullDiskDetectionMs, () => {
       for (const node of nodes) node.pause();
-      mending.later(stillMs, goOn);
+      healer.schedule(pauseMs, resume);
     });
-    const who = nodes.map(({ place }) => place).join(" ");
-    const soon = `will be paused for ${stillMs} ms`;
-    return `nodes ${who} have ${leftBytes} bytes free and ${soon}`;
+    const nodeList = nodes.map(({ place }) => place).join(" ");
+    const pauseText = `will be paused for ${pauseMs} ms`;
+    return `nodes ${nodeList} have ${freeBytes} bytes free and ${pauseText}`;
   },
 };
 
 /** Delays the syncs of one node, or of all nodes as on shared storage. */
-export const slowDisk: Kind = {
+export const slowDisk: NemesisFault = {
   name: "slow-disk",
-  everyMs: 8_000,
+  meanIntervalMs: 8_000,
   needs: [],
-  strike: (scene, random) => {
+  inject: (context, random) => {
     const ms = between(random, 1_000, 6_000);
     const syncMs = between(random, 20, 300);
     const isShared = random.below(2) === 0;
-    const one = victim(scene, random);
-    const nodes = isShared ? scene.cluster.live : [one].filter((node) => node !== undefined);
+    const target = pickTarget(context, random);
+    const nodes = isShared ? context.cluster.live : [target].filter((node) => node !== undefined);
     if (nodes.length === 0) return "";
-    for (const node of nodes) node.syncs.holdBack(syncMs);
-    scene.mending.later(ms, () => {
-      for (const node of nodes) node.syncs.letGo();
+    for (const node of nodes) node.syncs.setDelay(syncMs);
+    context.healer.schedule(ms, () => {
+      for (const node of nodes) node.syncs.clearDelay();
     });
-    const who = nodes.map(({ place }) => place).join(" ");
-    return `syncs on nodes ${who} take ${syncMs} ms longer for ${ms} ms`;
+    const nodeList = nodes.map(({ place }) => place).join(" ");
+    return `syncs on nodes ${nodeList} take ${syncMs} ms longer for ${ms} ms`;
   },
 };
 
 /** Cuts the power to one rack. Its nodes lose all unsynced data. */
-export const powerCut: Kind = {
+export const powerCut: NemesisFault = {
   name: "power-cut",
-  everyMs: 18_000,
+  meanIntervalMs: 18_000,
   needs: ["image"],
-  strike: async (scene, random) => {
-    const { image, cluster, mending } = scene;
-    const awayMs = between(random, 0, 2_000);
-    const sagMs = Math.max(0, between(random, -sagMsMax, sagMsMax));
-    const nodes = cluster.nodes.filter((node) => isOn(node, image));
-    if (image === undefined || nodes.length === 0 || !areMostReady(scene)) return "";
+  inject: async (context, random) => {
+    const { image, cluster, healer } = context;
+    const downtimeMs = between(random, 0, 2_000);
+    const syncStallMs = Math.max(0, between(random, -syncStallMsMax, syncStallMsMax));
+    const nodes = cluster.nodes.filter((node) => isOnVolume(node, image));
+    if (image === undefined || nodes.length === 0 || !areMostReady(context)) return "";
     // Stalled syncs expose a node that acknowledges writes before syncing them.
-    if (sagMs > 0) for (const node of nodes) node.syncs.holdBack(sagMsMax);
-    await wait(sagMs);
+    if (syncStallMs > 0) for (const node of nodes) node.syncs.setDelay(syncStallMsMax);
+    await wait(syncStallMs);
     // Freeze the nodes first, because a node without power cannot report disk errors to peers.
-    for (const node of nodes) node.hold();
+    for (const node of nodes) node.freeze();
     image.cutPower();
     await Promise.all(nodes.map((node) => node.kill()));
-    image.mountAgain();
+    image.remount();
     for (const node of nodes) {
-      node.syncs.letGo();
-      node.release();
-      mending.later(awayMs, () => cluster.start(node));
+      node.syncs.clearDelay();
+      node.unfreeze();
+      healer.schedule(downtimeMs, () => cluster.start(node));
     }
-    const who = nodes.map(({ place }) => place).join(" ");
-    const cut = `stall syncs for ${sagMs} ms, lose power and restart after ${awayMs} ms`;
-    return `nodes ${who} ${cut}`;
+    const nodeList = nodes.map(({ place }) => place).join(" ");
+    const cut = `stall syncs for ${syncStallMs} ms, lose power and restart after ${downtimeMs} ms`;
+    return `nodes ${nodeList} ${cut}`;
   },
 };

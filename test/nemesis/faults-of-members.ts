@@ -1,34 +1,35 @@
 /** Membership faults: nodes join, leave or restart with an empty disk. */
 import type { Status } from "../../src/index.ts";
-import { type Kind, type Scene, victim } from "./kind.ts";
+import { type FaultContext, type NemesisFault, pickTarget } from "./kind.ts";
 import { pick } from "./schedule.ts";
 
-const extraMax = 2;
+const extraNodesMax = 2;
 
-export const join: Kind = {
+export const join: NemesisFault = {
   name: "join",
-  everyMs: 10_000,
+  meanIntervalMs: 10_000,
   needs: [],
-  strike: async (scene) => {
-    const { cluster, size } = scene;
-    if (cluster.present.length >= size + extraMax || !(await isAtRest(scene))) return "";
+  inject: async (context) => {
+    const { cluster, size } = context;
+    if (cluster.members.length >= size + extraNodesMax || !(await isMembershipStable(context)))
+      return "";
     const node = await cluster.add();
-    node.excuse("joining");
+    node.allowExit("joining");
     cluster.start(node);
     return `node ${node.place} joins`;
   },
 };
 
-export const leave: Kind = {
+export const leave: NemesisFault = {
   name: "leave",
-  everyMs: 12_000,
+  meanIntervalMs: 12_000,
   needs: [],
-  strike: async (scene, random) => {
-    const { cluster, client, size } = scene;
+  inject: async (context, random) => {
+    const { cluster, client, size } = context;
     const node = pick(cluster.live, random);
-    if (node === undefined || cluster.present.length <= size) return "";
-    if (!(await isAtRest(scene))) return "";
-    node.excuse("leaving");
+    if (node === undefined || cluster.members.length <= size) return "";
+    if (!(await isMembershipStable(context))) return "";
+    node.allowExit("leaving");
     try {
       await client.admin("leave", { node: cluster.addressOf(node.place) }, { timeoutMs: 3_000 });
     } catch (error) {
@@ -40,31 +41,31 @@ export const leave: Kind = {
 };
 
 /** Happens at most once per run, so an acknowledged write loses at most one replica. */
-export const wipe: Kind = {
+export const wipe: NemesisFault = {
   name: "wipe",
-  everyMs: 20_000,
+  meanIntervalMs: 20_000,
   needs: ["signals"],
-  strike: async (scene, random) => {
-    const { cluster } = scene;
-    const node = victim(scene, random);
+  inject: async (context, random) => {
+    const { cluster } = context;
+    const node = pickTarget(context, random);
     const isFirst = cluster.nodes.every(({ wasWiped }) => !wasWiped);
-    if (node?.id === undefined || !isFirst || !(await isAtRest(scene))) return "";
+    if (node?.id === undefined || !isFirst || !(await isMembershipStable(context))) return "";
     await node.kill();
     cluster.wipe(node);
     node.wasWiped = true;
-    node.excuse("joining");
+    node.allowExit("joining");
     cluster.start(node);
     return `node ${node.place} restarts with an empty disk`;
   },
 };
 
 /** The cluster serializes membership changes, so the faults start only one at a time. */
-async function isAtRest({ client, cluster }: Scene): Promise<boolean> {
+async function isMembershipStable({ client, cluster }: FaultContext): Promise<boolean> {
   try {
     const status = (await client.admin("status", {}, { timeoutMs: 2_000 })) as Status;
     const { nodes, transfers } = status;
     const areMembers = nodes.every(({ state }) => state === "member");
-    return transfers === 0 && areMembers && nodes.length === cluster.present.length;
+    return transfers === 0 && areMembers && nodes.length === cluster.members.length;
   } catch {
     return false;
   }

@@ -1,91 +1,91 @@
 /** Process faults: kills, graceful stops, pauses and file descriptor exhaustion. */
 import { readdirSync } from "node:fs";
-import { command } from "./commands.ts";
-import { areMostReady, type Kind, victim } from "./kind.ts";
+import { runSystemCommand } from "./commands.ts";
+import { areMostReady, type NemesisFault, pickTarget } from "./kind.ts";
 import { between } from "./schedule.ts";
 
 const stopMsMax = 30_000;
-const openFilesUsual = 4_096;
+const normalOpenFilesLimit = 4_096;
 
-export const kill: Kind = {
+export const kill: NemesisFault = {
   name: "kill",
-  everyMs: 5_000,
+  meanIntervalMs: 5_000,
   needs: ["signals"],
-  strike: async (scene, random) => {
-    const node = victim(scene, random);
-    const awayMs = between(random, 0, 4_000);
+  inject: async (context, random) => {
+    const node = pickTarget(context, random);
+    const downtimeMs = between(random, 0, 4_000);
     if (node === undefined) return "";
     await node.kill();
-    scene.mending.later(awayMs, () => scene.cluster.start(node));
-    return `node ${node.place} is killed and restarts after ${awayMs} ms`;
+    context.healer.schedule(downtimeMs, () => context.cluster.start(node));
+    return `node ${node.place} is killed and restarts after ${downtimeMs} ms`;
   },
 };
 
 /** Kills all nodes at once, so that no write survives in a peer's memory. */
-export const blackout: Kind = {
+export const killAll: NemesisFault = {
   name: "blackout",
-  everyMs: 22_000,
+  meanIntervalMs: 22_000,
   needs: ["signals"],
-  strike: async (scene, random) => {
-    const { cluster, mending } = scene;
-    const awayMs = between(random, 0, 500);
+  inject: async (context, random) => {
+    const { cluster, healer } = context;
+    const downtimeMs = between(random, 0, 500);
     const nodes = cluster.live;
-    if (!areMostReady(scene)) return "";
+    if (!areMostReady(context)) return "";
     await Promise.all(nodes.map((node) => node.kill()));
-    for (const node of nodes) mending.later(awayMs, () => cluster.start(node));
+    for (const node of nodes) healer.schedule(downtimeMs, () => cluster.start(node));
     return `nodes ${nodes.map(({ place }) => place).join(" ")} are killed at once`;
   },
 };
 
-export const stop: Kind = {
+export const stop: NemesisFault = {
   name: "stop",
-  everyMs: 14_000,
+  meanIntervalMs: 14_000,
   needs: ["signals"],
-  strike: async (scene, random) => {
-    const awayMs = between(random, 0, 3_000);
-    const node = victim(scene, random);
+  inject: async (context, random) => {
+    const downtimeMs = between(random, 0, 3_000);
+    const node = pickTarget(context, random);
     if (node === undefined) return "";
     // Stop in the background, so that other faults can hit the node during shutdown.
-    scene.mending.later(0, async () => {
+    context.healer.schedule(0, async () => {
       await node.stop(stopMsMax);
-      scene.mending.later(awayMs, () => scene.cluster.start(node));
+      context.healer.schedule(downtimeMs, () => context.cluster.start(node));
     });
-    return `node ${node.place} gets SIGTERM and restarts after ${awayMs} ms`;
+    return `node ${node.place} gets SIGTERM and restarts after ${downtimeMs} ms`;
   },
 };
 
 /** Suspends a node with SIGSTOP for up to 6 s, which exceeds its peers' timeouts. */
-export const pause: Kind = {
+export const pause: NemesisFault = {
   name: "pause",
-  everyMs: 8_000,
+  meanIntervalMs: 8_000,
   needs: ["signals"],
-  strike: (scene, random) => {
+  inject: (context, random) => {
     const ms = between(random, 200, 6_000);
-    const node = victim(scene, random);
+    const node = pickTarget(context, random);
     if (node === undefined) return "";
     node.pause();
-    scene.mending.later(ms, () => node.resume());
+    context.healer.schedule(ms, () => node.resume());
     return `node ${node.place} is paused for ${ms} ms`;
   },
 };
 
-export const descriptors: Kind = {
+export const descriptorLimit: NemesisFault = {
   name: "descriptors",
-  everyMs: 12_000,
+  meanIntervalMs: 12_000,
   needs: ["descriptors"],
-  strike: (scene, random) => {
+  inject: (context, random) => {
     const ms = between(random, 1_000, 4_000);
     const spare = random.below(4);
-    const node = victim(scene, random);
+    const node = pickTarget(context, random);
     const pid = node?.pid;
     if (node === undefined || pid === undefined || !node.isReady) return "";
     const highest = Math.max(...readdirSync(`/proc/${pid}/fd`).map(Number));
-    node.excuse("descriptors");
+    node.allowExit("descriptors");
     limitOpenFiles(pid, highest + 1 + spare);
-    scene.mending.later(ms, () => {
+    context.healer.schedule(ms, () => {
       // The process may have exited in the meantime.
-      if (node.pid === pid) limitOpenFiles(pid, openFilesUsual);
-      scene.mending.later(3_000, () => node.forgive("descriptors"));
+      if (node.pid === pid) limitOpenFiles(pid, normalOpenFilesLimit);
+      context.healer.schedule(3_000, () => node.disallowExit("descriptors"));
     });
     return `node ${node.place} has ${spare} spare file descriptors for ${ms} ms`;
   },
@@ -93,5 +93,5 @@ export const descriptors: Kind = {
 
 /** Sets only the soft limit, so that it can be raised again. */
 function limitOpenFiles(pid: number, count: number): void {
-  command("prlimit", "--pid", String(pid), `--nofile=${count}:`);
+  runSystemCommand("prlimit", "--pid", String(pid), `--nofile=${count}:`);
 }

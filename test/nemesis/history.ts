@@ -10,7 +10,7 @@ export interface HistoryWrite extends WriteSeen {
   readonly workload: string;
 }
 
-interface CallSeen {
+interface CallRecord {
   readonly workload: string;
   readonly atMs: number;
   readonly tookMs: number;
@@ -19,92 +19,93 @@ interface CallSeen {
 }
 
 /** Time by which a call may exceed its timeout on an overloaded machine. */
-const lateMsMax = 10_000;
+const timeoutSlackMs = 10_000;
 
-export class History {
+export class ClientHistory {
   readonly writes: HistoryWrite[] = [];
-  readonly wrongs: string[] = [];
-  readonly calls: CallSeen[] = [];
+  readonly violations: string[] = [];
+  readonly calls: CallRecord[] = [];
   readonly #file: number;
-  readonly #begunAt = performance.now();
+  readonly #startedAt = performance.now();
   /** Attempted writes, by key and value. */
-  readonly #known = new Map<string, Map<string, HistoryWrite>>();
-  readonly #under = new Set<string>();
-  #last = 0;
+  readonly #writesByKey = new Map<string, Map<string, HistoryWrite>>();
+  readonly #pendingCalls = new Set<string>();
+  #lastCallId = 0;
 
   constructor(path: string) {
     this.#file = openSync(path, "w");
   }
 
   get nowMs(): number {
-    return Math.round(performance.now() - this.#begunAt);
+    return Math.round(performance.now() - this.#startedAt);
   }
 
   /** Runs a client call and records its duration and error. */
   async call<T>(
-    { workload, what, timeoutMs }: { workload: string; what: string; timeoutMs: number },
+    { workload, operation, timeoutMs }: { workload: string; operation: string; timeoutMs: number },
     run: () => Promise<T>,
-  ): Promise<{ readonly done: T } | { readonly failed: Failure }> {
+  ): Promise<{ readonly done: T } | { readonly failed: CallFailure }> {
     const atMs = this.nowMs;
-    const name = `${++this.#last} ${workload} ${what}`;
-    this.#under.add(name);
+    const name = `${++this.#lastCallId} ${workload} ${operation}`;
+    this.#pendingCalls.add(name);
     let code: string | undefined;
     try {
       return { done: await run() };
     } catch (error) {
-      const failed = failureOf(error);
-      if (failed.isBug) this.wrongs.push(`${name}: ${failed.message}`);
+      const failed = classifyError(error);
+      if (failed.isBug) this.violations.push(`${name}: ${failed.message}`);
       code = failed.code;
       return { failed };
     } finally {
-      this.#under.delete(name);
+      this.#pendingCalls.delete(name);
       const tookMs = this.nowMs - atMs;
       this.calls.push({ workload, atMs, tookMs, code });
-      if (tookMs > timeoutMs + lateMsMax) this.wrongs.push(`${name} took ${tookMs} ms`);
-      this.say({ call: name, atMs, tookMs, code });
+      if (tookMs > timeoutMs + timeoutSlackMs) this.violations.push(`${name} took ${tookMs} ms`);
+      this.append({ call: name, atMs, tookMs, code });
     }
   }
 
   /** Records a write before it is sent, because a read may see it before it is acknowledged. */
-  begin(write: Omit<HistoryWrite, "outcome">): HistoryWrite {
-    const noted: HistoryWrite = { ...write, outcome: "maybe" };
-    this.writes.push(noted);
+  beginWrite(write: Omit<HistoryWrite, "outcome">): HistoryWrite {
+    const record: HistoryWrite = { ...write, outcome: "maybe" };
+    this.writes.push(record);
     if (write.value !== undefined) {
-      const known = this.#known.get(write.key) ?? new Map<string, HistoryWrite>();
-      known.set(write.value, noted);
-      this.#known.set(write.key, known);
+      const known = this.#writesByKey.get(write.key) ?? new Map<string, HistoryWrite>();
+      known.set(write.value, record);
+      this.#writesByKey.set(write.key, known);
     }
-    return noted;
+    return record;
   }
 
-  end(write: HistoryWrite, outcome: HistoryWrite["outcome"]): void {
+  endWrite(write: HistoryWrite, outcome: HistoryWrite["outcome"]): void {
     write.outcome = outcome;
-    this.say({ write: write.key, value: write.value, knew: write.knew, outcome });
+    this.append({ write: write.key, value: write.value, knew: write.knew, outcome });
   }
 
   /** Checks that each value comes from a write to `key` that was not rejected. */
-  read(key: string, values: readonly string[]): void {
-    const known = this.#known.get(key);
+  checkRead(key: string, values: readonly string[]): void {
+    const known = this.#writesByKey.get(key);
     for (const value of values) {
       const write = known?.get(value);
-      if (write === undefined) this.wrongs.push(`${key}: read ${value}, which was never written`);
+      if (write === undefined)
+        this.violations.push(`${key}: read ${value}, which was never written`);
       else if (write.outcome === "failed") {
-        this.wrongs.push(`${key}: read ${value} from a rejected write`);
+        this.violations.push(`${key}: read ${value} from a rejected write`);
       }
     }
   }
 
   close(): void {
-    for (const name of this.#under) this.wrongs.push(`${name} never completed`);
+    for (const name of this.#pendingCalls) this.violations.push(`${name} never completed`);
     closeSync(this.#file);
   }
 
-  say(fact: object): void {
-    writeSync(this.#file, `${JSON.stringify(fact)}\n`);
+  append(entry: object): void {
+    writeSync(this.#file, `${JSON.stringify(entry)}\n`);
   }
 }
 
-export interface Failure {
+export interface CallFailure {
   readonly applied: Applied;
   readonly code: string;
   readonly message: string;
@@ -113,20 +114,20 @@ export interface Failure {
 }
 
 /** Errors that injected faults can cause. Any other error is a bug in the cluster or the test. */
-const fair = new Set([
+const expectedCodes = new Set([
   ...["QUORUM_UNAVAILABLE", "SESSION_NOT_SATISFIED", "OVERLOADED", "NOT_READY", "HINTS_FULL"],
   ...["DISK_FULL", "WRITE_TIMEOUT", "READ_TIMEOUT", "CONNECTION_LOST", "NO_ENDPOINT"],
   ...["TOO_MANY_SIBLINGS", "CONFLICT", "LOG_FAILED", "IO", "TLS_FAILED"],
 ]);
 
-function failureOf(error: unknown): Failure {
-  const { code, applied, message } = error as Partial<Failure>;
-  const isFair = code !== undefined && applied !== undefined && fair.has(code);
+function classifyError(error: unknown): CallFailure {
+  const { code, applied, message } = error as Partial<CallFailure>;
+  const isExpected = code !== undefined && applied !== undefined && expectedCodes.has(code);
   return {
     applied: applied ?? "maybe",
     code: code ?? "none",
-    message: isFair ? String(message) : String(error instanceof Error ? error.stack : error),
-    isBug: !isFair,
+    message: isExpected ? String(message) : String(error instanceof Error ? error.stack : error),
+    isBug: !isExpected,
   };
 }
 
@@ -139,7 +140,7 @@ export interface CallCounts {
   readonly longestGapMs: number;
 }
 
-export function countsOf(calls: readonly CallSeen[]): CallCounts {
+export function summarizeCalls(calls: readonly CallRecord[]): CallCounts {
   const failures: Record<string, number> = {};
   const ends: number[] = [];
   for (const { code, atMs, tookMs } of calls) {
@@ -153,7 +154,7 @@ export function countsOf(calls: readonly CallSeen[]): CallCounts {
 }
 
 /** A failed write is indeterminate unless its error states whether it was applied. */
-export function outcomeOf(failure: Failure | undefined): HistoryWrite["outcome"] {
+export function writeOutcomeOf(failure: CallFailure | undefined): HistoryWrite["outcome"] {
   if (failure === undefined || failure.applied === "yes") return "acked";
   return failure.applied === "no" ? "failed" : "maybe";
 }

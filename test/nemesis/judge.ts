@@ -3,26 +3,26 @@ import { spawn } from "node:child_process";
 import { keyOf, partitionOf } from "../../src/core/base/key.ts";
 import type { RingState } from "../../src/index.ts";
 import { findWrongs, type Held } from "../simulator/checks.ts";
-import type { Door } from "./cluster.ts";
+import type { PackageApi } from "./cluster.ts";
 import type { HistoryWrite } from "./history.ts";
 import { workloadOf, workloads } from "./workloads.ts";
 
 /** One line of `kvctl export`. */
-export interface Entry {
+export interface ExportedEntry {
   readonly key: string;
   readonly value?: string;
   readonly values?: readonly string[];
   readonly versions: string;
 }
 
-export type Contents = ReadonlyMap<string, Entry>;
+export type NodeExport = ReadonlyMap<string, ExportedEntry>;
 
-export interface Evidence {
-  readonly door: Door;
+export interface CheckerInput {
+  readonly api: PackageApi;
   readonly writes: readonly HistoryWrite[];
   readonly ring: Pick<RingState, "owners" | "n">;
   /** Exports by node ID. */
-  readonly contents: ReadonlyMap<number, Contents>;
+  readonly contents: ReadonlyMap<number, NodeExport>;
   /** Results of the final client reads, by key. */
   readonly reads: ReadonlyMap<string, readonly string[]>;
 }
@@ -30,59 +30,65 @@ export interface Evidence {
 const absent: Held = { values: [], versions: "" };
 
 /** Returns one message per violation. */
-export function judge({ door, writes, ring, contents, reads }: Evidence): string[] {
-  const wrongs: string[] = [];
-  const held = new Map<string, readonly Held[]>();
+export function checkFinalState({ api, writes, ring, contents, reads }: CheckerInput): string[] {
+  const violations: string[] = [];
+  const replicasByKey = new Map<string, readonly Held[]>();
   const keys = new Set(writes.map(({ key }) => key));
   for (const key of keys) {
     const owners = ownersOf(key, ring);
-    const copies = comparable(owners.map((id) => heldOf(door, contents.get(id)?.get(key))));
-    held.set(key, copies);
+    const replicas = normalizeVersions(
+      owners.map((id) => decodeEntry(api, contents.get(id)?.get(key))),
+    );
+    replicasByKey.set(key, replicas);
     const missing = owners.filter((id) => !contents.has(id));
-    if (missing.length > 0) wrongs.push(`${key}: owner ${missing.join()} has no directory`);
-    const [first = absent] = copies;
+    if (missing.length > 0) violations.push(`${key}: owner ${missing.join()} has no directory`);
+    const [first = absent] = replicas;
     const read = reads.get(key);
     if (read !== undefined && !isSameSet(read, first.values)) {
-      wrongs.push(
+      violations.push(
         `${key}: client read ${read.join()}, but the replica holds ${first.values.join()}`,
       );
     }
   }
   for (const [id, entries] of contents) {
     for (const key of entries.keys()) {
-      if (!keys.has(key)) wrongs.push(`node ${id} holds ${key}, which was never written`);
+      if (!keys.has(key)) violations.push(`node ${id} holds ${key}, which was never written`);
     }
   }
-  return [...wrongs, ...findWrongs(writes, held)];
+  return [...violations, ...findWrongs(writes, replicasByKey)];
 }
 
 /** Compares only dots if tombstone GC has stripped the version metadata from some replicas. */
-function comparable(copies: readonly Held[]): readonly Held[] {
-  const isBare = ({ versions }: Held): boolean => versions === "" || versions.startsWith(";;");
-  if (!copies.some(isBare)) return copies;
-  return copies.map(({ values, versions }) => {
+function normalizeVersions(replicas: readonly Held[]): readonly Held[] {
+  const isStripped = ({ versions }: Held): boolean => versions === "" || versions.startsWith(";;");
+  if (!replicas.some(isStripped)) return replicas;
+  return replicas.map(({ values, versions }) => {
     const [, , dots = versions] = versions.split(";");
     return { values, versions: dots };
   });
 }
 
-function ownersOf(key: string, { owners }: Evidence["ring"]): readonly number[] {
+function ownersOf(key: string, { owners }: CheckerInput["ring"]): readonly number[] {
   return owners[partitionOf(keyOf("", Buffer.from(key)), owners.length)] ?? [];
 }
 
-function heldOf(door: Door, entry: Entry | undefined): Held {
+function decodeEntry(api: PackageApi, entry: ExportedEntry | undefined): Held {
   if (entry === undefined) return absent;
   const values = entry.values ?? (entry.value === undefined ? [] : [entry.value]);
   const bytes = values.map((value) => Buffer.from(value));
-  return { values: shownIn(door, entry.key, bytes), versions: entry.versions };
+  return { values: writeIdsIn(api, entry.key, bytes), versions: entry.versions };
 }
 
 /** Returns the IDs of the writes that the stored values represent. */
-export function shownIn(door: Door, key: string, values: readonly Uint8Array[]): readonly string[] {
+export function writeIdsIn(
+  api: PackageApi,
+  key: string,
+  values: readonly Uint8Array[],
+): readonly string[] {
   const workload = workloads[workloadOf(key)];
   if (workload === undefined) return values.map((bytes) => Buffer.from(bytes).toString());
   try {
-    return workload.shown(door, values);
+    return workload.shown(api, values);
   } catch (error) {
     return [`corrupt value (${String(error)})`];
   }
@@ -92,7 +98,7 @@ function isSameSet(a: readonly string[], b: readonly string[]): boolean {
   return a.length === b.length && a.every((item) => b.includes(item));
 }
 
-export async function exportOf(kvctl: string, directory: string): Promise<Contents> {
+export async function exportDirectory(kvctl: string, directory: string): Promise<NodeExport> {
   const child = spawn(process.execPath, [kvctl, "--db", directory, "export"], {
     stdio: ["ignore", "pipe", "pipe"],
     env: { ...process.env, KVCTL_DB: "", KVCTL_ENDPOINTS: "" },
@@ -109,6 +115,6 @@ export async function exportOf(kvctl: string, directory: string): Promise<Conten
   const entries = stdout
     .split("\n")
     .filter((line) => line !== "")
-    .map((line) => JSON.parse(line) as Entry);
+    .map((line) => JSON.parse(line) as ExportedEntry);
   return new Map(entries.map((entry) => [entry.key, entry]));
 }

@@ -1,33 +1,33 @@
 /** The interface of a fault, and helpers for choosing its target. */
 import type { Random } from "../../src/core/base/random.ts";
 import type { Client } from "../../src/index.ts";
-import type { Cluster } from "./cluster.ts";
-import type { Ability } from "./doctor.ts";
-import type { Mending } from "./mending.ts";
-import type { Hub } from "./namespaces.ts";
+import type { NemesisCluster } from "./cluster.ts";
+import type { Capability } from "./doctor.ts";
+import type { Healer } from "./mending.ts";
+import type { NamespaceNetwork } from "./namespaces.ts";
 import type { NodeProcess } from "./node-process.ts";
 import { pick } from "./schedule.ts";
 import type { ImageVolume, MemoryVolume } from "./volumes.ts";
 
-export interface Scene {
-  readonly cluster: Cluster;
+export interface FaultContext {
+  readonly cluster: NemesisCluster;
   /** Client for admin commands. */
   readonly client: Client;
-  readonly mending: Mending;
-  readonly isClosed: boolean;
-  readonly hub: Hub | undefined;
+  readonly healer: Healer;
+  readonly usesTls: boolean;
+  readonly network: NamespaceNetwork | undefined;
   readonly memory: MemoryVolume | undefined;
   readonly image: ImageVolume | undefined;
   /** Initial number of members. */
   readonly size: number;
 }
 
-export interface Kind {
+export interface NemesisFault {
   readonly name: string;
-  readonly everyMs: number;
-  readonly needs: readonly Ability[];
+  readonly meanIntervalMs: number;
+  readonly needs: readonly Capability[];
   /** Injects the fault and returns a description, or "" if the fault does not apply right now. */
-  readonly strike: (scene: Scene, random: Random) => string | Promise<string>;
+  readonly inject: (context: FaultContext, random: Random) => string | Promise<string>;
 }
 
 /** Nodes that must stay ready besides the target: a majority of the default five. */
@@ -37,17 +37,20 @@ const readyMin = 3;
  * Picks a running node if enough other nodes are ready. Starting nodes do not count as ready, so
  * faults cannot outpace restarts on a slow machine.
  */
-export function victim({ cluster }: Scene, random: Random): NodeProcess | undefined {
+export function pickTarget({ cluster }: FaultContext, random: Random): NodeProcess | undefined {
   const node = pick(cluster.live, random);
   if (node === undefined) return undefined;
   const others = cluster.live.filter((one) => one.isReady && one !== node);
   return others.length >= readyMin ? node : undefined;
 }
 
-export function areMostReady({ cluster, size }: Scene): boolean {
+export function areMostReady({ cluster, size }: FaultContext): boolean {
   return cluster.live.filter(({ isReady }) => isReady).length >= size - 1;
 }
 
-export function isOn(node: NodeProcess, volume: { readonly path: string } | undefined): boolean {
+export function isOnVolume(
+  node: NodeProcess,
+  volume: { readonly path: string } | undefined,
+): boolean {
   return volume !== undefined && node.directory.startsWith(`${volume.path}/`);
 }

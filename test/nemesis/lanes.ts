@@ -1,65 +1,73 @@
 /** Client workers that each repeat one workload until stopped. */
-import type { Cluster, Door } from "./cluster.ts";
-import type { History } from "./history.ts";
-import { streamOf } from "./schedule.ts";
-import type { Undoing } from "./undoing.ts";
+import type { NemesisCluster, PackageApi } from "./cluster.ts";
+import type { ClientHistory } from "./history.ts";
+import { namedRandomStream } from "./schedule.ts";
+import type { Teardown } from "./undoing.ts";
 import { workloadNames, workloads } from "./workloads.ts";
 
-export interface LanesParts {
+export interface ClientWorkersDeps {
   readonly seed: number;
-  readonly cluster: Cluster;
-  readonly door: Door;
-  readonly history: History;
-  readonly undoing: Undoing;
+  readonly cluster: NemesisCluster;
+  readonly api: PackageApi;
+  readonly history: ClientHistory;
+  readonly teardown: Teardown;
 }
 
 /** Timeout of a call, including retries. */
-export const callMsMax = 3_000;
+export const callTimeoutMs = 3_000;
 const pauseMs = { low: 5, high: 40 };
 
-export class Lanes {
-  readonly #history: History;
+export class ClientWorkers {
+  readonly #history: ClientHistory;
   readonly #running: Promise<void>[] = [];
-  #isOver = false;
+  #isStopped = false;
 
   /** Starts two workers per workload, one for each client routing mode. */
-  static async start({ seed, cluster, door, history, undoing }: LanesParts): Promise<Lanes> {
-    const lanes = new Lanes(history);
+  static async start({
+    seed,
+    cluster,
+    api,
+    history,
+    teardown,
+  }: ClientWorkersDeps): Promise<ClientWorkers> {
+    const workers = new ClientWorkers(history);
     for (const [i, routing] of (["aware", "any"] as const).entries()) {
-      const client = await cluster.connect({ routing, timeoutMs: callMsMax });
-      undoing.add("closing a client", () => {
-        lanes.#isOver = true;
+      const client = await cluster.connect({ routing, timeoutMs: callTimeoutMs });
+      teardown.add("closing a client", () => {
+        workers.#isStopped = true;
         client.close().catch(() => undefined);
       });
       for (const workload of workloadNames) {
-        const random = streamOf(seed, `lane ${workload} ${i}`);
+        const random = namedRandomStream(seed, `lane ${workload} ${i}`);
         const name = `${workload[0]}${workload[1]}${i + 1}`;
-        const parts = { door, client, history, random, name, timeoutMs: callMsMax };
-        const step = workloads[workload].lane(parts);
-        lanes.#running.push(lanes.#repeat(step, () => random.below(pauseMs.high - pauseMs.low)));
+        const deps = { door: api, client, history, random, name, timeoutMs: callTimeoutMs };
+        const step = workloads[workload].lane(deps);
+        workers.#running.push(
+          workers.#repeat(step, () => random.below(pauseMs.high - pauseMs.low)),
+        );
       }
     }
-    return lanes;
+    return workers;
   }
 
-  private constructor(history: History) {
+  private constructor(history: ClientHistory) {
     this.#history = history;
   }
 
   /** Resolves when all pending calls have completed. */
   async stop(): Promise<void> {
-    this.#isOver = true;
+    this.#isStopped = true;
     await Promise.all(this.#running);
   }
 
   /** Whether every workload has a successful call that started at or after `sinceMs`. */
   haveAllSucceededSince(sinceMs: number): boolean {
-    const good = this.#history.calls.filter(({ atMs, code }) => atMs >= sinceMs && !code);
-    return workloadNames.every((name) => good.some(({ workload }) => workload === name));
+    const successes = this.#history.calls.filter(({ atMs, code }) => atMs >= sinceMs && !code);
+    return workloadNames.every((name) => successes.some(({ workload }) => workload === name));
   }
 
   async #repeat(step: () => Promise<void>, extraMs: () => number): Promise<void> {
-    while (!this.#isOver) {
+    while (!this.#isStopped) {
       await step();
       await wait(pauseMs.low + extraMs());
     }
@@ -70,14 +78,14 @@ export function wait(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, Math.max(0, ms)));
 }
 
-export async function until(
-  holds: () => boolean,
-  { msMax, what }: { readonly msMax: number; readonly what: string },
+export async function pollUntil(
+  condition: () => boolean,
+  { timeoutMs, description }: { readonly timeoutMs: number; readonly description: string },
 ): Promise<void> {
-  const giveUpAt = performance.now() + msMax;
-  while (!holds()) {
-    if (performance.now() > giveUpAt)
-      throw new Error(`timed out after ${msMax} ms waiting for ${what}`);
+  const deadline = performance.now() + timeoutMs;
+  while (!condition()) {
+    if (performance.now() > deadline)
+      throw new Error(`timed out after ${timeoutMs} ms waiting for ${description}`);
     await wait(50);
   }
 }

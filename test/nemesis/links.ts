@@ -3,10 +3,10 @@
  * As in TCP, a cut link delays bytes and never drops them from the middle of a stream.
  */
 
-export type Place = number;
-export const clients: Place = 0;
+export type HostId = number;
+export const clientHostId: HostId = 0;
 
-export interface Weather {
+export interface LinkQuality {
   readonly delayMs: number;
   readonly jitterMs: number;
   readonly bytesPerSecond: number;
@@ -14,98 +14,98 @@ export interface Weather {
   readonly corruptOneIn: number;
 }
 
-export const calm: Weather = {
+export const perfectQuality: LinkQuality = {
   delayMs: 0,
   jitterMs: 0,
   bytesPerSecond: Number.POSITIVE_INFINITY,
   corruptOneIn: 0,
 };
 
-export interface Link {
-  readonly from: Place;
-  readonly to: Place;
+export interface DirectedLink {
+  readonly from: HostId;
+  readonly to: HostId;
 }
 
-export interface Passing {
+export interface ProxiedConnection {
   /** Points from the connecting host to the accepting host. */
-  readonly link: Link;
-  look(): void;
+  readonly link: DirectedLink;
+  onLinkChange(): void;
   /** Sends a TCP reset to both ends. */
   reset(): void;
   /** Discards all further traffic without closing either end. */
-  mute(): void;
+  blackhole(): void;
 }
 
-export class Links {
+export class LinkTable {
   readonly #cuts = new Set<string>();
-  readonly #weather = new Map<string, Weather>();
-  readonly #passing = new Set<Passing>();
+  readonly #quality = new Map<string, LinkQuality>();
+  readonly #connections = new Set<ProxiedConnection>();
 
-  add(passing: Passing): void {
-    this.#passing.add(passing);
+  add(connection: ProxiedConnection): void {
+    this.#connections.add(connection);
   }
 
-  delete(passing: Passing): void {
-    this.#passing.delete(passing);
+  delete(connection: ProxiedConnection): void {
+    this.#connections.delete(connection);
   }
 
-  isCut(link: Link): boolean {
-    return this.#cuts.has(nameOf(link));
+  isCut(link: DirectedLink): boolean {
+    return this.#cuts.has(linkKey(link));
   }
 
-  weatherOf(link: Link): Weather {
-    return this.#weather.get(nameOf(link)) ?? calm;
+  qualityOf(link: DirectedLink): LinkQuality {
+    return this.#quality.get(linkKey(link)) ?? perfectQuality;
   }
 
-  cut(links: readonly Link[]): void {
-    for (const link of links) this.#cuts.add(nameOf(link));
+  cut(links: readonly DirectedLink[]): void {
+    for (const link of links) this.#cuts.add(linkKey(link));
   }
 
   /** With `reset`, also resets the links' connections, like a router that lost its state. */
-  mend(links: readonly Link[], { reset }: { readonly reset: boolean }): void {
+  heal(links: readonly DirectedLink[], { reset }: { readonly reset: boolean }): void {
     for (const link of links) {
-      this.#cuts.delete(nameOf(link));
-      if (reset) for (const passing of this.#on(link)) passing.reset();
+      this.#cuts.delete(linkKey(link));
+      if (reset) for (const connection of this.#connectionsOn(link)) connection.reset();
     }
-    this.#look();
+    this.#notifyConnections();
   }
 
-  setWeather(links: readonly Link[], weather: Weather): void {
-    for (const link of links) this.#weather.set(nameOf(link), weather);
+  setQuality(links: readonly DirectedLink[], quality: LinkQuality): void {
+    for (const link of links) this.#quality.set(linkKey(link), quality);
   }
 
-  clear(links: readonly Link[]): void {
-    for (const link of links) this.#weather.delete(nameOf(link));
-    this.#look();
+  resetQuality(links: readonly DirectedLink[]): void {
+    for (const link of links) this.#quality.delete(linkKey(link));
+    this.#notifyConnections();
   }
 
   /** Returns the number of affected connections. */
-  mute(link: Link): number {
-    const on = this.#on(link);
-    for (const passing of on) passing.mute();
-    return on.length;
+  blackhole(link: DirectedLink): number {
+    const connections = this.#connectionsOn(link);
+    for (const connection of connections) connection.blackhole();
+    return connections.length;
   }
 
-  calmAll(): void {
+  healAll(): void {
     this.#cuts.clear();
-    this.#weather.clear();
-    this.#look();
+    this.#quality.clear();
+    this.#notifyConnections();
   }
 
-  #look(): void {
-    for (const passing of [...this.#passing]) passing.look();
+  #notifyConnections(): void {
+    for (const connection of [...this.#connections]) connection.onLinkChange();
   }
 
-  #on({ from, to }: Link): readonly Passing[] {
-    return [...this.#passing].filter(({ link }) => link.from === from && link.to === to);
+  #connectionsOn({ from, to }: DirectedLink): readonly ProxiedConnection[] {
+    return [...this.#connections].filter(({ link }) => link.from === from && link.to === to);
   }
 }
 
 /** Returns the links from every host in `left` to every host in `right`. */
-export function linksBetween(left: readonly Place[], right: readonly Place[]): Link[] {
+export function linksBetween(left: readonly HostId[], right: readonly HostId[]): DirectedLink[] {
   return left.flatMap((from) => right.map((to) => ({ from, to })));
 }
 
-function nameOf({ from, to }: Link): string {
+function linkKey({ from, to }: DirectedLink): string {
   return `${from}>${to}`;
 }

@@ -7,11 +7,11 @@ import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { describeFindings, examine } from "./doctor.ts";
-import { kinds } from "./kinds.ts";
-import { openHub } from "./namespaces.ts";
-import { type NemesisOptions, type Outcome, runNemesis } from "./nemesis.ts";
-import { Undoing } from "./undoing.ts";
+import { formatProbeResults, probeCapabilities } from "./doctor.ts";
+import { allFaults } from "./kinds.ts";
+import { openNamespaceNetwork } from "./namespaces.ts";
+import { type NemesisOptions, type NemesisResult, runNemesis } from "./nemesis.ts";
+import { Teardown } from "./undoing.ts";
 
 const { values } = parseArgs({
   options: {
@@ -37,113 +37,113 @@ const { values } = parseArgs({
 
 /** A mutant may never converge, so it gets a shorter timeout. */
 const settleMsMax = values.broken ? 20_000 : 180_000;
-const exits = { ok: 0, wrong: 1, usage: 2, interrupted: 130 };
+const exitCodes = { ok: 0, wrong: 1, usage: 2, interrupted: 130 };
 
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
-  process.on(signal, () => process.exit(exits.interrupted));
+  process.on(signal, () => process.exit(exitCodes.interrupted));
 }
 // Exit even if handles are still open.
 process.exit(await main());
 
 async function main(): Promise<number> {
-  const without = listOf(values.without);
-  const only = listOf(values.only);
-  const names = kinds.map(({ name }) => name);
+  const without = splitCommas(values.without);
+  const only = splitCommas(values.only);
+  const names = allFaults.map(({ name }) => name);
   const unknown = [...without, ...only].filter((name) => !names.includes(name));
   if (unknown.length > 0) {
-    say(`unknown fault ${unknown.join(", ")}; choose from ${names.join(", ")}`);
-    return exits.usage;
+    log(`unknown fault ${unknown.join(", ")}; choose from ${names.join(", ")}`);
+    return exitCodes.usage;
   }
-  const left = only.length === 0 ? without : names.filter((name) => !only.includes(name));
-  if (values.doctor) return doctor();
-  if (values.hub === undefined && !left.includes("vanish")) {
-    const undoing = new Undoing();
+  const excluded = only.length === 0 ? without : names.filter((name) => !only.includes(name));
+  if (values.doctor) return printCapabilities();
+  if (values.hub === undefined && !excluded.includes("vanish")) {
+    const teardown = new Teardown();
     try {
-      const hub = hubIn(undoing);
-      if (hub !== undefined) return await runInside(hub);
+      const namespace = tryCreateNamespace(teardown);
+      if (namespace !== undefined) return await runInNamespace(namespace);
     } finally {
-      undoing.all();
+      teardown.run();
     }
   }
-  return runAll(left);
+  return runSeeds(excluded);
 }
 
-function doctor(): number {
+function printCapabilities(): number {
   const scratch = mkdtempSync(join(tmpdir(), "everwrite-doctor-"));
   try {
-    const findings = examine(scratch);
+    const findings = probeCapabilities(scratch);
     process.stdout.write(
-      values.json ? `${JSON.stringify(findings)}\n` : describeFindings(findings),
+      values.json ? `${JSON.stringify(findings)}\n` : formatProbeResults(findings),
     );
-    return exits.ok;
+    return exitCodes.ok;
   } finally {
     rmSync(scratch, { recursive: true, force: true });
   }
 }
 
 /** Returns the namespace's name, or undefined if unsupported. The run reports the reason later. */
-function hubIn(undoing: Undoing): string | undefined {
+function tryCreateNamespace(teardown: Teardown): string | undefined {
   const scratch = mkdtempSync(join(tmpdir(), "everwrite-doctor-"));
   try {
-    const finding = examine(scratch).find(({ ability }) => ability === "namespaces");
+    const finding = probeCapabilities(scratch).find(({ ability }) => ability === "namespaces");
     if (finding?.why !== undefined) return undefined;
-    return openHub(`ew-${process.pid}`, undoing).name;
+    return openNamespaceNetwork(`ew-${process.pid}`, teardown).name;
   } finally {
     rmSync(scratch, { recursive: true, force: true });
   }
 }
 
 /** Re-executes this program in the namespace, isolated from the host's network. */
-function runInside(hub: string): Promise<number> {
-  const args = ["--hub", hub, ...process.argv.slice(2)];
-  const inside = [`--net=/run/netns/${hub}`, "--", process.execPath, process.argv[1] ?? ""];
+function runInNamespace(namespace: string): Promise<number> {
+  const args = ["--hub", namespace, ...process.argv.slice(2)];
+  const inside = [`--net=/run/netns/${namespace}`, "--", process.execPath, process.argv[1] ?? ""];
   const child = spawn("nsenter", [...inside, ...args], { stdio: "inherit" });
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
     // Forward the signal and wait for the child to clean up and exit.
     process.removeAllListeners(signal).on(signal, () => child.kill(signal));
   }
   return new Promise((resolve) => {
-    child.once("error", () => resolve(exits.wrong));
-    child.once("close", (code) => resolve(code ?? exits.wrong));
+    child.once("error", () => resolve(exitCodes.wrong));
+    child.once("close", (code) => resolve(code ?? exitCodes.wrong));
   });
 }
 
-async function runAll(without: readonly string[]): Promise<number> {
+async function runSeeds(without: readonly string[]): Promise<number> {
   const first = Number(values.seed);
-  let found = 0;
+  let failedRuns = 0;
   for (let seed = first; seed < first + Number(values.seeds); seed++) {
-    const isClosed = values.tls === undefined ? seed % 2 === 1 : values.tls === "yes";
+    const usesTls = values.tls === undefined ? seed % 2 === 1 : values.tls === "yes";
     if (values.keep !== undefined) mkdirSync(values.keep, { recursive: true });
     const options: NemesisOptions = {
-      ...{ seed, without, isClosed, settleMsMax, say },
+      ...{ seed, without, usesTls, settleMsMax, log },
       seconds: Number(values.seconds),
       nodes: Number(values.nodes),
       pace: Number(values.pace),
       package: values.package,
-      hub: values.hub,
+      namespace: values.hub,
       ...(values.keep === undefined
         ? {}
         : { keep: mkdtempSync(join(values.keep, `seed-${seed}-`)) }),
     };
     const outcome = await runNemesis(options);
-    process.stdout.write(values.json ? `${JSON.stringify(outcome)}\n` : textOf(outcome));
-    if (outcome.wrongs.length > 0) found += 1;
-    if (found > 0) break;
+    process.stdout.write(values.json ? `${JSON.stringify(outcome)}\n` : formatResult(outcome));
+    if (outcome.wrongs.length > 0) failedRuns += 1;
+    if (failedRuns > 0) break;
   }
-  if (values.broken) say(found > 0 ? "noticed" : "SURVIVED: no run detected the mutant");
-  return found > 0 === values.broken ? exits.ok : exits.wrong;
+  if (values.broken) log(failedRuns > 0 ? "noticed" : "SURVIVED: no run detected the mutant");
+  return failedRuns > 0 === values.broken ? exitCodes.ok : exitCodes.wrong;
 }
 
-function textOf(outcome: Outcome): string {
+function formatResult(outcome: NemesisResult): string {
   const { seed, calls, writes, wrongs, strikes, findings, skipped, deaths } = outcome;
   const share = ((100 * calls.done) / Math.max(1, calls.made)).toFixed(2);
   const failures = Object.entries(calls.failures).map(([code, count]) => `${code} ${count}`);
-  const struck = Object.entries(strikes).map(([kind, count]) => `${kind} ${count}`);
+  const faultCounts = Object.entries(strikes).map(([kind, count]) => `${kind} ${count}`);
   const lines = [
-    ...wrongs.slice(0, 50).map((wrong) => `VIOLATION ${wrong}`),
-    ...skipped.map((kind) => `SKIPPED ${kind}: ${whyOf(kind, findings)}`),
-    `faults: ${struck.join(", ")}`,
-    ...deaths.map((death) => `expected exit: ${death}`),
+    ...wrongs.slice(0, 50).map((violation) => `VIOLATION ${violation}`),
+    ...skipped.map((kind) => `SKIPPED ${kind}: ${skipReason(kind, findings)}`),
+    `faults: ${faultCounts.join(", ")}`,
+    ...deaths.map((exit) => `expected exit: ${exit}`),
     `availability: ${share} % of ${calls.made} calls succeeded; longest outage ` +
       `${(calls.longestGapMs / 1_000).toFixed(1)} s; ${failures.join(", ")}`,
     `writes: ${writes.acked} acknowledged, ${writes.maybe} indeterminate, ` +
@@ -157,16 +157,16 @@ function textOf(outcome: Outcome): string {
   return `${lines.join("\n")}\n`;
 }
 
-function whyOf(kind: string, findings: Outcome["findings"]): string {
-  const needs = kinds.find(({ name }) => name === kind)?.needs ?? [];
+function skipReason(kind: string, findings: NemesisResult["findings"]): string {
+  const needs = allFaults.find(({ name }) => name === kind)?.needs ?? [];
   const missing = findings.filter(({ ability, why }) => needs.includes(ability) && why);
   return missing.map(({ why }) => why).join("; ") || "not running in a network namespace";
 }
 
-function listOf(given: readonly string[]): readonly string[] {
-  return given.flatMap((text) => text.split(",")).filter((name) => name !== "");
+function splitCommas(args: readonly string[]): readonly string[] {
+  return args.flatMap((text) => text.split(",")).filter((name) => name !== "");
 }
 
-function say(line: string): void {
+function log(line: string): void {
   process.stderr.write(`${line}\n`);
 }

@@ -1,41 +1,44 @@
 /** Schedules the actions that undo faults. Each runs once, after its delay or when the run ends. */
 
-interface Due {
+interface HealAction {
   readonly timer: NodeJS.Timeout;
-  mend(): unknown;
+  heal(): unknown;
 }
 
-export class Mending {
-  readonly #due = new Set<Due>();
+export class Healer {
+  readonly #pending = new Set<HealAction>();
   readonly #running = new Set<Promise<void>>();
-  readonly #failed: (error: unknown) => void;
-  #isOver = false;
+  readonly #onError: (error: unknown) => void;
+  #isDraining = false;
 
-  constructor(failed: (error: unknown) => void) {
-    this.#failed = failed;
+  constructor(onError: (error: unknown) => void) {
+    this.#onError = onError;
   }
 
   /** `heal` may be async. Its errors go to `onError`. */
-  later(ms: number, mend: () => unknown): void {
-    const due: Due = { mend, timer: setTimeout(() => this.#run(due), this.#isOver ? 0 : ms) };
-    this.#due.add(due);
+  schedule(ms: number, heal: () => unknown): void {
+    const action: HealAction = {
+      heal,
+      timer: setTimeout(() => this.#run(action), this.#isDraining ? 0 : ms),
+    };
+    this.#pending.add(action);
   }
 
   /** Runs all pending actions now, including those that they schedule. */
-  async all(): Promise<void> {
-    this.#isOver = true;
-    while (this.#due.size + this.#running.size > 0) {
-      for (const due of [...this.#due]) this.#run(due);
+  async healAll(): Promise<void> {
+    this.#isDraining = true;
+    while (this.#pending.size + this.#running.size > 0) {
+      for (const action of [...this.#pending]) this.#run(action);
       await Promise.all(this.#running);
     }
   }
 
-  #run(due: Due): void {
-    if (!this.#due.delete(due)) return;
-    clearTimeout(due.timer);
+  #run(action: HealAction): void {
+    if (!this.#pending.delete(action)) return;
+    clearTimeout(action.timer);
     const running: Promise<void> = Promise.resolve()
-      .then(due.mend)
-      .then(() => undefined, this.#failed)
+      .then(action.heal)
+      .then(() => undefined, this.#onError)
       .finally(() => this.#running.delete(running));
     this.#running.add(running);
   }

@@ -11,10 +11,10 @@ const seed = Number(process.env["SEED"] ?? 1);
 test("five processes under faults lose nothing and come to agree", async () => {
   const said: string[] = [];
   const outcome = await runNemesis({
-    ...{ seed, seconds: 30, nodes: 5, without: [], pace: 1, isClosed: seed % 2 === 1 },
+    ...{ seed, seconds: 30, nodes: 5, without: [], pace: 1, usesTls: seed % 2 === 1 },
     package: copyOfPackage(),
     settleMsMax: 120_000,
-    say: (line) => said.push(line),
+    log: (line) => said.push(line),
   });
   const again = `again: npm run nemesis -- --seed ${seed} --seconds 30\n`;
   expect(outcome.wrongs, `${again}${said.join("\n")}`).toEqual([]);

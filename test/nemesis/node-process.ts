@@ -4,11 +4,11 @@
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { createWriteStream, type WriteStream } from "node:fs";
-import type { Place } from "./links.ts";
+import type { HostId } from "./links.ts";
 import type { SlowSyncs } from "./slow-syncs.ts";
 
-export interface NodeParts {
-  readonly place: Place;
+export interface NodeProcessOptions {
+  readonly place: HostId;
   readonly directory: string;
   readonly syncs: SlowSyncs;
   readonly logFile: string;
@@ -19,12 +19,12 @@ export interface NodeParts {
 }
 
 /** A condition under which a node may exit or fail to start. */
-export type Excuse = "disk" | "descriptors" | "joining" | "leaving";
+export type ExitCause = "disk" | "descriptors" | "joining" | "leaving";
 
 type State = "down" | "up" | "paused" | "gone";
 
-const alarming = /core\.failed|node\.damage|Unhandled|Uncaught|AssertionError|^\s+at .+:\d+:\d+/;
-const mayEndWith: Readonly<Record<Excuse, RegExp>> = {
+const bugPattern = /core\.failed|node\.damage|Unhandled|Uncaught|AssertionError|^\s+at .+:\d+:\d+/;
+const allowedErrorCodes: Readonly<Record<ExitCause, RegExp>> = {
   disk: /^(LOG_FAILED|IO|DISK_FULL|WORKER|CLOSED)$/,
   descriptors: /^(LOG_FAILED|IO|RESOURCE_EXHAUSTED|WORKER|CLOSED)$/,
   joining: /^((SEED|QUORUM)_UN[A-Z]+|NOT_READY|OVERLOADED|NODE_[A-Z_]+|TLS_FAILED)$/,
@@ -32,35 +32,35 @@ const mayEndWith: Readonly<Record<Excuse, RegExp>> = {
 };
 
 export class NodeProcess {
-  readonly place: Place;
+  readonly place: HostId;
   readonly directory: string;
   readonly syncs: SlowSyncs;
-  readonly wrongs: string[] = [];
+  readonly violations: string[] = [];
   /** Descriptions of the exits that a fault explains. */
-  readonly deaths: string[] = [];
+  readonly expectedExits: string[] = [];
   /** The node ID from the ready line. */
   id: number | undefined;
   state: State = "down";
   wasWiped = false;
-  readonly #parts: NodeParts;
+  readonly #options: NodeProcessOptions;
   readonly #log: WriteStream;
-  readonly #excuses = new Set<Excuse>();
+  readonly #allowedExits = new Set<ExitCause>();
   #child: ChildProcess | undefined;
-  #ended: Promise<void> = Promise.resolve();
+  #exited: Promise<void> = Promise.resolve();
   #isReady = false;
-  #isHeld = false;
+  #isRestartBlocked = false;
   #hasRun = false;
   /** Set when the test stops the process. "clean" requires exit code 0. */
-  #expected: "any" | "clean" | undefined;
-  #tail = "";
+  #requestedExit: "any" | "clean" | undefined;
+  #partialLine = "";
   #failure = { code: "", said: "" };
 
-  constructor(parts: NodeParts) {
-    this.place = parts.place;
-    this.directory = parts.directory;
-    this.syncs = parts.syncs;
-    this.#parts = parts;
-    this.#log = createWriteStream(parts.logFile, { flags: "a" });
+  constructor(options: NodeProcessOptions) {
+    this.place = options.place;
+    this.directory = options.directory;
+    this.syncs = options.syncs;
+    this.#options = options;
+    this.#log = createWriteStream(options.logFile, { flags: "a" });
     this.#log.on("error", () => undefined);
   }
 
@@ -74,24 +74,24 @@ export class NodeProcess {
 
   /** Whether the process exited by itself and has not been restarted. */
   get hasDied(): boolean {
-    return this.state === "down" && this.#hasRun && this.#expected === undefined;
+    return this.state === "down" && this.#hasRun && this.#requestedExit === undefined;
   }
 
   /** Tolerates exits for `cause`, across restarts, until `disallowExit` is called. */
-  excuse(why: Excuse): void {
-    this.#excuses.add(why);
+  allowExit(cause: ExitCause): void {
+    this.#allowedExits.add(cause);
   }
 
-  forgive(why: Excuse): void {
-    this.#excuses.delete(why);
+  disallowExit(cause: ExitCause): void {
+    this.#allowedExits.delete(cause);
   }
 
   start(join: readonly string[]): void {
-    if (this.#child !== undefined || this.#isHeld || this.state === "gone") return;
-    const [program = "", ...first] = this.#parts.program;
-    const more = join.length === 0 ? [] : ["--join", join.join(",")];
+    if (this.#child !== undefined || this.#isRestartBlocked || this.state === "gone") return;
+    const [program = "", ...first] = this.#options.program;
+    const joinFlags = join.length === 0 ? [] : ["--join", join.join(",")];
     // A separate process group keeps Ctrl-C from reaching the node directly.
-    const child = spawn(program, [...first, ...this.#parts.flags, ...more], {
+    const child = spawn(program, [...first, ...this.#options.flags, ...joinFlags], {
       stdio: ["ignore", "pipe", "pipe"],
       detached: true,
       env: { ...process.env, KVCTL_DB: "", KVCTL_ENDPOINTS: "", NODE_OPTIONS: "" },
@@ -100,40 +100,40 @@ export class NodeProcess {
     this.#hasRun = true;
     this.state = "up";
     this.#isReady = false;
-    this.#expected = undefined;
+    this.#requestedExit = undefined;
     this.#failure = { code: "", said: "" };
-    this.#ended = new Promise((resolve) => {
+    this.#exited = new Promise((resolve) => {
       child.once("error", () => undefined);
       child.once("close", (code, signal) => {
-        this.#closed({ code, signal });
+        this.#onExit({ code, signal });
         resolve();
       });
     });
-    child.stdout?.setEncoding("utf8").on("data", (text: string) => this.#hear(text));
-    child.stderr?.setEncoding("utf8").on("data", (text: string) => this.#read(text));
+    child.stdout?.setEncoding("utf8").on("data", (text: string) => this.#onStdout(text));
+    child.stderr?.setEncoding("utf8").on("data", (text: string) => this.#onStderr(text));
   }
 
   async kill(): Promise<void> {
-    this.#expected = "any";
+    this.#requestedExit = "any";
     this.#child?.kill("SIGKILL");
-    await this.#ended;
+    await this.#exited;
   }
 
   /** Sends SIGTERM. After `timeoutMs`, records a violation and sends SIGKILL. */
-  async stop(msMax: number): Promise<void> {
+  async stop(timeoutMs: number): Promise<void> {
     const child = this.#child;
     if (child === undefined) return;
     this.resume();
     // A node has no SIGTERM handler until it is ready.
-    this.#expected = this.#isReady ? "clean" : "any";
+    this.#requestedExit = this.#isReady ? "clean" : "any";
     child.kill("SIGTERM");
-    const giveUp = setTimeout(() => {
-      this.wrongs.push(`node ${this.place} did not exit within ${msMax} ms of SIGTERM`);
-      this.#expected = "any";
+    const killTimer = setTimeout(() => {
+      this.violations.push(`node ${this.place} did not exit within ${timeoutMs} ms of SIGTERM`);
+      this.#requestedExit = "any";
       child.kill("SIGKILL");
-    }, msMax);
-    await this.#ended;
-    clearTimeout(giveUp);
+    }, timeoutMs);
+    await this.#exited;
+    clearTimeout(killTimer);
   }
 
   pause(): void {
@@ -149,19 +149,19 @@ export class NodeProcess {
   }
 
   /** Pauses the process and blocks restarts until `unfreeze` is called. */
-  hold(): void {
+  freeze(): void {
     this.pause();
-    this.#isHeld = true;
+    this.#isRestartBlocked = true;
   }
 
-  release(): void {
-    this.#isHeld = false;
+  unfreeze(): void {
+    this.#isRestartBlocked = false;
   }
 
   /** Kills the process without waiting and blocks restarts. */
-  abandon(): void {
-    this.#isHeld = true;
-    this.#expected = "any";
+  destroy(): void {
+    this.#isRestartBlocked = true;
+    this.#requestedExit = "any";
     this.#child?.kill("SIGKILL");
     this.#log.end();
   }
@@ -170,7 +170,7 @@ export class NodeProcess {
     if (!this.#log.writableEnded) this.#log.write(text);
   }
 
-  #hear(text: string): void {
+  #onStdout(text: string): void {
     this.#write(text);
     const [line = ""] = text.split("\n");
     try {
@@ -178,35 +178,42 @@ export class NodeProcess {
       this.id = id;
       this.#isReady = ready === true;
     } catch {
-      this.wrongs.push(`node ${this.place} printed ${JSON.stringify(line.slice(0, 200))}`);
+      this.violations.push(`node ${this.place} printed ${JSON.stringify(line.slice(0, 200))}`);
     }
   }
 
-  #read(text: string): void {
+  #onStderr(text: string): void {
     this.#write(text);
-    const lines = (this.#tail + text).split("\n");
-    this.#tail = lines.pop() ?? "";
+    const lines = (this.#partialLine + text).split("\n");
+    this.#partialLine = lines.pop() ?? "";
     for (const line of lines) {
       const code = /^\{"error":.*"code":"(\w+)"/.exec(line)?.[1];
       if (code !== undefined) this.#failure = { code, said: line.slice(0, 600) };
-      if (alarming.test(line)) this.wrongs.push(`node ${this.place} logged ${line.slice(0, 400)}`);
+      if (bugPattern.test(line))
+        this.violations.push(`node ${this.place} logged ${line.slice(0, 400)}`);
     }
   }
 
-  #closed({ code, signal }: { code: number | null; signal: NodeJS.Signals | null }): void {
-    const hasLeft = code === 0 && this.#excuses.has("leaving") && this.#expected === undefined;
+  #onExit({ code, signal }: { code: number | null; signal: NodeJS.Signals | null }): void {
+    const hasLeft =
+      code === 0 && this.#allowedExits.has("leaving") && this.#requestedExit === undefined;
     const { code: failure, said } = this.#failure;
-    const how = `${failure === "" ? "" : `${failure}, `}code ${code}, signal ${signal}`;
-    const isExcused = [...this.#excuses].some((excuse) => mayEndWith[excuse].test(failure));
+    const status = `${failure === "" ? "" : `${failure}, `}code ${code}, signal ${signal}`;
+    const isAllowed = [...this.#allowedExits].some((cause) =>
+      allowedErrorCodes[cause].test(failure),
+    );
     const isClean = code === 0 && signal === null;
-    const isRight =
-      hasLeft || this.#expected === "any" || isExcused || (isClean && this.#expected === "clean");
-    if (!isRight) this.wrongs.push(`node ${this.place} exited: ${how} ${said}`.trim());
-    else if (isExcused) this.deaths.push(`node ${this.place} exited: ${how}`);
-    this.#write(`--- exited: ${how}\n`);
+    const isExpected =
+      hasLeft ||
+      this.#requestedExit === "any" ||
+      isAllowed ||
+      (isClean && this.#requestedExit === "clean");
+    if (!isExpected) this.violations.push(`node ${this.place} exited: ${status} ${said}`.trim());
+    else if (isAllowed) this.expectedExits.push(`node ${this.place} exited: ${status}`);
+    this.#write(`--- exited: ${status}\n`);
     this.#child = undefined;
     this.#isReady = false;
-    const isRefused = failure === "IDENTITY_MISMATCH" && this.#excuses.has("leaving");
+    const isRefused = failure === "IDENTITY_MISMATCH" && this.#allowedExits.has("leaving");
     this.state = hasLeft || isRefused ? "gone" : "down";
   }
 }

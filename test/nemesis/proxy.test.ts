@@ -2,9 +2,9 @@
 import { connect, createServer, type Socket } from "node:net";
 import { afterEach, expect, test, vi } from "vitest";
 import { seededRandom } from "../../src/core/base/random.ts";
-import { calm, Links } from "./links.ts";
+import { LinkTable, perfectQuality } from "./links.ts";
 import { NodeProxy } from "./proxy.ts";
-import { scheduleOf } from "./schedule.ts";
+import { buildFaultSchedule } from "./schedule.ts";
 
 const closers: (() => unknown)[] = [];
 
@@ -25,7 +25,7 @@ async function open() {
   await new Promise<void>((resolve) => server.listen({ host: "127.0.0.1", port: 0 }, resolve));
   closers.push(() => server.close());
   const { port } = server.address() as { port: number };
-  const links = new Links();
+  const links = new LinkTable();
   const proxy = await NodeProxy.open({
     ...{ place: 1, host: "127.0.0.1", target: { host: "127.0.0.1", port }, links },
     random: seededRandom(1),
@@ -62,7 +62,7 @@ test("what is sent on a cut link waits, in order, and arrives when it is mended"
   for (const text of "bcd") socket.write(text);
   await settled();
   expect(heard.join("")).toBe("a");
-  links.mend([there], { reset: false });
+  links.heal([there], { reset: false });
   await vi.waitFor(() => expect(seen.text).toBe("ABCD"));
 });
 
@@ -75,7 +75,7 @@ test("a link that is cut one way carries the other", async () => {
   socket.write("b");
   await vi.waitFor(() => expect(heard.join("")).toBe("ab"));
   expect(seen.text).toBe("A");
-  links.mend([back], { reset: true });
+  links.heal([back], { reset: true });
 });
 
 test("who dials over a cut link gets no answer until it is mended", async () => {
@@ -85,7 +85,7 @@ test("who dials over a cut link gets no answer until it is mended", async () => 
   socket.write("a");
   await settled();
   expect(seen.text).toBe("");
-  links.mend([there], { reset: false });
+  links.heal([there], { reset: false });
   await vi.waitFor(() => expect(seen.text).toBe("A"));
 });
 
@@ -95,7 +95,7 @@ test("a mended link may break its connections", async () => {
   socket.write("a");
   await vi.waitFor(() => expect(seen.text).toBe("A"));
   links.cut([there]);
-  links.mend([there], { reset: true });
+  links.heal([there], { reset: true });
   await vi.waitFor(() => expect(seen.isOver).toBe(true));
 });
 
@@ -104,7 +104,7 @@ test("a dead connection stays open and carries nothing", async () => {
   const { socket, seen } = dialNow();
   socket.write("a");
   await vi.waitFor(() => expect(seen.text).toBe("A"));
-  expect(links.mute(there)).toBe(1);
+  expect(links.blackhole(there)).toBe(1);
   socket.write("b");
   await settled();
   expect([heard.join(""), seen.isOver]).toEqual(["a", false]);
@@ -118,12 +118,17 @@ test("spoilt pieces differ in one bit, and slow ones come late and in order", as
   const { socket, seen } = dialNow();
   socket.write("a");
   await vi.waitFor(() => expect(seen.text).toBe("A"));
-  links.setWeather([there], { ...calm, corruptOneIn: 1 });
+  links.setQuality([there], { ...perfectQuality, corruptOneIn: 1 });
   socket.write("a");
   await vi.waitFor(() => expect(heard).toHaveLength(2));
   const flipped = (heard[1] ?? "").charCodeAt(0) ^ "a".charCodeAt(0);
   expect(Math.log2(flipped) % 1).toBe(0);
-  links.setWeather([there], { ...calm, delayMs: 20, jitterMs: 20, bytesPerSecond: 1_000 });
+  links.setQuality([there], {
+    ...perfectQuality,
+    delayMs: 20,
+    jitterMs: 20,
+    bytesPerSecond: 1_000,
+  });
   heard.length = 0;
   for (let i = 0; i < 10; i++) {
     socket.write(String(i));
@@ -133,16 +138,19 @@ test("spoilt pieces differ in one bit, and slow ones come late and in order", as
 });
 
 test("without one kind, the other faults strike at the same times and draw the same", () => {
-  const kinds = ["a", "b", "c"].map((name, i) => ({ name, everyMs: 500 * (i + 1) }));
-  const all = scheduleOf(7, { ms: 60_000, kinds });
-  const some = scheduleOf(7, { ms: 60_000, kinds: kinds.filter(({ name }) => name !== "b") });
+  const faults = ["a", "b", "c"].map((name, i) => ({ name, everyMs: 500 * (i + 1) }));
+  const all = buildFaultSchedule(7, { ms: 60_000, faults });
+  const some = buildFaultSchedule(7, {
+    ms: 60_000,
+    faults: faults.filter(({ name }) => name !== "b"),
+  });
   const shown = (strikes: typeof all) =>
     strikes
       .filter(({ kind }) => kind !== "b")
       .map(({ atMs, kind, random }) => [atMs, kind, random.below(1_000)]);
   expect(shown(some)).toEqual(shown(all));
   expect(all.length).toBeGreaterThan(some.length);
-  expect(scheduleOf(8, { ms: 60_000, kinds }).map(({ atMs }) => atMs)).not.toEqual(
+  expect(buildFaultSchedule(8, { ms: 60_000, faults }).map(({ atMs }) => atMs)).not.toEqual(
     all.map(({ atMs }) => atMs),
   );
 });

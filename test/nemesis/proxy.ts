@@ -5,7 +5,7 @@
  */
 import { connect, createServer, type Server, type Socket } from "node:net";
 import type { Random } from "../../src/core/base/random.ts";
-import type { Link, Links, Passing, Place } from "./links.ts";
+import type { DirectedLink, HostId, LinkTable, ProxiedConnection } from "./links.ts";
 
 export interface Endpoint {
   readonly host: string;
@@ -13,28 +13,28 @@ export interface Endpoint {
 }
 
 /** Identifies the host that opened an accepted connection. */
-export type WhoDials = (remote: Endpoint, local: Endpoint) => Place;
+export type SourceResolver = (remote: Endpoint, local: Endpoint) => HostId;
 
-export interface ProxyParts {
-  readonly place: Place;
+export interface NodeProxyOptions {
+  readonly place: HostId;
   readonly host: string;
   /** The node's listen address. */
   readonly target: Endpoint;
-  readonly links: Links;
+  readonly links: LinkTable;
   readonly random: Random;
-  readonly whoDials: WhoDials;
+  readonly whoDials: SourceResolver;
 }
 
-const heldBytesMax = 4 << 20;
+const bufferedBytesMax = 4 << 20;
 
 export class NodeProxy {
-  readonly #parts: ProxyParts;
+  readonly #options: NodeProxyOptions;
   readonly #server: Server;
-  readonly #open = new Set<Relay>();
+  readonly #relays = new Set<Relay>();
 
-  static async open(parts: ProxyParts): Promise<NodeProxy> {
-    const proxy = new NodeProxy(parts);
-    const { host } = parts;
+  static async open(options: NodeProxyOptions): Promise<NodeProxy> {
+    const proxy = new NodeProxy(options);
+    const { host } = options;
     await new Promise<void>((resolve, reject) => {
       proxy.#server.once("error", reject);
       proxy.#server.listen({ host, port: 0 }, resolve);
@@ -43,9 +43,9 @@ export class NodeProxy {
     return proxy;
   }
 
-  private constructor(parts: ProxyParts) {
-    this.#parts = parts;
-    this.#server = createServer({ noDelay: true }, (socket) => this.#take(socket));
+  private constructor(options: NodeProxyOptions) {
+    this.#options = options;
+    this.#server = createServer({ noDelay: true }, (socket) => this.#accept(socket));
   }
 
   get address(): string {
@@ -56,114 +56,120 @@ export class NodeProxy {
 
   close(): void {
     this.#server.close();
-    for (const relay of [...this.#open]) relay.reset();
+    for (const relay of [...this.#relays]) relay.reset();
   }
 
-  #take(dialler: Socket): void {
-    const { place, target, links, random, whoDials } = this.#parts;
-    const { remoteAddress = "", remotePort = 0, localAddress = "", localPort = 0 } = dialler;
+  #accept(downstream: Socket): void {
+    const { place, target, links, random, whoDials } = this.#options;
+    const { remoteAddress = "", remotePort = 0, localAddress = "", localPort = 0 } = downstream;
     const from = whoDials(
       { host: remoteAddress, port: remotePort },
       { host: localAddress, port: localPort },
     );
     const relay = new Relay({
       link: { from, to: place },
-      ...{ dialler, target, links, random },
+      ...{ downstream, target, links, random },
       onClose: () => {
         links.delete(relay);
-        this.#open.delete(relay);
+        this.#relays.delete(relay);
       },
     });
     links.add(relay);
-    this.#open.add(relay);
-    relay.look();
+    this.#relays.add(relay);
+    relay.onLinkChange();
   }
 }
 
-interface RelayParts {
-  readonly link: Link;
-  readonly dialler: Socket;
+interface RelayOptions {
+  readonly link: DirectedLink;
+  readonly downstream: Socket;
   readonly target: Endpoint;
-  readonly links: Links;
+  readonly links: LinkTable;
   readonly random: Random;
   onClose(): void;
 }
 
 /** One connection through a proxy. */
-class Relay implements Passing {
-  readonly link: Link;
-  readonly #parts: RelayParts;
-  #listener: Socket | undefined;
+class Relay implements ProxiedConnection {
+  readonly link: DirectedLink;
+  readonly #options: RelayOptions;
+  #upstream: Socket | undefined;
   #pipes: readonly Pipe[] = [];
-  #isOver = false;
+  #isClosed = false;
 
-  constructor(parts: RelayParts) {
-    this.link = parts.link;
-    this.#parts = parts;
-    parts.dialler.pause();
-    parts.dialler.on("error", () => undefined);
-    parts.dialler.once("close", () => this.#closed());
+  constructor(options: RelayOptions) {
+    this.link = options.link;
+    this.#options = options;
+    options.downstream.pause();
+    options.downstream.on("error", () => undefined);
+    options.downstream.once("close", () => this.#onSocketClose());
   }
 
-  look(): void {
+  onLinkChange(): void {
     // Do not connect to the node while the link to it is cut.
     const { from, to } = this.link;
-    const { links } = this.#parts;
-    if (this.#isOver || (this.#listener === undefined && links.isCut({ from, to }))) return;
-    if (this.#listener === undefined) this.#connect();
+    const { links } = this.#options;
+    if (this.#isClosed || (this.#upstream === undefined && links.isCut({ from, to }))) return;
+    if (this.#upstream === undefined) this.#connect();
     for (const pipe of this.#pipes) pipe.pump();
   }
 
   reset(): void {
-    for (const socket of [this.#parts.dialler, this.#listener]) socket?.resetAndDestroy();
-    this.#closed();
+    for (const socket of [this.#options.downstream, this.#upstream]) socket?.resetAndDestroy();
+    this.#onSocketClose();
   }
 
-  mute(): void {
-    for (const pipe of this.#pipes) pipe.mute();
+  blackhole(): void {
+    for (const pipe of this.#pipes) pipe.blackhole();
   }
 
   #connect(): void {
-    const { dialler, target, links, random } = this.#parts;
+    const { downstream, target, links, random } = this.#options;
     const { from, to } = this.link;
-    const listener = connect({ ...target, noDelay: true });
-    this.#listener = listener;
+    const upstream = connect({ ...target, noDelay: true });
+    this.#upstream = upstream;
     // Pass a refused connection on to the source as a reset.
-    listener.on("error", () => {
-      if (this.#pipes.length === 0) dialler.resetAndDestroy();
+    upstream.on("error", () => {
+      if (this.#pipes.length === 0) downstream.resetAndDestroy();
     });
-    listener.once("close", () => this.#closed());
-    listener.once("connect", () => {
-      if (this.#isOver) return;
+    upstream.once("close", () => this.#onSocketClose());
+    upstream.once("connect", () => {
+      if (this.#isClosed) return;
       this.#pipes = [
-        new Pipe({ source: dialler, sink: listener, link: { from, to }, links, random }),
-        new Pipe({ source: listener, sink: dialler, link: { from: to, to: from }, links, random }),
+        new Pipe({ source: downstream, sink: upstream, link: { from, to }, links, random }),
+        new Pipe({
+          source: upstream,
+          sink: downstream,
+          link: { from: to, to: from },
+          links,
+          random,
+        }),
       ];
-      dialler.resume();
+      downstream.resume();
     });
   }
 
   /** Handles the close of either socket. The pipe forwards the close, subject to link faults. */
-  #closed(): void {
-    const { dialler, onClose } = this.#parts;
+  #onSocketClose(): void {
+    const { downstream, onClose } = this.#options;
     const isWaiting = this.#pipes.length === 0;
-    if (isWaiting) this.#listener?.destroy();
-    const listenerIsGone = this.#listener === undefined || this.#listener.destroyed;
-    if (this.#isOver || !dialler.destroyed || !listenerIsGone) return;
-    this.#isOver = true;
+    if (isWaiting) this.#upstream?.destroy();
+    const isUpstreamClosed = this.#upstream === undefined || this.#upstream.destroyed;
+    if (this.#isClosed || !downstream.destroyed || !isUpstreamClosed) return;
+    this.#isClosed = true;
     onClose();
   }
 }
 
-interface PipeParts {
+interface PipeOptions {
   readonly source: Socket;
   readonly sink: Socket;
-  readonly link: Link;
-  readonly links: Links;
+  readonly link: DirectedLink;
+  readonly links: LinkTable;
   readonly random: Random;
 }
 
-interface Parcel {
+interface Chunk {
   readonly dueAt: number;
   /** Undefined marks the end of the stream. */
   readonly bytes: Buffer | undefined;
@@ -171,33 +177,33 @@ interface Parcel {
 
 /** One direction of a connection. */
 class Pipe {
-  readonly #parts: PipeParts;
-  readonly #queue: Parcel[] = [];
-  #heldBytes = 0;
+  readonly #options: PipeOptions;
+  readonly #queue: Chunk[] = [];
+  #bufferedBytes = 0;
   #lastDueAt = 0;
   #timer: NodeJS.Timeout | undefined;
-  #isMute = false;
+  #isBlackholed = false;
 
-  constructor(parts: PipeParts) {
-    this.#parts = parts;
-    const { source, sink } = parts;
-    source.on("data", (bytes: Buffer) => this.#take(bytes));
-    source.once("close", () => this.#take(undefined));
-    if (source.destroyed) this.#take(undefined);
+  constructor(options: PipeOptions) {
+    this.#options = options;
+    const { source, sink } = options;
+    source.on("data", (bytes: Buffer) => this.#enqueue(bytes));
+    source.once("close", () => this.#enqueue(undefined));
+    if (source.destroyed) this.#enqueue(undefined);
     sink.on("drain", () => this.pump());
     sink.once("close", () => clearTimeout(this.#timer));
   }
 
-  mute(): void {
-    this.#isMute = true;
+  blackhole(): void {
+    this.#isBlackholed = true;
     this.#queue.length = 0;
-    this.#heldBytes = 0;
+    this.#bufferedBytes = 0;
     clearTimeout(this.#timer);
-    this.#parts.source.resume();
+    this.#options.source.resume();
   }
 
   pump(): void {
-    const { source, sink, link, links } = this.#parts;
+    const { source, sink, link, links } = this.#options;
     clearTimeout(this.#timer);
     if (links.isCut(link) || sink.destroyed) return;
     for (let first = this.#queue[0]; first !== undefined; first = this.#queue[0]) {
@@ -210,32 +216,32 @@ class Pipe {
       this.#queue.shift();
       if (first.bytes === undefined) sink.end();
       else {
-        this.#heldBytes -= first.bytes.length;
+        this.#bufferedBytes -= first.bytes.length;
         sink.write(first.bytes);
       }
     }
     if (source.isPaused()) source.resume();
   }
 
-  #take(bytes: Buffer | undefined): void {
-    if (this.#isMute) return;
-    const { source, link, links, random } = this.#parts;
-    const { delayMs, jitterMs, bytesPerSecond, corruptOneIn } = links.weatherOf(link);
+  #enqueue(bytes: Buffer | undefined): void {
+    if (this.#isBlackholed) return;
+    const { source, link, links, random } = this.#options;
+    const { delayMs, jitterMs, bytesPerSecond, corruptOneIn } = links.qualityOf(link);
     const length = bytes?.length ?? 0;
     const now = performance.now();
-    const travelMs = delayMs + random.below(jitterMs + 1);
-    const begunAt = Math.max(now, this.#lastDueAt - travelMs);
-    const isCalm = travelMs === 0 && bytesPerSecond === Number.POSITIVE_INFINITY;
-    this.#lastDueAt = isCalm
+    const latencyMs = delayMs + random.below(jitterMs + 1);
+    const sendAt = Math.max(now, this.#lastDueAt - latencyMs);
+    const isInstant = latencyMs === 0 && bytesPerSecond === Number.POSITIVE_INFINITY;
+    this.#lastDueAt = isInstant
       ? Math.max(0, this.#lastDueAt)
-      : Math.max(this.#lastDueAt, begunAt + (1_000 * length) / bytesPerSecond + travelMs);
+      : Math.max(this.#lastDueAt, sendAt + (1_000 * length) / bytesPerSecond + latencyMs);
     if (bytes !== undefined && corruptOneIn > 0 && random.below(corruptOneIn) === 0) {
       const at = random.below(length);
       bytes[at] = (bytes[at] ?? 0) ^ (1 << random.below(8));
     }
     this.#queue.push({ dueAt: this.#lastDueAt, bytes });
-    this.#heldBytes += length;
-    if (this.#heldBytes > heldBytesMax) source.pause();
+    this.#bufferedBytes += length;
+    if (this.#bufferedBytes > bufferedBytesMax) source.pause();
     this.pump();
   }
 }

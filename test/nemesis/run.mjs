@@ -19,10 +19,11 @@ import { compile, compiledPath } from "../support/run-compiled.mjs";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const args = process.argv.slice(2);
-const mutant = taken("--mutant");
-const copy = mutant === undefined ? undefined : mkdtempSync(join(tmpdir(), "everwrite-mutant-"));
+const mutant = takeFlag("--mutant");
+const mutantDirectory =
+  mutant === undefined ? undefined : mkdtempSync(join(tmpdir(), "everwrite-mutant-"));
 process.on("exit", () => {
-  if (copy !== undefined) rmSync(copy, { recursive: true, force: true });
+  if (mutantDirectory !== undefined) rmSync(mutantDirectory, { recursive: true, force: true });
 });
 const signals = ["SIGINT", "SIGTERM", "SIGHUP"];
 for (const signal of signals) process.on(signal, () => process.exit(130));
@@ -30,12 +31,12 @@ process.exitCode = await run();
 
 async function run() {
   compile("nemesis");
-  const chosen = [];
-  if (copy !== undefined) {
-    if (!breakCopy(mutant, copy)) return 1;
-    chosen.push("--package", join(copy, "dist"), "--broken");
-  } else if (!args.includes("--package")) chosen.push("--package", join(root, "dist"));
-  const program = [compiledPath("nemesis"), ...chosen, ...args];
+  const packageFlags = [];
+  if (mutantDirectory !== undefined) {
+    if (!buildMutant(mutant, mutantDirectory)) return 1;
+    packageFlags.push("--package", join(mutantDirectory, "dist"), "--broken");
+  } else if (!args.includes("--package")) packageFlags.push("--package", join(root, "dist"));
+  const program = [compiledPath("nemesis"), ...packageFlags, ...args];
   const child = spawn(process.execPath, program, { stdio: "inherit" });
   // Forward signals, so that the child cleans up and sets the exit code.
   for (const signal of signals)
@@ -44,7 +45,7 @@ async function run() {
 }
 
 /** Copies, patches and builds the sources. Returns whether it succeeded. */
-function breakCopy(name, directory) {
+function buildMutant(name, directory) {
   const patch = readPatches().find((one) => one.name === name);
   if (patch === undefined) {
     console.error(`test/mutants/${name}.patch does not exist`);
@@ -64,7 +65,7 @@ function breakCopy(name, directory) {
   return applies && spawnSync(process.execPath, build, { stdio: "inherit" }).status === 0;
 }
 
-function taken(name) {
+function takeFlag(name) {
   const at = args.indexOf(name);
   return at < 0 ? undefined : args.splice(at, 2)[1];
 }

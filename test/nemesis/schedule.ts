@@ -4,35 +4,39 @@
  */
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
 
-export interface Strike {
+export interface Injection {
   readonly atMs: number;
   readonly kind: string;
   readonly random: Random;
 }
 
-export interface Scheduled {
+export interface FaultRate {
   readonly name: string;
   /** Intervals are uniformly distributed up to twice this value. */
-  readonly everyMs: number;
+  readonly meanIntervalMs: number;
 }
 
 /** Returns the injections in time order. */
-export function scheduleOf(
+export function buildFaultSchedule(
   seed: number,
-  { ms, kinds }: { readonly ms: number; readonly kinds: readonly Scheduled[] },
-): Strike[] {
-  const strikes = kinds.flatMap(({ name, everyMs }): Strike[] => {
-    const stream = streamOf(seed, name);
-    const own: Strike[] = [];
-    for (let atMs = stream.below(2 * everyMs); atMs < ms; atMs += 1 + stream.below(2 * everyMs)) {
-      own.push({ atMs, kind: name, random: seededRandom(stream.below(2 ** 32)) });
+  { ms, faults }: { readonly ms: number; readonly faults: readonly FaultRate[] },
+): Injection[] {
+  const injections = faults.flatMap(({ name, meanIntervalMs }): Injection[] => {
+    const stream = namedRandomStream(seed, name);
+    const ofFault: Injection[] = [];
+    for (
+      let atMs = stream.below(2 * meanIntervalMs);
+      atMs < ms;
+      atMs += 1 + stream.below(2 * meanIntervalMs)
+    ) {
+      ofFault.push({ atMs, kind: name, random: seededRandom(stream.below(2 ** 32)) });
     }
-    return own;
+    return ofFault;
   });
-  return strikes.sort((a, b) => a.atMs - b.atMs);
+  return injections.sort((a, b) => a.atMs - b.atMs);
 }
 
-export function streamOf(seed: number, name: string): Random {
+export function namedRandomStream(seed: number, name: string): Random {
   const hash = [...name].reduce((sum, letter) => Math.imul(sum, 31) + letter.charCodeAt(0), 7);
   return seededRandom(Math.imul(seed + 1, 0x9e3779b1) ^ hash);
 }

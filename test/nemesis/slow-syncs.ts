@@ -4,7 +4,7 @@
  */
 import { rmSync, writeFileSync } from "node:fs";
 
-function moduleFor(file: string): string {
+function preloadSource(file: string): string {
   return `
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
@@ -40,14 +40,14 @@ export class SlowSyncs {
 
   /** Node.js flags that preload the module. */
   get flags(): readonly string[] {
-    return ["--import", `data:text/javascript,${encodeURIComponent(moduleFor(this.#file))}`];
+    return ["--import", `data:text/javascript,${encodeURIComponent(preloadSource(this.#file))}`];
   }
 
-  holdBack(ms: number): void {
+  setDelay(ms: number): void {
     writeFileSync(this.#file, String(ms));
   }
 
-  letGo(): void {
+  clearDelay(): void {
     rmSync(this.#file, { force: true });
   }
 }

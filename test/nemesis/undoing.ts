@@ -4,27 +4,27 @@
  */
 
 interface Step {
-  readonly what: string;
+  readonly description: string;
   undo(): void;
 }
 
-export class Undoing {
+export class Teardown {
   readonly #steps = new Set<Step>();
   readonly failures: string[] = [];
-  readonly #atExit = (): void => this.all();
+  readonly #atExit = (): void => this.run();
 
   constructor() {
     process.on("exit", this.#atExit);
   }
 
   /** Returns a function that runs the step early. */
-  add(what: string, undo: () => void): () => void {
-    const step: Step = { what, undo };
+  add(description: string, undo: () => void): () => void {
+    const step: Step = { description, undo };
     this.#steps.add(step);
     return () => this.#undo(step);
   }
 
-  all(): void {
+  run(): void {
     for (const step of [...this.#steps].reverse()) this.#undo(step);
     process.off("exit", this.#atExit);
   }
@@ -34,7 +34,9 @@ export class Undoing {
     try {
       step.undo();
     } catch (error) {
-      this.failures.push(`${step.what}: ${error instanceof Error ? error.message : String(error)}`);
+      this.failures.push(
+        `${step.description}: ${error instanceof Error ? error.message : String(error)}`,
+      );
     }
   }
 }

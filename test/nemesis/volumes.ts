@@ -12,46 +12,46 @@ import {
   writeSync,
 } from "node:fs";
 import { join } from "node:path";
-import { command } from "./commands.ts";
-import type { Undoing } from "./undoing.ts";
+import { runSystemCommand } from "./commands.ts";
+import type { Teardown } from "./undoing.ts";
 
 export interface MemoryVolume {
   readonly path: string;
   /** Fills the volume until at most `freeBytes` remain. */
-  fill(leftBytes: number): void;
+  fill(freeBytes: number): void;
   free(): void;
 }
 
 export interface ImageVolume {
   readonly path: string;
   /** Fills the volume until at most `freeBytes` remain. */
-  fill(leftBytes: number): void;
+  fill(freeBytes: number): void;
   free(): void;
   /** Discards all unsynced data. */
   cutPower(): void;
   /** Recovers from a power cut. Processes with open files on the volume must exit first. */
-  mountAgain(): void;
+  remount(): void;
 }
 
-const cutter = `
+const shutdownScript = `
 import fcntl, os, struct, sys
 fd = os.open(sys.argv[1], os.O_RDONLY)
 fcntl.ioctl(fd, 0x8004587D, struct.pack("I", 2))
 `;
 
-export function mountMemory(path: string, bytes: number, undoing: Undoing): MemoryVolume {
+export function mountMemory(path: string, bytes: number, teardown: Teardown): MemoryVolume {
   mkdirSync(path, { recursive: true });
-  command("mount", "-t", "tmpfs", "-o", `size=${bytes},mode=700`, "tmpfs", path);
-  undoing.add(`unmounting ${path}`, () => unmount(path));
+  runSystemCommand("mount", "-t", "tmpfs", "-o", `size=${bytes},mode=700`, "tmpfs", path);
+  teardown.add(`unmounting ${path}`, () => unmount(path));
   const ballast = join(path, "ballast");
   return {
     path,
-    fill: (leftBytes) => {
-      const piece = Buffer.alloc(1 << 16);
+    fill: (freeBytes) => {
+      const chunk = Buffer.alloc(1 << 16);
       const file = openSync(ballast, "a");
       try {
-        for (let left = roomIn(path) - leftBytes; left > 0; left -= piece.length) {
-          writeSync(file, piece, 0, Math.min(left, piece.length));
+        for (let left = availableBytes(path) - freeBytes; left > 0; left -= chunk.length) {
+          writeSync(file, chunk, 0, Math.min(left, chunk.length));
         }
       } catch {
         // The volume is already full.
@@ -63,28 +63,28 @@ export function mountMemory(path: string, bytes: number, undoing: Undoing): Memo
   };
 }
 
-export function mountImage(path: string, bytes: number, undoing: Undoing): ImageVolume {
+export function mountImage(path: string, bytes: number, teardown: Teardown): ImageVolume {
   const image = `${path}.image`;
   const file = openSync(image, "w");
   ftruncateSync(file, bytes);
   closeSync(file);
-  undoing.add(`removing ${image}`, () => rmSync(image, { force: true }));
+  teardown.add(`removing ${image}`, () => rmSync(image, { force: true }));
   mkdirSync(path, { recursive: true });
-  command("mkfs.ext4", "-q", "-F", image);
+  runSystemCommand("mkfs.ext4", "-q", "-F", image);
   const mount = (): void => {
-    command("mount", "-o", "loop", "-t", "ext4", image, path);
+    runSystemCommand("mount", "-o", "loop", "-t", "ext4", image, path);
   };
   mount();
-  undoing.add(`unmounting ${path}`, () => unmount(path));
+  teardown.add(`unmounting ${path}`, () => unmount(path));
   const ballast = join(path, "ballast");
   const clear = (): void => rmSync(ballast, { force: true });
   let [isFull, isOff] = [false, false];
   return {
     path,
-    fill: (leftBytes) => {
+    fill: (freeBytes) => {
       isFull = true;
-      const bytes = roomIn(path) - leftBytes;
-      if (bytes > 0) command("fallocate", "-l", String(bytes), ballast);
+      const bytes = availableBytes(path) - freeBytes;
+      if (bytes > 0) runSystemCommand("fallocate", "-l", String(bytes), ballast);
     },
     free: () => {
       isFull = false;
@@ -92,10 +92,10 @@ export function mountImage(path: string, bytes: number, undoing: Undoing): Image
     },
     cutPower: () => {
       isOff = true;
-      command("python3", "-c", cutter, path);
+      runSystemCommand("python3", "-c", shutdownScript, path);
     },
-    mountAgain: () => {
-      command("umount", path);
+    remount: () => {
+      runSystemCommand("umount", path);
       mount();
       isOff = false;
       // The power cut may have undone the removal of the ballast file.
@@ -104,16 +104,16 @@ export function mountImage(path: string, bytes: number, undoing: Undoing): Image
   };
 }
 
-function roomIn(path: string): number {
+function availableBytes(path: string): number {
   const { bavail, bsize } = statfsSync(path);
   return bavail * bsize;
 }
 
 function unmount(path: string): void {
   try {
-    command("umount", path);
+    runSystemCommand("umount", path);
   } catch {
     // A lazy unmount completes when the last open file is closed.
-    command("umount", "--lazy", path);
+    runSystemCommand("umount", "--lazy", path);
   }
 }

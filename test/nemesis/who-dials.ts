@@ -2,29 +2,29 @@
  * Finds the node that opened a loopback connection, using /proc. Other sources count as clients.
  */
 import { existsSync, readdirSync, readFileSync, readlinkSync } from "node:fs";
-import { clients, type Place } from "./links.ts";
-import type { Endpoint, WhoDials } from "./proxy.ts";
+import { clientHostId, type HostId } from "./links.ts";
+import type { Endpoint, SourceResolver } from "./proxy.ts";
 
-const table = "/proc/net/tcp";
+const tcpTablePath = "/proc/net/tcp";
 
-export function canTellDiallers(): boolean {
-  return existsSync(table) && existsSync("/proc/self/fd");
+export function canResolveSources(): boolean {
+  return existsSync(tcpTablePath) && existsSync("/proc/self/fd");
 }
 
 /** `processes` returns the PID of each running node. */
-export function byProcess(processes: () => ReadonlyMap<Place, number>): WhoDials {
+export function procSourceResolver(processes: () => ReadonlyMap<HostId, number>): SourceResolver {
   return (remote, local) => {
     const inode = inodeOf(remote, local);
-    if (inode === undefined) return clients;
+    if (inode === undefined) return clientHostId;
     for (const [place, pid] of processes()) if (holdsSocket(pid, inode)) return place;
-    return clients;
+    return clientHostId;
   };
 }
 
 /** Returns the inode of the connecting socket, which has `remote` as its local address. */
 function inodeOf(remote: Endpoint, local: Endpoint): string | undefined {
-  const ends = [portIn(remote), portIn(local)];
-  for (const line of readFileSync(table, "latin1").split("\n")) {
+  const ends = [hexPort(remote), hexPort(local)];
+  for (const line of readFileSync(tcpTablePath, "latin1").split("\n")) {
     const fields = line.trim().split(/\s+/);
     const ports = [fields[1], fields[2]].map((address) => address?.split(":")[1]);
     if (ports[0] === ends[0] && ports[1] === ends[1]) return fields[9];
@@ -32,7 +32,7 @@ function inodeOf(remote: Endpoint, local: Endpoint): string | undefined {
   return undefined;
 }
 
-function portIn({ port }: Endpoint): string {
+function hexPort({ port }: Endpoint): string {
   return port.toString(16).toUpperCase().padStart(4, "0");
 }
 

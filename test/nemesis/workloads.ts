@@ -12,14 +12,19 @@
  */
 import type { Random } from "../../src/core/base/random.ts";
 import type { Bucket, Client, Crdt, OrSet } from "../../src/index.ts";
-import type { Door } from "./cluster.ts";
-import { type Failure, type History, type HistoryWrite, outcomeOf } from "./history.ts";
+import type { PackageApi } from "./cluster.ts";
+import {
+  type CallFailure,
+  type ClientHistory,
+  type HistoryWrite,
+  writeOutcomeOf,
+} from "./history.ts";
 import { pick } from "./schedule.ts";
 
-export interface LaneParts {
-  readonly door: Door;
+export interface WorkloadDeps {
+  readonly api: PackageApi;
   readonly client: Client;
-  readonly history: History;
+  readonly history: ClientHistory;
   readonly random: Random;
   readonly name: string;
   readonly timeoutMs: number;
@@ -27,8 +32,8 @@ export interface LaneParts {
 
 /** `createStep` returns one iteration of a worker. `writeIds` maps stored values to write IDs. */
 export interface Workload {
-  readonly lane: (parts: LaneParts) => () => Promise<void>;
-  readonly shown: (door: Door, values: readonly Uint8Array[]) => readonly string[];
+  readonly createStep: (deps: WorkloadDeps) => () => Promise<void>;
+  readonly writeIds: (api: PackageApi, values: readonly Uint8Array[]) => readonly string[];
 }
 
 const keysPerWorkload = 6;
@@ -36,19 +41,19 @@ const keysPerWorkload = 6;
 const operationsPerKey = 60;
 const writesPerPile = 2;
 const pilesMax = 200;
-const fillingBytesMax = 400;
+const paddingBytesMax = 400;
 const pileBytesMax = 10_000;
 /** Characters of a corrupt value to include in a message. */
-const shownMax = 600;
+const previewLengthMax = 600;
 const items = ["milk", "bread", "apples", "tea"];
 
 export const workloads = {
-  register: { lane: register, shown: namesIn(fillingBytesMax) },
-  churn: { lane: churn, shown: namesIn(fillingBytesMax) },
-  pile: { lane: pile, shown: namesIn(pileBytesMax) },
-  set: { lane: set, shown: elementsIn },
-  cart: { lane: cart, shown: tagsIn },
-  counter: { lane: counter, shown: countsIn },
+  register: { createStep: register, writeIds: paddedValueDecoder(paddingBytesMax) },
+  churn: { createStep: churn, writeIds: paddedValueDecoder(paddingBytesMax) },
+  pile: { createStep: pile, writeIds: paddedValueDecoder(pileBytesMax) },
+  set: { createStep: set, writeIds: elementsIn },
+  cart: { createStep: cart, writeIds: tagsIn },
+  counter: { createStep: counter, writeIds: countsIn },
 } as const satisfies Readonly<Record<string, Workload>>;
 
 export type WorkloadName = keyof typeof workloads;
@@ -59,35 +64,35 @@ export function workloadOf(key: string): WorkloadName {
 }
 
 /** Records one worker's calls and writes in the history. */
-class Lane {
-  readonly parts: LaneParts;
+class Recorder {
+  readonly deps: WorkloadDeps;
   readonly #workload: WorkloadName;
   #count = 0;
 
-  constructor(parts: LaneParts, workload: WorkloadName) {
-    this.parts = parts;
+  constructor(deps: WorkloadDeps, workload: WorkloadName) {
+    this.deps = deps;
     this.#workload = workload;
   }
 
-  get next(): string {
-    return `${this.parts.name}.${++this.#count}`;
+  get nextWriteId(): string {
+    return `${this.deps.name}.${++this.#count}`;
   }
 
   get count(): number {
     return this.#count;
   }
 
-  async call<T>(what: string, run: () => Promise<T>) {
-    const { history, timeoutMs } = this.parts;
-    return history.call({ workload: this.#workload, what, timeoutMs }, run);
+  async call<T>(operation: string, run: () => Promise<T>) {
+    const { history, timeoutMs } = this.deps;
+    return history.call({ workload: this.#workload, operation, timeoutMs }, run);
   }
 
-  async read(verbs: Pick<Bucket, "get">, key: string) {
-    const { door, history, timeoutMs } = this.parts;
-    const got = await this.call(`get ${key}`, () => verbs.get(key, { timeoutMs }));
+  async read(bucket: Pick<Bucket, "get">, key: string) {
+    const { api, history, timeoutMs } = this.deps;
+    const got = await this.call(`get ${key}`, () => bucket.get(key, { timeoutMs }));
     if (!("done" in got)) return undefined;
-    const values = workloads[this.#workload].shown(door, got.done.values);
-    history.read(key, values);
+    const values = workloads[this.#workload].shown(api, got.done.values);
+    history.checkRead(key, values);
     return { values, context: got.done.context };
   }
 
@@ -96,127 +101,132 @@ class Lane {
     write: { readonly key: string; readonly value: string | undefined; readonly knew: string[] },
     send: () => Promise<unknown>,
   ): Promise<HistoryWrite> {
-    const { history } = this.parts;
-    const noted = history.begin({ ...write, workload: this.#workload });
-    const what = write.value === undefined ? "delete" : "put";
-    const sent = await this.call(`${what} ${write.key}`, send);
-    const failure: Failure | undefined = "failed" in sent ? sent.failed : undefined;
-    history.end(noted, outcomeOf(failure));
-    return noted;
+    const { history } = this.deps;
+    const record = history.beginWrite({ ...write, workload: this.#workload });
+    const operation = write.value === undefined ? "delete" : "put";
+    const sent = await this.call(`${operation} ${write.key}`, send);
+    const failure: CallFailure | undefined = "failed" in sent ? sent.failed : undefined;
+    history.endWrite(record, writeOutcomeOf(failure));
+    return record;
   }
 }
 
-function register(parts: LaneParts): () => Promise<void> {
-  const lane = new Lane(parts, "register");
-  const { client, random, history, timeoutMs } = parts;
+function register(deps: WorkloadDeps): () => Promise<void> {
+  const recorder = new Recorder(deps, "register");
+  const { client, random, history, timeoutMs } = deps;
   const session = client.session();
   /** The session's last acknowledged write, by key. */
-  const own = new Map<string, string>();
+  const lastAcked = new Map<string, string>();
   return async () => {
     const key = `register/${random.below(keysPerWorkload)}`;
-    const seen = await lane.read(session, key);
+    const seen = await recorder.read(session, key);
     if (seen === undefined) return;
-    const mine = own.get(key);
+    const mine = lastAcked.get(key);
     if (mine !== undefined && !seen.values.includes(mine)) {
-      const isOver = history.writes.some(
+      const isSuperseded = history.writes.some(
         (write) => write.key === key && write.outcome !== "failed" && write.knew.includes(mine),
       );
-      if (!isOver) history.wrongs.push(`${key}: session did not read its own write ${mine}`);
+      if (!isSuperseded)
+        history.violations.push(`${key}: session did not read its own write ${mine}`);
     }
-    const value = lane.next;
+    const value = recorder.nextWriteId;
     const { context } = seen;
-    const write = await lane.write({ key, value, knew: [...seen.values] }, () =>
-      session.put(key, bytesFor(value), { context, timeoutMs }),
+    const write = await recorder.write({ key, value, knew: [...seen.values] }, () =>
+      session.put(key, valueForWrite(value), { context, timeoutMs }),
     );
-    if (write.outcome === "acked") own.set(key, value);
+    if (write.outcome === "acked") lastAcked.set(key, value);
   };
 }
 
-function churn(parts: LaneParts): () => Promise<void> {
-  const lane = new Lane(parts, "churn");
-  const { client, random, timeoutMs } = parts;
+function churn(deps: WorkloadDeps): () => Promise<void> {
+  const recorder = new Recorder(deps, "churn");
+  const { client, random, timeoutMs } = deps;
   return async () => {
     const key = `churn/${random.below(keysPerWorkload)}`;
     const choice = random.below(10);
-    const value = choice < 6 ? lane.next : undefined;
+    const value = choice < 6 ? recorder.nextWriteId : undefined;
     if (choice < 2) {
-      await lane.write({ key, value, knew: [] }, () =>
-        client.put(key, bytesFor(String(value)), { timeoutMs }),
+      await recorder.write({ key, value, knew: [] }, () =>
+        client.put(key, valueForWrite(String(value)), { timeoutMs }),
       );
       return;
     }
-    const seen = await lane.read(client, key);
+    const seen = await recorder.read(client, key);
     if (seen === undefined) return;
     const { context } = seen;
-    await lane.write({ key, value, knew: [...seen.values] }, () =>
+    await recorder.write({ key, value, knew: [...seen.values] }, () =>
       value === undefined
         ? client.delete(key, { context, timeoutMs })
-        : client.put(key, bytesFor(value), { context, timeoutMs }),
+        : client.put(key, valueForWrite(value), { context, timeoutMs }),
     );
   };
 }
 
-function pile(parts: LaneParts): () => Promise<void> {
-  const lane = new Lane(parts, "pile");
-  const { client, name, timeoutMs } = parts;
+function pile(deps: WorkloadDeps): () => Promise<void> {
+  const recorder = new Recorder(deps, "pile");
+  const { client, name, timeoutMs } = deps;
   const keyOf = (pile: number): string => `pile/${name}.${pile}`;
   return async () => {
-    const value = lane.next;
-    const pile = Math.floor(lane.count / writesPerPile);
+    const value = recorder.nextWriteId;
+    const pile = Math.floor(recorder.count / writesPerPile);
     const key = keyOf(pile);
-    await lane.write({ key, value, knew: [] }, () =>
-      client.put(key, filled(value, pileBytesMax), { timeoutMs }),
+    await recorder.write({ key, value, knew: [] }, () =>
+      client.put(key, pad(value, pileBytesMax), { timeoutMs }),
     );
-    if (pile < pilesMax || lane.count % writesPerPile > 0) return;
-    const deep = keyOf(pile - pilesMax);
-    const seen = await lane.read(client, deep);
+    if (pile < pilesMax || recorder.count % writesPerPile > 0) return;
+    const oldKey = keyOf(pile - pilesMax);
+    const seen = await recorder.read(client, oldKey);
     if (seen === undefined) return;
     const { context, values } = seen;
-    await lane.write({ key: deep, value: undefined, knew: [...values] }, () =>
-      client.delete(deep, { context, timeoutMs }),
+    await recorder.write({ key: oldKey, value: undefined, knew: [...values] }, () =>
+      client.delete(oldKey, { context, timeoutMs }),
     );
   };
 }
 
-function set(parts: LaneParts): () => Promise<void> {
-  const lane = new Lane(parts, "set");
-  const { client, door, timeoutMs } = parts;
-  const { gSet } = door;
+function set(deps: WorkloadDeps): () => Promise<void> {
+  const recorder = new Recorder(deps, "set");
+  const { client, api, timeoutMs } = deps;
+  const { gSet } = api;
   return async () => {
-    const value = lane.next;
-    const key = `set/${Math.floor(lane.count / operationsPerKey)}`;
-    await lane.write({ key, value, knew: [] }, () =>
-      client.update(key, (values) => gSet.encode(gSet.add(merged(door, gSet, values), value)), {
-        timeoutMs,
-      }),
+    const value = recorder.nextWriteId;
+    const key = `set/${Math.floor(recorder.count / operationsPerKey)}`;
+    await recorder.write({ key, value, knew: [] }, () =>
+      client.update(
+        key,
+        (values) => gSet.encode(gSet.add(mergeSiblings(api, gSet, values), value)),
+        {
+          timeoutMs,
+        },
+      ),
     );
   };
 }
 
-function cart(parts: LaneParts): () => Promise<void> {
-  const lane = new Lane(parts, "cart");
-  const { client, door, random, timeoutMs } = parts;
-  const { orSet } = door;
+function cart(deps: WorkloadDeps): () => Promise<void> {
+  const recorder = new Recorder(deps, "cart");
+  const { client, api, random, timeoutMs } = deps;
+  const { orSet } = api;
   return async () => {
-    const tag = lane.next;
-    const key = `cart/${Math.floor(lane.count / operationsPerKey)}`;
+    const tag = recorder.nextWriteId;
+    const key = `cart/${Math.floor(recorder.count / operationsPerKey)}`;
     const item = pick(items, random) ?? "";
     if (random.below(3) > 0) {
       const add = (state: OrSet): OrSet =>
         state.removed.has(tag) ? state : orSet.add(state, item, tag);
-      await lane.write({ key, value: tag, knew: [] }, () =>
-        client.update(key, (values) => orSet.encode(add(merged(door, orSet, values))), {
+      await recorder.write({ key, value: tag, knew: [] }, () =>
+        client.update(key, (values) => orSet.encode(add(mergeSiblings(api, orSet, values))), {
           timeoutMs,
         }),
       );
       return;
     }
     const knew: string[] = [];
-    await lane.write({ key, value: undefined, knew }, () =>
+    await recorder.write({ key, value: undefined, knew }, () =>
       client.update(
         key,
         (values) => {
-          const state = merged(door, orSet, values);
+          const state = mergeSiblings(api, orSet, values);
           knew.push(...(state.items.get(item) ?? []));
           return orSet.encode(orSet.remove(state, item));
         },
@@ -226,10 +236,10 @@ function cart(parts: LaneParts): () => Promise<void> {
   };
 }
 
-function counter(parts: LaneParts): () => Promise<void> {
-  const lane = new Lane(parts, "counter");
-  const { client, door, random, name, timeoutMs } = parts;
-  const { pnCounter } = door;
+function counter(deps: WorkloadDeps): () => Promise<void> {
+  const recorder = new Recorder(deps, "counter");
+  const { client, api, random, name, timeoutMs } = deps;
+  const { pnCounter } = api;
   const key = "counter/0";
   let count = 0;
   /** The last acknowledged write and all later attempts. The next write supersedes them. */
@@ -239,10 +249,10 @@ function counter(parts: LaneParts): () => Promise<void> {
     count += 1 + random.below(3);
     const mine = { up: new Map([[name, count]]), down: new Map<string, number>() };
     const value = `${name}=${count}`;
-    const write = await lane.write({ key, value, knew: [...before] }, () =>
+    const write = await recorder.write({ key, value, knew: [...before] }, () =>
       client.update(
         key,
-        (values) => pnCounter.encode(pnCounter.merge(merged(door, pnCounter, values), mine)),
+        (values) => pnCounter.encode(pnCounter.merge(mergeSiblings(api, pnCounter, values), mine)),
         { timeoutMs },
       ),
     );
@@ -251,42 +261,46 @@ function counter(parts: LaneParts): () => Promise<void> {
 }
 
 /** Returns the write ID plus padding derived from it, which makes corruption detectable. */
-export function bytesFor(name: string): string {
-  return filled(name, fillingBytesMax);
+export function valueForWrite(name: string): string {
+  return pad(name, paddingBytesMax);
 }
 
-function filled(name: string, fillingMax: number): string {
+function pad(name: string, paddingMax: number): string {
   const sum = [...name].reduce((total, letter) => total * 31 + letter.charCodeAt(0), 7);
-  return `${name}:`.padEnd(name.length + 1 + (sum % fillingMax), name);
+  return `${name}:`.padEnd(name.length + 1 + (sum % paddingMax), name);
 }
 
-function namesIn(fillingMax: number) {
-  return (_door: Door, values: readonly Uint8Array[]): readonly string[] =>
+function paddedValueDecoder(paddingMax: number) {
+  return (_api: PackageApi, values: readonly Uint8Array[]): readonly string[] =>
     values.map((bytes) => {
       const text = Buffer.from(bytes).toString();
       const name = text.slice(0, text.indexOf(":"));
-      if (filled(name, fillingMax) === text) return name;
-      return `corrupt value ${JSON.stringify(text.slice(0, shownMax))}`;
+      if (pad(name, paddingMax) === text) return name;
+      return `corrupt value ${JSON.stringify(text.slice(0, previewLengthMax))}`;
     });
 }
 
-function elementsIn(door: Door, values: readonly Uint8Array[]): readonly string[] {
-  return [...merged(door, door.gSet, values)];
+function elementsIn(api: PackageApi, values: readonly Uint8Array[]): readonly string[] {
+  return [...mergeSiblings(api, api.gSet, values)];
 }
 
 /** Returns the live tags. A removed tag stays removed even if a stale sibling still has it. */
-function tagsIn(door: Door, values: readonly Uint8Array[]): readonly string[] {
-  const { items: held, removed } = merged(door, door.orSet, values);
+function tagsIn(api: PackageApi, values: readonly Uint8Array[]): readonly string[] {
+  const { items: held, removed } = mergeSiblings(api, api.orSet, values);
   return [...held.values()].flatMap((tags) => [...tags]).filter((tag) => !removed.has(tag));
 }
 
-function countsIn(door: Door, values: readonly Uint8Array[]): readonly string[] {
-  const { up } = merged(door, door.pnCounter, values);
+function countsIn(api: PackageApi, values: readonly Uint8Array[]): readonly string[] {
+  const { up } = mergeSiblings(api, api.pnCounter, values);
   return [...up].map(([writer, count]) => `${writer}=${count}`);
 }
 
-function merged<State>(door: Door, crdt: Crdt<State>, values: readonly Uint8Array[]): State {
-  const state = door.fromSiblings(crdt, values);
+function mergeSiblings<State>(
+  api: PackageApi,
+  crdt: Crdt<State>,
+  values: readonly Uint8Array[],
+): State {
+  const state = api.fromSiblings(crdt, values);
   if (state === undefined) throw new Error("stored value is not of the expected CRDT type");
   return state;
 }
