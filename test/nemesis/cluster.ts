@@ -8,14 +8,14 @@ import { join } from "node:path";
 import type { Random } from "../../src/core/base/random.ts";
 import type { Client, Status } from "../../src/index.ts";
 import { type ClusterCertificates, createClusterCertificates } from "./certificates.ts";
+import { procSourceResolver } from "./connection-source.ts";
 import { type HostId, LinkTable } from "./links.ts";
 import { hubIp, type NamespaceNetwork } from "./namespaces.ts";
 import { NodeProcess } from "./node-process.ts";
 import { NodeProxy } from "./proxy.ts";
 import { between } from "./schedule.ts";
 import { SlowSyncs } from "./slow-syncs.ts";
-import type { Teardown } from "./undoing.ts";
-import { procSourceResolver } from "./who-dials.ts";
+import type { Teardown } from "./teardown.ts";
 
 export type PackageApi = typeof import("../../src/index.ts");
 

@@ -1,8 +1,8 @@
 /** The judge of a run can find fault with each thing that it promises to look at. */
 import { describe, expect, test } from "vitest";
 import * as door from "../../src/index.ts";
+import { type CheckerInput, checkFinalState, type ExportedEntry } from "./checker.ts";
 import type { HistoryWrite } from "./history.ts";
-import { type CheckerInput, checkFinalState, type ExportedEntry } from "./judge.ts";
 import { valueForWrite } from "./workloads.ts";
 
 const owners = Array.from({ length: 4 }, () => [1, 2, 3]);

@@ -7,11 +7,11 @@ import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { formatProbeResults, probeCapabilities } from "./doctor.ts";
-import { allFaults } from "./kinds.ts";
+import { allFaults } from "./all-faults.ts";
+import { formatProbeResults, probeCapabilities } from "./capabilities.ts";
 import { openNamespaceNetwork } from "./namespaces.ts";
 import { type NemesisOptions, type NemesisResult, runNemesis } from "./nemesis.ts";
-import { Teardown } from "./undoing.ts";
+import { Teardown } from "./teardown.ts";
 
 const { values } = parseArgs({
   options: {

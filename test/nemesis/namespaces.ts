@@ -5,7 +5,7 @@
 import { runSystemCommand } from "./commands.ts";
 import type { HostId } from "./links.ts";
 import type { SourceResolver } from "./proxy.ts";
-import type { Teardown } from "./undoing.ts";
+import type { Teardown } from "./teardown.ts";
 
 const subnet = "10.123.0";
 export const hubIp = `${subnet}.254`;

@@ -7,18 +7,18 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Random } from "../../src/core/base/random.ts";
+import { allFaults } from "./all-faults.ts";
+import { type Capability, type ProbeResult, probeCapabilities } from "./capabilities.ts";
+import { checkFinalState } from "./checker.ts";
+import { ClientWorkers, callTimeoutMs, pollUntil, wait } from "./client-workers.ts";
 import { isConverged, NemesisCluster, type PackageApi, replicaCount } from "./cluster.ts";
-import { type Capability, type ProbeResult, probeCapabilities } from "./doctor.ts";
-import { collectFinalState, healAndConverge } from "./ending.ts";
+import type { FaultContext, NemesisFault } from "./fault.ts";
+import { collectFinalState, healAndConverge } from "./final-phase.ts";
+import { Healer } from "./healer.ts";
 import { type CallCounts, ClientHistory, type HistoryWrite, summarizeCalls } from "./history.ts";
-import { checkFinalState } from "./judge.ts";
-import type { FaultContext, NemesisFault } from "./kind.ts";
-import { allFaults } from "./kinds.ts";
-import { ClientWorkers, callTimeoutMs, pollUntil, wait } from "./lanes.ts";
-import { Healer } from "./mending.ts";
 import { openNamespaceNetwork } from "./namespaces.ts";
 import { buildFaultSchedule, type Injection, namedRandomStream } from "./schedule.ts";
-import { Teardown } from "./undoing.ts";
+import { Teardown } from "./teardown.ts";
 import { mountImage, mountMemory } from "./volumes.ts";
 
 export interface NemesisOptions {

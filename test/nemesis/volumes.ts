@@ -13,7 +13,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { runSystemCommand } from "./commands.ts";
-import type { Teardown } from "./undoing.ts";
+import type { Teardown } from "./teardown.ts";
 
 export interface MemoryVolume {
   readonly path: string;

@@ -1,6 +1,6 @@
 /** Membership faults: nodes join, leave or restart with an empty disk. */
 import type { Status } from "../../src/index.ts";
-import { type FaultContext, type NemesisFault, pickTarget } from "./kind.ts";
+import { type FaultContext, type NemesisFault, pickTarget } from "./fault.ts";
 import { pick } from "./schedule.ts";
 
 const extraNodesMax = 2;

@@ -2,7 +2,7 @@
 import type { NemesisCluster, PackageApi } from "./cluster.ts";
 import type { ClientHistory } from "./history.ts";
 import { namedRandomStream } from "./schedule.ts";
-import type { Teardown } from "./undoing.ts";
+import type { Teardown } from "./teardown.ts";
 import { workloadNames, workloads } from "./workloads.ts";
 
 export interface ClientWorkersDeps {

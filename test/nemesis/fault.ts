@@ -1,9 +1,9 @@
 /** The interface of a fault, and helpers for choosing its target. */
 import type { Random } from "../../src/core/base/random.ts";
 import type { Client } from "../../src/index.ts";
+import type { Capability } from "./capabilities.ts";
 import type { NemesisCluster } from "./cluster.ts";
-import type { Capability } from "./doctor.ts";
-import type { Healer } from "./mending.ts";
+import type { Healer } from "./healer.ts";
 import type { NamespaceNetwork } from "./namespaces.ts";
 import type { NodeProcess } from "./node-process.ts";
 import { pick } from "./schedule.ts";

@@ -1,6 +1,6 @@
 /** Network faults: partitions, slow links, half-open connections, corruption and packet loss. */
 import type { Random } from "../../src/core/base/random.ts";
-import type { FaultContext, NemesisFault } from "./kind.ts";
+import type { FaultContext, NemesisFault } from "./fault.ts";
 import {
   clientHostId,
   type DirectedLink,

@@ -1,7 +1,7 @@
 /** Process faults: kills, graceful stops, pauses and file descriptor exhaustion. */
 import { readdirSync } from "node:fs";
 import { runSystemCommand } from "./commands.ts";
-import { areMostReady, type NemesisFault, pickTarget } from "./kind.ts";
+import { areMostReady, type NemesisFault, pickTarget } from "./fault.ts";
 import { between } from "./schedule.ts";
 
 const stopMsMax = 30_000;

@@ -4,10 +4,10 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { failureReason, runSystemCommand } from "./commands.ts";
+import { canResolveSources } from "./connection-source.ts";
 import { openNamespaceNetwork } from "./namespaces.ts";
-import { Teardown } from "./undoing.ts";
+import { Teardown } from "./teardown.ts";
 import { mountImage, mountMemory } from "./volumes.ts";
-import { canResolveSources } from "./who-dials.ts";
 
 export type Capability =
   | "signals"

@@ -1,6 +1,7 @@
 /** Disk faults: full disks, slow syncs and power cuts. */
-import { areMostReady, isOnVolume, type NemesisFault, pickTarget } from "./kind.ts";
-import { wait } from "./lanes.ts";
+
+import { wait } from "./client-workers.ts";
+import { areMostReady, isOnVolume, type NemesisFault, pickTarget } from "./fault.ts";
 import { between } from "./schedule.ts";
 
 /** Time for a node to notice a full disk. It checks free space when a WAL file fills. */

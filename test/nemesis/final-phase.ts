@@ -1,11 +1,11 @@
 /** The end of a run: heals all faults, waits for convergence and collects the final state. */
 import { join } from "node:path";
 import type { RingState } from "../../src/index.ts";
+import { type CheckerInput, exportDirectory, type NodeExport, writeIdsIn } from "./checker.ts";
+import { type ClientWorkers, pollUntil } from "./client-workers.ts";
 import { isConverged, type PackageApi, replicaCount } from "./cluster.ts";
+import type { FaultContext } from "./fault.ts";
 import type { ClientHistory } from "./history.ts";
-import { type CheckerInput, exportDirectory, type NodeExport, writeIdsIn } from "./judge.ts";
-import type { FaultContext } from "./kind.ts";
-import { type ClientWorkers, pollUntil } from "./lanes.ts";
 
 export interface FinalPhaseDeps {
   readonly context: FaultContext;
