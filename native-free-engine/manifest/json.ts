@@ -26,8 +26,16 @@ export type Payload =
 
 const comparator = "bytewise";
 const knownFields: readonly unknown[] = [
-  ...["comparator", "databaseId", "hashSeed", "must"],
-  ...["nextFile", "lastSequence", "logNumber", "sealedLogs", "added", "removed"],
+  "comparator",
+  "databaseId",
+  "hashSeed",
+  "must",
+  "nextFile",
+  "lastSequence",
+  "logNumber",
+  "sealedLogs",
+  "added",
+  "removed",
 ];
 const tableNumbers = [
   "number",
