@@ -5,33 +5,21 @@
  */
 import type { Millis } from "./base/ids.ts";
 
-export interface BudgetTuning {
-  readonly shareMin: number;
-  /** A tick that comes so much too late means that the loop is busy. */
-  readonly lateMs: Millis;
-  /** Grows by this a second while all is well; is halved at each sign of trouble. */
-  readonly growth: number;
-  /** At most one cut in this time: one stall is one sign. */
-  readonly cutMs: Millis;
-}
-
-export const budgetDefaults: BudgetTuning = {
+const tuning = {
   shareMin: 0.02,
+  /** A tick that comes so much too late means that the loop is busy. */
   lateMs: 20,
+  /** Grows by this a second while all is well; is halved at each sign of trouble. */
   growth: 0.25,
+  /** At most one cut in this time: one stall is one sign. */
   cutMs: 250,
-};
+} as const;
 
 export class Budget {
-  readonly #tuning: BudgetTuning;
   #share = 1;
   #tickAt: Millis | undefined;
   #dueAt: Millis = 0;
   #cutAt: Millis = 0;
-
-  constructor(tuning: BudgetTuning) {
-    this.#tuning = tuning;
-  }
 
   /** Above 0, at most 1. */
   share(): number {
@@ -40,16 +28,16 @@ export class Budget {
 
   tick(now: Millis, everyMs: Millis): void {
     const gap = this.#tickAt === undefined ? 0 : now - this.#tickAt;
-    const isLate = gap > 0 && now - this.#dueAt > this.#tuning.lateMs;
+    const isLate = gap > 0 && now - this.#dueAt > tuning.lateMs;
     this.#tickAt = now;
     this.#dueAt = now + everyMs;
     if (isLate) this.#cut(now);
-    else this.#share = Math.min(1, this.#share + (this.#tuning.growth * gap) / 1_000);
+    else this.#share = Math.min(1, this.#share + (tuning.growth * gap) / 1_000);
   }
 
   #cut(now: Millis): void {
-    if (now - this.#cutAt < this.#tuning.cutMs) return;
+    if (now - this.#cutAt < tuning.cutMs) return;
     this.#cutAt = now;
-    this.#share = Math.max(this.#tuning.shareMin, this.#share / 2);
+    this.#share = Math.max(tuning.shareMin, this.#share / 2);
   }
 }

@@ -89,3 +89,6 @@ export type Result =
     }
   | { readonly kind: "answer"; readonly json: string }
   | Failed;
+
+export type PutCommand = Command & { readonly kind: "put" };
+export type Answer = (result: Result) => void;

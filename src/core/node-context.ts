@@ -1,6 +1,39 @@
-/** What the machines of a node may ask of each other: three narrow, read-only views. */
+/** The context shared by the state machines of a node, and their views of each other. */
+
+import type { Failed } from "./base/failure.ts";
 import type { Millis, NodeId, Partition } from "./base/ids.ts";
+import type { Random } from "./base/random.ts";
+import type { Out } from "./events.ts";
 import type { Standing } from "./messages.ts";
+import type { RingView } from "./ring/ring.ts";
+import type { RingState } from "./ring/ring-state.ts";
+
+/** Created once per node. Each state machine extends it with its own dependencies. */
+export interface NodeContext {
+  readonly self: NodeId;
+  /** Start time of this process. Increases with each restart. */
+  readonly started: Millis;
+  readonly out: Out;
+  readonly random: Random;
+  readonly liveness: LivenessView;
+  /** Returns the ring of the installed epoch. */
+  readonly ring: () => RingView;
+  /** Returns the start time of a member's process, as last reported by gossip. */
+  readonly startedOf: (node: NodeId) => Millis | undefined;
+  /** Returns the fraction of time available to background work, in (0, 1]. */
+  readonly share: () => number;
+}
+
+/** Computes the next ring from the current one, or rejects the change. */
+export type RingChange = (state: RingState) => RingState | Failed;
+
+/** Submits a ring change to consensus. */
+export type Propose = (
+  now: Millis,
+  change: RingChange,
+  done: (outcome: RingState | Failed) => void,
+  timeoutMs: Millis,
+) => void;
 
 /** Who answers, in this node's own judgement. The node itself is always live. */
 export interface LivenessView {

@@ -2,26 +2,28 @@
  * A node: takes one event, lets the machine concerned act, and gives back what is to be done. It
  * knows all machines, and they do not know each other. Sockets run it, and so does the simulator.
  */
+
 import { unreachable } from "../../native-free-engine/base/assert.ts";
 import { Admin } from "./admin/admin.ts";
-import { Exchanges, exchangeDefaults } from "./anti-entropy/exchange.ts";
-import { Budget, budgetDefaults } from "./background-budget.ts";
+import { Exchanges } from "./anti-entropy/exchange.ts";
+import { Budget } from "./background-budget.ts";
 import { failed } from "./base/failure.ts";
 import type { Millis, NodeId, Partition, Ticket } from "./base/ids.ts";
 import { NumberTable } from "./base/number-table.ts";
 import type { Random } from "./base/random.ts";
+import type { Result } from "./commands.ts";
 import { Epochs } from "./consensus/epochs.ts";
 import { votersOf } from "./consensus/proposer.ts";
 import type { Effect, Event, Notice, Out, StoreOutcome, StoreWork } from "./events.ts";
-import { Gossip, gossipDefaults } from "./failure-detector/gossip.ts";
-import { Lives, livesDefaults } from "./failure-detector/incarnations.ts";
-import { Liveness, livenessDefaults } from "./failure-detector/liveness.ts";
-import { Handoff, handoffDefaults } from "./hinted-handoff/handoff.ts";
+import { Gossip } from "./failure-detector/gossip.ts";
+import { Lives } from "./failure-detector/incarnations.ts";
+import { Liveness } from "./failure-detector/liveness.ts";
+import { Handoff } from "./hinted-handoff/handoff.ts";
 import type { CleanupMessage, Heartbeat, Message, TransferMessage } from "./messages.ts";
+import type { NodeContext, Propose } from "./node-context.ts";
 import { versionRequiredByCommand } from "./protocol/extensions.ts";
-import { decodeRing, encodeRing } from "./protocol/ring.ts";
 import { isTransfer, Relocation } from "./rebalance/rebalancer.ts";
-import { type MembersView, Standing, standingDefaults } from "./rebalance/replica-state.ts";
+import { Standing } from "./rebalance/replica-state.ts";
 import { Coordinator } from "./requests/coordinator.ts";
 import { Replica } from "./requests/replica.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
@@ -68,87 +70,88 @@ export class Node implements Out {
   readonly #replica: Replica;
   readonly #admin: Admin;
   readonly #cleanup: Cleanup;
-  readonly #budget: Budget;
+  readonly #budget = new Budget();
 
-  readonly #startedOf = (node: NodeId) => this.#gossip.heartbeatOf(node)?.started;
-  readonly #members: MembersView = {
-    epochOf: (node) => this.#gossip.heartbeatOf(node)?.epoch,
-    isFilled: (now, node, partition) => this.#relocation.isFilled(now, node, partition),
-    askFilled: (node, partitions) => this.#relocation.askFilled(node, partitions),
-  };
-  readonly #share = (): number => this.#budget.share();
-
-  /**
-   * Spread last, here and in all machines: to each object that begins with a spread V8 gives a
-   * hidden class of its own. It takes 40 times as long to make, and code that was compiled for one
-   * node is thrown away when it meets another.
-   */
   constructor({ self, started, ring, random, r, w, cleanup }: NodeOptions) {
     this.#self = self;
-    this.#budget = new Budget(budgetDefaults);
     this.#ring = new Ring(ring, self);
-    this.#liveness = new Liveness(self, livenessDefaults);
-    const views = { liveness: this.#liveness, share: this.#share, ring: () => this.#ring };
-    const common = { self, out: this, random, started, startedOf: this.#startedOf, ...views };
-    const standing = new Standing({ tuning: standingDefaults, members: this.#members, ...common });
-    const whole = { standing, r, w, ...common };
+    this.#liveness = new Liveness(self);
+    const context = {
+      self,
+      started,
+      out: this,
+      random,
+      liveness: this.#liveness,
+      ring: () => this.#ring,
+      startedOf: (node) => this.#gossip.heartbeatOf(node)?.started,
+      share: () => this.#budget.share(),
+    } satisfies NodeContext;
+    const propose: Propose = (...args) => this.#epochs.propose(...args);
+    // Spread the context last: V8 gives each object that starts with a spread its own hidden class.
+    const standing = new Standing({
+      members: {
+        epochOf: (node) => this.#gossip.heartbeatOf(node)?.epoch,
+        isFilled: (now, node, partition) => this.#relocation.filled.isFilled(now, node, partition),
+        askFilled: (node, partitions) => this.#relocation.filled.ask(node, partitions),
+      },
+      ...context,
+    });
     this.#standing = standing;
     this.#gossip = new Gossip({
-      tuning: gossipDefaults,
       report: () => ({ hints: this.#handoff.pending(), filling: standing.filling() }),
       heartbeatMax: () => this.#lives.heartbeatMax,
       onHeartbeat: (heartbeat, now) => this.#heard(heartbeat, now),
-      ...common,
+      ...context,
     });
     this.#lives = new Lives({
-      tuning: livesDefaults,
       heartbeat: () => this.#gossip.heartbeat,
       isFilled: () => standing.filling() === 0,
       onForgotten: (now) => this.#forgot(now),
-      ...common,
+      ...context,
     });
     this.#epochs = new Epochs({
-      encode: encodeRing,
-      decode: decodeRing,
       knowsItself: () => this.#lives.isTold(votersOf(this.#ring.state)),
       onDecided: (state, now) => this.#install(state, now),
-      ...common,
+      ...context,
     });
     this.#relocation = new Relocation({
-      propose: (now, change, done, timeoutMs) => this.#epochs.propose(now, change, done, timeoutMs),
-      give: (_now, pair, done) => this.#exchanges.give(pair, done),
+      propose,
+      give: (pair, done) => this.#exchanges.give(pair, done),
       keepsNone: () => this.#handoff.keepsNone,
-      ...whole,
+      standing,
+      ...context,
     });
     this.#handoff = new Handoff({
-      tuning: handoffDefaults,
       onNoHints: (now, from, since) => standing.noHints(now, from, since),
-      ...common,
+      ...context,
     });
     this.#exchanges = new Exchanges({
-      tuning: exchangeDefaults,
       standing: this.#relocation.filling,
       onRound: (now, peer, theirs) => this.#cleanup.met(now, peer, theirs),
-      ...common,
+      ...context,
     });
     this.#cleanup = new Cleanup({
-      departed: this.#relocation,
+      departed: this.#relocation.departed,
       exchanges: this.#exchanges,
       tuning: { ...cleanupDefaults, ...cleanup },
-      ...whole,
+      standing,
+      ...context,
     });
-    this.#coordinator = new Coordinator(whole);
-    this.#replica = new Replica({ cleanup: this.#cleanup, ...whole });
+    this.#coordinator = new Coordinator({ standing, r, w, ...context });
+    this.#replica = new Replica({ cleanup: this.#cleanup, standing, ...context });
     this.#admin = new Admin({
-      propose: (now, change, done, timeoutMs) => this.#epochs.propose(now, change, done, timeoutMs),
+      r,
+      w,
+      propose,
       force: (lost, done) => this.#epochs.force(lost, done),
       hasForgottenVotes: () => this.#epochs.hasForgottenVotes,
       expectForced: (generation) => this.#epochs.expectForced(generation),
-      transfers: () => this.#relocation.report(),
+      transfers: () => this.#relocation.transfers.report(),
       cleanup: () => this.#cleanup.report(),
       scan: (now, command, answer) => this.#coordinator.request(now, command, answer),
-      repair: (_now, done) => this.#exchanges.exchangeNow(done),
-      ...whole,
+      repair: (done) => this.#exchanges.exchangeNow(done),
+      standing,
+      ...context,
     });
   }
 
@@ -160,9 +163,9 @@ export class Node implements Out {
   start(now: Millis): readonly Effect[] {
     this.#effects.push({ kind: "ring", state: this.#ring.state });
     this.#gossip.expectPeers(now);
-    this.#epochs.start(now);
+    this.#epochs.start();
     this.#standing.start(now);
-    this.#lives.start(now);
+    this.#lives.start();
     return this.#take();
   }
 
@@ -217,7 +220,7 @@ export class Node implements Out {
   }
 
   #request({ now, id, command, by = "" }: Extract<Event, { kind: "request" }>): void {
-    const answer = (result: Extract<Effect, { kind: "reply" }>["result"]): void => {
+    const answer = (result: Result): void => {
       this.#effects.push({ kind: "reply", id, result });
     };
     const state = this.#ring.selfState;

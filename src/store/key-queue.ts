@@ -8,9 +8,9 @@
  */
 
 import type { Hash, NodeId } from "../core/base/ids.ts";
-import type { Key } from "../core/base/key.ts";
+import { isSameKey, type Key } from "../core/base/key.ts";
+import { NumberTable } from "../core/base/number-table.ts";
 import type { Versions } from "../core/versions/versions.ts";
-import { type Keyed, KeyTable } from "./key-table.ts";
 import { StoreError } from "./outcomes.ts";
 import type { Flight } from "./pending-writes.ts";
 
@@ -56,7 +56,8 @@ const waitingPerKeyMax = 1_024;
 
 export class KeyQueue {
   readonly #parts: QueueParts;
-  readonly #lines = new KeyTable<KeyLine>();
+  /** Indexed by the low 32 bits of the token. Keys that collide share an array. */
+  readonly #lines = new NumberTable<KeyLine[]>();
   #waiting = 0;
   #onIdle: (() => void)[] = [];
 
@@ -65,10 +66,12 @@ export class KeyQueue {
   }
 
   add(task: Task): void {
-    let line = this.#lines.find(task.key);
+    const colliding = this.#lines.get(task.key.low);
+    let line = colliding?.find(({ key }) => isSameKey(key, task.key));
     if (line === undefined) {
       line = new KeyLine(task.key);
-      this.#lines.add(line);
+      if (colliding === undefined) this.#lines.add(task.key.low, [line]);
+      else colliding.push(line);
     }
     const isFull = this.#waiting >= waitingMax || line.tasks.length >= waitingPerKeyMax;
     if (isFull) {
@@ -176,15 +179,15 @@ export class KeyQueue {
 
   #letGo(line: KeyLine): void {
     if (line.writing > 0 || line.tasks.length > 0 || line.isBusy) return;
-    this.#lines.remove(line);
+    const others = this.#lines.take(line.key.low)?.filter((other) => other !== line);
+    if (others?.length) this.#lines.add(line.key.low, others);
     if (this.#lines.size > 0 || this.#onIdle.length === 0) return;
     for (const resolve of this.#onIdle.splice(0)) resolve();
   }
 }
 
-class KeyLine implements Line, Keyed<KeyLine> {
+class KeyLine implements Line {
   readonly key: Key;
-  next: KeyLine | undefined;
   readonly cells: Cell[] = [];
   readonly tasks: Task[] = [];
   /** Copies of the key on their way to the disk. */

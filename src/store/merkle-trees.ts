@@ -5,11 +5,10 @@
  */
 
 import { MerkleTree } from "../core/anti-entropy/merkle.ts";
-import type { Hash, Partition } from "../core/base/ids.ts";
+import { type Hash, noHash, type Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
 import type { StoreOutcome, StoreWork } from "../core/events.ts";
 
-const noHash: Hash = { high: 0, low: 0 };
 const noLeaves = new Uint8Array(0);
 
 type TreeWork = Extract<StoreWork, { kind: "tree" }>;

@@ -1,4 +1,5 @@
 /** A node that is leaving and holds nothing any more keeps nothing for others either. */
+
 import { expect, test } from "vitest";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Message } from "../../src/core/messages.ts";
@@ -6,6 +7,7 @@ import { Replica } from "../../src/core/requests/replica.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, Move } from "../../src/core/ring/ring-state.ts";
 import { noVersions } from "../../src/core/versions/versions.ts";
+import { stubContext } from "../support/node-context.ts";
 import { memberOf } from "../support/replica-town.ts";
 
 /** What node 3 answers to a copy that it is to keep for node 2. */
@@ -20,6 +22,7 @@ function answerOf(state: Member["state"], moves: readonly Move[]): readonly Mess
     3,
   );
   const replica = new Replica({
+    ...stubContext(),
     self: 3,
     out: {
       send: (_to, message) => sent.push(message),

@@ -126,15 +126,15 @@ function voteCases(): CaseGenerator {
     const accepted = i % 3 === 0 ? undefined : { ballot: { round: 300 * i, node: i + 1 }, state };
     const promised = { round: 2 ** 40 + i, node: 3 };
     const vote = { generation: 1, epoch: 130 * i, promised, accepted };
-    const bytes = encodeVote(vote, encodeRing);
-    return annotateSample(bytes, () => decodeVote(bytes, decodeRing));
+    const bytes = encodeVote(vote);
+    return annotateSample(bytes, () => decodeVote(bytes));
   });
   return (random) => {
     const bytes = mutateSample(random, samples);
     return bytesCase(bytes, () => {
-      const vote = decodeVote(bytes, decodeRing);
+      const vote = decodeVote(bytes);
       if (vote === undefined) return false;
-      expectSameBytes(encodeVote(vote, encodeRing), bytes);
+      expectSameBytes(encodeVote(vote), bytes);
       return true;
     });
   };

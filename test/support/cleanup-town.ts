@@ -16,6 +16,7 @@ import {
 import type { Versions } from "../../src/core/versions/versions.ts";
 import type { Operation } from "./cleanup-history.ts";
 import { type Hint, ModelNode, type NodeWays } from "./cleanup-node.ts";
+import { stubContext } from "./node-context.ts";
 
 export const keys = ["x", "y"] as const;
 
@@ -85,6 +86,7 @@ export class CleanupTown {
     const nothing = (): void => {};
     const isLive = (other: NodeId): boolean => this.reaches(id, other);
     const machine = new Cleanup({
+      ...stubContext(),
       ...{ self: id, random, tuning, ring: () => ringOf(id) },
       liveness: {
         isLive,

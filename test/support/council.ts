@@ -16,6 +16,7 @@ import { checkRing } from "../../src/core/ring/check-ring.ts";
 import { plan } from "../../src/core/ring/planner.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
+import { stubContext } from "./node-context.ts";
 
 export const clusterId = "5eed".repeat(8);
 const tickMs = 10;
@@ -115,16 +116,15 @@ export class Council {
     seat.life += 1;
     seat.savedUntil = this.now;
     seat.epochs = new Epochs({
+      ...stubContext(),
       knowsItself: () => true,
       self: id,
       out: this.#outOf(seat),
       random: seededRandom(this.#options.seed * 1_000 + id * 10 + seat.life),
       ring: () => new Ring(seat.state, id),
-      encode: encodeRing,
-      decode: decodeRing,
       onDecided: (next) => this.#installed(seat, next),
     });
-    seat.epochs.start(this.now);
+    seat.epochs.start();
   }
 
   crash(id: number): void {
@@ -197,7 +197,7 @@ export class Council {
       this.#ballots.set(name, life);
     } else if (message.kind === "promise" || message.kind === "accepted") {
       const bytes = seat.meta.get("vote");
-      const vote = bytes === undefined ? undefined : decodeVote(bytes, decodeRing);
+      const vote = bytes === undefined ? undefined : decodeVote(bytes);
       const ballot = message.kind === "promise" ? vote?.promised : vote?.accepted?.ballot;
       const isLater = vote !== undefined && vote.epoch > message.epoch;
       const isBehind = ballot === undefined || compareBallots(ballot, message.ballot) < 0;
@@ -254,7 +254,7 @@ export class Council {
 
   /** What a majority of durable votes accepted under one ballot is decided, whoever knows it. */
   #voted(seat: Seat, bytes: Uint8Array): void {
-    const vote = decodeVote(bytes, decodeRing);
+    const vote = decodeVote(bytes);
     if (vote?.accepted === undefined) return;
     const { ballot, state } = vote.accepted;
     const before = this.history.get(`${vote.generation}/${vote.epoch - 1}`);

@@ -72,6 +72,7 @@ export class QuorumNode {
       random: seededRandom(id),
       started: world.started,
       startedOf: (node: NodeId) => (this.strangers.has(node) ? undefined : world.started),
+      share: () => 1,
       tuning: { ...quorumDefaults, ...tuning },
     };
     this.coordinator = new Coordinator(parts);

@@ -4,18 +4,18 @@
  * object is shared.
  */
 
-import { Exchanges, exchangeDefaults } from "../../src/core/anti-entropy/exchange.ts";
+import { Exchanges } from "../../src/core/anti-entropy/exchange.ts";
 import type { NodeId, Partition } from "../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../src/core/base/key.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import type { Notice, Out, StoreOutcome } from "../../src/core/events.ts";
-import { Handoff, handoffDefaults } from "../../src/core/hinted-handoff/handoff.ts";
+import { Handoff } from "../../src/core/hinted-handoff/handoff.ts";
 import type { Message } from "../../src/core/messages.ts";
 import type { LivenessView } from "../../src/core/node-context.ts";
 import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
 import { Departed, departedDefaults } from "../../src/core/rebalance/former-owner-cleanup.ts";
 import { Filled } from "../../src/core/rebalance/peer-completeness.ts";
-import { Standing, standingDefaults } from "../../src/core/rebalance/replica-state.ts";
+import { Standing } from "../../src/core/rebalance/replica-state.ts";
 import {
   Transfers,
   type TransferTuning,
@@ -31,6 +31,7 @@ import {
   write,
 } from "../../src/core/versions/versions.ts";
 import { MemoryStore } from "./memory-store.ts";
+import { stubContext } from "./node-context.ts";
 
 export interface TownOptions {
   readonly seed: number;
@@ -215,11 +216,10 @@ export class Town {
       missed: () => {},
     };
     const random = seededRandom(this.#options.seed * 100 + id + this.now);
-    const common = { self: id, out, random, liveness, ring: () => house.ring };
+    const common = { ...stubContext(), self: id, out, random, liveness, ring: () => house.ring };
     const share = (): number => this.share;
     const standing = new Standing({
       ...{ ...common, started: house.started },
-      tuning: standingDefaults,
       members: {
         epochOf: (node) => this.epochs.get(node) ?? this.#houses.get(node)?.ring.state.epoch,
         isFilled: (now, node, partition) => filled.isFilled(now, node, partition),
@@ -237,7 +237,6 @@ export class Town {
     const exchanges = new Exchanges({
       ...{ ...common, share },
       standing: filling,
-      tuning: exchangeDefaults,
       onRound: () => {},
     });
     const filled: Filled = new Filled({ ...common, standing, isGiven: (p) => departed.isGiven(p) });
@@ -246,12 +245,11 @@ export class Town {
       tuning: departedDefaults,
       isFilled: (now, node, partition) => filled.isFilled(now, node, partition),
       askFilled: (node, partitions) => filled.ask(node, partitions),
-      give: (_now, pair, done) => exchanges.give(pair, done),
+      give: (pair, done) => exchanges.give(pair, done),
     });
     const handoff = new Handoff({
       ...common,
       share,
-      tuning: handoffDefaults,
       startedOf: (node) => this.#houses.get(node)?.started,
       onNoHints: (now, from, since) => standing.noHints(now, from, since),
     });

@@ -5,10 +5,9 @@
 
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { Command, Result } from "../commands.ts";
-import type { Out } from "../events.ts";
+import type { Answer, Command, Result } from "../commands.ts";
 import type { SurveyMessage } from "../messages.ts";
-import type { StandingView } from "../node-context.ts";
+import type { Propose, StandingView } from "../node-context.ts";
 import type { TransferReport } from "../rebalance/transfers.ts";
 import type { ScanCommand } from "../requests/scan.ts";
 import type { RingState } from "../ring/ring-state.ts";
@@ -16,7 +15,8 @@ import type { CleanupReport } from "../tombstone-gc/collector.ts";
 import { bucketCommands } from "./buckets.ts";
 import { answerCheckpoint, checkpointCommands } from "./checkpoint.ts";
 import { lockOf } from "./force.ts";
-import { type Answer, type Given, type MembershipParts, membershipCommands } from "./membership.ts";
+import { type AdminRequest, type Given, json, type Run, tryParseJson } from "./handler.ts";
+import { type MembershipParts, membershipCommands } from "./membership.ts";
 import { ProtocolUpgrade } from "./protocol-upgrade.ts";
 import { answerQuestion, keyFromHex, timeLeftIn, timeLeftOf } from "./report.ts";
 import { scanBuckets } from "./scan-buckets.ts";
@@ -35,7 +35,6 @@ import {
 } from "./survey-schema.ts";
 
 type AdminCommand = Command & { readonly kind: "admin" };
-type RunWhole = (now: Millis, command: AdminCommand, given: Given, answer: Answer) => void;
 
 /** Acts that change something, or make the cluster work for it. */
 const changing: ReadonlySet<string> = new Set([
@@ -49,8 +48,6 @@ const everywhereMsMax = 1_000;
 const explainPart = 0.2;
 
 export interface AdminParts extends Omit<MembershipParts, "reports" | "announce"> {
-  readonly self: NodeId;
-  readonly out: Out;
   readonly r: number;
   readonly w: number;
   readonly standing: StandingView;
@@ -62,7 +59,7 @@ export interface AdminParts extends Omit<MembershipParts, "reports" | "announce"
   cleanup(): CleanupReport;
   scan(now: Millis, command: ScanCommand, answer: Answer): void;
   /** Compares every partition that this node holds with its other holders, now. */
-  repair(now: Millis, done: (outcome: Repaired) => void): void;
+  repair(done: (outcome: Repaired) => void): void;
 }
 
 export class Admin {
@@ -70,15 +67,14 @@ export class Admin {
   readonly #surveys: Surveys;
   readonly #protocolUpgrade: ProtocolUpgrade;
   readonly #epochWaits: EpochWaits;
-  readonly #commands: Readonly<Record<string, RunWhole>>;
+  readonly #commands: Readonly<Record<string, Run>>;
   #now: Millis = 0;
 
   constructor(parts: AdminParts) {
     this.#parts = parts;
-    this.#epochWaits = new EpochWaits(() => parts.ring());
+    this.#epochWaits = new EpochWaits(parts.ring);
     this.#surveys = new Surveys({
       ...parts,
-      ring: () => parts.ring(),
       answer: (asked, then) => {
         const question = questionIn(asked);
         if (question === undefined) then({ failure: "unknown question" });
@@ -88,7 +84,6 @@ export class Admin {
     this.#protocolUpgrade = new ProtocolUpgrade(parts, this.#surveys);
     const membership = {
       ...parts,
-      ring: () => parts.ring(),
       propose: this.#propose,
       reports: this.#reports,
       announce: (generation: number, done: () => void) => {
@@ -96,16 +91,16 @@ export class Admin {
       },
     };
     this.#commands = {
-      status: (now, command, given, answer) => this.#status(now, command, given, answer),
-      ring: (_now, _command, _given, answer) => answer(json(parts.ring().state)),
-      locate: (_now, _command, given, answer) => answer(this.#locate(given)),
-      versions: (now, command, given, answer) => this.#versions(now, command, given, answer),
-      hints: (now, command, _given, answer) => this.#hints(now, command, answer),
-      repair: (now, command, _given, answer) => this.#repair(now, command, answer),
-      sizes: (now, command, _given, answer) => this.#tellSizes(now, command, answer),
-      transfers: (now, command, _given, answer) => this.#transfers(now, command, answer),
-      cleanup: (now, command, _given, answer) => this.#cleanup(now, command, answer),
-      "scan-buckets": (now, { deadlineMs }, given, answer) =>
+      status: (request) => this.#status(request),
+      ring: ({ answer }) => answer(json(parts.ring().state)),
+      locate: ({ given, answer }) => answer(this.#locate(given)),
+      versions: (request) => this.#versions(request),
+      hints: (request) => this.#hints(request),
+      repair: (request) => this.#repair(request),
+      sizes: (request) => this.#tellSizes(request),
+      transfers: (request) => this.#transfers(request),
+      cleanup: (request) => this.#cleanup(request),
+      "scan-buckets": ({ now, deadlineMs, given, answer }) =>
         scanBuckets(given, deadlineMs, (command, done) => parts.scan(now, command, done), answer),
       ...membershipCommands(membership),
       ...bucketCommands({
@@ -115,7 +110,7 @@ export class Admin {
         },
       }),
       ...checkpointCommands({
-        ring: () => parts.ring(),
+        ring: parts.ring,
         ask: (now, question, deadlineMs, answer, done) =>
           this.#ask(now, question, deadlineMs, answer, done),
       }),
@@ -126,15 +121,15 @@ export class Admin {
   request(now: Millis, command: AdminCommand, by: string, reply: Answer): void {
     this.#now = now;
     const answer = this.#recorded(command, by, reply);
-    const given = parsed(command.arguments);
-    if (given === undefined) {
+    const given = tryParseJson(command.arguments || "{}");
+    if (!isObject(given)) {
       answer(failed("INVALID_ARGUMENT", `the arguments of ${command.name} are not a JSON object`));
       return;
     }
     const run = Object.hasOwn(this.#commands, command.name)
       ? this.#commands[command.name]
       : undefined;
-    if (run !== undefined) run(now, command, given, answer);
+    if (run !== undefined) run({ now, deadlineMs: command.deadlineMs, given, answer });
     else answer(failed("INVALID_ARGUMENT", `there is no command ${JSON.stringify(command.name)}`));
   }
 
@@ -151,7 +146,7 @@ export class Admin {
 
   receive(now: Millis, from: NodeId, message: SurveyMessage): void {
     this.#now = now;
-    this.#surveys.receive(now, from, message);
+    this.#surveys.receive(from, message);
   }
 
   tick(now: Millis): void {
@@ -171,7 +166,7 @@ export class Admin {
     if (!this.#surveys.ask(this.#now, survey, () => done())) done();
   }
 
-  #status(now: Millis, { deadlineMs }: AdminCommand, given: Given, answer: Answer): void {
+  #status({ now, deadlineMs, given, answer }: AdminRequest): void {
     const { r, w, liveness } = this.#parts;
     const earlier = isEarlier(given) ? given : undefined;
     const question = { ask: "state", partitions: earlier?.differing } as const;
@@ -182,7 +177,7 @@ export class Admin {
     });
   }
 
-  #hints(now: Millis, { deadlineMs }: AdminCommand, answer: Answer): void {
+  #hints({ now, deadlineMs, answer }: AdminRequest): void {
     this.#ask(now, { ask: "state" }, deadlineMs, answer, (reports) => {
       const hints = [...reports].flatMap(([holder, report]) =>
         report.hints.map(({ target, keys }) => ({ holder, target, keys })),
@@ -214,7 +209,7 @@ export class Admin {
     });
   }
 
-  #versions(now: Millis, { deadlineMs }: AdminCommand, given: Given, answer: Answer): void {
+  #versions({ now, deadlineMs, given, answer }: AdminRequest): void {
     const key = keyOfArguments(given);
     if (key === undefined) {
       answer(failed("INVALID_ARGUMENT", "versions needs a key in hex"));
@@ -231,14 +226,14 @@ export class Admin {
     });
   }
 
-  #repair(now: Millis, { deadlineMs }: AdminCommand, answer: Answer): void {
+  #repair({ now, deadlineMs, answer }: AdminRequest): void {
     this.#ask(now, { ask: "repair" }, deadlineMs, answer, (reports) => {
       const nodes = [...reports].map(([node, repaired]) => ({ node, ...repaired }));
       answer(json({ nodes: nodes.sort((a, b) => a.node - b.node) }));
     });
   }
 
-  #transfers(now: Millis, { deadlineMs }: AdminCommand, answer: Answer): void {
+  #transfers({ now, deadlineMs, answer }: AdminRequest): void {
     this.#ask(now, { ask: "transfers" }, deadlineMs, answer, (reports) => {
       const transfers = [...reports.values()].flatMap((report) => report.transfers);
       const lefts = [...reports.values()].map((report) => timeLeftOf(report.transfers));
@@ -248,14 +243,14 @@ export class Admin {
     });
   }
 
-  #cleanup(now: Millis, { deadlineMs }: AdminCommand, answer: Answer): void {
+  #cleanup({ now, deadlineMs, answer }: AdminRequest): void {
     this.#ask(now, { ask: "cleanup" }, deadlineMs, answer, (reports) => {
       const nodes = [...reports].map(([node, report]) => ({ node, ...report }));
       answer(json({ nodes: nodes.sort((a, b) => a.node - b.node) }));
     });
   }
 
-  #tellSizes(now: Millis, { deadlineMs }: AdminCommand, answer: Answer): void {
+  #tellSizes({ now, deadlineMs, answer }: AdminRequest): void {
     this.#ask(now, { ask: "state" }, deadlineMs, answer, (reports) => {
       const nodes = [...reports].map(([node, { bytes }]) => ({ node, bytes }));
       answer(json({ nodes: nodes.sort((a, b) => a.node - b.node) }));
@@ -267,7 +262,7 @@ export class Admin {
   };
 
   /** Where too few agree it is said who is missing, and what to do about it. */
-  #propose: MembershipParts["propose"] = (now, change, done, timeoutMs) => {
+  #propose: Propose = (now, change, done, timeoutMs) => {
     const explained = (outcome: RingState | Failed): void => {
       if (!("kind" in outcome) || outcome.code !== "QUORUM_UNAVAILABLE") {
         done(outcome);
@@ -303,23 +298,14 @@ export class Admin {
   }
 
   #answer(question: AnyQuestion, then: (answer: unknown) => void): void {
-    if (question.ask === "repair") this.#parts.repair(this.#now, then);
+    if (question.ask === "repair") this.#parts.repair(then);
     else if (question.ask === "cleanup") then(this.#parts.cleanup());
     else if (question.ask === "checkpoint") answerCheckpoint(this.#parts, question, then);
     else if (question.ask === "epoch") this.#epochWaits.ask(question.epoch, then);
     else if (question.ask === "force") {
       this.#parts.expectForced(question.generation);
       then({ generation: question.generation });
-    } else answerQuestion({ ...this.#parts, ring: () => this.#parts.ring() }, question, then);
-  }
-}
-
-function parsed(text: string): Given | undefined {
-  try {
-    const value: unknown = JSON.parse(text === "" ? "{}" : text);
-    return isObject(value) ? value : undefined;
-  } catch {
-    return undefined;
+    } else answerQuestion(this.#parts, question, then);
   }
 }
 
@@ -327,8 +313,4 @@ function parsed(text: string): Given | undefined {
 function keyOfArguments({ bucket = "", key }: Given) {
   if (!isBucket(bucket) || !isHexKey(key)) return undefined;
   return { ...keyFromHex(bucket, key), given: { bucket, key } };
-}
-
-function json(value: unknown): Result {
-  return { kind: "answer", json: JSON.stringify(value) };
 }

@@ -3,39 +3,27 @@
  * all buckets, as they are in the ring that the change is part of. It is given once every live node
  * has that ring: what is written after it, through whichever node, follows the change.
  */
+
 import { type Failed, failed } from "../base/failure.ts";
-import type { Millis } from "../base/ids.ts";
 import type { Result } from "../commands.ts";
+import type { Propose } from "../node-context.ts";
 import { type BucketWish, createBucket, setBucket } from "../ring/bucket-changes.ts";
 import { faultOfBucketName, resolverNames } from "../ring/buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
+import { type Given, json, type Run } from "./handler.ts";
 
 export interface BucketParts {
   ring(): RingView;
-  propose(
-    now: Millis,
-    change: (state: RingState) => RingState | Failed,
-    done: (outcome: RingState | Failed) => void,
-    timeoutMs: Millis,
-  ): void;
+  readonly propose: Propose;
   /** Calls back once every live node has the epoch in force, or has taken too long. */
   everywhere(epoch: number, done: () => void): void;
 }
 
-type Given = Readonly<Record<string, unknown>>;
-type Answer = (result: Result) => void;
-type Run = (
-  now: Millis,
-  command: { readonly deadlineMs: Millis },
-  given: Given,
-  answer: Answer,
-) => void;
-
 export function bucketCommands(parts: BucketParts): Readonly<Record<string, Run>> {
   const changing =
     (make: (state: RingState, wish: BucketWish) => RingState | Failed): Run =>
-    (now, { deadlineMs }, given, answer) => {
+    ({ now, deadlineMs, given, answer }) => {
       const wish = wishIn(given);
       if ("kind" in wish) answer(wish);
       else {
@@ -50,12 +38,12 @@ export function bucketCommands(parts: BucketParts): Readonly<Record<string, Run>
   return {
     "bucket-create": changing(createBucket),
     "bucket-set": changing(setBucket),
-    "bucket-list": (_now, _command, _given, answer) => answer(answerOf(parts.ring().state)),
+    "bucket-list": ({ answer }) => answer(answerOf(parts.ring().state)),
   };
 }
 
 function answerOf({ epoch, buckets }: RingState): Result {
-  return { kind: "answer", json: JSON.stringify({ epoch, buckets }) };
+  return json({ epoch, buckets });
 }
 
 /** Which numbers will do is judged by the change itself, which knows n. */

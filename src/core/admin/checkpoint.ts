@@ -9,6 +9,7 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import type { Result } from "../commands.ts";
 import type { Out, StoreOutcome } from "../events.ts";
 import type { RingView } from "../ring/ring.ts";
+import type { Run } from "./handler.ts";
 
 export interface CheckpointQuestion {
   readonly ask: "checkpoint";
@@ -35,16 +36,9 @@ export interface CheckpointParts {
   ): void;
 }
 
-type Run = (
-  now: Millis,
-  command: { readonly deadlineMs: Millis },
-  given: Readonly<Record<string, unknown>>,
-  answer: (result: Result) => void,
-) => void;
-
 export function checkpointCommands(parts: CheckpointParts): Readonly<Record<string, Run>> {
   return {
-    checkpoint: (now, { deadlineMs }, { name, node = 0 }, answer) => {
+    checkpoint: ({ now, deadlineMs, given: { name, node = 0 }, answer }) => {
       const fault = typeof name === "string" ? faultOfCheckpointName(name) : "it has no name";
       if (typeof name !== "string" || fault !== undefined) {
         answer(failed("INVALID_ARGUMENT", `a checkpoint cannot be made: ${fault}`));

@@ -14,17 +14,15 @@
  * one that had forced a ring itself, and died before anybody heard: it keeps that one to itself,
  * and has to be emptied.
  */
+
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { votersOf } from "../consensus/proposer.ts";
-import type { LivenessView } from "../node-context.ts";
-import type { RingView } from "../ring/ring.ts";
+import type { NodeContext } from "../node-context.ts";
 import { presentIn, type RingState } from "../ring/ring-state.ts";
 import type { StateReport } from "./report.ts";
 
-export interface ForceParts {
-  readonly liveness: LivenessView;
-  ring(): RingView;
+export interface ForceParts extends NodeContext {
   /** Asks every live node about itself; refused when too much is asked already. */
   reports(
     timeoutMs: Millis,

@@ -5,9 +5,10 @@
  */
 
 import { type Failed, failed } from "../base/failure.ts";
-import type { Millis, NodeId } from "../base/ids.ts";
+import type { NodeId } from "../base/ids.ts";
 import { stagedMax } from "../base/limits.ts";
 import type { Result } from "../commands.ts";
+import type { Propose, RingChange } from "../node-context.ts";
 import { admit, applied } from "../ring/membership-changes.ts";
 import {
   type Candidate,
@@ -17,33 +18,19 @@ import {
 } from "../ring/ring-state.ts";
 import { abort, commitStaged, stage, stageJoin } from "../ring/staging.ts";
 import { type ForceParts, forceRing } from "./force.ts";
+import { type AdminRequest, type Given, json, type Run } from "./handler.ts";
 import { planIdOf, planOf, sizesOf } from "./plan.ts";
 
-export type Given = Readonly<Record<string, unknown>>;
-export type Answer = (result: Result) => void;
-export type Run = (
-  now: Millis,
-  command: { readonly deadlineMs: Millis },
-  given: Given,
-  answer: Answer,
-) => void;
-/** A new ring from the present one, or why not. */
-export type RingChange = (state: RingState) => RingState | Failed;
 type OperatorsChange = Exclude<StagedChange, { readonly kind: "join" }>;
 
 export interface MembershipParts extends ForceParts {
-  propose(
-    now: Millis,
-    change: RingChange,
-    done: (outcome: RingState | Failed) => void,
-    timeoutMs: Millis,
-  ): void;
+  readonly propose: Propose;
 }
 
 export function membershipCommands(parts: MembershipParts): Readonly<Record<string, Run>> {
   const changing =
     (kind: OperatorsChange["kind"]): Run =>
-    (now, { deadlineMs }, given, answer) => {
+    ({ now, deadlineMs, given, answer }) => {
       const change = changeIn({ ...given, kind }, parts.ring().state);
       if (change.kind === "failed") answer(change);
       else {
@@ -54,16 +41,16 @@ export function membershipCommands(parts: MembershipParts): Readonly<Record<stri
       }
     };
   return {
-    join: (now, command, given, answer) => join(parts, { now, ...command }, given, answer),
-    plan: (_now, command, given, answer) => plan(parts, command, given, answer),
+    join: (request) => join(parts, request),
+    plan: (request) => plan(parts, request),
     leave: changing("leave"),
     remove: changing("remove"),
     weight: changing("weight"),
-    commit: (now, { deadlineMs }, given, answer) => {
+    commit: ({ now, deadlineMs, given, answer }) => {
       const change: RingChange = (state) => commit(state, given["plan"]);
       parts.propose(now, change, (outcome) => answer(answerOf(outcome)), deadlineMs);
     },
-    abort: (now, { deadlineMs }, _given, answer) => {
+    abort: ({ now, deadlineMs, answer }) => {
       let isAnything = false;
       const change: RingChange = (state) => {
         const next = abort(state);
@@ -74,24 +61,14 @@ export function membershipCommands(parts: MembershipParts): Readonly<Record<stri
         answer(isAnything || "kind" in outcome ? answerOf(outcome) : nothingToAbort);
       parts.propose(now, change, done, deadlineMs);
     },
-    "ring-force": (_now, command, given, answer) => force(parts, command, given, answer),
+    "ring-force": (request) => force(parts, request),
   };
 }
 
 const nothingToAbort = failed("NOTHING_STAGED", "nothing is staged or on the way to take back");
 
-interface Times {
-  readonly now: Millis;
-  readonly deadlineMs: Millis;
-}
-
 /** Lets a node in: an epoch that knows it, and the moves that will give it its share. */
-function join(
-  parts: MembershipParts,
-  { now, deadlineMs }: Times,
-  given: Given,
-  answer: Answer,
-): void {
+function join(parts: MembershipParts, { now, deadlineMs, given, answer }: AdminRequest): void {
   const candidate = candidateIn(given);
   if (candidate === undefined) {
     answer(failed("INVALID_ARGUMENT", "join needs address, dc, rack and weight"));
@@ -130,12 +107,7 @@ function join(
 }
 
 /** Of what is staged, or of the changes that are named, as if nothing else were. */
-function plan(
-  parts: MembershipParts,
-  { deadlineMs }: Pick<Times, "deadlineMs">,
-  given: Given,
-  answer: Answer,
-): void {
+function plan(parts: MembershipParts, { deadlineMs, given, answer }: AdminRequest): void {
   const named = given["changes"];
   const { state } = parts.ring();
   const changes = Array.isArray(named)
@@ -166,12 +138,7 @@ function commit(state: RingState, id: unknown): RingState | Failed {
   return failed("PLAN_CHANGED", `the plan is ${now} by now, not ${String(id)}`);
 }
 
-function force(
-  parts: MembershipParts,
-  { deadlineMs }: Pick<Times, "deadlineMs">,
-  given: Given,
-  answer: Answer,
-): void {
+function force(parts: MembershipParts, { deadlineMs, given, answer }: AdminRequest): void {
   const { state } = parts.ring();
   const list: unknown = given["lost"];
   const lost = Array.isArray(list) ? list.map((name: unknown) => nodeIn(name, state)) : [];
@@ -223,8 +190,4 @@ function candidateIn({ address, dc, rack, weight }: Given): Candidate | undefine
     weight > 0 &&
     weight <= 100;
   return isWhole ? { address, dc, rack, weight } : undefined;
-}
-
-function json(value: unknown): Result {
-  return { kind: "answer", json: JSON.stringify(value) };
 }

@@ -6,12 +6,11 @@
 import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
 import { type Key, keyOf } from "../base/key.ts";
 import { protocolVersionMax, releaseVersion } from "../base/protocol-version.ts";
-import type { Out, StoreOutcome } from "../events.ts";
+import type { StoreOutcome } from "../events.ts";
 import type { Standing } from "../messages.ts";
-import type { StandingView } from "../node-context.ts";
+import type { NodeContext, StandingView } from "../node-context.ts";
 import type { TransferReport } from "../rebalance/transfers.ts";
 import { movesUnderWay } from "../ring/active-moves.ts";
-import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { type DescribedVersions, describeVersions } from "./describe.ts";
 
@@ -52,9 +51,7 @@ export interface TransfersReport {
   readonly transfers: readonly TransferReport[];
 }
 
-export interface ReportParts {
-  readonly out: Out;
-  ring(): RingView;
+export interface ReportParts extends NodeContext {
   readonly standing: StandingView;
   hasForgottenVotes(): boolean;
   transfers(): readonly TransferReport[];

@@ -6,9 +6,10 @@
 
 import { failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
+import type { Answer } from "../commands.ts";
 import type { ScanCommand } from "../requests/scan.ts";
 import { type Entry, noVersions } from "../versions/versions.ts";
-import type { Answer, Given } from "./membership.ts";
+import type { Given } from "./handler.ts";
 import { keyFromHex } from "./report.ts";
 import { isBucket, isHexKey, isObject } from "./survey-schema.ts";
 

@@ -4,10 +4,10 @@
  */
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
-import type { Out } from "../events.ts";
 import type { SurveyMessage } from "../messages.ts";
-import type { LivenessView } from "../node-context.ts";
+import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
+import { tryParseJson } from "./handler.ts";
 
 /** So many surveys at a time; they are rare, and each asks every node. */
 const surveysMax = 64;
@@ -26,10 +26,7 @@ export interface Survey<Answer> {
   readonly isAnswer: (value: unknown) => value is Answer;
 }
 
-export interface SurveyParts {
-  readonly out: Out;
-  ring(): RingView;
-  readonly liveness: LivenessView;
+export interface SurveyParts extends NodeContext {
   /** This node's own answer. */
   answer(question: unknown, then: (answer: unknown) => void): void;
 }
@@ -69,12 +66,12 @@ export class Surveys {
     return true;
   }
 
-  receive(_now: Millis, from: NodeId, message: SurveyMessage): void {
+  receive(from: NodeId, message: SurveyMessage): void {
     if (message.kind === "survey") this.#answer(from, message);
     else {
       const running = this.#running.get(message.request);
       if (running === undefined || !running.waiting.delete(from)) return;
-      running.take(from, parsed(message.answer));
+      running.take(from, tryParseJson(message.answer));
       if (running.waiting.size === 0) this.#finish(message.request, running);
     }
   }
@@ -88,7 +85,7 @@ export class Surveys {
   }
 
   #answer(from: NodeId, { request, question }: SurveyMessage & { kind: "survey" }): void {
-    const asked = parsed(question);
+    const asked = tryParseJson(question);
     if (asked === undefined) return;
     this.#parts.answer(asked, (answer) => {
       this.#parts.out.send(from, {
@@ -102,14 +99,6 @@ export class Surveys {
   #finish(request: RequestId, running: Running): void {
     this.#running.delete(request);
     running.done();
-  }
-}
-
-function parsed(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
   }
 }
 

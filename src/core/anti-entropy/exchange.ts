@@ -10,44 +10,31 @@
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { NumberTable } from "../base/number-table.ts";
-import type { Random } from "../base/random.ts";
-import type { Out } from "../events.ts";
 import type { PartitionRound, TreeMessage } from "../messages.ts";
-import type { FillingView, LivenessView } from "../node-context.ts";
+import type { FillingView, NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { WalkEnd } from "./channel.ts";
 import { Responder } from "./responder.ts";
 import { type Pair, Rotation } from "./schedule.ts";
 import { Walk } from "./tree-comparison.ts";
 
-export interface ExchangeTuning {
+const tuning = {
   /** Every pair of copies is compared once in this time when the node has nothing else to do. */
-  readonly roundMs: Millis;
-  /** Every partition with one copy of each other data centre. */
-  readonly farRoundMs: Millis;
-  /** Leaves have to be unequal for so long before their keys are traded. */
-  readonly recheckMs: Millis;
-  /** A question without an answer is asked again after this. */
-  readonly timeoutMs: Millis;
-  /** A pair that could not be compared is left alone for about this. */
-  readonly retryMs: Millis;
-  /** Walks with one peer, and of all walks those that trade keys. */
-  readonly walksPerPeerMax: number;
-  readonly tradesMax: number;
-  /** Filling trades keys for at most this part of the time, however idle the node is. */
-  readonly fillShareMax: number;
-}
-
-export const exchangeDefaults: ExchangeTuning = {
   roundMs: 10_000,
+  /** Every partition with one copy of each other data centre. */
   farRoundMs: 60_000,
+  /** Leaves have to be unequal for so long before their keys are traded. */
   recheckMs: 500,
+  /** A question without an answer is asked again after this. */
   timeoutMs: 3_000,
+  /** A pair that could not be compared is left alone for about this. */
   retryMs: 500,
+  /** Walks with one peer, and of all walks those that trade keys. */
   walksPerPeerMax: 32,
   tradesMax: 4,
+  /** Filling trades keys for at most this part of the time, however idle the node is. */
   fillShareMax: 0.12,
-};
+} as const;
 
 /** New walks are begun so often: what begins together travels in one frame. */
 const beginMs = 50;
@@ -56,16 +43,8 @@ const fillingsAtOnce = 8;
 const shareMin = 0.02;
 const howToFill = { isThorough: true, isFilling: true } as const;
 
-export interface ExchangeParts {
-  readonly self: NodeId;
-  readonly out: Out;
-  readonly random: Random;
-  readonly liveness: LivenessView;
+export interface ExchangeParts extends NodeContext {
   readonly standing: FillingView;
-  readonly tuning: ExchangeTuning;
-  ring(): RingView;
-  /** The part of the time that background work may take: above 0, at most 1. */
-  share(): number;
   /** The peer is in another clean-up round. */
   onRound(now: Millis, peer: NodeId, theirs: PartitionRound): void;
 }
@@ -100,14 +79,14 @@ interface How {
   readonly isFilling?: boolean;
   /** Data that this node is not to hold any more: nothing is taken in. */
   readonly isGiving?: boolean;
-  readonly done?: (now: Millis, end: WalkEnd) => void;
+  readonly done?: (end: WalkEnd) => void;
 }
 
 /** What waits for its turn; `missed` when the peer is gone. */
 interface Due {
   readonly pair: Pair;
   readonly how: How;
-  readonly missed: (now: Millis) => void;
+  readonly missed: () => void;
 }
 
 export class Exchanges {
@@ -132,17 +111,13 @@ export class Exchanges {
     this.#parts = parts;
     // Not from 0: an answer to an earlier process of this node must find no question.
     this.#lastExchange = parts.random.below(2 ** 30);
-    this.#responder = new Responder({
-      out: parts.out,
-      ring: () => parts.ring(),
-      onRound: (now, peer, theirs) => parts.onRound(now, peer, theirs),
-    });
+    this.#responder = new Responder(parts);
   }
 
   receive(now: Millis, from: NodeId, message: TreeMessage): void {
     const isAnswer = message.exchange % 2 === this.#parity(from);
     if (!isAnswer) {
-      this.#responder.receive(now, from, message);
+      this.#responder.receive(from, message);
       return;
     }
     const walk = this.#asking.get(message.exchange);
@@ -169,17 +144,17 @@ export class Exchanges {
     const wish: Wish = { waiting: new Set(pairs.map(nameOf)), counts, done };
     for (const pair of pairs) {
       const count = (end?: WalkEnd): void => countEnd(wish, pair, end);
-      const how = { isThorough: true, done: (_now: Millis, end: WalkEnd) => count(end) };
+      const how = { isThorough: true, done: count };
       this.#due.push({ pair, how, missed: () => count() });
     }
     if (pairs.length === 0) done(counts);
   }
 
   /** Brings what the peer lacks of a partition that this node holds no longer. */
-  give(pair: Pair, done: (now: Millis, isGiven: boolean) => void): void {
-    const ended = (now: Millis, { kind }: WalkEnd): void => done(now, kind !== "failed");
+  give(pair: Pair, done: (isGiven: boolean) => void): void {
+    const ended = ({ kind }: WalkEnd): void => done(kind !== "failed");
     const how = { isThorough: true, isGiving: true, done: ended };
-    this.#due.push({ pair, how, missed: (now) => done(now, false) });
+    this.#due.push({ pair, how, missed: () => done(false) });
   }
 
   tick(now: Millis): void {
@@ -224,13 +199,13 @@ export class Exchanges {
     if (this.#due.length === 0) return;
     // A pair that is walked already, or whose peer is busy, waits its turn in the list.
     for (const due of this.#due.splice(0)) {
-      if (!this.#parts.liveness.isLive(due.pair.peer)) due.missed(now);
+      if (!this.#parts.liveness.isLive(due.pair.peer)) due.missed();
       else if (!this.#begin(now, due.pair, due.how)) this.#due.push(due);
     }
   }
 
   #beginRotation(now: Millis, ring: RingView): void {
-    const { tuning, standing, liveness } = this.#parts;
+    const { standing, liveness } = this.#parts;
     const isLive = (node: NodeId): boolean => liveness.isLive(node);
     const { roundMs, farRoundMs } = tuning;
     const pace = { roundMs, farRoundMs, isLive };
@@ -242,7 +217,7 @@ export class Exchanges {
 
   /** False when it cannot begin now. */
   #begin(now: Millis, pair: Pair, how: How): boolean {
-    const { out, random, liveness, tuning } = this.#parts;
+    const { out, random, liveness } = this.#parts;
     const { partition, peer } = pair;
     const name = nameOf(pair);
     if (!liveness.isLive(peer) || this.#running.has(name) || this.#restUntil.has(name)) {
@@ -262,7 +237,7 @@ export class Exchanges {
       timeoutMs: tuning.timeoutMs,
       recheckMs: tuning.recheckMs,
       nextExchange: () => this.#nextExchange(running),
-      share: () => (isAtOnce ? 1 : Math.max(shareMin, shareMax * this.#share())),
+      share: () => (isAtOnce ? 1 : Math.max(shareMin, shareMax * this.#parts.share())),
       partitionOf: ({ key }) => this.#parts.ring().partitionOf(key),
       onReady: () => this.#ready.push(running),
       onEnd: (end, later) => this.#ended(later, running, end),
@@ -279,7 +254,7 @@ export class Exchanges {
     this.#ready.sort((a, b) => Number(b.how.isThorough) - Number(a.how.isThorough));
     this.#ready = this.#ready.filter((running) => {
       const { peer } = running.pair;
-      const isFull = this.#trading.size >= this.#parts.tuning.tradesMax;
+      const isFull = this.#trading.size >= tuning.tradesMax;
       if (isFull || this.#trading.has(peer)) return true;
       this.#trading.set(peer, running);
       running.walk.proceed(now);
@@ -296,7 +271,7 @@ export class Exchanges {
     if (this.#trading.get(peer) === running) this.#trading.delete(peer);
     if (running.question !== undefined) this.#asking.take(running.question);
     if (end.kind === "failed") {
-      const { retryMs } = this.#parts.tuning;
+      const { retryMs } = tuning;
       this.#restUntil.set(name, now + retryMs / 2 + this.#parts.random.below(retryMs));
       if (end.why === "silent") this.#parts.liveness.missed(peer, now);
     } else if (end.kind === "equal" || how.isThorough) {
@@ -306,7 +281,7 @@ export class Exchanges {
       const { sent, received } = end;
       this.#parts.out.notice({ kind: "exchanged", partition, peer, sent, received });
     }
-    how.done?.(now, end);
+    how.done?.(end);
   }
 
   #walksWith(peer: NodeId): number {
@@ -326,10 +301,6 @@ export class Exchanges {
   /** Of two nodes the one with the lower number asks under even numbers. */
   #parity(peer: NodeId): number {
     return this.#parts.self < peer ? 0 : 1;
-  }
-
-  #share(): number {
-    return Math.min(1, Math.max(shareMin, this.#parts.share()));
   }
 }
 

@@ -7,7 +7,7 @@
  * Two trees over the same keys with the same versions are equal; a difference goes unseen with
  * a chance of 2^-64. Hashes are two 32-bit lanes side by side, because V8 has no cheap 64 bits.
  */
-import type { Hash, Partition } from "../base/ids.ts";
+import { type Hash, noHash, type Partition } from "../base/ids.ts";
 
 /** Children of a node, on both levels. */
 export const fanOut = 32;
@@ -32,7 +32,6 @@ const leafBits = 10;
 const childrenAt = 2;
 const leavesAt = childrenAt + 2 * fanOut;
 const lanesTotal = leavesAt + 2 * leavesPerTree;
-const noHash: Hash = { high: 0, low: 0 };
 
 export class MerkleTree {
   readonly #partition: Partition;

@@ -2,12 +2,13 @@
  * The answering side of a comparison. It keeps no state between messages: each question says all
  * that it needs, so that loss, repetition and a restart cost a question again and nothing else.
  */
+
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { pageBytesAim } from "../base/limits.ts";
-import type { Out, StoreOutcome, StoreWork } from "../events.ts";
+import type { StoreOutcome, StoreWork } from "../events.ts";
 import type { PartitionRound, TreeMessage } from "../messages.ts";
-import type { RingView } from "../ring/ring.ts";
+import type { NodeContext } from "../node-context.ts";
 import { isSameHash } from "../versions/digest.ts";
 import { fanOut, leavesPerTree } from "./merkle.ts";
 
@@ -16,9 +17,7 @@ const worksMax = 64;
 /** More than any walk asks for at a time. */
 const tokensMax = 1 << 12;
 
-export interface ResponderParts {
-  readonly out: Out;
-  ring(): RingView;
+export interface ResponderParts extends NodeContext {
   /** A peer is in another clean-up round: first both must be in one. */
   onRound(now: Millis, peer: NodeId, theirs: PartitionRound): void;
 }
@@ -35,7 +34,7 @@ export class Responder {
     this.#parts = parts;
   }
 
-  receive(_now: Millis, from: NodeId, message: TreeMessage): void {
+  receive(from: NodeId, message: TreeMessage): void {
     const { partition } = message;
     const ring = this.#parts.ring();
     const isHeld = partition < ring.partitions && ring.holders(partition).includes(ring.self);

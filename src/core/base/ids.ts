@@ -26,3 +26,5 @@ export interface Hash {
   readonly high: number;
   readonly low: number;
 }
+
+export const noHash: Hash = { high: 0, low: 0 };

@@ -35,3 +35,12 @@ export function nameOf({ bucket, bytes }: Key): string {
   const text: string = Reflect.apply(String.fromCharCode, undefined, bytes);
   return `${bucket}\0${text}`;
 }
+
+export function isSameKey(a: Key, b: Key): boolean {
+  if (a === b) return true;
+  if (a.low !== b.low || a.high !== b.high || a.bucket !== b.bucket) return false;
+  const length = a.bytes.length;
+  if (length !== b.bytes.length) return false;
+  for (let i = 0; i < length; i++) if (a.bytes[i] !== b.bytes[i]) return false;
+  return true;
+}

@@ -22,8 +22,6 @@ export interface AcceptorParts {
   readonly out: Out;
   /** The state in force; votes are for the epoch after it. */
   state(): RingState;
-  encode(state: RingState): Uint8Array;
-  decode(bytes: Uint8Array): RingState | undefined;
   /** The record cannot be read: it may hold a vote for this epoch. */
   onForgotten(epoch: number): void;
 }
@@ -114,9 +112,9 @@ export class Acceptor {
    * saved binds this node nevertheless, which costs nothing but a ballot.
    */
   #save(vote: Vote, then: (now: Millis) => void, orElse: () => void = () => {}): void {
-    const { out, encode } = this.#parts;
+    const { out } = this.#parts;
     this.#saved = vote;
-    const bytes = encodeVote(vote, encode);
+    const bytes = encodeVote(vote);
     out.store({ kind: "save-meta", name: metaName, bytes }, (outcome, now) => {
       if (outcome.kind !== "failed") then(now);
       else {
@@ -127,7 +125,7 @@ export class Acceptor {
   }
 
   #load(bytes: Uint8Array): void {
-    const vote = decodeVote(bytes, (state) => this.#parts.decode(state));
+    const vote = decodeVote(bytes);
     this.#isLoaded = true;
     this.#saved = vote;
     if (vote !== undefined) return;

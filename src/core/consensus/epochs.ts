@@ -10,29 +10,22 @@
  * no question about a decided epoch but with the ring. A forced generation outranks any epoch of an
  * earlier one, because an administrator has declared those who might still agree there lost.
  */
+
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { Random } from "../base/random.ts";
-import type { Out } from "../events.ts";
 import type { EpochMessage } from "../messages.ts";
+import type { NodeContext } from "../node-context.ts";
+import { decodeRing, encodeRing } from "../protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../ring/check-ring.ts";
 import { forced } from "../ring/membership-changes.ts";
-import type { RingView } from "../ring/ring.ts";
 import { presentIn, type RingState } from "../ring/ring-state.ts";
 import { Acceptor } from "./acceptor.ts";
 import { type Change, Proposer, votersOf } from "./proposer.ts";
 import { Recall } from "./vote-recovery.ts";
 
-export interface EpochParts {
-  readonly self: NodeId;
-  readonly out: Out;
-  readonly random: Random;
-  ring(): RingView;
-  encode(state: RingState): Uint8Array;
-  /** `undefined` for bytes that are no ring state. */
-  decode(bytes: Uint8Array): RingState | undefined;
+export interface EpochParts extends NodeContext {
   /**
    * Whether as many voters as decide have told this node that it forgot nothing, or what: before,
    * it might vote again where it voted. It waits for nobody whom a decision would not need.
@@ -60,33 +53,25 @@ export class Epochs {
   constructor(parts: EpochParts) {
     this.#parts = parts;
     const state = (): RingState => parts.ring().state;
-    const { self, out, random } = parts;
-    const encode = (ring: RingState): Uint8Array => parts.encode(ring);
-    const decode = (bytes: Uint8Array): RingState | undefined => parts.decode(bytes);
     this.#recall = new Recall({
-      self,
-      out,
-      random,
       nextEpoch: () => state().epoch + 1,
       voters: () => votersOf(state()),
       restore: (ballot, accepted, then) => this.#acceptor.restore(ballot, accepted, then),
+      ...parts,
     });
     const onForgotten = (epoch: number): void => this.#recall.begin(epoch);
-    this.#acceptor = new Acceptor({ out, state, encode, decode, onForgotten });
+    this.#acceptor = new Acceptor({ out: parts.out, state, onForgotten });
     this.#proposer = new Proposer({
-      self,
-      out,
-      random,
       acceptor: this.#acceptor,
       state,
-      encode,
       mayVote: () => this.#mayVote(),
       decide: (ring) => this.#save(ring, "decided"),
+      ...parts,
     });
   }
 
   /** Reads what this node has voted. It neither votes nor proposes before. */
-  start(_now: Millis): void {
+  start(): void {
     this.#acceptor.start();
     this.#recall.start();
   }
@@ -229,7 +214,7 @@ export class Epochs {
     if (state.clusterId !== known.clusterId) return `it is of cluster ${state.clusterId}`;
     if (state.generation < known.generation) return `its generation ${state.generation} is fenced`;
     if (compareRings(state, known) === 0) {
-      const isSame = compare(this.#parts.encode(state), this.#parts.encode(known)) === 0;
+      const isSame = compare(encodeRing(state), encodeRing(known)) === 0;
       return isSame ? undefined : `there are two states for epoch ${state.epoch}`;
     }
     if (state.n !== known.n) return `n would become ${state.n}`;
@@ -249,7 +234,7 @@ export class Epochs {
       return;
     }
     this.#saving = state;
-    const bytes = this.#parts.encode(state);
+    const bytes = encodeRing(state);
     this.#parts.out.store({ kind: "save-meta", name: "ring", bytes }, (outcome, later) => {
       if (this.#saving === state) this.#saving = undefined;
       if (outcome.kind === "failed") {
@@ -259,7 +244,7 @@ export class Epochs {
       } else {
         // Read again, it is built as every other ring is: code that was compiled for those serves
         // this one, too.
-        this.#install(later, this.#parts.decode(bytes) ?? state, how);
+        this.#install(later, decodeRing(bytes) ?? state, how);
         done(this.#parts.ring().state);
       }
     });

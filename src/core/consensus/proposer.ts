@@ -4,12 +4,13 @@
  * the epoch, the change is made again on top of it, so two nodes that join at once both get in.
  * Proposals of a node go one at a time, each in an epoch of its own.
  */
+
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { Random } from "../base/random.ts";
-import type { Out } from "../events.ts";
 import type { Ballot, EpochMessage } from "../messages.ts";
+import type { NodeContext } from "../node-context.ts";
+import { encodeRing } from "../protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../ring/check-ring.ts";
 import { presentIn, type RingState } from "../ring/ring-state.ts";
 import type { Acceptor } from "./acceptor.ts";
@@ -20,15 +21,11 @@ export type Change = (state: RingState) => RingState | Failed;
 type Done = (outcome: RingState | Failed) => void;
 export type ProposerMessage = Extract<EpochMessage, { kind: "promise" | "accepted" | "rejected" }>;
 
-export interface ProposerParts {
-  readonly self: NodeId;
-  readonly out: Out;
-  readonly random: Random;
+export interface ProposerParts extends NodeContext {
   readonly acceptor: Acceptor;
   /** Whether this node knows what it voted on the next epoch already. */
   mayVote(): boolean;
   state(): RingState;
-  encode(state: RingState): Uint8Array;
   /** A majority has accepted it. Ends in `installed`, or in `undecided` when it cannot be saved. */
   decide(state: RingState): void;
 }
@@ -200,7 +197,7 @@ export class Proposer {
       return;
     }
     attempt.value = next;
-    if (earlier === undefined) this.#queue[0]?.offered.push(this.#parts.encode(next));
+    if (earlier === undefined) this.#queue[0]?.offered.push(encodeRing(next));
     if (this.#voters().length === 1) this.#decide(attempt);
     else this.#ask(now, attempt, next);
   }
@@ -277,7 +274,7 @@ export class Proposer {
     proposal.offered = [];
     const isNext = state.generation === before.generation && state.epoch === before.epoch + 1;
     if (isNext) {
-      const bytes = this.#parts.encode(state);
+      const bytes = encodeRing(state);
       if (offered.some((other) => compare(other, bytes) === 0)) this.#end(proposal, state);
       return;
     }

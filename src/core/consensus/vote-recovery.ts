@@ -13,17 +13,14 @@
  */
 
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { Random } from "../base/random.ts";
-import type { Out, StoreOutcome } from "../events.ts";
+import type { StoreOutcome } from "../events.ts";
 import type { Ballot, EpochMessage } from "../messages.ts";
+import type { NodeContext } from "../node-context.ts";
 import { Malformed, Reader } from "../protocol/reader.ts";
 import { Writer } from "../protocol/writer.ts";
 import { type Accepted, compareBallots, latestAccepted } from "./vote.ts";
 
-export interface RecallParts {
-  readonly self: NodeId;
-  readonly out: Out;
-  readonly random: Random;
+export interface RecallParts extends NodeContext {
   /** The epoch that would be voted on next. */
   nextEpoch(): number;
   voters(): readonly NodeId[];

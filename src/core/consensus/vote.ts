@@ -5,8 +5,10 @@
  * As saved: a version byte, then as varints the generation, the epoch, the round and node of the
  * ballot promised, 0 or 1, and for 1 the ballot accepted, followed by the state to the end.
  */
+
 import type { Ballot } from "../messages.ts";
 import { Malformed, Reader } from "../protocol/reader.ts";
+import { decodeRing, encodeRing } from "../protocol/ring.ts";
 import { Writer } from "../protocol/writer.ts";
 import type { RingState } from "../ring/ring-state.ts";
 
@@ -41,7 +43,7 @@ export function latestAccepted(accepted: readonly (Accepted | undefined)[]): Acc
   );
 }
 
-export function encodeVote(vote: Vote, encode: (state: RingState) => Uint8Array): Uint8Array {
+export function encodeVote(vote: Vote): Uint8Array {
   const { generation, epoch, promised, accepted } = vote;
   const writer = new Writer(64);
   writer.u8(recordVersion);
@@ -50,16 +52,13 @@ export function encodeVote(vote: Vote, encode: (state: RingState) => Uint8Array)
   if (accepted !== undefined) {
     writer.varint(accepted.ballot.round);
     writer.varint(accepted.ballot.node);
-    writer.raw(encode(accepted.state));
+    writer.raw(encodeRing(accepted.state));
   }
   return writer.bytes.slice(0, writer.at);
 }
 
 /** `undefined` for bytes that are no vote. */
-export function decodeVote(
-  bytes: Uint8Array,
-  decode: (bytes: Uint8Array) => RingState | undefined,
-): Vote | undefined {
+export function decodeVote(bytes: Uint8Array): Vote | undefined {
   const reader = new Reader(bytes);
   try {
     if (reader.u8() !== recordVersion) return undefined;
@@ -71,7 +70,7 @@ export function decodeVote(
       return { generation, epoch, promised, accepted: undefined };
     }
     const ballot = { round: reader.varint(), node: reader.varint() };
-    const state = decode(bytes.subarray(reader.at));
+    const state = decodeRing(bytes.subarray(reader.at));
     return state === undefined
       ? undefined
       : { generation, epoch, promised, accepted: { ballot, state } };

@@ -6,49 +6,31 @@
  */
 
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { Random } from "../base/random.ts";
-import type { Out } from "../events.ts";
 import type { GossipMessage, Heartbeat } from "../messages.ts";
-import type { RingView } from "../ring/ring.ts";
+import type { NodeContext } from "../node-context.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { Heartbeats } from "./heartbeats.ts";
 import type { Liveness } from "./liveness.ts";
 
-export interface GossipTuning {
-  readonly gossipMs: Millis;
-  readonly probeMs: Millis;
-  /** Peers probed for good, next in the order of numbers; then some at random. */
-  readonly neighbours: number;
-  readonly strangers: number;
-  /** What one message tells at most: of so many nodes. */
-  readonly heartbeatsMax: number;
-  /** Helpers asked to probe a peer that does not answer. */
-  readonly helpers: number;
-  /** A gap between ticks beyond this is a stall of one's own: nobody is accused for it. */
-  readonly stallMs: Millis;
-}
-
-export const gossipDefaults: GossipTuning = {
+export const gossipDefaults = {
   gossipMs: 1_000,
   probeMs: 1_000,
+  /** Peers probed for good, next in the order of numbers; then some at random. */
   neighbours: 4,
   strangers: 2,
+  /** What one message tells at most: of so many nodes. */
   heartbeatsMax: 128,
+  /** Helpers asked to probe a peer that does not answer. */
   helpers: 2,
+  /** A gap between ticks beyond this is a stall of one's own: nobody is accused for it. */
   stallMs: 500,
-};
+} as const;
 
 /** Unanswered probes of a peer that are remembered. */
 const probesMax = 8;
 
-export interface GossipParts {
-  readonly self: NodeId;
-  readonly started: Millis;
-  readonly out: Out;
-  readonly random: Random;
-  readonly tuning: GossipTuning;
+export interface GossipParts extends NodeContext {
   readonly liveness: Liveness;
-  ring(): RingView;
   /** What this node says of itself. */
   report(): { readonly hints: number; readonly filling: number };
   /** Heartbeats above this must not be told; at 0 nothing of this node may be. */
@@ -79,7 +61,7 @@ export class Gossip {
 
   constructor(parts: GossipParts) {
     this.#parts = parts;
-    this.#known = new Heartbeats(parts.tuning.heartbeatsMax);
+    this.#known = new Heartbeats(gossipDefaults.heartbeatsMax);
   }
 
   /** The latest that this node told of itself. */
@@ -133,19 +115,19 @@ export class Gossip {
   }
 
   tick(now: Millis): void {
-    const { liveness, tuning } = this.#parts;
+    const { liveness } = this.#parts;
     this.expectPeers(now);
     const gap = this.#lastTick === undefined ? 0 : now - this.#lastTick;
     this.#lastTick = now;
-    if (gap > tuning.stallMs) liveness.forgive(now);
+    if (gap > gossipDefaults.stallMs) liveness.forgive(now);
     liveness.tick(now);
     if (now >= this.#nextProbe) {
-      this.#nextProbe = now + tuning.probeMs;
+      this.#nextProbe = now + gossipDefaults.probeMs;
       this.#probe(now);
     }
     this.#judge(now);
     if (now >= this.#nextGossip) {
-      this.#nextGossip = now + tuning.gossipMs;
+      this.#nextGossip = now + gossipDefaults.gossipMs;
       this.#beat();
       for (const peer of this.#partners()) this.#tell(peer);
       this.#known.age();
@@ -200,13 +182,14 @@ export class Gossip {
   }
 
   #probe(now: Millis): void {
-    const { self, tuning, liveness, out } = this.#parts;
+    const { self, liveness, out } = this.#parts;
     const peers = this.#peers();
     const after = peers.filter((peer) => peer > self);
     const circle = [...after, ...peers.filter((peer) => peer < self)];
-    const probed = new Set(circle.slice(0, tuning.neighbours));
-    const others = circle.slice(tuning.neighbours);
-    for (let i = 0; i < tuning.strangers && others.length > 0; i++) probed.add(this.#take(others));
+    const probed = new Set(circle.slice(0, gossipDefaults.neighbours));
+    const others = circle.slice(gossipDefaults.neighbours);
+    for (let i = 0; i < gossipDefaults.strangers && others.length > 0; i++)
+      probed.add(this.#take(others));
     const doubted = this.#suspectsOfOthers();
     for (const peer of [...liveness.suspects(), ...liveness.owing(), ...doubted]) {
       if (peers.includes(peer)) probed.add(peer);
@@ -245,7 +228,7 @@ export class Gossip {
 
   /** Makes a suspicion a verdict once a second observer shares it. */
   #judge(now: Millis): void {
-    const { liveness, out, tuning } = this.#parts;
+    const { liveness, out } = this.#parts;
     const suspects = liveness.suspects();
     if (suspects.length + this.#inquiries.size === 0) return;
     const peers = this.#peers();
@@ -260,10 +243,10 @@ export class Gossip {
         continue;
       }
       const inquiry = this.#inquiries.get(node);
-      if (inquiry === undefined || now - inquiry.since > 2 * tuning.probeMs) {
+      if (inquiry === undefined || now - inquiry.since > 2 * gossipDefaults.probeMs) {
         if (inquiry !== undefined && !inquiry.answered) liveness.confirmDown(node);
         this.#inquiries.set(node, { since: now, answered: false });
-        for (let i = 0; i < tuning.helpers && observers.length > 0; i++) {
+        for (let i = 0; i < gossipDefaults.helpers && observers.length > 0; i++) {
           out.send(this.#take(observers), { kind: "ping-for", sequence: 0, target: node });
         }
       }

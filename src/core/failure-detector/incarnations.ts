@@ -14,34 +14,26 @@
  * been compared with others: until then each start learns of it anew. What stays hidden: a disk put
  * back within a block of heartbeats (a minute or two), while the same process ran.
  */
+
 import type { Millis, NodeId } from "../base/ids.ts";
 import { membersMax, ownLivesMax, seenLivesMax } from "../base/limits.ts";
-import type { Out } from "../events.ts";
 import type { Heartbeat, Life, LivesMessage } from "../messages.ts";
-import type { LivenessView } from "../node-context.ts";
+import type { NodeContext } from "../node-context.ts";
 import { readLives, writeLives } from "../protocol/incarnations.ts";
 import { Malformed, Reader } from "../protocol/reader.ts";
 import { Writer } from "../protocol/writer.ts";
 import type { RingView } from "../ring/ring.ts";
 
-export interface LivesTuning {
+const tuning = {
   /** Heartbeats that are covered ahead; more are when half of them are used. */
-  readonly block: number;
+  block: 120,
   /** How often a member that has not answered is asked. */
-  readonly askMs: Millis;
+  askMs: 250,
   /** How often what others' heartbeats are is saved; a new life at once. */
-  readonly saveMs: Millis;
-}
+  saveMs: 60_000,
+} as const;
 
-export const livesDefaults: LivesTuning = { block: 120, askMs: 250, saveMs: 60_000 };
-
-export interface LivesParts {
-  readonly self: NodeId;
-  readonly started: Millis;
-  readonly out: Out;
-  readonly tuning: LivesTuning;
-  readonly liveness: LivenessView;
-  ring(): RingView;
+export interface LivesParts extends NodeContext {
   /** The latest that this node told of itself. */
   heartbeat(): number;
   /** Everything that this node holds has been compared with others. */
@@ -82,7 +74,7 @@ export class Lives {
     this.#parts = parts;
   }
 
-  start(_now: Millis): void {
+  start(): void {
     const { out } = this.#parts;
     out.store({ kind: "load-meta", name: ownName }, (outcome) => {
       this.#own = decodeLives(outcome.kind === "meta" ? outcome.bytes : undefined);
@@ -122,7 +114,6 @@ export class Lives {
   }
 
   tick(now: Millis): void {
-    const { tuning } = this.#parts;
     const isLow = this.#ceiling - this.#parts.heartbeat() < tuning.block / 2;
     if (isLow && now >= this.#retryAt) this.#saveOwn();
     if (this.#forgotten.length > 0 && this.#parts.isFilled()) this.#account();
@@ -188,7 +179,7 @@ export class Lives {
   /** The present life with a higher ceiling, which holds once it is durable. */
   #saveOwn(): void {
     if (this.#own === undefined || this.#isSavingOwn) return;
-    const { started, out, tuning } = this.#parts;
+    const { started, out } = this.#parts;
     const heartbeat = this.#parts.heartbeat() + tuning.block;
     this.#own = withLife(this.#own, { started, heartbeat }, ownLivesMax);
     this.#isSavingOwn = true;
@@ -207,7 +198,7 @@ export class Lives {
     this.#hasNewLife = false;
     this.#hasNewHeartbeat = false;
     this.#isSavingSeen = true;
-    this.#saveAt = now + this.#parts.tuning.saveMs;
+    this.#saveAt = now + tuning.saveMs;
     const bytes = encodeSeen(this.#seen);
     this.#parts.out.store({ kind: "save-meta", name: seenName, bytes }, (outcome) => {
       this.#isSavingSeen = false;

@@ -8,36 +8,25 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import type { LivenessView } from "../node-context.ts";
 import { Phi } from "./phi-accrual.ts";
 
-export interface LivenessTuning {
+const tuning = {
   /** Beyond this phi a silence is held against a peer … */
-  readonly phiMax: number;
+  phiMax: 8,
   /**
    * … if it also lasted so long: a stall of the peer's event loop is no death. Where answers take
    * long, as between data centres, so many times that long more, at most as much again.
    */
-  readonly silenceMs: Millis;
-  readonly latencies: number;
-  /** A silence counts from the last word on, but no longer than so before the first question. */
-  readonly unaskedMs: Millis;
-  /** Or so, where others have waited already. */
-  readonly doubtedMs: Millis;
-  /** So many requests in a row without an answer are as good as a silence. */
-  readonly missesMax: number;
-  /** A node that went away so often within a minute is believed again only after a pause. */
-  readonly flapsMax: number;
-  readonly flapPauseMs: Millis;
-}
-
-export const livenessDefaults: LivenessTuning = {
-  phiMax: 8,
   silenceMs: 3_000,
   latencies: 4,
+  /** A silence counts from the last word on, but no longer than so before the first question. */
   unaskedMs: 1_000,
+  /** Or so, where others have waited already. */
   doubtedMs: 2_000,
+  /** So many requests in a row without an answer are as good as a silence. */
   missesMax: 8,
+  /** A node that went away so often within a minute is believed again only after a pause. */
   flapsMax: 6,
   flapPauseMs: 3_000,
-};
+} as const;
 
 /** `suspect`: this node gets no answer. `down`: and somebody else gets none either. */
 export type PeerState = "live" | "suspect" | "down";
@@ -52,8 +41,6 @@ const fillingMs = 500;
 
 class Peer {
   state: PeerState = "suspect";
-  /** Whether the transport has a connection. Nothing can be heard without one. */
-  linked = false;
   heardAt: Millis = 0;
   /** Since when it owes an answer: of whom nobody asks anything, nobody hears. */
   silentSince: Millis | undefined;
@@ -61,23 +48,20 @@ class Peer {
   /** An answer is late, and nothing else came since it was asked for. */
   isMute = false;
   latencyMs = 1;
-  why = "not heard of yet";
   readonly phi = new Phi();
   readonly fallsAt: Millis[] = [];
 }
 
 export class Liveness implements LivenessView {
   readonly #self: NodeId;
-  readonly #tuning: LivenessTuning;
   readonly #peers = new Map<NodeId, Peer>();
   /** Those that lacked most of what they should hold, as they say, until they have nearly all. */
   readonly #filling = new Set<NodeId>();
   /** Whether a peer changed between live and not since the last look. */
   #changed = false;
 
-  constructor(self: NodeId, tuning: LivenessTuning) {
+  constructor(self: NodeId) {
     this.#self = self;
-    this.#tuning = tuning;
   }
 
   /**
@@ -100,11 +84,6 @@ export class Liveness implements LivenessView {
 
   stateOf(node: NodeId): PeerState {
     return node === this.#self ? "live" : (this.#peers.get(node)?.state ?? "suspect");
-  }
-
-  /** Why a peer is not live, in words. */
-  whyNot(node: NodeId): string {
-    return this.#peers.get(node)?.why ?? "not heard of yet";
   }
 
   latencyMs(node: NodeId): number {
@@ -157,7 +136,7 @@ export class Liveness implements LivenessView {
   asked(node: NodeId, now: Millis): void {
     const peer = this.#peer(node);
     if (peer.silentSince !== undefined) return;
-    const { unaskedMs } = this.#tuning;
+    const { unaskedMs } = tuning;
     peer.silentSince = Math.max(peer.heardAt, now - unaskedMs);
     // Answers are as regular as the questions: whoever is seldom asked is judged as all others.
     peer.phi.forgive(now - unaskedMs);
@@ -166,7 +145,7 @@ export class Liveness implements LivenessView {
   /** Others get no answer from it: to ask once oneself, and wait a little, is enough. */
   doubted(node: NodeId, now: Millis): void {
     const peer = this.#peer(node);
-    const since = Math.max(peer.heardAt, now - this.#tuning.doubtedMs);
+    const since = Math.max(peer.heardAt, now - tuning.doubtedMs);
     peer.silentSince = Math.min(peer.silentSince ?? since, since);
   }
 
@@ -184,7 +163,6 @@ export class Liveness implements LivenessView {
     peer.silentSince = undefined;
     peer.misses = 0;
     peer.isMute = false;
-    peer.linked = true;
     if (peer.state !== "live") this.#revive(peer, now);
   }
 
@@ -196,28 +174,24 @@ export class Liveness implements LivenessView {
 
   linkChanged(node: NodeId, up: boolean, now: Millis): void {
     const peer = this.#peer(node);
-    peer.linked = up;
     if (up) {
       peer.heardAt = now;
       peer.silentSince = now;
       peer.isMute = false;
       peer.phi.forgive(now);
-    } else if (peer.state === "live") this.#suspect(peer, now, "its connection broke");
+    } else if (peer.state === "live") this.#suspect(peer, now);
   }
 
   /** Judges the silences. */
   tick(now: Millis): void {
     for (const peer of this.#peers.values()) {
       if (peer.state !== "live" || peer.silentSince === undefined) continue;
-      const { silenceMs, latencies, phiMax, missesMax } = this.#tuning;
+      const { silenceMs, latencies, phiMax, missesMax } = tuning;
       const silence = now - peer.silentSince;
       const patience = silenceMs + Math.min(silenceMs, latencies * peer.latencyMs);
       const isOdd = (): boolean => !peer.phi.hasLearnt || peer.phi.at(now) > phiMax;
-      if (silence > patience && isOdd()) {
-        this.#suspect(peer, now, `silent for ${Math.round(silence)} ms`);
-      } else if (peer.misses >= missesMax && silence > patience / 3) {
-        this.#suspect(peer, now, `${peer.misses} requests without an answer`);
-      }
+      const hasMissedTooMany = peer.misses >= missesMax && silence > patience / 3;
+      if ((silence > patience && isOdd()) || hasMissedTooMany) this.#suspect(peer, now);
     }
   }
 
@@ -266,21 +240,19 @@ export class Liveness implements LivenessView {
     return changed;
   }
 
-  #suspect(peer: Peer, now: Millis, why: string): void {
+  #suspect(peer: Peer, now: Millis): void {
     peer.state = "suspect";
-    peer.why = why;
     peer.fallsAt.push(now);
     while (peer.fallsAt[0] !== undefined && peer.fallsAt[0] < now - minuteMs) peer.fallsAt.shift();
     this.#changed = true;
   }
 
   #revive(peer: Peer, now: Millis): void {
-    const { flapsMax, flapPauseMs } = this.#tuning;
+    const { flapsMax, flapPauseMs } = tuning;
     const last = peer.fallsAt.at(-1);
     const flaps = peer.fallsAt.length >= flapsMax;
     if (flaps && last !== undefined && now - last < flapPauseMs) return;
     peer.state = "live";
-    peer.why = "";
     this.#changed = true;
   }
 

@@ -14,10 +14,8 @@
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { pageBytesAim } from "../base/limits.ts";
-import type { Random } from "../base/random.ts";
-import type { Out } from "../events.ts";
 import type { HintMessage } from "../messages.ts";
-import type { LivenessView } from "../node-context.ts";
+import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import { digestOf } from "../versions/digest.ts";
 import type { Entry } from "../versions/versions.ts";
@@ -30,27 +28,18 @@ import {
   neighboursOf,
 } from "./hint-routing.ts";
 
-export interface HandoffTuning {
+const tuning = {
   /** How often the hints kept are counted again. */
-  readonly countMs: Millis;
-  /** A target that comes back is left alone for a random part of this: others wait for it too. */
-  readonly jitterMs: Millis;
-  readonly timeoutMs: Millis;
-  /** After a failure; doubled with each further one, up to the maximum. */
-  readonly retryMs: Millis;
-  readonly retryMsMax: Millis;
-  /** Batches that this node takes in at a time: many nodes may keep hints for one. */
-  readonly batchesInMax: number;
-}
-
-export const handoffDefaults: HandoffTuning = {
   countMs: 500,
+  /** A target that comes back is left alone for a random part of this: others wait for it too. */
   jitterMs: 2_000,
   timeoutMs: 5_000,
+  /** After a failure; doubled with each further one, up to the maximum. */
   retryMs: 500,
   retryMsMax: 30_000,
+  /** Batches that this node takes in at a time: many nodes may keep hints for one. */
   batchesInMax: 4,
-};
+} as const;
 
 /** `no-hints` is not acknowledged, so it is said a few times. */
 const sayTimes = 3;
@@ -60,17 +49,7 @@ const pauseMsMax = 2_000;
 const farPages = 4;
 const shareMin = 0.02;
 
-export interface HandoffParts {
-  readonly self: NodeId;
-  readonly out: Out;
-  readonly random: Random;
-  readonly liveness: LivenessView;
-  readonly tuning: HandoffTuning;
-  ring(): RingView;
-  /** The start of a member's process, as gossip tells it. */
-  startedOf(node: NodeId): Millis | undefined;
-  /** The part of the time that background work may take: above 0, at most 1. */
-  share(): number;
+export interface HandoffParts extends NodeContext {
   /** A peer keeps nothing for the process of this node that started at `since`. */
   onNoHints(now: Millis, from: NodeId, since: Millis): void;
 }
@@ -150,7 +129,7 @@ export class Handoff {
     for (const [node, target] of this.#targets) {
       const { sent } = target;
       if (sent !== undefined) {
-        const isLate = now - sent.at >= this.#parts.tuning.timeoutMs;
+        const isLate = now - sent.at >= tuning.timeoutMs;
         if (isLate) this.#parts.liveness.missed(sent.to, now);
         if (isLate || !this.#parts.liveness.isLive(sent.to)) this.#fail(now, target);
       }
@@ -170,7 +149,7 @@ export class Handoff {
       target.failures = 0;
       target.said = 0;
       target.sayAt = now;
-      target.notBefore = now + this.#parts.random.below(this.#parts.tuning.jitterMs + 1);
+      target.notBefore = now + this.#parts.random.below(tuning.jitterMs + 1);
       this.#countAt = now;
     }
     target.isLive = isLive;
@@ -188,7 +167,7 @@ export class Handoff {
 
   #count(now: Millis): void {
     this.#isCounting = true;
-    this.#countAt = now + this.#parts.tuning.countMs;
+    this.#countAt = now + tuning.countMs;
     const ring = this.#parts.ring();
     this.#parts.out.store({ kind: "count-hints" }, (outcome, later) => {
       this.#isCounting = false;
@@ -331,7 +310,7 @@ export class Handoff {
   }
 
   #fail(now: Millis, target: Target): void {
-    const { retryMs, retryMsMax } = this.#parts.tuning;
+    const { retryMs, retryMsMax } = tuning;
     const pause = Math.min(retryMsMax, retryMs * 2 ** Math.min(target.failures, 10));
     target.failures += 1;
     target.isBusy = false;
@@ -350,7 +329,7 @@ export class Handoff {
       keepFor === undefined
         ? entries.every(({ key }) => held.has(ring.partitionOf(key)))
         : mayKeepHints(ring) && ring.isMember(keepFor) && !liveness.isLive(keepFor);
-    const isWelcome = isOurs && this.#batchesIn < this.#parts.tuning.batchesInMax;
+    const isWelcome = isOurs && this.#batchesIn < tuning.batchesInMax;
     if (!isWelcome) {
       out.send(from, { kind: "hints-reply", request, stored: false });
       return;

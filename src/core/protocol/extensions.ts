@@ -4,14 +4,13 @@
  * An even tag changes the meaning of the message, so a receiver that does not know it must not
  * act on the message.
  */
+
 import { siblingSetMax } from "../base/limits.ts";
-import type { Command, ExpiringValue } from "../commands.ts";
+import type { Command, ExpiringValue, PutCommand } from "../commands.ts";
 import type { Message } from "../messages.ts";
 import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
 import { type Reader, Unsupported } from "./reader.ts";
 import { Writer } from "./writer.ts";
-
-type PutCommand = Extract<Command, { readonly kind: "put" }>;
 
 const tags = { expiries: 1, clusterProtocol: 2, expiresAt: 4, olderSiblings: 6 } as const;
 

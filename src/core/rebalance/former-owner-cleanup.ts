@@ -5,38 +5,26 @@
  * while all owners say that they are complete, the data is dropped.
  */
 
+import type { Pair } from "../anti-entropy/schedule.ts";
 import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
-import type { Out } from "../events.ts";
-import type { LivenessView } from "../node-context.ts";
+import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 
-export interface DepartedTuning {
-  readonly checkMs: Millis;
-  /** So long after the change coordinators that know the old ring only may still write. */
-  readonly settleMs: Millis;
-  readonly graceMs: Millis;
-}
-
-export const departedDefaults: DepartedTuning = {
+export const departedDefaults = {
   checkMs: 500,
+  /** So long after the change coordinators that know the old ring only may still write. */
   settleMs: 2_000,
   graceMs: 600_000,
 };
 
-export interface DepartedParts {
-  readonly self: NodeId;
-  readonly out: Out;
-  readonly liveness: LivenessView;
+export type DepartedTuning = Readonly<typeof departedDefaults>;
+
+export interface DepartedParts extends NodeContext {
   readonly tuning: DepartedTuning;
-  ring(): RingView;
   isFilled(now: Millis, node: NodeId, partition: Partition): boolean;
   askFilled(node: NodeId, partitions: readonly Partition[]): void;
   /** Brings over what the peer lacks of this node's data. */
-  give(
-    now: Millis,
-    what: { readonly partition: Partition; readonly peer: NodeId },
-    done: (now: Millis, isGiven: boolean) => void,
-  ): void;
+  give(pair: Pair, done: (isGiven: boolean) => void): void;
 }
 
 interface Foreign {
@@ -126,7 +114,7 @@ export class Departed {
       if (isGiven) this.#give();
     };
     const root = { kind: "tree", partition, level: "root", parents: [] } as const;
-    this.#parts.out.store(root, (outcome, now) => {
+    this.#parts.out.store(root, (outcome) => {
       const own = outcome.kind === "tree" && outcome.ready ? outcome.hashes[0] : undefined;
       if (own === undefined) done(false);
       else if (isNothing(own)) {
@@ -135,7 +123,7 @@ export class Departed {
       } else {
         const peer = this.#ownerFor(partition);
         if (peer === undefined) done(false);
-        else this.#parts.give(now, { partition, peer }, (_, isGiven) => done(isGiven));
+        else this.#parts.give({ partition, peer }, done);
       }
     });
   }

@@ -7,53 +7,32 @@
  * and owns nothing any more leaves once it says that nothing is lost with it.
  */
 
-import type { Failed } from "../base/failure.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { votersOf } from "../consensus/proposer.ts";
-import type { Out } from "../events.ts";
-import type { LivenessView } from "../node-context.ts";
+import type { NodeContext, Propose } from "../node-context.ts";
 import { departed, finishMoves } from "../ring/membership-changes.ts";
 import { leavingIdle, reassigned, redirected, takersIn } from "../ring/reassign.ts";
-import type { RingView } from "../ring/ring.ts";
 import type { Move, RingState } from "../ring/ring-state.ts";
 
-export interface MovesTuning {
-  readonly checkMs: Millis;
-  /** Between two epochs that end moves, unless the second ends all that are under way. */
-  readonly batchMs: Millis;
-  readonly proposeMsMax: Millis;
-  /** Who leaves waits for nobody who was down for so long: most nodes are only started again. */
-  readonly awayMs: Millis;
-  /** When no move has ended for so long, somebody should look. */
-  readonly stuckMs: Millis;
-}
-
-export const movesDefaults: MovesTuning = {
+const tuning = {
   checkMs: 250,
+  /** Between two epochs that end moves, unless the second ends all that are under way. */
   batchMs: 3_000,
   proposeMsMax: 10_000,
+  /** Who leaves waits for nobody who was down for so long: most nodes are only started again. */
   awayMs: 60_000,
+  /** When no move has ended for so long, somebody should look. */
   stuckMs: 30 * 60_000,
-};
+} as const;
 
-export interface MovesParts {
-  readonly self: NodeId;
-  readonly out: Out;
-  readonly liveness: LivenessView;
-  readonly tuning: MovesTuning;
-  ring(): RingView;
+export interface MovesParts extends NodeContext {
   /**
    * The node has said, in the present epoch, that it holds all of the partition; or, where it is
    * no holder, that nothing which it has of it is lost with it.
    */
   isFilled(now: Millis, node: NodeId, partition: Partition): boolean;
   askFilled(node: NodeId, partitions: readonly Partition[]): void;
-  propose(
-    now: Millis,
-    change: (state: RingState) => RingState | Failed,
-    done: (outcome: RingState | Failed) => void,
-    timeoutMs: Millis,
-  ): void;
+  readonly propose: Propose;
 }
 
 export class Moves {
@@ -76,7 +55,7 @@ export class Moves {
 
   tick(now: Millis): void {
     if (now < this.#nextCheck) return;
-    this.#nextCheck = now + this.#parts.tuning.checkMs;
+    this.#nextCheck = now + tuning.checkMs;
     if (!this.#isLowest()) return;
     this.#ask();
     this.#propose(now);
@@ -116,7 +95,7 @@ export class Moves {
     const gone = leavingIdle(state).filter((node) => this.#isEmpty(now, node));
     if (ready.length === 0 && gone.length === 0) return;
     const isAll = ready.length === underWay.length;
-    if (!isAll && now - this.#endedAt < this.#parts.tuning.batchMs) return;
+    if (!isAll && now - this.#endedAt < tuning.batchMs) return;
     this.#endedAt = now;
     this.#change(now, finishing(state, ready, gone));
   }
@@ -126,11 +105,11 @@ export class Moves {
     const done = (): void => {
       this.#isProposing = false;
     };
-    this.#parts.propose(now, change, done, this.#parts.tuning.proposeMsMax);
+    this.#parts.propose(now, change, done, tuning.proposeMsMax);
   }
 
   #redirect(now: Millis): void {
-    const { liveness, tuning } = this.#parts;
+    const { liveness } = this.#parts;
     const { state } = this.#parts.ring();
     for (const { id } of state.members) {
       if (liveness.isLive(id)) this.#away.delete(id);
@@ -179,7 +158,7 @@ export class Moves {
     const { moves } = state;
     if (moves.length === 0 || moves.length !== this.#seen.moves) {
       this.#seen = { moves: moves.length, since: now };
-    } else if (now - this.#seen.since >= this.#parts.tuning.stuckMs) {
+    } else if (now - this.#seen.since >= tuning.stuckMs) {
       this.#seen = { moves: moves.length, since: now };
       const nodes = [...new Set(underWay.flatMap((move) => this.#waitsFor(now, move)))];
       this.#parts.out.notice({ kind: "moves-stuck", moves: moves.length, nodes });

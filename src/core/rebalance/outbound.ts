@@ -8,10 +8,9 @@ import { leafMapBytes, MerkleTree } from "../anti-entropy/merkle.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { pageBytesAim } from "../base/limits.ts";
-import type { Out, StoreOutcome } from "../events.ts";
+import type { StoreOutcome } from "../events.ts";
 import type { TransferMessage } from "../messages.ts";
-import type { StandingView } from "../node-context.ts";
-import type { RingView } from "../ring/ring.ts";
+import type { NodeContext, StandingView } from "../node-context.ts";
 import { isSameHash } from "../versions/digest.ts";
 import { isMarked } from "./leaves.ts";
 
@@ -24,12 +23,9 @@ export interface OutboundTuning {
   readonly chunkKeys: number;
 }
 
-export interface OutboundParts {
-  readonly out: Out;
+export interface OutboundParts extends NodeContext {
   readonly standing: StandingView;
   readonly tuning: OutboundTuning;
-  ring(): RingView;
-  share(): number;
 }
 
 type Ask = TransferMessage & { readonly kind: "transfer-ask" };

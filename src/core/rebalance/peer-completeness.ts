@@ -5,17 +5,12 @@
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import type { Out } from "../events.ts";
 import type { TransferMessage } from "../messages.ts";
-import type { StandingView } from "../node-context.ts";
-import type { RingView } from "../ring/ring.ts";
+import type { NodeContext, StandingView } from "../node-context.ts";
 import type { RingState } from "../ring/ring-state.ts";
 
-export interface FilledParts {
-  readonly self: NodeId;
-  readonly out: Out;
+export interface FilledParts extends NodeContext {
   readonly standing: StandingView;
-  ring(): RingView;
   /** Of a partition that this node does not hold: nothing that it has would be lost with it. */
   isGiven(partition: Partition): boolean;
 }

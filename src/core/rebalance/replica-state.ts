@@ -17,39 +17,19 @@
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { generationEpochs } from "../base/limits.ts";
-import type { Out } from "../events.ts";
 import type { Standing as Level } from "../messages.ts";
-import type { Filling, LivenessView, StandingView } from "../node-context.ts";
-import type { RingView } from "../ring/ring.ts";
+import type { Filling, NodeContext, StandingView } from "../node-context.ts";
 import type { RingState } from "../ring/ring-state.ts";
+import { CatchUp } from "./catch-up.ts";
 import { decodeFilled, encodeFilled } from "./replica-state-record.ts";
 
-export interface StandingTuning {
-  /** Without word from members that are away, catching up ends so long after the start. */
-  readonly catchUpMsMax: Millis;
-  /** Members that are not live are no longer waited for, if any other is. */
-  readonly absentMs: Millis;
-  /**
-   * After a new epoch comparisons count only from then on: until then a coordinator that has not
-   * heard of the epoch may still write past a new owner.
-   */
-  readonly settleMs: Millis;
-}
+/**
+ * After a new epoch comparisons count only from then on: until then a coordinator that has not
+ * heard of the epoch may still write past a new owner.
+ */
+const settleMs = 1_000;
 
-export const standingDefaults: StandingTuning = {
-  catchUpMsMax: 60_000,
-  absentMs: 5_000,
-  settleMs: 1_000,
-};
-
-export interface StandingParts {
-  readonly self: NodeId;
-  readonly out: Out;
-  /** Start of the process, as this node's heartbeats say it. */
-  readonly started: Millis;
-  readonly liveness: LivenessView;
-  readonly tuning: StandingTuning;
-  ring(): RingView;
+export interface StandingParts extends NodeContext {
   readonly members: MembersView;
 }
 
@@ -95,11 +75,7 @@ export class Standing implements StandingView {
   readonly #visits = new Map<Partition, Visits>();
   /** Found lost before the record was read. */
   readonly #lostEarly = new Set<Partition>();
-  readonly #caughtUpWith = new Set<NodeId>();
-  #hasCaughtUp = false;
-  /** A live member that had yet to say so when last looked: while it has, no other is looked at. */
-  #awaited: NodeId | undefined;
-  #startedAt: Millis = 0;
+  readonly #catchUp: CatchUp;
   #isDirty = false;
   #isSaving = false;
   #saveAt: Millis = 0;
@@ -111,10 +87,11 @@ export class Standing implements StandingView {
 
   constructor(parts: StandingParts) {
     this.#parts = parts;
+    this.#catchUp = new CatchUp(parts);
   }
 
   start(now: Millis): void {
-    this.#startedAt = now;
+    this.#catchUp.start(now);
     this.#parts.out.store({ kind: "load-meta", name: standingName }, (outcome, later) => {
       const bytes = outcome.kind === "meta" ? outcome.bytes : undefined;
       this.#load(later, bytes);
@@ -126,7 +103,7 @@ export class Standing implements StandingView {
     // A stand-in holds some writes by chance: that it knows of none says little.
     if (!ring.holders(partition).includes(ring.self)) return "catching-up";
     if (this.#filled?.[partition] !== 1) return "rebuilding";
-    return this.#hasCaughtUp ? "current" : "catching-up";
+    return this.#catchUp.isDone ? "current" : "catching-up";
   }
 
   /** Partitions that this node holds and has not filled; what gossip tells. */
@@ -177,7 +154,7 @@ export class Standing implements StandingView {
   /** A member keeps nothing (any more) for the process that started at `since`. */
   noHints(now: Millis, from: NodeId, since: Millis): void {
     if (since !== this.#parts.started) return;
-    this.#caughtUpWith.add(from);
+    this.#catchUp.hintsDelivered(from);
     this.#judgeCatchUp(now);
   }
 
@@ -200,7 +177,7 @@ export class Standing implements StandingView {
   ringChanged(now: Millis): void {
     if (this.#filled === undefined || this.#state === undefined) return;
     if (this.#state === this.#parts.ring().state) return;
-    this.#align(this.#state.epoch, now + this.#parts.tuning.settleMs);
+    this.#align(this.#state.epoch, now + settleMs);
     this.#save(now);
   }
 
@@ -226,7 +203,7 @@ export class Standing implements StandingView {
     this.#filled = record?.filled ?? new Uint8Array(partitions);
     for (const partition of this.#lostEarly) this.#filled[partition] = 0;
     // A newcomer starts in the epoch that made it one: there too the others have to hear of it.
-    this.#align(record?.epoch ?? state.epoch, now + this.#parts.tuning.settleMs);
+    this.#align(record?.epoch ?? state.epoch, now + settleMs);
     this.#judgeCatchUp(now);
     this.#save(now);
   }
@@ -332,33 +309,9 @@ export class Standing implements StandingView {
       .filter((owner) => owner !== self);
   }
 
-  #members(): readonly NodeId[] {
-    const ring = this.#parts.ring();
-    const ids = ring.state.members.map(({ id }) => id);
-    return ids.filter((id) => id !== this.#parts.self && ring.isMember(id));
-  }
-
   #judgeCatchUp(now: Millis): void {
-    if (this.#hasCaughtUp || this.#filled === undefined) return;
-    const { catchUpMsMax, absentMs } = this.#parts.tuning;
-    const took = now - this.#startedAt;
-    if (this.#isAwaited(this.#awaited) && took < 10 * catchUpMsMax) return;
-    const members = this.#members();
-    const silent = members.filter((id) => !this.#caughtUpWith.has(id));
-    const isAnyHeard = silent.length < members.length;
-    this.#awaited = silent.find((id) => this.#parts.liveness.isLive(id));
-    const isSilentDead = this.#awaited === undefined;
-    const isDone = silent.length === 0 || (isAnyHeard && isSilentDead && took >= absentMs);
-    // A live member that has not said so may still be delivering: it gets ten times as long.
-    const msMax = isSilentDead ? catchUpMsMax : 10 * catchUpMsMax;
-    if (!isDone && took < msMax) return;
-    this.#hasCaughtUp = true;
+    if (this.#filled === undefined || !this.#catchUp.tryFinish(now)) return;
     for (const partition of this.#parts.ring().held()) this.#notice(partition);
-  }
-
-  #isAwaited(node: NodeId | undefined): boolean {
-    if (node === undefined || this.#caughtUpWith.has(node)) return false;
-    return this.#parts.ring().isMember(node) && this.#parts.liveness.isLive(node);
   }
 
   #notice(partition: Partition): void {

@@ -4,13 +4,11 @@
  * this node first. What has streamed is then compared with the owners (sync), which is what makes
  * a partition filled; so a stream may be cut off, repeated or left out without harm.
  */
+
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import type { Random } from "../base/random.ts";
-import type { Out } from "../events.ts";
 import type { TransferMessage } from "../messages.ts";
-import type { Filling, LivenessView, StandingView } from "../node-context.ts";
-import type { RingView } from "../ring/ring.ts";
+import type { Filling, NodeContext, StandingView } from "../node-context.ts";
 import { Inbound, type InboundEnd, type InboundTuning } from "./inbound.ts";
 import { partBefore } from "./leaves.ts";
 import { Outbound, type OutboundTuning } from "./outbound.ts";
@@ -36,16 +34,9 @@ export const transferDefaults: TransferTuning = {
   shareMax: 0.08,
 };
 
-export interface TransferParts {
-  readonly self: NodeId;
-  readonly out: Out;
-  readonly random: Random;
-  readonly liveness: LivenessView;
+export interface TransferParts extends NodeContext {
   readonly standing: StandingView & { fillings(): Iterable<Filling> };
   readonly tuning: TransferTuning;
-  ring(): RingView;
-  /** The part of the time that background work may take: above 0, at most 1. */
-  share(): number;
 }
 
 /** How far a partition on its way to this node has come. */
@@ -98,13 +89,7 @@ export class Transfers {
     this.#parts = parts;
     // Not from 0: an answer to an earlier process of this node must find no question.
     this.#last = parts.random.below(2 ** 30);
-    this.#outbound = new Outbound({
-      out: parts.out,
-      standing: parts.standing,
-      tuning: parts.tuning,
-      ring: () => parts.ring(),
-      share: () => parts.share(),
-    });
+    this.#outbound = new Outbound(parts);
   }
 
   receive(now: Millis, from: NodeId, message: StreamMessage): void {

@@ -3,22 +3,23 @@
  * may ask any node. Reads are coordinated by whoever is asked; writes by an owner of the key, to
  * which a node that owns no copy passes them on.
  */
+
 import { failed } from "../base/failure.ts";
+import { Hedges } from "../base/hedge-budget.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { NumberTable } from "../base/number-table.ts";
+import type { Answer, PutCommand } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { Forward, Forwarded } from "./forward.ts";
 import { Get } from "./get.ts";
-import { Hedges } from "../base/hedge-budget.ts";
 import { Pace } from "./load-shedding.ts";
 import {
-  type Answer,
   type CoordinatorParts,
-  type Flight,
   type FlightParts,
+  PendingRequest,
   quorumDefaults,
 } from "./pending-request.ts";
-import { Put, type PutCommand } from "./put.ts";
+import { Put } from "./put.ts";
 import { Relay, type RelayedWrite } from "./relay.ts";
 import { Scan } from "./scan.ts";
 import { Wheel } from "./timer-wheel.ts";
@@ -39,7 +40,7 @@ interface Reply {
 
 export class Coordinator {
   readonly #parts: FlightParts;
-  readonly #flights = new NumberTable<Flight>();
+  readonly #flights = new NumberTable<PendingRequest>();
   /** All flights of some moment, the oldest first, and how many of them were looked at since. */
   #line: readonly RequestId[] = [];
   #looked = 0;
@@ -62,8 +63,6 @@ export class Coordinator {
     this.#parts = {
       hedges: new Hedges(tuning.hedgeOneIn),
       ...parts,
-      ring: () => parts.ring(),
-      startedOf: (node) => parts.startedOf(node),
       tuning,
       table: {
         answered: () => this.#answered(),
@@ -147,7 +146,7 @@ export class Coordinator {
     } else this.#launch(now, this.#own(command, answer));
   }
 
-  #own(command: DataCommand, answer: Answer): Flight {
+  #own(command: DataCommand, answer: Answer): PendingRequest {
     const id = this.#nextId();
     switch (command.kind) {
       case "get":
@@ -159,7 +158,7 @@ export class Coordinator {
     }
   }
 
-  #launch(now: Millis, flight: Flight): void {
+  #launch(now: Millis, flight: PendingRequest): void {
     if (!flight.isAnswered) this.#unanswered += 1;
     this.#flights.add(flight.id, flight);
     this.#starts[flight.id % startsKept] = now;
@@ -205,11 +204,11 @@ export class Coordinator {
 
   #hurry(): void {
     if (this.#flights.size - this.#unanswered <= this.#parts.tuning.tailsMax) return;
-    this.#oldestAnswered()?.hurry(this.#now);
+    this.#oldestAnswered()?.hurry?.(this.#now);
   }
 
   /** Looks at what is under way alone: from its number on, millions since may be over. */
-  #oldestAnswered(): Flight | undefined {
+  #oldestAnswered(): PendingRequest | undefined {
     for (let isNew = false; ; isNew = true) {
       while (this.#looked < this.#line.length) {
         const flight = this.#flights.get(this.#line[this.#looked++] ?? 0);

@@ -3,14 +3,15 @@
  * It is passed on once: the receiver coordinates it and never forwards (riak_kv#1188). When no
  * answer comes it goes elsewhere under the same operation, so that it still takes effect once.
  */
+
 import { type Failed, failed } from "../base/failure.ts";
-import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
-import type { Result } from "../commands.ts";
+import type { Answer, PutCommand, Result } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
-import type { Answer, Flight, FlightParts } from "./pending-request.ts";
+import type { NodeContext } from "../node-context.ts";
+import { PendingCommand, timeoutCheckIntervalMs } from "./pending-request.ts";
 import { readersOf } from "./placement.ts";
-import type { PutCommand } from "./put.ts";
 import { Trace } from "./trace.ts";
 import type { DataCommand } from "./validate.ts";
 
@@ -19,36 +20,21 @@ const codesElsewhere: ReadonlySet<string> = new Set([
   ...["OVERLOADED", "NOT_READY", "QUORUM_UNAVAILABLE", "CLOSED"],
   ...["DISK_FULL", "HINTS_FULL", "CORRUPTION", "IO", "LOG_FAILED", "INTERNAL"],
 ]);
-const lookMs = 50;
 
-export class Forward implements Flight {
-  readonly id: RequestId;
-  readonly #parts: FlightParts;
-  readonly #command: PutCommand;
-  readonly #answer: Answer;
+export class Forward extends PendingCommand<PutCommand> {
   /** Who has been asked, the present target last. */
   readonly #tried: NodeId[] = [];
   #trace: Trace | undefined;
-  #startedAt: Millis = 0;
   #sentAt: Millis = 0;
   /** An earlier target may have written it. */
   #isInDoubt = false;
   #lastFailure: Failed | undefined;
-  isAnswered = false;
-  isOver = false;
-
-  constructor(parts: FlightParts, id: RequestId, command: PutCommand, answer: Answer) {
-    this.id = id;
-    this.#parts = parts;
-    this.#command = command;
-    this.#answer = answer;
-  }
 
   start(now: Millis): Millis {
-    this.#startedAt = now;
-    if (this.#command.trace) this.#trace = new Trace(now);
+    this.startedAt = now;
+    if (this.command.trace) this.#trace = new Trace(now);
     this.#next(now);
-    return now + Math.min(lookMs, this.#command.deadlineMs);
+    return now + Math.min(timeoutCheckIntervalMs, this.command.deadlineMs);
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
@@ -67,11 +53,11 @@ export class Forward implements Flight {
 
   wake(now: Millis): Millis {
     const target = this.#tried.at(-1);
-    const { liveness, tuning } = this.#parts;
-    const { deadlineMs } = this.#command;
+    const { liveness, tuning } = this.parts;
+    const { deadlineMs } = this.command;
     const isDead = target !== undefined && !liveness.isLive(target);
     const patienceMs = Math.min(tuning.forwardAfterMs, deadlineMs * 0.4);
-    if (now - this.#startedAt >= deadlineMs) this.#expire(deadlineMs);
+    if (now - this.startedAt >= deadlineMs) this.#expire(deadlineMs);
     else if (target !== undefined && (isDead || now - this.#sentAt >= patienceMs)) {
       if (!isDead) liveness.missed(target, now);
       this.#trace?.add(now, target, isDead ? "is dead" : "does not answer");
@@ -79,33 +65,31 @@ export class Forward implements Flight {
       this.#lastFailure = undefined;
       this.#next(now);
     }
-    return Math.min(now + lookMs, this.#startedAt + deadlineMs);
+    return Math.min(now + timeoutCheckIntervalMs, this.startedAt + deadlineMs);
   }
-
-  hurry(_now: Millis): void {}
 
   #next(now: Millis): void {
     const target = this.#choose();
-    const deadlineMs = this.#startedAt + this.#command.deadlineMs - now;
-    if (deadlineMs < deadlineMsMin) this.#expire(this.#command.deadlineMs);
+    const deadlineMs = this.startedAt + this.command.deadlineMs - now;
+    if (deadlineMs < deadlineMsMin) this.#expire(this.command.deadlineMs);
     else if (target !== undefined) {
       this.#tried.push(target);
       this.#sentAt = now;
       this.#trace?.add(now, target, "asked to coordinate");
       const command = { ...this.#repeated(), deadlineMs };
-      const { started, startedOf, out } = this.#parts;
+      const { started, startedOf, out } = this.parts;
       const receiver = startedOf(target) ?? 0;
       out.send(target, { kind: "forward", request: this.id, started, receiver, command });
     } else if (this.#lastFailure === undefined || this.#lastFailure.code === "NOT_READY")
       this.#takeOver(now, deadlineMs);
-    else this.#finish(now, this.#parts.self, this.#lastFailure);
+    else this.#finish(now, this.parts.self, this.#lastFailure);
   }
 
   /** Who answered the client's read fastest, then the other owners by latency. */
   #choose(): NodeId | undefined {
-    const { liveness, self } = this.#parts;
-    const { key, fastest } = this.#command;
-    const ring = this.#parts.ring();
+    const { liveness, self } = this.parts;
+    const { key, fastest } = this.command;
+    const ring = this.parts.ring();
     const partition = ring.partitionOf(key);
     const { nodes } = readersOf({ ring, partition, liveness, strict: true });
     const left = nodes.filter((node) => node !== self && !this.#tried.includes(node));
@@ -115,34 +99,31 @@ export class Forward implements Flight {
 
   /** No owner answers, or none is ready to coordinate: this node stands in for them. */
   #takeOver(now: Millis, deadlineMs: Millis): void {
-    this.#trace?.add(now, this.#parts.self, "coordinates as a stand-in");
+    this.#trace?.add(now, this.parts.self, "coordinates as a stand-in");
     const command = { ...this.#repeated(), deadlineMs };
     const answer: Answer = (result) => {
       this.#trace?.append("trace" in result ? result.trace : undefined, now);
-      this.#answer(this.#inDoubt(this.#traced(result)));
+      this.answer(this.#inDoubt(this.#traced(result)));
     };
-    this.isAnswered = true;
-    this.#parts.table.answered();
-    this.#end();
-    this.#parts.table.coordinate(now, command, answer);
+    this.replaceWith(now, command, answer);
   }
 
   #repeated(): PutCommand {
-    const { operation } = this.#command;
-    if (!this.#isInDoubt || operation.retried) return this.#command;
-    return { ...this.#command, operation: { ...operation, retried: true } };
+    const { operation } = this.command;
+    if (!this.#isInDoubt || operation.retried) return this.command;
+    return { ...this.command, operation: { ...operation, retried: true } };
   }
 
   #expire(deadlineMs: Millis): void {
     const who = this.#tried.map((node) => `node ${node}`).join(", ");
     const why = `no answer from ${who} within ${deadlineMs} ms; the write may still be applied`;
-    this.#reply(failed("WRITE_TIMEOUT", why, { applied: "maybe" }));
+    this.reply(failed("WRITE_TIMEOUT", why, { applied: "maybe" }));
   }
 
   #finish(now: Millis, from: NodeId, result: Result): void {
     this.#trace?.add(now, from, result.kind === "failed" ? result.code : "has stored it");
     this.#trace?.append("trace" in result ? result.trace : undefined, this.#sentAt);
-    this.#reply(this.#inDoubt(this.#traced(result)));
+    this.reply(this.#inDoubt(this.#traced(result)));
   }
 
   #traced(result: Result): Result {
@@ -155,16 +136,9 @@ export class Forward implements Flight {
     return isWrong ? { ...result, applied: "maybe" } : result;
   }
 
-  #reply(result: Result): void {
-    this.isAnswered = true;
-    this.#parts.table.answered();
-    this.#answer(result);
-    this.#end();
-  }
-
-  #end(): void {
-    this.isOver = true;
-    this.#parts.table.over(this.id);
+  protected override reply(result: Result): void {
+    super.reply(result);
+    this.end();
   }
 }
 
@@ -181,12 +155,12 @@ type ForwardMessage = ReplicaMessage & { readonly kind: "forward" };
 const refusalsKept = 4_096;
 
 export class Forwarded {
-  readonly #parts: Pick<FlightParts, "out" | "started" | "startedOf">;
+  readonly #parts: NodeContext;
   readonly #begin: Begin;
   /** A second copy of a refused write may come when it could be done, but nobody expects that. */
   readonly #refused = new Map<string, Failed>();
 
-  constructor(parts: Pick<FlightParts, "out" | "started" | "startedOf">, begin: Begin) {
+  constructor(parts: NodeContext, begin: Begin) {
     this.#parts = parts;
     this.#begin = begin;
   }

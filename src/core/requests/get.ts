@@ -8,13 +8,13 @@
  */
 
 import { failed } from "../base/failure.ts";
-import type { Hash, Millis, NodeId, RequestId } from "../base/ids.ts";
+import type { Hash, Millis, NodeId } from "../base/ids.ts";
 import type { Command, Result } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import type { RingView } from "../ring/ring.ts";
 import { isEmpty, noVersions, type Versions } from "../versions/versions.ts";
-import { type Answer, defaultsOf, type Flight, type FlightParts } from "./pending-request.ts";
+import { defaultsOf, PendingCommand, timeoutCheckIntervalMs } from "./pending-request.ts";
 import { hasSameQuorums, type Readers, readersOf, standInsOf } from "./placement.ts";
 import {
   type Asked,
@@ -35,16 +35,11 @@ import { foundOf } from "./visible.ts";
 export type GetCommand = Command & { readonly kind: "get" };
 type ReadReply = ReplicaMessage & { readonly kind: "read-reply" };
 
-/** How often a slow read looks at its peers; and how long it waits to repair after its answer. */
-const lookMs = 50;
+/** How long a read waits for late replies to repair after it has answered. */
 const repairWaitMs = 1_000;
 const noNodes: readonly NodeId[] = [];
 
-export class Get implements Flight {
-  readonly id: RequestId;
-  readonly #parts: FlightParts;
-  readonly #command: GetCommand;
-  readonly #answer: Answer;
+export class Get extends PendingCommand<GetCommand> {
   readonly #asked: Asked[] = [];
   /** As it was at the start: readers are of that ring. */
   #ring: RingView | undefined;
@@ -56,7 +51,6 @@ export class Get implements Flight {
   /** The second half of a joint quorum; empty unless the read is strict and the partition moves. */
   #futureOwners = noNodes;
   #futureNeed = 0;
-  #startedAt: Millis = 0;
   /** When another replica is asked, if the budget allows; 0 once that is decided. */
   #hedgeAt: Millis = 0;
   /** When it was last looked at, one that is waited for had said nothing since it was asked. */
@@ -66,30 +60,18 @@ export class Get implements Flight {
   #merged: Versions = noVersions;
   #mergedDigest: Hash = emptyDigest;
   #answeredAt: Millis = 0;
-  isAnswered = false;
-  isOver = false;
-
-  constructor(parts: FlightParts, id: RequestId, command: GetCommand, answer: Answer) {
-    this.id = id;
-    this.#parts = parts;
-    this.#command = command;
-    this.#answer = answer;
-  }
-
-  get isStrict(): boolean {
-    return this.#command.strict;
-  }
 
   start(now: Millis): Millis {
-    const { liveness, standing, tuning, hedges } = this.#parts;
-    const { key, strict, trace, deadlineMs } = this.#command;
-    const ring = this.#parts.ring();
+    const { liveness, standing, tuning, hedges } = this.parts;
+    const { key, strict, trace, deadlineMs } = this.command;
+    const ring = this.parts.ring();
     const partition = ring.partitionOf(key);
     const owners = ring.near(partition);
     this.#ring = ring;
-    this.#startedAt = now;
+    this.startedAt = now;
+    this.isStrict = strict;
     this.#owners = owners;
-    const r = this.#command.r ?? defaultsOf(this.#parts, key.bucket).r;
+    const r = this.command.r ?? defaultsOf(this.parts, key.bucket).r;
     this.#need = Math.min(r, owners.length);
     const isSelfLast = standing.of(partition) === "rebuilding";
     this.#readers = readersOf({ ring, partition, liveness, strict, isSelfLast, turn: key.low });
@@ -103,7 +85,7 @@ export class Get implements Flight {
     const future = strict ? ring.nearFuture(partition) : undefined;
     if (future !== undefined) {
       this.#startJoint(now, future, r);
-      return now + Math.min(deadlineMs, lookMs);
+      return now + Math.min(deadlineMs, timeoutCheckIntervalMs);
     }
     let slowestMs = 0;
     while (this.#next < this.#need) {
@@ -113,7 +95,7 @@ export class Get implements Flight {
     }
     hedges.earn();
     this.#hedgeAt = now + Math.max(tuning.hedgeMsMin, slowestMs * tuning.hedgeFactor);
-    return Math.min(this.#hedgeAt, now + Math.min(deadlineMs, lookMs));
+    return Math.min(this.#hedgeAt, now + Math.min(deadlineMs, timeoutCheckIntervalMs));
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
@@ -128,25 +110,25 @@ export class Get implements Flight {
 
   wake(now: Millis): Millis {
     if (this.isAnswered) {
-      if (now - this.#answeredAt >= repairWaitMs) this.hurry(now);
+      if (now - this.#answeredAt >= repairWaitMs) this.end();
       return now + repairWaitMs;
     }
     if (this.#restartIfMoved(now)) return now;
-    const deadlineAt = this.#startedAt + this.#command.deadlineMs;
+    const deadlineAt = this.startedAt + this.command.deadlineMs;
     this.#look(now);
     if (!this.isAnswered && now >= deadlineAt) this.#expire(now);
     if (!this.isAnswered && this.#hedgeAt !== 0 && now >= this.#hedgeAt) this.#hedge(now);
-    const next = Math.min(deadlineAt, now + lookMs);
+    const next = Math.min(deadlineAt, now + timeoutCheckIntervalMs);
     return this.#hedgeAt === 0 ? next : Math.min(next, this.#hedgeAt);
   }
 
-  hurry(_now: Millis): void {
-    if (this.isAnswered) this.#end();
+  override hurry(): void {
+    if (this.isAnswered) this.end();
   }
 
   /** Queries all live owners of both sets at once, so a joint read needs no hedging. */
   #startJoint(now: Millis, future: readonly NodeId[], r: number): void {
-    const { liveness, self } = this.#parts;
+    const { liveness, self } = this.parts;
     this.#futureOwners = future;
     this.#futureNeed = Math.min(r, future.length);
     this.#trace?.add(now, self, `joint quorum: future owners ${future.join(" ")}`);
@@ -163,14 +145,11 @@ export class Get implements Flight {
   /** Replaces a strict read with a new one if its owners have changed. Returns true if it ended. */
   #restartIfMoved(now: Millis): boolean {
     if (!this.isStrict || this.isAnswered || this.#ring === undefined) return false;
-    const ring = this.#parts.ring();
-    const partition = ring.partitionOf(this.#command.key);
+    const ring = this.parts.ring();
+    const partition = ring.partitionOf(this.command.key);
     if (hasSameQuorums(this.#ring, ring, partition)) return false;
-    const deadlineMs = Math.max(1, Math.ceil(this.#startedAt + this.#command.deadlineMs - now));
-    this.isAnswered = true;
-    this.#parts.table.answered();
-    this.#end();
-    this.#parts.table.coordinate(now, { ...this.#command, deadlineMs }, this.#answer);
+    const deadlineMs = Math.max(1, Math.ceil(this.startedAt + this.command.deadlineMs - now));
+    this.replaceWith(now, { ...this.command, deadlineMs }, this.answer);
     return true;
   }
 
@@ -187,13 +166,13 @@ export class Get implements Flight {
   #failFutureQuorum(now: Millis, code: string, why: string, got: number): void {
     const problem = `${got} of ${this.#futureNeed} required future owners ${why}`;
     const move = `the partition is moving to nodes ${this.#futureOwners.join(", ")}`;
-    this.#reply(now, failed(code, `${problem} (${move}); retry, or read without strict`));
-    this.#end();
+    this.#replyAt(now, failed(code, `${problem} (${move}); retry, or read without strict`));
+    this.end();
   }
 
   #take(now: Millis, asked: Asked, message: ReadReply): void {
     const tookMs = now - asked.sentAt;
-    if (asked.node !== this.#parts.self) this.#parts.liveness.answered(asked.node, now, tookMs);
+    if (asked.node !== this.parts.self) this.parts.liveness.answered(asked.node, now, tookMs);
     asked.failure = message.failure;
     if (message.failure !== undefined) {
       asked.state = message.failure === "NOT_READY" ? "starting" : "failed";
@@ -229,9 +208,9 @@ export class Get implements Flight {
   }
 
   #expire(now: Millis): void {
-    const why = `answered within ${this.#command.deadlineMs} ms`;
+    const why = `answered within ${this.command.deadlineMs} ms`;
     for (const { state, node } of this.#asked) {
-      if (state === "waiting") this.#parts.liveness.missed(node, now);
+      if (state === "waiting") this.parts.liveness.missed(node, now);
     }
     this.#conclude(now, this.#count(), "READ_TIMEOUT", why);
   }
@@ -266,7 +245,7 @@ export class Get implements Flight {
       const node = nodes[this.#next];
       if (node === undefined) return false;
       this.#next += 1;
-      if (!this.#parts.liveness.isLive(node)) continue;
+      if (!this.parts.liveness.isLive(node)) continue;
       const isFar = this.#next > nodes.length - farOwners;
       const isOwner = isFar || this.#next <= owners;
       this.#asked.push(askedOf(node, { isOwner, isFar, wantsFull }, now));
@@ -278,8 +257,8 @@ export class Get implements Flight {
 
   /** Where all owners lived, nobody has looked for them yet. */
   #findStandIns(): void {
-    const { liveness } = this.#parts;
-    const { key, strict } = this.#command;
+    const { liveness } = this.parts;
+    const { key, strict } = this.command;
     const { nodes, owners } = this.#readers;
     const ring = this.#ring;
     if (ring === undefined || strict || nodes.length > owners) return;
@@ -290,15 +269,15 @@ export class Get implements Flight {
   }
 
   #send(to: NodeId, full: boolean, now: Millis): void {
-    const { key } = this.#command;
-    const deadlineMs = Math.max(1, this.#startedAt + this.#command.deadlineMs - now);
-    this.#parts.out.send(to, { kind: "read", request: this.id, key, full, deadlineMs });
+    const { key } = this.command;
+    const deadlineMs = Math.max(1, this.startedAt + this.command.deadlineMs - now);
+    this.parts.out.send(to, { kind: "read", request: this.id, key, full, deadlineMs });
   }
 
   /** The dead are replaced at once, and so are those that miss their time. */
   #look(now: Millis): void {
-    const { liveness, tuning } = this.#parts;
-    const missAfterMs = Math.min(tuning.missAfterMs, this.#command.deadlineMs / 2);
+    const { liveness, tuning } = this.parts;
+    const missAfterMs = Math.min(tuning.missAfterMs, this.command.deadlineMs / 2);
     let isChanged = false;
     for (const asked of this.#asked) {
       if (asked.state === "starting" && now - asked.sentAt >= tuning.startingMs) {
@@ -337,21 +316,21 @@ export class Get implements Flight {
     this.#hedgeAt = 0;
     const node = this.#readers.nodes[this.#next];
     if (node === undefined || this.#next >= this.#readers.owners) return;
-    if (this.#parts.hedges.take() || (wasMute && this.#isOneMute)) {
-      if (this.#askNext(now, true)) this.#parts.out.notice({ kind: "hedged", node });
-    } else if (this.#isOneMute) this.#hedgeAt = now + lookMs;
+    if (this.parts.hedges.take() || (wasMute && this.#isOneMute)) {
+      if (this.#askNext(now, true)) this.parts.out.notice({ kind: "hedged", node });
+    } else if (this.#isOneMute) this.#hedgeAt = now + timeoutCheckIntervalMs;
   }
 
   #isAnyMute(): boolean {
     let isAny = false;
     for (const { state, node, sentAt } of this.#asked) {
-      if (state === "waiting" && this.#parts.liveness.late(node, sentAt)) isAny = true;
+      if (state === "waiting" && this.parts.liveness.late(node, sentAt)) isAny = true;
     }
     return isAny;
   }
 
   #succeed(now: Millis, isWeak: boolean): void {
-    const { self } = this.#parts;
+    const { self } = this.parts;
     this.#merged = mergeAll(this.#asked);
     this.#mergedDigest = digestIn(this.#asked, this.#merged);
     const behind = this.#asked.filter((asked) => isBehind(asked, this.#mergedDigest));
@@ -360,22 +339,22 @@ export class Get implements Flight {
     const fastest = this.#fastest ?? self;
     const degraded = isWeak && isEmpty(this.#merged);
     const trace = this.#trace?.text();
-    const { resolver } = defaultsOf(this.#parts, this.#command.key.bucket);
-    this.#reply(now, foundOf(this.#merged, { now, resolver, fastest, degraded, trace }));
+    const { resolver } = defaultsOf(this.parts, this.command.key.bucket);
+    this.#replyAt(now, foundOf(this.#merged, { now, resolver, fastest, degraded, trace }));
     for (const { node } of behind) this.#repair(node);
-    if (!this.#asked.some(({ state }) => state === "waiting")) this.#end();
+    if (!this.#asked.some(({ state }) => state === "waiting")) this.end();
   }
 
   #repairLate(asked: Asked): void {
     if (isBehind(asked, this.#mergedDigest)) this.#repair(asked.node);
-    if (!this.#asked.some(({ state }) => state === "waiting")) this.#end();
+    if (!this.#asked.some(({ state }) => state === "waiting")) this.end();
   }
 
   #repair(node: NodeId): void {
     if (isEmpty(this.#merged)) return;
-    const { key } = this.#command;
-    this.#parts.out.notice({ kind: "read-repair", key, node });
-    this.#parts.out.send(node, {
+    const { key } = this.command;
+    this.parts.out.notice({ kind: "read-repair", key, node });
+    this.parts.out.send(node, {
       kind: "write",
       request: this.id,
       key,
@@ -389,7 +368,7 @@ export class Get implements Flight {
   }
 
   #giveUp(code: string, why: string, owners: readonly NodeId[]): void {
-    const isDead = (node: NodeId): boolean => !this.#parts.liveness.isLive(node);
+    const isDead = (node: NodeId): boolean => !this.parts.liveness.isLive(node);
     const reasons = owners.filter(isDead).map((node) => `node ${node} down`);
     for (const { node, state, failure, isOwner, standing } of this.#asked) {
       if (failure !== undefined) reasons.push(`node ${node} ${failure}`);
@@ -398,24 +377,16 @@ export class Get implements Flight {
     }
     const { strong, weak } = this.#count();
     const got = owners.length > 0 ? this.#readers.reachable : strong + weak;
-    const whom = this.#command.strict ? "owners" : "replicas";
+    const whom = this.command.strict ? "owners" : "replicas";
     const whose = reasons.length === 0 ? "" : ` (${reasons.join(", ")})`;
     const message = `${got} of ${this.#need} required ${whom} ${why}${whose}`;
-    this.#reply(this.#startedAt, failed(code, message));
-    this.#end();
+    this.#replyAt(this.startedAt, failed(code, message));
+    this.end();
   }
 
-  #reply(now: Millis, result: Result): void {
-    this.isAnswered = true;
+  #replyAt(now: Millis, result: Result): void {
     this.#answeredAt = now;
-    this.#parts.table.answered();
-    this.#answer(result);
-  }
-
-  #end(): void {
-    if (this.isOver) return;
-    this.isOver = true;
-    this.#parts.table.over(this.id);
+    this.reply(result);
   }
 }
 

@@ -1,64 +1,42 @@
 /** What requests in flight have in common: what they may use, and what their table asks of them. */
+
+import type { Hedges } from "../base/hedge-budget.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { hedgeOneIn, requestsMax } from "../base/limits.ts";
-import type { Random } from "../base/random.ts";
-import type { Result } from "../commands.ts";
-import type { Out } from "../events.ts";
+import type { Answer, Result } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
-import type { LivenessView, StandingView } from "../node-context.ts";
+import type { NodeContext, StandingView } from "../node-context.ts";
 import { bucketIn } from "../ring/buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { Resolver } from "../ring/ring-state.ts";
-import type { Hedges } from "../base/hedge-budget.ts";
 import type { DataCommand } from "./validate.ts";
 
-export type Answer = (result: Result) => void;
-
-export interface QuorumTuning {
+export const quorumDefaults = {
   /** A read asks one replica more when an answer takes so many times longer than usual … */
-  readonly hedgeFactor: number;
-  /** … and at least so long. */
-  readonly hedgeMsMin: Millis;
-  readonly hedgeOneIn: number;
-  /** A replica that has not answered after so long is given up for this request. */
-  readonly missAfterMs: Millis;
-  /** A replica that has only just started is asked again after so long. */
-  readonly startingMs: Millis;
-  /** After success a copy that is not acknowledged for so long becomes a hint. */
-  readonly hintAfterMs: Millis;
-  /** An owner in another data centre that was to pass a write on is given up after so long. */
-  readonly relayAfterMs: Millis;
-  /** A node that was to coordinate in our stead is given up after so long. */
-  readonly forwardAfterMs: Millis;
-  /** Requests of clients not answered yet. */
-  readonly requestsMax: number;
-  /** Answered writes that still wait for a copy; beyond it the oldest become hints at once. */
-  readonly tailsMax: number;
-}
-
-export const quorumDefaults: QuorumTuning = {
   hedgeFactor: 3,
+  /** … and at least so long. */
   hedgeMsMin: 2,
   hedgeOneIn,
+  /** A replica that has not answered after so long is given up for this request. */
   missAfterMs: 1_000,
+  /** A replica that has only just started is asked again after so long. */
   startingMs: 100,
+  /** After success a copy that is not acknowledged for so long becomes a hint. */
   hintAfterMs: 2_000,
+  /** An owner in another data centre that was to pass a write on is given up after so long. */
   relayAfterMs: 4_000,
+  /** A node that was to coordinate in our stead is given up after so long. */
   forwardAfterMs: 1_500,
+  /** Requests of clients not answered yet. */
   requestsMax,
+  /** Answered writes that still wait for a copy; beyond it the oldest become hints at once. */
   tailsMax: 8_192,
 };
 
-export interface CoordinatorParts {
-  readonly self: NodeId;
-  readonly out: Out;
-  ring(): RingView;
-  readonly liveness: LivenessView;
+export type QuorumTuning = Readonly<typeof quorumDefaults>;
+
+export interface CoordinatorParts extends NodeContext {
   readonly standing: StandingView;
-  readonly random: Random;
-  /** When this process started, and when that of another did as last heard. */
-  readonly started: Millis;
-  startedOf(node: NodeId): Millis | undefined;
   /** Quorums of requests that name none. */
   readonly r: number;
   readonly w: number;
@@ -82,20 +60,63 @@ export interface Table {
   coordinate(now: Millis, command: DataCommand, answer: Answer): void;
 }
 
-/** One request in flight: an explicit state machine, as the paper asks for (section 5). */
-export interface Flight {
+/** Interval between timeout checks of a pending request. */
+export const timeoutCheckIntervalMs = 50;
+
+/** The state machine of one request in flight (Dynamo, section 5). */
+export abstract class PendingRequest {
   readonly id: RequestId;
-  readonly isAnswered: boolean;
-  readonly isOver: boolean;
+  protected readonly parts: FlightParts;
+  isAnswered = false;
+  isOver = false;
   /** Set by strict reads and writes, which must not count replies from a newer epoch. */
-  readonly isStrict?: boolean;
-  /** Returns when it wants to be woken. */
-  start(now: Millis): Millis;
-  receive(now: Millis, from: NodeId, message: ReplicaMessage): void;
-  /** Checks its time-outs and returns when it wants to be woken again. */
-  wake(now: Millis): Millis;
-  /** Room is short: finish at once what is left to do after the answer. */
-  hurry(now: Millis): void;
+  isStrict = false;
+
+  constructor(parts: FlightParts, id: RequestId) {
+    this.id = id;
+    this.parts = parts;
+  }
+
+  /** Returns the time of the first timeout check. */
+  abstract start(now: Millis): Millis;
+  abstract receive(now: Millis, from: NodeId, message: ReplicaMessage): void;
+  /** Checks timeouts and returns the time of the next check. */
+  abstract wake(now: Millis): Millis;
+  /** Finishes the work that remains after the reply. Called when the request table is full. */
+  hurry?(now: Millis): void;
+
+  protected end(): void {
+    if (this.isOver) return;
+    this.isOver = true;
+    this.parts.table.over(this.id);
+  }
+}
+
+/** A pending request that owes a client exactly one result. */
+export abstract class PendingCommand<C extends DataCommand> extends PendingRequest {
+  protected readonly command: C;
+  protected readonly answer: Answer;
+  protected startedAt: Millis = 0;
+
+  constructor(parts: FlightParts, id: RequestId, command: C, answer: Answer) {
+    super(parts, id);
+    this.command = command;
+    this.answer = answer;
+  }
+
+  protected reply(result: Result): void {
+    this.isAnswered = true;
+    this.parts.table.answered();
+    this.answer(result);
+  }
+
+  /** Ends this request and starts a new one on this node, which replies instead. */
+  protected replaceWith(now: Millis, command: C, answer: Answer): void {
+    this.isAnswered = true;
+    this.parts.table.answered();
+    this.end();
+    this.parts.table.coordinate(now, command, answer);
+  }
 }
 
 /** What a request gets that does not say: its bucket's, else the node's own. */

@@ -8,70 +8,52 @@
 import { failed } from "../base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { siblingBytesMax, siblingsMax } from "../base/limits.ts";
-import type { Command, ExpiringValue, Result } from "../commands.ts";
+import type { Answer, ExpiringValue, PutCommand, Result } from "../commands.ts";
 import type { StoreOutcome } from "../events.ts";
 import { mayKeepHints } from "../hinted-handoff/hint-routing.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import { type CausalContext, type Change, emptyContext } from "../versions/versions.ts";
 import {
-  type Answer,
   type Defaults,
   defaultsOf,
-  type Flight,
   type FlightParts,
+  PendingCommand,
+  timeoutCheckIntervalMs,
 } from "./pending-request.ts";
 import { type Placement, placeCopies } from "./placement.ts";
 import { FarCopies } from "./remote-replicas.ts";
 import { Trace } from "./trace.ts";
 import { Copies } from "./write-replicas.ts";
 
-export type PutCommand = Command & { readonly kind: "put" };
-
-/** How often a write that is not over looks at its peers. */
-const lookMs = 50;
-
-export class Put implements Flight {
-  readonly id: RequestId;
-  readonly #parts: FlightParts;
-  readonly #command: PutCommand;
-  readonly #answer: Answer;
+export class Put extends PendingCommand<PutCommand> {
   readonly #defaults: Defaults;
   readonly #w: number;
-  #startedAt: Millis = 0;
   #trace: Trace | undefined;
   #copies: Copies | undefined;
   #far: FarCopies | undefined;
   #context: CausalContext = emptyContext;
   /** Who would not take a copy, and why: in words. */
   #refusals = "";
-  isAnswered = false;
-  isOver = false;
 
   constructor(parts: FlightParts, id: RequestId, command: PutCommand, answer: Answer) {
-    this.id = id;
-    this.#parts = parts;
-    this.#command = command;
-    this.#answer = answer;
+    super(parts, id, command, answer);
     this.#defaults = defaultsOf(parts, command.key.bucket);
     this.#w = command.w ?? this.#defaults.w;
   }
 
-  get isStrict(): boolean {
-    return this.#command.strict;
-  }
-
   start(now: Millis): Millis {
-    const { liveness, self } = this.#parts;
-    const { key, strict, trace, deadlineMs } = this.#command;
-    this.#startedAt = now;
+    const { liveness, self } = this.parts;
+    const { key, strict, trace, deadlineMs } = this.command;
+    this.startedAt = now;
+    this.isStrict = strict;
     if (trace) this.#trace = new Trace(now);
-    const ring = this.#parts.ring();
+    const ring = this.parts.ring();
     const partition = ring.partitionOf(key);
     const placement = placeCopies({ ring, partition, liveness, strict });
     const [own] = placement.copies;
     if (own === undefined) return now;
-    this.#copies = new Copies(this.#parts, own, {
+    this.#copies = new Copies(this.parts, own, {
       id: this.id,
       key,
       w: this.#w,
@@ -84,7 +66,7 @@ export class Put implements Flight {
     if (groups.length > 0) {
       const { id } = this;
       const trace = this.#trace;
-      this.#far = new FarCopies(this.#parts, { id, key, deadlineMs, groups, trace });
+      this.#far = new FarCopies(this.parts, { id, key, deadlineMs, groups, trace });
     }
     this.#trace?.add(now, self, `coordinates: ${described(placement, partition)} w=${this.#w}`);
     // Before anything is written: what cannot succeed must leave no trace (Jepsen on Riak's PW).
@@ -97,7 +79,7 @@ export class Put implements Flight {
       const isAnyAway = ring.holders(partition).some((node) => !liveness.isLive(node));
       this.#write(now, own.hintFor, isAnyAway || own.hintFor.length > 0);
     }
-    return now + Math.min(lookMs, deadlineMs);
+    return now + Math.min(timeoutCheckIntervalMs, deadlineMs);
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
@@ -111,40 +93,40 @@ export class Put implements Flight {
   }
 
   wake(now: Millis): Millis {
-    const { missAfterMs, hintAfterMs } = this.#parts.tuning;
-    const { deadlineMs } = this.#command;
+    const { missAfterMs, hintAfterMs } = this.parts.tuning;
+    const { deadlineMs } = this.command;
     this.#copies?.look(now, Math.min(missAfterMs, deadlineMs / 2));
     this.#far?.look(now);
     this.#settle(now);
-    if (!this.isAnswered && now - this.#startedAt >= deadlineMs) {
+    if (!this.isAnswered && now - this.startedAt >= deadlineMs) {
       this.#expire(`within ${deadlineMs} ms`);
     }
     if (this.isAnswered && (this.#copies?.waitedMs(now) ?? 0) >= hintAfterMs) {
       this.#copies?.giveUp(now);
       this.#settle(now);
     }
-    return now + lookMs;
+    return now + timeoutCheckIntervalMs;
   }
 
-  hurry(now: Millis): void {
+  override hurry(now: Millis): void {
     if (!this.isAnswered || this.isOver) return;
     this.#copies?.giveUp(now);
     this.#far?.giveUp(now);
-    this.#end();
+    this.end();
   }
 
   #write(now: Millis, targets: readonly NodeId[], isOwnerAway: boolean): void {
-    const { key, context = emptyContext, operation, value, olderSiblings } = this.#command;
-    const ttlMs = this.#command.ttlMs ?? this.#defaults.ttlMs;
-    const expiresAt = this.#command.expiresAt ?? (ttlMs === 0 ? 0 : Math.ceil(now + ttlMs));
+    const { key, context = emptyContext, operation, value, olderSiblings } = this.command;
+    const ttlMs = this.command.ttlMs ?? this.#defaults.ttlMs;
+    const expiresAt = this.command.expiresAt ?? (ttlMs === 0 ? 0 : Math.ceil(now + ttlMs));
     // A retry may come after writes that saw its first copy: were each to replace the other, both
     // would be gone.
-    const isFirst = this.#command.context === undefined && !operation.retried;
+    const isFirst = this.command.context === undefined && !operation.retried;
     const replacesAll = isFirst && this.#defaults.resolver === "lww" && !olderSiblings?.length;
     const time = Math.floor(now);
     const change = { operation, time, expiresAt, value, isOwnerAway, replacesAll };
     const olderChanges = olderSiblings && changesBefore(change, olderSiblings);
-    this.#parts.out.store(
+    this.parts.out.store(
       { kind: "write", key, context, change, olderChanges, targets, siblingsMax, siblingBytesMax },
       (outcome, at) => this.#stored(at, outcome),
     );
@@ -156,13 +138,13 @@ export class Put implements Flight {
     if (this.isOver || copies === undefined) return;
     if (outcome.kind === "written") {
       const what = outcome.isDuplicate ? "was written before; sends it again" : "sends the version";
-      this.#trace?.add(now, this.#parts.self, what);
+      this.#trace?.add(now, this.parts.self, what);
       if (copies.written !== undefined) return;
       this.#context = outcome.context;
       copies.send(now, outcome);
       this.#far?.send(now, outcome);
     } else if (outcome.kind === "durable") {
-      copies.acknowledge(now, this.#parts.self, undefined);
+      copies.acknowledge(now, this.parts.self, undefined);
     } else if (outcome.kind === "too-many-siblings") {
       const has = `key would have ${outcome.siblings} siblings of ${outcome.bytes} bytes`;
       const why = `${has}, limit ${siblingsMax} of ${siblingBytesMax} bytes together`;
@@ -171,7 +153,7 @@ export class Put implements Flight {
     } else if (outcome.kind === "failed") {
       const { code, message, applied } = outcome;
       if (copies.written !== undefined) {
-        this.#refusals += `, node ${this.#parts.self} refused ${code}`;
+        this.#refusals += `, node ${this.parts.self} refused ${code}`;
         copies.lose(copies.own);
       } else {
         this.#fail(failed(code, message, { applied }));
@@ -191,16 +173,16 @@ export class Put implements Flight {
       else if (verdict === "impossible") this.#expire("and no other replica can be reached");
     }
     const isAwaited = copies.isAwaited() || (this.#far?.isAwaited() ?? false);
-    if (this.isAnswered && !isAwaited) this.#end();
+    if (this.isAnswered && !isAwaited) this.end();
   }
 
   #succeed(now: Millis, copies: Copies): void {
     const acks = copies.acks();
-    this.#trace?.add(now, this.#parts.self, `answers after ${acks} acks`);
-    this.#reply({
+    this.#trace?.add(now, this.parts.self, `answers after ${acks} acks`);
+    this.reply({
       kind: "stored",
       context: this.#context,
-      fastest: this.#parts.self,
+      fastest: this.parts.self,
       acks,
       trace: this.#trace?.text(),
     });
@@ -210,16 +192,16 @@ export class Put implements Flight {
   #expire(why: string): void {
     const shortfall = this.#copies?.shortfall();
     const message = `${shortfall} ${why}${this.#refusals}; the write may still be applied`;
-    this.#reply(failed("WRITE_TIMEOUT", message, { applied: "maybe" }));
+    this.reply(failed("WRITE_TIMEOUT", message, { applied: "maybe" }));
   }
 
   #refuse(placement: Placement): void {
     const { present, future } = placement;
-    const { liveness } = this.#parts;
+    const { liveness } = this.parts;
     const dead = unionOf(present, future).filter((node) => !liveness.isLive(node));
     const who =
       dead.length === 0 ? "" : ` (down: ${dead.map((node) => `node ${node}`).join(", ")})`;
-    const kind = this.#command.strict ? "owners" : "replicas";
+    const kind = this.command.strict ? "owners" : "replicas";
     const live = placement.copies.filter(({ sets }) => sets !== 0).length;
     const message = `w=${this.#w}, but only ${live} of the key's ${kind} can be reached${who}`;
     this.#fail(failed("QUORUM_UNAVAILABLE", message));
@@ -227,21 +209,13 @@ export class Put implements Flight {
 
   /** Ends without a copy anywhere. A client whose deadline has passed has its answer already. */
   #fail(result: Result): void {
-    if (!this.isAnswered) this.#reply(result);
-    this.#end();
+    if (!this.isAnswered) this.reply(result);
+    this.end();
   }
 
-  #reply(result: Result): void {
-    this.isAnswered = true;
+  protected override reply(result: Result): void {
     this.#copies?.close();
-    this.#parts.table.answered();
-    this.#answer(result);
-  }
-
-  #end(): void {
-    if (this.isOver) return;
-    this.isOver = true;
-    this.#parts.table.over(this.id);
+    super.reply(result);
   }
 }
 

@@ -8,43 +8,37 @@
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { ReplicaMessage } from "../messages.ts";
-import type { Flight, FlightParts } from "./pending-request.ts";
+import { type FlightParts, PendingRequest, timeoutCheckIntervalMs } from "./pending-request.ts";
 import { addHolders, placeCopies } from "./placement.ts";
 import { Copies } from "./write-replicas.ts";
 
 export type RelayedWrite = ReplicaMessage & { readonly kind: "write" };
 type Outcome = (ReplicaMessage & { readonly kind: "write-reply" })["outcome"];
 
-const lookMs = 50;
-
-export class Relay implements Flight {
-  readonly id: RequestId;
-  readonly #parts: FlightParts;
+export class Relay extends PendingRequest {
   readonly #from: NodeId;
   readonly #message: RelayedWrite;
   #copies: Copies | undefined;
   #hasReplied = false;
   /** No client waits, so that it may be hurried from the start. */
-  readonly isAnswered = true;
-  isOver = false;
+  override isAnswered = true;
 
   constructor(parts: FlightParts, id: RequestId, from: NodeId, message: RelayedWrite) {
-    this.id = id;
-    this.#parts = parts;
+    super(parts, id);
     this.#from = from;
     this.#message = message;
   }
 
   start(now: Millis): Millis {
-    const { liveness, out } = this.#parts;
+    const { liveness, out } = this.parts;
     const { key, versions, round, relay, deadlineMs } = this.#message;
-    const ring = this.#parts.ring();
+    const ring = this.parts.ring();
     const partition = ring.partitionOf(key);
     const placement = placeCopies({ ring, partition, liveness, strict: false });
     const [own] = placement.copies;
     if (own === undefined || !own.isHolder) {
       this.#reply("not-owner", undefined);
-      this.#end();
+      this.end();
       return now;
     }
     // The sender may know of an epoch that this node has not heard of.
@@ -52,7 +46,7 @@ export class Relay implements Flight {
       placement,
       relay.filter((node) => ring.dcOf(node) === ring.dcOf(ring.self)),
     );
-    this.#copies = new Copies(this.#parts, own, {
+    this.#copies = new Copies(this.parts, own, {
       id: this.id,
       key,
       w: placement.copies.length,
@@ -65,7 +59,7 @@ export class Relay implements Flight {
       this.#stored(outcome),
     );
     this.#copies.send(now, { versions, round });
-    return now + lookMs;
+    return now + timeoutCheckIntervalMs;
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
@@ -76,14 +70,14 @@ export class Relay implements Flight {
   }
 
   wake(now: Millis): Millis {
-    const { missAfterMs, hintAfterMs } = this.#parts.tuning;
+    const { missAfterMs, hintAfterMs } = this.parts.tuning;
     this.#copies?.look(now, missAfterMs);
     if ((this.#copies?.waitedMs(now) ?? 0) >= hintAfterMs) this.hurry(now);
     else this.#settle();
-    return now + lookMs;
+    return now + timeoutCheckIntervalMs;
   }
 
-  hurry(now: Millis): void {
+  override hurry(now: Millis): void {
     this.#copies?.giveUp(now);
     this.#settle();
   }
@@ -106,18 +100,13 @@ export class Relay implements Flight {
     if (this.isOver || copies === undefined) return;
     if (copies.own.state === "waiting" || copies.isAwaited() || copies.isKeeping) return;
     if (copies.own.state === "acked") this.#reply("stored", undefined);
-    this.#end();
+    this.end();
   }
 
   #reply(outcome: Outcome, failure: string | undefined): void {
     if (this.#hasReplied) return;
     this.#hasReplied = true;
     const { request } = this.#message;
-    this.#parts.out.send(this.#from, { kind: "write-reply", request, outcome, failure });
-  }
-
-  #end(): void {
-    this.isOver = true;
-    this.#parts.table.over(this.id);
+    this.parts.out.send(this.#from, { kind: "write-reply", request, outcome, failure });
   }
 }

@@ -4,19 +4,17 @@
  * where that order is to be seen.
  */
 
-import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
+import { type Millis, type NodeId, noHash, type Partition } from "../base/ids.ts";
 import { pageBytesAim } from "../base/limits.ts";
-import type { Out, StoreOutcome } from "../events.ts";
+import type { StoreOutcome } from "../events.ts";
 import { mayKeepHints } from "../hinted-handoff/hint-routing.ts";
 import type { ReplicaMessage } from "../messages.ts";
-import type { StandingView } from "../node-context.ts";
-import type { RingView } from "../ring/ring.ts";
+import type { NodeContext, StandingView } from "../node-context.ts";
 import { digestOf } from "../versions/digest.ts";
 
 /** Store work in hand beyond which repairs are dropped: the exchange finds what they would. */
 const pendingForRepairsMax = 512;
 const listKeysMax = 1_000;
-const noHash: Hash = { high: 0, low: 0 };
 
 /** From a node that does not know yet whether others have cleaned up while it was away. */
 const unsettled = {
@@ -29,10 +27,7 @@ type Write = ReplicaMessage & { readonly kind: "write" };
 type List = ReplicaMessage & { readonly kind: "list" };
 type Refusal = (ReplicaMessage & { readonly kind: "write-reply" })["outcome"];
 
-export interface ReplicaParts {
-  readonly self: NodeId;
-  readonly out: Out;
-  ring(): RingView;
+export interface ReplicaParts extends NodeContext {
   readonly standing: StandingView;
   readonly cleanup: { isSettled(partition: Partition): boolean };
 }

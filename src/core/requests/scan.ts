@@ -4,12 +4,12 @@
  */
 
 import { failed } from "../base/failure.ts";
-import type { Millis, NodeId, RequestId } from "../base/ids.ts";
+import type { Millis, NodeId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import type { Command, Result } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { type Entry, merge } from "../versions/versions.ts";
-import { type Answer, defaultsOf, type Flight, type FlightParts } from "./pending-request.ts";
+import { defaultsOf, PendingCommand, timeoutCheckIntervalMs } from "./pending-request.ts";
 import { readersOf } from "./placement.ts";
 import { type Seen, withoutHidden } from "./visible.ts";
 
@@ -22,7 +22,6 @@ type ListReply = ReplicaMessage & { readonly kind: "list-reply" };
 
 /** Keys of one page at most; its bytes are bounded by the replicas. */
 const pageKeysMax = 1_000;
-const lookMs = 50;
 
 interface Lister {
   readonly node: NodeId;
@@ -33,36 +32,22 @@ interface Lister {
   reply: ListReply | undefined;
 }
 
-export class Scan implements Flight {
-  readonly id: RequestId;
-  readonly #parts: FlightParts;
-  readonly #command: ScanCommand;
-  readonly #answer: Answer;
+export class Scan extends PendingCommand<ScanCommand> {
   readonly #asked: Lister[] = [];
   #owners: readonly NodeId[] = [];
   #next = 0;
   #need = 0;
-  #startedAt: Millis = 0;
-  isAnswered = false;
-  isOver = false;
-
-  constructor(parts: FlightParts, id: RequestId, command: ScanCommand, answer: Answer) {
-    this.id = id;
-    this.#parts = parts;
-    this.#command = command;
-    this.#answer = answer;
-  }
 
   start(now: Millis): Millis {
-    const { liveness } = this.#parts;
-    const { partition, deadlineMs } = this.#command;
-    const ring = this.#parts.ring();
-    this.#startedAt = now;
+    const { liveness } = this.parts;
+    const { partition, deadlineMs } = this.command;
+    const ring = this.parts.ring();
+    this.startedAt = now;
     this.#owners = readersOf({ ring, partition, liveness, strict: true }).nodes;
     this.#need = Math.min(this.#readQuorum(), ring.near(partition).length);
     if (this.#owners.length < this.#need) this.#giveUp("QUORUM_UNAVAILABLE", "can be reached");
     while (!this.isOver && this.#next < this.#need) this.#askNext(now);
-    return now + Math.min(lookMs, deadlineMs);
+    return now + Math.min(timeoutCheckIntervalMs, deadlineMs);
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
@@ -75,8 +60,8 @@ export class Scan implements Flight {
   }
 
   wake(now: Millis): Millis {
-    const { deadlineMs } = this.#command;
-    const { liveness, tuning } = this.#parts;
+    const { deadlineMs } = this.command;
+    const { liveness, tuning } = this.parts;
     const patienceMs = Math.min(tuning.missAfterMs, deadlineMs / 2);
     for (const lister of this.#asked) {
       if (lister.reply !== undefined || lister.isGivenUp) continue;
@@ -87,19 +72,17 @@ export class Scan implements Flight {
       lister.isGivenUp = true;
     }
     this.#settle(now);
-    if (now - this.#startedAt >= deadlineMs) {
+    if (now - this.startedAt >= deadlineMs) {
       this.#giveUp("READ_TIMEOUT", `answered within ${deadlineMs} ms`);
     }
-    return Math.min(now + lookMs, this.#startedAt + deadlineMs);
+    return Math.min(now + timeoutCheckIntervalMs, this.startedAt + deadlineMs);
   }
-
-  hurry(_now: Millis): void {}
 
   /** A scan of all buckets uses the largest r, so it sees writes to buckets with a low w. */
   #readQuorum(): number {
-    const { r } = defaultsOf(this.#parts, this.#command.bucket);
-    if (!this.#command.allBuckets) return r;
-    return Math.max(r, ...this.#parts.ring().state.buckets.map((bucket) => bucket.r));
+    const { r } = defaultsOf(this.parts, this.command.bucket);
+    if (!this.command.allBuckets) return r;
+    return Math.max(r, ...this.parts.ring().state.buckets.map((bucket) => bucket.r));
   }
 
   #settle(now: Millis): void {
@@ -107,18 +90,18 @@ export class Scan implements Flight {
     const counted = this.#asked.filter(({ reply }) => counts(reply)).length;
     if (counted >= this.#need) {
       const lists = this.#asked.flatMap(({ reply }) => (isUsable(reply) ? [reply] : []));
-      const { resolver } = defaultsOf(this.#parts, this.#command.bucket);
-      const resolverOf = this.#command.allBuckets
-        ? (bucket: string) => defaultsOf(this.#parts, bucket).resolver
+      const { resolver } = defaultsOf(this.parts, this.command.bucket);
+      const resolverOf = this.command.allBuckets
+        ? (bucket: string) => defaultsOf(this.parts, bucket).resolver
         : undefined;
-      const page = pageOf(lists, { ...this.#command, now, resolver, resolverOf });
-      this.#reply({ kind: "page", ...page });
+      const page = pageOf(lists, { ...this.command, now, resolver, resolverOf });
+      this.reply({ kind: "page", ...page });
       return;
     }
     let expected = this.#asked.filter((lister) => isExpected(lister)).length;
     while (counted + expected < this.#need && this.#askNext(now)) expected += 1;
     const isWaiting = this.#asked.some(
-      ({ reply, node }) => reply === undefined && this.#parts.liveness.isLive(node),
+      ({ reply, node }) => reply === undefined && this.parts.liveness.isLive(node),
     );
     if (!isWaiting) this.#giveUp("QUORUM_UNAVAILABLE", "answered");
   }
@@ -134,14 +117,14 @@ export class Scan implements Flight {
   }
 
   #ask(now: Millis, lister: Lister): void {
-    const { partition, after, bucket, prefix } = this.#command;
+    const { partition, after, bucket, prefix } = this.command;
     // Where most keys are filtered out, a page of the replicas is as large as it may be.
     const isFiltered = prefix.length > 0 || bucket !== "";
-    const limit = isFiltered ? pageKeysMax : Math.min(this.#command.limit, pageKeysMax);
+    const limit = isFiltered ? pageKeysMax : Math.min(this.command.limit, pageKeysMax);
     lister.sentAt = now;
     lister.isStarting = false;
     const request = this.id;
-    this.#parts.out.send(lister.node, { kind: "list", request, partition, after, limit });
+    this.parts.out.send(lister.node, { kind: "list", request, partition, after, limit });
   }
 
   #giveUp(code: string, why: string): void {
@@ -154,15 +137,12 @@ export class Scan implements Flight {
       reply?.failure === undefined ? [] : [`node ${node} ${reply.failure}`],
     );
     const whose = failures.length === 0 ? "" : ` (${failures.join(", ")})`;
-    this.#reply(failed(code, `${got} of ${this.#need} required owners ${why}${whose}`));
+    this.reply(failed(code, `${got} of ${this.#need} required owners ${why}${whose}`));
   }
 
-  #reply(result: Result): void {
-    this.isAnswered = true;
-    this.isOver = true;
-    this.#parts.table.answered();
-    this.#answer(result);
-    this.#parts.table.over(this.id);
+  protected override reply(result: Result): void {
+    super.reply(result);
+    this.end();
   }
 }
 

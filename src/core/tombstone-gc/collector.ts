@@ -9,11 +9,9 @@
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import type { Random } from "../base/random.ts";
-import type { Out, RoundState } from "../events.ts";
+import type { RoundState } from "../events.ts";
 import type { CleanupMessage, Message, PartitionRound } from "../messages.ts";
-import type { LivenessView } from "../node-context.ts";
-import type { RingView } from "../ring/ring.ts";
+import type { NodeContext } from "../node-context.ts";
 import type { FloorNews } from "../versions/gc-watermark.ts";
 import { Attempt, type AttemptEnd, type AttemptTuning, keepers } from "./round.ts";
 import { FloorNewsroom, type FloorStanding } from "./watermark-sync.ts";
@@ -47,17 +45,12 @@ export const cleanupDefaults: CleanupTuning = {
   attemptsMax: 64,
 };
 
-export interface CleanupParts {
-  readonly self: NodeId;
-  readonly out: Out;
-  readonly random: Random;
-  readonly liveness: LivenessView;
+export interface CleanupParts extends NodeContext {
   readonly standing: FloorStanding;
   readonly exchanges: Comparer;
   /** Of what a node that is no owner (any more) has left of a partition, its owners have all. */
   readonly departed: { isGiven(partition: Partition): boolean };
   readonly tuning: CleanupTuning;
-  ring(): RingView;
 }
 
 /** Compares partitions with every other live holder, both ways. */
@@ -241,7 +234,6 @@ export class Cleanup {
       attempt: number,
       expiredBefore: Math.floor(now - tuning.skewMs),
       ...this.#parts,
-      ring: () => this.#parts.ring(),
       compare: (done) => this.#compare(partition, done),
       onRound: (at, peer, round) => this.#newsroom.compare(at, peer, { partition, round }),
       onEnd: (at, end) => this.#ended(at, partition, number, end),

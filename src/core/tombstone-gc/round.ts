@@ -15,9 +15,9 @@
  */
 
 import type { Actor, Millis, NodeId, Partition } from "../base/ids.ts";
-import type { Out, StoreOutcome } from "../events.ts";
+import type { StoreOutcome } from "../events.ts";
 import type { CleanupMessage } from "../messages.ts";
-import type { LivenessView } from "../node-context.ts";
+import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import { type FloorNews, sortedEvents } from "../versions/gc-watermark.ts";
 
@@ -32,17 +32,13 @@ export interface AttemptTuning {
   readonly compareMsMax: Millis;
 }
 
-export interface AttemptParts {
-  readonly self: NodeId;
+export interface AttemptParts extends NodeContext {
   readonly partition: Partition;
   /** Names the attempt in messages. */
   readonly attempt: number;
-  readonly out: Out;
-  readonly liveness: LivenessView;
   readonly tuning: AttemptTuning;
   /** Siblings that expired before are to go. */
   readonly expiredBefore: Millis;
-  ring(): RingView;
   /** Compares with every other owner, both ways; false when one of them could not be. */
   compare(done: (isWell: boolean) => void): void;
   onEnd(now: Millis, end: AttemptEnd): void;

@@ -9,18 +9,14 @@
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import type { Out, RoundState } from "../events.ts";
+import type { RoundState } from "../events.ts";
 import type { CleanupMessage, PartitionRound } from "../messages.ts";
-import type { LivenessView, StandingView } from "../node-context.ts";
+import type { NodeContext, StandingView } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { FloorNews } from "../versions/gc-watermark.ts";
 
-export interface NewsroomParts {
-  readonly self: NodeId;
-  readonly out: Out;
-  readonly liveness: LivenessView;
+export interface NewsroomParts extends NodeContext {
   readonly standing: FloorStanding;
-  ring(): RingView;
 }
 
 export interface FloorStanding extends StandingView {

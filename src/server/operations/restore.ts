@@ -152,7 +152,7 @@ async function renew(
   }
   const known: Identity = { ...identity, clusterId, address: self.address };
   const bytes = await engine.get(metaKey("vote"));
-  const vote = bytes === undefined ? undefined : decodeVote(bytes, decodeRing);
+  const vote = bytes === undefined ? undefined : decodeVote(bytes);
   const { accepted } = vote ?? {};
   const kept = vote && {
     ...vote,
@@ -164,7 +164,7 @@ async function renew(
       { type: "put", key: metaKey("ring"), value: encodeRing(next) },
       kept === undefined
         ? { type: "del", key: metaKey("vote") }
-        : { type: "put", key: metaKey("vote"), value: encodeVote(kept, encodeRing) },
+        : { type: "put", key: metaKey("vote"), value: encodeVote(kept) },
       // They tell of each other's lives since their copies, which are of different moments.
       { type: "del", key: metaKey(ownName) },
       { type: "del", key: metaKey(seenName) },

@@ -1,10 +1,8 @@
 /** The operators' commands of membership: what they refuse, what they propose, what they answer. */
+
 import { describe, expect, test } from "vitest";
-import {
-  type Given,
-  type MembershipParts,
-  membershipCommands,
-} from "../../../src/core/admin/membership.ts";
+import type { Given } from "../../../src/core/admin/handler.ts";
+import { type MembershipParts, membershipCommands } from "../../../src/core/admin/membership.ts";
 import type { StateReport } from "../../../src/core/admin/report.ts";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import type { Result } from "../../../src/core/commands.ts";
@@ -12,6 +10,7 @@ import { forced } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { memberOf, ringOf } from "../../support/council.ts";
+import { stubContext } from "../../support/node-context.ts";
 
 /** One node, whose proposals are decided at once. */
 class Desk {
@@ -28,6 +27,8 @@ class Desk {
   constructor(state: RingState, self = 1) {
     this.state = state;
     this.#parts = {
+      ...stubContext(),
+      out: { send: () => {}, store: () => {}, notice: () => {} },
       ring: () => new Ring(this.state, self),
       liveness: {
         isLive: (node) => node === self || !this.down.has(node),
@@ -51,8 +52,13 @@ class Desk {
     let said: Result | undefined;
     const run = membershipCommands(this.#parts)[name];
     if (run === undefined) throw new Error(`there is no ${name}`);
-    run(0, { deadlineMs: 1_000 }, given, (result) => {
-      said = result;
+    run({
+      now: 0,
+      deadlineMs: 1_000,
+      given,
+      answer: (result) => {
+        said = result;
+      },
     });
     if (said?.kind === "answer") return JSON.parse(said.json);
     if (said?.kind === "failed") return { ...said };

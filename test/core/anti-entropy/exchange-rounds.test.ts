@@ -1,9 +1,11 @@
 /** Trees of two clean-up rounds differ in what one side has forgotten: they are not compared. */
+
 import { expect, test } from "vitest";
 import { Responder } from "../../../src/core/anti-entropy/responder.ts";
 import type { StoreOutcome } from "../../../src/core/events.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
+import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-town.ts";
 
 const root = { high: 1, low: 2 };
@@ -21,6 +23,7 @@ function responder(hash = root) {
   const tree: StoreOutcome = { kind: "tree", ready: true, round: 5, hashes };
   const ring = new Ring(state, 1);
   const machine = new Responder({
+    ...stubContext(),
     out: {
       send: (_to, message) => sent.push(message),
       store: (_work, then) => then(tree, 0),
@@ -30,7 +33,7 @@ function responder(hash = root) {
     onRound: (_now, peer, theirs) => rounds.push({ peer, ...theirs }),
   });
   const open = (round: number): void =>
-    machine.receive(0, 2, { kind: "tree-open", exchange: 1, partition: 0, root, round });
+    machine.receive(2, { kind: "tree-open", exchange: 1, partition: 0, root, round });
   return { open, sent, rounds };
 }
 

@@ -1,14 +1,16 @@
 /** Liveness and gossip on a network of the test's own: who is called down, when, and by whom. */
+
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { Out } from "../../../src/core/events.ts";
 import { Gossip, gossipDefaults } from "../../../src/core/failure-detector/gossip.ts";
-import { Liveness, livenessDefaults } from "../../../src/core/failure-detector/liveness.ts";
+import { Liveness } from "../../../src/core/failure-detector/liveness.ts";
 import { Phi } from "../../../src/core/failure-detector/phi-accrual.ts";
 import type { GossipMessage, Message } from "../../../src/core/messages.ts";
 import type { RingView } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
+import { stubContext } from "../../support/node-context.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 
@@ -45,7 +47,7 @@ class Town {
 
   constructor(count: number) {
     for (let id = 1; id <= count; id++) {
-      const liveness = new Liveness(id, livenessDefaults);
+      const liveness = new Liveness(id);
       const ring = ringOf(count, id);
       const out: Out = {
         send: (to, message) => {
@@ -61,11 +63,11 @@ class Town {
         notice: () => {},
       };
       const gossip = new Gossip({
+        ...stubContext(),
         self: id,
         started: 1,
         out,
         random: seededRandom(seed * 1000 + id),
-        tuning: gossipDefaults,
         liveness,
         ring: () => ring,
         report: () => ({ hints: this.hints[id - 1] ?? 0, filling: 0 }),

@@ -1,4 +1,5 @@
 /** Disks older than their nodes' deeds: told whenever somebody remembers, never without cause. */
+
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
@@ -8,10 +9,10 @@ import {
   decodeSeen,
   encodeLives,
   Lives,
-  livesDefaults,
 } from "../../../src/core/failure-detector/incarnations.ts";
 import type { LivesMessage, Message } from "../../../src/core/messages.ts";
 import type { RingView } from "../../../src/core/ring/ring.ts";
+import { stubContext } from "../../support/node-context.ts";
 
 const seed = Number(process.env["SEED"] ?? 20261121);
 
@@ -76,7 +77,8 @@ class Town {
     const members = this.houses.map((_, i) => ({ id: i + 1, state: "member" as const }));
     const life: Process = {
       lives: new Lives({
-        ...{ self: id, started, out, tuning: livesDefaults },
+        ...stubContext(),
+        ...{ self: id, started, out },
         liveness: { isLive: (node: NodeId) => this.house(node).life !== undefined } as never,
         ring: () => ({ state: { members } }) as unknown as RingView,
         heartbeat: () => life.heartbeat,
@@ -89,7 +91,7 @@ class Town {
       ...{ heartbeat: 0, isFilled: true, pending },
     };
     house.life = life;
-    life.lives.start(this.now);
+    life.lives.start();
   }
 
   stop(id: NodeId): void {

@@ -1,12 +1,14 @@
 /** Hinted handoff: hints reach those they are for, and go only once they are durable there. */
+
 import { describe, expect, test } from "vitest";
 import { nameOf } from "../../../src/core/base/key.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { StoreOutcome } from "../../../src/core/events.ts";
-import { Handoff, handoffDefaults } from "../../../src/core/hinted-handoff/handoff.ts";
+import { Handoff } from "../../../src/core/hinted-handoff/handoff.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { type Entry, isEqual } from "../../../src/core/versions/versions.ts";
+import { stubContext } from "../../support/node-context.ts";
 import { keysIn, memberOf, Town } from "../../support/replica-town.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
@@ -274,6 +276,7 @@ test("what was counted before a target came up is not told to it", () => {
   const sent: Message[] = [];
   let isUp = false;
   const handoff = new Handoff({
+    ...stubContext(),
     self: 4,
     out: {
       send: (_to, message) => sent.push(message),
@@ -285,7 +288,6 @@ test("what was counted before a target came up is not told to it", () => {
       ...{ isLive: () => isUp, latencyMs: () => 1, late: () => false },
       ...{ answered: () => {}, missed: () => {} },
     },
-    tuning: handoffDefaults,
     ring: () => new Ring(town.state, 4),
     startedOf: () => 77,
     share: () => 1,

@@ -33,9 +33,9 @@ function run(outcome: StoreOutcome, isTaken: boolean) {
     },
     isFilled: () => false,
     askFilled: () => undefined,
-    give: (_: number, __: unknown, done: (now: number, isGiven: boolean) => void) => {
+    give: (_: unknown, done: (isGiven: boolean) => void) => {
       counts.gives += 1;
-      due.push(() => done(now, isTaken));
+      due.push(() => done(isTaken));
     },
   } as unknown as DepartedParts;
   const departed = new Departed(parts);

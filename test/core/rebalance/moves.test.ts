@@ -1,13 +1,15 @@
 /** Who finishes moves, when, and when data that moved away is dropped. */
+
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import type { Notice, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import { Departed, departedDefaults } from "../../../src/core/rebalance/former-owner-cleanup.ts";
-import { Moves, movesDefaults } from "../../../src/core/rebalance/moves.ts";
+import { Moves } from "../../../src/core/rebalance/moves.ts";
 import { admit, finishMoves, leave, remove } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { memberOf, ringOf } from "../../support/council.ts";
+import { stubContext } from "../../support/node-context.ts";
 
 const graceMs = 60_000;
 
@@ -33,6 +35,7 @@ class Bench {
   constructor(state: RingState, self: number) {
     this.ring = new Ring(state, self);
     const common = {
+      ...stubContext(),
       self,
       ring: () => this.ring,
       isFilled: (_now: number, node: number, partition: number) =>
@@ -54,15 +57,14 @@ class Bench {
     };
     this.moves = new Moves({
       ...common,
-      tuning: movesDefaults,
       propose: (_now, change, done) => this.#propose(change, done),
     });
     this.departed = new Departed({
       ...common,
       tuning: { ...departedDefaults, graceMs },
-      give: (now, { partition }, done) => {
+      give: ({ partition }, done) => {
         this.given.push(partition);
-        done(now, this.isGiftTaken);
+        done(this.isGiftTaken);
       },
     });
   }

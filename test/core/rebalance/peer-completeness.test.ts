@@ -1,8 +1,10 @@
 /** Who holds all of a partition, in its own words: what moves and removals go by. */
+
 import { expect, test } from "vitest";
 import type { Message, Standing } from "../../../src/core/messages.ts";
 import { Filled } from "../../../src/core/rebalance/peer-completeness.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
+import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-town.ts";
 
 /** Node 1 owns partition 0, is to own 1, and holds nothing of 2. */
@@ -19,6 +21,7 @@ function filledAt(standing: Standing) {
   const sent: Message[] = [];
   const world = { ring: ringIn(5), isGiven: false };
   const filled = new Filled({
+    ...stubContext(),
     self: 1,
     out: { send: (_to, message) => sent.push(message), store: () => {}, notice: () => {} },
     standing: { of: () => standing },

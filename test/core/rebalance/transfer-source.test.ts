@@ -1,10 +1,12 @@
 /** Who streams a partition to a new owner: holders that have all of it, and nobody else. */
+
 import { expect, test } from "vitest";
 import type { StoreWork } from "../../../src/core/events.ts";
 import type { Message, Standing, TransferMessage } from "../../../src/core/messages.ts";
 import { Outbound } from "../../../src/core/rebalance/outbound.ts";
 import { transferDefaults } from "../../../src/core/rebalance/transfers.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
+import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-town.ts";
 
 const ask: TransferMessage & { readonly kind: "transfer-ask" } = {
@@ -22,6 +24,7 @@ function answersOf(standing: Standing, partition = 0): readonly Message[] {
   };
   const ring = new Ring(state, 1);
   const outbound = new Outbound({
+    ...stubContext(),
     out: {
       send: (_to, message) => sent.push(message),
       store: (work, then) => then(answerTo(work), 0),

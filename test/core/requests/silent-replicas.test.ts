@@ -1,6 +1,6 @@
 /** A replica that has frozen: it keeps its connections and says nothing to anybody. */
 import { describe, expect, test } from "vitest";
-import { Liveness, livenessDefaults } from "../../../src/core/failure-detector/liveness.ts";
+import { Liveness } from "../../../src/core/failure-detector/liveness.ts";
 import { keyNamed, QuorumWorld, type WorldOptions } from "../../support/quorum-world.ts";
 
 const cart = keyNamed("cart");
@@ -63,7 +63,7 @@ describe("to a node that waits for it", () => {
   const [self, other] = [1, 2];
 
   function waiting(): Liveness {
-    const liveness = new Liveness(self, livenessDefaults);
+    const liveness = new Liveness(self);
     liveness.expect([other], 0);
     liveness.heard(other, 1_000);
     return liveness;

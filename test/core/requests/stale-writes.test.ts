@@ -1,10 +1,12 @@
 /** A copy that came from before a clean-up is no copy: its sender has to hear of that. */
+
 import { expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { Replica } from "../../../src/core/requests/replica.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { emptyContext, noVersions, write } from "../../../src/core/versions/versions.ts";
+import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-town.ts";
 
 const key = keyOf("", Uint8Array.of(1));
@@ -23,6 +25,7 @@ function answersTo(stale: number): readonly Message[] {
   const sent: Message[] = [];
   const ring = new Ring(state, 1);
   const replica = new Replica({
+    ...stubContext(),
     self: 1,
     out: {
       send: (_to, message) => sent.push(message),

@@ -1,10 +1,12 @@
 /** An owner's part in the clean-up rounds of others: what it says, and what it does not seal. */
+
 import { describe, expect, test } from "vitest";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import type { CleanupMessage, Message, Standing } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { Cleanup, cleanupDefaults } from "../../../src/core/tombstone-gc/collector.ts";
+import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-town.ts";
 
 interface Situation {
@@ -36,6 +38,7 @@ function answerOf(message: CleanupMessage, situation: Situation = {}): Message |
     return { kind: "failed", code: "CONFLICT", message: "promised before", applied: "no" };
   };
   const cleanup = new Cleanup({
+    ...stubContext(),
     self: 1,
     out: {
       send: (_to, told) => sent.push(told),

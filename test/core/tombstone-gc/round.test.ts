@@ -1,10 +1,12 @@
 /** One clean-up round by its leader, step by step: what each step waits for, and what ends it. */
+
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import type { CleanupMessage } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { Attempt, type AttemptEnd } from "../../../src/core/tombstone-gc/round.ts";
+import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-town.ts";
 
 const own = "a".repeat(16);
@@ -36,6 +38,7 @@ class Round {
     };
     const ring = new Ring(state, 1);
     this.attempt = new Attempt({
+      ...stubContext(),
       ...{ self: 1, partition: 0, attempt: 9, tuning, expiredBefore: 0 },
       liveness: {
         isLive: (node) => !this.dead.has(node),

@@ -1,4 +1,5 @@
 /** What a node knows of rounds follows its store, also where partitions go and come back. */
+
 import { describe, expect, test } from "vitest";
 import type { RoundState, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import type { Message, Standing } from "../../../src/core/messages.ts";
@@ -6,6 +7,7 @@ import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Move } from "../../../src/core/ring/ring-state.ts";
 import { FloorNewsroom } from "../../../src/core/tombstone-gc/watermark-sync.ts";
 import type { FloorNews } from "../../../src/core/versions/gc-watermark.ts";
+import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-town.ts";
 
 const partition = 0;
@@ -35,6 +37,7 @@ class Desk {
   readonly waiting: (() => void)[] = [];
   isSlow = false;
   readonly newsroom = new FloorNewsroom({
+    ...stubContext(),
     self: 3,
     out: {
       send: (_to, message) => void this.sent.push(message),

@@ -1,0 +1,27 @@
+/** The signature of admin command handlers, and their JSON input and output. */
+import type { Millis } from "../base/ids.ts";
+import type { Answer, Result } from "../commands.ts";
+
+export type Given = Readonly<Record<string, unknown>>;
+
+export interface AdminRequest {
+  readonly now: Millis;
+  readonly deadlineMs: Millis;
+  readonly given: Given;
+  readonly answer: Answer;
+}
+
+export type Run = (request: AdminRequest) => void;
+
+export function json(value: unknown): Result {
+  return { kind: "answer", json: JSON.stringify(value) };
+}
+
+/** Returns undefined for malformed JSON. */
+export function tryParseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,55 @@
+/** Decides when a restarted node has received the hints that other members stored for it. */
+
+import type { Millis, NodeId } from "../base/ids.ts";
+import type { NodeContext } from "../node-context.ts";
+
+/** How long to wait for live members, which may still be delivering hints. */
+const liveTimeoutMs = 600_000;
+/** How long to wait for unreachable members if no member has reported. */
+const isolatedTimeoutMs = 60_000;
+/** How long to wait for unreachable members if at least one member has reported. */
+const unreachableTimeoutMs = 5_000;
+
+export class CatchUp {
+  readonly #context: NodeContext;
+  readonly #delivered = new Set<NodeId>();
+  /** A live member that has not reported. Cached to avoid scanning all members on each tick. */
+  #awaited: NodeId | undefined;
+  #startedAt: Millis = 0;
+  isDone = false;
+
+  constructor(context: NodeContext) {
+    this.#context = context;
+  }
+
+  start(now: Millis): void {
+    this.#startedAt = now;
+  }
+
+  hintsDelivered(from: NodeId): void {
+    this.#delivered.add(from);
+  }
+
+  /** Returns true once, on the call that ends the catch-up. */
+  tryFinish(now: Millis): boolean {
+    if (this.isDone) return false;
+    this.isDone = now - this.#startedAt >= this.#timeoutMs();
+    return this.isDone;
+  }
+
+  #timeoutMs(): Millis {
+    if (this.#isAwaited(this.#awaited)) return liveTimeoutMs;
+    const ring = this.#context.ring();
+    const peers = ring.state.members.filter(({ id }) => id !== ring.self && ring.isMember(id));
+    const pending = peers.filter(({ id }) => !this.#delivered.has(id));
+    if (pending.length === 0) return Number.NEGATIVE_INFINITY;
+    this.#awaited = pending.find(({ id }) => this.#isAwaited(id))?.id;
+    if (this.#awaited !== undefined) return liveTimeoutMs;
+    return pending.length < peers.length ? unreachableTimeoutMs : isolatedTimeoutMs;
+  }
+
+  #isAwaited(node: NodeId | undefined): boolean {
+    if (node === undefined || this.#delivered.has(node)) return false;
+    return this.#context.ring().isMember(node) && this.#context.liveness.isLive(node);
+  }
+}

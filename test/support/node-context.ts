@@ -1,0 +1,16 @@
+/** Defaults for the fields of a NodeContext that a test does not use. */
+
+import { seededRandom } from "../../src/core/base/random.ts";
+import { Liveness } from "../../src/core/failure-detector/liveness.ts";
+import type { NodeContext } from "../../src/core/node-context.ts";
+
+export function stubContext(): Omit<NodeContext, "out" | "ring"> {
+  return {
+    self: 1,
+    started: 1,
+    random: seededRandom(1),
+    liveness: new Liveness(1),
+    startedOf: () => undefined,
+    share: () => 1,
+  };
+}
