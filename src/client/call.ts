@@ -31,8 +31,6 @@ export interface Line {
   readonly heardAt: number;
   /** Later others are asked first, because this one let a request wait. */
   avoidUntil: number;
-  /** Since when it says nothing at all; 0 while it speaks: the next word of it ends this. */
-  mutedAt: number;
   send(command: Command, token: Uint8Array | undefined, waiter: Waiter): number;
   forget(request: number): void;
   took(ms: number): void;
@@ -77,7 +75,6 @@ export interface Call {
   /** Attempts that were made because a node could not do it itself. */
   elsewhere: number;
   notBefore: number;
-  isHedged: boolean;
   /** An attempt is over of which nobody knows whether the node acted. */
   isInDoubt: boolean;
   lastFailure: Failed | undefined;

@@ -23,7 +23,7 @@ import {
   timeoutOf,
 } from "./call.ts";
 import type { Answer } from "./connection.ts";
-import { avoidSlower, Hedging, probeMs } from "./hedging.ts";
+import { Hedging } from "./hedging.ts";
 import { isLate } from "./request-window.ts";
 import { TriedFew } from "./routing.ts";
 
@@ -57,11 +57,7 @@ export class Calls {
   constructor(parts: { lines: Lines; callsMax: number; hedge: boolean }) {
     this.#lines = parts.lines;
     this.#callsMax = parts.callsMax;
-    this.#hedging = new Hedging({
-      lines: parts.lines,
-      isOn: parts.hedge,
-      send: (call, line, now) => this.#send(call, line, now),
-    });
+    this.#hedging = new Hedging(parts.lines, parts.hedge);
   }
 
   /** Whether another call leaves half of the room to others, as one that can wait should. */
@@ -90,14 +86,13 @@ export class Calls {
         tries: 0,
         elsewhere: 0,
         notBefore: 0,
-        isHedged: false,
         isInDoubt: false,
         lastFailure: undefined,
       };
       this.#calls.push(call);
       if (signal !== undefined) this.#aborts.add(signal, call);
       this.#watch(now);
-      this.#hedging.called();
+      this.#hedging.budget.earn();
       // Whoever waits already goes first.
       if (this.#waiting.size > 0) this.#waiting.add(call);
       else this.#start(call, now);
@@ -136,8 +131,6 @@ export class Calls {
 
   #send(call: Call, line: Line, now: number): void {
     const command = commandOf(call, call.until - now);
-    // This one asks whether it is back: the others need not wait for that.
-    if (line.mutedAt !== 0) line.avoidUntil = now + probeMs;
     call.tried.add(line);
     call.tries += 1;
     const attempt: Attempt = {
@@ -155,13 +148,12 @@ export class Calls {
     const now = performance.now();
     const waitedMs = now - attempt.since;
     attempt.line.took(waitedMs);
-    if (call.attempts.length > 1) avoidSlower(call.attempts, attempt, now);
     remove(call.attempts, attempt);
     const { result } = answer;
     if (result.kind === "failed") this.#refused(call, result, now);
     else {
       attempt.line.waited(now, waitedMs, call.request.timeoutMs);
-      this.#settle(call, answer);
+      if (this.#end(call)) call.resolve(answer);
     }
     if (this.#waiting.size > 0) this.retry();
   }
@@ -201,10 +193,6 @@ export class Calls {
     if (this.#end(call)) call.reject(error);
   }
 
-  #settle(call: Call, answer: Answer): void {
-    if (this.#end(call)) call.resolve(answer);
-  }
-
   /** False when it has ended before. */
   #end(call: Call): boolean {
     if (this.#calls[call.place] !== call) return false;
@@ -235,7 +223,7 @@ export class Calls {
     const now = performance.now();
     // Never twice in a row: a process may always be slow.
     this.#isForgiven = !this.#isForgiven && now - this.#sweptAt > stallMs;
-    this.#hedging.passed(now - this.#sweptAt);
+    this.#hedging.budget.earn();
     this.#sweptAt = now;
     if (this.#isForgiven) return;
     const isFull = this.#waiting.size > 0 && this.#lines.describeFailures() === undefined;
@@ -243,7 +231,10 @@ export class Calls {
       if (this.#calls[call.place] !== call) continue;
       if (now >= call.until) this.#late(call, now);
       else if (isFull && isTooLate(call, now)) this.#fail(call, this.#timeoutOf(call));
-      else if (call.attempts.length > 0) this.#hedging.askAnother(call, now);
+      else {
+        const target = this.#hedging.chooseTarget(call, now);
+        if (target !== undefined) this.#send(call, target, now);
+      }
     }
     for (const call of this.#resting) {
       if (now < call.notBefore) continue;

@@ -67,7 +67,6 @@ export class Connection {
   #distanceMs = Number.POSITIVE_INFINITY;
   heardAt = 0;
   avoidUntil = 0;
-  mutedAt = 0;
 
   constructor(address: string, parts: ConnectionParts) {
     this.address = address;
@@ -186,10 +185,6 @@ export class Connection {
 
   #receive(bytes: Uint8Array): void {
     this.heardAt = performance.now();
-    if (this.mutedAt !== 0) {
-      this.mutedAt = 0;
-      this.avoidUntil = 0;
-    }
     const frame = decodeFrame(bytes, this.#socket.version);
     if (frame.kind === "invalid") {
       this.refuse(`${this.address} sent a frame that cannot be read: ${frame.why}`);

@@ -12,7 +12,7 @@ import type { DialTls } from "../transport/sockets.ts";
 import type { Lines, Request, Unreachable } from "./call.ts";
 import { Connection } from "./connection.ts";
 import { Nearness } from "./local-dc.ts";
-import { downIn, inOrder, muteCost, pickOf, pickUpFirst, type Tried } from "./routing.ts";
+import { downIn, inOrder, pickOf, pickUpFirst, type Tried } from "./routing.ts";
 
 /** Members that are dialled before they are needed; in larger clusters each at its first use. */
 const eagerMembersMax = 16;
@@ -89,10 +89,10 @@ export class Pool implements Lines {
     if (best !== undefined && !tried.has(best)) return best;
     const { live, down } = inOrder({
       owners,
-      preferred: this.#isMute(preferred) ? 0 : preferred,
+      preferred,
       isDown: (node) => this.#down.has(node),
       isNear: (node) => this.#nearness.isNear(node),
-      costOf: (node) => this.#costOf(node, now),
+      costOf: (node) => this.#slotOf(node)?.connection?.costAt(now) ?? 0,
     });
     for (const node of live) {
       const connection = this.#connectionTo(node);
@@ -124,14 +124,6 @@ export class Pool implements Lines {
       best = connection;
     }
     return best;
-  }
-
-  #isMute(node: NodeId): boolean {
-    return (this.#slotOf(node)?.connection?.mutedAt ?? 0) !== 0;
-  }
-
-  #costOf(node: NodeId, now: number): number {
-    return this.#isMute(node) ? muteCost : (this.#slotOf(node)?.connection?.costAt(now) ?? 0);
   }
 
   describeFailures(): Unreachable | undefined {
@@ -243,7 +235,7 @@ export class Pool implements Lines {
         tls: this.#options.tls,
         keepAlive: this.#keepAlive,
         closed: (why, code) => this.#lost(slot, why, code),
-        ringNews: (connection, state, down) => this.#learn(slot, { connection, state, down }),
+        ringNews: (connection, state, down) => this.#learn(slot, connection, state, down),
       });
     } catch (error) {
       // The ring may hold an address that is none here; never thrown into whoever told the ring.
@@ -272,15 +264,7 @@ export class Pool implements Lines {
     return this.#nodes.has(address) || this.#options.endpoints.includes(address);
   }
 
-  #learn(
-    slot: Slot,
-    news: {
-      readonly connection: Connection;
-      readonly state: RingState;
-      readonly down: readonly NodeId[];
-    },
-  ): void {
-    const { connection, state, down } = news;
+  #learn(slot: Slot, connection: Connection, state: RingState, down: readonly NodeId[]): void {
     if (this.#ring !== undefined && state.clusterId !== this.#ring.clusterId) {
       connection.refuse(
         `${slot.address} is of cluster ${state.clusterId.slice(0, 8)}…, ` +

@@ -15,7 +15,6 @@ export class FakeLine implements Line {
   latencyMs = 1;
   heardAt = 0;
   avoidUntil = 0;
-  mutedAt = 0;
   readonly sent: { readonly command: Command; readonly waiter: Waiter }[] = [];
   readonly forgotten: number[] = [];
   isUsable = true;
@@ -35,9 +34,6 @@ export class FakeLine implements Line {
   /** It says something, be it of no matter. */
   speak(): void {
     this.heardAt = performance.now();
-    if (this.mutedAt === 0) return;
-    this.mutedAt = 0;
-    this.avoidUntil = 0;
   }
 
   answer(result: Answer["result"], at = this.sent.length - 1): void {

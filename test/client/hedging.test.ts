@@ -1,4 +1,4 @@
-/** When a call asks a second node beside the first, and when not. */
+/** Client-side hedging and failover from a silent node. */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import {
   administering,
@@ -42,7 +42,7 @@ describe("a second node", () => {
     lines[0].latencyMs = 20;
     watch(calls.run(asking(getting)));
     lines[0].heardAt = performance.now();
-    await pass(155);
+    await pass(75);
     expect(lines[1].sent.length).toBe(0);
     await pass(10);
     expect(lines[1].sent.length).toBe(1);
@@ -70,12 +70,12 @@ describe("a second node", () => {
     await pass(490);
     expect(lines[1].sent.length).toBe(0);
     await pass(20);
-    // Both may be silent because they have too much to do.
-    expect(lines[1].sent.length).toBe(4);
+    // Both nodes may be overloaded, so the budget applies: 1 initial, 3 for calls, 5 for time.
+    expect(lines[1].sent.length).toBe(9);
     lines[1].speak();
     await pass(25);
     expect(lines[1].sent.length).toBe(60);
-    expect(lines[0].avoidUntil).toBeGreaterThan(performance.now() + 1500);
+    expect(lines[0].avoidUntil).toBeGreaterThan(performance.now() + 900);
     // Who begins now is not sent there.
     watch(calls.run(asking(getting)));
     expect([lines[0].sent.length, lines[1].sent.length]).toEqual([60, 61]);
@@ -91,71 +91,48 @@ describe("a second node", () => {
 });
 
 describe("a node that says nothing at all", () => {
-  test("has a request asked of another after 10 ms, and gets no more until it speaks", async () => {
+  test("has a write hedged after 25 ms and is avoided for 500 ms", async () => {
     const { calls, lines } = world(2);
     const end = watch(calls.run(asking(putting)));
-    await pass(5);
-    expect(lines[1].sent.length).toBe(0);
-    await pass(5);
+    await pass(25);
     expect(lines[1].sent[0]?.command).toMatchObject({ operation: { nonce: 6, retried: true } });
     lines[1].answer(stored);
     await turn();
     expect(end.result).toEqual(stored);
-    for (let i = 0; i < 10; i++) watch(calls.run(asking(getting)));
-    expect([lines[0].sent.length, lines[1].sent.length]).toEqual([1, 11]);
-    lines[0].speak();
+    watch(calls.run(asking(putting)));
+    lines[1].answer(stored);
+    expect(lines[0].sent.length).toBe(1);
+    await pass(500);
     watch(calls.run(asking(getting)));
     expect(lines[0].sent.length).toBe(2);
   });
 
-  test("has more time where answers take longer", async () => {
-    const { calls, lines } = world(2);
-    lines[0].latencyMs = 6;
-    watch(calls.run(asking(getting)));
-    await pass(20);
-    expect(lines[1].sent.length).toBe(0);
-    await pass(5);
-    expect(lines[1].sent.length).toBe(1);
-  });
-
-  test("is sent one request in two seconds, which asks whether it is back", async () => {
-    const { calls, lines } = world(2);
-    for (let ms = 0; ms < 5_000; ms += 5) {
-      watch(calls.run(asking(getting)));
-      if (ms % 10 === 0) lines[1].speak();
-      for (const at of lines[1].sent.keys()) lines[1].answer(found("value"), at);
-      await pass(5);
-    }
-    // Two of the time until it was known to be mute, and one each at 2 and at 4 seconds.
-    expect(lines[0].sent.length).toBe(4);
-    expect(lines[0].forgotten.length).toBe(4);
-  });
-
-  test("has what was sent to it asked of another beyond the budget, 50 ms later", async () => {
+  test("delays no call by more than 150 ms, even if the budget is empty", async () => {
     const { calls, lines } = world(2);
     for (let i = 0; i < 60; i++) watch(calls.run(asking(getting)));
-    await pass(55);
-    expect(lines[1].sent.length).toBeLessThanOrEqual(4);
-    lines[1].speak();
+    // The node is slow at first, which drains the budget, and then freezes.
+    await pass(20);
+    lines[0].speak();
     await pass(10);
+    const hedged = lines[1].sent.length;
+    await pass(95);
+    expect(lines[1].sent.length).toBeGreaterThan(hedged);
+    lines[1].speak();
+    await pass(25);
     expect(lines[1].sent.length).toBe(60);
   });
 
-  test("is not held to be frozen where nobody else speaks either", async () => {
+  test("is hedged only within the budget when all nodes are silent", async () => {
     const { calls, lines } = world(3);
     for (let i = 0; i < 60; i++) watch(calls.run(asking(getting)));
-    for (const line of lines) {
-      if (line !== lines[0]) line.mutedAt = performance.now();
-    }
     await pass(900);
-    expect(lines.map(({ sent }) => sent.length)).toEqual([60, 0, 0]);
+    expect(lines[1].sent.length + lines[2].sent.length).toBe(1 + 60 / 20 + 900 / 100);
   });
 
   test("may take its time over a scan", async () => {
     const { calls, lines } = world(2);
     watch(calls.run(asking(scanning)));
     await pass(900);
-    expect(lines[0].mutedAt).toBe(0);
     expect(lines[1].sent.length).toBe(0);
   });
 
