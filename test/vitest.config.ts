@@ -17,13 +17,7 @@ const longest = [
   ...["server/operations/checkpoint", "engine/repair/truncations", "crash/disk-errors"],
   ...["crash/crash", "server/server", "package", "cli/membership", "cli/bad-input"],
   ...["cli/kvctl", "cli/checkpoint", "cli/serve", "engine/model", "crash/second-crash"],
-  ...[
-    "cli/closed-cluster",
-    "engine/power-cut",
-    "server/listener/pending-connections",
-    "cli/care",
-    "client/cluster",
-  ],
+  ...["cli/closed-cluster", "engine/power-cut", "cli/care", "client/cluster"],
   ...["server/auth/reload", "cli/demo", "server/auth/context-keys"],
 ];
 

@@ -29,7 +29,6 @@ import { clientLimits } from "./connections/client-connection.ts";
 import { Clients } from "./connections/clients.ts";
 import { Peers } from "./connections/peers.ts";
 import { Driver } from "./driver.ts";
-import type { Door } from "./listener/admission.ts";
 import type { Admission, Incoming, Listener } from "./listener/listener.ts";
 import type { Log } from "./logging/log.ts";
 import {
@@ -76,7 +75,6 @@ export interface RunningNode extends AsyncDisposable {
 export interface RunningParts {
   readonly engine: Engine;
   readonly listener: Listener;
-  readonly door: Door;
   readonly gate: Gate;
   readonly membership: Membership;
   readonly settings: Settings;
@@ -251,9 +249,9 @@ export class Running implements RunningNode {
   }
 
   #serve(): void {
-    const { door, log, gate } = this.#parts;
+    const { listener, log, gate } = this.#parts;
     this.#driver.start();
-    door.open((incoming) => this.#admit(incoming));
+    listener.setAdmit((incoming) => this.#admit(incoming));
     gate.onLook((changed) => {
       if (changed.has("authority") || changed.has("secrets")) this.#peers.judgeAgain();
       this.#clients.judgeAgain(changed.has("authority") ? "doubt-certificates" : undefined);
@@ -325,8 +323,7 @@ export class Running implements RunningNode {
   }
 
   async #shutDown(): Promise<void> {
-    const { door, listener, engine, log, gate } = this.#parts;
-    door.shut();
+    const { listener, engine, log, gate } = this.#parts;
     gate.close();
     this.#contextKeys.close();
     listener.stopAccepting();

@@ -11,7 +11,6 @@ import { NodeClock } from "./clock.ts";
 import { lackingAt, refuseOpenAddress } from "./config/bind-policy.ts";
 import { checkConfig, listenDefault, type NodeConfig, type Settings } from "./config/config.ts";
 import { openNodeEngine, readIdentity } from "./data-directory.ts";
-import { Door } from "./listener/admission.ts";
 import { listen } from "./listener/listener.ts";
 import { openLog } from "./logging/log.ts";
 import type { Identity } from "./membership/identity.ts";
@@ -38,13 +37,8 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     opened.push(engine);
     const known = await readIdentity(engine, settings.data);
     const wanted = addressToListenOn(settings, known);
-    const door = new Door();
     // Before it asks to be let in: members will dial it as soon as they know of it.
-    const listener = await listen({
-      ...wanted,
-      tls: gate.nodeTls,
-      admit: (incoming) => door.admit(incoming),
-    });
+    const listener = await listen({ ...wanted, tls: gate.nodeTls });
     opened.push(listener);
     gate.onLook((changed) => {
       if (changed.has("tls") && gate.nodeTls !== undefined) listener.setTls(gate.nodeTls);
@@ -56,7 +50,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const parts = { engine, settings, address, log, gate, now: () => clock.now() };
     const become = settings.join.length === 0 ? found : join;
     const membership = known === undefined ? await become(parts) : await resume(parts, known);
-    return await Running.start({ engine, listener, door, gate, membership, settings, log, clock });
+    return await Running.start({ engine, listener, gate, membership, settings, log, clock });
   } catch (error) {
     for (const part of opened.reverse()) await part.close().catch(() => undefined);
     log.error("node.failed", { code: (error as ClusterError).code, why: String(error) });

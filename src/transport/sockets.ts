@@ -127,7 +127,7 @@ export function dial(options: DialOptions): Socket {
   let answered: IncomingMessage | undefined;
   const explain = (error: Error): DialFailure =>
     answered === undefined ? dialFailureOf(error, { isTls: tls !== undefined }) : plainly(error);
-  const connection = new Connection(socket, options, { remote: address, explain });
+  const connection = new Connection(socket, options, address, explain);
   socket.on("upgrade", (response) => {
     answered = response;
     connection.writesTo(response.socket, { isMasked: true });
@@ -160,17 +160,11 @@ export class Upgrades {
   readonly #server: Ws.WebSocketServer;
   readonly #answers = new WeakMap<IncomingMessage, Headers>();
   readonly #open = new Set<Connection>();
-  readonly #onBroken: (address: string) => void;
 
-  /** `onBroken`: somebody who was let in from there broke the rules, and is sent away. */
-  constructor(subprotocol: Subprotocol, onBroken: (address: string) => void) {
-    this.#onBroken = onBroken;
-    const limits = {
+  constructor(subprotocol: Subprotocol) {
+    this.#server = new WebSocketServer({
       ...receiveLimits(subprotocol),
       maxFragments: fragmentsMax,
-    };
-    this.#server = new WebSocketServer({
-      ...limits,
       noServer: true,
       clientTracking: false,
       perMessageDeflate: false,
@@ -198,7 +192,7 @@ export class Upgrades {
             events?.onClose(why, code);
           },
         },
-        { remote, explain: plainly, onBroken: () => this.#onBroken(address) },
+        remote,
       );
       connection.writesTo(socket, { isMasked: false });
       this.#open.add(connection);
@@ -211,14 +205,6 @@ export class Upgrades {
   }
 }
 
-/** How a connection speaks of its end. */
-interface Telling {
-  readonly remote: string;
-  explain(error: Error): DialFailure;
-  /** Told when the other side said what it may not say. */
-  readonly onBroken?: () => void;
-}
-
 function plainly(error: Error): DialFailure {
   return { message: error.message, code: undefined };
 }
@@ -226,7 +212,6 @@ function plainly(error: Error): DialFailure {
 class Connection implements Socket {
   readonly #socket: Ws.WebSocket;
   readonly #events: SocketEvents;
-  readonly #onBroken: (() => void) | undefined;
   /** What is below the WebSocket, once it is open. */
   #stream: Duplex | undefined;
   #isMasked = false;
@@ -234,10 +219,9 @@ class Connection implements Socket {
   #isClosing = false;
   #wasHeard = true;
 
-  constructor(socket: Ws.WebSocket, events: SocketEvents, { remote, explain, onBroken }: Telling) {
+  constructor(socket: Ws.WebSocket, events: SocketEvents, remote: string, explain = plainly) {
     this.#socket = socket;
     this.#events = events;
-    this.#onBroken = onBroken;
     let failure: DialFailure | undefined;
     socket.on("message", (bytes: Buffer, isBinary: boolean) => {
       this.#wasHeard = true;
@@ -252,7 +236,6 @@ class Connection implements Socket {
     });
     socket.on("error", (error) => {
       failure ??= explain(error);
-      this.#onBroken?.();
     });
     socket.on("close", (code, reason) => {
       const said = reason.length === 0 ? "" : ` (${reason.toString()})`;
@@ -301,7 +284,6 @@ class Connection implements Socket {
   close(code: number, reason: string): void {
     if (this.#isClosing) return;
     this.#isClosing = true;
-    if (code === 1002 || code === 1003) this.#onBroken?.();
     // A paused socket would never read the other side's goodbye.
     this.#socket.resume();
     this.#socket.close(code, reason);

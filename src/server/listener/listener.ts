@@ -23,17 +23,15 @@ import {
   type Admitted,
   handshakeMsMax,
   type Protocol,
-  type SocketEvents,
   type Subprotocol,
   subprotocols,
   Upgrades,
-  type Socket as WebSocket,
 } from "../../transport/sockets.ts";
 import type { Knock } from "../auth/authenticator.ts";
 import { problemOf, type Shown } from "../auth/certificates.ts";
 import type { NodeTls } from "../auth/credential-files.ts";
-import { Turnstile, turnstileLimits } from "./handshake-limiter.ts";
-import { Lobby } from "./pending-connections.ts";
+import { HandshakeLimiter } from "./handshake-limiter.ts";
+import { PendingConnections } from "./pending-connections.ts";
 
 export interface Incoming extends Knock {
   readonly protocol: Protocol;
@@ -45,11 +43,20 @@ export type Admission =
   | ({ readonly kind: "admitted" } & Admitted)
   | ({ readonly kind: "refused" } & Refusal);
 
+type Admit = (incoming: Incoming) => Admission;
+
+const notReady: Admit = () => ({
+  kind: "refused",
+  status: 503,
+  code: "NOT_READY",
+  message: "the node is starting or stopping; try again in a moment, or ask another",
+});
+
 export interface ListenOptions extends Address {
-  readonly connectionsMax?: number | undefined;
   /** Absent: in the clear. */
   readonly tls?: NodeTls | undefined;
-  admit(incoming: Incoming): Admission;
+  /** Default: refuse with NOT_READY until `setAdmit` is called. */
+  readonly admit?: Admit;
 }
 
 export interface Listener {
@@ -57,13 +64,16 @@ export interface Listener {
   readonly address: Address;
   /** For the connections to come. Only where it had one before. */
   setTls(tls: NodeTls): void;
+  setAdmit(admit: Admit): void;
   /** No new connections. Those that are open stay. */
   stopAccepting(): void;
   /** Ends what is left, and resolves once the port is free. */
   close(): Promise<void>;
 }
 
-const connectionsMaxDefault = 10_000;
+const connectionsMax = 10_000;
+/** At most 500 plaintext or 100 TLS handshakes start per second. */
+const handshakeIntervalMs = { plaintext: 2, tls: 10 };
 
 const greeting =
   "This is a node of an Everwrite cluster. It speaks WebSocket, not plain HTTP:\n" +
@@ -85,30 +95,26 @@ const limits = {
 
 export function listen(options: ListenOptions): Promise<Listener> {
   const tls = options.tls;
+  let admit = options.admit ?? notReady;
   const https = tls && createHttpsServer({ ...limits, ...tlsOptionsOf(tls) }, greet);
   const server = https ?? createHttpServer(limits, greet);
-  server.maxConnections = options.connectionsMax ?? connectionsMaxDefault;
-  const lobby = new Lobby();
-  const turnstile = new Turnstile(turnstileLimits[https === undefined ? "clear" : "tls"]);
-  beginInTurns(server, lobby, turnstile);
-  const onBroken = (address: string): void => turnstile.regret(networkOf(address));
-  const upgrades = new Map(subprotocols.map((one) => [one, new Upgrades(one, onBroken)]));
+  server.maxConnections = connectionsMax;
+  const pending = new PendingConnections();
+  const limiter = new HandshakeLimiter(handshakeIntervalMs[tls ? "tls" : "plaintext"]);
+  limitHandshakes(server, pending, limiter);
+  const upgrades = new Map(subprotocols.map((one) => [one, new Upgrades(one)]));
   server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
     socket.on("error", () => socket.destroy());
     const subprotocol = negotiate(request);
-    const verdict = "code" in subprotocol ? subprotocol : judge(options, request, subprotocol);
+    const verdict = "code" in subprotocol ? subprotocol : judge(admit, request, subprotocol);
     if ("code" in verdict) {
       const { delayMs = 0 } = verdict;
       if (delayMs === 0) refuse(socket, verdict);
       else setTimeout(() => refuse(socket, verdict), delayMs).unref();
       return;
     }
-    lobby.leave(nameOf(request.socket));
-    const attach = (opened: WebSocket): SocketEvents => {
-      turnstile.welcome(networkOf(request.socket.remoteAddress ?? ""));
-      return verdict.attach(opened);
-    };
-    upgrades.get(verdict.subprotocol)?.accept({ request, socket, head }, { ...verdict, attach });
+    pending.delete(nameOf(request.socket));
+    upgrades.get(verdict.subprotocol)?.accept({ request, socket, head }, verdict);
   });
   return new Promise((resolve, reject) => {
     server.once("error", (error) => reject(unavailable(options, error)));
@@ -118,17 +124,21 @@ export function listen(options: ListenOptions): Promise<Listener> {
       const { address, port } = server.address() as AddressInfo;
       const stopped = new Promise<void>((done) => server.once("close", done));
       const stopAccepting = (): void => {
+        admit = notReady;
         if (server.listening) server.close();
       };
       resolve({
         address: { host: address, port },
         setTls: (next) => https?.setSecureContext(tlsOptionsOf(next)),
+        setAdmit: (next) => {
+          admit = next;
+        },
         stopAccepting,
         close: () => {
           stopAccepting();
           server.closeAllConnections();
-          turnstile.close();
-          lobby.close();
+          limiter.stop();
+          pending.close();
           for (const each of upgrades.values()) each.terminate();
           return stopped;
         },
@@ -137,26 +147,30 @@ export function listen(options: ListenOptions): Promise<Listener> {
   });
 }
 
-/**
- * What the server does at the beginning of a connection is done only for whom there is room, and
- * when it is his turn: that is most of what a connection costs that is ended at once.
- */
-function beginInTurns(server: HttpServer, lobby: Lobby, turnstile: Turnstile): void {
-  const beginnings = server.listeners("connection");
+/** Defers the server's own connection handlers until the connection has a slot and a token. */
+function limitHandshakes(
+  server: HttpServer,
+  pending: PendingConnections,
+  limiter: HandshakeLimiter,
+): void {
+  const handlers = server.listeners("connection");
   server.removeAllListeners("connection");
   server.on("connection", (socket: Socket) => {
-    const name = nameOf(socket);
+    const id = nameOf(socket);
     const address = networkOf(socket.remoteAddress ?? "");
-    if (!lobby.enter(name, { address, socket })) {
+    if (!pending.add(id, address, socket)) {
       socket.destroy();
       return;
     }
-    socket.once("close", () => lobby.leave(name));
-    socket.on("error", ignore);
-    const begin = (): void => {
-      for (const each of beginnings) each.call(server, socket);
+    const start = (): void => {
+      if (!socket.destroyed) for (const handler of handlers) handler.call(server, socket);
     };
-    turnstile.pass(address, { socket, begin });
+    socket.on("error", ignore);
+    socket.once("close", () => {
+      pending.delete(id);
+      limiter.cancel(address, start);
+    });
+    limiter.schedule(address, start);
   });
 }
 
@@ -183,12 +197,12 @@ function tlsOptionsOf({ cert, key, ca }: NodeTls): TlsOptions {
 }
 
 /** Tells a connection from all others that are open. */
-function nameOf({ remoteAddress, remotePort }: Socket): string {
-  return `${remoteAddress} ${remotePort}`;
+function nameOf({ remoteAddress, remotePort, localAddress }: Socket): string {
+  return `${remoteAddress} ${remotePort} ${localAddress}`;
 }
 
 function judge(
-  { admit }: ListenOptions,
+  admit: Admit,
   request: IncomingMessage,
   subprotocol: Subprotocol,
 ): Refusal | (Admitted & { readonly subprotocol: Subprotocol }) {

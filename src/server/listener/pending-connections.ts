@@ -1,117 +1,66 @@
 /**
- * Connections that have not been let in yet. Each may take its time, but only so many at a time and
- * for so long: the oldest of an address gives way to its newest, so that whoever opens hundreds and
- * dribbles loses those, while somebody else behind the same address is through soon. But
- * not sooner than half a second after it came, and only one after the other: whoever comes back at
- * once would have this node do nothing but begin handshakes of TLS. Whoever finds no room is turned
- * away before a byte of his is read.
+ * Caps the number and the age of connections that have not authenticated yet. At a cap, a new
+ * connection evicts the oldest one, so stalled handshakes cannot hold every slot.
  */
 
-export interface LobbyLimits {
-  readonly perAddressMax: number;
-  readonly allMax: number;
-  /** Who is here for less does not give way. */
-  readonly staysMsMin: number;
-  readonly staysMsMax: number;
-  /** Of one address somebody gives way once in so long; of all together once in a quarter of it. */
-  readonly turnMs: number;
-}
+const perAddressMax = 256;
+const totalMax = 2_048;
+/** Younger connections are not evicted; otherwise no handshake could finish during a flood. */
+const graceMs = 500;
+const timeoutMs = 15_000;
 
-export const lobbyLimits: LobbyLimits = {
-  ...{ perAddressMax: 256, allMax: 2_048, staysMsMin: 500, staysMsMax: 15_000, turnMs: 20 },
-};
-
-interface Guest {
+interface Pending {
   readonly address: string;
-  readonly since: number;
   readonly socket: { destroy(): unknown };
+  readonly acceptedAt: number;
+  readonly timer: NodeJS.Timeout;
 }
 
-/** Guests in the order in which they came, and when the next of them may have to give way. */
-interface Line {
-  readonly names: { keys(): Iterable<string>; readonly size: number };
-  turnAt: number;
-}
+/** By connection ID, oldest first. */
+type Group = Map<string, Pending>;
 
-interface AddressLine extends Line {
-  readonly names: Set<string>;
-}
+export class PendingConnections {
+  readonly #all: Group = new Map();
+  readonly #byAddress = new Map<string, Group>();
 
-/** Those who stayed too long go a few at a time, since each costs the others 0.1 ms. */
-const sweepMs = 100;
-const sweptMax = 16;
-
-export class Lobby {
-  readonly #limits: LobbyLimits;
-  /** By address and port. */
-  readonly #guests = new Map<string, Guest>();
-  readonly #all: Line = { names: this.#guests, turnAt: 0 };
-  readonly #ofAddress = new Map<string, AddressLine>();
-  #timer: NodeJS.Timeout | undefined;
-
-  constructor(limits: LobbyLimits = lobbyLimits) {
-    this.#limits = limits;
-  }
-
-  get size(): number {
-    return this.#guests.size;
-  }
-
-  /**
-   * False when there is no room. `name` tells the connection from all others: its remote address
-   * and port.
-   */
-  enter(name: string, { address, socket }: Omit<Guest, "since">): boolean {
-    const { perAddressMax, allMax, turnMs } = this.#limits;
-    const line = this.#ofAddress.get(address) ?? { names: new Set<string>(), turnAt: 0 };
-    if (line.names.size >= perAddressMax && !this.#makeRoom(line, turnMs)) return false;
-    if (this.#guests.size >= allMax && !this.#makeRoom(this.#all, turnMs / 4)) return false;
-    line.names.add(name);
-    this.#ofAddress.set(address, line);
-    this.#guests.set(name, { address, socket, since: performance.now() });
-    this.#timer ??= setInterval(() => this.#sweep(), sweepMs).unref();
+  /** Returns false if there is no free slot; the caller must then close the socket. */
+  add(id: string, address: string, socket: Pending["socket"]): boolean {
+    if (this.#all.has(id)) return false;
+    const group: Group = this.#byAddress.get(address) ?? new Map();
+    if (group.size >= perAddressMax && !this.#evictOldest(group)) return false;
+    if (this.#all.size >= totalMax && !this.#evictOldest(this.#all)) return false;
+    const timer = setTimeout(() => this.#evict(id), timeoutMs).unref();
+    const pending = { address, socket, acceptedAt: performance.now(), timer };
+    this.#all.set(id, pending);
+    this.#byAddress.set(address, group.set(id, pending));
     return true;
   }
 
-  /** It was let in, or it is gone. */
-  leave(name: string): void {
-    const guest = this.#guests.get(name);
-    if (guest === undefined) return;
-    this.#guests.delete(name);
-    const names = this.#ofAddress.get(guest.address)?.names;
-    names?.delete(name);
-    if (names?.size === 0) this.#ofAddress.delete(guest.address);
-    if (this.#guests.size > 0) return;
-    clearInterval(this.#timer);
-    this.#timer = undefined;
+  /** Frees the slot of a connection that has authenticated or closed. */
+  delete(id: string): void {
+    const pending = this.#all.get(id);
+    if (pending === undefined) return;
+    clearTimeout(pending.timer);
+    this.#all.delete(id);
+    const group = this.#byAddress.get(pending.address);
+    group?.delete(id);
+    if (group?.size === 0) this.#byAddress.delete(pending.address);
   }
 
   close(): void {
-    for (const name of [...this.#guests.keys()]) this.#throwOut(name);
+    for (const id of this.#all.keys()) this.#evict(id);
   }
 
-  #makeRoom(line: Line, turnMs: number): boolean {
-    const now = performance.now();
-    const [oldest = ""] = line.names.keys();
-    const since = this.#guests.get(oldest)?.since ?? now;
-    if (now < line.turnAt || now - since < this.#limits.staysMsMin) return false;
-    line.turnAt = now + turnMs;
-    this.#throwOut(oldest);
+  #evictOldest([oldest]: Group): boolean {
+    if (oldest === undefined) return false;
+    const [id, { acceptedAt }] = oldest;
+    if (performance.now() - acceptedAt < graceMs) return false;
+    this.#evict(id);
     return true;
   }
 
-  #throwOut(name: string): void {
-    const guest = this.#guests.get(name);
-    this.leave(name);
-    guest?.socket.destroy();
-  }
-
-  #sweep(): void {
-    const until = performance.now() - this.#limits.staysMsMax;
-    let swept = 0;
-    for (const [name, { since }] of this.#guests) {
-      if (since > until || ++swept > sweptMax) return;
-      this.#throwOut(name);
-    }
+  #evict(id: string): void {
+    this.#all.get(id)?.socket.destroy();
+    this.delete(id);
   }
 }

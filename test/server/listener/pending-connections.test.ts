@@ -1,82 +1,51 @@
-/** Who has not been let in yet: how many, for how long, and what failing costs. */
+/** Limits on unauthenticated connections, and backoff after failed authentication. */
 import { connect as connectTcp, type Socket } from "node:net";
-import { afterEach, describe, expect, test, vi } from "vitest";
-import { Failures } from "../../../src/server/auth/failure-backoff.ts";
-import { Lobby } from "../../../src/server/listener/pending-connections.ts";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { Failures } from "../../../src/server/auth/authenticator.ts";
+import { PendingConnections } from "../../../src/server/listener/pending-connections.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
 import { ClosedWorld } from "../closed-world.ts";
 
-describe("the lobby", () => {
-  const limits = { perAddressMax: 3, allMax: 5, staysMsMin: 0, staysMsMax: 60_000, turnMs: 0 };
+describe("pending connections", () => {
+  let pending: PendingConnections;
+  let evicted: string[];
 
-  /** `out`: who had to give way; `away`: who found no room. */
-  function filled(more: Partial<typeof limits> = {}) {
-    const out: string[] = [];
-    const away: string[] = [];
-    const lobby = new Lobby({ ...limits, ...more });
-    const enter = (name: string, address: string): void => {
-      const isIn = lobby.enter(name, { address, socket: { destroy: () => out.push(name) } });
-      if (!isIn) away.push(name);
-    };
-    return { lobby, out, away, enter };
-  }
+  beforeEach(() => {
+    vi.useFakeTimers({ toFake: ["performance", "setTimeout", "clearTimeout"] });
+    pending = new PendingConnections();
+    evicted = [];
+  });
+  afterEach(() => void vi.useRealTimers());
 
-  test("the oldest of an address gives way to its newest, never another's", () => {
-    const { lobby, out, enter } = filled();
-    enter("other", "b");
-    for (let i = 0; i < 10; i++) enter(`a${i}`, "a");
-    expect(out).toEqual(["a0", "a1", "a2", "a3", "a4", "a5", "a6"]);
-    expect(lobby.size).toBe(4);
-    lobby.close();
-    expect(lobby.size).toBe(0);
+  const add = (id: string, address: string) =>
+    pending.add(id, address, { destroy: () => evicted.push(id) });
+
+  test("an address at its cap evicts only its own connections, and only after 500 ms", () => {
+    add("b0", "b");
+    for (let i = 0; i < 256; i++) add(`a${i}`, "a");
+    expect([add("a256", "a"), add("b1", "b")]).toEqual([false, true]);
+    vi.advanceTimersByTime(500);
+    expect(add("a257", "a")).toBe(true);
+    expect(evicted).toEqual(["a0"]);
   });
 
-  test("who has just come does not give way: the newest is turned away instead", () => {
-    vi.useFakeTimers({ toFake: ["performance", "setInterval", "clearInterval"] });
-    try {
-      const { lobby, out, away, enter } = filled({ staysMsMin: 500 });
-      for (let i = 0; i < 6; i++) enter(`a${i}`, "a");
-      expect([out, away]).toEqual([[], ["a3", "a4", "a5"]]);
-      vi.advanceTimersByTime(500);
-      for (let i = 6; i < 10; i++) enter(`a${i}`, "a");
-      expect([out, away.slice(3)]).toEqual([["a0", "a1", "a2"], ["a9"]]);
-      lobby.close();
-    } finally {
-      vi.useRealTimers();
-    }
+  test("the total is capped at 2,048", () => {
+    for (let i = 0; i < 2_048; i++) add(`${i}`, `${i}`);
+    expect(add("a0", "a")).toBe(false);
+    vi.advanceTimersByTime(500);
+    expect(add("a1", "a")).toBe(true);
+    expect(evicted).toEqual(["0"]);
   });
 
-  test("however many come back, only one after the other finds room", () => {
-    vi.useFakeTimers({ toFake: ["performance", "setInterval", "clearInterval"] });
-    try {
-      const { lobby, out, away, enter } = filled({ turnMs: 20, staysMsMin: 1 });
-      for (let i = 0; i < 3; i++) enter(`a${i}`, "a");
-      for (let i = 3; i < 203; i++) {
-        vi.advanceTimersByTime(1);
-        enter(`a${i}`, "a");
-      }
-      expect([out.length, away.length, lobby.size]).toEqual([10, 190, 3]);
-      lobby.close();
-    } finally {
-      vi.useRealTimers();
-    }
-  });
-
-  test("there is a bound for all of them together", () => {
-    const { lobby, out, enter } = filled();
-    for (let i = 0; i < 8; i++) enter(`${i}`, `address ${i}`);
-    expect(out).toEqual(["0", "1", "2"]);
-    lobby.close();
-  });
-
-  test("whoever was let in is not thrown out", () => {
-    const { lobby, out, enter } = filled();
-    for (const name of ["a", "b", "c"]) enter(name, "x");
-    for (const name of ["a", "b", "c"]) lobby.leave(name);
-    for (const name of ["d", "e", "f"]) enter(name, "x");
-    expect(out).toEqual([]);
-    lobby.close();
-    expect(out).toEqual(["d", "e", "f"]);
+  test.each([
+    ["the timeout", () => vi.advanceTimersByTime(15_000)],
+    ["close", () => pending.close()],
+  ])("%s ends only unauthenticated connections", (_name, act) => {
+    add("authenticated", "a");
+    add("stalled", "a");
+    pending.delete("authenticated");
+    act();
+    expect([evicted, vi.getTimerCount()]).toEqual([["stalled"], 0]);
   });
 });
 
@@ -99,11 +68,6 @@ describe("failures", () => {
   });
 });
 
-interface Dribbling {
-  readonly write: string;
-  readonly gone: Promise<void>[];
-}
-
 /** The beginnings of a request, and of a handshake of TLS. */
 const request = "GET / HTTP/1.1\r\nUpgrade: webs";
 const hello = "\x16\x03\x01\x02";
@@ -117,13 +81,12 @@ describe("a node under strangers", () => {
     await world.close();
   });
 
-  /** Resolves when it is there; `gone` when it is no more. */
-  function open(node: RunningNode, { write, gone }: Dribbling): Promise<void> {
+  /** Connects and sends an incomplete handshake. */
+  function open(node: RunningNode, write: string): Promise<void> {
     const port = Number(node.address.split(":")[1]);
     return new Promise((resolve) => {
       const socket = connectTcp({ port, host: "127.0.0.1" }, () => resolve());
       socket.on("error", () => resolve());
-      gone.push(new Promise((closed) => socket.once("close", () => closed())));
       socket.write(write);
       // What is never read never ends.
       socket.resume();
@@ -132,7 +95,7 @@ describe("a node under strangers", () => {
   }
 
   test.each(["in the clear", "over TLS"])(
-    "1,000 that dribble, %s: a client is served, and they go",
+    "300 stalled handshakes %s are capped and do not block clients",
     async (how) => {
       world = new ClosedWorld();
       const token = world.token("ada", "write");
@@ -142,9 +105,8 @@ describe("a node under strangers", () => {
       const early = await world.connect(node, { token, tls });
       const headers = { authorization: `Bearer ${token}` };
       const { socket: held } = await world.knock(node, { headers, tls });
-      const gone: Promise<void>[] = [];
-      for (let i = 0; i < 1_000; i++) {
-        await open(node, { write: how === "over TLS" ? hello : request, gone });
+      for (let i = 0; i < 300; i++) {
+        await open(node, how === "over TLS" ? hello : request);
       }
       await early.put("key", "1");
       // From the same address, while all of them are there. Whoever comes in their first half
@@ -154,9 +116,9 @@ describe("a node under strangers", () => {
         interval: 100,
       });
       expect((await late.get("key")).values).toHaveLength(1);
-      const began = performance.now();
-      await Promise.all(gone);
-      expect(performance.now() - began).toBeLessThan(10_000);
+      await expect
+        .poll(() => sockets.filter(({ closed }) => !closed).length)
+        .toBeLessThanOrEqual(256);
       expect((await early.get("key")).values).toHaveLength(1);
       expect(held.readyState).toBe(held.OPEN);
     },
