@@ -100,7 +100,8 @@ describe("imports", () => {
   });
 
   test("the package's door begins with what is small, and loads the rest when it is used", () => {
-    const ours = /^src\/((index|errors|path-settings)\.ts|client\/(context\.ts|crdt\/|resolve\/))/;
+    const ours =
+      /^src\/((index|errors|path-settings)\.ts|client\/(context\.ts|crdt\/|resolvers\.ts))/;
     const below =
       /^(native-free-engine\/(errors\.ts|base\/)|src\/core\/versions\/last-write-wins\.ts)/;
     const loaded = loadedWith("src/index.ts");

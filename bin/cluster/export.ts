@@ -1,6 +1,6 @@
 /** export of a cluster: one bucket, or all buckets with their settings. Not a snapshot. */
 import type { Client, ExportedSibling } from "../../src/client/api.ts";
-import { resolvers } from "../../src/client/resolve/resolver.ts";
+import { resolvers } from "../../src/client/resolvers.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";

@@ -1,6 +1,6 @@
 /** One value made of several: by the resolver that --resolve names, else by that of the bucket. */
 import type { Found } from "../../src/client/api.ts";
-import type { ResolverName } from "../../src/client/resolve/resolver.ts";
+import type { ResolverName } from "../../src/client/resolvers.ts";
 import { mergedValues, writtenValues } from "../../src/client/results.ts";
 import { usage } from "../lib/exit.ts";
 
@@ -20,7 +20,7 @@ export async function resolvedValues(
   name: ResolverName | undefined,
 ): Promise<readonly Uint8Array[]> {
   if (name === undefined || found.values.length < 2) return mergedValues(found);
-  const { resolvers } = await import("../../src/client/resolve/resolver.ts");
+  const { resolvers } = await import("../../src/client/resolvers.ts");
   const given = resolvers[name](writtenValues(found));
   return given === undefined ? found.values : [given];
 }

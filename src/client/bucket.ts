@@ -23,11 +23,11 @@ import type { Request } from "./call.ts";
 import type { Calls } from "./calls.ts";
 import { inLanes } from "./concurrency.ts";
 import type { Answer } from "./connection.ts";
-import { deadlineAfter } from "./deadline.ts";
 import type { Increments } from "./increment.ts";
 import {
   checkOptions,
   contextFrom,
+  deadlineAfter,
   expiryFrom,
   keyFrom,
   listFrom,
@@ -38,8 +38,7 @@ import {
   ttlFrom,
   valueFrom,
 } from "./input.ts";
-import { resolverOf } from "./resolve/bucket-resolver.ts";
-import { foundFrom, resolvedAs, resolvedBy, storedFrom } from "./results.ts";
+import { foundFrom, resolvedAs, resolvedBy, resolverOf, storedFrom } from "./results.ts";
 import { scanAll } from "./scan.ts";
 import { ClusterSession } from "./session.ts";
 import { type ReadWriter, readOptions, Update, type UpdateParts } from "./update.ts";

@@ -254,3 +254,9 @@ export function siblingsFrom(given: readonly SiblingInput[]): ExpiringValue[] {
   const problem = `${siblings.length} siblings of ${bytes} bytes exceed ${limit}`;
   throw new ClusterError("TOO_MANY_SIBLINGS", `${problem}; merge some of them first`);
 }
+
+/** Shares one timeout between calls. The function returns the ms left, at least `deadlineMsMin`. */
+export function deadlineAfter(timeoutMs: number): () => number {
+  const until = performance.now() + timeoutMs;
+  return () => Math.max(deadlineMsMin, until - performance.now());
+}

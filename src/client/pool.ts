@@ -11,8 +11,7 @@ import { KeepAlive } from "../transport/keep-alive.ts";
 import type { DialTls } from "../transport/sockets.ts";
 import type { Lines, Request, Unreachable } from "./call.ts";
 import { Connection } from "./connection.ts";
-import { Nearness } from "./local-dc.ts";
-import { downIn, inOrder, pickOf, pickUpFirst, type Tried } from "./routing.ts";
+import { downIn, inOrder, Nearness, pickOf, pickUpFirst, type Tried } from "./routing.ts";
 
 /** Members that are dialled before they are needed; in larger clusters each at its first use. */
 const eagerMembersMax = 16;

@@ -1,13 +1,17 @@
 /** What a read found, and the one place where several values are a conflict. */
+
 import { copyAllOut } from "../../native-free-engine/base/copy-out.ts";
 import type { Result } from "../core/commands.ts";
+import { bucketIn } from "../core/ring/buckets.ts";
+import type { RingState } from "../core/ring/ring-state.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import type { BytesInput, Found, Stored } from "./api.ts";
 import type { Answer } from "./connection.ts";
 import { Context } from "./context.ts";
 import { bytesOf } from "./input.ts";
-import type { Resolver, WrittenValue } from "./resolve/sibling.ts";
+import type { Resolver, WrittenValue } from "./resolvers.ts";
+import { resolvers } from "./resolvers.ts";
 
 const noBytes = new Uint8Array(0);
 
@@ -120,4 +124,10 @@ class FoundValues implements Found {
         "look at `values`, or merge them with update()",
     );
   }
+}
+
+/** Undefined where siblings stay siblings. */
+export function resolverOf(ring: RingState | undefined, bucket: string): Resolver | undefined {
+  const name = ring === undefined ? undefined : bucketIn(ring, bucket)?.resolver;
+  return name === undefined || name === "siblings" ? undefined : resolvers[name];
 }

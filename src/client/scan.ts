@@ -18,8 +18,7 @@ import {
   signalFrom,
   timeoutFrom,
 } from "./input.ts";
-import { resolverOf } from "./resolve/bucket-resolver.ts";
-import { foundIn, resolvedAs, unexpected } from "./results.ts";
+import { foundIn, resolvedAs, resolverOf, unexpected } from "./results.ts";
 
 const pageKeys = 500;
 const partitionsAhead = 8;

@@ -23,9 +23,8 @@ import type {
 } from "./api.ts";
 import { inLanes } from "./concurrency.ts";
 import { Context } from "./context.ts";
-import { deadlineAfter } from "./deadline.ts";
 import type { Increments } from "./increment.ts";
-import { bytesOf, checkOptions, listFrom, timeoutFrom } from "./input.ts";
+import { bytesOf, checkOptions, deadlineAfter, listFrom, timeoutFrom } from "./input.ts";
 import { type ReadWriter, readOptions, type Update } from "./update.ts";
 
 /** Keys that a session remembers; beyond it the longest unused is forgotten. */

@@ -10,11 +10,9 @@ import { type Crdt, fromSiblings } from "./crdt/crdt.ts";
 import { gSet } from "./crdt/g-set.ts";
 import { orSet } from "./crdt/or-set.ts";
 import { pnCounter } from "./crdt/pn-counter.ts";
-import { deadlineAfter } from "./deadline.ts";
-import { checkOptions, signalFrom, timeoutFrom, valueFrom } from "./input.ts";
-import { resolverOf } from "./resolve/bucket-resolver.ts";
-import { lww } from "./resolve/lww.ts";
-import { mergedValues, writtenValues } from "./results.ts";
+import { checkOptions, deadlineAfter, signalFrom, timeoutFrom, valueFrom } from "./input.ts";
+import { lww } from "./resolvers.ts";
+import { mergedValues, resolverOf, writtenValues } from "./results.ts";
 import { type ScanParts, scanForKey } from "./scan.ts";
 import type { Turns } from "./update-queue.ts";
 

@@ -11,10 +11,8 @@ import type { Effect, Event, Notice, StoreOutcome, StoreWork } from "../core/eve
 import type { Message } from "../core/messages.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import type { NodeClock } from "./clock.ts";
-import { Inbox } from "./inbox.ts";
 import { type Log, seldom } from "./logging/log.ts";
 import type { Counts } from "./operations/counters.ts";
-import { Ticker } from "./ticker.ts";
 
 /** The core's side of the contract. */
 export interface Core {
@@ -40,7 +38,9 @@ const settled = Promise.resolve();
 
 export class Driver {
   readonly #parts: DriverParts;
-  readonly #inbox = new Inbox((event) => this.#handle(event));
+  /** Events raised while another is being handled. The core is not reentrant. */
+  readonly #queue: Event[] = [];
+  #isHandling = false;
   readonly #sayRefused: (refused: { readonly what: string; readonly why: string }) => void;
   readonly #ticker = new Ticker((everyMs) => this.#tick(everyMs));
   #isStopped = false;
@@ -56,7 +56,9 @@ export class Driver {
 
   start(): void {
     const { core } = this.#parts;
-    this.#inbox.open(() => this.#perform(core.start(this.#now())));
+    this.#isHandling = true;
+    this.#perform(core.start(this.#now()));
+    this.#drain();
     this.#ticker.start();
   }
 
@@ -67,27 +69,27 @@ export class Driver {
   }
 
   message(from: NodeId, message: Message, epoch?: number): void {
-    this.#inbox.push({ kind: "message", now: this.#now(), from, epoch, message });
+    this.#dispatch({ kind: "message", now: this.#now(), from, epoch, message });
   }
 
   request(id: RequestId, command: Command, by: string): void {
     this.#parts.counts.request(command.kind);
     this.#ticker.stir();
-    this.#inbox.push({ kind: "request", now: this.#now(), id, command, by });
+    this.#dispatch({ kind: "request", now: this.#now(), id, command, by });
   }
 
   damage(partition: Partition): void {
-    this.#inbox.push({ kind: "damage", now: this.#now(), partition });
+    this.#dispatch({ kind: "damage", now: this.#now(), partition });
   }
 
   link(peer: NodeId, up: boolean): void {
-    this.#inbox.push({ kind: "link", now: this.#now(), peer, up });
+    this.#dispatch({ kind: "link", now: this.#now(), peer, up });
   }
 
   #tick(everyMs: Millis): void {
     this.#parts.clock.follow();
     this.#isTimely = false;
-    this.#inbox.push({ kind: "tick", now: this.#now(), everyMs });
+    this.#dispatch({ kind: "tick", now: this.#now(), everyMs });
   }
 
   /** One time for all messages of a frame: to look at the clock takes as long as some events. */
@@ -103,6 +105,25 @@ export class Driver {
   readonly #timePasses = (): void => {
     this.#isTimely = false;
   };
+
+  #dispatch(event: Event): void {
+    if (this.#isHandling) {
+      this.#queue.push(event);
+      return;
+    }
+    this.#isHandling = true;
+    this.#handle(event);
+    this.#drain();
+  }
+
+  #drain(): void {
+    if (this.#queue.length > 0) {
+      // The loop also visits events that are appended while it runs.
+      for (const event of this.#queue) this.#handle(event);
+      this.#queue.length = 0;
+    }
+    this.#isHandling = false;
+  }
 
   #handle(event: Event): void {
     if (this.#isStopped) return;
@@ -147,7 +168,7 @@ export class Driver {
 
   #store(ticket: number, work: StoreWork): void {
     this.#parts.store.run(work, (outcome) =>
-      this.#inbox.push({ kind: "stored", now: this.#now(), ticket, outcome }),
+      this.#dispatch({ kind: "stored", now: this.#now(), ticket, outcome }),
     );
   }
 
@@ -189,5 +210,64 @@ export class Driver {
       default:
         log.debug(`node.${kind}`, fields);
     }
+  }
+}
+
+/**
+ * How often a node looks at its clock: every 10 ms while it waits for others or they for it, and
+ * five times less at rest, when being woken is most of what an idle node costs.
+ */
+
+const atWorkMs = 10;
+const atRestMs = 50;
+/** So many ticks without work, and it rests. */
+const idleTicks = 100;
+
+/** What nodes tell each other when there is nothing to do. */
+const smallTalk: ReadonlySet<Message["kind"]> = new Set<Message["kind"]>([
+  ...["ping", "pong", "gossip", "gossip-reply", "lives", "lives-ask"],
+  ...["tree-open", "tree-close", "rounds", "filled"],
+] as const);
+
+class Ticker {
+  readonly #tick: (everyMs: Millis) => void;
+  #timer: NodeJS.Timeout | undefined;
+  #everyMs = 0;
+  #idle = 0;
+
+  /** `everyMs`: after so long the next one is due. */
+  constructor(tick: (everyMs: Millis) => void) {
+    this.#tick = tick;
+  }
+
+  start(): void {
+    this.#run(atWorkMs);
+  }
+
+  stop(): void {
+    clearInterval(this.#timer);
+    this.#everyMs = 0;
+  }
+
+  /** Something may have to be seen to soon. */
+  stir(): void {
+    this.#idle = 0;
+    if (this.#everyMs === atRestMs) this.#run(atWorkMs);
+  }
+
+  sent({ kind }: Message): void {
+    if (!smallTalk.has(kind)) this.stir();
+  }
+
+  #run(everyMs: Millis): void {
+    clearInterval(this.#timer);
+    this.#everyMs = everyMs;
+    this.#timer = setInterval(() => this.#look(), everyMs);
+  }
+
+  #look(): void {
+    this.#idle += 1;
+    if (this.#idle === idleTicks && this.#everyMs === atWorkMs) this.#run(atRestMs);
+    this.#tick(this.#everyMs);
   }
 }

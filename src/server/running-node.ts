@@ -20,11 +20,11 @@ import { decodeHello, encodeHello, isNewcomer } from "../transport/handshake.ts"
 import { KeepAlive } from "../transport/keep-alive.ts";
 import { Turn } from "../transport/outbox.ts";
 import type { Gate } from "./auth/authenticator.ts";
+import type { MacKeys } from "./auth/context-keys.ts";
 import { ContextKeys } from "./auth/context-keys.ts";
-import type { MacKeys } from "./auth/contexts.ts";
 import { type NodeClock, newActor } from "./clock.ts";
 import type { Settings } from "./config/config.ts";
-import { tuningOf } from "./config/tuning.ts";
+import { tuningOf } from "./config/config.ts";
 import { clientLimits } from "./connections/client-connection.ts";
 import { Clients } from "./connections/clients.ts";
 import { Peers } from "./connections/peers.ts";

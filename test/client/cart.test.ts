@@ -6,7 +6,7 @@
 import { expect, test } from "vitest";
 import { fromSiblings } from "../../src/client/crdt/crdt.ts";
 import { type OrSet, orSet } from "../../src/client/crdt/or-set.ts";
-import { resolvers } from "../../src/client/resolve/resolver.ts";
+import { resolvers } from "../../src/client/resolvers.ts";
 import type { Operation } from "../../src/core/versions/operations.ts";
 import {
   contextOf,

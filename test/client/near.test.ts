@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, test } from "vitest";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
-import { nearestOf } from "../../src/client/local-dc.ts";
+import { nearestOf } from "../../src/client/routing.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { ringOf, until } from "../server/wires.ts";
 import { FarLink } from "../support/far-link.ts";

@@ -2,8 +2,8 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { pnCounter } from "../../src/client/crdt/pn-counter.ts";
-import { resolvers } from "../../src/client/resolve/resolver.ts";
-import type { WrittenValue } from "../../src/client/resolve/sibling.ts";
+import type { WrittenValue } from "../../src/client/resolvers.ts";
+import { resolvers } from "../../src/client/resolvers.ts";
 
 const seed = 20251121;
 const { lww, union, counter } = resolvers;

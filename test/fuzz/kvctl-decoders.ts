@@ -16,7 +16,7 @@ import { gSet } from "../../src/client/crdt/g-set.ts";
 import { orSet } from "../../src/client/crdt/or-set.ts";
 import { pnCounter } from "../../src/client/crdt/pn-counter.ts";
 import { parseEndpoints } from "../../src/client/endpoints.ts";
-import { resolvers } from "../../src/client/resolve/resolver.ts";
+import { resolvers } from "../../src/client/resolvers.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { pick } from "../support/random.ts";
 import { textCase } from "./context-decoders.ts";

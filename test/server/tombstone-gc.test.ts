@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { cleanupDefaults } from "../../src/core/tombstone-gc/collector.ts";
-import { tuningOf } from "../../src/server/config/tuning.ts";
+import { tuningOf } from "../../src/server/config/config.ts";
 import { type RunningNode, startNode } from "../../src/server/server.ts";
 
 const tuning = {

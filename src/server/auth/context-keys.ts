@@ -4,8 +4,14 @@
  * connection between them comes up and whenever they learn of a newer one, so that a node which was
  * away hears of it; clients never do. A key is durable before it is used or told.
  */
-import type { MacKey } from "../../core/protocol/context-token.ts";
-import { type Contexts, contextsOf, type MacKeys } from "./contexts.ts";
+import type { Key } from "../../core/base/key.ts";
+import {
+  type MacKey,
+  type Opened,
+  openContext,
+  type Seen,
+  sealContext,
+} from "../../core/protocol/context-token.ts";
 
 export interface ContextKeysParts {
   readonly clusterId: string;
@@ -108,4 +114,19 @@ function isSame(a: MacKeys, b: MacKeys): boolean {
       return other?.number === number && Buffer.compare(other.bytes, bytes) === 0;
     })
   );
+}
+
+/** The newest first. */
+export type MacKeys = readonly [MacKey, ...MacKey[]];
+
+export interface Contexts {
+  seal(seen: Seen, key: Key): Uint8Array;
+  open(token: Uint8Array, key: Key): Opened;
+}
+
+export function contextsOf(clusterId: string, keys: MacKeys): Contexts {
+  return {
+    seal: (seen, key) => sealContext(seen, { clusterId, key }, keys),
+    open: (token, key) => openContext(token, { clusterId, key }, keys),
+  };
 }

@@ -285,3 +285,16 @@ function textOf(value: unknown): string {
     return `a value of type ${typeof value}`;
   }
 }
+
+/** Extracts the known `tuning` keys of one core component, such as `cleanup.intervalMs`. */
+export function tuningOf<Tuning extends Readonly<Record<keyof Tuning, number>>>(
+  machine: string,
+  defaults: Tuning,
+  given: Readonly<Record<string, number>>,
+): Partial<Tuning> {
+  const known = Object.keys(defaults).flatMap((name) => {
+    const value = given[`${machine}.${name}`];
+    return value === undefined ? [] : [[name, value] as const];
+  });
+  return Object.fromEntries(known) as Partial<Tuning>;
+}

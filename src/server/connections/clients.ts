@@ -18,7 +18,7 @@ import type { Turn } from "../../transport/outbox.ts";
 import type { Headers } from "../../transport/sockets.ts";
 import type { ClientVerdict, Knock, Pass } from "../auth/authenticator.ts";
 import { type Principal, refusalOfCommand } from "../auth/authorization.ts";
-import type { Contexts } from "../auth/contexts.ts";
+import type { Contexts } from "../auth/context-keys.ts";
 import type { Admission, Incoming } from "../listener/listener.ts";
 import { type Log, seldom } from "../logging/log.ts";
 import { type ClientLimits, ClientLink, type Sent } from "./client-connection.ts";

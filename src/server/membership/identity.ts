@@ -7,7 +7,7 @@ import { randomBytes } from "node:crypto";
 import type { Millis, NodeId } from "../../core/base/ids.ts";
 import type { MacKey } from "../../core/protocol/context-token.ts";
 import { ClusterError } from "../../errors.ts";
-import type { MacKeys } from "../auth/contexts.ts";
+import type { MacKeys } from "../auth/context-keys.ts";
 
 export interface Identity {
   readonly clusterId: string;

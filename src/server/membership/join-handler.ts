@@ -9,7 +9,7 @@ import { encodeRing } from "../../core/protocol/ring.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { parseAddress } from "../../transport/address.ts";
 import { skewMsMax } from "../../transport/handshake.ts";
-import type { MacKeys } from "../auth/contexts.ts";
+import type { MacKeys } from "../auth/context-keys.ts";
 import { encodeMacKeys } from "./identity.ts";
 
 type AdminCommand = Command & { readonly kind: "admin" };

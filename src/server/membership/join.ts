@@ -11,7 +11,7 @@ import { checkRing } from "../../core/ring/check-ring.ts";
 import type { Candidate, RingState } from "../../core/ring/ring-state.ts";
 import { ClusterError, isClusterCode } from "../../errors.ts";
 import type { Dialler } from "../auth/authenticator.ts";
-import type { MacKeys } from "../auth/contexts.ts";
+import type { MacKeys } from "../auth/context-keys.ts";
 import { type Log, seldom } from "../logging/log.ts";
 import { decodeMacKeys } from "./identity.ts";
 import { type AnswerToAsk, ask } from "./seed-request.ts";
