@@ -9,22 +9,13 @@ import type { Operation } from "../core/versions/operations.ts";
 import { ClusterError } from "../errors.ts";
 import type {
   BucketProperties,
-  BytesInput,
   CallOptions,
   Client,
   ConnectOptions,
-  DeleteOptions,
   ExportedEntry,
   ExportOptions,
-  Found,
-  GetOptions,
   NamedBucket,
-  PutOptions,
-  PutSiblingsOptions,
   ScanOptions,
-  Session,
-  SiblingInput,
-  Stored,
 } from "./api.ts";
 import { type BucketParts, ClusterBucket } from "./bucket.ts";
 import { Calls } from "./calls.ts";
@@ -65,38 +56,38 @@ export async function connect(
 /** A data centre that says nothing for so long is taken for gone. */
 const placedMs = 1_000;
 
-class ClusterClient implements Client {
+/** A client is the default bucket plus the cluster-wide operations. */
+class ClusterClient extends ClusterBucket implements Client {
   readonly #pool: Pool;
-  readonly #calls: Calls;
   readonly #parts: BucketParts;
-  readonly #timeoutMs: number;
-  readonly #whole: NamedBucket;
   readonly #onChange = new Set<() => void>();
 
   constructor(endpoints: readonly string[], options: ConnectOptions) {
-    this.#timeoutMs = timeoutFrom(options.timeoutMs, deadlineMsDefault);
+    const timeoutMs = timeoutFrom(options.timeoutMs, deadlineMsDefault);
     const { isAware, headers, tls, dc, callsMax, hedge } = settingsFrom(options);
-    this.#pool = new Pool({
+    const pool = new Pool({
       endpoints,
       isAware,
       headers,
       tls,
       dc,
       onChange: () => {
-        this.#calls.retry();
+        calls.retry();
         for (const listener of this.#onChange) listener();
       },
     });
-    this.#calls = new Calls({ lines: this.#pool, callsMax, hedge });
-    this.#parts = {
-      calls: this.#calls,
-      timeoutMs: this.#timeoutMs,
-      ring: () => this.#pool.ring,
+    const calls = new Calls({ lines: pool, callsMax, hedge });
+    const parts = {
+      calls,
+      timeoutMs,
+      ring: () => pool.ring,
       newOperation,
       turns: new Turns(),
       increments: new Increments(),
     };
-    this.#whole = new ClusterBucket("", this.#parts);
+    super("", parts);
+    this.#pool = pool;
+    this.#parts = parts;
   }
 
   /** Resolves when a node has told the ring, and one of the data centre wished for is there. */
@@ -115,56 +106,16 @@ class ClusterClient implements Client {
         if (this.#pool.ring !== undefined && isPlaced) settle();
         else if (this.#pool.hasFailed) settle(this.#unreachable());
       };
-      const timer = setTimeout(() => settle(this.#unreachable()), this.#timeoutMs);
+      const timer = setTimeout(() => settle(this.#unreachable()), this.#parts.timeoutMs);
       const patience = setTimeout(
         () => {
           isPatient = false;
           look();
         },
-        Math.min(placedMs, this.#timeoutMs / 2),
+        Math.min(placedMs, this.#parts.timeoutMs / 2),
       );
       this.#onChange.add(look);
     });
-  }
-
-  get(key: BytesInput, options?: GetOptions): Promise<Found> {
-    return this.#whole.get(key, options);
-  }
-
-  put(key: BytesInput, object: BytesInput, options?: PutOptions): Promise<Stored> {
-    return this.#whole.put(key, object, options);
-  }
-
-  delete(key: BytesInput, options?: DeleteOptions): Promise<Stored> {
-    return this.#whole.delete(key, options);
-  }
-
-  update(
-    key: BytesInput,
-    merge: (values: Uint8Array[]) => BytesInput,
-    options?: GetOptions & PutOptions,
-  ): Promise<Stored> {
-    return this.#whole.update(key, merge, options);
-  }
-
-  increment(key: BytesInput, by?: number, options?: GetOptions & PutOptions): Promise<number> {
-    return this.#whole.increment(key, by, options);
-  }
-
-  putSiblings(
-    key: BytesInput,
-    siblings: readonly SiblingInput[],
-    options?: PutSiblingsOptions,
-  ): Promise<Stored> {
-    return this.#whole.putSiblings(key, siblings, options);
-  }
-
-  getMany(keys: readonly BytesInput[], options?: GetOptions): Promise<Found[]> {
-    return this.#whole.getMany(keys, options);
-  }
-
-  scan(options?: ScanOptions): AsyncIterable<[key: Uint8Array, found: Found]> {
-    return this.#whole.scan(options);
   }
 
   bucket(name: string): NamedBucket {
@@ -203,10 +154,6 @@ class ClusterClient implements Client {
     return bucketsWithData(this.#parts, options);
   }
 
-  session(token?: string): Session {
-    return this.#whole.session(token);
-  }
-
   async admin(name: string, args: object = {}, options: CallOptions = {}): Promise<unknown> {
     checkOptions("admin", options);
     const text = JSON.stringify(args);
@@ -214,12 +161,12 @@ class ClusterClient implements Client {
       throw new ClusterError("INVALID_ARGUMENT", `the arguments of ${name} are too long`);
     }
     const command = { kind: "admin", name, arguments: text, deadlineMs: 0 } as const;
-    const { result } = await this.#calls.run({
+    const { result } = await this.#parts.calls.run({
       command,
       place: undefined,
       token: undefined,
       preferred: 0,
-      timeoutMs: timeoutFrom(options.timeoutMs, this.#timeoutMs),
+      timeoutMs: timeoutFrom(options.timeoutMs, this.#parts.timeoutMs),
       signal: signalFrom(options.signal),
     });
     if (result.kind !== "answer") throw unexpected(result);
@@ -231,7 +178,7 @@ class ClusterClient implements Client {
   }
 
   async close(): Promise<void> {
-    this.#calls.close();
+    this.#parts.calls.close();
     this.#pool.close();
   }
 
