@@ -152,3 +152,8 @@ export function isClusterCode(code: string): code is ClusterCode {
 export function isClusterError(error: unknown, code?: ClusterCode): error is ClusterError {
   return error instanceof ClusterError && (code === undefined || error.code === code);
 }
+
+/** The message of any thrown value. */
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}

@@ -1,8 +1,9 @@
 /** What a caller says of TLS, checked as a whole before anything is dialled. */
+
 import { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
 import { describe } from "../../native-free-engine/base/text.ts";
-import { ClusterError } from "../errors.ts";
+import { ClusterError, messageOf } from "../errors.ts";
 import type { DialTls } from "../transport/sockets.ts";
 import type { BytesInput, ConnectOptions } from "./api.ts";
 
@@ -33,7 +34,7 @@ export function tlsFrom(given: ConnectOptions["tls"]): DialTls | undefined {
     for (const [block] of (ca ?? "").matchAll(certificates)) new X509Certificate(block);
     createSecureContext({ ca, cert, key });
   } catch (cause) {
-    const said = cause instanceof Error ? cause.message : String(cause);
+    const said = messageOf(cause);
     throw invalid(`tls does not hold what TLS can use: ${said}`, cause);
   }
   return { ca, cert, key, servername };

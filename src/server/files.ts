@@ -2,9 +2,10 @@
  * What the runtime asks of the file system: its directory (for itself alone, since it holds the
  * cluster's secrets), a configuration file, and how many files the system lets it open.
  */
+
 import { chmodSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { makeDirectory } from "../../native-free-engine/base/make-directory.ts";
-import { ClusterError } from "../errors.ts";
+import { ClusterError, messageOf } from "../errors.ts";
 import { decodeSettings } from "../settings-text.ts";
 import { invalidConfig } from "./config/config.ts";
 import { parseStrictJson } from "./config/strict-json.ts";
@@ -24,7 +25,7 @@ export function prepareDirectory(path: string): void {
     // Nothing is in it yet that anybody relied on, so it may be closed without asking.
     if (readdirSync(path).length === 0) chmodSync(path, 0o700);
   } catch (error) {
-    const said = error instanceof Error ? error.message : String(error);
+    const said = messageOf(error);
     throw new ClusterError("DATA_DIR_INVALID", `${path} cannot hold a node's data: ${said}`, {
       cause: error,
     });
@@ -45,7 +46,7 @@ export function readConfigFile(path: string): Readonly<Record<string, unknown>> 
   try {
     value = parseStrictJson(text);
   } catch (error) {
-    throw invalidConfig([`${path}: ${error instanceof Error ? error.message : error}`]);
+    throw invalidConfig([`${path}: ${messageOf(error)}`]);
   }
   // It holds paths and numbers and may be read, but whoever writes it rules the node.
   refuseOpenFile(path, { bits: othersWrite, why: "others may change the node's settings" });
@@ -69,7 +70,7 @@ export function readSettingFile(path: string, decode = decodeSettings): string {
     if (size > fileBytesMax) throw new Error(`it has ${size} bytes, more than ${fileBytesMax}`);
     return decode(readFileSync(path));
   } catch (cause) {
-    const reason = cause instanceof Error ? cause.message : cause;
+    const reason = messageOf(cause);
     throw new ClusterError("CONFIG_INVALID", `${path}: ${reason}`, { cause });
   }
 }

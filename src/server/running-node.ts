@@ -3,25 +3,23 @@
  * taken apart. Closing lets clients go elsewhere first, answers what is under way, and leaves
  * everything that was acknowledged on the disk.
  */
+
 import { randomBytes } from "node:crypto";
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { Client, ConnectOptions } from "../client/api.ts";
-import { failed } from "../core/base/failure.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import { seededRandom } from "../core/base/random.ts";
-import type { Result } from "../core/commands.ts";
 import { Node } from "../core/node.ts";
 import type { Member, RingState } from "../core/ring/ring-state.ts";
 import { cleanupDefaults } from "../core/tombstone-gc/collector.ts";
-import { ClusterError } from "../errors.ts";
-import { metaKey } from "../store/keyspace.ts";
+import { ClusterError, messageOf } from "../errors.ts";
 import { Store } from "../store/store.ts";
 import { decodeHello, encodeHello, isNewcomer } from "../transport/handshake.ts";
 import { KeepAlive } from "../transport/keep-alive.ts";
 import { Turn } from "../transport/outbox.ts";
+import type { RunningNode } from "./api.ts";
 import type { Gate } from "./auth/authenticator.ts";
-import type { MacKeys } from "./auth/context-keys.ts";
-import { ContextKeys } from "./auth/context-keys.ts";
+import type { ContextKeys } from "./auth/context-keys.ts";
 import { type NodeClock, newActor } from "./clock.ts";
 import type { Settings } from "./config/config.ts";
 import { tuningOf } from "./config/config.ts";
@@ -31,46 +29,15 @@ import { Peers } from "./connections/peers.ts";
 import { Driver } from "./driver.ts";
 import type { Admission, Incoming, Listener } from "./listener/listener.ts";
 import type { Log } from "./logging/log.ts";
-import {
-  type Claim,
-  isNewAndAlone,
-  rivalError,
-  rivalName,
-} from "./membership/duplicate-cluster.ts";
-import { encodeIdentity, identityName, newMacKey } from "./membership/identity.ts";
+import { type Claim, isNewAndAlone, markDuplicate } from "./membership/duplicate-cluster.ts";
+import { contextKeysOf } from "./membership/identity.ts";
 import { Welcome } from "./membership/join-handler.ts";
 import { Belonging } from "./membership/membership-status.ts";
 import type { Membership } from "./membership/startup.ts";
 import { backupsOf, checkpointsOf } from "./operations/checkpoint.ts";
-import { Counts, statsOf } from "./operations/counters.ts";
+import { Counts } from "./operations/counters.ts";
 import { DiskWatch } from "./operations/disk-monitor.ts";
-
-export interface RunningNode extends AsyncDisposable {
-  /** HOST:PORT under which clients and other nodes reach it. */
-  readonly address: string;
-  readonly id: NodeId;
-  readonly clusterId: string;
-  /** `joining`: its plan waits to be committed, and it serves nobody until then. */
-  readonly state: Member["state"];
-  /** Resolves once it is a member: at once, unless it was started with `stage`. */
-  readonly joined: Promise<void>;
-  /** Resolves once it is no member any more. What it held is with others; it may be closed. */
-  readonly left: Promise<void>;
-  /**
-   * Resolves if the node had to stop by itself, because its disk failed, its plan was taken back,
-   * or it founded a cluster where it is a member of another; it is closed then.
-   */
-  readonly died: Promise<ClusterError>;
-  /** Reads again, now, the files of certificates, secrets and tokens that have changed. */
-  reload(): void;
-  /**
-   * A client of the cluster, connected through this node. The caller closes it. Where the node
-   * demands a token or certificate, the options must bring one.
-   */
-  client(options?: ConnectOptions): Promise<Client>;
-  /** Idempotent. Settles once nothing is open any more; rejects if the disk refused the end. */
-  close(): Promise<void>;
-}
+import { runLocalCommand } from "./operations/local-commands.ts";
 
 export interface RunningParts {
   readonly engine: Engine;
@@ -82,18 +49,8 @@ export interface RunningParts {
   readonly clock: NodeClock;
 }
 
-interface Fate {
-  readonly died: Promise<ClusterError>;
-  /** Closes the node; `died` resolves then. */
-  stop(error: ClusterError): void;
-}
-
 /** Requests under way at a close are waited for at most so long. */
 const drainMsMax = 5_000;
-/** Operators' commands that the core knows nothing of: contexts are the edge's affair, … */
-const rotation = "rotate-context-key";
-/** … and what it has cost to serve is the process's. */
-const statistics = "stats";
 
 export class Running implements RunningNode {
   readonly address: string;
@@ -101,9 +58,7 @@ export class Running implements RunningNode {
   readonly clusterId: string;
   readonly died: Promise<ClusterError>;
   readonly #parts: RunningParts;
-  readonly #turn = new Turn();
   readonly #keepAlive = new KeepAlive();
-  readonly #counts = new Counts();
   readonly #diskWatch: DiskWatch;
   readonly #store: Store;
   readonly #peers: Peers;
@@ -111,14 +66,11 @@ export class Running implements RunningNode {
   readonly #driver: Driver;
   readonly #contextKeys: ContextKeys;
   readonly #belonging: Belonging;
+  #resolveDied: (error: ClusterError) => void = () => undefined;
   #ring: RingState;
   #closing: Promise<void> | undefined;
 
   static async start(parts: RunningParts): Promise<Running> {
-    let die = (_error: ClusterError): void => undefined;
-    const died = new Promise<ClusterError>((resolve) => {
-      die = resolve;
-    });
     const { engine, membership, log, settings } = parts;
     const { vectorEntriesMax } = settings;
     const store = await Store.open({
@@ -131,45 +83,42 @@ export class Running implements RunningNode {
         id: membership.identity.id,
       }),
       onFatal: (error) => {
-        const why = textOf(error);
+        const why = messageOf(error);
         log.error("node.died", { why });
-        stop(new ClusterError("LOG_FAILED", why, { cause: error }));
+        running.#abort(new ClusterError("LOG_FAILED", why, { cause: error }));
       },
       onDamage: (partition, error) => {
-        log.error("node.damage", { partition, why: textOf(error) });
+        log.error("node.damage", { partition, why: messageOf(error) });
         if (partition !== undefined) running.#driver.damage(partition);
       },
     });
-    const stop = (error: ClusterError): void => {
-      const end = (): void => die(error);
-      void running.close().then(end, end);
-    };
-    const running = new Running(parts, { store, died, stop });
+    const running = new Running(parts, store);
     running.#serve();
     return running;
   }
 
-  private constructor(
-    parts: RunningParts,
-    { store, died, stop }: Fate & { readonly store: Store },
-  ) {
-    const { membership, settings, log, clock, gate } = parts;
+  private constructor(parts: RunningParts, store: Store) {
+    const { engine, membership, settings, log, clock, gate } = parts;
     const { identity, ring } = membership;
     const majority = Math.floor(ring.n / 2) + 1;
     this.address = identity.address;
     this.id = identity.id;
     this.clusterId = identity.clusterId;
-    this.died = died;
+    this.died = new Promise((resolve) => {
+      this.#resolveDied = resolve;
+    });
     this.#ring = ring;
     this.#parts = parts;
     this.#store = store;
-    this.#diskWatch = new DiskWatch(parts.engine, settings.data, log);
-    const shared = { ring, turn: this.#turn, keepAlive: this.#keepAlive, log, gate };
+    this.#diskWatch = new DiskWatch(engine, settings.data, log);
+    const shared = { ring, turn: new Turn(), keepAlive: this.#keepAlive, log, gate };
     const now = (): number => clock.now();
-    this.#contextKeys = contextKeysOf(parts, (keys) =>
+    this.#contextKeys = contextKeysOf(identity, engine, log, (keys) =>
       this.#peers.tell({ kind: "context-keys", keys }),
     );
-    this.#belonging = this.#follow(stop);
+    this.#belonging = this.#follow();
+    const counts = new Counts();
+    const local = { id: this.id, engine, counts, contextKeys: this.#contextKeys, log };
     const welcome = new Welcome({
       ring: () => this.#ring,
       contextKeys: () => this.#contextKeys.keys,
@@ -182,7 +131,7 @@ export class Running implements RunningNode {
       limits: clientLimits,
       submit: (id, command, by) => this.#driver.request(id, command, by),
       answerOwn: (command, by, answer) =>
-        this.#answerOwn(command.name, by, answer) || welcome.answer(command, answer),
+        runLocalCommand(local, command.name, by, answer) || welcome.answer(command, answer),
     });
     this.#peers = new Peers({
       ...shared,
@@ -191,7 +140,7 @@ export class Running implements RunningNode {
       now,
       deliver: (from, message, epoch) => this.#driver.message(from, message, epoch),
       doubted: (by, at) => void this.#belonging.doubted(by, at),
-      claimed: (claim) => void this.#giveWay(claim, stop),
+      claimed: (claim) => void this.#giveWay(claim),
       linkChanged: (peer, up) => {
         this.#driver.link(peer, up);
         const { keys } = this.#contextKeys;
@@ -206,7 +155,7 @@ export class Running implements RunningNode {
     this.#driver = new Driver({
       self,
       core: new Node({ self, started, ring, random, r, w, cleanup }),
-      counts: this.#counts,
+      counts,
       clock,
       log,
       store,
@@ -260,12 +209,12 @@ export class Running implements RunningNode {
   }
 
   /** What the ring says of this node from now on. */
-  #follow(stop: Fate["stop"]): Belonging {
+  #follow(): Belonging {
     const { membership, log, clock, gate } = this.#parts;
     const { id } = membership.identity;
     const parts = {
       ...{ self: id, gate, now: () => clock.now() },
-      onRefused: () => stop(refusedError(id)),
+      onRefused: () => this.#abort(refusedError(id)),
       onLeft: () => log.warn("node.left", { id }),
       onRing: (from: NodeId, state: RingState) =>
         this.#driver.message(from, { kind: "ring", state }),
@@ -273,17 +222,19 @@ export class Running implements RunningNode {
     return new Belonging(parts, membership.ring);
   }
 
-  /** Whoever watches over it may start it again as it was: it is not to go on then. */
-  async #giveWay(claim: Claim, stop: Fate["stop"]): Promise<void> {
+  /** Stops a new founder that another cluster claims as its member. */
+  async #giveWay(claim: Claim): Promise<void> {
     const { membership, engine, log, clock } = this.#parts;
     const { identity, isFounder = false } = membership;
     const ageMs = clock.now() - identity.started;
     if (this.#closing !== undefined || !isNewAndAlone(this.#ring, { isFounder, ageMs })) return;
-    const error = rivalError(claim);
-    log.error("node.rival", { why: error.message });
-    const record = new TextEncoder().encode(error.message);
-    await engine.put(metaKey(rivalName), record, { sync: true }).catch(() => undefined);
-    stop(error);
+    this.#abort(await markDuplicate(claim, engine, log));
+  }
+
+  /** Closes the node after a fatal error, then resolves `died`. */
+  #abort(error: ClusterError): void {
+    const done = (): void => this.#resolveDied(error);
+    void this.close().then(done, done);
   }
 
   #admit(incoming: Incoming): Admission {
@@ -293,26 +244,6 @@ export class Running implements RunningNode {
     const verdict = this.#parts.gate.judgePeer(incoming, encodeHello(hello));
     if (verdict.kind === "refused") return verdict;
     return this.#clients.admitNewcomer(incoming, verdict.headers);
-  }
-
-  /** False when it is not one of this node's own commands. */
-  #answerOwn(name: string, by: string, answer: (result: Result) => void): boolean {
-    if (name === statistics) {
-      const stats = statsOf(this.id, this.#parts.engine.stats(), this.#counts);
-      answer({ kind: "answer", json: JSON.stringify(stats) });
-    } else if (name === rotation) void this.#rotate(by).then(answer);
-    else return false;
-    return true;
-  }
-
-  async #rotate(by: string): Promise<Result> {
-    const result = await this.#contextKeys.rotate().then(
-      (number): Result => ({ kind: "answer", json: JSON.stringify({ number }) }),
-      (error) => failed("IO", `the new key could not be kept: ${textOf(error)}`),
-    );
-    const outcome = result.kind === "failed" ? result.code : "ok";
-    this.#parts.log.audit("command.done", { act: rotation, by, outcome });
-    return result;
   }
 
   #ringChanged(state: RingState): void {
@@ -348,26 +279,4 @@ export class Running implements RunningNode {
 function refusedError(id: NodeId): ClusterError {
   const message = `the plan to let this node in as node ${id} was taken back`;
   return new ClusterError("JOIN_ABORTED", `${message}; its directory is of no further use`);
-}
-
-function contextKeysOf(
-  { membership, engine, log }: RunningParts,
-  tell: (keys: MacKeys) => void,
-): ContextKeys {
-  const { identity } = membership;
-  return new ContextKeys({
-    clusterId: identity.clusterId,
-    keys: identity.contextKeys,
-    newKey: newMacKey,
-    save: (contextKeys) => {
-      const record = encodeIdentity({ ...identity, contextKeys });
-      return engine.put(metaKey(identityName), record, { sync: true });
-    },
-    tell,
-    failed: (error) => log.error("context-key.not-kept", { why: textOf(error) }),
-  });
-}
-
-function textOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

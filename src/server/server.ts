@@ -6,6 +6,7 @@ import { withAbsolutePaths } from "../../native-free-engine/base/absolute-path.t
 import type { ClusterError } from "../errors.ts";
 import { pathSettings } from "../path-settings.ts";
 import { type Address, formatAddress, parseAddress } from "../transport/address.ts";
+import type { RunningNode } from "./api.ts";
 import { Gate } from "./auth/authenticator.ts";
 import { NodeClock } from "./clock.ts";
 import { lackingAt, refuseOpenAddress } from "./config/bind-policy.ts";
@@ -15,10 +16,10 @@ import { listen } from "./listener/listener.ts";
 import { openLog } from "./logging/log.ts";
 import type { Identity } from "./membership/identity.ts";
 import { found, join, resume } from "./membership/startup.ts";
-import { Running, type RunningNode } from "./running-node.ts";
+import { Running } from "./running-node.ts";
 
+export type { RunningNode } from "./api.ts";
 export type { NodeConfig } from "./config/config.ts";
-export type { RunningNode } from "./running-node.ts";
 
 /**
  * Starts a node. On an empty directory it founds a cluster, or with `join` becomes a member of one;

@@ -7,7 +7,7 @@
 import { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
 import { isShortage } from "../../../native-free-engine/errors.ts";
-import { ClusterError } from "../../errors.ts";
+import { ClusterError, messageOf } from "../../errors.ts";
 import { decodePem } from "../../settings-text.ts";
 import { invalidConfig, type NodeConfig } from "../config/config.ts";
 import { markOfFile, readSecretFile, readSettingFile } from "../files.ts";
@@ -96,7 +96,7 @@ export class ProtectionFiles {
       this.#log.info("protection.reloaded", { paths, parts });
       return parts;
     } catch (error) {
-      const why = error instanceof Error ? error.message : String(error);
+      const why = messageOf(error);
       this.#log.error("protection.kept", { paths, why });
       // Retry at the next check, or a token revoked during a descriptor shortage would stay valid.
       if (error instanceof Error && isShortage(error.cause)) watched.marks = "";
@@ -194,7 +194,7 @@ function checkTls(
     try {
       attempt();
     } catch (cause) {
-      const said = cause instanceof Error ? cause.message : String(cause);
+      const said = messageOf(cause);
       throw new ClusterError("CONFIG_INVALID", `${must} (${said})`, { cause });
     }
   }

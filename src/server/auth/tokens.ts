@@ -6,8 +6,10 @@
  * { "tokens": [{ "name": "ada", "sha256": "…64 hex digits…", "role": "write",
  *                "prefixes": ["carts:user/"], "expires": "2030-01-01T00:00:00Z" }] }
  */
+
 import { createHash, timingSafeEqual } from "node:crypto";
 import { bucketBytesMax } from "../../core/base/limits.ts";
+import { messageOf } from "../../errors.ts";
 import { invalidConfig } from "../config/config.ts";
 import { parseStrictJson } from "../config/strict-json.ts";
 import { type Role, roles, type Scope } from "./authorization.ts";
@@ -86,7 +88,7 @@ export function parseTokens(text: string, path: string): TokenBook {
   try {
     value = parseStrictJson(text);
   } catch (error) {
-    throw invalidConfig([`${path}: ${error instanceof Error ? error.message : error}`]);
+    throw invalidConfig([`${path}: ${messageOf(error)}`]);
   }
   const list = isObject(value) && Object.keys(value).length === 1 ? value["tokens"] : undefined;
   if (!Array.isArray(list) || list.length > entriesMax) {

@@ -3,11 +3,15 @@
  * member, and at each start. It holds the keys that seal contexts, so the directory is closed to
  * others.
  */
+
 import { randomBytes } from "node:crypto";
+import type { Engine } from "../../../native-free-engine/index.ts";
 import type { Millis, NodeId } from "../../core/base/ids.ts";
 import type { MacKey } from "../../core/protocol/context-token.ts";
-import { ClusterError } from "../../errors.ts";
-import type { MacKeys } from "../auth/context-keys.ts";
+import { ClusterError, messageOf } from "../../errors.ts";
+import { metaKey } from "../../store/keyspace.ts";
+import { ContextKeys, type MacKeys } from "../auth/context-keys.ts";
+import type { Log } from "../logging/log.ts";
 
 export interface Identity {
   readonly clusterId: string;
@@ -85,4 +89,24 @@ export function decodeMacKeys(value: unknown): MacKeys | undefined {
   }
   const [newest, ...older] = keys;
   return newest === undefined ? undefined : [newest, ...older];
+}
+
+/** Returns context keys that save each change in the identity record. */
+export function contextKeysOf(
+  identity: Identity,
+  engine: Engine,
+  log: Log,
+  tell: (keys: MacKeys) => void,
+): ContextKeys {
+  return new ContextKeys({
+    clusterId: identity.clusterId,
+    keys: identity.contextKeys,
+    newKey: newMacKey,
+    save: (contextKeys) => {
+      const record = encodeIdentity({ ...identity, contextKeys });
+      return engine.put(metaKey(identityName), record, { sync: true });
+    },
+    tell,
+    failed: (error) => log.error("context-key.not-kept", { why: messageOf(error) }),
+  });
 }

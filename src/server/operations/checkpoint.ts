@@ -4,10 +4,11 @@
  * bears the name of a checkpoint is one. It holds the cluster's secrets, as the directory does, and
  * so is for its owner alone. restore.ts makes directories of checkpoints again.
  */
+
 import { basename, dirname, join, resolve } from "node:path";
 import type { Engine } from "../../../native-free-engine/index.ts";
 import type { NodeId } from "../../core/base/ids.ts";
-import { ClusterError } from "../../errors.ts";
+import { ClusterError, messageOf } from "../../errors.ts";
 import {
   bytesIn,
   lookAt,
@@ -69,7 +70,7 @@ async function makeCheckpoint(
 }
 
 function whyOf(error: unknown): string {
-  const text = error instanceof Error ? error.message : String(error);
+  const text = messageOf(error);
   if (!text.includes("EXDEV")) return text;
   return `it must be on the file system of the node's directory, for links (${text})`;
 }

@@ -4,10 +4,6 @@
  * how much a request costs in messages can be told of any cluster for that.
  */
 
-import type { EngineStats } from "../../../native-free-engine/index.ts";
-import type { NodeId } from "../../core/base/ids.ts";
-import { droppedLogLines } from "../logging/log-sink.ts";
-
 type Tally = Map<string, number>;
 
 export class Counts {
@@ -37,21 +33,6 @@ export class Counts {
       notices: Object.fromEntries(this.#notices),
     };
   }
-}
-
-/** The answer to an operator's command `stats`: counts, and what the process has used so far. */
-export function statsOf(node: NodeId, stats: EngineStats, counts: Counts) {
-  const { levels: _, backgroundError: __, ...engine } = stats;
-  const { user, system } = process.cpuUsage();
-  return {
-    node,
-    uptimeMs: Math.round(1000 * process.uptime()),
-    cpuMs: Math.round((user + system) / 1000),
-    residentBytes: process.memoryUsage.rss(),
-    droppedLogLines: droppedLogLines(),
-    ...counts.all(),
-    engine,
-  };
 }
 
 /** The kinds are those of closed unions, so a tally stays small. */

@@ -11,6 +11,7 @@
  * acknowledged before the checkpoint was begun is in it; hints are still delivered; nothing is
  * filled, since the copies are as complete as they were.
  */
+
 import { createHash } from "node:crypto";
 import { join, resolve } from "node:path";
 import { type Engine, openEngine, verifyEngine } from "../../../native-free-engine/index.ts";
@@ -20,7 +21,7 @@ import { ownName, seenName } from "../../core/failure-detector/incarnations.ts";
 import { decodeRing, encodeRing } from "../../core/protocol/ring.ts";
 import { checkRing } from "../../core/ring/check-ring.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
-import { ClusterError } from "../../errors.ts";
+import { ClusterError, messageOf } from "../../errors.ts";
 import { metaKey } from "../../store/keyspace.ts";
 import { distrust } from "../../store/mark-incomplete.ts";
 import { parseAddress } from "../../transport/address.ts";
@@ -90,7 +91,7 @@ async function checkCheckpoint(path: string): Promise<void> {
   const odd = oddEntryIn(path);
   if (odd !== undefined) throw invalid(path, `${join(path, odd)} is no plain file`);
   const report = await verifyEngine(path).catch((error: unknown) => {
-    throw invalid(path, error instanceof Error ? error.message : String(error));
+    throw invalid(path, messageOf(error));
   });
   const [problem] = report.problems;
   if (problem !== undefined) throw invalid(path, problem.what);

@@ -1,0 +1,58 @@
+/** Admin commands that the server answers without the core. */
+import type { Engine, EngineStats } from "../../../native-free-engine/index.ts";
+import { failed } from "../../core/base/failure.ts";
+import type { NodeId } from "../../core/base/ids.ts";
+import type { Result } from "../../core/commands.ts";
+import { messageOf } from "../../errors.ts";
+import type { ContextKeys } from "../auth/context-keys.ts";
+import type { Log } from "../logging/log.ts";
+import { droppedLogLines } from "../logging/log-sink.ts";
+import type { Counts } from "./counters.ts";
+
+interface LocalNode {
+  readonly id: NodeId;
+  readonly engine: Engine;
+  readonly counts: Counts;
+  readonly contextKeys: ContextKeys;
+  readonly log: Log;
+}
+
+/** Returns false, without replying, if `name` is not a local command. */
+export function runLocalCommand(
+  node: LocalNode,
+  name: string,
+  by: string,
+  reply: (result: Result) => void,
+): boolean {
+  if (name === "stats") {
+    const stats = statsOf(node.id, node.engine.stats(), node.counts);
+    reply({ kind: "answer", json: JSON.stringify(stats) });
+  } else if (name === "rotate-context-key") void rotateContextKey(node, by).then(reply);
+  else return false;
+  return true;
+}
+
+async function rotateContextKey({ contextKeys, log }: LocalNode, by: string): Promise<Result> {
+  const result = await contextKeys.rotate().then(
+    (number): Result => ({ kind: "answer", json: JSON.stringify({ number }) }),
+    (error) => failed("IO", `the new key could not be kept: ${messageOf(error)}`),
+  );
+  const outcome = result.kind === "failed" ? result.code : "ok";
+  log.audit("command.done", { act: "rotate-context-key", by, outcome });
+  return result;
+}
+
+/** The answer to an operator's command `stats`: counts, and what the process has used so far. */
+function statsOf(node: NodeId, stats: EngineStats, counts: Counts) {
+  const { levels: _, backgroundError: __, ...engine } = stats;
+  const { user, system } = process.cpuUsage();
+  return {
+    node,
+    uptimeMs: Math.round(1000 * process.uptime()),
+    cpuMs: Math.round((user + system) / 1000),
+    residentBytes: process.memoryUsage.rss(),
+    droppedLogLines: droppedLogLines(),
+    ...counts.all(),
+    engine,
+  };
+}
