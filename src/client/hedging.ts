@@ -12,9 +12,11 @@ import type { Call, Line, Lines } from "./call.ts";
 /** A request is overdue after this multiple of its connection's mean latency. */
 const latencyFactor = 4;
 const hedgeDelayMsMin = 25;
-/** Without hedging, a call still leaves a silent node after a quarter of its timeout. */
+/** Bounds on the silence before a failover. Without hedging it is a quarter of the timeout. */
 const failoverDelayMsMin = 100;
 const failoverDelayMsMax = 1_000;
+/** A node is responsive if it sent anything this recently. */
+const responsiveMs = 2 * hedgeDelayMsMin;
 /** After a hedge, new calls avoid the slow node for at least this long. */
 const avoidMsMin = 500;
 const concurrentAttemptsMax = 3;
@@ -39,11 +41,12 @@ export class Hedging {
     if (call.attempts.length >= concurrentAttemptsMax || now < call.notBefore) return undefined;
 
     const { line, since } = last;
-    const mayHedge = this.#isEnabled && command.kind !== "scan";
+    const isEager = this.#isEnabled && command.kind !== "scan";
     const failoverMs = Math.min(failoverDelayMsMax, Math.max(failoverDelayMsMin, timeoutMs / 4));
     const hedgeMs = Math.max(hedgeDelayMsMin, latencyFactor * line.latencyMs);
-    const delayMs = mayHedge ? Math.min(hedgeMs, failoverMs) : failoverMs;
-    const isSilent = now - line.heardAt >= delayMs;
+    const delayMs = isEager ? Math.min(hedgeMs, failoverMs) : failoverMs;
+    const isSilent = now - line.heardAt >= Math.max(delayMs, failoverDelayMsMin);
+    const mayHedge = isEager && call.attempts.length === 1;
     if (now - since < delayMs || !(mayHedge || isSilent)) return undefined;
 
     call.notBefore = now + hedgeDelayMsMin;
@@ -51,7 +54,7 @@ export class Hedging {
     if (target === undefined || call.tried.has(target)) return undefined;
     // Failover from a silent node to a responsive one is free. Any other delay may be caused by
     // overload, which unlimited hedges would make worse.
-    const isFailover = isSilent && target.heardAt >= since;
+    const isFailover = isSilent && now - target.heardAt <= responsiveMs;
     if (!isFailover && !this.budget.take()) return undefined;
     line.avoidUntil = now + Math.max(avoidMsMin, 2 * delayMs);
     return target;
