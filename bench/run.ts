@@ -55,7 +55,7 @@ function drawChart(path: string, { out, selectedWorkloads }: BenchOptions): stri
   const sources = new URL("../../bench/", import.meta.url);
   const isCheckout = existsSync(new URL("run.ts", sources));
   const defaultPath = isCheckout
-    ? fileURLToPath(new URL("chart.svg", sources))
+    ? fileURLToPath(new URL("../docs/chart.svg", sources))
     : "everwrite-bench.svg";
   const target = out ?? defaultPath;
   const svg = renderBenchChart(readReport(path), selectedWorkloads);

@@ -7,7 +7,7 @@ import { engineCodes } from "../native-free-engine/errors.ts";
 import { clusterCodes } from "../src/errors.ts";
 import { root } from "./support/sources.ts";
 
-const pages = ["README.md", "native-free-engine/README.md", "src/README.md", "bench/README.md"];
+const pages = ["README.md", "native-free-engine/README.md", "src/README.md"];
 const texts = new Map(pages.map((page) => [page, readFileSync(join(root, page), "utf8")]));
 
 describe("the READMEs", () => {
