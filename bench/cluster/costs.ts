@@ -87,7 +87,7 @@ async function runWorkloads(
     }
     return done.map(({ measurement, failure, ...row }) => {
       if (measurement === undefined) throw new Error(failure);
-      return { row, measurement, shares: cpuShares };
+      return { row, measurement, cpuShares: cpuShares };
     });
   });
 }

@@ -140,6 +140,10 @@ class FailureCounter {
 
 const nanosecondsMax = 60_000_000_000;
 
+/**
+ * Three significant digits from 1 ns to one minute. Uses Node's built-in histogram, so that
+ * `kvctl bench -e` needs no extra package.
+ */
 export class LatencyHistogram {
   readonly #histogram: RecordableHistogram = createHistogram({
     lowest: 1,

@@ -23,11 +23,11 @@ interface Profile {
 /** The first matching pattern wins. */
 const components: readonly (readonly [part: string, pattern: RegExp])[] = [
   ["ws", /node_modules\/ws\//],
-  ["codec", /\/src\/core\/wire\//],
+  ["codec", /\/src\/core\/protocol\//],
   ["protocol", /\/src\/core\//],
   ["store", /\/src\/store\//],
   ["engine", /\/native-free-engine\//],
-  ["runtime", /\/src\/runtime\//],
+  ["runtime", /\/src\/(server|transport)\//],
   ["client", /\/src\/client\//],
   ["benchmark", /\/bench\//],
   ["sockets and streams of Node", /^node:(net|internal\/(stream|streams|js_stream)|stream)/],

@@ -54,7 +54,7 @@ export async function runRounds(request: RoundsOptions): Promise<RoundResult[]> 
   return all;
 }
 
-export function estimateRoundsSeconds(request: Omit<RoundsOptions, "progress" | "say">): number {
+export function estimateRoundsSeconds(request: Omit<RoundsOptions, "progress" | "log">): number {
   const { stores, rounds } = request;
   const durations = stores.map((store) =>
     estimateStoreSeconds(request, supportedRows(store, request.rows).length),

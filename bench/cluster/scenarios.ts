@@ -83,7 +83,7 @@ function planFaults(options: ClusterBenchOptions, directory: string): PlannedSce
       n,
       rounds,
       seconds: startSeconds + n / fillRate + windows * seconds,
-      play: () =>
+      execute: () =>
         withTempDirectory(directory, (scratch) => execute({ ...load, directory: scratch })),
     }));
 }

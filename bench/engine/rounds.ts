@@ -87,7 +87,7 @@ async function runStage(request: StagesOptions, stage: Stage, title: string): Pr
   });
 }
 
-type StageSelection = Pick<StagesOptions, "chosen" | "callers" | "sizes" | "secondsMax">;
+type StageSelection = Pick<StagesOptions, "selectedWorkloads" | "callers" | "sizes" | "secondsMax">;
 
 /**
  * A stage uses one database. Each data set has a stage per fill workload and caller count, one for

@@ -102,7 +102,7 @@ async function run(
   }
   if (sizes.length > 0) {
     const { targets, unavailable } = engines;
-    const context = { directory, say: note, progress };
+    const context = { directory, log: note, progress };
     const onRows = (rows: BenchReport["rows"]): void => results.add({ rows });
     await runStages({ ...options, sizes, targets, unavailable, ...context, onRows });
     const { report } = results;
@@ -173,8 +173,7 @@ function collectFailures({ rows, scenes }: BenchReport): string[] {
 }
 
 /** Builds the notes printed below the result tables. */
-
-export function buildNotes(
+function buildNotes(
   targets: readonly TargetAdapter[],
   unavailable: ReadonlyMap<string, string>,
   { rounds, secondsMax }: BenchOptions,

@@ -30,8 +30,3 @@ export interface ScenarioReport {
 }
 
 export type ScenarioPhase = (request: ScenarioInput) => Promise<BenchMetric[]>;
-
-export function meets({ value, goal }: BenchMetric): boolean | undefined {
-  if (goal === undefined) return undefined;
-  return "most" in goal ? value <= goal.most : value >= goal.least;
-}

@@ -54,7 +54,7 @@ export const scanEntriesMax = 100;
 
 const defaultCallers: readonly number[] = [1, 128];
 const singleCaller: readonly number[] = [1];
-const base = { callers: defaultCallers, unit: 1, share: 1, reverse: false };
+const base = { callers: defaultCallers, entriesPerOperation: 1, share: 1, reverse: false };
 
 const fill = { ...base, plan: "fill", durability: "os", order: "shuffled" } as const;
 const read = { ...base, plan: "stored", durability: "read", order: "random" } as const;

@@ -10,7 +10,14 @@ import {
   roundsNeeded,
   type SamplePair,
 } from "./significance.ts";
-import { alignColumns, everwriteName, formatFigure, isBaseline, isEverwrite } from "./table.ts";
+import {
+  alignColumns,
+  everwriteName,
+  formatFigure,
+  isBaseline,
+  isEverwrite,
+  metricLabel,
+} from "./table.ts";
 
 export interface ResultChange extends SamplePair {
   readonly label: string;
@@ -118,7 +125,7 @@ function metricPairs(before: BenchReport, after: BenchReport): LabeledPair[] {
       };
       // Metrics without a unit are informational counts.
       if (values.after.length === 0 || unit === "") return [];
-      const label = `${scene.scene}: ${name}, ${unit}`;
+      const label = `${scene.scene}: ${metricLabel(name)}, ${unit}`;
       return [
         {
           ...pairLabels(label, engine),

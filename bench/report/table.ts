@@ -7,7 +7,7 @@ import {
   type ReportRow,
   rowLabel,
 } from "../lib/measurement.ts";
-import { type BenchMetric, meets, type ScenarioReport } from "../lib/scenario.ts";
+import { type BenchMetric, type ScenarioReport } from "../lib/scenario.ts";
 import type { BenchReport } from "./report.ts";
 
 export const everwriteName = "everwrite";
@@ -215,11 +215,13 @@ export function metricsTable({ scene, n, valueBytes, facts, failures }: Scenario
     if (metric === undefined || spread === undefined) return [];
     const { median, min, max } = spread;
     const range = rounds.length > 1 ? `${formatFigure(min)}–${formatFigure(max)}` : "";
-    // The goals are those of this project; a peer's value is there to compare.
-    const met = metric.engine === everwriteName ? meets({ ...metric, value: median }) : undefined;
-    const goal = met === undefined ? "" : `${goalText(metric)}: ${met ? "met" : "missed"}`;
     return [
-      [metric.name, metric.engine, `${formatFigure(median)} ${metric.unit}`.trim(), range, goal],
+      [
+        metricLabel(metric.name),
+        metric.engine,
+        `${formatFigure(median)} ${metric.unit}`.trim(),
+        range,
+      ],
     ];
   });
   const title = `${scene}: ${n.toLocaleString("en-US")} keys, values of ${valueBytes} B`;
@@ -227,8 +229,36 @@ export function metricsTable({ scene, n, valueBytes, facts, failures }: Scenario
   return `${title}\n${alignColumns(lines)}${failed}`;
 }
 
-function goalText({ goal, unit }: BenchMetric): string {
-  if (goal === undefined) return "";
-  const text = "most" in goal ? `≤ ${goal.most}` : `≥ ${goal.least}`;
-  return `goal ${text} ${unit}`.trim();
+/**
+ * Display wording for parts of metric names, applied in order. The stored names cannot change,
+ * because `bench compare` matches result files by them.
+ */
+const metricWording: readonly (readonly [stored: string, displayed: string])[] = [
+  ["p99 meanwhile by that in peace", "p99 / baseline p99"],
+  ["p99 in peace", "baseline p99"],
+  ["p99 meanwhile", "p99"],
+  ["p99 above that before", "p99 increase"],
+  ["an old disk comes back", "repair after rollback"],
+  ["compaction works", "compaction"],
+  ["partitions that came to it", "partitions received"],
+  ["failed in a million", "failures per million"],
+  ["messages but for hedges", "messages, excluding hedged requests"],
+  ["hedges in a hundred", "hedged requests per 100"],
+  ["read of two", "read r=2"],
+  ["read of one", "read r=1"],
+  ["owner by any", "owner / any node"],
+  ["by the best peer's", "/ best peer"],
+  ["by redis's", "/ redis"],
+  ["version of a key", "version metadata per key"],
+  ["cleaned up", "after tombstone GC"],
+  ["of them blocking", "blocking disk reads"],
+  [", kept", ", rate retained"],
+  ["drain behind the load", "compaction wait after the load"],
+  ["put since due", "put latency from scheduled start"],
+  ["put since called", "put latency from call"],
+  ["while the kernel still writes them", "during kernel writeback"],
+];
+
+export function metricLabel(name: string): string {
+  return metricWording.reduce((text, [stored, displayed]) => text.replace(stored, displayed), name);
 }

@@ -26,7 +26,7 @@ import {
   minDetectableRegression,
   type SamplePair,
 } from "../../bench/report/significance.ts";
-import { bestPeer, ratesTable } from "../../bench/report/table.ts";
+import { bestPeer, metricsTable, ratesTable } from "../../bench/report/table.ts";
 import { kvctl, kvctlPath } from "../cli/run-kvctl.ts";
 
 describe("keys", () => {
@@ -113,7 +113,7 @@ describe("significance testing", () => {
 
   test("a 20 % regression is detected with noise of up to 5 %", () => {
     const random = new Xorshift32(12);
-    const dataset = { slower: 0.2, scatterMost: 0.05 };
+    const dataset = { slowdown: 0.2, noiseMax: 0.05 };
     const found = Array.from({ length: 100 }, () => simulateComparison(random, dataset)).filter(
       ([changed]) => changed === "worse",
     );
@@ -175,7 +175,7 @@ describe("significance testing", () => {
 
 describe("estimates", () => {
   const dataset = { n: 1_000_000, valueBytes: 100 };
-  const options = { chosen: [], callers: [1, 128], secondsMax: 30, sizes: [dataset] };
+  const options = { selectedWorkloads: [], callers: [1, 128], secondsMax: 30, sizes: [dataset] };
 
   test("duration scales with engines and rounds and respects the time limit", () => {
     const once = estimateStagesSeconds({ ...options, speeds: [1], rounds: 1 });
@@ -183,7 +183,7 @@ describe("estimates", () => {
       15 * once,
     );
     expect(once).toBeGreaterThan(60);
-    const huge = { ...options, chosen: ["fillrandom"], sizes: [{ ...dataset, n: 1e8 }] };
+    const huge = { ...options, selectedWorkloads: ["fillrandom"], sizes: [{ ...dataset, n: 1e8 }] };
     expect(estimateStagesSeconds({ ...huge, speeds: [1], rounds: 1 })).toBeLessThan(2 * 31);
     expect(
       estimateStagesSeconds({ ...options, sizes: [], speeds: [1, 1, 1, 1, 1], rounds: 3 }),
@@ -256,6 +256,13 @@ describe("a report", () => {
     expect(text).toContain("300 (200–400)");
     expect(text).toContain("2.00 (1.00–4.00) lmdb");
     expect(text).toMatch(/150 \(100–200\) +— /);
+  });
+
+  test("prints scenario metrics with display labels and without goals", () => {
+    const name = "a node joins: p99 meanwhile by that in peace";
+    const facts = [{ engine: "everwrite", name, unit: "×", value: 3, goal: { most: 2 } }];
+    const text = metricsTable({ scene: "joining", n: 1, valueBytes: 1, facts, failures: [] });
+    expect(text.split("\n")[1]).toBe("a node joins: p99 / baseline p99  everwrite  3.00 ×");
   });
 
   test("charts an unsupported operation as a dash", () => {

@@ -102,7 +102,7 @@ describe("load", () => {
     };
     const load = closedLoop({ callers: 1, seconds: 0.05, operate: () => wait(10), onResult });
     await vi.advanceTimersByTimeAsync(100);
-    expect(await load).toMatchObject({ operations: 0, said: ["a read gave nothing"] });
+    expect(await load).toMatchObject({ operations: 0, errorMessages: ["a read gave nothing"] });
   });
 });
 
@@ -162,11 +162,11 @@ describe("rows", () => {
       workload: "write",
       callers: 64,
       measurement: undefined,
-      failure: "its client ended with SIGKILL",
+      failure: "client process exited with SIGKILL",
     };
     const roundResults = [roundResult("redis", 1, {}), lost];
     const reportRows = toReportRows({ ...request, unavailable: new Map(), roundResults });
-    expect(reportRows[0]?.engines[1]?.absent).toBe("its client ended with SIGKILL");
+    expect(reportRows[0]?.engines[1]?.absent).toBe("client process exited with SIGKILL");
   });
 
   test("Everwrite variants and baselines are recognized by name", () => {
@@ -192,8 +192,8 @@ test("a CPU profile is broken down by component without idle time", () => {
   const frames = [
     frame("(idle)"),
     frame("(garbage collector)"),
-    frame("decodeFrame", "file:///x/dist/src/core/wire/codec.js"),
-    frame("put", "file:///x/dist/src/core/quorum/put.js"),
+    frame("decodeFrame", "file:///x/dist/src/core/protocol/codec.js"),
+    frame("put", "file:///x/dist/src/core/requests/put.js"),
     frame("sendFrame", "file:///x/node_modules/ws/lib/sender.js"),
     frame("writev", "node:internal/stream_base_commons"),
   ];
@@ -217,7 +217,7 @@ test("a frame in a bundle resolves to its source file", () => {
   const lineNumber = lines.findIndex((line) => line.startsWith("function mayContain("));
   expect(
     resolveSourceFile({ functionName: "mayContain", url: built.href, lineNumber }, new Map()),
-  ).toBe("/native-free-engine/table/filter.ts");
+  ).toBe("/native-free-engine/sstable/bloom-filter.ts");
 });
 
 describe("YCSB records", () => {

@@ -23,7 +23,7 @@ describe("result verification", () => {
     await loadHistograms();
     const directory = mkdtempSync(join(tmpdir(), "everwrite-bench-test-"));
     onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
-    const limits = { n, secondsMax: 10, seed: 3, directory, unchecked: false };
+    const limits = { n, secondsMax: 10, seed: 3, directory, skipVerification: false };
     const all = { ...workload, share: 1 };
     return runRow({ ...limits, target, workload: all, callers, values });
   };
@@ -37,7 +37,7 @@ describe("result verification", () => {
   test.each(cases.filter(({ workload }) => workload.operation !== "missing"))(
     "$name ×$callers fails if 20 percent of the keys are missing",
     async (row) => {
-      await expect(run(mapTarget({ n, values, dropEvery: 5 }), row)).rejects.toThrow(/found|gave/);
+      await expect(run(mapTarget({ n, values, dropEvery: 5 }), row)).rejects.toThrow(/found/);
     },
   );
 });

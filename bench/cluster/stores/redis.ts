@@ -82,7 +82,7 @@ async function connectWithWait({
 function readMethods(
   keys: readonly string[],
   connection: () => Connection,
-): Pick<StoreClient, "read" | "bytesIn"> {
+): Pick<StoreClient, "read" | "valueLength"> {
   return {
     read: ({ index }) => connection().get(keys[index] ?? ""),
     valueLength: (answer) => (typeof answer === "string" ? answer.length : -1),
