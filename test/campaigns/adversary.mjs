@@ -60,7 +60,7 @@ async function run() {
       baseline.push(await runLoad(client, seconds));
       const attacker = await startAttacker({
         ...{ attack, address: node, token },
-        isElsewhere: true,
+        lowPriority: true,
       });
       byAttack.get(attack).push(await runLoad(client, seconds));
       attacker.kill("SIGKILL");

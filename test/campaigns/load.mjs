@@ -53,17 +53,17 @@ async function runPhase(name, work) {
   const startedAt = performance.now();
   const detail = await work();
   const seconds = (performance.now() - startedAt) / 1000;
-  const { felt, own, waitedMs } = delays.stop();
+  const { total, own, waitedMs } = delays.stop();
   clearInterval(sampling);
   console.log(`${name}: ${formatCount(keys / seconds)} keys/s in ${seconds.toFixed(1)} s${detail}`);
-  console.log(`  memory peak ${mebibytes(peak)}, loop delay ${formatDelay(felt)}`);
+  console.log(`  memory peak ${mebibytes(peak)}, loop delay ${formatDelay(total)}`);
   console.log(
     `  excluding ${(waitedMs / 1000).toFixed(1)} s of waiting for a CPU: ${formatDelay(own)}` +
       formatDelay(own),
   );
   if (peak >= memoryBytesMax) failures.push(`memory during ${name}`);
   // Exclude waits for a CPU if they exceed 2 % of the run, because the machine is then busy.
-  const delay = waitedMs > 20 * seconds ? own : felt;
+  const delay = waitedMs > 20 * seconds ? own : total;
   if (delay.p99 >= delayMsMax) failures.push(`loop delay during ${name}`);
 }
 

@@ -53,7 +53,7 @@ const pauses = fileURLToPath(new URL("../support/pauses.mjs", import.meta.url));
 let nodes = [];
 let started = 0;
 /** Key counts and pauses that the nodes logged during the current phase. */
-let said = emptyLogStats();
+let logStats = emptyLogStats();
 let isRollbackDetected = false;
 
 const scenarios = {
@@ -90,10 +90,10 @@ async function run() {
       const { name, prepare, act } = scenarios[scenario];
       await waitForConvergence(client);
       const baselineEndsAt = performance.now() + seconds * 1_000;
-      const peace = await measurePhase(client, () =>
+      const baseline = await measurePhase(client, () =>
         waitForStatus(client, () => performance.now() > baselineEndsAt),
       );
-      print("baseline", peace);
+      print("baseline", baseline);
       await prepare?.(client);
       const changed = await measurePhase(client, async () => {
         await act(client);
@@ -102,10 +102,17 @@ async function run() {
       });
       // Each of four nodes holds 3/4 of the records, the minimum that a join or leave must move.
       const isMoving = scenario === "join" || scenario === "leave";
-      const waste = isMoving ? changed.said.streamed / ((records * 3) / 4) : undefined;
-      const ratio = changed.p99 / peace.p99;
-      print(name, changed, { ratio, waste });
-      rows.push({ ...changed, name, ratio, waste, above: changed.p99 - peace.p99, peace });
+      const movedRatio = isMoving ? changed.logStats.streamed / ((records * 3) / 4) : undefined;
+      const ratio = changed.p99 / baseline.p99;
+      print(name, changed, { ratio, movedRatio });
+      rows.push({
+        ...changed,
+        name,
+        ratio,
+        movedRatio,
+        above: changed.p99 - baseline.p99,
+        baseline,
+      });
     }
   }
   await client.close();
@@ -113,17 +120,17 @@ async function run() {
   return checkGoals(rows, Math.max(before, await measureCpuUse()));
 }
 
-function print(name, { p50, p99, p999, max, failed, errors, tookMs, said: heard }, more = {}) {
+function print(name, { p50, p99, p999, max, failed, errors, tookMs, logStats: stats }, more = {}) {
   const numbers = [p50, p99, p999].map((ms) => ms.toFixed(1));
   numbers.push(max.toFixed(0), more.ratio?.toFixed(2) ?? "", failed, (tookMs / 1000).toFixed(0));
-  console.log(formatRow(name, ...numbers, more.waste?.toFixed(3) ?? ""));
+  console.log(formatRow(name, ...numbers, more.movedRatio?.toFixed(3) ?? ""));
   if (errors.size > 0) console.log(`  ${[...errors].join("; ")}`);
-  const traded = heard.traded === 0 ? "" : `  ${heard.traded} keys repaired`;
-  const perNode = [...heard.pauses].map(([node, { loop, work, minor, major }]) => {
+  const repaired = stats.repaired === 0 ? "" : `  ${stats.repaired} keys repaired`;
+  const perNode = [...stats.pauses].map(([node, { loop, work, minor, major }]) => {
     const loopPauses = [...formatPauses("pauses", loop), ...formatPauses("CPU bursts", work)];
     return `${node}: ${[...loopPauses, ...formatPauses("gc", minor), ...formatPauses("major gc", major)].join(", ")}`;
   });
-  if (perNode.length > 0 || traded !== "") console.log(`  ${perNode.join("; ")}${traded}`);
+  if (perNode.length > 0 || repaired !== "") console.log(`  ${perNode.join("; ")}${repaired}`);
 }
 
 /** Formats the number of pauses and the three longest. */
@@ -134,15 +141,15 @@ function formatPauses(label, times) {
 }
 
 function emptyLogStats() {
-  const beganAt = performance.now();
-  return { streamed: 0, traded: 0, pauses: new Map(), beganAt };
+  const startedAt = performance.now();
+  return { streamed: 0, repaired: 0, pauses: new Map(), startedAt };
 }
 
 /** Runs the load during `action`. Returns the latencies and the stats from the nodes' logs. */
 async function measurePhase(client, action) {
-  said = emptyLogStats();
+  logStats = emptyLogStats();
   const measured = await runLoad(client, action);
-  return { ...measured, said };
+  return { ...measured, logStats };
 }
 
 /** Starts the joining node early, so that its startup CPU time does not affect the measurement. */
@@ -233,11 +240,11 @@ function parseLogLine(name, text) {
   const isRelevant = /"(pauseMs|gcMs)":|node\.(streamed|exchanged)/.test(text);
   if (!isRelevant) return;
   const { keys = 0, received = 0, pauseMs, workMs, gcMs, isMajor } = JSON.parse(text);
-  said.streamed += keys;
-  said.traded += received;
+  logStats.streamed += keys;
+  logStats.repaired += received;
   if (pauseMs === undefined && gcMs === undefined) return;
-  const nodePauses = said.pauses.get(name) ?? { loop: [], work: [], minor: [], major: [] };
-  said.pauses.set(name, nodePauses);
+  const nodePauses = logStats.pauses.get(name) ?? { loop: [], work: [], minor: [], major: [] };
+  logStats.pauses.set(name, nodePauses);
   if (pauseMs !== undefined) nodePauses.loop.push(pauseMs);
   if (workMs !== undefined && workMs >= reportedCpuMsMin) nodePauses.work.push(workMs);
   if (gcMs !== undefined) nodePauses[isMajor ? "major" : "minor"].push(gcMs);
@@ -246,7 +253,7 @@ function parseLogLine(name, text) {
 
 function logVerbose(message) {
   if (!values.verbose) return;
-  console.log(`    ${((performance.now() - said.beganAt) / 1000).toFixed(2)} s  ${message}`);
+  console.log(`    ${((performance.now() - logStats.startedAt) / 1000).toFixed(2)} s  ${message}`);
 }
 
 async function fill(client) {
@@ -289,7 +296,7 @@ async function runLoad(client, action) {
     if (early > 0) await wait(early);
     const key = keyFor(Math.floor(Math.random() * records));
     const call = i % 2 === 0 ? client.get(key) : update(client, key, i);
-    const waitForConvergence = call.then(
+    const request = call.then(
       () => {
         const ms = performance.now() - due;
         latencies.push(ms);
@@ -300,8 +307,8 @@ async function runLoad(client, action) {
         if (errors.size < 4) errors.add(`${error.code}: ${error.message}`);
       },
     );
-    pending.add(waitForConvergence);
-    void waitForConvergence.finally(() => pending.delete(waitForConvergence));
+    pending.add(request);
+    void request.finally(() => pending.delete(request));
   }
   await ended;
   const tookMs = performance.now() - startedAt;

@@ -12,20 +12,20 @@ const requested = process.argv.slice(2);
 const majors = requested.length > 0 ? requested : supportedNodeMajors;
 
 const checks = [
-  { name: "smoke", script: "test/support/smoke.mjs", said: /^smoke: ok.* in (\d+ ms)$/m },
+  { name: "smoke", script: "test/support/smoke.mjs", successPattern: /^smoke: ok.* in (\d+ ms)$/m },
   {
     name: "abstract-level",
     script: "test/engine/abstract-level/run.mjs",
-    said: /^level-suite: (tests \d+ assertions \d+ failed 0)$/m,
+    successPattern: /^level-suite: (tests \d+ assertions \d+ failed 0)$/m,
   },
 ];
 
 const nodes = new NodeDownloader();
 const rows = [["line", "version", ...checks.map(({ name }) => name)]];
 for (const major of majors) {
-  const { node, why } = await nodes.fetch(major);
+  const { node, reason } = await nodes.fetch(major);
   if (node === undefined) {
-    rows.push([major, "skipped", why]);
+    rows.push([major, "skipped", reason]);
     continue;
   }
   const version = (await runProgram(node, ["--version"], root)).output.trim();
@@ -45,9 +45,9 @@ for (const row of rows) {
 }
 if (rows.some((row) => row.some((cell) => cell.startsWith("FAILED")))) process.exitCode = 1;
 
-async function runCheck(node, { name, script, said }) {
+async function runCheck(node, { name, script, successPattern }) {
   const { code, output } = await runProgram(node, ["--no-addons", join(root, script)], root);
-  const found = said.exec(output);
+  const found = successPattern.exec(output);
   if (code === 0 && found !== null) return found[1];
   console.log(`--- ${name} on ${node}: exit ${code}\n${output.slice(-4000)}`);
   return `FAILED, exit ${code}`;

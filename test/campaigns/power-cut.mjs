@@ -70,7 +70,7 @@ async function run() {
       return cut();
     });
     issued = await runScript(engine, from, {
-      isOver: () => isOff && random() < 0.5,
+      shouldStop: () => isOff && random() < 0.5,
       onAcknowledged: (i) => {
         // Ignore syncs that overlap the shutdown. The kernel can falsely report success (13 of 150
         // shutdowns, measured without an engine), which no caller sees in a real power cut.

@@ -10,11 +10,11 @@ import { compile, compiledPath, runCompiled } from "../support/run-compiled.mjs"
 const argv = process.argv.slice(2);
 const isWrapperFlag = (arg) => arg === "--same" || arg.startsWith("--v8=");
 const flags = argv.filter((arg) => arg.startsWith("--v8=")).map((arg) => arg.slice(5));
-const words = argv.filter((arg) => !isWrapperFlag(arg));
+const programArgs = argv.filter((arg) => !isWrapperFlag(arg));
 const main = compiledPath("simulator");
 
 if (argv.includes("--same")) await checkDeterminism();
-else runCompiled("simulator", { flags, words });
+else runCompiled("simulator", { flags, programArgs });
 
 async function checkDeterminism() {
   compile("simulator");
@@ -32,13 +32,13 @@ async function checkDeterminism() {
   const nodes = new NodeDownloader();
   for (const major of supportedNodeMajors) {
     if (currentVersion.startsWith(`v${major}.`)) continue;
-    const { node, why } = await nodes.fetch(major);
-    runtimes.push({ name: `Node ${major}`, node, why, flags: [] });
+    const { node, reason } = await nodes.fetch(major);
+    runtimes.push({ name: `Node ${major}`, node, reason, flags: [] });
   }
   const traces = new Set();
-  for (const { name, node, why, flags: options } of runtimes) {
+  for (const { name, node, reason, flags: options } of runtimes) {
     if (node === undefined) {
-      console.log(`${name.padEnd(28)} SKIPPED: ${why}`);
+      console.log(`${name.padEnd(28)} SKIPPED: ${reason}`);
       continue;
     }
     const { trace, seconds } = await runForTrace(node, options);
@@ -52,10 +52,15 @@ async function checkDeterminism() {
 function runForTrace(node, options) {
   const startedAt = Date.now();
   return new Promise((resolve) => {
-    execFile(node, [...options, main, ...words], { maxBuffer: 64 << 20 }, (_error, stdout) => {
-      const traces = [...stdout.matchAll(/trace ([0-9a-f]{64})/g)].map(([, trace]) => trace);
-      const trace = traces.length === 0 ? `no trace: ${stdout.slice(-200)}` : traces.join(" ");
-      resolve({ trace, seconds: ((Date.now() - startedAt) / 1000).toFixed(1) });
-    });
+    execFile(
+      node,
+      [...options, main, ...programArgs],
+      { maxBuffer: 64 << 20 },
+      (_error, stdout) => {
+        const traces = [...stdout.matchAll(/trace ([0-9a-f]{64})/g)].map(([, trace]) => trace);
+        const trace = traces.length === 0 ? `no trace: ${stdout.slice(-200)}` : traces.join(" ");
+        resolve({ trace, seconds: ((Date.now() - startedAt) / 1000).toFixed(1) });
+      },
+    );
   });
 }

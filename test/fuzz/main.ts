@@ -52,7 +52,7 @@ async function run(decoder: FuzzTarget): Promise<number> {
     const { user, system } = process.cpuUsage(cpuBefore);
     print(
       `${decoder.name.padEnd(18)} ${String(stats.inputs).padStart(9)} inputs, ` +
-        `${((100 * accepted) / stats.inputs).toFixed(1).padStart(5)} % taken, ` +
+        `${((100 * accepted) / stats.inputs).toFixed(1).padStart(5)} % accepted, ` +
         `${((user + system) / stats.inputs).toFixed(1).padStart(7)} µs each, ` +
         `slowest ${slowestMs.toFixed(1)} ms, memory +${(grownBytesMax / 2 ** 20).toFixed(1)} MiB`,
     );

@@ -7,13 +7,13 @@ export interface Watchdog {
   close(): Promise<void>;
 }
 
-const patienceMs = 60_000;
+const hangTimeoutMs = 60_000;
 
 /** The worker's code. It shares only the input index with the fuzzing thread. */
 const source = `
 const { workerData } = require("node:worker_threads");
 const { writeSync } = require("node:fs");
-const { shared, what, patienceMs } = workerData;
+const { shared, command, hangTimeoutMs } = workerData;
 const state = new Int32Array(shared);
 let last = -1;
 let since = Date.now();
@@ -22,18 +22,18 @@ setInterval(() => {
   if (input !== last) {
     last = input;
     since = Date.now();
-  } else if (Date.now() - since > patienceMs) {
-    writeSync(2, what + " --input " + input + ": this input never ends\\n");
+  } else if (Date.now() - since > hangTimeoutMs) {
+    writeSync(2, command + " --input " + input + ": the decoder hangs\\n");
     process.kill(process.pid, "SIGKILL");
   }
 }, 1000);
 `;
 
 /** On a hang, the watchdog prints `command` with the index of the input. */
-export function startWatchdog(what: string): Watchdog {
+export function startWatchdog(command: string): Watchdog {
   const shared = new SharedArrayBuffer(4);
   const state = new Int32Array(shared);
-  const worker = new Worker(source, { eval: true, workerData: { shared, what, patienceMs } });
+  const worker = new Worker(source, { eval: true, workerData: { shared, command, hangTimeoutMs } });
   worker.unref();
   return {
     touch: (input) => {

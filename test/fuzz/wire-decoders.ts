@@ -161,7 +161,7 @@ function incarnationCases(): CaseGenerator {
 }
 
 export function bytesCase(bytes: Uint8Array, check: () => boolean | Promise<boolean>) {
-  return { bytes: bytes.length, judge: check, show: () => Buffer.from(bytes).toString("hex") };
+  return { bytes: bytes.length, check, describe: () => Buffer.from(bytes).toString("hex") };
 }
 
 export function expectSameBytes(encoded: Uint8Array, bytes: Uint8Array): void {

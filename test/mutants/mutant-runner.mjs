@@ -13,7 +13,7 @@ const copiedPaths = ["native-free-engine", "src", "bin", "test", "README.md", "p
 /** The tests normally take a few seconds. */
 const hangTimeoutMs = 20_000;
 
-const standaloneConfig = `/** Runs one test file of broken sources; nothing is built. */
+const standaloneConfig = `/** Runs tests on the mutated sources without a build. */
 export default {
   test: { include: ["test/**/*.test.ts"], pool: "forks", maxWorkers: 1, testTimeout: 60_000 },
 };
@@ -67,13 +67,14 @@ export class MutantRunner {
     const ended = new Promise((resolve) => child.on("close", resolve));
     let timer;
     const timeout = new Promise((resolve) => {
-      timer = setTimeout(() => resolve("late"), hangTimeoutMs);
+      timer = setTimeout(() => resolve("timeout"), hangTimeoutMs);
     });
     const outcome = await Promise.race([ended, timeout]);
     clearTimeout(timer);
-    if (outcome === "late") process.kill(-child.pid, "SIGKILL");
-    const said = outcome === "late" ? "the test hung" : "the test exited but was expected to hang";
-    return { isKilled: outcome === "late", isOver: true, title, said };
+    if (outcome === "timeout") process.kill(-child.pid, "SIGKILL");
+    const detail =
+      outcome === "timeout" ? "the test hung" : "the test exited but was expected to hang";
+    return { isKilled: outcome === "timeout", isFinal: true, title, detail };
   }
 
   async close() {
@@ -115,17 +116,22 @@ function toVerdict({ testModules, unhandledErrors }, specifications) {
   const executed = tests.filter((test) => test.result().state !== "skipped").length;
   // A load error means that the patch is faulty and does not count as a kill.
   if (loadError !== undefined || executed === 0) {
-    const said = loadError === undefined ? "no such test" : `load error: ${loadError.message}`;
-    return { isKilled: false, isOver: loadError !== undefined, title: "", said: firstLine(said) };
+    const detail = loadError === undefined ? "no such test" : `load error: ${loadError.message}`;
+    return {
+      isKilled: false,
+      isFinal: loadError !== undefined,
+      title: "",
+      detail: firstLine(detail),
+    };
   }
   if (failed !== undefined) {
     const [error] = failed.result().errors ?? [];
-    const said = `${error?.name ?? ""}: ${error?.message ?? ""}`;
-    return { isKilled: true, isOver: false, title: failed.fullName, said: firstLine(said) };
+    const detail = `${error?.name ?? ""}: ${error?.message ?? ""}`;
+    return { isKilled: true, isFinal: false, title: failed.fullName, detail: firstLine(detail) };
   }
   const [unhandled] = unhandledErrors;
-  const said = unhandled === undefined ? "" : firstLine(String(unhandled.message ?? unhandled));
-  return { isKilled: unhandled !== undefined, isOver: false, title: "", said };
+  const detail = unhandled === undefined ? "" : firstLine(String(unhandled.message ?? unhandled));
+  return { isKilled: unhandled !== undefined, isFinal: false, title: "", detail };
 }
 
 function firstLine(text) {

@@ -17,7 +17,7 @@ const sets = [
 
 describe("the deliberately broken sources", () => {
   test.each(patches)("$name applies", (patch) => {
-    expect(applyPatch(patch, root, { check: true })).toEqual({ applies: true, said: "" });
+    expect(applyPatch(patch, root, { check: true })).toEqual({ applies: true, stderr: "" });
     expect(patch.promise).toMatch(/^[A-Z`].*\.$/);
     expect(existsSync(join(root, patch.killer)), patch.killer).toBe(true);
     expect(sets).toContain(patch.set);

@@ -1,10 +1,10 @@
-/** The shapes of patches.mjs, which runs without a build and is used by a test too. */
+/** Type declarations for patches.mjs. */
 export interface Patch {
   readonly name: string;
   readonly file: string;
   readonly promise: string;
   readonly killer: string;
-  /** "suite > test"; empty where the whole file is to be run. */
+  /** "suite > test"; empty to run the whole file. */
   readonly title: string;
   readonly set: string;
   readonly hangs: boolean;
@@ -17,4 +17,4 @@ export function applyPatch(
   patch: Patch,
   directory: string,
   options: { readonly check: boolean },
-): { readonly applies: boolean; readonly said: string };
+): { readonly applies: boolean; readonly stderr: string };

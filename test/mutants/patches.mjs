@@ -38,5 +38,5 @@ export function applyPatch(patch, directory, { check }) {
   // Stop git from resolving paths against an enclosing repository.
   const env = { ...process.env, GIT_CEILING_DIRECTORIES: join(directory, "..") };
   const { status, stderr } = spawnSync("git", args, { cwd: directory, env, encoding: "utf8" });
-  return { applies: status === 0, said: stderr };
+  return { applies: status === 0, stderr };
 }

@@ -44,13 +44,13 @@ async function runWorker() {
   for (let patch = queue.shift(); patch !== undefined; patch = queue.shift()) {
     const patchStartedAt = Date.now();
     const pending = runner.withPatch(patch, () => findKiller(runner, patch));
-    const verdict = (await pending) ?? { said: "the patch does not apply" };
+    const verdict = (await pending) ?? { detail: "the patch does not apply" };
     if (verdict.killer === undefined) survivors.push(patch.name);
     else if (verdict.killer !== patch.killer) unexpected.push(patch.name);
     const mark = verdict.killer === undefined ? "SURVIVED " : "killed by";
     const testFile = verdict.killer ?? patch.killer;
     const elapsed = `${((Date.now() - patchStartedAt) / 1000).toFixed(1)} s`;
-    console.log(`${patch.name.padEnd(width)}  ${mark}  ${testFile}  ${elapsed}  ${verdict.said}`);
+    console.log(`${patch.name.padEnd(width)}  ${mark}  ${testFile}  ${elapsed}  ${verdict.detail}`);
     if (values.titles) console.log(`TITLE ${patch.name}: ${verdict.title}`);
   }
   await runner.close();
@@ -72,7 +72,7 @@ async function findKiller(runner, patch) {
     first ??= verdict;
     if (verdict.isKilled) return { ...verdict, killer };
     // A mutant that hangs or fails to load would do so in every test.
-    if (verdict.isOver) break;
+    if (verdict.isFinal) break;
   }
   return { ...first, killer: undefined };
 }

@@ -88,7 +88,7 @@ export function writeIdsIn(
   const workload = workloads[workloadOf(key)];
   if (workload === undefined) return values.map((bytes) => Buffer.from(bytes).toString());
   try {
-    return workload.shown(api, values);
+    return workload.writeIds(api, values);
   } catch (error) {
     return [`corrupt value (${String(error)})`];
   }

@@ -40,8 +40,8 @@ export class ClientWorkers {
       for (const workload of workloadNames) {
         const random = namedRandomStream(seed, `lane ${workload} ${i}`);
         const name = `${workload[0]}${workload[1]}${i + 1}`;
-        const deps = { door: api, client, history, random, name, timeoutMs: callTimeoutMs };
-        const step = workloads[workload].lane(deps);
+        const deps = { api, client, history, random, name, timeoutMs: callTimeoutMs };
+        const step = workloads[workload].createStep(deps);
         workers.#running.push(
           workers.#repeat(step, () => random.below(pauseMs.high - pauseMs.low)),
         );

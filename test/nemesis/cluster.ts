@@ -29,7 +29,7 @@ export interface NemesisClusterOptions {
   readonly network: NamespaceNetwork | undefined;
   readonly teardown: Teardown;
   /** Returns the mount point for a node's data, or undefined to use `scratch`. */
-  volumeOf(place: HostId): string | undefined;
+  volumeOf(hostId: HostId): string | undefined;
 }
 
 /** Small memtables and short intervals make compaction and tombstone GC happen within a run. */
@@ -76,11 +76,11 @@ export class NemesisCluster {
 
   /** Proxy addresses of the members. */
   get addresses(): readonly string[] {
-    return this.members.map(({ place }) => this.addressOf(place));
+    return this.members.map(({ hostId }) => this.addressOf(hostId));
   }
 
-  addressOf(place: HostId): string {
-    return this.#proxies[place - 1]?.address ?? "";
+  addressOf(hostId: HostId): string {
+    return this.#proxies[hostId - 1]?.address ?? "";
   }
 
   /** Nodes that have not left the cluster, running or not. */
@@ -95,25 +95,25 @@ export class NemesisCluster {
   /** Creates a node and its proxy without starting the node. */
   async add(): Promise<NodeProcess> {
     const { scratch, network, random } = this.#options;
-    const place = this.nodes.length + 1;
-    network?.addNode(place);
-    const host = network === undefined ? loopback : network.ipOf(place);
+    const hostId = this.nodes.length + 1;
+    network?.addNode(hostId);
+    const host = network === undefined ? loopback : network.ipOf(hostId);
     const target = { host, port: network === undefined ? await freePort(random) : 7_400 };
-    const whoDials = network?.whoDials ?? procSourceResolver(() => this.#processes());
-    const options = { place, target, links: this.links, random, whoDials };
+    const resolveSource = network?.resolveSource ?? procSourceResolver(() => this.#processes());
+    const options = { hostId, target, links: this.links, random, resolveSource };
     const proxy = await NodeProxy.open({
       ...options,
       host: network === undefined ? loopback : hubIp,
     });
     this.#proxies.push(proxy);
-    const volume = this.#options.volumeOf(place) ?? scratch;
-    const directory = join(volume, `n${place}`);
+    const volume = this.#options.volumeOf(hostId) ?? scratch;
+    const directory = join(volume, `n${hostId}`);
     const kvctl = join(this.#options.package, "bin", "kvctl.js");
-    const syncs = new SlowSyncs(join(scratch, `n${place}.sync-ms`));
+    const syncs = new SlowSyncs(join(scratch, `n${hostId}.sync-ms`));
     const serveCommand = [process.execPath, ...syncs.flags, kvctl, "serve", "--json"];
     const node = new NodeProcess({
-      ...{ place, directory, syncs, logFile: join(scratch, `n${place}.log`) },
-      program: [...(network?.commandPrefix(place) ?? []), ...serveCommand],
+      ...{ hostId, directory, syncs, logFile: join(scratch, `n${hostId}.log`) },
+      program: [...(network?.commandPrefix(hostId) ?? []), ...serveCommand],
       flags: [
         ...["--data", directory, "--listen", `${host}:${target.port}`],
         ...["--advertise", proxy.address, "--config", join(scratch, "node.json")],
@@ -125,17 +125,17 @@ export class NemesisCluster {
   }
 
   #processes(): ReadonlyMap<HostId, number> {
-    const running = this.nodes.flatMap(({ place, pid }) =>
-      pid === undefined ? [] : [[place, pid] as const],
+    const running = this.nodes.flatMap(({ hostId, pid }) =>
+      pid === undefined ? [] : [[hostId, pid] as const],
     );
     return new Map(running);
   }
 
   /** Starts or restarts a node. A restarted node keeps its identity. */
   start(node: NodeProcess): void {
-    const others = this.addresses.filter((address) => address !== this.addressOf(node.place));
+    const others = this.addresses.filter((address) => address !== this.addressOf(node.hostId));
     // Only node 1 bootstraps the cluster, and only on its first start.
-    const bootstraps = node.place === 1 && node.id === undefined;
+    const bootstraps = node.hostId === 1 && node.id === undefined;
     node.start(bootstraps ? [] : others);
   }
 

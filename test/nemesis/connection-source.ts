@@ -16,7 +16,7 @@ export function procSourceResolver(processes: () => ReadonlyMap<HostId, number>)
   return (remote, local) => {
     const inode = inodeOf(remote, local);
     if (inode === undefined) return clientHostId;
-    for (const [place, pid] of processes()) if (holdsSocket(pid, inode)) return place;
+    for (const [hostId, pid] of processes()) if (holdsSocket(pid, inode)) return hostId;
     return clientHostId;
   };
 }

@@ -24,7 +24,7 @@ export const fullDisk: NemesisFault = {
     memory.fill(freeBytes);
     // Disk exits stay allowed: a node that starts on a full disk may exit long after it is freed.
     healer.schedule(ms, () => memory.free());
-    const nodeList = nodes.map(({ place }) => place).join(" ");
+    const nodeList = nodes.map(({ hostId }) => hostId).join(" ");
     return `disk of node ${nodeList} has ${freeBytes} bytes free for ${ms} ms`;
   },
 };
@@ -53,7 +53,7 @@ export const fullRack: NemesisFault = {
       for (const node of nodes) node.pause();
       healer.schedule(pauseMs, resume);
     });
-    const nodeList = nodes.map(({ place }) => place).join(" ");
+    const nodeList = nodes.map(({ hostId }) => hostId).join(" ");
     const pauseText = `will be paused for ${pauseMs} ms`;
     return `nodes ${nodeList} have ${freeBytes} bytes free and ${pauseText}`;
   },
@@ -75,7 +75,7 @@ export const slowDisk: NemesisFault = {
     context.healer.schedule(ms, () => {
       for (const node of nodes) node.syncs.clearDelay();
     });
-    const nodeList = nodes.map(({ place }) => place).join(" ");
+    const nodeList = nodes.map(({ hostId }) => hostId).join(" ");
     return `syncs on nodes ${nodeList} take ${syncMs} ms longer for ${ms} ms`;
   },
 };
@@ -104,7 +104,7 @@ export const powerCut: NemesisFault = {
       node.unfreeze();
       healer.schedule(downtimeMs, () => cluster.start(node));
     }
-    const nodeList = nodes.map(({ place }) => place).join(" ");
+    const nodeList = nodes.map(({ hostId }) => hostId).join(" ");
     const cut = `stall syncs for ${syncStallMs} ms, lose power and restart after ${downtimeMs} ms`;
     return `nodes ${nodeList} ${cut}`;
   },

@@ -62,7 +62,7 @@ export async function healAndConverge({
 
 /** Reads every key through a client, then stops the nodes and exports their directories. */
 export async function collectFinalState(
-  { context, history, violations }: Omit<FinalPhaseDeps, "lanes" | "settleMsMax">,
+  { context, history, violations }: Omit<FinalPhaseDeps, "workers" | "settleMsMax">,
   options: { readonly api: PackageApi; readonly package: string },
 ): Promise<Pick<CheckerInput, "ring" | "reads" | "contents">> {
   const { cluster, client } = context;

@@ -1,6 +1,6 @@
 /** The judge of a run can find fault with each thing that it promises to look at. */
 import { describe, expect, test } from "vitest";
-import * as door from "../../src/index.ts";
+import * as api from "../../src/index.ts";
 import { type CheckerInput, checkFinalState, type ExportedEntry } from "./checker.ts";
 import type { HistoryWrite } from "./history.ts";
 import { valueForWrite } from "./workloads.ts";
@@ -17,7 +17,7 @@ function write(value: string | undefined, more: Partial<HistoryWrite> = {}): His
 function evidenceOf(writes: readonly HistoryWrite[], ...values: readonly string[]): CheckerInput {
   const entry: ExportedEntry = { key, values: values.map(valueForWrite), versions: "a:1" };
   const contents = new Map([1, 2, 3].map((id) => [id, new Map([[key, entry]])]));
-  return { api: door, writes, ring: { owners, n: 3 }, contents, reads: new Map([[key, values]]) };
+  return { api, writes, ring: { owners, n: 3 }, contents, reads: new Map([[key, values]]) };
 }
 
 describe("the judge", () => {
@@ -97,14 +97,14 @@ describe("the judge", () => {
   });
 
   test("counts a counter that lost what a writer had acknowledged", () => {
-    const { pnCounter } = door;
+    const { pnCounter } = api;
     const counted = ["c1=2", "c1=5"].map((value, i) =>
       write(value, { key: "counter/0", workload: "counter", knew: i === 0 ? [] : ["c1=2"] }),
     );
     const state = pnCounter.encode({ up: new Map([["c1", 2]]), down: new Map() });
     const entry = entryOf("counter/0", Buffer.from(state).toString());
     const contents = new Map([1, 2, 3].map((id) => [id, new Map([["counter/0", entry]])]));
-    const evidence = { door, writes: counted, ring: { owners, n: 3 }, contents, reads: new Map() };
+    const evidence = { api, writes: counted, ring: { owners, n: 3 }, contents, reads: new Map() };
     expect(checkFinalState(evidence)).toEqual([
       "counter/0: c1=2 was superseded, and came back",
       "counter/0: c1=5 was acknowledged, and is lost",

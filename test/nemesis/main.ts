@@ -37,7 +37,7 @@ const { values } = parseArgs({
 
 /** A mutant may never converge, so it gets a shorter timeout. */
 const settleMsMax = values.broken ? 20_000 : 180_000;
-const exitCodes = { ok: 0, wrong: 1, usage: 2, interrupted: 130 };
+const exitCodes = { ok: 0, failed: 1, usage: 2, interrupted: 130 };
 
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
   process.on(signal, () => process.exit(exitCodes.interrupted));
@@ -103,8 +103,8 @@ function runInNamespace(namespace: string): Promise<number> {
     process.removeAllListeners(signal).on(signal, () => child.kill(signal));
   }
   return new Promise((resolve) => {
-    child.once("error", () => resolve(exitCodes.wrong));
-    child.once("close", (code) => resolve(code ?? exitCodes.wrong));
+    child.once("error", () => resolve(exitCodes.failed));
+    child.once("close", (code) => resolve(code ?? exitCodes.failed));
   });
 }
 
@@ -130,8 +130,9 @@ async function runSeeds(without: readonly string[]): Promise<number> {
     if (outcome.wrongs.length > 0) failedRuns += 1;
     if (failedRuns > 0) break;
   }
-  if (values.broken) log(failedRuns > 0 ? "noticed" : "SURVIVED: no run detected the mutant");
-  return failedRuns > 0 === values.broken ? exitCodes.ok : exitCodes.wrong;
+  if (values.broken)
+    log(failedRuns > 0 ? "mutant detected" : "SURVIVED: no run detected the mutant");
+  return failedRuns > 0 === values.broken ? exitCodes.ok : exitCodes.failed;
 }
 
 function formatResult(outcome: NemesisResult): string {

@@ -16,7 +16,7 @@ export const join: NemesisFault = {
     const node = await cluster.add();
     node.allowExit("joining");
     cluster.start(node);
-    return `node ${node.place} joins`;
+    return `node ${node.hostId} joins`;
   },
 };
 
@@ -31,12 +31,12 @@ export const leave: NemesisFault = {
     if (!(await isMembershipStable(context))) return "";
     node.allowExit("leaving");
     try {
-      await client.admin("leave", { node: cluster.addressOf(node.place) }, { timeoutMs: 3_000 });
+      await client.admin("leave", { node: cluster.addressOf(node.hostId) }, { timeoutMs: 3_000 });
     } catch (error) {
       // The leave may still commit despite the error.
-      return `leave of node ${node.place} returned ${(error as { code?: string }).code}`;
+      return `leave of node ${node.hostId} returned ${(error as { code?: string }).code}`;
     }
-    return `node ${node.place} leaves`;
+    return `node ${node.hostId} leaves`;
   },
 };
 
@@ -55,7 +55,7 @@ export const wipe: NemesisFault = {
     node.wasWiped = true;
     node.allowExit("joining");
     cluster.start(node);
-    return `node ${node.place} restarts with an empty disk`;
+    return `node ${node.hostId} restarts with an empty disk`;
   },
 };
 

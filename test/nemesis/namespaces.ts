@@ -12,14 +12,14 @@ export const hubIp = `${subnet}.254`;
 
 export interface NamespaceNetwork {
   readonly name: string;
-  addNode(place: HostId): void;
-  ipOf(place: HostId): string;
+  addNode(hostId: HostId): void;
+  ipOf(hostId: HostId): string;
   /** Returns the command prefix that runs a program in the node's namespace. */
-  commandPrefix(place: HostId): readonly string[];
-  dropPackets(place: HostId, direction: "mute" | "deaf"): void;
-  restoreRoutes(place: HostId): void;
-  isDropping(place: HostId): boolean;
-  readonly whoDials: SourceResolver;
+  commandPrefix(hostId: HostId): readonly string[];
+  dropPackets(hostId: HostId, direction: "outbound" | "inbound"): void;
+  restoreRoutes(hostId: HostId): void;
+  isDropping(hostId: HostId): boolean;
+  readonly resolveSource: SourceResolver;
 }
 
 /** Creates the hub namespace, or with `exists` uses the one that the parent process created. */
@@ -29,8 +29,8 @@ export function openNamespaceNetwork(
   exists = false,
 ): NamespaceNetwork {
   const inHub = (...args: readonly string[]): string => runSystemCommand("ip", "-n", name, ...args);
-  const nameOf = (place: HostId): string => `${name}-${place}`;
-  const ipOf = (place: HostId): string => `${subnet}.${place}`;
+  const nameOf = (hostId: HostId): string => `${name}-${hostId}`;
+  const ipOf = (hostId: HostId): string => `${subnet}.${hostId}`;
   if (!exists) {
     addNamespace(name, teardown);
     inHub("link", "add", "bridge", "type", "bridge");
@@ -39,36 +39,36 @@ export function openNamespaceNetwork(
   }
   const blackholes = new Map<HostId, (() => void)[]>();
   const addBlackhole = (
-    place: HostId,
+    hostId: HostId,
     { namespace, to }: { readonly namespace: string; readonly to: string },
   ): void => {
     runSystemCommand("ip", "-n", namespace, "route", "replace", "blackhole", `${to}/32`);
     const remove = (): void =>
       void runSystemCommand("ip", "-n", namespace, "route", "del", "blackhole", `${to}/32`);
-    blackholes.set(place, [...(blackholes.get(place) ?? []), remove]);
+    blackholes.set(hostId, [...(blackholes.get(hostId) ?? []), remove]);
   };
   return {
     name,
     ipOf,
-    addNode: (place) => {
-      const node = nameOf(place);
+    addNode: (hostId) => {
+      const node = nameOf(hostId);
       addNamespace(node, teardown);
-      inHub("link", "add", `v${place}`, "type", "veth", "peer", "name", "eth0", "netns", node);
-      inHub("link", "set", `v${place}`, "master", "bridge", "up");
-      runSystemCommand("ip", "-n", node, "addr", "add", `${ipOf(place)}/24`, "dev", "eth0");
+      inHub("link", "add", `v${hostId}`, "type", "veth", "peer", "name", "eth0", "netns", node);
+      inHub("link", "set", `v${hostId}`, "master", "bridge", "up");
+      runSystemCommand("ip", "-n", node, "addr", "add", `${ipOf(hostId)}/24`, "dev", "eth0");
       runSystemCommand("ip", "-n", node, "link", "set", "eth0", "up");
     },
-    commandPrefix: (place) => ["nsenter", `--net=/run/netns/${nameOf(place)}`, "--"],
-    dropPackets: (place, direction) => {
-      if (direction === "mute") addBlackhole(place, { namespace: nameOf(place), to: hubIp });
-      else addBlackhole(place, { namespace: name, to: ipOf(place) });
+    commandPrefix: (hostId) => ["nsenter", `--net=/run/netns/${nameOf(hostId)}`, "--"],
+    dropPackets: (hostId, direction) => {
+      if (direction === "outbound") addBlackhole(hostId, { namespace: nameOf(hostId), to: hubIp });
+      else addBlackhole(hostId, { namespace: name, to: ipOf(hostId) });
     },
-    restoreRoutes: (place) => {
-      for (const remove of blackholes.get(place) ?? []) remove();
-      blackholes.delete(place);
+    restoreRoutes: (hostId) => {
+      for (const remove of blackholes.get(hostId) ?? []) remove();
+      blackholes.delete(hostId);
     },
-    isDropping: (place) => blackholes.has(place),
-    whoDials: ({ host }) => (host === hubIp ? 0 : Number(host.split(".").at(-1))),
+    isDropping: (hostId) => blackholes.has(hostId),
+    resolveSource: ({ host }) => (host === hubIp ? 0 : Number(host.split(".").at(-1))),
   };
 }
 

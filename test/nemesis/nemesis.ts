@@ -42,14 +42,17 @@ export interface NemesisOptions {
   readonly log: (line: string) => void;
 }
 
+/** Printed by --json. */
 export interface NemesisResult {
   readonly seed: number;
   readonly findings: readonly ProbeResult[];
+  /** Violations. Empty if the run passed. */
   readonly wrongs: readonly string[];
   /** Number of injections, by fault name. */
   readonly strikes: Readonly<Record<string, number>>;
   /** Faults that this machine does not support. */
   readonly skipped: readonly string[];
+  /** Node exits that a fault explains. */
   readonly deaths: readonly string[];
   readonly calls: CallCounts;
   readonly writes: Readonly<Record<HistoryWrite["outcome"], number>>;
@@ -113,14 +116,14 @@ class NemesisRun {
     const teardown = this.#teardown;
     const workers = await ClientWorkers.start({ seed, cluster, api, history, teardown });
     const paced = chosen.filter(isSupported).map(({ name, meanIntervalMs }) => {
-      return { name, everyMs: Math.max(1, Math.round(meanIntervalMs / pace)) };
+      return { name, meanIntervalMs: Math.max(1, Math.round(meanIntervalMs / pace)) };
     });
     const schedule = buildFaultSchedule(seed, { ms: seconds * 1_000, faults: paced });
     await this.#injectAll(context, schedule);
     this.#log("", "healing");
     const settleMs = await healAndConverge({ context, workers, history, violations, settleMsMax });
     this.#log("", `replicas converged after ${settleMs} ms`);
-    const build = { door: api, package: this.#options.package };
+    const build = { api, package: this.#options.package };
     const finalState = await collectFinalState({ context, history, violations }, build);
     history.close();
     violations.push(
@@ -165,9 +168,9 @@ class NemesisRun {
       random: namedRandomStream(seed, "places"),
       // The last node uses the small tmpfs. The three nodes before it share the ext4 image, so a
       // power cut hits every replica of some keys.
-      volumeOf: (place) => {
-        if (place === size) return memory?.path;
-        return place < size && place >= size - replicaCount ? image?.path : undefined;
+      volumeOf: (hostId) => {
+        if (hostId === size) return memory?.path;
+        return hostId < size && hostId >= size - replicaCount ? image?.path : undefined;
       },
     });
     const healer = new Healer((error) => this.#violations.push(`healing failed: ${String(error)}`));

@@ -32,10 +32,10 @@ function randomPartition(
 ): { readonly links: readonly DirectedLink[]; readonly description: string } {
   const shape = random.below(4);
   const left = hostIds.filter(() => random.below(2) === 0);
-  const right = hostIds.filter((place) => !left.includes(place));
+  const right = hostIds.filter((hostId) => !left.includes(hostId));
   const isolated = pick(hostIds, random) ?? 0;
   const bridge = pick(
-    hostIds.filter((place) => place !== clientHostId),
+    hostIds.filter((hostId) => hostId !== clientHostId),
     random,
   );
   const both = (a: readonly HostId[], b: readonly HostId[]): DirectedLink[] => [
@@ -50,7 +50,7 @@ function randomPartition(
     };
   }
   if (shape === 1) {
-    const others = hostIds.filter((place) => place !== isolated);
+    const others = hostIds.filter((hostId) => hostId !== isolated);
     return { links: both([isolated], others), description: `${name([isolated])} isolated` };
   }
   const sides = [left, right].map((side) => side.filter((at) => shape === 2 || at !== bridge));
@@ -125,18 +125,18 @@ export const packetLoss: NemesisFault = {
     const ms = between(random, 500, 6_000);
     const choice = random.below(3);
     const node = pick(cluster.live, random);
-    if (network === undefined || node === undefined || network.isDropping(node.place)) return "";
-    const { place } = node;
-    if (choice !== 1) network.dropPackets(place, "mute");
-    if (choice !== 2) network.dropPackets(place, "deaf");
-    healer.schedule(ms, () => network.restoreRoutes(place));
-    const direction = ["all", "deaf", "mute"][choice];
-    return `node ${place} loses ${direction} packets for ${ms} ms`;
+    if (network === undefined || node === undefined || network.isDropping(node.hostId)) return "";
+    const { hostId } = node;
+    if (choice !== 1) network.dropPackets(hostId, "outbound");
+    if (choice !== 2) network.dropPackets(hostId, "inbound");
+    healer.schedule(ms, () => network.restoreRoutes(hostId));
+    const direction = ["all", "inbound", "outbound"][choice];
+    return `node ${hostId} loses ${direction} packets for ${ms} ms`;
   },
 };
 
 function hostIdsOf({ cluster }: FaultContext): readonly HostId[] {
-  return [clientHostId, ...cluster.members.map(({ place }) => place)];
+  return [clientHostId, ...cluster.members.map(({ hostId }) => hostId)];
 }
 
 function allLinks(context: FaultContext): readonly DirectedLink[] {

@@ -8,7 +8,7 @@ import type { HostId } from "./links.ts";
 import type { SlowSyncs } from "./slow-syncs.ts";
 
 export interface NodeProcessOptions {
-  readonly place: HostId;
+  readonly hostId: HostId;
   readonly directory: string;
   readonly syncs: SlowSyncs;
   readonly logFile: string;
@@ -32,7 +32,7 @@ const allowedErrorCodes: Readonly<Record<ExitCause, RegExp>> = {
 };
 
 export class NodeProcess {
-  readonly place: HostId;
+  readonly hostId: HostId;
   readonly directory: string;
   readonly syncs: SlowSyncs;
   readonly violations: string[] = [];
@@ -53,10 +53,10 @@ export class NodeProcess {
   /** Set when the test stops the process. "clean" requires exit code 0. */
   #requestedExit: "any" | "clean" | undefined;
   #partialLine = "";
-  #failure = { code: "", said: "" };
+  #failure = { code: "", logLine: "" };
 
   constructor(options: NodeProcessOptions) {
-    this.place = options.place;
+    this.hostId = options.hostId;
     this.directory = options.directory;
     this.syncs = options.syncs;
     this.#options = options;
@@ -101,7 +101,7 @@ export class NodeProcess {
     this.state = "up";
     this.#isReady = false;
     this.#requestedExit = undefined;
-    this.#failure = { code: "", said: "" };
+    this.#failure = { code: "", logLine: "" };
     this.#exited = new Promise((resolve) => {
       child.once("error", () => undefined);
       child.once("close", (code, signal) => {
@@ -128,7 +128,7 @@ export class NodeProcess {
     this.#requestedExit = this.#isReady ? "clean" : "any";
     child.kill("SIGTERM");
     const killTimer = setTimeout(() => {
-      this.violations.push(`node ${this.place} did not exit within ${timeoutMs} ms of SIGTERM`);
+      this.violations.push(`node ${this.hostId} did not exit within ${timeoutMs} ms of SIGTERM`);
       this.#requestedExit = "any";
       child.kill("SIGKILL");
     }, timeoutMs);
@@ -178,7 +178,7 @@ export class NodeProcess {
       this.id = id;
       this.#isReady = ready === true;
     } catch {
-      this.violations.push(`node ${this.place} printed ${JSON.stringify(line.slice(0, 200))}`);
+      this.violations.push(`node ${this.hostId} printed ${JSON.stringify(line.slice(0, 200))}`);
     }
   }
 
@@ -188,16 +188,16 @@ export class NodeProcess {
     this.#partialLine = lines.pop() ?? "";
     for (const line of lines) {
       const code = /^\{"error":.*"code":"(\w+)"/.exec(line)?.[1];
-      if (code !== undefined) this.#failure = { code, said: line.slice(0, 600) };
+      if (code !== undefined) this.#failure = { code, logLine: line.slice(0, 600) };
       if (bugPattern.test(line))
-        this.violations.push(`node ${this.place} logged ${line.slice(0, 400)}`);
+        this.violations.push(`node ${this.hostId} logged ${line.slice(0, 400)}`);
     }
   }
 
   #onExit({ code, signal }: { code: number | null; signal: NodeJS.Signals | null }): void {
     const hasLeft =
       code === 0 && this.#allowedExits.has("leaving") && this.#requestedExit === undefined;
-    const { code: failure, said } = this.#failure;
+    const { code: failure, logLine } = this.#failure;
     const status = `${failure === "" ? "" : `${failure}, `}code ${code}, signal ${signal}`;
     const isAllowed = [...this.#allowedExits].some((cause) =>
       allowedErrorCodes[cause].test(failure),
@@ -208,8 +208,9 @@ export class NodeProcess {
       this.#requestedExit === "any" ||
       isAllowed ||
       (isClean && this.#requestedExit === "clean");
-    if (!isExpected) this.violations.push(`node ${this.place} exited: ${status} ${said}`.trim());
-    else if (isAllowed) this.expectedExits.push(`node ${this.place} exited: ${status}`);
+    if (!isExpected)
+      this.violations.push(`node ${this.hostId} exited: ${status} ${logLine}`.trim());
+    else if (isAllowed) this.expectedExits.push(`node ${this.hostId} exited: ${status}`);
     this.#write(`--- exited: ${status}\n`);
     this.#child = undefined;
     this.#isReady = false;

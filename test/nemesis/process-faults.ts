@@ -17,7 +17,7 @@ export const kill: NemesisFault = {
     if (node === undefined) return "";
     await node.kill();
     context.healer.schedule(downtimeMs, () => context.cluster.start(node));
-    return `node ${node.place} is killed and restarts after ${downtimeMs} ms`;
+    return `node ${node.hostId} is killed and restarts after ${downtimeMs} ms`;
   },
 };
 
@@ -33,7 +33,7 @@ export const killAll: NemesisFault = {
     if (!areMostReady(context)) return "";
     await Promise.all(nodes.map((node) => node.kill()));
     for (const node of nodes) healer.schedule(downtimeMs, () => cluster.start(node));
-    return `nodes ${nodes.map(({ place }) => place).join(" ")} are killed at once`;
+    return `nodes ${nodes.map(({ hostId }) => hostId).join(" ")} are killed at once`;
   },
 };
 
@@ -50,7 +50,7 @@ export const stop: NemesisFault = {
       await node.stop(stopMsMax);
       context.healer.schedule(downtimeMs, () => context.cluster.start(node));
     });
-    return `node ${node.place} gets SIGTERM and restarts after ${downtimeMs} ms`;
+    return `node ${node.hostId} gets SIGTERM and restarts after ${downtimeMs} ms`;
   },
 };
 
@@ -65,7 +65,7 @@ export const pause: NemesisFault = {
     if (node === undefined) return "";
     node.pause();
     context.healer.schedule(ms, () => node.resume());
-    return `node ${node.place} is paused for ${ms} ms`;
+    return `node ${node.hostId} is paused for ${ms} ms`;
   },
 };
 
@@ -87,7 +87,7 @@ export const descriptorLimit: NemesisFault = {
       if (node.pid === pid) limitOpenFiles(pid, normalOpenFilesLimit);
       context.healer.schedule(3_000, () => node.disallowExit("descriptors"));
     });
-    return `node ${node.place} has ${spare} spare file descriptors for ${ms} ms`;
+    return `node ${node.hostId} has ${spare} spare file descriptors for ${ms} ms`;
   },
 };
 

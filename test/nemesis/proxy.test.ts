@@ -12,7 +12,7 @@ afterEach(() => {
   for (const close of closers.splice(0).reverse()) close();
 });
 
-/** A server that answers each text with the same in capitals, behind the proxy of place 1. */
+/** A server that answers each text with the same in capitals, behind the proxy of hostId 1. */
 async function open() {
   const heard: string[] = [];
   const server = createServer((socket) => {
@@ -27,9 +27,9 @@ async function open() {
   const { port } = server.address() as { port: number };
   const links = new LinkTable();
   const proxy = await NodeProxy.open({
-    ...{ place: 1, host: "127.0.0.1", target: { host: "127.0.0.1", port }, links },
+    ...{ hostId: 1, host: "127.0.0.1", target: { host: "127.0.0.1", port }, links },
     random: seededRandom(1),
-    whoDials: () => 2,
+    resolveSource: () => 2,
   });
   closers.push(() => proxy.close());
   return { links, heard, dial: () => dial(proxy.address) };
@@ -138,7 +138,7 @@ test("spoilt pieces differ in one bit, and slow ones come late and in order", as
 });
 
 test("without one kind, the other faults strike at the same times and draw the same", () => {
-  const faults = ["a", "b", "c"].map((name, i) => ({ name, everyMs: 500 * (i + 1) }));
+  const faults = ["a", "b", "c"].map((name, i) => ({ name, meanIntervalMs: 500 * (i + 1) }));
   const all = buildFaultSchedule(7, { ms: 60_000, faults });
   const some = buildFaultSchedule(7, {
     ms: 60_000,

@@ -16,13 +16,13 @@ export interface Endpoint {
 export type SourceResolver = (remote: Endpoint, local: Endpoint) => HostId;
 
 export interface NodeProxyOptions {
-  readonly place: HostId;
+  readonly hostId: HostId;
   readonly host: string;
   /** The node's listen address. */
   readonly target: Endpoint;
   readonly links: LinkTable;
   readonly random: Random;
-  readonly whoDials: SourceResolver;
+  readonly resolveSource: SourceResolver;
 }
 
 const bufferedBytesMax = 4 << 20;
@@ -60,14 +60,14 @@ export class NodeProxy {
   }
 
   #accept(downstream: Socket): void {
-    const { place, target, links, random, whoDials } = this.#options;
+    const { hostId, target, links, random, resolveSource } = this.#options;
     const { remoteAddress = "", remotePort = 0, localAddress = "", localPort = 0 } = downstream;
-    const from = whoDials(
+    const from = resolveSource(
       { host: remoteAddress, port: remotePort },
       { host: localAddress, port: localPort },
     );
     const relay = new Relay({
-      link: { from, to: place },
+      link: { from, to: hostId },
       ...{ downstream, target, links, random },
       onClose: () => {
         links.delete(relay);

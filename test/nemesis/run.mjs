@@ -59,8 +59,8 @@ function buildMutant(name, directory) {
   }
   cpSync(join(root, ".build.mjs"), join(directory, ".build.mjs"));
   symlinkSync(join(root, "node_modules"), join(directory, "node_modules"), "dir");
-  const { applies, said } = applyPatch(patch, directory, { check: false });
-  if (!applies) console.error(`the patch does not apply: ${said}`);
+  const { applies, stderr } = applyPatch(patch, directory, { check: false });
+  if (!applies) console.error(`the patch does not apply: ${stderr}`);
   const build = [join(directory, ".build.mjs")];
   return applies && spawnSync(process.execPath, build, { stdio: "inherit" }).status === 0;
 }

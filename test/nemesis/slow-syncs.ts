@@ -9,7 +9,7 @@ function preloadSource(file: string): string {
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 const { fdatasync, fdatasyncSync } = fs;
-function heldBackMs() {
+function delayMs() {
   try {
     return Number(fs.readFileSync(${JSON.stringify(file)}, "utf8"));
   } catch {
@@ -17,13 +17,13 @@ function heldBackMs() {
   }
 }
 fs.fdatasync = (descriptor, done) => {
-  const ms = heldBackMs();
+  const ms = delayMs();
   if (ms > 0) setTimeout(fdatasync, ms, descriptor, done);
   else fdatasync(descriptor, done);
 };
 fs.fdatasyncSync = (descriptor) => {
-  const ms = heldBackMs();
-  // So the engine learns that its disk is slow, and waits beside the loop from then on.
+  const ms = delayMs();
+  // A short block makes the engine detect a slow disk and switch to asynchronous syncs.
   if (ms > 0) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, Math.min(ms, 20));
   fdatasyncSync(descriptor);
 };

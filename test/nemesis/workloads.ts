@@ -91,7 +91,7 @@ class Recorder {
     const { api, history, timeoutMs } = this.deps;
     const got = await this.call(`get ${key}`, () => bucket.get(key, { timeoutMs }));
     if (!("done" in got)) return undefined;
-    const values = workloads[this.#workload].shown(api, got.done.values);
+    const values = workloads[this.#workload].writeIds(api, got.done.values);
     history.checkRead(key, values);
     return { values, context: got.done.context };
   }

@@ -11,9 +11,9 @@ const socketsMax = 1000;
 const secureContext = createSecureContext();
 const reconnectDelayMs = { holding: 1000, flooding: 100 };
 
-process.once("message", async ({ attack, address, token, isElsewhere }) => {
+process.once("message", async ({ attack, address, token, lowPriority }) => {
   // Imitate a remote attacker, which would not compete with the node for CPU.
-  if (isElsewhere) setPriority(19);
+  if (lowPriority) setPriority(19);
   const [host, port] = address.split(":");
   const target = { host, port: Number(port), token, address, secureContext };
   const runAttack = attacks[attack];

@@ -29,10 +29,10 @@ export function isSynced(i) {
  * Issues operations from index `from`, up to 12 at a time, until `shouldStop` returns true or a
  * write fails. Returns the index of the next operation.
  */
-export async function runScript(engine, from, { isOver, onAcknowledged }) {
+export async function runScript(engine, from, { shouldStop, onAcknowledged }) {
   let failed = false;
   let i = from;
-  while (!isOver() && !failed) {
+  while (!shouldStop() && !failed) {
     const window = [];
     for (let left = 1 + (i % 12); left > 0; left--, i++) window.push(issue(engine, i));
     const acknowledge = async (number, promise) => {

@@ -25,7 +25,7 @@ if (workers === "check") {
 } else {
   let newest = -1;
   await runScript(engine, count, {
-    isOver: () => false,
+    shouldStop: () => false,
     onAcknowledged: (i) => {
       if (i <= newest) return;
       newest = i;

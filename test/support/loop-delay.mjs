@@ -5,7 +5,7 @@ const sampleIntervalMs = 1;
 
 /** `stop()` returns the delays in ms, with (`total`) and without (`own`) waits for a CPU. */
 export function measureLoopDelay() {
-  const felt = [];
+  const total = [];
   const own = [];
   let waitedMs = 0;
   let running = true;
@@ -15,7 +15,7 @@ export function measureLoopDelay() {
     const now = performance.now();
     const wait = runQueueMs();
     const delay = Math.max(0, now - scheduledAt - sampleIntervalMs);
-    felt.push(delay);
+    total.push(delay);
     own.push(Math.max(0, delay - (wait - waitBefore)));
     waitedMs += wait - waitBefore;
     scheduledAt = now;
@@ -26,7 +26,7 @@ export function measureLoopDelay() {
   return {
     stop() {
       running = false;
-      return { felt: summarize(felt), own: summarize(own), waitedMs };
+      return { total: summarize(total), own: summarize(own), waitedMs };
     },
   };
 }

@@ -50,7 +50,7 @@ export class NodeDownloader {
     const node = join(directory, "node_modules", name, "bin", binary);
     if (code === 0 && existsSync(node)) return { node };
     const firstLine = output.trim().split("\n")[0] ?? "";
-    return { why: `${name}@${major} cannot be fetched: ${firstLine.slice(0, 80)}` };
+    return { reason: `${name}@${major} cannot be fetched: ${firstLine.slice(0, 80)}` };
   }
 }
 
@@ -75,8 +75,8 @@ async function installNodes() {
   for (const version of lockTestVersions) {
     const target = cachedNode(version);
     if (existsSync(target)) continue;
-    const { node, why } = await nodes.fetch(version);
-    if (node === undefined) throw new Error(why);
+    const { node, reason } = await nodes.fetch(version);
+    if (node === undefined) throw new Error(reason);
     // Rename last, so that an interrupted copy is not mistaken for an installed binary.
     cpSync(node, `${target}.tmp`);
     renameSync(`${target}.tmp`, target);

@@ -34,9 +34,9 @@ export function compile(name) {
 }
 
 /** Passes `programArgs` to the program and `flags` to Node. */
-export function runCompiled(name, { flags = [], words = process.argv.slice(2) } = {}) {
+export function runCompiled(name, { flags = [], programArgs = process.argv.slice(2) } = {}) {
   compile(name);
-  const args = [...flags, compiledPath(name), ...words];
+  const args = [...flags, compiledPath(name), ...programArgs];
   const { status } = spawnSync(process.execPath, args, { stdio: "inherit" });
   process.exitCode = status ?? 1;
 }

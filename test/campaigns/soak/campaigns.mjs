@@ -20,7 +20,7 @@ export const campaigns = [
     program: "simulator",
     unit: "seeds of 60 s",
     goal: 10_000,
-    atMost: 64,
+    concurrencyMax: 64,
     limitMs: 30 * minute,
     first: 1_000_000,
     task: (seed) => ({
@@ -40,7 +40,7 @@ export const campaigns = [
     program: "simulator/kills",
     unit: "node kills",
     goal: 20_000,
-    atMost: 64,
+    concurrencyMax: 64,
     limitMs: 30 * minute,
     first: 1_000_000,
     task: (seed) => ({
@@ -56,7 +56,7 @@ export const campaigns = [
     name: "crash",
     unit: "crash states",
     goal: 1_000_000,
-    atMost: 64,
+    concurrencyMax: 64,
     limitMs: 30 * minute,
     first: 1_000_000,
     // A round reserves 1,000 seeds and checks about 20,000 states.
@@ -70,11 +70,11 @@ export const campaigns = [
   },
   {
     name: "power-cut",
-    onBuilt: true,
+    needsBuild: true,
     unit: "power cuts",
     goal: 5_000,
     // The kernel serializes file system shutdowns.
-    atMost: 1,
+    concurrencyMax: 1,
     limitMs: 10 * minute,
     first: 1000,
     task: (seed) => ({
@@ -92,10 +92,10 @@ export const campaigns = [
   },
   {
     name: "kill",
-    onBuilt: true,
+    needsBuild: true,
     unit: "kills",
     goal: 2_000,
-    atMost: 64,
+    concurrencyMax: 64,
     limitMs: 15 * minute,
     first: 1000,
     task: (seed) => ({
@@ -109,11 +109,11 @@ export const campaigns = [
   },
   {
     name: "nemesis",
-    onBuilt: true,
+    needsBuild: true,
     unit: "runs of 120 s",
     goal: 60,
     // Nemesis uses machine-wide resources such as mounts and network namespaces.
-    atMost: 1,
+    concurrencyMax: 1,
     limitMs: 15 * minute,
     first: 1000,
     task: (seed) => ({
@@ -129,7 +129,7 @@ export const campaigns = [
     program: "fuzz",
     unit: "decoder inputs",
     goal: 200_000_000,
-    atMost: 64,
+    concurrencyMax: 64,
     limitMs: 20 * minute,
     first: 1000,
     task: (seed) => ({
@@ -151,7 +151,7 @@ function mutantCampaign() {
     name: "mutants",
     unit: "mutants killed",
     goal: names.length,
-    atMost: 64,
+    concurrencyMax: 64,
     limitMs: 45 * minute,
     first: 0,
     task: (from) => {

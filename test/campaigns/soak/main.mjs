@@ -62,7 +62,7 @@ process.exitCode = state.failures.length > 0 ? 1 : isStopping ? 130 : 0;
 function prepare() {
   const tsc = [join("node_modules", "typescript", "bin", "tsc"), "-p", "."];
   const isReady =
-    !chosen.some(({ onBuilt }) => onBuilt) ||
+    !chosen.some(({ needsBuild }) => needsBuild) ||
     spawnSync(process.execPath, tsc, { stdio: "inherit" }).status === 0;
   if (!isReady) process.exit(1);
   for (const { program } of chosen) if (program !== undefined) compile(program);
@@ -92,7 +92,7 @@ function nextCampaign() {
     const fits = tasks === 0 || ms / tasks < remainingMs;
     return (
       skipped === undefined &&
-      active < kind.atMost &&
+      active < kind.concurrencyMax &&
       fits &&
       kind.task(state.nextSeed(kind)) !== undefined
     );
@@ -111,17 +111,17 @@ async function runTask(kind, task, entry) {
   const startedAt = Date.now();
   // A task may overrun the deadline by at most 5 minutes.
   const limitMs = Math.min(kind.limitMs, deadline - startedAt + 5 * 60_000);
-  const { code, output, isCutOff } = await start(task, entry, limitMs);
+  const { code, output, timedOut } = await start(task, entry, limitMs);
   const ms = Date.now() - startedAt;
-  if (isStopping || (isCutOff && limitMs < kind.limitMs)) return;
+  if (isStopping || (timedOut && limitMs < kind.limitMs)) return;
   const done = kind.count(output, code);
   const skipped = kind.skipped?.(output);
   state.recordFinish(kind, { start: task.start, done, ms, skipped });
   if (skipped !== undefined) logProgress(`${kind.name}: skipped: ${skipped}`);
-  else if (code === 0 && !isCutOff)
+  else if (code === 0 && !timedOut)
     logProgress(`${kind.name}: ${done} ${kind.unit} in ${formatDuration(ms)}`);
   else {
-    const why = isCutOff ? `timed out after ${formatDuration(ms)}` : `exit code ${code}`;
+    const why = timedOut ? `timed out after ${formatDuration(ms)}` : `exit code ${code}`;
     const repeatLines = [...output.matchAll(/(?:repeat with: |^FAILED )(npm run [^:\n]*)/gm)];
     const repeat = repeatLines.map(([, line]) => line).join("\n               ") || task.repeat;
     const log = state.recordFailure(kind, { repeat, why, output });
@@ -140,20 +140,20 @@ function start({ command, environment }, entry, limitMs) {
     });
     entry.child = child;
     let output = "";
-    let isCutOff = false;
+    let timedOut = false;
     const add = (chunk) => {
       output = (output + chunk).slice(-outputCharactersMax);
     };
     child.stdout.on("data", add);
     child.stderr.on("data", add);
     const timer = setTimeout(() => {
-      isCutOff = true;
+      timedOut = true;
       terminate(child);
     }, limitMs);
     child.on("error", add);
     child.on("close", (code) => {
       clearTimeout(timer);
-      resolve({ code, output, isCutOff });
+      resolve({ code, output, timedOut });
     });
   });
 }
