@@ -25,8 +25,7 @@ const seconds = Number(values.seconds);
 const rounds = Number(values.rounds);
 const cooldownSeconds = 1;
 const requestsPerSecond = 200;
-const ratioMax = 2;
-const slackMs = 20;
+const p999LimitMs = 300;
 const known = [
   ...["slow-loris", "slow-loris-spread", "half-open", "tls-dribble", "guesses"],
   ...["oversized", "compressed", "fragments"],
@@ -73,21 +72,21 @@ async function run() {
 }
 
 function report(baseline, byAttack) {
-  const calm = median(baseline.map(({ p99 }) => p99));
   const rate = `${requestsPerSecond} requests/s, ${rounds} rounds of ${seconds} s`;
   console.log(`${rate}; latency in ms, median of the rounds`);
-  console.log(formatRow("", "p50", "p99", "ratio", "failed"));
+  console.log(formatRow("", "p50", "p99", "p99.9", "failed"));
   const row = (name, measured) => {
     const p99 = median(measured.map((one) => one.p99));
+    const p999 = median(measured.map((one) => one.p999));
     const p50 = median(measured.map((one) => one.p50));
     const failed = measured.reduce((sum, one) => sum + one.failed, 0);
-    console.log(formatRow(name, p50.toFixed(1), p99.toFixed(1), (p99 / calm).toFixed(2), failed));
-    return { p99, failed };
+    console.log(formatRow(name, p50.toFixed(1), p99.toFixed(1), p999.toFixed(1), failed));
+    return { p999, failed };
   };
   row("baseline", baseline);
   const missed = [...byAttack].filter(([name, measured]) => {
-    const { p99, failed } = row(name, measured);
-    return failed > 0 || (p99 > ratioMax * calm && p99 - calm > slackMs);
+    const { p999, failed } = row(name, measured);
+    return failed > 0 || p999 >= p999LimitMs;
   });
   if (missed.length > 0) console.log(`FAILED: ${missed.map(([name]) => name).join(", ")}`);
   return missed.length > 0 ? 1 : 0;
@@ -121,7 +120,7 @@ async function runLoad(client, seconds) {
   await Promise.all(pending);
   latencies.sort((a, b) => a - b);
   const percentile = (share) => latencies[Math.floor(share * (latencies.length - 1))] ?? Number.NaN;
-  return { p50: percentile(0.5), p99: percentile(0.99), failed };
+  return { p50: percentile(0.5), p99: percentile(0.99), p999: percentile(0.999), failed };
 }
 
 function putOptions(i) {

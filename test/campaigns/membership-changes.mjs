@@ -23,7 +23,7 @@ const { values } = parseArgs({
     rate: { type: "string", default: "300" },
     seconds: { type: "string", default: "20" },
     rounds: { type: "string", default: "1" },
-    only: { type: "string", default: "join,leave,exchange,compaction" },
+    only: { type: "string", default: "join,leave,failure,exchange,compaction" },
     verbose: { type: "boolean", default: false },
     pauses: { type: "boolean", default: false },
   },
@@ -59,6 +59,7 @@ let isRollbackDetected = false;
 const scenarios = {
   join: { name: "join", prepare: stageNode, act: (client) => client.admin("commit") },
   leave: { name: "leave", act: leave },
+  failure: { name: "node failure", act: killAndRestart },
   exchange: { name: "anti-entropy", prepare: rollBackNode, act: waitForRollbackDetection },
   compaction: { name: "compaction", act: writeLargeValues },
 };
@@ -81,9 +82,7 @@ async function run() {
   await runLoad(client, () => wait(3_000));
   console.log(`${records} records of ${valueBytes} bytes, n = 3; times in milliseconds`);
   console.log(`${rate} requests/s, 50 % puts`);
-  console.log(
-    formatRow("", "p50", "p99", "p99.9", "max", "ratio", "failed", "seconds", "moved/least"),
-  );
+  console.log(formatRow("", "p50", "p99", "p99.9", "max", "failed", "seconds", "moved/min"));
   const rows = [];
   for (let round = 0; round < rounds; round++) {
     for (const scenario of values.only.split(",")) {
@@ -120,15 +119,16 @@ async function run() {
   return checkGoals(rows, Math.max(before, await measureCpuUse()));
 }
 
-function print(name, { p50, p99, p999, max, failed, errors, tookMs, logStats: stats }, more = {}) {
+function print(name, { p50, p99, p999, max, failed, errors, tookMs, logStats: stats }, movedRatio) {
   const numbers = [p50, p99, p999].map((ms) => ms.toFixed(1));
-  numbers.push(max.toFixed(0), more.ratio?.toFixed(2) ?? "", failed, (tookMs / 1000).toFixed(0));
-  console.log(formatRow(name, ...numbers, more.movedRatio?.toFixed(3) ?? ""));
+  numbers.push(max.toFixed(0), failed, (tookMs / 1000).toFixed(0));
+  console.log(formatRow(name, ...numbers, movedRatio?.toFixed(3) ?? ""));
   if (errors.size > 0) console.log(`  ${[...errors].join("; ")}`);
   const repaired = stats.repaired === 0 ? "" : `  ${stats.repaired} keys repaired`;
   const perNode = [...stats.pauses].map(([node, { loop, work, minor, major }]) => {
     const loopPauses = [...formatPauses("pauses", loop), ...formatPauses("CPU bursts", work)];
-    return `${node}: ${[...loopPauses, ...formatPauses("gc", minor), ...formatPauses("major gc", major)].join(", ")}`;
+    const gcPauses = [...formatPauses("gc", minor), ...formatPauses("major gc", major)];
+    return `${node}: ${[...loopPauses, ...gcPauses].join(", ")}`;
   });
   if (perNode.length > 0 || repaired !== "") console.log(`  ${perNode.join("; ")}${repaired}`);
 }
@@ -185,10 +185,17 @@ async function rollBackNode(client) {
   await startNode(undefined, node);
 }
 
-async function stop(node) {
+async function killAndRestart() {
+  const [node] = nodes;
+  await stop(node, "SIGKILL");
+  await wait(seconds * 1_000);
+  await startNode(undefined, node);
+}
+
+async function stop(node, signal = "SIGTERM") {
   nodes = nodes.filter((each) => each !== node);
   const exited = new Promise((resolve) => node.child.once("exit", resolve));
-  node.child.kill("SIGTERM");
+  node.child.kill(signal);
   await exited;
 }
 

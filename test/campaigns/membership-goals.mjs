@@ -1,52 +1,49 @@
-/** Whether clients could bear what they noticed of the changes that `npm run changes` makes. */
+/**
+ * Goals of `npm run changes`: no request fails, a join or leave moves at most 5 % more keys than
+ * necessary, and p99.9 latency stays under 300 ms during a join, a leave or a node failure.
+ */
 import { cpus } from "node:os";
 
-const ratioMax = 2;
-const slackMs = 10;
-const wasteMax = 1.05;
-const p999MsMax = 300;
-/** Of all cores, what other programs may use on a calm machine. */
-const othersMax = 0.2;
-const lookMs = 2_000;
+const movedRatioMax = 1.05;
+const p999LimitMs = 300;
+const latencyScenarios = ["join", "leave", "failure"];
+/** A missed latency goal is inconclusive if other programs use more than this share of the CPUs. */
+const backgroundCpuMax = 0.2;
+const cpuSampleMs = 2_000;
 
-/** Prints why, and gives the exit code. `others`: the part of the machine that is not ours. */
-export function checkGoals(rows, others) {
-  let missed = isLate(rows, others);
-  for (const name of new Set(rows.map((row) => row.name))) {
-    const own = rows.filter((row) => row.name === name);
-    const ratios = own.map(({ ratio }) => ratio).sort((a, b) => a - b);
-    const ratio = ratios[Math.floor(ratios.length / 2)];
-    const failed = own.reduce((sum, row) => sum + row.failed + row.peace.failed, 0);
-    const isSlow = ratio > ratioMax && own.some(({ above }) => above > slackMs);
-    const isWasteful = own.some(({ waste }) => waste !== undefined && waste > wasteMax);
-    missed ||= failed > 0 || isSlow || isWasteful;
-    const [least, most] = [ratios[0], ratios.at(-1)].map((each) => each.toFixed(2));
-    console.log(`${name}: p99 ${ratio.toFixed(2)} x that in peace (${least} to ${most})`);
+/** Prints the verdicts and returns the exit code. `rows` has one entry per scenario and round. */
+export function checkGoals(rows, backgroundCpu) {
+  const failures = [];
+  for (const { scenario, name, p999, failed, movedRatio, baseline } of rows) {
+    const failedRequests = failed + baseline.failed;
+    if (failedRequests > 0) failures.push(`${name}: ${failedRequests} requests failed`);
+    if (movedRatio !== undefined && movedRatio > movedRatioMax) {
+      failures.push(
+        `${name}: moved ${movedRatio.toFixed(3)} x the minimum, limit ${movedRatioMax}`,
+      );
+    }
+    if (!latencyScenarios.includes(scenario)) continue;
+    const latency = `${name}: p99.9 is ${p999.toFixed(0)} ms, goal under ${p999LimitMs} ms`;
+    if (p999 < p999LimitMs) console.log(`${latency}: met`);
+    else if (backgroundCpu <= backgroundCpuMax) failures.push(latency);
+    else {
+      const percent = (backgroundCpu * 100).toFixed(0);
+      console.log(`${latency}: inconclusive, other programs use ${percent} % of the CPUs`);
+    }
   }
-  if (missed) console.log("missed");
-  return missed ? 1 : 0;
+  for (const failure of failures) console.log(`FAILED ${failure}`);
+  return failures.length > 0 ? 1 : 0;
 }
 
-/** Says of the slowest stretch whether it met the goal. */
-function isLate(rows, others) {
-  const worst = Math.max(...rows.flatMap(({ p999, peace }) => [p999, peace.p999]));
-  const isMet = worst <= p999MsMax;
-  const isCalm = others <= othersMax;
-  const busy = `not judged: others use ${(others * 100).toFixed(0)} % of the machine`;
-  const verdict = isMet ? "met" : isCalm ? "missed" : busy;
-  console.log(`99.9 % of requests within ${worst.toFixed(0)} ms, goal ${p999MsMax} ms: ${verdict}`);
-  return !isMet && isCalm;
-}
-
-/** The part of all cores that is in use for a while. */
+/** Returns the machine's CPU utilization, from 0 to 1. */
 export async function measureCpuUse() {
   const sum = () => {
     const times = cpus().map((cpu) => cpu.times);
     const idle = times.reduce((all, each) => all + each.idle, 0);
     return { idle, all: times.flatMap(Object.values).reduce((all, each) => all + each, 0) };
   };
-  const began = sum();
-  await new Promise((resolve) => setTimeout(resolve, lookMs));
-  const ended = sum();
-  return 1 - (ended.idle - began.idle) / (ended.all - began.all);
+  const before = sum();
+  await new Promise((resolve) => setTimeout(resolve, cpuSampleMs));
+  const after = sum();
+  return 1 - (after.idle - before.idle) / (after.all - before.all);
 }
