@@ -60,10 +60,9 @@ process.exitCode = state.failures.length > 0 ? 1 : isStopping ? 130 : 0;
 
 /** Builds the package and the TypeScript programs that the selected campaigns need. */
 function prepare() {
-  const tsc = [join("node_modules", "typescript", "bin", "tsc"), "-p", "."];
   const isReady =
     !chosen.some(({ needsBuild }) => needsBuild) ||
-    spawnSync(process.execPath, tsc, { stdio: "inherit" }).status === 0;
+    spawnSync(process.execPath, [".build.mjs"], { stdio: "inherit" }).status === 0;
   if (!isReady) process.exit(1);
   for (const { program } of chosen) if (program !== undefined) compile(program);
 }
