@@ -18,7 +18,7 @@ export const partitions = 2;
 const stepsMax = 20_000;
 const ownerIds = [1, 2, 3];
 export const ring: RingState = {
-  ...{ clusterId: "5eed".repeat(8), generation: 1, epoch: 5, n: 3 },
+  ...{ clusterId: "5eed".repeat(8), generation: 1, epoch: 5, n: 3, protocol: 2 },
   ...{ members: [1, 2, 3, 4].map((id) => memberOf(id)), owners: [ownerIds, ownerIds] },
   ...{ moves: [{ partition: 1, to: [1, 2, 4] }], buckets: [], staged: [] },
 };
@@ -30,7 +30,7 @@ export class IsolatedNode {
   readonly #node = new Node({
     ...{ self: 1, started: 1, ring, random: seededRandom(1), r: 2, w: 2 },
   });
-  readonly #writer = new FrameWriter();
+  readonly #writer = new FrameWriter(2);
   readonly sent: (readonly [to: number, message: Message])[] = [];
   readonly replies: Result[] = [];
   #now = 1000;
@@ -115,9 +115,9 @@ export class IsolatedNode {
 
 /** Encodes and decodes the message. Returns undefined if the wire format cannot represent it. */
 function roundTrip(message: Message): Message | undefined {
-  const writer = new FrameWriter();
+  const writer = new FrameWriter(2);
   writer.add(message);
   const [bytes = new Uint8Array(0)] = writer.take();
-  const frame = decodeFrame(bytes);
+  const frame = decodeFrame(bytes, 2);
   return frame.kind === "frame" ? frame.messages[0] : undefined;
 }

@@ -27,38 +27,68 @@ const sampleBytesMax = 1200;
 const sampleSeed = 1;
 
 export const wireDecoders: readonly FuzzTarget[] = [
-  { name: "frames", weight: 640_000, prepare: frameCases },
+  { name: "frames", weight: 320_000, prepare: () => frameCases(1) },
+  { name: "frames-v2", weight: 320_000, prepare: () => frameCases(2) },
   { name: "rings", weight: 30_000, prepare: ringCases },
   { name: "votes", weight: 20_000, prepare: voteCases },
   { name: "lives", weight: 30_000, prepare: incarnationCases },
 ];
 
-function frameCases(): CaseGenerator {
+function frameCases(version: number): CaseGenerator {
   const messages = everyKind.flatMap((kind) => {
-    const generated = fc.sample(anyMessageOf(kind), { seed: sampleSeed, numRuns: 12 });
-    const short = generated.filter((message) => frameOf([message]).length < sampleBytesMax);
-    return short.slice(0, 5);
+    const generated = fc.sample(anyMessageOf(kind), { seed: sampleSeed, numRuns: 40 });
+    const short = generated.filter(
+      (message) => frameOf([message], version).length < sampleBytesMax,
+    );
+    const extended = version === 1 ? [] : short.flatMap(withExtensions).slice(0, 5);
+    return [...short.slice(0, 5), ...extended];
   });
-  const single = messages.map((message) => frameSample([message]));
+  const single = messages.map((message) => frameSample([message], version));
   const several = Array.from({ length: 60 }, (_, i) =>
-    frameSample([0, 1, 2].flatMap((k) => messages[(i * 37 + k * 101) % messages.length] ?? [])),
+    frameSample(
+      [0, 1, 2].flatMap((k) => messages[(i * 37 + k * 101) % messages.length] ?? []),
+      version,
+    ),
   );
   const samples = [...single, ...single, ...several];
   return (random) => {
     const bytes = mutateSample(random, samples);
     if (random() < 0.7) fixLengthPrefix(bytes);
-    return bytesCase(bytes, () => checkFrame(bytes));
+    return bytesCase(bytes, () => checkFrame(bytes, version));
   };
 }
 
-function checkFrame(bytes: Uint8Array): boolean {
-  const frame = decodeFrame(bytes);
+/** Returns a copy of the message with its protocol 2 extension fields, or [] if it has none. */
+function withExtensions(message: Message): Message[] {
+  const expiresAt = 1_700_000_000_000;
+  if (
+    (message.kind === "request" || message.kind === "forward") &&
+    message.command.kind === "put"
+  ) {
+    const olderSiblings = [{ expiresAt, value: Uint8Array.of(1, 2, 3) }];
+    return [{ ...message, command: { ...message.command, expiresAt, olderSiblings } }];
+  }
+  if (message.kind === "result" && message.result.kind === "found") {
+    const expiries = message.result.values.map(() => expiresAt);
+    return [{ ...message, result: { ...message.result, expiries } }];
+  }
+  if (message.kind === "ring" || message.kind === "ring-news" || message.kind === "accept") {
+    return [{ ...message, state: { ...message.state, protocol: 2 } }];
+  }
+  return [];
+}
+
+/** `decodeFrame` must never throw, so any exception fails the case. */
+function checkFrame(bytes: Uint8Array, version: number): boolean {
+  const frame = decodeFrame(bytes, version);
   if (frame.kind === "invalid") {
     if (!(frame.at >= 0 && frame.at <= bytes.length))
       throw new Error(`error offset ${frame.at} is outside the frame`);
     if (frame.why === "") throw new Error("frame rejected without a reason");
     return false;
   }
+  // Protocol 2 skips unknown messages and fields, so its frames do not round-trip.
+  if (version > 1) return true;
   mark = frame;
   for (const message of frame.messages) {
     if (!writer.add(message)) throw new Error("accepted message cannot be re-encoded");
@@ -72,19 +102,19 @@ function checkFrame(bytes: Uint8Array): boolean {
 let mark: Mark = { clusterTag: 0, epoch: 0 };
 const writer = new FrameWriter(1, () => mark);
 
-function frameOf(messages: readonly Message[]): Uint8Array {
-  mark = { clusterTag: 0x12345678, epoch: 7 };
-  for (const message of messages) writer.add(message);
-  return writer.take()[0] ?? new Uint8Array(0);
+function frameOf(messages: readonly Message[], version: number): Uint8Array {
+  const sampleWriter = new FrameWriter(version, () => ({ clusterTag: 0x12345678, epoch: 7 }));
+  for (const message of messages) sampleWriter.add(message);
+  return sampleWriter.take()[0] ?? new Uint8Array(0);
 }
 
-function frameSample(messages: readonly Message[]): FuzzSample {
-  const bytes = frameOf(messages);
+function frameSample(messages: readonly Message[], version: number): FuzzSample {
+  const bytes = frameOf(messages, version);
   const lengths: NumericField[] = [];
   for (let at = headerBytes; at < bytes.length; at += lengthBytes + readU32(bytes, at)) {
     lengths.push({ at, end: at + lengthBytes, form: "u32" });
   }
-  return annotateSample(bytes, () => decodeFrame(bytes), lengths);
+  return annotateSample(bytes, () => decodeFrame(bytes, version), lengths);
 }
 
 /** Corrects the first length prefix that does not fit the frame, so that its message is decoded. */
