@@ -135,9 +135,8 @@ async function compareStores(
   const measured = toReportRows({ stores, rows, unavailable, roundResults, n, valueBytes });
   const ratios = computePeerRatios(roundResults, { n, valueBytes });
   results.add({ rows: measured, scenes: ratios.facts.length > 0 ? [ratios] : [] });
-  output.print(
-    `\n${clusterThroughputTable(measured)}\n${clusterLatencyTable(measured)}\n${clusterCostsTable(measured)}`,
-  );
+  const tables = [clusterThroughputTable, clusterLatencyTable, clusterCostsTable];
+  output.print(`\n${tables.map((format) => format(measured)).join("\n")}`);
   if (ratios.facts.length > 0) output.print(metricsTable(ratios));
 }
 

@@ -183,7 +183,7 @@ function buildNotes(
     "write rates include the wait for flushes and compactions, shown as drain s",
     `*: stopped at the time limit of ${secondsMax} s`,
     "survives: the failure that an acknowledged put survives; power cut means fdatasync",
-    `latency: one in ${latencySampleInterval} operations is sampled; all batches and synced puts are timed`,
+    `latency samples: 1 in ${latencySampleInterval} operations; every batch and synced put`,
     "written: write_bytes of /proc/self/io: a page changed again while still dirty counts once",
     "w-amp: bytes written / key and value bytes; s-amp: disk usage / key and value bytes",
     "peak: VmHWM during the row; cpu: all threads; disk: allocated blocks",

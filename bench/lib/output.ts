@@ -26,11 +26,11 @@ export class BenchProgress {
   /** `seconds` is the estimated duration of all steps. */
   constructor(
     seconds: number,
-    say: (line: string) => void,
+    log: (line: string) => void,
     now: () => number = () => performance.now() / 1000,
   ) {
     this.#totalSeconds = seconds;
-    this.#log = say;
+    this.#log = log;
     this.#now = now;
     this.#startedAt = now();
   }

@@ -82,9 +82,7 @@ function collectCaveats(changes: readonly ResultChange[]): string[] {
   const detectable = minDetectableRegression(changes.filter(({ isPeer }) => !isPeer));
   if (detectable !== undefined) {
     const percent = (100 * detectable).toFixed(0);
-    caveats.push(
-      `regressions below ${percent} % are within the median noise; use more --rounds to detect them`,
-    );
+    caveats.push(`regressions below ${percent} % are within the median noise; use more --rounds`);
   }
   if (changes.some(({ verdict }) => verdict === "unsure")) {
     caveats.push(`unsure: a comparison needs ${roundsNeeded} rounds per run and positive values`);

@@ -121,7 +121,8 @@ export function rateCell(engine: EngineRow): string {
   if (rate === undefined) return "—";
   const cut = engine.rounds.some(({ cutShort }) => cutShort) ? "*" : "";
   if (engine.rounds.length === 1) return `${formatFigure(rate.median)}${cut}`;
-  return `${formatFigure(rate.median)}${cut} (${abbreviateRate(rate.min)}–${abbreviateRate(rate.max)})`;
+  const range = `${abbreviateRate(rate.min)}–${abbreviateRate(rate.max)}`;
+  return `${formatFigure(rate.median)}${cut} (${range})`;
 }
 
 function ratioCell(row: ReportRow): string {
