@@ -1,4 +1,4 @@
-/** Fuzz of what comes over the wire and from outside; see trial.ts. */
+/** Fuzzes the decoders of network input and node configuration. See fuzzer.ts. */
 import { decoderShards } from "./decoders.ts";
 import { defineFuzzTests } from "./shard.ts";
 

@@ -1,4 +1,4 @@
-/** Inputs that were neither taken nor refused as promised when they were tried first. */
+/** Regression tests for bugs that fuzzing found. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,13 +11,13 @@ import { readConfigFile } from "../../src/server/files.ts";
 import { decodeIdentity } from "../../src/server/membership/identity.ts";
 import { IsolatedNode } from "./isolated-node.ts";
 
-/** JSON.parse reads it, and JSON.stringify has no stack for it. */
+/** JSON.parse accepts this depth, but JSON.stringify overflows the stack. */
 const deep = "[".repeat(30_000) + "]".repeat(30_000);
 const cycle: unknown[] = [];
 cycle.push(cycle);
 const limits = { keyBytesMax: 1024, valueBytesMax: 1 << 20 };
 
-test.each(["key", "keyBase64", "valueBase64"])("a line whose %s is deep is no entry", (name) => {
+test.each(["key", "keyBase64", "valueBase64"])("import rejects a deeply nested %s", (name) => {
   const parse = lineParser({ format: "ndjson", encoding: "text" }, limits);
   const found = parse(`{"${name}":${deep}}`);
   expect(found).toEqual({ problem: `"${name}" is not a string but "${"[".repeat(64)}…"` });
@@ -27,17 +27,17 @@ test.each([
   ["deep", JSON.parse(deep)],
   ["a BigInt", 1n],
   ["a cycle", cycle],
-])("a setting that is %s is said to be wrong, and the rest, too", async (_what, weight) => {
+])("config validation reports every error when a setting is %s", async (_what, weight) => {
   const checked = checkConfig({ data: "n1", weight, n: 9 });
   await expect(checked).rejects.toMatchObject({ code: "CONFIG_INVALID" });
   await expect(checked).rejects.toThrow(/weight must be .* got a value of type .*\n.*n must be/);
 });
 
-test("a settings file that is deep is refused with words of ours", () => {
+test("deeply nested config file is rejected without a stack overflow", () => {
   expect(() => parseStrictJson(`{"tuning":${deep}}`)).toThrow(/nested/);
 });
 
-test("a settings file that is larger than any is not read", () => {
+test("config file over 4 MiB is rejected", () => {
   const base = mkdtempSync(join(tmpdir(), "everwrite-found-"));
   try {
     const path = join(base, "node.json");
@@ -48,19 +48,19 @@ test("a settings file that is larger than any is not read", () => {
   }
 });
 
-test.each(["null", "7", '"x"', "[]"])("an identity that is %s is damage", (text) => {
+test.each(["null", "7", '"x"', "[]"])("identity record %s is reported as corrupt", (text) => {
   const bytes = new TextEncoder().encode(text);
   expect(() => decodeIdentity(bytes, "n1")).toThrow(
     expect.objectContaining({ code: "CORRUPTION" }),
   );
 });
 
-test("a session's token whose key is a list is none", () => {
-  const unused = () => Promise.reject(new Error("nothing is read"));
+test("session token with an array as key is rejected", () => {
+  const unused = () => Promise.reject(new Error("unexpected bucket call"));
   const bucket = {
     ...{ get: unused, put: unused, delete: unused, update: unused, getMany: unused },
     scan: () => {
-      throw new Error("nothing is read");
+      throw new Error("unexpected scan");
     },
   };
   const token = Buffer.from(`[[${deep},[]]]`).toString("base64url");
@@ -72,7 +72,7 @@ test("a session's token whose key is a list is none", () => {
 test.each([
   ...["null", "7", "[]", '{"ask":"versions"}', '{"ask":"versions","bucket":"","key":"6"}'],
   ...['{"ask":"checkpoint","name":"../../etc","node":0}', `{"ask":"versions","bucket":${deep}}`],
-])("a question of a peer that is %.40s is answered with what is wrong", (question) => {
+])("malformed survey %.40s gets an error reply", (question) => {
   const town = new IsolatedNode();
   town.deliver({
     ...{ kind: "message", now: 1000, from: 2 },
@@ -83,7 +83,7 @@ test.each([
 });
 
 test.each(["null", '{"epoch":5}', '{"hints":7}', deep])(
-  "an answer of a peer that is %.40s counts as none",
+  "malformed survey reply %.40s is ignored",
   (answer) => {
     const town = new IsolatedNode();
     for (const from of [2, 3, 4]) {
@@ -100,7 +100,7 @@ test.each(["null", '{"epoch":5}', '{"hints":7}', deep])(
   },
 );
 
-test.each(["leave", "remove", "weight"])("%s of a node that is a deep list is refused", (kind) => {
+test.each(["leave", "remove", "weight"])("%s rejects a deeply nested node argument", (kind) => {
   const town = new IsolatedNode();
   const text = `{"kind":"${kind}","node":${deep}}`;
   for (const name of ["plan", "leave", "remove", "weight", "change"]) {

@@ -1,4 +1,4 @@
-/** Fuzz of what is read from disks, given back by clients, and given to kvctl; see trial.ts. */
+/** Fuzzes the decoders of stored data, client tokens and kvctl input. See fuzzer.ts. */
 import { decoderShards } from "./decoders.ts";
 import { defineFuzzTests } from "./shard.ts";
 

@@ -1,4 +1,4 @@
-/** The judge of a run can find fault with each thing that it promises to look at. */
+/** The nemesis checker detects each kind of violation. */
 import { describe, expect, test } from "vitest";
 import * as api from "../../src/index.ts";
 import { type CheckerInput, checkFinalState, type ExportedEntry } from "./checker.ts";
@@ -13,34 +13,34 @@ function write(value: string | undefined, more: Partial<HistoryWrite> = {}): His
   return { workload: "churn", key, value, knew: [], outcome: "acked", ...more };
 }
 
-/** Three owners that all hold these values. */
+/** Builds a final state in which all three owners hold `values`. */
 function evidenceOf(writes: readonly HistoryWrite[], ...values: readonly string[]): CheckerInput {
   const entry: ExportedEntry = { key, values: values.map(valueForWrite), versions: "a:1" };
   const contents = new Map([1, 2, 3].map((id) => [id, new Map([[key, entry]])]));
   return { api, writes, ring: { owners, n: 3 }, contents, reads: new Map([[key, values]]) };
 }
 
-describe("the judge", () => {
-  test("is content with what was acknowledged and not superseded", () => {
+describe("nemesis checker", () => {
+  test("accepts a state with every acknowledged write that was not superseded", () => {
     const writes = [write("a"), write("b", { knew: ["a"] }), write("c"), write("d", maybe)];
     expect(checkFinalState(evidenceOf(writes, "b", "c"))).toEqual([]);
     expect(checkFinalState(evidenceOf(writes, "b", "c", "d"))).toEqual([]);
   });
 
-  test("misses an acknowledged write", () => {
+  test("detects a lost acknowledged write", () => {
     expect(checkFinalState(evidenceOf([write("a"), write("b")], "b"))).toEqual([
       `${key}: a was acknowledged, and is lost`,
     ]);
   });
 
-  test("sees what was deleted come back", () => {
+  test("detects a resurrected value", () => {
     const writes = [write("a"), write(undefined, { knew: ["a"] })];
     expect(checkFinalState(evidenceOf(writes, "a"))).toEqual([
       `${key}: a was superseded, and came back`,
     ]);
   });
 
-  test("sees what was refused, and what nobody wrote", () => {
+  test("detects values that were rejected or never written", () => {
     const refused = write("a", { outcome: "failed" });
     expect(checkFinalState(evidenceOf([refused, write("b")], "a", "b"))).toEqual([
       `${key}: a was refused, and is there`,
@@ -50,26 +50,26 @@ describe("the judge", () => {
     ]);
   });
 
-  test("sees bytes that are not those that were written", () => {
+  test("detects a corrupt value", () => {
     const evidence = evidenceOf([write("a")], "a");
     const entry: ExportedEntry = { key, value: `${valueForWrite("a")}!`, versions: "a:1" };
     const contents = new Map([1, 2, 3].map((id) => [id, new Map([[key, entry]])]));
     expect(checkFinalState({ ...evidence, contents, reads: new Map() }).join()).toContain(
-      "broken value",
+      "corrupt value",
     );
   });
 
-  test("sees replicas that differ, and reads that show something else", () => {
+  test("detects diverged replicas and reads that differ from the stored value", () => {
     const { contents, ...rest } = evidenceOf([write("a")], "a");
     const other = new Map([...contents, [3, new Map<string, ExportedEntry>()]]);
     expect(checkFinalState({ ...rest, contents: other })).toEqual([`${key}: replicas differ`]);
     const reads = new Map([[key, ["b"]]]);
     expect(checkFinalState({ ...rest, contents, reads })).toEqual([
-      `${key}: a client reads b, stored is a`,
+      `${key}: client read b, but the replica holds a`,
     ]);
   });
 
-  test("compares values alone where a clean-up has reached some of the owners", () => {
+  test("compares only values and dots after tombstone GC on some owners", () => {
     const rest = evidenceOf([write("a")], "a");
     const withVersions = (versions: readonly string[]): CheckerInput["contents"] => {
       const entries = versions.map((text) => ({
@@ -84,11 +84,11 @@ describe("the judge", () => {
     expect(checkFinalState({ ...rest, contents: differing })).toEqual([`${key}: replicas differ`]);
   });
 
-  test("sees a key that nobody wrote, and an owner without a directory", () => {
+  test("detects an unknown key and an owner without a directory", () => {
     const { contents, ...rest } = evidenceOf([write("a")], "a");
     const more = new Map([...contents, [4, new Map([["churn/9", entryOf("churn/9", "z")]])]]);
     expect(checkFinalState({ ...rest, contents: more })).toEqual([
-      "node 4 holds churn/9, which nobody wrote",
+      "node 4 holds churn/9, which was never written",
     ]);
     const fewer = new Map([...contents].slice(0, 2));
     expect(checkFinalState({ ...rest, contents: fewer })).toContain(
@@ -96,7 +96,7 @@ describe("the judge", () => {
     );
   });
 
-  test("counts a counter that lost what a writer had acknowledged", () => {
+  test("detects a lost counter increment", () => {
     const { pnCounter } = api;
     const counted = ["c1=2", "c1=5"].map((value, i) =>
       write(value, { key: "counter/0", workload: "counter", knew: i === 0 ? [] : ["c1=2"] }),

@@ -1,4 +1,4 @@
-/** One run of half a minute on real processes. */
+/** A 30-second nemesis run on real processes. */
 import { cpSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -8,7 +8,7 @@ import { runNemesis } from "./nemesis.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 
-test("five processes under faults lose nothing and come to agree", async () => {
+test("five nodes under faults lose no acknowledged write and converge", async () => {
   const said: string[] = [];
   const outcome = await runNemesis({
     ...{ seed, seconds: 30, nodes: 5, without: [], pace: 1, usesTls: seed % 2 === 1 },
@@ -16,14 +16,14 @@ test("five processes under faults lose nothing and come to agree", async () => {
     settleMsMax: 120_000,
     log: (line) => said.push(line),
   });
-  const again = `again: npm run nemesis -- --seed ${seed} --seconds 30\n`;
+  const again = `repeat with: npm run nemesis -- --seed ${seed} --seconds 30\n`;
   expect(outcome.wrongs, `${again}${said.join("\n")}`).toEqual([]);
-  // On a machine that is busy with other things there are not many.
+  // The thresholds are low so that the test passes on a busy machine.
   expect(outcome.writes.acked).toBeGreaterThan(20);
   expect(Object.keys(outcome.strikes).length).toBeGreaterThan(3);
 }, 300_000);
 
-/** Nodes start all the time: a build that somebody makes meanwhile must not mix with this one. */
+/** Nodes restart throughout the run, so they use a copy that a concurrent build cannot change. */
 function copyOfPackage(): string {
   const path = mkdtempSync(join(tmpdir(), "everwrite-package-"));
   onTestFinished(() => rmSync(path, { recursive: true, force: true }));

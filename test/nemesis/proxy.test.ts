@@ -1,4 +1,4 @@
-/** What the proxies do to connections: the faults that a run believes it makes are made. */
+/** The proxy injects each link fault, and the fault schedule is deterministic. */
 import { connect, createServer, type Socket } from "node:net";
 import { afterEach, expect, test, vi } from "vitest";
 import { seededRandom } from "../../src/core/base/random.ts";
@@ -53,7 +53,7 @@ function dial(address: string) {
 const there = { from: 2, to: 1 };
 const back = { from: 1, to: 2 };
 
-test("what is sent on a cut link waits, in order, and arrives when it is mended", async () => {
+test("cut link buffers data and delivers it in order after healing", async () => {
   const { links, heard, dial: dialNow } = await open();
   const { socket, seen } = dialNow();
   socket.write("a");
@@ -66,7 +66,7 @@ test("what is sent on a cut link waits, in order, and arrives when it is mended"
   await vi.waitFor(() => expect(seen.text).toBe("ABCD"));
 });
 
-test("a link that is cut one way carries the other", async () => {
+test("one-way cut does not block the opposite direction", async () => {
   const { links, heard, dial: dialNow } = await open();
   const { socket, seen } = dialNow();
   socket.write("a");
@@ -78,7 +78,7 @@ test("a link that is cut one way carries the other", async () => {
   links.heal([back], { reset: true });
 });
 
-test("who dials over a cut link gets no answer until it is mended", async () => {
+test("new connection over a cut link gets no reply until the link heals", async () => {
   const { links, dial: dialNow } = await open();
   links.cut([there]);
   const { socket, seen } = dialNow();
@@ -89,7 +89,7 @@ test("who dials over a cut link gets no answer until it is mended", async () => 
   await vi.waitFor(() => expect(seen.text).toBe("A"));
 });
 
-test("a mended link may break its connections", async () => {
+test("healing with reset closes existing connections", async () => {
   const { links, dial: dialNow } = await open();
   const { socket, seen } = dialNow();
   socket.write("a");
@@ -99,7 +99,7 @@ test("a mended link may break its connections", async () => {
   await vi.waitFor(() => expect(seen.isOver).toBe(true));
 });
 
-test("a dead connection stays open and carries nothing", async () => {
+test("half-open connection stays open and discards data", async () => {
   const { links, heard, dial: dialNow } = await open();
   const { socket, seen } = dialNow();
   socket.write("a");
@@ -113,7 +113,7 @@ test("a dead connection stays open and carries nothing", async () => {
   await vi.waitFor(() => expect(other.seen.text).toBe("C"));
 });
 
-test("spoilt pieces differ in one bit, and slow ones come late and in order", async () => {
+test("corruption flips one bit, and jitter preserves order", async () => {
   const { links, heard, dial: dialNow } = await open();
   const { socket, seen } = dialNow();
   socket.write("a");
@@ -137,7 +137,7 @@ test("spoilt pieces differ in one bit, and slow ones come late and in order", as
   await vi.waitFor(() => expect(heard.join("")).toBe("0123456789"));
 });
 
-test("without one kind, the other faults strike at the same times and draw the same", () => {
+test("disabling one fault does not change the schedule of the others", () => {
   const faults = ["a", "b", "c"].map((name, i) => ({ name, meanIntervalMs: 500 * (i + 1) }));
   const all = buildFaultSchedule(7, { ms: 60_000, faults });
   const some = buildFaultSchedule(7, {
@@ -155,7 +155,6 @@ test("without one kind, the other faults strike at the same times and draw the s
   );
 });
 
-/** Long enough for whatever would arrive to arrive. */
 function settled(): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, 30));
 }
