@@ -12,19 +12,19 @@ import { decodeIdentity } from "../../src/server/membership/identity.ts";
 import { IsolatedNode } from "./isolated-node.ts";
 
 /** JSON.parse accepts this depth, but JSON.stringify overflows the stack. */
-const deep = "[".repeat(30_000) + "]".repeat(30_000);
+const deeplyNested = "[".repeat(30_000) + "]".repeat(30_000);
 const cycle: unknown[] = [];
 cycle.push(cycle);
 const limits = { keyBytesMax: 1024, valueBytesMax: 1 << 20 };
 
 test.each(["key", "keyBase64", "valueBase64"])("import rejects a deeply nested %s", (name) => {
   const parse = lineParser({ format: "ndjson", encoding: "text" }, limits);
-  const found = parse(`{"${name}":${deep}}`);
+  const found = parse(`{"${name}":${deeplyNested}}`);
   expect(found).toEqual({ problem: `"${name}" is not a string but "${"[".repeat(64)}…"` });
 });
 
 test.each([
-  ["deep", JSON.parse(deep)],
+  ["deep", JSON.parse(deeplyNested)],
   ["a BigInt", 1n],
   ["a cycle", cycle],
 ])("config validation reports every error when a setting is %s", async (_what, weight) => {
@@ -34,7 +34,7 @@ test.each([
 });
 
 test("deeply nested config file is rejected without a stack overflow", () => {
-  expect(() => parseStrictJson(`{"tuning":${deep}}`)).toThrow(/nested/);
+  expect(() => parseStrictJson(`{"tuning":${deeplyNested}}`)).toThrow(/nested/);
 });
 
 test("config file over 4 MiB is rejected", () => {
@@ -63,7 +63,7 @@ test("session token with an array as key is rejected", () => {
       throw new Error("unexpected scan");
     },
   };
-  const token = Buffer.from(`[[${deep},[]]]`).toString("base64url");
+  const token = Buffer.from(`[[${deeplyNested},[]]]`).toString("base64url");
   expect(() => new ClusterSession({ bucket, timeoutMs: 1000, n: () => 3 }, token)).toThrow(
     expect.objectContaining({ code: "CONTEXT_INVALID" }),
   );
@@ -71,42 +71,45 @@ test("session token with an array as key is rejected", () => {
 
 test.each([
   ...["null", "7", "[]", '{"ask":"versions"}', '{"ask":"versions","bucket":"","key":"6"}'],
-  ...['{"ask":"checkpoint","name":"../../etc","node":0}', `{"ask":"versions","bucket":${deep}}`],
+  ...[
+    '{"ask":"checkpoint","name":"../../etc","node":0}',
+    `{"ask":"versions","bucket":${deeplyNested}}`,
+  ],
 ])("malformed survey %.40s gets an error reply", (question) => {
-  const town = new IsolatedNode();
-  town.deliver({
+  const node = new IsolatedNode();
+  node.deliver({
     ...{ kind: "message", now: 1000, from: 2 },
     message: { kind: "survey", request: 9, question },
   });
   const failure = JSON.stringify({ failure: "unknown question" });
-  expect(town.sent).toContainEqual([2, { kind: "survey-reply", request: 9, answer: failure }]);
+  expect(node.sent).toContainEqual([2, { kind: "survey-reply", request: 9, answer: failure }]);
 });
 
-test.each(["null", '{"epoch":5}', '{"hints":7}', deep])(
+test.each(["null", '{"epoch":5}', '{"hints":7}', deeplyNested])(
   "malformed survey reply %.40s is ignored",
   (answer) => {
-    const town = new IsolatedNode();
+    const node = new IsolatedNode();
     for (const from of [2, 3, 4]) {
       const message = { kind: "ping", sequence: 1 } as const;
-      town.deliver({ kind: "message", now: 1000, from, message });
+      node.deliver({ kind: "message", now: 1000, from, message });
     }
     const command = { kind: "admin", name: "hints", arguments: "", deadlineMs: 1000 } as const;
-    town.deliver({ kind: "request", now: 1000, id: 7, command, by: "root" });
+    node.deliver({ kind: "request", now: 1000, id: 7, command, by: "root" });
     for (const from of [2, 3, 4]) {
       const message = { kind: "survey-reply", request: 1, answer } as const;
-      town.deliver({ kind: "message", now: 1001, from, message });
+      node.deliver({ kind: "message", now: 1001, from, message });
     }
-    expect(town.replies).toEqual([{ kind: "answer", json: '{"hints":[]}' }]);
+    expect(node.replies).toEqual([{ kind: "answer", json: '{"hints":[]}' }]);
   },
 );
 
 test.each(["leave", "remove", "weight"])("%s rejects a deeply nested node argument", (kind) => {
-  const town = new IsolatedNode();
-  const text = `{"kind":"${kind}","node":${deep}}`;
+  const node = new IsolatedNode();
+  const text = `{"kind":"${kind}","node":${deeplyNested}}`;
   for (const name of ["plan", "leave", "remove", "weight", "change"]) {
     const command = { kind: "admin", name, arguments: text, deadlineMs: 1000 } as const;
-    town.deliver({ kind: "request", now: 1000, id: 7, command, by: "root" });
+    node.deliver({ kind: "request", now: 1000, id: 7, command, by: "root" });
   }
-  expect(town.replies.length).toBeGreaterThan(0);
-  for (const reply of town.replies) expect(reply).toMatchObject({ kind: "failed" });
+  expect(node.replies.length).toBeGreaterThan(0);
+  for (const reply of node.replies) expect(reply).toMatchObject({ kind: "failed" });
 });

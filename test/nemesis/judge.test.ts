@@ -14,7 +14,7 @@ function write(value: string | undefined, more: Partial<HistoryWrite> = {}): His
 }
 
 /** Builds a final state in which all three owners hold `values`. */
-function evidenceOf(writes: readonly HistoryWrite[], ...values: readonly string[]): CheckerInput {
+function finalStateOf(writes: readonly HistoryWrite[], ...values: readonly string[]): CheckerInput {
   const entry: ExportedEntry = { key, values: values.map(valueForWrite), versions: "a:1" };
   const contents = new Map([1, 2, 3].map((id) => [id, new Map([[key, entry]])]));
   return { api, writes, ring: { owners, n: 3 }, contents, reads: new Map([[key, values]]) };
@@ -23,44 +23,44 @@ function evidenceOf(writes: readonly HistoryWrite[], ...values: readonly string[
 describe("nemesis checker", () => {
   test("accepts a state with every acknowledged write that was not superseded", () => {
     const writes = [write("a"), write("b", { knew: ["a"] }), write("c"), write("d", maybe)];
-    expect(checkFinalState(evidenceOf(writes, "b", "c"))).toEqual([]);
-    expect(checkFinalState(evidenceOf(writes, "b", "c", "d"))).toEqual([]);
+    expect(checkFinalState(finalStateOf(writes, "b", "c"))).toEqual([]);
+    expect(checkFinalState(finalStateOf(writes, "b", "c", "d"))).toEqual([]);
   });
 
   test("detects a lost acknowledged write", () => {
-    expect(checkFinalState(evidenceOf([write("a"), write("b")], "b"))).toEqual([
+    expect(checkFinalState(finalStateOf([write("a"), write("b")], "b"))).toEqual([
       `${key}: a was acknowledged, and is lost`,
     ]);
   });
 
   test("detects a resurrected value", () => {
     const writes = [write("a"), write(undefined, { knew: ["a"] })];
-    expect(checkFinalState(evidenceOf(writes, "a"))).toEqual([
+    expect(checkFinalState(finalStateOf(writes, "a"))).toEqual([
       `${key}: a was superseded, and came back`,
     ]);
   });
 
   test("detects values that were rejected or never written", () => {
     const refused = write("a", { outcome: "failed" });
-    expect(checkFinalState(evidenceOf([refused, write("b")], "a", "b"))).toEqual([
+    expect(checkFinalState(finalStateOf([refused, write("b")], "a", "b"))).toEqual([
       `${key}: a was refused, and is there`,
     ]);
-    expect(checkFinalState(evidenceOf([write("b")], "b", "c"))).toEqual([
+    expect(checkFinalState(finalStateOf([write("b")], "b", "c"))).toEqual([
       `${key}: c was never written`,
     ]);
   });
 
   test("detects a corrupt value", () => {
-    const evidence = evidenceOf([write("a")], "a");
+    const input = finalStateOf([write("a")], "a");
     const entry: ExportedEntry = { key, value: `${valueForWrite("a")}!`, versions: "a:1" };
     const contents = new Map([1, 2, 3].map((id) => [id, new Map([[key, entry]])]));
-    expect(checkFinalState({ ...evidence, contents, reads: new Map() }).join()).toContain(
+    expect(checkFinalState({ ...input, contents, reads: new Map() }).join()).toContain(
       "corrupt value",
     );
   });
 
   test("detects diverged replicas and reads that differ from the stored value", () => {
-    const { contents, ...rest } = evidenceOf([write("a")], "a");
+    const { contents, ...rest } = finalStateOf([write("a")], "a");
     const other = new Map([...contents, [3, new Map<string, ExportedEntry>()]]);
     expect(checkFinalState({ ...rest, contents: other })).toEqual([`${key}: replicas differ`]);
     const reads = new Map([[key, ["b"]]]);
@@ -70,7 +70,7 @@ describe("nemesis checker", () => {
   });
 
   test("compares only values and dots after tombstone GC on some owners", () => {
-    const rest = evidenceOf([write("a")], "a");
+    const rest = finalStateOf([write("a")], "a");
     const withVersions = (versions: readonly string[]): CheckerInput["contents"] => {
       const entries = versions.map((text) => ({
         ...entryOf(key, valueForWrite("a")),
@@ -85,7 +85,7 @@ describe("nemesis checker", () => {
   });
 
   test("detects an unknown key and an owner without a directory", () => {
-    const { contents, ...rest } = evidenceOf([write("a")], "a");
+    const { contents, ...rest } = finalStateOf([write("a")], "a");
     const more = new Map([...contents, [4, new Map([["churn/9", entryOf("churn/9", "z")]])]]);
     expect(checkFinalState({ ...rest, contents: more })).toEqual([
       "node 4 holds churn/9, which was never written",
@@ -104,14 +104,14 @@ describe("nemesis checker", () => {
     const state = pnCounter.encode({ up: new Map([["c1", 2]]), down: new Map() });
     const entry = entryOf("counter/0", Buffer.from(state).toString());
     const contents = new Map([1, 2, 3].map((id) => [id, new Map([["counter/0", entry]])]));
-    const evidence = { api, writes: counted, ring: { owners, n: 3 }, contents, reads: new Map() };
-    expect(checkFinalState(evidence)).toEqual([
+    const input = { api, writes: counted, ring: { owners, n: 3 }, contents, reads: new Map() };
+    expect(checkFinalState(input)).toEqual([
       "counter/0: c1=2 was superseded, and came back",
       "counter/0: c1=5 was acknowledged, and is lost",
     ]);
   });
 });
 
-function entryOf(of: string, value: string): ExportedEntry {
-  return { key: of, value, versions: "a:1" };
+function entryOf(entryKey: string, value: string): ExportedEntry {
+  return { key: entryKey, value, versions: "a:1" };
 }

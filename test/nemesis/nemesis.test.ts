@@ -9,15 +9,15 @@ import { runNemesis } from "./nemesis.ts";
 const seed = Number(process.env["SEED"] ?? 1);
 
 test("five nodes under faults lose no acknowledged write and converge", async () => {
-  const said: string[] = [];
+  const logLines: string[] = [];
   const outcome = await runNemesis({
     ...{ seed, seconds: 30, nodes: 5, without: [], pace: 1, usesTls: seed % 2 === 1 },
     package: copyOfPackage(),
     settleMsMax: 120_000,
-    log: (line) => said.push(line),
+    log: (line) => logLines.push(line),
   });
-  const again = `repeat with: npm run nemesis -- --seed ${seed} --seconds 30\n`;
-  expect(outcome.wrongs, `${again}${said.join("\n")}`).toEqual([]);
+  const replayHint = `repeat with: npm run nemesis -- --seed ${seed} --seconds 30\n`;
+  expect(outcome.wrongs, `${replayHint}${logLines.join("\n")}`).toEqual([]);
   // The thresholds are low so that the test passes on a busy machine.
   expect(outcome.writes.acked).toBeGreaterThan(20);
   expect(Object.keys(outcome.strikes).length).toBeGreaterThan(3);

@@ -14,11 +14,11 @@ afterEach(() => {
 
 /** A server that answers each text with the same in capitals, behind the proxy of hostId 1. */
 async function open() {
-  const heard: string[] = [];
+  const received: string[] = [];
   const server = createServer((socket) => {
     socket.on("error", () => undefined);
     socket.setEncoding("latin1").on("data", (text: string) => {
-      heard.push(text);
+      received.push(text);
       socket.write(text.toUpperCase(), "latin1");
     });
   });
@@ -32,16 +32,16 @@ async function open() {
     resolveSource: () => 2,
   });
   closers.push(() => proxy.close());
-  return { links, heard, dial: () => dial(proxy.address) };
+  return { links, heard: received, dial: () => dial(proxy.address) };
 }
 
 function dial(address: string) {
   const [host = "", port = ""] = address.split(":");
   const socket: Socket = connect({ host, port: Number(port) });
-  const seen = { text: "", isOver: false };
+  const seen = { text: "", isClosed: false };
   socket.on("error", () => undefined);
   socket.on("close", () => {
-    seen.isOver = true;
+    seen.isClosed = true;
   });
   socket.setEncoding("latin1").on("data", (text: string) => {
     seen.text += text;
@@ -50,42 +50,42 @@ function dial(address: string) {
   return { socket, seen };
 }
 
-const there = { from: 2, to: 1 };
-const back = { from: 1, to: 2 };
+const toServer = { from: 2, to: 1 };
+const toClient = { from: 1, to: 2 };
 
 test("cut link buffers data and delivers it in order after healing", async () => {
-  const { links, heard, dial: dialNow } = await open();
+  const { links, heard: received, dial: dialNow } = await open();
   const { socket, seen } = dialNow();
   socket.write("a");
   await vi.waitFor(() => expect(seen.text).toBe("A"));
-  links.cut([there]);
+  links.cut([toServer]);
   for (const text of "bcd") socket.write(text);
-  await settled();
-  expect(heard.join("")).toBe("a");
-  links.heal([there], { reset: false });
+  await waitForDelivery();
+  expect(received.join("")).toBe("a");
+  links.heal([toServer], { reset: false });
   await vi.waitFor(() => expect(seen.text).toBe("ABCD"));
 });
 
 test("one-way cut does not block the opposite direction", async () => {
-  const { links, heard, dial: dialNow } = await open();
+  const { links, heard: received, dial: dialNow } = await open();
   const { socket, seen } = dialNow();
   socket.write("a");
   await vi.waitFor(() => expect(seen.text).toBe("A"));
-  links.cut([back]);
+  links.cut([toClient]);
   socket.write("b");
-  await vi.waitFor(() => expect(heard.join("")).toBe("ab"));
+  await vi.waitFor(() => expect(received.join("")).toBe("ab"));
   expect(seen.text).toBe("A");
-  links.heal([back], { reset: true });
+  links.heal([toClient], { reset: true });
 });
 
 test("new connection over a cut link gets no reply until the link heals", async () => {
   const { links, dial: dialNow } = await open();
-  links.cut([there]);
+  links.cut([toServer]);
   const { socket, seen } = dialNow();
   socket.write("a");
-  await settled();
+  await waitForDelivery();
   expect(seen.text).toBe("");
-  links.heal([there], { reset: false });
+  links.heal([toServer], { reset: false });
   await vi.waitFor(() => expect(seen.text).toBe("A"));
 });
 
@@ -94,47 +94,47 @@ test("healing with reset closes existing connections", async () => {
   const { socket, seen } = dialNow();
   socket.write("a");
   await vi.waitFor(() => expect(seen.text).toBe("A"));
-  links.cut([there]);
-  links.heal([there], { reset: true });
-  await vi.waitFor(() => expect(seen.isOver).toBe(true));
+  links.cut([toServer]);
+  links.heal([toServer], { reset: true });
+  await vi.waitFor(() => expect(seen.isClosed).toBe(true));
 });
 
 test("half-open connection stays open and discards data", async () => {
-  const { links, heard, dial: dialNow } = await open();
+  const { links, heard: received, dial: dialNow } = await open();
   const { socket, seen } = dialNow();
   socket.write("a");
   await vi.waitFor(() => expect(seen.text).toBe("A"));
-  expect(links.blackhole(there)).toBe(1);
+  expect(links.blackhole(toServer)).toBe(1);
   socket.write("b");
-  await settled();
-  expect([heard.join(""), seen.isOver]).toEqual(["a", false]);
+  await waitForDelivery();
+  expect([received.join(""), seen.isClosed]).toEqual(["a", false]);
   const other = dialNow();
   other.socket.write("c");
   await vi.waitFor(() => expect(other.seen.text).toBe("C"));
 });
 
 test("corruption flips one bit, and jitter preserves order", async () => {
-  const { links, heard, dial: dialNow } = await open();
+  const { links, heard: received, dial: dialNow } = await open();
   const { socket, seen } = dialNow();
   socket.write("a");
   await vi.waitFor(() => expect(seen.text).toBe("A"));
-  links.setQuality([there], { ...perfectQuality, corruptOneIn: 1 });
+  links.setQuality([toServer], { ...perfectQuality, corruptOneIn: 1 });
   socket.write("a");
-  await vi.waitFor(() => expect(heard).toHaveLength(2));
-  const flipped = (heard[1] ?? "").charCodeAt(0) ^ "a".charCodeAt(0);
+  await vi.waitFor(() => expect(received).toHaveLength(2));
+  const flipped = (received[1] ?? "").charCodeAt(0) ^ "a".charCodeAt(0);
   expect(Math.log2(flipped) % 1).toBe(0);
-  links.setQuality([there], {
+  links.setQuality([toServer], {
     ...perfectQuality,
     delayMs: 20,
     jitterMs: 20,
     bytesPerSecond: 1_000,
   });
-  heard.length = 0;
+  received.length = 0;
   for (let i = 0; i < 10; i++) {
     socket.write(String(i));
-    await settled();
+    await waitForDelivery();
   }
-  await vi.waitFor(() => expect(heard.join("")).toBe("0123456789"));
+  await vi.waitFor(() => expect(received.join("")).toBe("0123456789"));
 });
 
 test("disabling one fault does not change the schedule of the others", () => {
@@ -144,17 +144,17 @@ test("disabling one fault does not change the schedule of the others", () => {
     ms: 60_000,
     faults: faults.filter(({ name }) => name !== "b"),
   });
-  const shown = (strikes: typeof all) =>
-    strikes
+  const summarize = (injections: typeof all) =>
+    injections
       .filter(({ kind }) => kind !== "b")
       .map(({ atMs, kind, random }) => [atMs, kind, random.below(1_000)]);
-  expect(shown(some)).toEqual(shown(all));
+  expect(summarize(some)).toEqual(summarize(all));
   expect(all.length).toBeGreaterThan(some.length);
   expect(buildFaultSchedule(8, { ms: 60_000, faults }).map(({ atMs }) => atMs)).not.toEqual(
     all.map(({ atMs }) => atMs),
   );
 });
 
-function settled(): Promise<void> {
+function waitForDelivery(): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, 30));
 }
