@@ -91,12 +91,7 @@ export type StoreWork =
   /** Joins what came from a peer into what is held. Answered by `merged` once durable. */
   | { readonly kind: "merge"; readonly entries: readonly Entry[]; readonly round: number }
   /** Keeps hints, merged per key. Answered by `durable`. */
-  | {
-      readonly kind: "keep-hints";
-      readonly targets: readonly NodeId[];
-      readonly entry: Entry;
-      readonly round: number;
-    }
+  | { readonly kind: "keep-hints"; readonly targets: readonly NodeId[]; readonly entry: Entry }
   /** The next hints for a target, about `bytes` of them. Answered by `hints`. */
   | { readonly kind: "read-hints"; readonly target: NodeId; readonly bytes: number }
   /** Forgets hints that the target has made durable, unless they changed since. */
@@ -164,6 +159,8 @@ export type StoreWork =
   | { readonly kind: "checkpoint"; readonly name: string }
   /** Removes a partition that this node no longer owns. Answered by `durable`. */
   | { readonly kind: "drop-partition"; readonly partition: Partition };
+
+export type Work<K extends StoreWork["kind"]> = Extract<StoreWork, { kind: K }>;
 
 /** Clean-up of one partition, as a store sees it. */
 export interface RoundState {

@@ -96,7 +96,6 @@ export type HintMessage =
       readonly kind: "hints";
       readonly request: RequestId;
       readonly entries: readonly Entry[];
-      readonly round: number;
       readonly keepFor: NodeId | undefined;
     }
   /** All of them are durable at the receiver. */
@@ -246,7 +245,7 @@ export type GossipMessage =
   | { readonly kind: "gossip"; readonly heartbeats: readonly Heartbeat[] }
   | { readonly kind: "gossip-reply"; readonly heartbeats: readonly Heartbeat[] }
   | { readonly kind: "ping"; readonly sequence: number }
-  | { readonly kind: "pong"; readonly sequence: number; readonly load: number }
+  | { readonly kind: "pong"; readonly sequence: number }
   /** Asks the receiver to ping `target`, because the sender has no answer from it. */
   | { readonly kind: "ping-for"; readonly sequence: number; readonly target: NodeId }
   | { readonly kind: "pong-for"; readonly sequence: number; readonly target: NodeId };

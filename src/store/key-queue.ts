@@ -26,11 +26,6 @@ export interface Cell {
   flight: Flight | undefined;
 }
 
-export interface Line {
-  readonly key: Key;
-  cellOf(target: NodeId): Cell;
-}
-
 /** A step over some copies of a key. */
 export interface Task {
   readonly key: Key;
@@ -57,7 +52,7 @@ const waitingPerKeyMax = 1_024;
 export class KeyQueue {
   readonly #parts: QueueParts;
   /** Indexed by the low 32 bits of the token. Keys that collide share an array. */
-  readonly #lines = new NumberTable<KeyLine[]>();
+  readonly #lines = new NumberTable<Line[]>();
   #waiting = 0;
   #onIdle: (() => void)[] = [];
 
@@ -69,7 +64,7 @@ export class KeyQueue {
     const colliding = this.#lines.get(task.key.low);
     let line = colliding?.find(({ key }) => isSameKey(key, task.key));
     if (line === undefined) {
-      line = new KeyLine(task.key);
+      line = new Line(task.key);
       if (colliding === undefined) this.#lines.add(task.key.low, [line]);
       else colliding.push(line);
     }
@@ -86,7 +81,6 @@ export class KeyQueue {
 
   /** A task wrote a copy of its key. */
   depart(line: Line, cell: Cell, flight: Flight): void {
-    if (!(line instanceof KeyLine)) return;
     cell.flight = flight;
     line.writing += 1;
     flight.onLanding((failure) => this.#land(line, failure));
@@ -98,7 +92,7 @@ export class KeyQueue {
     return new Promise((resolve) => this.#onIdle.push(resolve));
   }
 
-  #advance(line: KeyLine): void {
+  #advance(line: Line): void {
     if (line.isBusy) return;
     if (line.isDoubtful) {
       if (line.writing === 0) void this.#settle(line);
@@ -123,7 +117,7 @@ export class KeyQueue {
     this.#letGo(line);
   }
 
-  #load(line: KeyLine, target: NodeId): void {
+  #load(line: Line, target: NodeId): void {
     line.isBusy = true;
     this.#parts.fetch(line.key, target).then(
       (record) => this.#fetched(line, target, record),
@@ -131,7 +125,7 @@ export class KeyQueue {
     );
   }
 
-  #fetched(line: KeyLine, target: NodeId, record: Uint8Array | undefined): void {
+  #fetched(line: Line, target: NodeId, record: Uint8Array | undefined): void {
     try {
       const { versions, digest, bytes } = this.#parts.loaded(record);
       line.cells.push({ target, versions, digest, bytes, flight: undefined });
@@ -144,14 +138,14 @@ export class KeyQueue {
   }
 
   /** The first task cannot be done; for the next one it is tried again. */
-  #refuse(line: KeyLine, error: unknown): void {
+  #refuse(line: Line, error: unknown): void {
     line.isBusy = false;
     this.#waiting -= 1;
     line.tasks.shift()?.fail(error);
     this.#advance(line);
   }
 
-  #land(line: KeyLine, failure: unknown): void {
+  #land(line: Line, failure: unknown): void {
     line.writing -= 1;
     // Later writes of the key may have been built on this one: nothing goes on before the engine
     // has said what it holds after all.
@@ -161,7 +155,7 @@ export class KeyQueue {
   }
 
   /** Never rejects. */
-  async #settle(line: KeyLine): Promise<void> {
+  async #settle(line: Line): Promise<void> {
     line.isBusy = true;
     for (const cell of line.cells) {
       try {
@@ -177,7 +171,7 @@ export class KeyQueue {
     this.#advance(line);
   }
 
-  #letGo(line: KeyLine): void {
+  #letGo(line: Line): void {
     if (line.writing > 0 || line.tasks.length > 0 || line.isBusy) return;
     const others = this.#lines.take(line.key.low)?.filter((other) => other !== line);
     if (others?.length) this.#lines.add(line.key.low, others);
@@ -186,7 +180,7 @@ export class KeyQueue {
   }
 }
 
-class KeyLine implements Line {
+export class Line {
   readonly key: Key;
   readonly cells: Cell[] = [];
   readonly tasks: Task[] = [];

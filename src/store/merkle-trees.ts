@@ -7,11 +7,9 @@
 import { MerkleTree } from "../core/anti-entropy/merkle.ts";
 import { type Hash, noHash, type Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
-import type { StoreOutcome, StoreWork } from "../core/events.ts";
+import type { StoreOutcome, Work } from "../core/events.ts";
 
 const noLeaves = new Uint8Array(0);
-
-type TreeWork = Extract<StoreWork, { kind: "tree" }>;
 
 export class Trees {
   readonly #trees: readonly MerkleTree[];
@@ -68,7 +66,7 @@ export class Trees {
     return { kind: "occupied", ready, root: tree.root(), leaves: tree.occupied() };
   }
 
-  answer({ partition, level, parents }: TreeWork, round: number): StoreOutcome {
+  answer({ partition, level, parents }: Work<"tree">, round: number): StoreOutcome {
     const tree = this.#trees[partition];
     const isReady = this.#isReady(partition);
     if (tree === undefined || !isReady) return { kind: "tree", ready: false, round, hashes: [] };

@@ -2,17 +2,17 @@
  * Reading many keys: pages of a partition, leaves of its tree, keys by their tokens, the next
  * hints for a target. They show what the engine has, in pages bounded in bytes.
  */
+
 import { compare } from "../../native-free-engine/base/bytes.ts";
-import type { Engine, Pair, Scan } from "../../native-free-engine/index.ts";
+import type { Pair, Scan } from "../../native-free-engine/index.ts";
 import type { MerkleTree } from "../core/anti-entropy/merkle.ts";
 import type { Hash, Partition } from "../core/base/ids.ts";
 import { partitionOf } from "../core/base/key.ts";
-import type { StoreOutcome, StoreWork } from "../core/events.ts";
+import type { StoreOutcome, Work } from "../core/events.ts";
 import type { KeyDigest } from "../core/messages.ts";
 import { digestOf } from "../core/versions/digest.ts";
-import { type Floor, stripped } from "../core/versions/gc-watermark.ts";
-import { type Entry, isEmpty, type Versions } from "../core/versions/versions.ts";
-import type { HintCounts } from "./hint-counts.ts";
+import { stripped } from "../core/versions/gc-watermark.ts";
+import { type Entry, isEmpty } from "../core/versions/versions.ts";
 import {
   copyKey,
   type KeyRange,
@@ -24,17 +24,7 @@ import {
   rangeOfTokens,
 } from "./keyspace.ts";
 import { StoreError } from "./outcomes.ts";
-
-type Work<K extends StoreWork["kind"]> = Extract<StoreWork, { kind: K }>;
-
-export interface PagesParts {
-  readonly engine: Engine;
-  readonly partitions: number;
-  readonly hints: HintCounts;
-  decode(record: Uint8Array): Versions;
-  treeOf(partition: Partition): MerkleTree | undefined;
-  floorOf(partition: Partition): Floor;
-}
+import type { StoreContext } from "./store-context.ts";
 
 interface Page {
   readonly entries: Entry[];
@@ -49,9 +39,9 @@ const pairsAtOnce = 64;
 const pairsFirst = 2;
 
 export class Pages {
-  readonly #parts: PagesParts;
+  readonly #parts: StoreContext;
 
-  constructor(parts: PagesParts) {
+  constructor(parts: StoreContext) {
     this.#parts = parts;
   }
 
@@ -59,13 +49,13 @@ export class Pages {
     const { gte, lt } = rangeOfPartition(partition, this.#parts.partitions);
     const range = after === undefined ? { gte, lt } : { gt: copyKey(after, own).slice(), lt };
     const page: Page = { entries: [], bytes: 0 };
-    const { round } = this.#parts.floorOf(partition);
+    const { round } = this.#parts.floors.of(partition);
     const isEnd = await this.#each(range, adder(page, { limit, bytes }), { isAwaited });
     return { kind: "entries", entries: page.entries, isEnd, round };
   }
 
   async byToken({ partition, tokens, bytes }: Work<"by-token">): Promise<StoreOutcome> {
-    const { round } = this.#parts.floorOf(partition);
+    const { round } = this.#parts.floors.of(partition);
     const page: Page = { entries: [], bytes: 0 };
     const ranges = tokens.map((token) => rangeOfTokens(token, token));
     const isEnd = await this.#eachWithin(partition, ranges, adder(page, { bytes }));
@@ -73,7 +63,7 @@ export class Pages {
   }
 
   async leaf({ partition, leaves }: Work<"leaf">): Promise<StoreOutcome> {
-    const tree = this.#parts.treeOf(partition);
+    const tree = this.#parts.trees.treeOf(partition);
     const digests: KeyDigest[] = [];
     if (tree === undefined) return { kind: "leaf", digests };
     await this.#eachWithin(
@@ -153,14 +143,14 @@ export class Pages {
   }
 
   #entryOf([engineKey, record]: Pair): Entry {
-    const { decode, floorOf, partitions } = this.#parts;
+    const { decode, floors, partitions } = this.#parts;
     const key = keyIn(engineKey);
     if (key === undefined) {
       throw new StoreError("CORRUPTION", "the engine holds a key that is none of ours");
     }
     const versions = decode(record);
     if (engineKey[0] !== kindData) return { key, versions };
-    return { key, versions: stripped(versions, floorOf(partitionOf(key, partitions))) };
+    return { key, versions: stripped(versions, floors.of(partitionOf(key, partitions))) };
   }
 }
 

@@ -6,14 +6,9 @@
 /** Called once, with the failure if there was one. */
 export type Landing = (failure: unknown) => void;
 
-export interface Flight {
-  /** Called at once when the flight has landed already. */
-  onLanding(landing: Landing): void;
-}
-
 export class Flights {
   readonly #onFailure: (error: unknown) => void;
-  #last: EngineFlight | undefined;
+  #last: Flight | undefined;
 
   /** `onFailure` is called once for each group that failed. */
   constructor(onFailure: (error: unknown) => void) {
@@ -23,7 +18,7 @@ export class Flights {
   /** The flight of the write that the engine answers by this promise. Never leaves it unhandled. */
   of(promise: Promise<void>): Flight {
     if (this.#last?.promise !== promise) {
-      this.#last = new EngineFlight(promise);
+      this.#last = new Flight(promise);
       this.#last.onLanding((failure) => {
         if (failure !== undefined) this.#onFailure(failure);
       });
@@ -32,7 +27,7 @@ export class Flights {
   }
 }
 
-class EngineFlight implements Flight {
+export class Flight {
   readonly promise: Promise<void>;
   #landings: Landing[] | undefined = [];
   #failure: unknown;
@@ -45,6 +40,7 @@ class EngineFlight implements Flight {
     );
   }
 
+  /** Calls back immediately if the write has already completed. */
   onLanding(landing: Landing): void {
     if (this.#landings === undefined) landing(this.#failure);
     else this.#landings.push(landing);

@@ -2,27 +2,22 @@
  * Copies of keys in the engine: read and decoded, encoded and written. Whatever is written changes
  * the partition's tree, or the counts of hints, in the same step.
  */
-import { type Engine, valueBytesMax, type WriteOptions } from "../../native-free-engine/index.ts";
+
+import { valueBytesMax, type WriteOptions } from "../../native-free-engine/index.ts";
 import type { NodeId } from "../core/base/ids.ts";
 import type { Key } from "../core/base/key.ts";
 import { digestOf } from "../core/versions/digest.ts";
 import { isEmpty, isTombstone, noVersions, type Versions } from "../core/versions/versions.ts";
 import type { ActorTable } from "./actor-table.ts";
-import type { Census } from "./gc-statistics.ts";
-import type { HintCounts } from "./hint-counts.ts";
 import { type Cell, KeyQueue, type Line, type Loaded, type Task } from "./key-queue.ts";
 import { copyKey, own } from "./keyspace.ts";
-import type { Trees } from "./merkle-trees.ts";
 import { StoreError } from "./outcomes.ts";
 import type { Flight, Flights } from "./pending-writes.ts";
 import { decodeRecord, encodeRecord } from "./record.ts";
+import type { StoreContext } from "./store-context.ts";
 
-export interface CopiesParts {
-  readonly engine: Engine;
+export interface CopiesParts extends StoreContext {
   readonly actors: ActorTable;
-  readonly trees: Trees;
-  readonly census: Census;
-  readonly hints: HintCounts;
   readonly flights: Flights;
   /** Vectors are truncated by age, so the times of their entries are stored. */
   readonly keepTimes: boolean;
@@ -75,7 +70,7 @@ export class Copies {
     const record = isRemoval ? nothing : this.#encode(versions);
     const frees = isTombstone(versions) || record.length < cell.bytes;
     const flight = isRemoval
-      ? this.#remove(key, cell.target)
+      ? this.#parts.flights.of(this.#parts.engine.delete(copyKey(key, cell.target)))
       : this.#put(copyKey(key, cell.target), record, frees ? freeing : undefined);
     const digest = isRemoval ? undefined : digestOf(versions);
     this.#account(key, cell, { versions, digest, bytes: record.length });
@@ -116,11 +111,6 @@ export class Copies {
       if (failure === undefined) actors.saved(named);
     });
     return flight;
-  }
-
-  #remove(key: Key, target: NodeId): Flight {
-    const { engine, flights } = this.#parts;
-    return flights.of(engine.delete(copyKey(key, target)));
   }
 
   /** What the copy was goes out of the sums, and what it is comes in. */

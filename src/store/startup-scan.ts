@@ -8,7 +8,6 @@
 import { setTimeout } from "node:timers/promises";
 import { isShortage } from "../../native-free-engine/errors.ts";
 import {
-  type Engine,
   isEngineError,
   type Pair,
   type Scan,
@@ -16,9 +15,6 @@ import {
 } from "../../native-free-engine/index.ts";
 import type { Partition } from "../core/base/ids.ts";
 import { digestOf } from "../core/versions/digest.ts";
-import type { Versions } from "../core/versions/versions.ts";
-import type { Census } from "./gc-statistics.ts";
-import type { HintCounts } from "./hint-counts.ts";
 import {
   type KeyRange,
   keyIn,
@@ -27,15 +23,9 @@ import {
   rangeOfPartition,
   targetIn,
 } from "./keyspace.ts";
-import type { Trees } from "./merkle-trees.ts";
+import type { StoreContext } from "./store-context.ts";
 
-export interface RecountParts {
-  readonly engine: Engine;
-  readonly partitions: number;
-  readonly trees: Trees;
-  readonly census: Census;
-  readonly hints: HintCounts;
-  decode(record: Uint8Array): Versions;
+export interface RecountParts extends StoreContext {
   onDamage(partition: Partition | undefined, error: unknown): void;
 }
 

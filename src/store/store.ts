@@ -11,7 +11,7 @@ import { assert, unreachable } from "../../native-free-engine/base/assert.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { Actor, NodeId, Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
-import type { StoreOutcome, StoreWork } from "../core/events.ts";
+import type { StoreOutcome, StoreWork, Work } from "../core/events.ts";
 import { stripped } from "../core/versions/gc-watermark.ts";
 import { merge, noVersions, type Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
@@ -27,6 +27,7 @@ import { Pages } from "./pages.ts";
 import { Flights } from "./pending-writes.ts";
 import { Copies } from "./record-store.ts";
 import { Recount } from "./startup-scan.ts";
+import type { StoreContext } from "./store-context.ts";
 import { checkFormat, ringWrites } from "./store-format.ts";
 import { Cleanups } from "./tombstone-gc.ts";
 import { Writes } from "./writes.ts";
@@ -52,8 +53,6 @@ export interface StoreOptions {
   readonly vectorEntriesMax?: number;
 }
 
-type Work<K extends StoreWork["kind"]> = Extract<StoreWork, { kind: K }>;
-
 /** Work that is answered by whoever does it, or at once. */
 type Brief =
   | ("read" | "write" | "merge" | "keep-hints" | "drop-hints")
@@ -68,16 +67,10 @@ const anyRound = 0;
 export class Store {
   /** Partitions whose data is being removed. */
   readonly #dropping = new Set<Partition>();
-  readonly #engine: Engine;
-  readonly #partitions: number;
+  readonly #context: StoreContext;
   readonly #answers = new Answers();
-  readonly #incarnations: Incarnations;
-  readonly #trees: Trees;
-  readonly #census: Census;
   readonly #checkpoint: StoreOptions["checkpoint"];
-  readonly #floors: Floors;
   readonly #cleanups: Cleanups;
-  readonly #hints: HintCounts;
   readonly #copies: Copies;
   readonly #writes: Writes;
   readonly #pages: Pages;
@@ -100,37 +93,32 @@ export class Store {
     const { engine, partitions, newActor, vectorEntriesMax } = options;
     const { onDamage = () => {}, onFatal = () => {} } = options;
     assert(Number.isInteger(Math.log2(partitions)), "partitions are a power of two");
-    this.#engine = engine;
-    this.#partitions = partitions;
     this.#onFatal = onFatal;
-    this.#incarnations = new Incarnations(newActor, partitions);
-    this.#trees = new Trees(partitions);
-    this.#hints = new HintCounts(options.hintBytesMax ?? hintBytesDefault, partitions);
-    this.#floors = floors;
-    const decode = (record: Uint8Array): Versions => this.#copies.decode(record);
-    this.#census = new Census(partitions);
     this.#checkpoint = options.checkpoint;
-    const counted = { trees: this.#trees, census: this.#census, hints: this.#hints };
-    const common = { engine, partitions, floors, decode, ...counted };
-    const incarnations = this.#incarnations;
+    const context: StoreContext = {
+      engine,
+      partitions,
+      floors,
+      incarnations: new Incarnations(newActor, partitions),
+      trees: new Trees(partitions),
+      census: new Census(partitions),
+      hints: new HintCounts(options.hintBytesMax ?? hintBytesDefault, partitions),
+      decode: (record) => this.#copies.decode(record),
+    };
+    this.#context = context;
     const flights = new Flights((error) => this.#failed(error));
     const keepTimes = vectorEntriesMax !== undefined;
-    this.#copies = new Copies({ actors, flights, keepTimes, ...common });
-    const parts = { copies: this.#copies, incarnations, answers: this.#answers };
-    this.#writes = new Writes({ vectorEntriesMax, ...common, ...parts });
-    this.#pages = new Pages({
-      treeOf: (partition) => this.#trees.treeOf(partition),
-      floorOf: (partition) => floors.of(partition),
-      ...common,
-    });
-    this.#recount = new Recount({ onDamage, ...common });
+    this.#copies = new Copies({ actors, flights, keepTimes, ...context });
+    const [copies, answers] = [this.#copies, this.#answers];
+    this.#writes = new Writes({ vectorEntriesMax, copies, answers, ...context });
+    this.#pages = new Pages(context);
+    this.#recount = new Recount({ onDamage, ...context });
     this.#cleanups = new Cleanups({
-      incarnations,
       writes: this.#writes,
       hintsCounted: this.#recount.hintsCounted,
       isClosed: () => this.#isClosed,
       onFailure: (error) => this.#failed(error),
-      ...common,
+      ...context,
     });
     this.#whole = this.#recount.done.then(() => this.#cleanups.resume());
   }
@@ -182,14 +170,17 @@ export class Store {
       case "renew-actor":
         // It is this node's again: what is still there of it stays, and what comes must.
         this.#dropping.delete(work.partition);
-        this.#incarnations.renew(work.partition, []);
+        this.#context.incarnations.renew(work.partition, []);
         this.#answers.give(done, { kind: "durable" });
         return;
       case "tree":
-        this.#answers.give(done, this.#trees.answer(work, this.#floors.of(work.partition).round));
+        this.#answers.give(
+          done,
+          this.#context.trees.answer(work, this.#context.floors.of(work.partition).round),
+        );
         return;
       case "occupied":
-        this.#answers.give(done, this.#trees.occupied(work.partition));
+        this.#answers.give(done, this.#context.trees.occupied(work.partition));
         return;
       case "survey-rounds":
         this.#answers.give(done, this.#cleanups.survey());
@@ -198,7 +189,10 @@ export class Store {
         this.#answers.give(done, this.#cleanups.readFloor(work));
         return;
       default:
-        this.#answerLater(this.#lengthy(work), done);
+        this.#lengthy(work).then(
+          (outcome) => this.#answers.give(done, outcome),
+          (error: unknown) => this.#answers.give(done, failureOf(error)),
+        );
     }
   }
 
@@ -239,7 +233,7 @@ export class Store {
 
   #read(key: Key, targets: readonly NodeId[], done: Done): void {
     const isOwn = targets.length === 0;
-    const floor = this.#floors.of(partitionOf(key, this.#partitions));
+    const floor = this.#context.floors.of(partitionOf(key, this.#context.partitions));
     const round = isOwn ? floor.round : anyRound;
     const found = isOwn ? this.#copies.read(key, own) : this.#readHints(key, targets);
     found.then(
@@ -259,7 +253,7 @@ export class Store {
 
   /** All there is, hints too: to tell data alone, a memtable would have to be sorted. */
   async #measure(): Promise<StoreOutcome> {
-    const { levels, memtableBytes, diskFull } = this.#engine.stats();
+    const { levels, memtableBytes, diskFull } = this.#context.engine.stats();
     return {
       kind: "measured",
       bytes: levels.reduce((sum, { bytes }) => sum + bytes, memtableBytes),
@@ -274,19 +268,19 @@ export class Store {
     }
     const made = await this.#checkpoint(name);
     let keys = 0;
-    for (let partition = 0; partition < this.#partitions; partition++) {
-      keys += this.#census.of(partition).keys;
+    for (let partition = 0; partition < this.#context.partitions; partition++) {
+      keys += this.#context.census.of(partition).keys;
     }
     return { kind: "checkpointed", ...made, keys };
   }
 
   async #countHints(): Promise<StoreOutcome> {
     await this.#recount.hintsCounted;
-    return { kind: "counts", hints: this.#hints.list() };
+    return { kind: "counts", hints: this.#context.hints.list() };
   }
 
   async #loadMeta(name: string): Promise<StoreOutcome> {
-    return { kind: "meta", bytes: await this.#engine.get(metaKey(name)) };
+    return { kind: "meta", bytes: await this.#context.engine.get(metaKey(name)) };
   }
 
   /**
@@ -296,8 +290,8 @@ export class Store {
   async #saveMeta({ name, bytes }: Work<"save-meta">): Promise<StoreOutcome> {
     try {
       const options = { sync: true, frees: true };
-      if (name === "ring") await this.#engine.batch(ringWrites(bytes), options);
-      else await this.#engine.put(metaKey(name), bytes, options);
+      if (name === "ring") await this.#context.engine.batch(ringWrites(bytes), options);
+      else await this.#context.engine.put(metaKey(name), bytes, options);
     } catch (error) {
       this.#failed(error);
       throw error;
@@ -308,10 +302,10 @@ export class Store {
   /** Ends early when the node becomes a holder of the partition again. */
   async #dropPartition(partition: Partition): Promise<StoreOutcome> {
     this.#dropping.add(partition);
-    this.#incarnations.renew(partition, []);
+    this.#context.incarnations.renew(partition, []);
     const isMeant = (): boolean => this.#dropping.has(partition);
-    const range = rangeOfPartition(partition, this.#partitions);
-    const scan = this.#engine.scan({ ...range, values: false });
+    const range = rangeOfPartition(partition, this.#context.partitions);
+    const scan = this.#context.engine.scan({ ...range, values: false });
     try {
       while (isMeant()) {
         const pairs = await scan.nextMany(removedAtOnce);
@@ -322,20 +316,13 @@ export class Store {
         if (failure !== undefined) return failureOf(failure);
         if (pairs.length < removedAtOnce) break;
       }
-      if (isMeant()) await this.#floors.forget(partition);
+      if (isMeant()) await this.#context.floors.forget(partition);
     } finally {
       this.#dropping.delete(partition);
       await scan.close();
     }
-    this.#incarnations.renew(partition, []);
+    this.#context.incarnations.renew(partition, []);
     return { kind: "durable" };
-  }
-
-  #answerLater(answer: Promise<StoreOutcome>, done: Done): void {
-    answer.then(
-      (outcome) => this.#answers.give(done, outcome),
-      (error: unknown) => this.#answers.give(done, failureOf(error)),
-    );
   }
 
   #failed(error: unknown): void {

@@ -3,9 +3,9 @@
  * over proven floors, and brings the keys below them into the form that all owners come to. While
  * it does, the partition's tree is not to be compared with: see Trees.changing.
  */
-import type { Engine } from "../../native-free-engine/index.ts";
+
 import type { Actor, Partition } from "../core/base/ids.ts";
-import type { RoundState, StoreOutcome, StoreWork } from "../core/events.ts";
+import type { RoundState, StoreOutcome, Work } from "../core/events.ts";
 import {
   type Floor,
   newsOf,
@@ -15,28 +15,14 @@ import {
   withoutUnproven,
 } from "../core/versions/gc-watermark.ts";
 import type { Versions } from "../core/versions/versions.ts";
-import type { Incarnations } from "./dot-allocator.ts";
-import type { Census } from "./gc-statistics.ts";
-import type { Floors } from "./gc-watermarks.ts";
-import type { HintCounts } from "./hint-counts.ts";
 import { type KeyRange, keyIn, rangeOfPartition } from "./keyspace.ts";
-import type { Trees } from "./merkle-trees.ts";
 import { rangesOf } from "./pages.ts";
+import type { StoreContext } from "./store-context.ts";
 import type { Writes } from "./writes.ts";
 
-type Work<K extends StoreWork["kind"]> = Extract<StoreWork, { kind: K }>;
-
-export interface CleanupsParts {
-  readonly engine: Engine;
-  readonly partitions: number;
-  readonly floors: Floors;
-  readonly census: Census;
-  readonly trees: Trees;
-  readonly hints: HintCounts;
+export interface CleanupsParts extends StoreContext {
   readonly writes: Writes;
-  readonly incarnations: Incarnations;
   readonly hintsCounted: Promise<void>;
-  decode(record: Uint8Array): Versions;
   isClosed(): boolean;
   /** A sweep came to no end: keys stay as they are until the next one. */
   onFailure(error: unknown): void;

@@ -5,7 +5,7 @@
 
 import type { NodeId } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
-import type { StoreWork } from "../core/events.ts";
+import type { Work } from "../core/events.ts";
 import { digestOf, isSameHash } from "../core/versions/digest.ts";
 import { type Floor, stripped, withoutStale } from "../core/versions/gc-watermark.ts";
 import { truncate } from "../core/versions/vector.ts";
@@ -18,24 +18,16 @@ import {
   type Versions,
   write,
 } from "../core/versions/versions.ts";
-import type { Incarnations } from "./dot-allocator.ts";
-import type { Floors } from "./gc-watermarks.ts";
-import type { HintCounts } from "./hint-counts.ts";
 import type { Line } from "./key-queue.ts";
 import { own } from "./keyspace.ts";
 import { type Answers, type Done, failureOf, StoreError } from "./outcomes.ts";
 import type { Landing } from "./pending-writes.ts";
 import type { Copies } from "./record-store.ts";
+import type { StoreContext } from "./store-context.ts";
 
-type Work<K extends StoreWork["kind"]> = Extract<StoreWork, { kind: K }>;
-
-export interface WritesParts {
+export interface WritesParts extends StoreContext {
   readonly copies: Copies;
-  readonly incarnations: Incarnations;
-  readonly hints: HintCounts;
-  readonly floors: Floors;
   readonly answers: Answers;
-  readonly partitions: number;
   /** Vectors with more entries lose the oldest; absent: none do. */
   readonly vectorEntriesMax: number | undefined;
 }

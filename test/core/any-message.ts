@@ -265,7 +265,6 @@ const fields: { readonly [K in Kind]: Fields<K> } = {
   hints: {
     request: whole,
     entries,
-    round: whole,
     keepFor: fc.option(fc.integer({ min: 1, max: 400 }), { nil: undefined }),
   },
   "hints-reply": { request: whole, stored: fc.boolean() },
@@ -331,7 +330,7 @@ const fields: { readonly [K in Kind]: Fields<K> } = {
   gossip: { heartbeats },
   "gossip-reply": { heartbeats },
   ping: sequence,
-  pong: { ...sequence, load: whole },
+  pong: sequence,
   "ping-for": { ...sequence, target: small },
   "pong-for": { ...sequence, target: small },
   "lives-ask": { started: whole, lives },

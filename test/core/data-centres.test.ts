@@ -10,14 +10,12 @@ import {
   finishMoves,
   forced,
   foundRing,
-  leave,
-  remove,
-  setWeight,
 } from "../../src/core/ring/membership-changes.ts";
 import { crowdedPartitions, type Owners, plan } from "../../src/core/ring/planner.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, Move, RingState } from "../../src/core/ring/ring-state.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
+import { leave, remove, setWeight } from "../support/ring-changes.ts";
 
 const fresh = (partitions: number): Owners => Array.from({ length: partitions }, () => []);
 

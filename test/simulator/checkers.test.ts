@@ -172,7 +172,7 @@ describe("what stores and nodes say", () => {
     const watch = newWatch();
     const versions = coordinate(watch, 1, "milk");
     const entry = { key: cart, versions };
-    const keeping = { kind: "keep-hints", targets: [3], entry, round: 0 } as const;
+    const keeping = { kind: "keep-hints", targets: [3], entry } as const;
     watch.stored(2, keeping, { kind: "durable" });
     const merged = { kind: "merged", changed: 1, stale: 0 } as const;
     watch.stored(3, { kind: "merge", entries: [entry], round: 0 }, merged);

@@ -264,7 +264,7 @@ describe("a floor", () => {
     const loose = { kind: "loose", partition, isHolder: true } as const;
     expect(await ask(store, loose)).toEqual({ kind: "loose", isFree: true });
     const entry = { key: cart, versions: foreign("milk") };
-    await ask(store, { kind: "keep-hints", targets: [9], entry, round: 0 });
+    await ask(store, { kind: "keep-hints", targets: [9], entry });
     expect(await ask(store, loose)).toEqual({ kind: "loose", isFree: false });
     const entries = [{ key: cart, digest: digestOf(entry.versions) }];
     await ask(store, { kind: "drop-hints", target: 9, entries });

@@ -109,7 +109,7 @@ test("are counted again after opening, and bounded in bytes", async () => {
 });
 
 function keep(entry: Entry) {
-  return { kind: "keep-hints", targets: [target], entry, round: 0 } as const;
+  return { kind: "keep-hints", targets: [target], entry } as const;
 }
 
 function drop(entries: readonly Entry[]) {

@@ -85,7 +85,7 @@ async function directoryOf(
   const store = await Store.open({ engine, partitions, newActor });
   if (hints) {
     const entry = { key: keyFrom("absent"), versions: foreign("hint", noVersions) };
-    await ask(store, { kind: "keep-hints", targets: [9], entry, round: 0 });
+    await ask(store, { kind: "keep-hints", targets: [9], entry });
     await ask(store, { kind: "save-meta", name: "vote", bytes: Uint8Array.of(1) });
     await ask(store, {
       kind: "write",

@@ -134,11 +134,7 @@ export class StoreModel {
 
   keepHints(key: Key, targets: readonly NodeId[], versions: Versions): void {
     const steps = targets.map((target) => this.#joinStep(key, target, versions));
-    this.#run(
-      { kind: "keep-hints", targets, entry: { key, versions }, round: 0 },
-      "durable",
-      steps,
-    );
+    this.#run({ kind: "keep-hints", targets, entry: { key, versions } }, "durable", steps);
   }
 
   /** What a target is given: it keeps that, and then the store need not. */

@@ -86,7 +86,7 @@ export class Gossip {
         this.#learn(message.heartbeats, from, now);
         return;
       case "ping":
-        out.send(from, { kind: "pong", sequence: message.sequence, load: 0 });
+        out.send(from, { kind: "pong", sequence: message.sequence });
         return;
       case "pong":
         this.#ponged(from, message.sequence, now);

@@ -235,7 +235,7 @@ export class Handoff {
     const keepFor = addressee === undefined ? node : undefined;
     const request = ++this.#lastRequest;
     target.sent = { to, request, entries, at: now };
-    this.#parts.out.send(to, { kind: "hints", request, entries, round: 0, keepFor });
+    this.#parts.out.send(to, { kind: "hints", request, entries, keepFor });
   }
 
   #answered(now: Millis, from: NodeId, request: RequestId, stored: boolean): void {
@@ -277,7 +277,7 @@ export class Handoff {
       };
       if (targets.length > 0) {
         steps += 1;
-        out.store({ kind: "keep-hints", targets, entry, round: 0 }, ({ kind }, later) =>
+        out.store({ kind: "keep-hints", targets, entry }, ({ kind }, later) =>
           step(later, kind === "durable"),
         );
       }
@@ -321,7 +321,7 @@ export class Handoff {
   /** The receiving side: what was kept for this node becomes its own data. */
   #takeIn(from: NodeId, message: HintMessage & { readonly kind: "hints" }): void {
     const { liveness, out } = this.#parts;
-    const { request, entries, round, keepFor } = message;
+    const { request, entries, keepFor } = message;
     const ring = this.#parts.ring();
     const held = new Set(ring.held());
     // Refused are keys that this node does not hold: one of the two has yet to learn of an epoch.
@@ -348,7 +348,7 @@ export class Handoff {
       const targets = keepFor === undefined ? neighboursOf(ring, entry.key) : [keepFor];
       if (targets.length === 0) continue;
       left += 1;
-      out.store({ kind: "keep-hints", targets, entry, round }, (outcome) => {
+      out.store({ kind: "keep-hints", targets, entry }, (outcome) => {
         // No room for one that has been away for long: comparing the copies brings it to that one.
         const isFull = outcome.kind === "failed" && outcome.code === "HINTS_FULL";
         step(outcome.kind === "durable" || (isFull && keepFor === undefined));
@@ -359,7 +359,7 @@ export class Handoff {
       return;
     }
     // What of them is stale was superseded since, and need not come again.
-    out.store({ kind: "merge", entries, round }, ({ kind }) => step(kind === "merged"));
+    out.store({ kind: "merge", entries, round: 0 }, ({ kind }) => step(kind === "merged"));
   }
 
   #target(node: NodeId): Target {

@@ -13,7 +13,6 @@ type Close = Extract<TreeMessage, { readonly kind: "tree-close" }>;
 const outcomes: readonly Close["outcome"][] = ["equal", "repaired", "busy", "refused"];
 
 export function writeTree(writer: Writer, message: TreeMessage): void {
-  writer.u8(kinds[message.kind]);
   writer.varint(message.exchange);
   writer.varint(message.partition);
   switch (message.kind) {

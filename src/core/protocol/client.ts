@@ -10,7 +10,6 @@ import { readRing, writeRing } from "./ring.ts";
 import type { Writer } from "./writer.ts";
 
 export function writeClient(writer: Writer, message: ClientMessage): void {
-  writer.u8(kinds[message.kind]);
   switch (message.kind) {
     case "request":
       writer.varint(message.request);

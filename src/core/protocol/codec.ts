@@ -8,14 +8,7 @@ import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { failed } from "../base/failure.ts";
 import { frameBytesAim, frameBytesMax } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
-import type {
-  ClientMessage,
-  HintMessage,
-  Message,
-  ReplicaMessage,
-  TransferMessage,
-  TreeMessage,
-} from "../messages.ts";
+import type { Message } from "../messages.ts";
 import { readTree, writeTree } from "./anti-entropy.ts";
 import { readClient, writeClient } from "./client.ts";
 import { readKeys, writeKeys } from "./context-keys.ts";
@@ -39,9 +32,6 @@ export interface Mark {
   /** The epoch in which it acts. */
   readonly epoch: number;
 }
-
-type AboutData = ReplicaMessage | HintMessage | TreeMessage | TransferMessage | ClientMessage;
-type Upkeep = Exclude<Message, AboutData>;
 
 export type Frame =
   | {
@@ -216,6 +206,7 @@ function rejectionOf(reader: Reader, code: number, error: Unsupported): Message 
 }
 
 function writeMessage(writer: Writer, message: Message): void {
+  writer.u8(kinds[message.kind]);
   switch (message.kind) {
     case "read":
     case "read-reply":
@@ -254,14 +245,6 @@ function writeMessage(writer: Writer, message: Message): void {
     case "filled":
       writeTransfer(writer, message);
       break;
-    default:
-      writeUpkeep(writer, message);
-  }
-}
-
-/** What keeps the cluster together. */
-function writeUpkeep(writer: Writer, message: Upkeep): void {
-  switch (message.kind) {
     case "cut-ask":
     case "cut":
     case "loose-ask":

@@ -1,14 +1,12 @@
 /** The keys that seal contexts, from node to node: never to a client. */
 import type { KeysMessage } from "../messages.ts";
-import { kinds } from "./kinds.ts";
 import type { Reader } from "./reader.ts";
 import type { Writer } from "./writer.ts";
 
 const macKeyBytes = 16;
 const keysMax = 8;
 
-export function writeKeys(writer: Writer, { kind, keys }: KeysMessage): void {
-  writer.u8(kinds[kind]);
+export function writeKeys(writer: Writer, { keys }: KeysMessage): void {
   writer.count(keys.length);
   for (const { number, bytes } of keys) {
     writer.varint(number);

@@ -7,7 +7,6 @@ import { readRing, writeRing } from "./ring.ts";
 import type { Writer } from "./writer.ts";
 
 export function writeEpoch(writer: Writer, message: EpochMessage): void {
-  writer.u8(kinds[message.kind]);
   switch (message.kind) {
     case "prepare":
     case "accepted":

@@ -11,7 +11,6 @@ import type { Writer } from "./writer.ts";
 const heartbeatBytesMin = 7;
 
 export function writeGossip(writer: Writer, message: GossipMessage | LivesMessage): void {
-  writer.u8(kinds[message.kind]);
   switch (message.kind) {
     case "gossip":
     case "gossip-reply":
@@ -23,7 +22,7 @@ export function writeGossip(writer: Writer, message: GossipMessage | LivesMessag
       break;
     case "pong":
       writer.varint(message.sequence);
-      writer.millis(message.load);
+      writer.u8(0); // Reserved.
       break;
     case "ping-for":
     case "pong-for":
@@ -51,8 +50,11 @@ export function readGossip(reader: Reader, code: number): GossipMessage | LivesM
       return { kind: "gossip-reply", heartbeats: readHeartbeats(reader) };
     case kinds.ping:
       return { kind: "ping", sequence: reader.varint() };
-    case kinds.pong:
-      return { kind: "pong", sequence: reader.varint(), load: reader.varint() };
+    case kinds.pong: {
+      const sequence = reader.varint();
+      reader.reserved();
+      return { kind: "pong", sequence };
+    }
     case kinds["ping-for"]:
       return { kind: "ping-for", sequence: reader.varint(), target: reader.varint() };
     case kinds["pong-for"]:
@@ -71,7 +73,6 @@ export function readGossip(reader: Reader, code: number): GossipMessage | LivesM
 }
 
 export function writeSurvey(writer: Writer, message: SurveyMessage): void {
-  writer.u8(kinds[message.kind]);
   writer.varint(message.request);
   writer.text(message.kind === "survey" ? message.question : message.answer);
 }

@@ -10,11 +10,10 @@ import type { Writer } from "./writer.ts";
 const nobody = 0;
 
 export function writeHint(writer: Writer, message: HintMessage): void {
-  writer.u8(kinds[message.kind]);
   switch (message.kind) {
     case "hints":
       writer.varint(message.request);
-      writer.varint(message.round);
+      writer.u8(0); // Reserved.
       writer.varint(message.keepFor ?? nobody);
       writeEntries(writer, message.entries);
       break;
@@ -34,9 +33,9 @@ export function readHint(reader: Reader, code: number): HintMessage {
   switch (code) {
     case kinds.hints: {
       const request = reader.varint();
-      const round = reader.varint();
+      reader.reserved();
       const keepFor = reader.varint() || undefined;
-      return { kind: "hints", request, entries: readEntries(reader), round, keepFor };
+      return { kind: "hints", request, entries: readEntries(reader), keepFor };
     }
     case kinds["hints-reply"]: {
       const request = reader.varint();

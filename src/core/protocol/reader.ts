@@ -90,6 +90,11 @@ export class Reader {
     return this.fail(`${value} is no ${what}`, this.place - 1);
   }
 
+  /** Skips a byte that every release writes as 0. */
+  reserved(): void {
+    if (this.u8() !== 0) this.fail("reserved byte is not 0", this.place - 1);
+  }
+
   u32(): number {
     this.#need(4);
     const { bytes, at } = this;

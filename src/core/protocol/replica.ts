@@ -22,7 +22,6 @@ const outcomes: readonly Of<"write-reply">["outcome"][] = [
 ];
 
 export function writeReplica(writer: Writer, message: ReplicaMessage): void {
-  writer.u8(kinds[message.kind]);
   writer.varint(message.request);
   switch (message.kind) {
     case "read":

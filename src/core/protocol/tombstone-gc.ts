@@ -9,7 +9,6 @@ import type { Writer } from "./writer.ts";
 const eventBytesMin = 9;
 
 export function writeCleanup(writer: Writer, message: CleanupMessage): void {
-  writer.u8(kinds[message.kind]);
   if (message.kind === "rounds") {
     writer.count(message.rounds.length);
     for (const { partition, round } of message.rounds) {

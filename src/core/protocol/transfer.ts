@@ -13,7 +13,6 @@ type Close = Extract<TransferMessage, { readonly kind: "transfer-close" }>;
 const outcomes: readonly Close["outcome"][] = ["equal", "differs", "busy", "refused"];
 
 export function writeTransfer(writer: Writer, message: TransferMessage): void {
-  writer.u8(kinds[message.kind]);
   switch (message.kind) {
     case "transfer-ask":
       writer.varint(message.transfer);

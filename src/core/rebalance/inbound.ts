@@ -11,8 +11,8 @@
 import { leavesPerTree } from "../anti-entropy/merkle.ts";
 import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
-import type { Out } from "../events.ts";
 import type { TransferMessage } from "../messages.ts";
+import type { NodeContext } from "../node-context.ts";
 import type { Entry } from "../versions/versions.ts";
 import { countMarked } from "./leaves.ts";
 
@@ -30,13 +30,10 @@ export interface InboundTuning {
   readonly shareMax: number;
 }
 
-export interface InboundParts {
+export interface InboundParts extends NodeContext {
   readonly partition: Partition;
-  readonly out: Out;
   readonly tuning: InboundTuning;
   nextTransfer(): number;
-  share(): number;
-  partitionOf(key: Key): Partition;
   onEnd(now: Millis, end: InboundEnd): void;
 }
 
@@ -119,7 +116,7 @@ export class Inbound {
       return;
     }
     const isSound = message.entries.every(
-      ({ key }) => this.#parts.partitionOf(key) === this.partition,
+      ({ key }) => this.#parts.ring().partitionOf(key) === this.partition,
     );
     if (!isSound || message.index >= this.#parts.tuning.chunks) {
       this.#end(now, "refused");

@@ -93,17 +93,8 @@ export class Transfers {
   }
 
   receive(now: Millis, from: NodeId, message: StreamMessage): void {
-    switch (message.kind) {
-      case "transfer-ask":
-        this.#outbound.receive(now, from, message);
-        return;
-      case "transfer-chunk":
-      case "transfer-close":
-        this.#arrivals.get(message.partition)?.inbound.receive(now, from, message);
-        return;
-      default:
-        unreachable(message);
-    }
+    if (message.kind === "transfer-ask") this.#outbound.receive(now, from, message);
+    else this.#arrivals.get(message.partition)?.inbound.receive(now, from, message);
   }
 
   tick(now: Millis): void {
@@ -148,22 +139,18 @@ export class Transfers {
   }
 
   #expect(partition: Partition): void {
-    const { out, tuning } = this.#parts;
     const inbound = new Inbound({
       partition,
-      out,
-      tuning,
       nextTransfer: () => ++this.#last,
-      share: () => this.#parts.share(),
-      partitionOf: (key) => this.#parts.ring().partitionOf(key),
       onEnd: (now, end) => this.#ended(now, arrival, end),
+      ...this.#parts,
     });
     const arrival: Arrival = {
       inbound,
       refusedBy: new Map(),
       isProbed: false,
       isStreamed: false,
-      notBefore: this.#now + tuning.calmMs,
+      notBefore: this.#now + this.#parts.tuning.calmMs,
     };
     this.#arrivals.set(partition, arrival);
   }

@@ -126,14 +126,11 @@ export class FarCopies {
     const [target] = group.holders;
     if (this.#written === undefined || target === undefined) return;
     const { key, trace } = this.#options;
-    const { versions, round } = this.#written;
+    const { versions } = this.#written;
     const { out, self } = this.#parts;
     trace?.add(now, self, `keeps a hint for the data centre of ${target}`);
-    out.store(
-      { kind: "keep-hints", targets: [target], entry: { key, versions }, round },
-      ({ kind }) => {
-        if (kind === "durable") out.notice({ kind: "hint-kept", target });
-      },
-    );
+    out.store({ kind: "keep-hints", targets: [target], entry: { key, versions } }, ({ kind }) => {
+      if (kind === "durable") out.notice({ kind: "hint-kept", target });
+    });
   }
 }

@@ -101,7 +101,7 @@ export class Replica {
     const answer = this.#whenAll(from, message, Number(isHolder) + Number(targets.length > 0));
     if (isHolder) out.store({ kind: "merge", entries: [entry], round }, answer);
     if (targets.length === 0) return;
-    out.store({ kind: "keep-hints", targets, entry, round }, (outcome) => {
+    out.store({ kind: "keep-hints", targets, entry }, (outcome) => {
       if (outcome.kind === "durable") {
         for (const target of targets) out.notice({ kind: "hint-kept", target });
       }

@@ -207,10 +207,9 @@ export class Copies {
   #keepHints(targets: readonly NodeId[], sets: number): void {
     if (this.written === undefined || targets.length === 0) return;
     const { placement, key, trace } = this.#options;
-    const { versions, round } = this.written;
-    const entry = { key, versions };
+    const entry = { key, versions: this.written.versions };
     this.#keeping += 1;
-    this.#parts.out.store({ kind: "keep-hints", targets, entry, round }, (outcome, now) => {
+    this.#parts.out.store({ kind: "keep-hints", targets, entry }, (outcome, now) => {
       this.#keeping -= 1;
       if (outcome.kind === "durable") {
         for (const target of targets) this.#parts.out.notice({ kind: "hint-kept", target });

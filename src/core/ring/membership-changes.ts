@@ -79,20 +79,6 @@ export function departed(state: RingState, nodes: readonly NodeId[]): RingState 
   return settled({ ...state, members, epoch: state.epoch + 1 });
 }
 
-/** Lets a node go: it owns and votes until others hold what it has. */
-export function leave(state: RingState, node: NodeId): RingState | Failed {
-  return applied(state, [{ kind: "leave", node }]);
-}
-
-/** Strikes out a node that will not come back. Newcomers own at once, and fill as owners. */
-export function remove(state: RingState, node: NodeId): RingState | Failed {
-  return applied(state, [{ kind: "remove", node }]);
-}
-
-export function setWeight(state: RingState, node: NodeId, weight: number): RingState | Failed {
-  return applied(state, [{ kind: "weight", node, weight }]);
-}
-
 /**
  * The ring that an administrator forces when a majority is gone for good: a new generation, which
  * fences off whatever the lost nodes still agree on among themselves.

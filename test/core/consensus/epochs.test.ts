@@ -3,9 +3,10 @@ import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import type { Change } from "../../../src/core/consensus/proposer.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
-import { admit, forced, remove, setWeight } from "../../../src/core/ring/membership-changes.ts";
+import { admit, forced } from "../../../src/core/ring/membership-changes.ts";
 import type { Candidate, RingState } from "../../../src/core/ring/ring-state.ts";
 import { Council, memberOf, ringOf } from "../../support/council.ts";
+import { remove, setWeight } from "../../support/ring-changes.ts";
 import { areBuiltAlike } from "../../support/v8-kinds.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);

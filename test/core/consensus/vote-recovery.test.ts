@@ -2,9 +2,10 @@
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import type { Change } from "../../../src/core/consensus/proposer.ts";
-import { admit, setWeight } from "../../../src/core/ring/membership-changes.ts";
+import { admit } from "../../../src/core/ring/membership-changes.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { Council } from "../../support/council.ts";
+import { setWeight } from "../../support/ring-changes.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 const seeds = Number(process.env["SEEDS"] ?? 20);

@@ -224,7 +224,6 @@ describe("hints", () => {
       kind: "hints",
       request: 7,
       entries: [entry],
-      round: 0,
       keepFor: undefined,
     });
     const answers = town.sent.filter(({ message }) => message.kind === "hints-reply");
@@ -256,7 +255,6 @@ test("a node takes in so many batches at a time, and refuses more", () => {
       kind: "hints",
       request,
       entries: [entry],
-      round: 0,
       keepFor: undefined,
     } as const;
     town.life(2).handoff.receive(town.now, 4, message);

@@ -10,9 +10,9 @@ import {
   membersMax,
 } from "../../../src/core/base/limits.ts";
 import type { Message } from "../../../src/core/messages.ts";
-import { decodeFrame, FrameWriter, laneOf } from "../../../src/core/protocol/codec.ts";
+import { decodeFrame, FrameWriter } from "../../../src/core/protocol/codec.ts";
 import { openContext, sealContext } from "../../../src/core/protocol/context-token.ts";
-import { type Kind, kinds } from "../../../src/core/protocol/kinds.ts";
+import { type Kind, kinds, laneOf } from "../../../src/core/protocol/kinds.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { countMax } from "../../../src/core/protocol/writer.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";

@@ -5,11 +5,12 @@ import type { Failed } from "../../../src/core/base/failure.ts";
 import type { Notice, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import { Departed, departedDefaults } from "../../../src/core/rebalance/former-owner-cleanup.ts";
 import { Moves } from "../../../src/core/rebalance/moves.ts";
-import { admit, finishMoves, leave, remove } from "../../../src/core/ring/membership-changes.ts";
+import { admit, finishMoves } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { memberOf, ringOf } from "../../support/council.ts";
 import { stubContext } from "../../support/node-context.ts";
+import { leave, remove } from "../../support/ring-changes.ts";
 
 const graceMs = 60_000;
 

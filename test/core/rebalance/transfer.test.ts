@@ -54,7 +54,7 @@ function keysSent(town: Town): number {
 function bytesOfAll(town: Town): number {
   const writer = new FrameWriter();
   for (const entry of town.store(2).data.values()) {
-    writer.add({ kind: "hints", request: 0, round: 0, entries: [entry], keepFor: undefined });
+    writer.add({ kind: "hints", request: 0, entries: [entry], keepFor: undefined });
   }
   return writer.take().reduce((sum, { length }) => sum + length, 0);
 }

@@ -1,8 +1,8 @@
 /** A node stays in the latest epoch that it has acted on, whatever it is told, and however late. */
 import { expect, test } from "vitest";
 import { decodeRing } from "../../../src/core/protocol/ring.ts";
-import { setWeight } from "../../../src/core/ring/membership-changes.ts";
 import { Council } from "../../support/council.ts";
+import { setWeight } from "../../support/ring-changes.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 

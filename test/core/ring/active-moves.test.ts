@@ -2,10 +2,11 @@
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import { movesUnderWay } from "../../../src/core/ring/active-moves.ts";
-import { admit, finishMoves, leave } from "../../../src/core/ring/membership-changes.ts";
+import { admit, finishMoves } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Move, RingState } from "../../../src/core/ring/ring-state.ts";
 import { memberOf, ringOf } from "../../support/council.ts";
+import { leave } from "../../support/ring-changes.ts";
 
 const four = ringOf(
   [1, 2, 3, 4].map((id) => memberOf(id)),

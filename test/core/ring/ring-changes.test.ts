@@ -9,15 +9,13 @@ import {
   finishMoves,
   forced,
   foundRing,
-  leave,
-  remove,
-  setWeight,
 } from "../../../src/core/ring/membership-changes.ts";
 import { plan } from "../../../src/core/ring/planner.ts";
 import { leavingIdle } from "../../../src/core/ring/reassign.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { clusterId, memberOf, ringOf } from "../../support/council.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
+import { leave, remove, setWeight } from "../../support/ring-changes.ts";
 
 const three = (): RingState => ringOf([1, 2, 3].map((id) => memberOf(id)));
 

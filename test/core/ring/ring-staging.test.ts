@@ -8,11 +8,11 @@ import {
   applied,
   departed,
   finishMoves,
-  remove,
 } from "../../../src/core/ring/membership-changes.ts";
 import type { Candidate, Move, RingState } from "../../../src/core/ring/ring-state.ts";
 import { abort, commitStaged, stage, stageJoin } from "../../../src/core/ring/staging.ts";
 import { memberOf, ringOf } from "../../support/council.ts";
+import { remove } from "../../support/ring-changes.ts";
 
 const four = (): RingState => ringOf([1, 2, 3, 4].map((id) => memberOf(id)));
 
