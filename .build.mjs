@@ -25,14 +25,16 @@ const entries = [
  * further up. Whatever is left is divided by who uses it.
  */
 const wholes = {
-  // Not kvctl.ts, which would run for whoever wants the others.
-  kvctl: /^bin\/(?!kvctl)[^/]+$/,
-  base: /^native-free-engine\/(errors|base\/.+)\.ts$|^src\/(index|settings-text|store\/store-format)\.ts$/,
+  // The only library code that kvctl loads at startup.
+  shared: /^src\/(errors|settings-text|core\/base\/limits)\.ts$/,
+  base: /^native-free-engine\/(errors|base\/.+)\.ts$|^src\/(index|store\/store-format)\.ts$/,
   threads: /^native-free-engine\/compaction\/thread-entry\.ts$/,
   engine: /^native-free-engine\/index\.ts$/,
   client: /^src\/client\/client\.ts$/,
   node: /^src\//,
   bench: /^bench\/run\.ts$/,
+  // Must be last, or it captures the library modules that kvctl imports.
+  kvctl: /^bin\/program\.ts$/,
 };
 
 const { output } = await build({
@@ -55,6 +57,15 @@ const { output } = await build({
     },
   },
 });
+
+// A mixed chunk would make users of the library load kvctl and commander.
+for (const { fileName, moduleIds = [] } of output) {
+  const paths = moduleIds.map((id) => withSlashes(relative(root, id)));
+  const library = paths.find((path) => /^(src|native-free-engine)\//.test(path));
+  if (library !== undefined && paths.includes("bin/program.ts")) {
+    throw new Error(`${fileName} mixes kvctl with ${library}; add that module to an earlier chunk`);
+  }
+}
 
 // What an earlier build left behind would be published with this one.
 const written = new Set(output.map(({ fileName }) => fileName));
