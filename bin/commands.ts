@@ -11,7 +11,7 @@ import { engineCommands } from "./specs/engine.ts";
 import { entryCommands } from "./specs/entries.ts";
 import { membershipCommands } from "./specs/membership.ts";
 import { otherCommands } from "./specs/other.ts";
-import type { CommandSpec } from "./specs/spec.ts";
+import type { CommandSpec } from "./lib/command.ts";
 
 export const commands: readonly CommandSpec[] = [
   ...entryCommands,

@@ -18,9 +18,9 @@ import {
 } from "./lib/command-line.ts";
 import { describeFailure, exits, usage } from "./lib/exit.ts";
 import { readText } from "./lib/files.ts";
-import type { Invocation, Run, ValueSyntax } from "./lib/invocation.ts";
+import type { Invocation, Run, ValueSyntax } from "./lib/command.ts";
 import { createOutput, type Output, type Streams } from "./lib/output.ts";
-import { type CommandSpec, globalOptions } from "./specs/spec.ts";
+import { type CommandSpec, globalOptions } from "./lib/command.ts";
 
 // Required, since Node searches all of an imported CommonJS file for what it exports: 6 ms.
 const { Command, CommanderError, Option } = createRequire(import.meta.url)(

@@ -7,10 +7,10 @@ import { mergedValues } from "../../src/client/results.ts";
 import { limitOf } from "../lib/arguments.ts";
 import { decodeArgument, encode, encodingOf, show } from "../lib/bytes.ts";
 import { exits } from "../lib/exit.ts";
-import type { Invocation } from "../lib/invocation.ts";
+import type { Invocation } from "../lib/command.ts";
 import type { Output } from "../lib/output.ts";
-import { bucketOf, timeoutOf, withClient } from "./connection.ts";
-import { entryLine } from "./entry-line.ts";
+import { bucketOf, timeoutOf, withClient } from "../lib/connection.ts";
+import { entryLine } from "../lib/entry-lines.ts";
 
 const chunkCharacters = 64 << 10;
 

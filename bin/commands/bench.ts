@@ -3,9 +3,9 @@
  * that it makes and removes itself, so it takes no --db; with -e it drives a cluster that runs.
  */
 import { parseArgs } from "node:util";
-import { credentialsOf } from "../cluster/credentials.ts";
+import { credentialsOf } from "../lib/connection.ts";
 import { usage } from "../lib/exit.ts";
-import type { Invocation } from "../lib/invocation.ts";
+import type { Invocation } from "../lib/command.ts";
 
 const text = { type: "string" } as const;
 const credentialFlags = {

@@ -2,14 +2,14 @@
 import type { Engine } from "../../native-free-engine/index.ts";
 import { keyOf, readValue } from "../lib/arguments.ts";
 import { encodingOf, show } from "../lib/bytes.ts";
-import { readDirectory, writeDirectory } from "../lib/directory.ts";
+import { readDirectory, writeDirectory } from "../lib/database.ts";
 import { entryObject } from "../lib/entry-lines.ts";
 import { CommandError, exits } from "../lib/exit.ts";
-import { type Invocation, isForCluster } from "../lib/invocation.ts";
+import { type Invocation, isForCluster } from "../lib/command.ts";
 import { parseDuration } from "../lib/units.ts";
 
 export async function get(invocation: Invocation): Promise<number> {
-  if (isForCluster(invocation)) return (await import("../cluster/entries.ts")).get(invocation);
+  if (isForCluster(invocation)) return (await import("./get.ts")).get(invocation);
   const key = keyOf(invocation);
   return readDirectory(invocation, "get", async (engine) => {
     const value = await engine.get(key);
@@ -31,7 +31,7 @@ async function print(invocation: Invocation, key: Uint8Array, value: Uint8Array)
 }
 
 export async function put(invocation: Invocation): Promise<number> {
-  if (isForCluster(invocation)) return (await import("../cluster/entries.ts")).put(invocation);
+  if (isForCluster(invocation)) return (await import("./get.ts")).put(invocation);
   const { options, output } = invocation;
   const key = keyOf(invocation);
   const ttlMs = typeof options["ttl"] === "string" ? parseDuration(options["ttl"]) : undefined;
@@ -44,7 +44,7 @@ export async function put(invocation: Invocation): Promise<number> {
 }
 
 export async function del(invocation: Invocation): Promise<number> {
-  if (isForCluster(invocation)) return (await import("../cluster/entries.ts")).del(invocation);
+  if (isForCluster(invocation)) return (await import("./get.ts")).del(invocation);
   const { options, output } = invocation;
   const key = keyOf(invocation);
   const sync = options["sync"] === true ? true : undefined;

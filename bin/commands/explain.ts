@@ -2,7 +2,7 @@
 import { clusterCodes, engineCodes } from "../../src/index.ts";
 import { advice } from "../lib/advice.ts";
 import { commandCodes, exits, usage } from "../lib/exit.ts";
-import type { Invocation } from "../lib/invocation.ts";
+import type { Invocation } from "../lib/command.ts";
 import { table } from "../lib/table.ts";
 
 interface Explained {

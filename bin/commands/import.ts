@@ -7,7 +7,7 @@ import type { Engine } from "../../native-free-engine/index.ts";
 import { formatOf } from "../lib/arguments.ts";
 import { BatchWriter } from "../lib/batch-writer.ts";
 import { describeKey, encodingOf, quote } from "../lib/bytes.ts";
-import { writeDirectory } from "../lib/directory.ts";
+import { writeDirectory } from "../lib/database.ts";
 import {
   type EntryLine,
   type Limits,
@@ -17,8 +17,8 @@ import {
 } from "../lib/entry-lines.ts";
 import { CommandError, exits, usage } from "../lib/exit.ts";
 import { type Input, openInput } from "../lib/files.ts";
-import { inUtf8 } from "../lib/input-encoding.ts";
-import { type Invocation, isForCluster } from "../lib/invocation.ts";
+import { inUtf8 } from "../lib/line-reader.ts";
+import { type Invocation, isForCluster } from "../lib/command.ts";
 import { linesOf } from "../lib/line-reader.ts";
 import { type Output, warn } from "../lib/output.ts";
 import { bar, createProgress } from "../lib/progress.ts";
@@ -99,8 +99,8 @@ async function withWriter(
   if (!isForCluster(invocation)) {
     return writeDirectory(invocation, "create", (engine) => use(engineWriter(engine, progress)));
   }
-  const { quorumOf, withClient } = await import("../cluster/connection.ts");
-  const { ClusterWriter } = await import("../cluster/writer.ts");
+  const { quorumOf, withClient } = await import("../lib/connection.ts");
+  const { ClusterWriter } = await import("../lib/cluster-writer.ts");
   const isBlind = invocation.options["blind"] === true;
   const { bucket } = invocation.options;
   const onlyBucket = typeof bucket === "string" ? bucket : undefined;

@@ -1,6 +1,6 @@
 /** restore: a node's directory of a checkpoint, for that node or in a cluster of its own. */
 import { exits, usage } from "../lib/exit.ts";
-import type { Invocation } from "../lib/invocation.ts";
+import type { Invocation } from "../lib/command.ts";
 
 const labelCharactersMax = 64;
 

@@ -2,11 +2,11 @@
 import type { Engine, ScanOptions } from "../../native-free-engine/index.ts";
 import { limitOf } from "../lib/arguments.ts";
 import { decodeArgument, type Encoding, encode, encodingOf, show } from "../lib/bytes.ts";
-import { readDirectory } from "../lib/directory.ts";
+import { readDirectory } from "../lib/database.ts";
 import { formatEntry } from "../lib/entry-lines.ts";
 import { exits, usage } from "../lib/exit.ts";
 import { ExportFormatter } from "../lib/export-formatter.ts";
-import { type Invocation, isForCluster } from "../lib/invocation.ts";
+import { type Invocation, isForCluster } from "../lib/command.ts";
 import { createProgress } from "../lib/progress.ts";
 import { plural, rate } from "../lib/units.ts";
 
@@ -33,7 +33,7 @@ export async function scan(invocation: Invocation): Promise<number> {
 /** What `import` reads back, to the byte. */
 export async function exportEntries(invocation: Invocation): Promise<number> {
   if (isForCluster(invocation)) {
-    return (await import("../cluster/export.ts")).exportEntries(invocation);
+    return (await import("./export.ts")).exportEntries(invocation);
   }
   const { options, output } = invocation;
   const formatter = new ExportFormatter(invocation);

@@ -1,6 +1,6 @@
 /** serve: one node of a cluster, until it is told to stop. */
 import { exits } from "../lib/exit.ts";
-import type { Invocation } from "../lib/invocation.ts";
+import type { Invocation } from "../lib/command.ts";
 import { calmCompiler } from "./compiler.ts";
 
 export async function serve(invocation: Invocation): Promise<number> {

@@ -7,7 +7,7 @@ import type { TokenEntry } from "../../src/server/auth/tokens.ts";
 import { decodeSettings } from "../../src/settings-text.ts";
 import { CommandError, exits, usage } from "../lib/exit.ts";
 import { exists, readSecret, removeFile, writeNewFile, writeSecret } from "../lib/files.ts";
-import type { Invocation } from "../lib/invocation.ts";
+import type { Invocation } from "../lib/command.ts";
 import { table } from "../lib/table.ts";
 import { parseDuration } from "../lib/units.ts";
 

@@ -15,7 +15,7 @@ import {
 } from "../../src/index.ts";
 import { exits } from "../lib/exit.ts";
 import { makeScratch } from "../lib/files.ts";
-import type { Invocation } from "../lib/invocation.ts";
+import type { Invocation } from "../lib/command.ts";
 
 const decoder = new TextDecoder();
 

@@ -7,7 +7,7 @@ import { type Engine, openEngine, verifyEngine } from "../../native-free-engine/
 import { BatchWriter } from "../lib/batch-writer.ts";
 import { exits } from "../lib/exit.ts";
 import { makeScratch } from "../lib/files.ts";
-import type { Invocation } from "../lib/invocation.ts";
+import type { Invocation } from "../lib/command.ts";
 import { bar, createProgress } from "../lib/progress.ts";
 import { count, duration, plural, rate, size } from "../lib/units.ts";
 import { type City, loadCities, recordsOf, wrongCities } from "./cities.ts";

@@ -3,7 +3,7 @@ import { decodeArgument, encodingOf, quote } from "./bytes.ts";
 import type { Format } from "./entry-lines.ts";
 import { CommandError, usage } from "./exit.ts";
 import { readAll, stdinFileBytes } from "./files.ts";
-import type { Invocation } from "./invocation.ts";
+import type { Invocation } from "./command.ts";
 
 export function keyOf({ args, options }: Invocation): Uint8Array {
   return decodeArgument(args[0] ?? "", encodingOf(options), "key");

@@ -4,10 +4,10 @@
  */
 
 import { commands } from "../commands.ts";
-import { type CommandSpec, globalOptions, type OptionSpec } from "../specs/spec.ts";
+import { type CommandSpec, globalOptions, type OptionSpec } from "./command.ts";
 import { quote } from "./bytes.ts";
 import { usage } from "./exit.ts";
-import type { ValueSyntax } from "./invocation.ts";
+import type { ValueSyntax } from "./command.ts";
 
 interface Token {
   /** A separator is the first `--`; every word after it is an operand. */

@@ -1,5 +1,5 @@
 /** Bringing nodes back from checkpoints. */
-import type { CommandSpec } from "./spec.ts";
+import type { CommandSpec } from "../lib/command.ts";
 
 export const backupCommands: readonly CommandSpec[] = [
   {

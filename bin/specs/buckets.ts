@@ -1,5 +1,5 @@
 /** Named key spaces of a cluster (-e). */
-import { type CommandSpec, timeout } from "./spec.ts";
+import { type CommandSpec, timeout } from "../lib/command.ts";
 
 export const bucketCommands: readonly CommandSpec[] = [
   {
@@ -22,6 +22,6 @@ export const bucketCommands: readonly CommandSpec[] = [
       "kvctl -e localhost:7400 bucket list",
       "kvctl -e localhost:7400 put user:42 open --bucket sessions",
     ],
-    load: async () => (await import("../cluster/buckets.ts")).bucket,
+    load: async () => (await import("../commands/bucket.ts")).bucket,
   },
 ];

@@ -1,5 +1,5 @@
 /** What closes a cluster to strangers: certificates, tokens, the secret of its nodes. */
-import { type CommandSpec, timeout } from "./spec.ts";
+import { type CommandSpec, timeout } from "../lib/command.ts";
 
 export const closedCommands: readonly CommandSpec[] = [
   {
@@ -20,7 +20,7 @@ export const closedCommands: readonly CommandSpec[] = [
       "kvctl cert create-node localhost,127.0.0.1 --dir certs",
       "kvctl cert create-client ada --role admin --dir certs",
     ],
-    load: async () => (await import("../certificates/cert.ts")).cert,
+    load: async () => (await import("../commands/cert.ts")).cert,
   },
   {
     name: "token",
@@ -49,6 +49,6 @@ export const closedCommands: readonly CommandSpec[] = [
     summary: "seal contexts with a new key from now on; those of the last one are still taken",
     options: [timeout],
     examples: ["kvctl -e localhost:7400 rotate-context-key"],
-    load: async () => (await import("../cluster/context-key.ts")).rotateContextKey,
+    load: async () => (await import("../commands/rotate-context-key.ts")).rotateContextKey,
   },
 ];

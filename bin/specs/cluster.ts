@@ -7,7 +7,7 @@ import {
   strict,
   timeout,
   writeQuorum,
-} from "./spec.ts";
+} from "../lib/command.ts";
 
 export const clusterCommands: readonly CommandSpec[] = [
   {
@@ -53,7 +53,7 @@ export const clusterCommands: readonly CommandSpec[] = [
       "kvctl -e localhost:7400 status --json",
       "kvctl -e localhost:7400 status --wait 10m",
     ],
-    load: async () => (await import("../cluster/operators.ts")).status,
+    load: async () => (await import("../commands/status.ts")).status,
   },
   {
     name: "locate",
@@ -61,7 +61,7 @@ export const clusterCommands: readonly CommandSpec[] = [
     arguments: [["<key>", "the key"]],
     options: [bucket, timeout, ...encodings],
     examples: ["kvctl -e localhost:7400 locate user:42"],
-    load: async () => (await import("../cluster/operators.ts")).locate,
+    load: async () => (await import("../commands/status.ts")).locate,
   },
   {
     name: "versions",
@@ -69,28 +69,28 @@ export const clusterCommands: readonly CommandSpec[] = [
     arguments: [["<key>", "the key"]],
     options: [bucket, timeout, ...encodings],
     examples: ["kvctl -e localhost:7400 versions cart:7"],
-    load: async () => (await import("../cluster/operators.ts")).versions,
+    load: async () => (await import("../commands/status.ts")).versions,
   },
   {
     name: "hints",
     summary: "writes that wait for an owner which is away",
     options: [timeout],
     examples: ["kvctl -e localhost:7400 hints"],
-    load: async () => (await import("../cluster/operators.ts")).hints,
+    load: async () => (await import("../commands/status.ts")).hints,
   },
   {
     name: "cleanup",
     summary: "what is left of deleted keys and of causal pasts, and how far its removal is",
     options: [timeout],
     examples: ["kvctl -e localhost:7400 cleanup"],
-    load: async () => (await import("../cluster/operators.ts")).cleanup,
+    load: async () => (await import("../commands/status.ts")).cleanup,
   },
   {
     name: "repair",
     summary: "compare all replicas now, and bring each up to date",
     options: [timeout],
     examples: ["kvctl -e localhost:7400 repair"],
-    load: async () => (await import("../cluster/operators.ts")).repair,
+    load: async () => (await import("../commands/status.ts")).repair,
   },
   {
     name: "trace",
@@ -105,6 +105,6 @@ export const clusterCommands: readonly CommandSpec[] = [
       "kvctl -e localhost:7400 trace get user:42",
       "kvctl -e localhost:7400 trace put user:42 Ada",
     ],
-    load: async () => (await import("../cluster/trace.ts")).trace,
+    load: async () => (await import("../commands/trace.ts")).trace,
   },
 ];

@@ -1,31 +1,31 @@
 /** Looking after a database directory (--db). */
-import { type CommandSpec, encodings, range, timeout } from "./spec.ts";
+import { type CommandSpec, encodings, range, timeout } from "../lib/command.ts";
 
 export const engineCommands: readonly CommandSpec[] = [
   {
     name: "stats",
     summary: "levels, tables, bytes, memtable, write amplification, cache",
     examples: ["kvctl --db data stats", "kvctl --db data stats --json"],
-    load: async () => (await import("../commands/care.ts")).stats,
+    load: async () => (await import("../commands/salvage.ts")).stats,
   },
   {
     name: "verify",
     summary: "read and check every byte; exit 1 and the place of any damage",
     examples: ["kvctl --db data verify"],
-    load: async () => (await import("../commands/care.ts")).verify,
+    load: async () => (await import("../commands/salvage.ts")).verify,
   },
   {
     name: "salvage",
     summary: "make a damaged database openable again with all that can be read",
     examples: ["cp -r data data.bak && kvctl --db data salvage"],
-    load: async () => (await import("../commands/care.ts")).salvage,
+    load: async () => (await import("../commands/salvage.ts")).salvage,
   },
   {
     name: "compact",
     summary: "merge tables down, which frees what deleted entries held",
     options: [...range, ...encodings],
     examples: ["kvctl --db data compact", "kvctl --db data compact --prefix log:"],
-    load: async () => (await import("../commands/care.ts")).compact,
+    load: async () => (await import("../commands/salvage.ts")).compact,
   },
   {
     name: "checkpoint",
@@ -37,7 +37,7 @@ export const engineCommands: readonly CommandSpec[] = [
       "kvctl -e localhost:7400 checkpoint monday",
       "kvctl -e localhost:7400 checkpoint monday --node 2",
     ],
-    load: async () => (await import("../commands/care.ts")).checkpoint,
+    load: async () => (await import("../commands/salvage.ts")).checkpoint,
   },
   {
     name: "dump",

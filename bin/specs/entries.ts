@@ -13,7 +13,7 @@ import {
   sync,
   timeout,
   writeQuorum,
-} from "./spec.ts";
+} from "../lib/command.ts";
 
 export const entryCommands: readonly CommandSpec[] = [
   {

@@ -1,9 +1,9 @@
 /** Who belongs to the cluster, and what moves because of it (-e). */
-import { type CommandSpec, type OptionSpec, timeout } from "./spec.ts";
+import { type CommandSpec, type OptionSpec, timeout } from "../lib/command.ts";
 
 const stage: OptionSpec = ["--stage", "only propose it: kvctl plan shows it, commit does it"];
 const yes: OptionSpec = ["--yes", "do not ask; without a terminal, as in scripts, nobody is asked"];
-const load = async () => import("../cluster/membership.ts");
+const load = async () => import("../lib/membership.ts");
 
 export const membershipCommands: readonly CommandSpec[] = [
   {
@@ -59,7 +59,7 @@ export const membershipCommands: readonly CommandSpec[] = [
     summary: "partitions on the way to their owners: how far, and how long yet",
     options: [timeout],
     examples: ["kvctl -e localhost:7400 transfers"],
-    load: async () => (await import("../cluster/transfers.ts")).transfers,
+    load: async () => (await import("../commands/transfers.ts")).transfers,
   },
   {
     name: "ring",
@@ -74,6 +74,6 @@ export const membershipCommands: readonly CommandSpec[] = [
       "kvctl -e localhost:7400 ring",
       "kvctl -e localhost:7400 ring force --lost 2,3 --yes",
     ],
-    load: async () => (await import("../cluster/ring.ts")).ring,
+    load: async () => (await import("../commands/ring.ts")).ring,
   },
 ];

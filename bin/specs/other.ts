@@ -1,5 +1,5 @@
 /** Everything that needs neither a database nor a cluster of one's own. */
-import type { CommandSpec } from "./spec.ts";
+import type { CommandSpec } from "../lib/command.ts";
 
 export const otherCommands: readonly CommandSpec[] = [
   {
@@ -25,7 +25,7 @@ export const otherCommands: readonly CommandSpec[] = [
       "kvctl demo --cart",
       "kvctl demo --embedded",
     ],
-    load: async () => (await import("../demo/demo.ts")).demo,
+    load: async () => (await import("../commands/demo.ts")).demo,
   },
   {
     name: "bench",

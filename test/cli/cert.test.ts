@@ -14,8 +14,8 @@ import {
   issue,
   parseHosts,
   validFor,
-} from "../../bin/certificates/authority.ts";
-import type { Pair } from "../../bin/certificates/certificate.ts";
+} from "../../bin/lib/certificates/authority.ts";
+import type { Pair } from "../../bin/lib/certificates/certificate.ts";
 import { kvctlHere, scratch } from "./run-kvctl.ts";
 
 const dayMs = 86_400_000;

@@ -4,7 +4,7 @@ import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { commands } from "../../bin/commands.ts";
-import { globalOptions } from "../../bin/specs/spec.ts";
+import { globalOptions } from "../../bin/lib/command.ts";
 import { kvctl, kvctlHere, kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
 import { startCluster } from "./serve-process.ts";
 

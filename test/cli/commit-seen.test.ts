@@ -1,12 +1,12 @@
 /** What is committed is what was shown: others may stage something meanwhile. */
 import { expect, test, vi } from "vitest";
-import { commit } from "../../bin/cluster/membership.ts";
-import type { Invocation } from "../../bin/lib/invocation.ts";
+import { commit } from "../../bin/lib/membership.ts";
+import type { Invocation } from "../../bin/lib/command.ts";
 
 const asked: { readonly name: string; readonly args?: unknown }[] = [];
 const plan = { id: "5eed5eed", epoch: 3, changes: [{ kind: "leave", node: 2 }], copies: 7 };
 
-vi.mock("../../bin/cluster/connection.ts", () => ({
+vi.mock("../../bin/lib/connection.ts", () => ({
   withClient: (_invocation: unknown, use: (client: unknown) => unknown) => use({}),
   askNode: (_invocation: unknown, _client: unknown, request: (typeof asked)[number]) => {
     asked.push(request);

@@ -1,7 +1,7 @@
 /** What a person at a terminal may press when kvctl asks. */
 import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
-import { ask } from "../../bin/cluster/question.ts";
+import { ask } from "../../bin/lib/membership.ts";
 
 test.each([
   ["y", "y\r", "yes"],

@@ -3,8 +3,8 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "n
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
-import { salvage } from "../../bin/commands/care.ts";
-import type { Invocation } from "../../bin/lib/invocation.ts";
+import { salvage } from "../../bin/commands/salvage.ts";
+import type { Invocation } from "../../bin/lib/command.ts";
 import { openEngine } from "../../native-free-engine/index.ts";
 import { forgottenVotes } from "../../src/core/consensus/vote-recovery.ts";
 import { metaKey } from "../../src/store/keyspace.ts";

@@ -1,6 +1,6 @@
 /** What kvctl makes of a status: words for people, and whether all is well. */
 import { expect, test } from "vitest";
-import { isSettled, isWhole, remembered, statusText } from "../../bin/cluster/operators.ts";
+import { isSettled, isWhole, remembered, statusText } from "../../bin/commands/status.ts";
 import type { NodeStatus, Status } from "../../src/index.ts";
 
 const node = (id: number, diskFull = false): NodeStatus => ({

@@ -1,13 +1,13 @@
 /** Fuzz targets for kvctl's import lines and arguments, and for CRDT values. */
 
-import { parseHosts } from "../../bin/certificates/authority.ts";
-import { contextOf, quorumOf, timeoutOf } from "../../bin/cluster/connection.ts";
+import { parseHosts } from "../../bin/lib/certificates/authority.ts";
+import { contextOf, quorumOf, timeoutOf } from "../../bin/lib/connection.ts";
 import { rangeOf } from "../../bin/commands/scan.ts";
 import { formatOf, keyOf as keyArgument, limitOf } from "../../bin/lib/arguments.ts";
 import { decode } from "../../bin/lib/bytes.ts";
 import { formatEntry, lineParser } from "../../bin/lib/entry-lines.ts";
 import { CommandError } from "../../bin/lib/exit.ts";
-import { type Invocation, isForCluster } from "../../bin/lib/invocation.ts";
+import { type Invocation, isForCluster } from "../../bin/lib/command.ts";
 import { linesOf } from "../../bin/lib/line-reader.ts";
 import { createOutput } from "../../bin/lib/output.ts";
 import { parseDuration } from "../../bin/lib/units.ts";

@@ -1,8 +1,8 @@
 /** Fuzz targets for a node's configuration and for input that arrives before authentication. */
 
 import { Readable } from "node:stream";
-import { subjectOf } from "../../bin/certificates/certificate.ts";
-import { partsOf } from "../../bin/certificates/der.ts";
+import { subjectOf } from "../../bin/lib/certificates/certificate.ts";
+import { partsOf } from "../../bin/lib/certificates/der.ts";
 import { Trace } from "../../src/core/requests/trace.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { parseSecrets } from "../../src/server/auth/peer-proof.ts";

@@ -3,8 +3,8 @@
  * right code, before any of its frames is read, and what the node holds stays as it was.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { createAuthority, issue, validFor } from "../../bin/certificates/authority.ts";
-import type { Pair } from "../../bin/certificates/certificate.ts";
+import { createAuthority, issue, validFor } from "../../bin/lib/certificates/authority.ts";
+import type { Pair } from "../../bin/lib/certificates/certificate.ts";
 import type { Client } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import { keyOf } from "../../src/core/base/key.ts";

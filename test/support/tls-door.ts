@@ -6,8 +6,8 @@ import {
   issue,
   type Validity,
   validFor,
-} from "../../bin/certificates/authority.ts";
-import type { Pair } from "../../bin/certificates/certificate.ts";
+} from "../../bin/lib/certificates/authority.ts";
+import type { Pair } from "../../bin/lib/certificates/certificate.ts";
 
 export const authority = createAuthority(validFor(30));
 export const stranger = createAuthority(validFor(30));

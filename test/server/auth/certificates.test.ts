@@ -1,7 +1,7 @@
 /** What a certificate says of its holder, and what is not taken for it. */
 import { X509Certificate } from "node:crypto";
 import { expect, test } from "vitest";
-import { createAuthority, issue, validFor } from "../../../bin/certificates/authority.ts";
+import { createAuthority, issue, validFor } from "../../../bin/lib/certificates/authority.ts";
 import { holderOf } from "../../../src/server/auth/certificates.ts";
 
 const authority = createAuthority(validFor(1));

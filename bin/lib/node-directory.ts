@@ -4,12 +4,12 @@
  */
 import type { Engine } from "../../native-free-engine/index.ts";
 import { NodeDirectory, type UserEntry } from "../../src/store/node-directory.ts";
-import { entryLine } from "../cluster/entry-line.ts";
-import { keyOf, limitOf } from "../lib/arguments.ts";
-import { decodeArgument, encodingOf, show } from "../lib/bytes.ts";
-import { CommandError, exits, usage } from "../lib/exit.ts";
-import { ExportFormatter, jsonLine, settingsLine } from "../lib/export-formatter.ts";
-import type { Invocation } from "../lib/invocation.ts";
+import { entryLine } from "./entry-lines.ts";
+import { keyOf, limitOf } from "./arguments.ts";
+import { decodeArgument, encodingOf, show } from "./bytes.ts";
+import { CommandError, exits, usage } from "./exit.ts";
+import { ExportFormatter, jsonLine, settingsLine } from "./export-formatter.ts";
+import type { Invocation } from "./command.ts";
 
 const chunkCharacters = 64 << 10;
 

@@ -2,10 +2,10 @@
 import type { BucketProperties, Client } from "../../src/client/api.ts";
 import type { BucketRecord } from "../../src/index.ts";
 import { CommandError, exits, usage } from "../lib/exit.ts";
-import type { Invocation } from "../lib/invocation.ts";
+import type { Invocation } from "../lib/command.ts";
 import { table } from "../lib/table.ts";
 import { parseDuration } from "../lib/units.ts";
-import { timeoutOf, withClient } from "./connection.ts";
+import { timeoutOf, withClient } from "../lib/connection.ts";
 
 const resolvers: readonly BucketRecord["resolver"][] = ["siblings", "lww", "union", "counter"];
 

@@ -1,9 +1,9 @@
 /** checkpoint of a cluster: each node copies its own directory, where it was told to. */
 import { CommandError, exits } from "../lib/exit.ts";
-import type { Invocation } from "../lib/invocation.ts";
+import type { Invocation } from "../lib/command.ts";
 import { table } from "../lib/table.ts";
 import { count, plural, size } from "../lib/units.ts";
-import { timeoutOf, withClient } from "./connection.ts";
+import { timeoutOf, withClient } from "../lib/connection.ts";
 
 /** The logs of all that is in memory are written out, which may take long on a slow disk. */
 const patienceMs = 60_000;

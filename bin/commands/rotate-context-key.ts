@@ -1,7 +1,7 @@
 /** rotate-context-key: contexts get a new key; those that the last one sealed are still taken. */
 import { exits } from "../lib/exit.ts";
-import type { Invocation } from "../lib/invocation.ts";
-import { askNode, withClient } from "./connection.ts";
+import type { Invocation } from "../lib/command.ts";
+import { askNode, withClient } from "../lib/connection.ts";
 
 export async function rotateContextKey(invocation: Invocation): Promise<number> {
   const rotated = await withClient(invocation, (client) =>

@@ -1,9 +1,9 @@
 /** transfers: partitions on the way to their owners. */
 import { exits } from "../lib/exit.ts";
-import type { Invocation } from "../lib/invocation.ts";
+import type { Invocation } from "../lib/command.ts";
 import { table } from "../lib/table.ts";
 import { count, duration, plural, size } from "../lib/units.ts";
-import { askNode, withClient } from "./connection.ts";
+import { askNode, withClient } from "../lib/connection.ts";
 
 interface Transfer {
   readonly partition: number;

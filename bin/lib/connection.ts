@@ -1,11 +1,13 @@
 /** How a command reaches the cluster it was told of, and the options that all verbs share. */
+import type { ConnectOptions } from "../../src/client/api.ts";
+import { decodePem, decodeSettings, secretLines } from "../../src/settings-text.ts";
+import { CommandError, usage } from "./exit.ts";
+import { readSecret, readText } from "./files.ts";
+import type { Invocation } from "./command.ts";
 import type { Bucket, Client } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import { Context } from "../../src/client/context.ts";
-import { CommandError, usage } from "../lib/exit.ts";
-import type { Invocation } from "../lib/invocation.ts";
-import { parseTimeout } from "../lib/units.ts";
-import { credentialsOf } from "./credentials.ts";
+import { parseTimeout } from "./units.ts";
 
 /**
  * One call needs one connection, so `any` of the nodes named passes it on; `aware` is for many,
@@ -81,4 +83,64 @@ function replicasOf(text: unknown, name: string): number | undefined {
     "QUORUM_INVALID",
     `${name} is a whole number from 1 to n, got ${JSON.stringify(text)}`,
   );
+}
+
+/**
+ * With what kvctl proves itself to a cluster, and whom it believes there: from flags, else from the
+ * environment. Secrets come from files with restricted access, never from arguments, which every
+ * user of the machine can list.
+ */
+
+export async function credentialsOf({
+  options,
+  endpoints,
+  output,
+}: Invocation): Promise<Pick<ConnectOptions, "token" | "tls">> {
+  const file = textOf(options["tokenFile"]);
+  const token = file === undefined ? process.env["KVCTL_TOKEN"] : await readToken(file);
+  const [ca, cert, key] = ["Ca", "Cert", "Key"].map(
+    (name) =>
+      textOf(options[`tls${name}`]) ?? textOf(process.env[`KVCTL_TLS_${name.toUpperCase()}`]),
+  );
+  if ((cert === undefined) !== (key === undefined)) {
+    throw usage(
+      cert === undefined ? "--tls-key needs --tls-cert" : "--tls-cert needs --tls-key",
+      "kvctl cert create-client writes both",
+    );
+  }
+  const isAsked = options["tls"] === true || ca !== undefined || cert !== undefined;
+  if (textOf(token) !== undefined && !isAsked && !isHere(endpoints ?? "")) {
+    output.note("the token goes to another machine in the clear: --tls or --tls-ca hides it");
+  }
+  return {
+    token: textOf(token),
+    tls: isAsked
+      ? {
+          ca: ca === undefined ? undefined : await readText(ca, decodePem),
+          cert: cert === undefined ? undefined : await readText(cert, decodePem),
+          key: key === undefined ? undefined : await readSecret(key, decodePem),
+        }
+      : undefined,
+  };
+}
+
+function isHere(endpoints: string): boolean {
+  return endpoints
+    .split(",")
+    .every((one) => /^(localhost|127\.[\d.]+|\[::1\])(:|$)/.test(one.trim()));
+}
+
+async function readToken(path: string): Promise<string> {
+  const text = (await readSecret(path, decodeSettings)).trim();
+  // A file of one word is the token, even if that word begins with #.
+  const token = /\s/.test(text) ? secretLines(text).join("\n") : text;
+  if (/^[\x21-\x7e]{1,512}$/.test(token) && !token.startsWith("{")) return token;
+  throw new CommandError("FILE", `${path} does not hold one token and nothing else`, {
+    hint: "the token is what kvctl token create printed; the file with the hashes is the nodes'",
+  });
+}
+
+/** What is empty was not given. */
+function textOf(given: unknown): string | undefined {
+  return typeof given === "string" && given !== "" ? given : undefined;
 }

@@ -1,13 +1,13 @@
 /** ring: who owns how much, as a picture and in numbers; and ring force. */
 import type { Plan, RingState } from "../../src/index.ts";
 import { exits, usage } from "../lib/exit.ts";
-import type { Invocation } from "../lib/invocation.ts";
+import type { Invocation } from "../lib/command.ts";
 import { table } from "../lib/table.ts";
 import { size } from "../lib/units.ts";
-import { askNode, withClient } from "./connection.ts";
-import type { Changed } from "./membership.ts";
-import { planText } from "./plan-text.ts";
-import { markOf, ringPicture } from "./ring-picture.ts";
+import { askNode, withClient } from "../lib/connection.ts";
+import type { Changed } from "../lib/membership.ts";
+import { planText } from "../lib/membership.ts";
+import { markOf, ringPicture } from "../lib/ring-picture.ts";
 
 interface Sizes {
   readonly nodes: readonly { readonly node: number; readonly bytes: number }[];

@@ -3,9 +3,9 @@
  * read find out which, and those that write refuse the latter.
  */
 import type { Engine } from "../../native-free-engine/index.ts";
-import type { NodeVerb } from "../commands/node-directory.ts";
+import type { NodeVerb } from "./node-directory.ts";
 import { CommandError } from "./exit.ts";
-import { type Invocation, withDatabase } from "./invocation.ts";
+import { type Invocation, withDatabase } from "./command.ts";
 
 /** Reads an embedded database, or a node's directory by the same verb. */
 export function readDirectory(
@@ -16,7 +16,7 @@ export function readDirectory(
   return withDatabase(invocation, "read", async (engine) => {
     const { isNodeDirectory } = await import("../../src/store/store-format.ts");
     if (!(await isNodeDirectory(engine))) return use(engine);
-    const { runOnNode } = await import("../commands/node-directory.ts");
+    const { runOnNode } = await import("./node-directory.ts");
     return runOnNode(verb, invocation, engine);
   });
 }

@@ -6,7 +6,7 @@ import type {
   VerifyReport,
 } from "../../native-free-engine/index.ts";
 import { exits, usage } from "../lib/exit.ts";
-import { databaseOf, type Invocation, isForCluster, withDatabase } from "../lib/invocation.ts";
+import { databaseOf, type Invocation, isForCluster, withDatabase } from "../lib/command.ts";
 import { table } from "../lib/table.ts";
 import { count, plural, size } from "../lib/units.ts";
 import { rangeOf } from "./scan.ts";
@@ -66,7 +66,7 @@ export async function compact(invocation: Invocation): Promise<number> {
 
 export async function checkpoint(invocation: Invocation): Promise<number> {
   if (isForCluster(invocation)) {
-    return (await import("../cluster/checkpoint.ts")).checkpoint(invocation);
+    return (await import("./checkpoint.ts")).checkpoint(invocation);
   }
   const { args, output } = invocation;
   const directory = args[0] ?? "";

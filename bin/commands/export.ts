@@ -7,12 +7,12 @@ import type { BucketRecord } from "../../src/index.ts";
 import { quote } from "../lib/bytes.ts";
 import { exits } from "../lib/exit.ts";
 import { ExportFormatter, settingsLine } from "../lib/export-formatter.ts";
-import type { Invocation } from "../lib/invocation.ts";
+import type { Invocation } from "../lib/command.ts";
 import { warn } from "../lib/output.ts";
 import { createProgress } from "../lib/progress.ts";
 import { plural, rate } from "../lib/units.ts";
-import { timeoutOf, withClient } from "./connection.ts";
-import { printLines, scanOptionsOf } from "./scan.ts";
+import { timeoutOf, withClient } from "../lib/connection.ts";
+import { printLines, scanOptionsOf } from "../cluster/scan.ts";
 
 export async function exportEntries(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;

@@ -2,8 +2,8 @@
 import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { keyOf, readValue } from "../lib/arguments.ts";
 import { exits, usage } from "../lib/exit.ts";
-import type { Invocation } from "../lib/invocation.ts";
-import { bucketOf, quorumOf, withClient } from "./connection.ts";
+import type { Invocation } from "../lib/command.ts";
+import { bucketOf, quorumOf, withClient } from "../lib/connection.ts";
 
 interface Step {
   readonly atMs: number;

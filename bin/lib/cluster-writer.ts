@@ -7,8 +7,8 @@ import { checkBucket } from "../../src/client/input.ts";
 import { siblingBytesMax, siblingsMax } from "../../src/core/base/limits.ts";
 import { ClusterError, isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
-import { describeKey, nameOfBytes, quote } from "../lib/bytes.ts";
-import type { EntryLine, Problem, SettingsLine } from "../lib/entry-lines.ts";
+import { describeKey, nameOfBytes, quote } from "./bytes.ts";
+import type { EntryLine, Problem, SettingsLine } from "./entry-lines.ts";
 
 const putsInFlight = 256;
 /** Bounds memory, and keeps large entries from timing out behind each other. */

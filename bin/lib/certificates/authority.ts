@@ -11,7 +11,7 @@ import {
   X509Certificate,
 } from "node:crypto";
 import { isIP } from "node:net";
-import { usage } from "../lib/exit.ts";
+import { usage } from "../exit.ts";
 import {
   makeCertificate,
   nameOf,

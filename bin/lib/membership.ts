@@ -1,11 +1,11 @@
 /** Changes of membership: each is shown before it is made, and a person is asked. */
+import { createInterface } from "node:readline";
 import type { Plan } from "../../src/index.ts";
-import { exits, usage } from "../lib/exit.ts";
-import type { Invocation } from "../lib/invocation.ts";
-import { plural } from "../lib/units.ts";
+import { table } from "./table.ts";
+import { plural, size } from "./units.ts";
+import { exits, usage } from "./exit.ts";
+import type { Invocation } from "./command.ts";
 import { askNode, withClient } from "./connection.ts";
-import { planText } from "./plan-text.ts";
-import { type Answer, ask } from "./question.ts";
 
 /** What a node answers once a change is in force. */
 export interface Changed {
@@ -125,4 +125,75 @@ function movingText(done: string, { epoch }: Changed, copies: number): string {
 function stagedText({ staged }: Changed): string {
   const beside = staged < 2 ? "" : `, beside ${plural(staged - 1, "other change")}`;
   return `staged${beside}: kvctl plan shows what a commit would do\n`;
+}
+
+/** A plan as people read it: what changes, what moves for it, and who holds how much after it. */
+
+export function planText(plan: Plan): string {
+  const { id, epoch, changes, moves, copies, copiesMin, bytes, balance, warnings } = plan;
+  const addresses = new Map(balance.map(({ node, address }) => [node, address]));
+  const named = (node: number): string => `node ${node} (${addresses.get(node) ?? "gone"})`;
+  const lines = changes.map((change) => {
+    if (change.kind === "weight") return `  ${named(change.node)} gets weight ${change.weight}`;
+    if (change.kind === "leave") return `  ${named(change.node)} leaves`;
+    if (change.kind === "remove") return `  ${named(change.node)} is struck out`;
+    const { node, replaces } = change;
+    const how = replaces === undefined ? "joins" : `takes the place of node ${replaces}`;
+    return `  ${named(node)} ${how}`;
+  });
+  const about = bytes === null ? "" : `, about ${size(bytes)}`;
+  const coming = moves.filter(({ from, to }) => to.some((node) => !from.includes(node))).length;
+  const moved =
+    copies === 0
+      ? "no data moves"
+      : `${plural(copies, "copy", "copies")} of ${plural(coming, "partition")} move` +
+        ` (no plan could do with fewer than ${copiesMin})${about}`;
+  const rows = balance.map(({ node, address, dc, weight, state, before, after }) => [
+    ...[String(node), address, dc, String(weight), state],
+    ...[String(before), String(after), signed(after - before)],
+  ]);
+  const heads = ["id", "address", "dc", "weight", "state", "owns", "will own", "change"];
+  return [
+    `plan ${id} at epoch ${epoch}\n`,
+    ...lines.map((line) => `${line}\n`),
+    `${moved}\n`,
+    table(heads, rows),
+    ...warnings.map((warning) => `! ${warning}\n`),
+  ].join("");
+}
+
+function signed(value: number): string {
+  if (value === 0) return "-";
+  return value > 0 ? `+${value}` : String(value);
+}
+
+/** A question to the person at the terminal, who may also end it with Ctrl-C or Ctrl-D. */
+
+export type Answer = "yes" | "no" | "interrupted";
+
+export interface Terminal {
+  readonly input: NodeJS.ReadableStream;
+  readonly output: NodeJS.WritableStream;
+}
+
+/** Anything but y or yes is a no. */
+export function ask(question: string, { input, output }: Terminal): Promise<Answer> {
+  const terminal = createInterface({ input, output });
+  return new Promise((resolve) => {
+    let answer: Answer | undefined;
+    terminal.once("SIGINT", () => {
+      answer = "interrupted";
+      terminal.close();
+    });
+    // Ctrl-D closes it, too.
+    terminal.once("close", () => {
+      // The cursor still stands behind the question.
+      if (answer !== "yes" && answer !== "no") output.write("\n");
+      resolve(answer ?? "no");
+    });
+    terminal.question(`${question} [y/N] `, (text) => {
+      answer = /^y(es)?$/i.test(text.trim()) ? "yes" : "no";
+      terminal.close();
+    });
+  });
 }

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { decodePem } from "../../src/settings-text.ts";
 import { CommandError, exits, usage } from "../lib/exit.ts";
 import { exists, makePrivateDirectory, readText, removeFile, writeNewFile } from "../lib/files.ts";
-import type { Invocation } from "../lib/invocation.ts";
+import type { Invocation } from "../lib/command.ts";
 import {
   checkName,
   createAuthority,
@@ -16,8 +16,8 @@ import {
   parseHosts,
   type Role,
   validFor,
-} from "./authority.ts";
-import type { Pair } from "./certificate.ts";
+} from "../lib/certificates/authority.ts";
+import type { Pair } from "../lib/certificates/certificate.ts";
 
 const authorityDays = 3650;
 const holderDays = 825;

@@ -5,10 +5,10 @@ import type { ClusterError, DescribedVersions, NodeStatus, Status } from "../../
 import { keyOf } from "../lib/arguments.ts";
 import { show } from "../lib/bytes.ts";
 import { exits } from "../lib/exit.ts";
-import type { Invocation } from "../lib/invocation.ts";
+import type { Invocation } from "../lib/command.ts";
 import { table } from "../lib/table.ts";
 import { count, duration, parseTimeout, plural } from "../lib/units.ts";
-import { timeoutOf, withClient } from "./connection.ts";
+import { timeoutOf, withClient } from "../lib/connection.ts";
 
 /** Between two looks at a cluster that is waited for. */
 const lookMs = 500;

@@ -5,12 +5,12 @@ import { keyOf, readValue } from "../lib/arguments.ts";
 import { type Encoding, encodingOf, show } from "../lib/bytes.ts";
 import { entryObject } from "../lib/entry-lines.ts";
 import { CommandError, exits, usage } from "../lib/exit.ts";
-import type { Invocation } from "../lib/invocation.ts";
+import type { Invocation } from "../lib/command.ts";
 import type { Output } from "../lib/output.ts";
 import { parseDuration, plural } from "../lib/units.ts";
-import { bucketOf, contextOf, quorumOf, withClient } from "./connection.ts";
-import { resolvedValues, resolverNamed } from "./resolve.ts";
-import { siblingTable } from "./siblings.ts";
+import { bucketOf, contextOf, quorumOf, withClient } from "../lib/connection.ts";
+import { resolvedValues, resolverNamed } from "../cluster/resolve.ts";
+import { siblingTable } from "../cluster/siblings.ts";
 
 export async function get(invocation: Invocation): Promise<number> {
   const { options } = invocation;
