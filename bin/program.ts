@@ -3,10 +3,53 @@
  * the one that was asked for, and says with which exit code to end (exit.ts). Data goes to stdout,
  * messages to stderr; an interrupt ends the process with 130.
  */
+
 import { createRequire } from "node:module";
 import type * as Commander from "commander";
-import { commands } from "./commands.ts";
+import { clusterCodes } from "../src/errors.ts";
+import { abortCommand } from "./commands/abort.ts";
+import { benchCommand } from "./commands/bench.ts";
+import { bucketCommand } from "./commands/bucket.ts";
+import { certCommand } from "./commands/cert.ts";
+import { checkpointCommand } from "./commands/checkpoint.ts";
+import { cleanupCommand } from "./commands/cleanup.ts";
+import { commitCommand } from "./commands/commit.ts";
+import { compactCommand } from "./commands/compact.ts";
+import { delCommand } from "./commands/del.ts";
+import { demoCommand } from "./commands/demo.ts";
+import { dumpCommand } from "./commands/dump.ts";
+import { explainCommand } from "./commands/explain.ts";
+import { exportCommand } from "./commands/export.ts";
+import { getCommand } from "./commands/get.ts";
+import { hintsCommand } from "./commands/hints.ts";
+import { importCommand } from "./commands/import.ts";
+import { leaveCommand } from "./commands/leave.ts";
+import { locateCommand } from "./commands/locate.ts";
+import { planCommand } from "./commands/plan.ts";
+import { putCommand } from "./commands/put.ts";
+import { removeCommand } from "./commands/remove.ts";
+import { repairCommand } from "./commands/repair.ts";
+import { restoreCommand } from "./commands/restore.ts";
+import { ringCommand } from "./commands/ring.ts";
+import { rotateContextKeyCommand } from "./commands/rotate-context-key.ts";
+import { salvageCommand } from "./commands/salvage.ts";
+import { scanCommand } from "./commands/scan.ts";
+import { serveCommand } from "./commands/serve.ts";
+import { statsCommand } from "./commands/stats.ts";
+import { statusCommand } from "./commands/status.ts";
+import { tokenCommand } from "./commands/token.ts";
+import { traceCommand } from "./commands/trace.ts";
+import { transfersCommand } from "./commands/transfers.ts";
+import { verifyCommand } from "./commands/verify.ts";
+import { versionsCommand } from "./commands/versions.ts";
+import { weightCommand } from "./commands/weight.ts";
 import { rejectInvalidUtf8 } from "./lib/arguments.ts";
+import {
+  type CommandSpec,
+  globalOptions,
+  type Invocation,
+  type ValueSyntax,
+} from "./lib/command.ts";
 import {
   hasOption,
   normalizedArguments,
@@ -18,9 +61,49 @@ import {
 } from "./lib/command-line.ts";
 import { describeFailure, exits, usage } from "./lib/exit.ts";
 import { readText } from "./lib/files.ts";
-import type { Invocation, Run, ValueSyntax } from "./lib/command.ts";
 import { createOutput, type Output, type Streams } from "./lib/output.ts";
-import { type CommandSpec, globalOptions } from "./lib/command.ts";
+
+/** In the order that help lists them. */
+export const commands: readonly CommandSpec[] = [
+  getCommand,
+  putCommand,
+  delCommand,
+  scanCommand,
+  importCommand,
+  exportCommand,
+  statsCommand,
+  verifyCommand,
+  salvageCommand,
+  compactCommand,
+  checkpointCommand,
+  dumpCommand,
+  serveCommand,
+  statusCommand,
+  locateCommand,
+  versionsCommand,
+  hintsCommand,
+  cleanupCommand,
+  repairCommand,
+  traceCommand,
+  planCommand,
+  commitCommand,
+  abortCommand,
+  leaveCommand,
+  removeCommand,
+  weightCommand,
+  transfersCommand,
+  ringCommand,
+  bucketCommand,
+  restoreCommand,
+  certCommand,
+  tokenCommand,
+  rotateContextKeyCommand,
+  explainCommand,
+  demoCommand,
+  benchCommand,
+];
+
+type Request = Omit<Invocation, "onInterrupt">;
 
 // Required, since Node searches all of an imported CommonJS file for what it exports: 6 ms.
 const { Command, CommanderError, Option } = createRequire(import.meta.url)(
@@ -29,14 +112,14 @@ const { Command, CommanderError, Option } = createRequire(import.meta.url)(
 
 /** Resolves with the exit code. */
 export async function runProgram(argv: readonly string[], streams: Streams): Promise<number> {
-  const line = tokenize(argv);
+  const line = tokenize(argv, commands);
   // Before commander has looked at the options: it may have to print what is wrong with them.
   const output = createOutput({ json: hasOption(line, "--json"), streams });
   const end = { code: exits.ok as number };
   try {
     const reader = readerIn(argv);
     if (startsWithVersion(line)) await printVersion(output);
-    else if (reader !== undefined) end.code = await finish(reader.spec, { ...reader, output });
+    else if (reader !== undefined) end.code = await run(reader.spec, { ...reader, output });
     else {
       rejectAmbiguousOptions(line);
       const program = makeProgram({ output, end, valueSyntax: valueSyntaxOf(line) });
@@ -98,7 +181,7 @@ function addCommand(
     const { db: _, endpoints: __, ...options } = command.optsWithGlobals();
     if (options["version"] === true) return printVersion(output);
     const place = placeOf(program);
-    end.code = await finish(spec, { ...place, options, args: command.args, valueSyntax, output });
+    end.code = await run(spec, { ...place, options, args: command.args, valueSyntax, output });
   });
 }
 
@@ -109,15 +192,6 @@ function placeOf(program: Commander.Command): Pick<Request, "db" | "endpoints"> 
   if (ofDb === "cli" && ofEndpoints === "env") return { db, endpoints: undefined };
   if (ofDb === "env" && ofEndpoints === "cli") return { db: undefined, endpoints };
   return { db, endpoints };
-}
-
-interface Request {
-  readonly db: unknown;
-  readonly endpoints: unknown;
-  readonly options: Readonly<Record<string, unknown>>;
-  readonly args: readonly string[];
-  readonly valueSyntax?: ValueSyntax;
-  readonly output: Output;
 }
 
 /** A command that reads its own arguments is the first word, or comes right behind -e NODES. */
@@ -131,20 +205,10 @@ function readerIn(
   return { spec, db: undefined, endpoints, options: {}, args: argv.slice(at + 1) };
 }
 
-async function finish(spec: CommandSpec, request: Request): Promise<number> {
-  return run(await spec.load(), request);
-}
-
-async function run(command: Run, request: Request): Promise<number> {
-  const { db, endpoints, options, args, valueSyntax, output } = request;
+async function run(spec: CommandSpec, request: Request): Promise<number> {
   let stop: (() => void) | undefined;
   const invocation: Invocation = {
-    db: typeof db === "string" ? db : undefined,
-    endpoints: typeof endpoints === "string" ? endpoints : undefined,
-    args,
-    valueSyntax,
-    options,
-    output,
+    ...request,
     onInterrupt: (listener) => {
       stop = listener;
     },
@@ -158,7 +222,7 @@ async function run(command: Run, request: Request): Promise<number> {
   };
   process.on("SIGINT", interrupt);
   try {
-    return await command(invocation);
+    return await spec.run(invocation);
   } finally {
     process.off("SIGINT", interrupt);
   }
@@ -179,7 +243,7 @@ async function finishFailed(error: unknown, output: Output): Promise<number> {
 async function exitCodesOf(error: unknown): Promise<Readonly<Record<string, { exit: number }>>> {
   const name = error instanceof Error ? error.name : "";
   if (name === "EngineError") return (await import("../native-free-engine/index.ts")).engineCodes;
-  if (name === "ClusterError") return (await import("../src/errors.ts")).clusterCodes;
+  if (name === "ClusterError") return clusterCodes;
   return {};
 }
 

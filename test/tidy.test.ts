@@ -24,7 +24,6 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   zod: ["src/server/config/config.ts"],
   "abstract-level": ["native-free-engine/level.ts", "native-free-engine/abstract-level/"],
   "node:fs": [
-    "bin/commands/compiler.ts",
     "bin/lib/files.ts",
     "native-free-engine/base/make-directory.ts",
     "native-free-engine/env/node-disk.ts",
@@ -93,10 +92,15 @@ describe("imports", () => {
     ).toEqual([]);
   });
 
-  test("kvctl begins without loading the engine", () => {
+  test("kvctl starts without loading the engine, client or server", () => {
     const loaded = loadedWith("bin/kvctl.ts");
-    expect(loaded).toContain("bin/commands.ts");
-    expect(loaded.filter((path) => !path.startsWith("bin/"))).toEqual([]);
+    expect(loaded).toContain("bin/commands/serve.ts");
+    expect(loaded.filter((path) => !path.startsWith("bin/")).sort()).toEqual([
+      "native-free-engine/base/assert.ts",
+      "src/core/base/limits.ts",
+      "src/errors.ts",
+      "src/settings-text.ts",
+    ]);
   });
 
   test("the package's door begins with what is small, and loads the rest when it is used", () => {

@@ -2,10 +2,25 @@
  * kvctl bench: the benchmark suite, which reads its own arguments. It measures engines in databases
  * that it makes and removes itself, so it takes no --db; with -e it drives a cluster that runs.
  */
+
 import { parseArgs } from "node:util";
+import type { CommandSpec, Invocation } from "../lib/command.ts";
 import { credentialsOf } from "../lib/connection.ts";
 import { usage } from "../lib/exit.ts";
-import type { Invocation } from "../lib/command.ts";
+
+export const benchCommand: CommandSpec = {
+  name: "bench",
+  summary: "measure the engine beside others, or a cluster (-e); kvctl bench -h lists more",
+  arguments: [["[arguments...]", "which benchmark, and its options"]],
+  examples: [
+    "kvctl bench engine --n 100000 --rounds 3",
+    "kvctl bench engine --peers none --workloads fillrandom,readrandom",
+    "kvctl bench compare before.json after.json",
+    "kvctl bench -e localhost:7400 a b --seconds 30",
+  ],
+  readsArguments: true,
+  run: bench,
+};
 
 const text = { type: "string" } as const;
 const credentialFlags = {
@@ -15,14 +30,18 @@ const credentialFlags = {
 /** Seen here, and left to the benchmark. */
 const endpointsFlag = { endpoints: { type: "string", short: "e" } } as const;
 
-export async function bench(invocation: Invocation): Promise<number> {
+async function bench(invocation: Invocation): Promise<number> {
   const { db, endpoints, args, output } = invocation;
   if (db !== undefined) {
     throw usage("bench uses no database of yours", "put bench first, and a place behind --dir");
   }
   const named = endpoints === undefined ? [] : ["-e", endpoints];
   const { flags, rest } = withoutCredentials([...named, ...(args as readonly string[])]);
-  const credentials = await credentialsFor(invocation, flags);
+  const target = flags["endpoints"];
+  const credentials =
+    typeof target === "string"
+      ? await credentialsOf({ ...invocation, endpoints: target, options: flags })
+      : undefined;
   const { runBench } = await import("../../bench/run.ts");
   let written = Promise.resolve();
   const print = (line: string): void => {
@@ -35,15 +54,6 @@ export async function bench(invocation: Invocation): Promise<number> {
   );
   await written;
   return code;
-}
-
-/** Only who talks to a cluster shows anything. */
-function credentialsFor(
-  invocation: Invocation,
-  { endpoints, ...flags }: Readonly<Record<string, unknown>>,
-): ReturnType<typeof credentialsOf> | undefined {
-  if (typeof endpoints !== "string") return undefined;
-  return credentialsOf({ ...invocation, endpoints, options: flags });
 }
 
 /** What kvctl itself reads of the arguments, and all the others as they were. */

@@ -1,15 +1,39 @@
 /** bucket create, list and set: named key spaces and their properties. */
+
 import type { BucketProperties, Client } from "../../src/client/api.ts";
 import type { BucketRecord } from "../../src/index.ts";
+import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
+import { timeoutOf, withClient } from "../lib/connection.ts";
 import { CommandError, exits, usage } from "../lib/exit.ts";
-import type { Invocation } from "../lib/command.ts";
 import { table } from "../lib/table.ts";
 import { parseDuration } from "../lib/units.ts";
-import { timeoutOf, withClient } from "../lib/connection.ts";
+
+export const bucketCommand: CommandSpec = {
+  name: "bucket",
+  summary: "named key spaces: bucket create NAME, bucket set NAME, bucket list",
+  arguments: [
+    ["<verb>", "create, set or list"],
+    ["[name]", "the bucket"],
+  ],
+  options: [
+    ["--r <n>", "replicas that must answer a read (0: the cluster's)"],
+    ["--w <n>", "replicas that must have a write (0: the cluster's)"],
+    ["--resolver <name>", "makes one value of siblings: siblings (none), lww, union, counter"],
+    ["--ttl <time>", "how long values live that say nothing else: 30s, 7d …, never"],
+    flags.timeout,
+  ],
+  examples: [
+    "kvctl -e localhost:7400 bucket create sessions --ttl 7d --resolver lww",
+    "kvctl -e localhost:7400 bucket set sessions --w 1",
+    "kvctl -e localhost:7400 bucket list",
+    "kvctl -e localhost:7400 put user:42 open --bucket sessions",
+  ],
+  run: bucket,
+};
 
 const resolvers: readonly BucketRecord["resolver"][] = ["siblings", "lww", "union", "counter"];
 
-export async function bucket(invocation: Invocation): Promise<number> {
+async function bucket(invocation: Invocation): Promise<number> {
   const [verb = "", name] = invocation.args;
   switch (verb) {
     case "list":

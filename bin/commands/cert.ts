@@ -2,29 +2,42 @@
  * cert: certificates for a first cluster with TLS, in three commands. Each writes a certificate and
  * its key into one directory, and says what to type next. Nothing is ever written over.
  */
-import { X509Certificate } from "node:crypto";
+
 import { join } from "node:path";
 import { decodePem } from "../../src/settings-text.ts";
+import type { Holder, Role } from "../lib/certificates/authority.ts";
+import type { Pair } from "../lib/certificates/certificate.ts";
+import type { CommandSpec, Invocation } from "../lib/command.ts";
 import { CommandError, exits, usage } from "../lib/exit.ts";
 import { exists, makePrivateDirectory, readText, removeFile, writeNewFile } from "../lib/files.ts";
-import type { Invocation } from "../lib/command.ts";
-import {
-  checkName,
-  createAuthority,
-  type Holder,
-  issue,
-  parseHosts,
-  type Role,
-  validFor,
-} from "../lib/certificates/authority.ts";
-import type { Pair } from "../lib/certificates/certificate.ts";
+
+export const certCommand: CommandSpec = {
+  name: "cert",
+  summary: "make certificates: create-ca, create-node HOST,IP…, create-client NAME",
+  arguments: [
+    ["<action>", "create-ca, create-node or create-client"],
+    ["[subject]", "hosts and addresses of a node with commas, or the name of a client"],
+  ],
+  options: [
+    ["--dir <dir>", "where they are kept; made by create-ca (default certs)"],
+    ["--days <n>", "valid for so long (default 3650 of the authority, 825 of others)"],
+    ["--role <role>", "what a client may: read (default), write or admin"],
+    ["--name <name>", "what a node's files are called (default node)"],
+  ],
+  examples: [
+    "kvctl cert create-ca --dir certs",
+    "kvctl cert create-node localhost,127.0.0.1 --dir certs",
+    "kvctl cert create-client ada --role admin --dir certs",
+  ],
+  run: cert,
+};
 
 const authorityDays = 3650;
 const holderDays = 825;
 const daysMax = 36_500;
 const roles: readonly Role[] = ["admin", "write", "read"];
 
-export async function cert(invocation: Invocation): Promise<number> {
+async function cert(invocation: Invocation): Promise<number> {
   const [action] = invocation.args;
   if (action === "create-ca") return createCa(invocation);
   if (action === "create-node") return createNode(invocation);
@@ -43,6 +56,7 @@ async function createCa(invocation: Invocation): Promise<number> {
   await makePrivateDirectory(directory);
   const files = filesOf(directory, "ca");
   await refuseExisting(files);
+  const { createAuthority, validFor } = await import("../lib/certificates/authority.ts");
   const pair = createAuthority(validFor(days));
   await write(files, pair);
   return told(invocation, { files, pair }, [
@@ -58,6 +72,7 @@ async function createNode(invocation: Invocation): Promise<number> {
   if (list === undefined) {
     throw usage("which hosts?", "kvctl cert create-node node1.example.com,10.0.0.1");
   }
+  const { checkName, parseHosts } = await import("../lib/certificates/authority.ts");
   const hosts = parseHosts(list);
   const given = invocation.options["name"];
   const name = checkName(typeof given === "string" ? given : "node");
@@ -76,6 +91,7 @@ async function createClient(invocation: Invocation): Promise<number> {
   refuseOptions(invocation, ["name"]);
   const [, given] = invocation.args;
   if (given === undefined) throw usage("which name?", "kvctl cert create-client NAME --role read");
+  const { checkName } = await import("../lib/certificates/authority.ts");
   const name = checkName(given);
   const role = roleOf(invocation);
   const directory = directoryOf(invocation);
@@ -109,6 +125,7 @@ async function issueInto(invocation: Invocation, stem: string, holder: Holder) {
     });
   }
   await refuseExisting(files);
+  const { issue, validFor } = await import("../lib/certificates/authority.ts");
   const pair = issue(
     {
       certificate: await readText(authority.certificate, decodePem),
@@ -148,6 +165,7 @@ async function told(
   { files, pair }: { readonly files: Pair; readonly pair: Pair },
   lines: readonly string[],
 ): Promise<number> {
+  const { X509Certificate } = await import("node:crypto");
   const { subject, subjectAltName, validTo, fingerprint256 } = new X509Certificate(
     pair.certificate,
   );

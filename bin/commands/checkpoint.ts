@@ -1,9 +1,25 @@
-/** checkpoint of a cluster: each node copies its own directory, where it was told to. */
-import { CommandError, exits } from "../lib/exit.ts";
-import type { Invocation } from "../lib/command.ts";
+/** checkpoint: a consistent copy of a database, or of each node's directory. */
+
+import { clusterCodes, isClusterCode } from "../../src/errors.ts";
+import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
+import { timeoutOf, withClient } from "../lib/connection.ts";
+import { withDatabase } from "../lib/database.ts";
+import { CommandError, exits, usage } from "../lib/exit.ts";
 import { table } from "../lib/table.ts";
 import { count, plural, size } from "../lib/units.ts";
-import { timeoutOf, withClient } from "../lib/connection.ts";
+
+export const checkpointCommand: CommandSpec = {
+  name: "checkpoint",
+  summary: "make a consistent copy, with tables linked; of a cluster: one of each node",
+  arguments: [["<directory>", "the new directory, on the same file system; -e: a name"]],
+  options: [["--node <id>", "-e: of this node alone"], flags.timeout],
+  examples: [
+    "kvctl --db data checkpoint backup",
+    "kvctl -e localhost:7400 checkpoint monday",
+    "kvctl -e localhost:7400 checkpoint monday --node 2",
+  ],
+  run: checkpoint,
+};
 
 /** The logs of all that is in memory are written out, which may take long on a slow disk. */
 const patienceMs = 60_000;
@@ -14,7 +30,17 @@ interface Made {
   readonly missing: readonly { node: number; code: string; message: string }[];
 }
 
-export async function checkpoint(invocation: Invocation): Promise<number> {
+async function checkpoint(invocation: Invocation): Promise<number> {
+  if (isForCluster(invocation)) return checkpointCluster(invocation);
+  const { args, output } = invocation;
+  const directory = args[0] ?? "";
+  if (directory === "") throw usage("which directory?", "name one that is not there yet");
+  await withDatabase(invocation, "write", (engine) => engine.checkpoint(directory));
+  await output.result({ checkpoint: directory }, `copied to ${directory}\n`);
+  return exits.ok;
+}
+
+async function checkpointCluster(invocation: Invocation): Promise<number> {
   const { args, options, output } = invocation;
   const name = args[0] ?? "";
   const timeoutMs = timeoutOf(invocation) ?? patienceMs;
@@ -25,15 +51,11 @@ export async function checkpoint(invocation: Invocation): Promise<number> {
   const [first] = made.missing;
   // Nothing was made: what went wrong is the answer.
   if (made.nodes.length === 0 && first !== undefined) {
-    throw new CommandError(first.code, first.message, { exit: await exitOf(first.code) });
+    const exit = isClusterCode(first.code) ? clusterCodes[first.code].exit : exits.failure;
+    throw new CommandError(first.code, first.message, { exit });
   }
   await output.result(made, textOf(made));
   return made.missing.length === 0 ? exits.ok : exits.partial;
-}
-
-async function exitOf(code: string): Promise<number> {
-  const { clusterCodes, isClusterCode } = await import("../../src/errors.ts");
-  return isClusterCode(code) ? clusterCodes[code].exit : exits.failure;
 }
 
 function nodeOf(text: unknown): number | undefined {

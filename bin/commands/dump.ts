@@ -1,13 +1,23 @@
 /** dump: what stands in one file of a database, without opening the database. */
-import { quote } from "../lib/bytes.ts";
+
 import { join } from "node:path";
 import { limitOf } from "../lib/arguments.ts";
+import { quote } from "../lib/bytes.ts";
+import type { CommandSpec, Invocation } from "../lib/command.ts";
 import { CommandError, exits } from "../lib/exit.ts";
 import { exists } from "../lib/files.ts";
-import type { Invocation } from "../lib/command.ts";
+
+export const dumpCommand: CommandSpec = {
+  name: "dump",
+  summary: "describe one log, table or manifest file",
+  arguments: [["<file>", "its path, or its name in --db"]],
+  options: [["--limit <n>", "list at most so many entries, blocks or records (default 1000)"]],
+  examples: ["kvctl dump data/000012.log", "kvctl --db data dump MANIFEST-000001 --json"],
+  run: dump,
+};
 
 /** Exits 1 where something is damaged, as `verify` does. */
-export async function dump(invocation: Invocation): Promise<number> {
+async function dump(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;
   const path = pathOf(invocation);
   const limit = limitOf(options["limit"]);
@@ -34,7 +44,7 @@ function pathOf({ args, db }: Invocation): string {
 
 /** Any plain object as indented text: one line for a fact, one for each member of a list. */
 
-export function outline(value: object, indent = ""): string {
+function outline(value: object, indent = ""): string {
   return Object.entries(value)
     .filter(([, field]) => field !== undefined)
     .map(([name, field]) => {

@@ -1,9 +1,18 @@
 /** explain: what an error code means. All of them come from the registries that also set them. */
-import { clusterCodes, engineCodes } from "../../src/index.ts";
+
+import { clusterCodes } from "../../src/errors.ts";
 import { advice } from "../lib/advice.ts";
+import type { CommandSpec, Invocation } from "../lib/command.ts";
 import { commandCodes, exits, usage } from "../lib/exit.ts";
-import type { Invocation } from "../lib/command.ts";
 import { table } from "../lib/table.ts";
+
+export const explainCommand: CommandSpec = {
+  name: "explain",
+  summary: "what an error code means, whether a write took effect, and what to do",
+  arguments: [["[code]", "the code; without one all are listed"]],
+  examples: ["kvctl explain QUORUM_UNAVAILABLE", "kvctl explain --json"],
+  run: explain,
+};
 
 interface Explained {
   readonly code: string;
@@ -14,8 +23,8 @@ interface Explained {
   readonly advice: string | undefined;
 }
 
-export async function explain({ args, output }: Invocation): Promise<number> {
-  const known = explanations();
+async function explain({ args, output }: Invocation): Promise<number> {
+  const known = await explanations();
   const [given] = args;
   if (given === undefined) {
     const rows = known.map(({ code, exit, applied, meaning }) => [
@@ -33,7 +42,8 @@ export async function explain({ args, output }: Invocation): Promise<number> {
 }
 
 /** Where the engine and the cluster share a code, the cluster's meaning is the wider one. */
-function explanations(): readonly Explained[] {
+async function explanations(): Promise<readonly Explained[]> {
+  const { engineCodes } = await import("../../src/index.ts");
   const registry = { ...commandCodes, ...engineCodes, ...clusterCodes };
   return Object.entries(registry)
     .map(([code, { exit, applied, meaning }]) => {

@@ -1,25 +1,87 @@
-/** export of a cluster: one bucket, or all buckets with their settings. Not a snapshot. */
+/** export: writes lines that `import` reads back. An export of a cluster is not a snapshot. */
+
+import type { Engine } from "../../native-free-engine/index.ts";
 import type { Client, ExportedSibling } from "../../src/client/api.ts";
-import { resolvers } from "../../src/client/resolvers.ts";
+import type { ResolverName } from "../../src/client/resolvers.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { isClusterError } from "../../src/errors.ts";
-import type { BucketRecord } from "../../src/index.ts";
+import type { BucketRecord, Resolver } from "../../src/index.ts";
+import type { NodeDirectory } from "../../src/store/node-directory.ts";
+import { rangeOf } from "../lib/arguments.ts";
 import { quote } from "../lib/bytes.ts";
+import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
+import { scanOptionsOf, timeoutOf, withClient } from "../lib/connection.ts";
+import { readDirectory } from "../lib/database.ts";
 import { exits } from "../lib/exit.ts";
 import { ExportFormatter, settingsLine } from "../lib/export-formatter.ts";
-import type { Invocation } from "../lib/command.ts";
-import { warn } from "../lib/output.ts";
+import { chosen, withSiblings } from "../lib/node-directory.ts";
+import { printLines, warn } from "../lib/output.ts";
 import { createProgress } from "../lib/progress.ts";
 import { plural, rate } from "../lib/units.ts";
-import { timeoutOf, withClient } from "../lib/connection.ts";
-import { printLines, scanOptionsOf } from "../cluster/scan.ts";
 
-export async function exportEntries(invocation: Invocation): Promise<number> {
+export const exportCommand: CommandSpec = {
+  name: "export",
+  summary: "write entries so that import reads them back; in key order with --db",
+  options: [
+    ["--all-buckets", "include every bucket and its settings"],
+    flags.format,
+    ...flags.range,
+    ...flags.order,
+    flags.bucket,
+    flags.timeout,
+    ...flags.encodings,
+  ],
+  examples: [
+    "kvctl --db data export > backup.ndjson",
+    "kvctl -e localhost:7400 export --all-buckets > backup.ndjson",
+    "kvctl --db data export --format tsv --prefix user:",
+  ],
+  run: exportEntries,
+};
+
+const progressIntervalEntries = 1000;
+
+async function exportEntries(invocation: Invocation): Promise<number> {
+  if (isForCluster(invocation)) return exportCluster(invocation);
+  const { options, output } = invocation;
+  const formatter = new ExportFormatter(invocation);
+  const range = { ...rangeOf(options), expiries: true };
+  const exportEngine = async (engine: Engine): Promise<void> => {
+    const started = performance.now();
+    const progress = createProgress(output);
+    let done = 0;
+    await printLines(output, engine.scan(range), (pair) => {
+      done += 1;
+      if (done % progressIntervalEntries === 0 && !output.isTerminal) {
+        progress.update(() => progressLine(done, started));
+      }
+      const siblings = [{ value: pair[1], expiresAt: pair.expiresAtMs }];
+      return formatter.line({ key: pair[0], siblings });
+    });
+    progress.finish();
+  };
+  // Replicas that agree produce identical lines.
+  const exportNode = async (directory: NodeDirectory): Promise<void> => {
+    if (options["allBuckets"]) await output.write(directory.buckets.map(settingsLine).join(""));
+    const entries = chosen(invocation, directory);
+    await printLines(output, entries, (entry) => formatter.line(withSiblings(entry)));
+  };
+  await readDirectory(invocation, exportEngine, exportNode);
+  formatter.warnOfLosses();
+  return exits.ok;
+}
+
+function progressLine(done: number, started: number): string {
+  return `exported ${plural(done, "entry", "entries")}, ${rate(done, performance.now() - started)}`;
+}
+
+async function exportCluster(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;
   const formatter = new ExportFormatter(invocation);
   const range = scanOptionsOf(invocation);
   const allBuckets = options["allBuckets"] === true;
   const bucket = typeof options["bucket"] === "string" ? options["bucket"] : undefined;
+  const { resolvers } = await import("../../src/client/resolvers.ts");
   const run = async (client: Client): Promise<void> => {
     const created = await client.buckets({ timeoutMs: timeoutOf(invocation) });
     const settings = created.find(({ name }) => name === bucket);
@@ -29,12 +91,9 @@ export async function exportEntries(invocation: Invocation): Promise<number> {
     if (allBuckets) await output.write(created.map(settingsLine).join(""));
     await printLines(output, client.exportEntries({ ...range, bucket, allBuckets }), (entry) => {
       done += 1;
-      progress.update(() => {
-        const pace = rate(done, performance.now() - started);
-        return `exported ${plural(done, "entry", "entries")}, ${pace}`;
-      });
+      progress.update(() => progressLine(done, started));
       if (allBuckets) return formatter.line(entry);
-      const siblings = resolved(entry.siblings, settings, formatter.isTsv);
+      const siblings = resolved(entry.siblings, settings, resolvers, formatter.isTsv);
       return formatter.line({ key: entry.key, siblings, hasBucketTtl: (settings?.ttlMs ?? 0) > 0 });
     }).finally(() => progress.finish());
     if (output.isClosed) return;
@@ -53,6 +112,7 @@ export async function exportEntries(invocation: Invocation): Promise<number> {
 function resolved(
   siblings: readonly ExportedSibling[],
   settings: BucketRecord | undefined,
+  resolvers: Readonly<Record<ResolverName, Resolver>>,
   isTsv: boolean,
 ): readonly Pick<ExportedSibling, "value" | "expiresAt">[] {
   const resolver = settings?.resolver ?? "siblings";

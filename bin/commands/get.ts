@@ -1,18 +1,89 @@
-/** get, put and del on a cluster. A value is written over what is there unless --blind says not. */
-import type { Found, Stored } from "../../src/client/api.ts";
-import { valueBytesMax } from "../../src/core/base/limits.ts";
-import { keyOf, readValue } from "../lib/arguments.ts";
-import { type Encoding, encodingOf, show } from "../lib/bytes.ts";
+/** get: reads one key from a database, a node's directory or a cluster. */
+
+import type { Engine } from "../../native-free-engine/index.ts";
+import type { Found } from "../../src/client/api.ts";
+import type { ResolverName } from "../../src/client/resolvers.ts";
+import type { NodeDirectory } from "../../src/store/node-directory.ts";
+import { keyOf } from "../lib/arguments.ts";
+import { encodingOf, show } from "../lib/bytes.ts";
+import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
+import { bucketOf, quorumOf, withClient } from "../lib/connection.ts";
+import { readDirectory } from "../lib/database.ts";
 import { entryObject } from "../lib/entry-lines.ts";
 import { CommandError, exits, usage } from "../lib/exit.ts";
-import type { Invocation } from "../lib/command.ts";
+import { lineOf } from "../lib/node-directory.ts";
 import type { Output } from "../lib/output.ts";
-import { parseDuration, plural } from "../lib/units.ts";
-import { bucketOf, contextOf, quorumOf, withClient } from "../lib/connection.ts";
-import { resolvedValues, resolverNamed } from "../cluster/resolve.ts";
-import { siblingTable } from "../cluster/siblings.ts";
+import { table } from "../lib/table.ts";
+import { plural } from "../lib/units.ts";
 
-export async function get(invocation: Invocation): Promise<number> {
+export const getCommand: CommandSpec = {
+  name: "get",
+  summary: "print the value of a key, raw; exit 3 when there is none",
+  arguments: [["<key>", "the key"]],
+  options: [
+    ["--siblings", "-e: print every value, where several were written"],
+    ["--resolve <how>", "-e: make one of several: lww, union or counter"],
+    flags.bucket,
+    flags.readQuorum,
+    flags.strict,
+    flags.timeout,
+    ...flags.encodings,
+  ],
+  examples: [
+    "kvctl --db data get user:42",
+    "kvctl --db data get photo > photo.jpg",
+    "kvctl -e localhost:7400 get user:42",
+  ],
+  run: get,
+};
+
+async function get(invocation: Invocation): Promise<number> {
+  if (isForCluster(invocation)) return getFromCluster(invocation);
+  const key = keyOf(invocation);
+  return readDirectory(
+    invocation,
+    (engine) => getFromEngine(invocation, engine, key),
+    (directory) => getFromNode(invocation, directory, key),
+  );
+}
+
+async function getFromEngine(
+  { options, output }: Invocation,
+  engine: Engine,
+  key: Uint8Array,
+): Promise<number> {
+  const value = await engine.get(key);
+  if (value === undefined) throw new CommandError("NOT_FOUND", `not found: ${show(key)}`);
+  if (!output.json) return printValue(output, value);
+  await output.result(entryObject(key, value, encodingOf(options)), "");
+  return exits.ok;
+}
+
+async function getFromNode(
+  invocation: Invocation,
+  directory: NodeDirectory,
+  key: Uint8Array,
+): Promise<number> {
+  const { options, output } = invocation;
+  const entry = await directory.get("", key);
+  const [only] = entry?.values ?? [];
+  if (entry === undefined || only === undefined) {
+    throw new CommandError("NOT_FOUND", `not found: ${show(key)}`);
+  }
+  if (output.json) {
+    await output.result(JSON.parse(lineOf(entry, options)), "");
+    return entry.values.length > 1 ? exits.conflict : exits.ok;
+  }
+  if (entry.values.length > 1) {
+    throw new CommandError("CONFLICT", `${entry.values.length} siblings for ${show(key)}`, {
+      exit: exits.conflict,
+      hint: "--json shows all of them",
+    });
+  }
+  return printValue(output, only);
+}
+
+async function getFromCluster(invocation: Invocation): Promise<number> {
   const { options } = invocation;
   const key = keyOf(invocation);
   const { r, strict } = quorumOf(invocation);
@@ -27,52 +98,15 @@ export async function get(invocation: Invocation): Promise<number> {
   }
   // Who asks for the siblings wants to see those of a bucket with a resolver too.
   const isWhole = options["siblings"] === true && resolver === undefined;
-  return print(invocation, key, { found, values: isWhole ? found.values : values });
-}
-
-export async function put(invocation: Invocation): Promise<number> {
-  const { options, output } = invocation;
-  const key = keyOf(invocation);
-  const ttlMs = ttlOf(options["ttl"]);
-  const value = await readValue(invocation, valueBytesMax);
-  const { r, w, strict } = quorumOf(invocation);
-  const given = contextOf(invocation);
-  if (given !== undefined && options["blind"] === true) {
-    throw usage("--context and --blind exclude each other");
-  }
-  const stored = await withClient(invocation, async (client) => {
-    const bucket = bucketOf(client, invocation);
-    const isBlind = options["blind"] === true;
-    const context = given ?? (isBlind ? undefined : (await bucket.get(key, { r, strict })).context);
-    return bucket.put(key, value, { context, w, strict, ttlMs });
-  });
-  const lengths = { keyBytes: key.length, valueBytes: value.length };
-  await sayStored(output, { put: true, ...lengths }, stored);
-  return exits.ok;
-}
-
-export async function del(invocation: Invocation): Promise<number> {
-  const key = keyOf(invocation);
-  const { w, strict } = quorumOf(invocation);
-  const context = contextOf(invocation);
-  const stored = await withClient(invocation, (client) =>
-    bucketOf(client, invocation).delete(key, { context, w, strict }),
-  );
-  await sayStored(invocation.output, { deleted: true, keyBytes: key.length }, stored);
-  return exits.ok;
-}
-
-/** `never` is for a bucket whose values expire. */
-function ttlOf(text: unknown): number | undefined {
-  if (typeof text !== "string") return undefined;
-  return text === "never" ? Number.POSITIVE_INFINITY : parseDuration(text);
+  return print(invocation, key, found, isWhole ? found.values : values);
 }
 
 /** `values` is what became of those that were found. */
 async function print(
   invocation: Invocation,
   key: Uint8Array,
-  { found, values }: { readonly found: Found; readonly values: readonly Uint8Array[] },
+  found: Found,
+  values: readonly Uint8Array[],
 ): Promise<number> {
   const { output, options } = invocation;
   const encoding = encodingOf(options);
@@ -85,14 +119,13 @@ async function print(
   const [only] = values;
   if (only === undefined) throw new CommandError("NOT_FOUND", `not found: ${show(key)}`);
   if (output.json) {
-    await output.result(
-      jsonOf(entryObject(key, values.length > 1 ? undefined : only, encoding), {
-        found,
-        encoding,
-        key,
-      }),
-      "",
-    );
+    const entry = entryObject(key, values.length > 1 ? undefined : only, encoding);
+    const siblings = found.values.map((value, i) => {
+      const { key: _, keyBase64: __, ...fields } = entryObject(key, value, encoding);
+      return { ...fields, ...found.written[i] };
+    });
+    const { context, degraded } = found;
+    await output.result({ ...entry, siblings, context, degraded: degraded === true }, "");
     return values.length > 1 && !all ? exits.conflict : exits.ok;
   }
   if (values.length > 1 && (all || output.isTerminal)) {
@@ -102,9 +135,7 @@ async function print(
     if (all) return exits.ok;
     throw conflict(key, values.length);
   }
-  await output.write(only);
-  if (output.isTerminal) await output.write("\n");
-  return exits.ok;
+  return printValue(output, only);
 }
 
 function conflict(key: Uint8Array, siblings: number): CommandError {
@@ -114,28 +145,45 @@ function conflict(key: Uint8Array, siblings: number): CommandError {
   });
 }
 
-/** The entry, and all values that it was found or made of. */
-function jsonOf(
-  entry: unknown,
-  {
-    key,
-    found,
-    encoding,
-  }: { readonly key: Uint8Array; readonly found: Found; readonly encoding: Encoding },
-): unknown {
-  const { values, written, context, degraded } = found;
-  const siblings = values.map((value, i) => {
-    const { key: _, keyBase64: __, ...only } = entryObject(key, value, encoding) as Plain;
-    return { ...only, ...written[i] };
-  });
-  return { ...(entry as Plain), siblings, context, degraded: degraded === true };
+/** Adds a newline only on a terminal, so that redirected output is exactly the value. */
+async function printValue(output: Output, value: Uint8Array): Promise<number> {
+  await output.write(value);
+  if (output.isTerminal) await output.write("\n");
+  return exits.ok;
 }
 
-type Plain = Readonly<Record<string, unknown>>;
+const names: readonly ResolverName[] = ["lww", "union", "counter"];
 
-/** A script is told nothing but the exit code, unless it asks for JSON. */
-async function sayStored(output: Output, what: object, stored: Stored): Promise<void> {
-  const { acks, context } = stored;
-  await output.result({ ...what, acks, context }, "");
-  if (!output.json && output.isTerminal) output.note(`OK  acks=${acks}  context=${context}`);
+/** Refuses a name that is none before anything is asked of the cluster. */
+function resolverNamed(text: unknown): ResolverName | undefined {
+  if (text === undefined) return undefined;
+  const name = names.find((known) => known === text);
+  if (name === undefined) throw usage(`--resolve is lww, union or counter, got ${String(text)}`);
+  return name;
+}
+
+/** All values, where one of them is not of the resolver's form. */
+async function resolvedValues(
+  found: Found,
+  name: ResolverName | undefined,
+): Promise<readonly Uint8Array[]> {
+  const { mergedValues, writtenValues } = await import("../../src/client/results.ts");
+  if (name === undefined || found.values.length < 2) return mergedValues(found);
+  const { resolvers } = await import("../../src/client/resolvers.ts");
+  const given = resolvers[name](writtenValues(found));
+  return given === undefined ? found.values : [given];
+}
+
+const shownCharacters = 60;
+
+/** With columns on a terminal; elsewhere the values alone, escaped, one a line. */
+function siblingTable({ values, written }: Found, isTerminal: boolean): string {
+  if (!isTerminal) return values.map((value) => `${show(value)}\n`).join("");
+  const rows = values.map((value, i) => {
+    const { time, actor } = written[i] ?? { time: 0, actor: "" };
+    const text = show(value);
+    const short = text.length > shownCharacters ? `${text.slice(0, shownCharacters)}…` : text;
+    return [String(i), new Date(time).toISOString(), actor, String(value.length), short];
+  });
+  return table(["#", "written", "by", "bytes", "value"], rows);
 }

@@ -3,10 +3,14 @@
  * which several are in flight, in the order of the file: of two lines with one key the later one
  * wins. What stands before a bad line, an interrupt or a failure is kept.
  */
+
 import type { Engine } from "../../native-free-engine/index.ts";
+import { keyBytesMax, siblingSetBytesMax, valueBytesMax } from "../../src/core/base/limits.ts";
 import { formatOf } from "../lib/arguments.ts";
 import { BatchWriter } from "../lib/batch-writer.ts";
 import { describeKey, encodingOf, quote } from "../lib/bytes.ts";
+import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
+import { quorumOf, withClient } from "../lib/connection.ts";
 import { writeDirectory } from "../lib/database.ts";
 import {
   type EntryLine,
@@ -17,12 +21,34 @@ import {
 } from "../lib/entry-lines.ts";
 import { CommandError, exits, usage } from "../lib/exit.ts";
 import { type Input, openInput } from "../lib/files.ts";
-import { inUtf8 } from "../lib/line-reader.ts";
-import { type Invocation, isForCluster } from "../lib/command.ts";
-import { linesOf } from "../lib/line-reader.ts";
+import { inUtf8, linesOf } from "../lib/line-reader.ts";
 import { type Output, warn } from "../lib/output.ts";
 import { bar, createProgress } from "../lib/progress.ts";
 import { count, duration, plural, rate, size } from "../lib/units.ts";
+
+export const importCommand: CommandSpec = {
+  name: "import",
+  summary: "read entries from a file or standard input, one a line",
+  arguments: [["<file>", "the file; - reads standard input"]],
+  options: [
+    flags.format,
+    ["--on-error <what>", "at a bad line: stop (default), or skip it and exit 9"],
+    flags.blind,
+    flags.bucket,
+    flags.readQuorum,
+    flags.writeQuorum,
+    flags.strict,
+    flags.timeout,
+    ...flags.encodings,
+  ],
+  examples: [
+    "kvctl --db data import cities.ndjson",
+    "kvctl -e localhost:7400 import cities.ndjson",
+    "cut -f1,2 people.tsv | kvctl --db data import - --format tsv",
+    'echo \'{"key":"a","value":{"any":"JSON"}}\' | kvctl --db data import -',
+  ],
+  run: importEntries,
+};
 
 /** More bad lines than this are counted, not shown. */
 const shownBadLines = 10;
@@ -39,7 +65,7 @@ interface Imported {
   interrupted: boolean;
 }
 
-export async function importEntries(invocation: Invocation): Promise<number> {
+async function importEntries(invocation: Invocation): Promise<number> {
   const { args, options, output } = invocation;
   const onError = options["onError"] ?? "stop";
   if (onError !== "stop" && onError !== "skip") {
@@ -99,7 +125,6 @@ async function withWriter(
   if (!isForCluster(invocation)) {
     return writeDirectory(invocation, "create", (engine) => use(engineWriter(engine, progress)));
   }
-  const { quorumOf, withClient } = await import("../lib/connection.ts");
   const { ClusterWriter } = await import("../lib/cluster-writer.ts");
   const isBlind = invocation.options["blind"] === true;
   const { bucket } = invocation.options;
@@ -153,12 +178,10 @@ function bucketProblem(
 /** A cluster takes shorter keys and values than an embedded database, and no empty key. */
 async function limitsFor(invocation: Invocation): Promise<Limits> {
   if (isForCluster(invocation)) {
-    const limits = await import("../../src/core/base/limits.ts");
-    const { keyBytesMax, valueBytesMax, siblingSetBytesMax } = limits;
     return { keyBytesMin: 1, keyBytesMax, valueBytesMax, siblingBytesMax: siblingSetBytesMax };
   }
-  const { keyBytesMax, valueBytesMax } = await import("../../native-free-engine/index.ts");
-  return { keyBytesMax, valueBytesMax };
+  const engine = await import("../../native-free-engine/index.ts");
+  return { keyBytesMax: engine.keyBytesMax, valueBytesMax: engine.valueBytesMax };
 }
 
 interface Job {

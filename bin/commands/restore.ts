@@ -1,10 +1,28 @@
 /** restore: a node's directory of a checkpoint, for that node or in a cluster of its own. */
+
+import type { CommandSpec, Invocation } from "../lib/command.ts";
 import { exits, usage } from "../lib/exit.ts";
-import type { Invocation } from "../lib/command.ts";
+
+export const restoreCommand: CommandSpec = {
+  name: "restore",
+  summary: "make a node's directory of a checkpoint, to be served again",
+  arguments: [["<checkpoint>", "the directory node-ID that checkpoint made"]],
+  options: [
+    ["--data <dir>", "the directory to be made; absent or empty"],
+    ["--whole <label>", "the whole cluster is restored: the same new label at every node"],
+    ["--addresses <list>", "with --whole: where nodes are now, as 1=HOST:PORT,2=HOST:PORT"],
+  ],
+  examples: [
+    "kvctl restore n2-checkpoints/monday/node-2 --data n2",
+    "kvctl restore n2-checkpoints/monday/node-2 --data n2 --whole after-the-fire",
+    "kvctl restore node-1 --data n1 --whole test --addresses 1=127.0.0.1:7500",
+  ],
+  run: restore,
+};
 
 const labelCharactersMax = 64;
 
-export async function restore(invocation: Invocation): Promise<number> {
+async function restore(invocation: Invocation): Promise<number> {
   const { args, options, output } = invocation;
   const { data, whole } = options;
   if (typeof data !== "string") throw usage("where to? name the directory with --data DIR");

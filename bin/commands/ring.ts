@@ -1,32 +1,45 @@
 /** ring: who owns how much, as a picture and in numbers; and ring force. */
+
 import type { Plan, RingState } from "../../src/index.ts";
+import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
+import { askNode, withClient } from "../lib/connection.ts";
 import { exits, usage } from "../lib/exit.ts";
-import type { Invocation } from "../lib/command.ts";
+import { type Changed, planText } from "../lib/membership.ts";
+import { markOf, ringPicture } from "../lib/ring-picture.ts";
 import { table } from "../lib/table.ts";
 import { size } from "../lib/units.ts";
-import { askNode, withClient } from "../lib/connection.ts";
-import type { Changed } from "../lib/membership.ts";
-import { planText } from "../lib/membership.ts";
-import { markOf, ringPicture } from "../lib/ring-picture.ts";
+
+export const ringCommand: CommandSpec = {
+  name: "ring",
+  summary: "which node owns how much, with a picture; ring force: without a majority",
+  arguments: [["[verb]", "force: go on where kvctl status says that members cannot agree"]],
+  options: [
+    ["--lost <nodes>", "force: numbers of nodes that never come back, if any are lost"],
+    ["--yes", "force: do it; without this it only shows what would move"],
+    flags.timeout,
+  ],
+  examples: ["kvctl -e localhost:7400 ring", "kvctl -e localhost:7400 ring force --lost 2,3 --yes"],
+  run: ring,
+};
 
 interface Sizes {
   readonly nodes: readonly { readonly node: number; readonly bytes: number }[];
 }
 
-export async function ring(invocation: Invocation): Promise<number> {
+async function ring(invocation: Invocation): Promise<number> {
   const [verb] = invocation.args;
   if (verb === "force") return force(invocation);
   if (verb !== undefined) throw usage(`ring ${verb} is unknown; there is ring force`);
   return withClient(invocation, async (client) => {
-    const state = await askNode<RingState>(invocation, client, { name: "ring" });
-    const { nodes } = await askNode<Sizes>(invocation, client, { name: "sizes" });
+    const state = await askNode<RingState>(invocation, client, "ring");
+    const { nodes } = await askNode<Sizes>(invocation, client, "sizes");
     const bytes = new Map(nodes.map((one) => [one.node, one.bytes]));
     await invocation.output.result({ ...state, sizes: nodes }, ringText(state, bytes));
     return exits.ok;
   });
 }
 
-export function ringText(state: RingState, bytes: ReadonlyMap<number, number>): string {
+function ringText(state: RingState, bytes: ReadonlyMap<number, number>): string {
   const present = state.members.filter((member) => member.state !== "left");
   const picture = ringPicture(state).map((line) => `${line.trimEnd()}\n`);
   const rows = present.map(({ id, address, dc, weight }) => {
@@ -82,16 +95,13 @@ async function force(invocation: Invocation): Promise<number> {
   const lost = text.split(",").flatMap((name) => (name.trim() === "" ? [] : [name.trim()]));
   return withClient(invocation, async (client) => {
     const changes = lost.map((node) => ({ kind: "remove", node }));
-    const shown = await askNode<Plan>(invocation, client, { name: "plan", args: { changes } });
+    const shown = await askNode<Plan>(invocation, client, "plan", { changes });
     if (!output.json) output.note(planText(shown).trimEnd());
     if (options["yes"] !== true) {
       const [what, hint] = lost.length === 0 ? votesAnew : givesUp;
       throw usage(what, hint);
     }
-    const changed = await askNode<Changed>(invocation, client, {
-      name: "ring-force",
-      args: { lost },
-    });
+    const changed = await askNode<Changed>(invocation, client, "ring-force", { lost });
     const { epoch, generation } = changed;
     const done = `generation ${generation} is in force, from epoch ${epoch} on\n`;
     await output.result(changed, done);

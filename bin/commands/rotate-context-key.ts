@@ -1,11 +1,20 @@
 /** rotate-context-key: contexts get a new key; those that the last one sealed are still taken. */
-import { exits } from "../lib/exit.ts";
-import type { Invocation } from "../lib/command.ts";
-import { askNode, withClient } from "../lib/connection.ts";
 
-export async function rotateContextKey(invocation: Invocation): Promise<number> {
+import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
+import { askNode, withClient } from "../lib/connection.ts";
+import { exits } from "../lib/exit.ts";
+
+export const rotateContextKeyCommand: CommandSpec = {
+  name: "rotate-context-key",
+  summary: "seal contexts with a new key from now on; those of the last one are still taken",
+  options: [flags.timeout],
+  examples: ["kvctl -e localhost:7400 rotate-context-key"],
+  run: rotateContextKey,
+};
+
+async function rotateContextKey(invocation: Invocation): Promise<number> {
   const rotated = await withClient(invocation, (client) =>
-    askNode<{ readonly number: number }>(invocation, client, { name: "rotate-context-key" }),
+    askNode<{ readonly number: number }>(invocation, client, "rotate-context-key"),
   );
   await invocation.output.result(rotated, `contexts are sealed with key ${rotated.number} now\n`);
   if (!invocation.output.json) {

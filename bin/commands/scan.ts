@@ -1,123 +1,107 @@
-/** scan and export: entries in the order of their keys' bytes. */
+/** scan: lists a database in key order, or a node or cluster in token order. */
+
 import type { Engine, ScanOptions } from "../../native-free-engine/index.ts";
-import { limitOf } from "../lib/arguments.ts";
-import { decodeArgument, type Encoding, encode, encodingOf, show } from "../lib/bytes.ts";
+import type { Client } from "../../src/client/api.ts";
+import type { NodeDirectory } from "../../src/store/node-directory.ts";
+import { rangeOf } from "../lib/arguments.ts";
+import { encode, encodingOf, show } from "../lib/bytes.ts";
+import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
+import { bucketOf, scanOptionsOf, withClient } from "../lib/connection.ts";
 import { readDirectory } from "../lib/database.ts";
-import { formatEntry } from "../lib/entry-lines.ts";
-import { exits, usage } from "../lib/exit.ts";
-import { ExportFormatter } from "../lib/export-formatter.ts";
-import { type Invocation, isForCluster } from "../lib/command.ts";
-import { createProgress } from "../lib/progress.ts";
-import { plural, rate } from "../lib/units.ts";
+import { entryLine } from "../lib/entry-lines.ts";
+import { exits } from "../lib/exit.ts";
+import { chosen, lineOf } from "../lib/node-directory.ts";
+import { type Output, printLines } from "../lib/output.ts";
+
+export const scanCommand: CommandSpec = {
+  name: "scan",
+  summary: "list entries, in key order with --db; with --json one object a line",
+  options: [
+    ...flags.range,
+    ...flags.order,
+    ["--keys-only", "leave the values out"],
+    ["--count", "print only how many there are"],
+    flags.bucket,
+    flags.timeout,
+    ...flags.encodings,
+  ],
+  examples: [
+    "kvctl --db data scan --prefix user: --limit 10",
+    "kvctl --db data scan --gte 2024-01 --lt 2024-02 --keys-only",
+    "kvctl --db data scan --count",
+    "kvctl -e localhost:7400 scan --prefix user:",
+  ],
+  run: scan,
+};
 
 const pairsAtOnce = 1000;
-const chunkCharacters = 64 << 10;
 
-/** For people, one entry a line with what is unprintable escaped; with --json, for programs. */
-export async function scan(invocation: Invocation): Promise<number> {
-  if (isForCluster(invocation)) return (await import("../cluster/scan.ts")).scan(invocation);
-  const { options, output } = invocation;
-  const encoding = encodingOf(options);
-  if (options["count"] === true) return countEntries(invocation);
-  const keysOnly = options["keysOnly"] === true;
-  const format = (key: Uint8Array, value: Uint8Array): string => {
-    const shown = keysOnly ? undefined : value;
-    if (output.json) return formatEntry(key, shown, { format: "ndjson", encoding });
-    const second = shown === undefined ? "" : `\t${inEncoding(shown, encoding)}`;
-    return `${inEncoding(key, encoding)}${second}\n`;
-  };
-  const range = { ...rangeOf(options), values: !keysOnly };
-  return readDirectory(invocation, "scan", (engine) => printAll(engine, invocation, range, format));
-}
-
-/** What `import` reads back, to the byte. */
-export async function exportEntries(invocation: Invocation): Promise<number> {
-  if (isForCluster(invocation)) {
-    return (await import("./export.ts")).exportEntries(invocation);
+async function scan(invocation: Invocation): Promise<number> {
+  const { options } = invocation;
+  if (isForCluster(invocation)) await scanCluster(invocation);
+  else {
+    const format = entryFormatter(invocation);
+    const range = { ...rangeOf(options), values: !options["keysOnly"] && !options["count"] };
+    const scanEngine = (engine: Engine) =>
+      options["count"] === true
+        ? printCount(invocation.output, engine, range)
+        : printLines(invocation.output, engine.scan(range), (pair) => format(pair[0], [pair[1]]));
+    await readDirectory(invocation, scanEngine, (directory) => scanNode(invocation, directory));
   }
-  const { options, output } = invocation;
-  const formatter = new ExportFormatter(invocation);
-  const range = { ...rangeOf(options), expiries: true };
-  return readDirectory(invocation, "export", async (engine) => {
-    const started = performance.now();
-    const progress = createProgress(output);
-    let done = 0;
-    await printAll(engine, invocation, range, (key, value, expiresAt) => {
-      done += 1;
-      if (done % pairsAtOnce === 0 && !output.isTerminal) {
-        const ms = performance.now() - started;
-        progress.update(() => `exported ${plural(done, "entry", "entries")}, ${rate(done, ms)}`);
-      }
-      return formatter.line({ key, siblings: [{ value, expiresAt }] });
-    });
-    progress.finish();
-    formatter.warnOfLosses();
-    return exits.ok;
-  });
-}
-
-/** --prefix, or --gte and --lt; also for `compact`. */
-export function rangeOf(options: Invocation["options"]): ScanOptions {
-  const encoding = encodingOf(options);
-  const bound = (name: string): Uint8Array | undefined => {
-    const text = options[name];
-    return typeof text === "string" ? decodeArgument(text, encoding, `--${name}`) : undefined;
-  };
-  const prefix = bound("prefix");
-  const limits = { reverse: options["reverse"] === true, limit: limitOf(options["limit"]) };
-  const gte = bound("gte");
-  const lt = bound("lt");
-  if (prefix === undefined) return { ...limits, gte, lt };
-  if (gte !== undefined || lt !== undefined) throw usage("--prefix excludes --gte and --lt");
-  return { ...limits, gte: prefix, lt: afterPrefix(prefix) };
-}
-
-function countEntries(invocation: Invocation): Promise<number> {
-  const { options, output } = invocation;
-  const range = { ...rangeOf(options), values: false };
-  return readDirectory(invocation, "scan", async (engine) => {
-    const found = engine.scan(range);
-    let count = 0;
-    for (;;) {
-      const pairs = await found.nextMany(pairsAtOnce);
-      if (pairs.length === 0) break;
-      count += pairs.length;
-    }
-    await found.close();
-    await output.result({ count }, `${count}\n`);
-    return exits.ok;
-  });
-}
-
-async function printAll(
-  engine: Engine,
-  { output }: Invocation,
-  options: ScanOptions,
-  format: (key: Uint8Array, value: Uint8Array, expiresAt: number | undefined) => string,
-): Promise<number> {
-  let text = "";
-  for await (const pair of engine.scan(options)) {
-    text += format(pair[0], pair[1], pair.expiresAtMs);
-    if (text.length < chunkCharacters) continue;
-    await output.write(text);
-    text = "";
-    if (output.isClosed) break;
-  }
-  if (text !== "") await output.write(text);
   return exits.ok;
 }
 
-function inEncoding(bytes: Uint8Array, encoding: Encoding): string {
-  return encoding === "text" ? show(bytes) : encode(bytes, encoding);
+async function printCount(output: Output, engine: Engine, range: ScanOptions): Promise<void> {
+  const found = engine.scan(range);
+  let count = 0;
+  for (;;) {
+    const pairs = await found.nextMany(pairsAtOnce);
+    if (pairs.length === 0) break;
+    count += pairs.length;
+  }
+  await found.close();
+  await output.result({ count }, `${count}\n`);
 }
 
-/** The first key behind all that begin so; none when the prefix is all 0xff. */
-function afterPrefix(prefix: Uint8Array): Uint8Array | undefined {
-  let length = prefix.length;
-  while (length > 0 && prefix[length - 1] === 0xff) length -= 1;
-  if (length === 0) return undefined;
-  // A copy: slice() of a Buffer would be a view, and change the prefix itself.
-  const after = Uint8Array.from(prefix.subarray(0, length));
-  after[length - 1]! += 1;
-  return after;
+async function scanNode(invocation: Invocation, directory: NodeDirectory): Promise<void> {
+  const { options, output } = invocation;
+  const keysOnly = options["keysOnly"] === true;
+  if (options["count"] === true) {
+    let count = 0;
+    for await (const _ of chosen(invocation, directory)) count += 1;
+    await output.result({ count }, `${count}\n`);
+    return;
+  }
+  await printLines(output, chosen(invocation, directory), (entry) => {
+    if (output.json && !keysOnly) return lineOf(entry, options);
+    if (output.json) return entryLine(entry.key, undefined, encodingOf(options));
+    const values = keysOnly ? [] : entry.values.map((value) => `\t${show(value)}`);
+    return `${show(entry.key)}${values.join("")}\n`;
+  });
+}
+
+/** Not a snapshot: concurrent writes may appear. */
+async function scanCluster(invocation: Invocation): Promise<void> {
+  const { options, output } = invocation;
+  const format = entryFormatter(invocation);
+  const range = scanOptionsOf(invocation);
+  const { mergedValues } = await import("../../src/client/results.ts");
+  let count = 0;
+  const print = (client: Client) =>
+    printLines(output, bucketOf(client, invocation).scan(range), ([key, found]) => {
+      count += 1;
+      return options["count"] === true ? "" : format(key, mergedValues(found));
+    });
+  await withClient(invocation, print, "aware");
+  if (options["count"] === true) await output.result({ count }, `${count}\n`);
+}
+
+function entryFormatter({ options, output }: Invocation) {
+  const encoding = encodingOf(options);
+  const keysOnly = options["keysOnly"] === true;
+  const text = (bytes: Uint8Array) => (encoding === "text" ? show(bytes) : encode(bytes, encoding));
+  return (key: Uint8Array, values: readonly Uint8Array[]): string => {
+    if (output.json) return entryLine(key, keysOnly ? undefined : values, encoding);
+    return keysOnly ? `${text(key)}\n` : `${text(key)}\t${values.map(text).join("\t")}\n`;
+  };
 }

@@ -2,14 +2,37 @@
  * token: the file of clients' tokens that a node is given with --token-file. A token is printed
  * once and kept nowhere; the file holds its hash. Nodes see within seconds that it has changed.
  */
-import { createHash, randomBytes } from "node:crypto";
+
 import type { TokenEntry } from "../../src/server/auth/tokens.ts";
 import { decodeSettings } from "../../src/settings-text.ts";
+import type { CommandSpec, Invocation } from "../lib/command.ts";
 import { CommandError, exits, usage } from "../lib/exit.ts";
 import { exists, readSecret, removeFile, writeNewFile, writeSecret } from "../lib/files.ts";
-import type { Invocation } from "../lib/command.ts";
 import { table } from "../lib/table.ts";
 import { parseDuration } from "../lib/units.ts";
+
+export const tokenCommand: CommandSpec = {
+  name: "token",
+  summary: "the tokens of a node's clients: create, list, revoke NAME; secret FILE for nodes",
+  arguments: [
+    ["<action>", "create, list, revoke or secret"],
+    ["[subject]", "the name of the token to take back, or the file of the nodes' secret"],
+  ],
+  options: [
+    ["--role <role>", "what its holder may: read, write or admin"],
+    ["--name <name>", "what the token is called (default: its role and a number)"],
+    ["--prefix <scopes...>", "only keys that begin so, each BUCKET:PREFIX or :PREFIX"],
+    ["--expires <when>", "until then: 90d, or a date"],
+    ["--out <file>", "write the token into this new file, and do not print it"],
+  ],
+  examples: [
+    "kvctl token create --role admin --name ada --token-file tokens.json --out ada.token",
+    "kvctl token create --role write --prefix :cart/ orders: --token-file tokens.json",
+    "kvctl token revoke ada --token-file tokens.json",
+    "kvctl token secret peer.secret",
+  ],
+  run: token,
+};
 
 const roles = ["read", "write", "admin"];
 const secretBytes = 32;
@@ -19,7 +42,7 @@ interface Line extends Readonly<Record<string, unknown>> {
   readonly name: string;
 }
 
-export async function token(invocation: Invocation): Promise<number> {
+async function token(invocation: Invocation): Promise<number> {
   const [action, subject] = invocation.args;
   if (action === "create") return create(invocation);
   if (action === "list") return list(invocation);
@@ -39,6 +62,7 @@ async function create(invocation: Invocation): Promise<number> {
   }
   const path = pathOf(invocation);
   const lines = await read(path);
+  const { createHash, randomBytes } = await import("node:crypto");
   const secretText = randomBytes(secretBytes).toString("base64url");
   const { name = `${role}-${randomBytes(3).toString("hex")}`, prefix: prefixes, out } = options;
   if (lines.some((line) => line.name === name)) {
@@ -110,6 +134,7 @@ async function revoke(invocation: Invocation, name: string | undefined): Promise
 /** Not a token: what all nodes of a cluster hold, and show to nobody. */
 async function secret({ output }: Invocation, path: string | undefined): Promise<number> {
   if (path === undefined) throw usage("which file?", "kvctl token secret peer.secret");
+  const { randomBytes } = await import("node:crypto");
   const content = `${randomBytes(secretBytes).toString("base64url")}\n`;
   await writeNewFile(path, content, { mode: 0o600 });
   await output.result({ file: path }, `wrote ${path}; all nodes of the cluster need the same\n`);

@@ -1,9 +1,33 @@
 /** trace: one get or put, and where its time went, as the coordinator saw it. */
+
 import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { keyOf, readValue } from "../lib/arguments.ts";
-import { exits, usage } from "../lib/exit.ts";
-import type { Invocation } from "../lib/command.ts";
+import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
 import { bucketOf, quorumOf, withClient } from "../lib/connection.ts";
+import { exits, usage } from "../lib/exit.ts";
+
+export const traceCommand: CommandSpec = {
+  name: "trace",
+  summary: "the time line of one request: trace get KEY, trace put KEY VALUE",
+  arguments: [
+    ["<verb>", "get or put"],
+    ["<key>", "the key"],
+    ["[value]", "the value, for put"],
+  ],
+  options: [
+    flags.bucket,
+    flags.readQuorum,
+    flags.writeQuorum,
+    flags.strict,
+    flags.timeout,
+    ...flags.encodings,
+  ],
+  examples: [
+    "kvctl -e localhost:7400 trace get user:42",
+    "kvctl -e localhost:7400 trace put user:42 Ada",
+  ],
+  run: trace,
+};
 
 interface Step {
   readonly atMs: number;
@@ -11,7 +35,7 @@ interface Step {
   readonly what: string;
 }
 
-export async function trace(invocation: Invocation): Promise<number> {
+async function trace(invocation: Invocation): Promise<number> {
   const [verb, ...args] = invocation.args;
   if (verb !== "get" && verb !== "put") {
     throw usage(`trace get or trace put, not ${JSON.stringify(verb ?? "")}`);

@@ -1,9 +1,17 @@
 /** transfers: partitions on the way to their owners. */
-import { exits } from "../lib/exit.ts";
-import type { Invocation } from "../lib/command.ts";
+
+import { type CommandSpec, flags } from "../lib/command.ts";
+import { printAdminReply } from "../lib/connection.ts";
 import { table } from "../lib/table.ts";
 import { count, duration, plural, size } from "../lib/units.ts";
-import { askNode, withClient } from "../lib/connection.ts";
+
+export const transfersCommand: CommandSpec = {
+  name: "transfers",
+  summary: "partitions on the way to their owners: how far, and how long yet",
+  options: [flags.timeout],
+  examples: ["kvctl -e localhost:7400 transfers"],
+  run: (invocation) => printAdminReply(invocation, "transfers", transfersText),
+};
 
 interface Transfer {
   readonly partition: number;
@@ -24,15 +32,7 @@ interface Transfers {
 
 const rowsMax = 20;
 
-export async function transfers(invocation: Invocation): Promise<number> {
-  const found = await withClient(invocation, (client) => {
-    return askNode<Transfers>(invocation, client, { name: "transfers" });
-  });
-  await invocation.output.result(found, transfersText(found));
-  return exits.ok;
-}
-
-export function transfersText({ moves, timeLeftMs, transfers: all }: Transfers): string {
+function transfersText({ moves, timeLeftMs, transfers: all }: Transfers): string {
   if (all.length === 0) {
     return moves === 0
       ? "nothing is on the way\n"

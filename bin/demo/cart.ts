@@ -13,9 +13,9 @@ import {
   resolvers,
   startNode,
 } from "../../src/index.ts";
+import type { Invocation } from "../lib/command.ts";
 import { exits } from "../lib/exit.ts";
 import { makeScratch } from "../lib/files.ts";
-import type { Invocation } from "../lib/command.ts";
 
 const decoder = new TextDecoder();
 

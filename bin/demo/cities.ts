@@ -2,8 +2,8 @@
 import { createRequire } from "node:module";
 import type { Engine } from "../../native-free-engine/index.ts";
 import { numberOf } from "../lib/arguments.ts";
-import { readText } from "../lib/files.ts";
 import type { Invocation } from "../lib/command.ts";
+import { readText } from "../lib/files.ts";
 
 export interface City {
   readonly key: string;

@@ -5,9 +5,9 @@
  */
 import { type Engine, openEngine, verifyEngine } from "../../native-free-engine/index.ts";
 import { BatchWriter } from "../lib/batch-writer.ts";
+import type { Invocation } from "../lib/command.ts";
 import { exits } from "../lib/exit.ts";
 import { makeScratch } from "../lib/files.ts";
-import type { Invocation } from "../lib/command.ts";
 import { bar, createProgress } from "../lib/progress.ts";
 import { count, duration, plural, rate, size } from "../lib/units.ts";
 import { type City, loadCities, recordsOf, wrongCities } from "./cities.ts";

@@ -2,6 +2,7 @@
  * What a person can do about an error, by its code; one sentence each, without a full stop. Printed
  * below the error, and by `kvctl explain`. Codes that say enough themselves have none.
  */
+
 export const advice: Readonly<Record<string, string>> = {
   ABORTED: "a write may have taken effect: read the key before you write again",
   ADDRESS_UNAVAILABLE: "another program may listen there; --listen names another port",

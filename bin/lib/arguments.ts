@@ -1,9 +1,11 @@
 /** What arguments and options mean that several verbs take, on a directory or on a cluster. */
+
+import type { ScanOptions } from "../../native-free-engine/index.ts";
 import { decodeArgument, encodingOf, quote } from "./bytes.ts";
+import type { Invocation } from "./command.ts";
 import type { Format } from "./entry-lines.ts";
 import { CommandError, usage } from "./exit.ts";
 import { readAll, stdinFileBytes } from "./files.ts";
-import type { Invocation } from "./command.ts";
 
 export function keyOf({ args, options }: Invocation): Uint8Array {
   return decodeArgument(args[0] ?? "", encodingOf(options), "key");
@@ -85,4 +87,33 @@ export function numberOf(
   const number = text === undefined ? bounds.usual : Number(text);
   if (Number.isInteger(number) && number >= bounds.min && number <= bounds.max) return number;
   throw usage(`--${name} is from ${bounds.min} to ${bounds.max}, got ${String(text)}`);
+}
+
+export function keyOption(options: Invocation["options"], name: string): Uint8Array | undefined {
+  const text = options[name];
+  return typeof text === "string"
+    ? decodeArgument(text, encodingOf(options), `--${name}`)
+    : undefined;
+}
+
+/** --prefix, or --gte and --lt; also for `compact`. */
+export function rangeOf(options: Invocation["options"]): ScanOptions {
+  const prefix = keyOption(options, "prefix");
+  const limits = { reverse: options["reverse"] === true, limit: limitOf(options["limit"]) };
+  const gte = keyOption(options, "gte");
+  const lt = keyOption(options, "lt");
+  if (prefix === undefined) return { ...limits, gte, lt };
+  if (gte !== undefined || lt !== undefined) throw usage("--prefix excludes --gte and --lt");
+  return { ...limits, gte: prefix, lt: afterPrefix(prefix) };
+}
+
+/** The first key behind all that begin so; none when the prefix is all 0xff. */
+function afterPrefix(prefix: Uint8Array): Uint8Array | undefined {
+  let length = prefix.length;
+  while (length > 0 && prefix[length - 1] === 0xff) length -= 1;
+  if (length === 0) return undefined;
+  // A copy: slice() of a Buffer would be a view, and change the prefix itself.
+  const after = Uint8Array.from(prefix.subarray(0, length));
+  after[length - 1]! += 1;
+  return after;
 }

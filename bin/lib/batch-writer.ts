@@ -2,6 +2,7 @@
  * Many operations into an engine: gathered into batches of which a few are in flight, in the order
  * in which they came. `done.imported` counts those that are acknowledged.
  */
+
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
 
 const batchOperations = 1000;

@@ -3,6 +3,7 @@
  * What is not text travels in hex or base64, is never silently changed, and is shown with escapes
  * where a person reads it.
  */
+
 import { isUtf8 } from "node:buffer";
 import { CommandError, usage } from "./exit.ts";
 

@@ -2,6 +2,7 @@
  * Many puts into a cluster, a bounded number of them in flight. Unless blind, each is written over
  * what is there. Two lines with one key keep their order: the second waits for the first.
  */
+
 import type { Bucket, Client, PutOptions } from "../../src/client/api.ts";
 import { checkBucket } from "../../src/client/input.ts";
 import { siblingBytesMax, siblingsMax } from "../../src/core/base/limits.ts";

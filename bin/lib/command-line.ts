@@ -3,11 +3,9 @@
  * options in every position, so it would run `put KEY "$v"` with v=--json as a put from stdin.
  */
 
-import { commands } from "../commands.ts";
-import { type CommandSpec, globalOptions, type OptionSpec } from "./command.ts";
 import { quote } from "./bytes.ts";
+import { type CommandSpec, globalOptions, type OptionSpec, type ValueSyntax } from "./command.ts";
 import { usage } from "./exit.ts";
-import type { ValueSyntax } from "./command.ts";
 
 interface Token {
   /** A separator is the first `--`; every word after it is an operand. */
@@ -27,7 +25,7 @@ export const separatorHint = "write -- before arguments that begin with a dash";
 /** Commander treats these as operands. */
 const negativeNumber = /^-(\d+|\d*\.\d+)(e[+-]?\d+)?$/;
 
-export function tokenize(argv: readonly string[]): CommandLine {
+export function tokenize(argv: readonly string[], commands: readonly CommandSpec[]): CommandLine {
   const tokens: Token[] = [];
   let spec: CommandSpec | undefined;
   let isAfterSeparator = false;

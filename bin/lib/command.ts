@@ -1,5 +1,5 @@
-/** What a command is, as data, and the options that several commands share. */
-import type { Engine } from "../../native-free-engine/index.ts";
+/** The definition of a command, its shared options, and the invocation that it receives. */
+
 import { usage } from "./exit.ts";
 import type { Output } from "./output.ts";
 
@@ -12,7 +12,8 @@ export interface CommandSpec {
   readonly examples: readonly string[];
   /** Where it is the first word, all that follows is its own to read, `-h` and `--json` too. */
   readonly readsArguments?: true;
-  readonly load: () => Promise<Run>;
+  /** Returns the exit code. Imports the engine, client or server dynamically, to keep help fast. */
+  run(invocation: Invocation): Promise<number>;
 }
 
 export type OptionSpec = readonly [flags: string, meaning: string];
@@ -31,37 +32,33 @@ export const globalOptions: readonly OptionSpec[] = [
   ["-V, --version", "print the version"],
 ];
 
-export const encodings: readonly OptionSpec[] = [
-  ["--hex", "keys and values in arguments and lines are hex"],
-  ["--base64", "keys and values in arguments and lines are base64"],
-];
-
-export const sync: OptionSpec = ["--sync", "--db: return only when it survives a power cut"];
-
-/** Of verbs on a cluster; an embedded database has no use for them. */
-export const bucket: OptionSpec = ["--bucket <name>", "-e: in this key space"];
-export const timeout: OptionSpec = ["--timeout <time>", "-e: give up after 500ms, 5s …"];
-export const strict: OptionSpec = ["--strict", "-e: only owners count, no stand-ins"];
-export const readQuorum: OptionSpec = ["--r <n>", "-e: how many replicas must answer a read"];
-export const writeQuorum: OptionSpec = ["--w <n>", "-e: how many replicas must have a write"];
-export const context: OptionSpec = [
-  "--context <token>",
-  "-e: the context of the read that the write is based on",
-];
-export const blind: OptionSpec = ["--blind", "-e: do not read first; may make a sibling"];
-
-export const range: readonly OptionSpec[] = [
-  ["--prefix <p>", "only keys that begin so"],
-  ["--gte <a>", "--db: from this key on"],
-  ["--lt <b>", "--db: up to this key, without it"],
-];
-export const order: readonly OptionSpec[] = [
-  ["--limit <n>", "at most so many entries"],
-  ["--reverse", "--db: largest key first"],
-];
-export const format: OptionSpec = ["--format <form>", "ndjson (default) or tsv: key TAB value"];
-
-/** What a command is given, and how it gets at the database it was told to use. */
+/** Options that several commands share. */
+export const flags = {
+  encodings: [
+    ["--hex", "keys and values in arguments and lines are hex"],
+    ["--base64", "keys and values in arguments and lines are base64"],
+  ],
+  sync: ["--sync", "--db: return only when it survives a power cut"],
+  bucket: ["--bucket <name>", "-e: in this key space"],
+  timeout: ["--timeout <time>", "-e: give up after 500ms, 5s …"],
+  strict: ["--strict", "-e: only owners count, no stand-ins"],
+  readQuorum: ["--r <n>", "-e: how many replicas must answer a read"],
+  writeQuorum: ["--w <n>", "-e: how many replicas must have a write"],
+  context: ["--context <token>", "-e: the context of the read that the write is based on"],
+  blind: ["--blind", "-e: do not read first; may make a sibling"],
+  range: [
+    ["--prefix <p>", "only keys that begin so"],
+    ["--gte <a>", "--db: from this key on"],
+    ["--lt <b>", "--db: up to this key, without it"],
+  ],
+  order: [
+    ["--limit <n>", "at most so many entries"],
+    ["--reverse", "--db: largest key first"],
+  ],
+  format: ["--format <form>", "ndjson (default) or tsv: key TAB value"],
+  stage: ["--stage", "only propose it: kvctl plan shows it, commit does it"],
+  yes: ["--yes", "do not ask; without a terminal, as in scripts, nobody is asked"],
+} as const;
 
 /** What the position of the words says about the value of a put. */
 export interface ValueSyntax {
@@ -85,53 +82,6 @@ export interface Invocation {
    * finish what it holds. A second interrupt ends it anyway.
    */
   onInterrupt(stop: () => void): void;
-}
-
-/** A command does its work and says with which exit code kvctl is to end. */
-export type Run = (invocation: Invocation) => Promise<number>;
-
-/** `read`: beside a live writer, without the lock. `create`: made where there is none. */
-export type Mode = "read" | "write" | "create";
-
-/** `workers: false` saves what a single write has no use for: loading the thread pool. */
-export async function withDatabase<T>(
-  invocation: Invocation,
-  mode: Mode,
-  use: (engine: Engine) => Promise<T>,
-  { workers = true }: { readonly workers?: boolean } = {},
-): Promise<T> {
-  const location = databaseOf(invocation);
-  // Loaded here and not above: help, usage errors and the cluster's commands start without it.
-  const { openEngine } = await import("../../native-free-engine/index.ts");
-  const engine = await openEngine(location, {
-    readOnly: mode === "read",
-    createIfMissing: mode === "create",
-    workers,
-  });
-  let result: T;
-  try {
-    result = await use(engine);
-  } catch (error) {
-    // What failed first is the news; a close that fails after it says the same again.
-    await engine.close().catch(() => {});
-    throw error;
-  }
-  await engine.close();
-  return result;
-}
-
-export function databaseOf({ db, endpoints }: Invocation): string {
-  if (db !== undefined && db !== "") return db;
-  if (endpoints !== undefined && endpoints !== "") {
-    throw usage(
-      "this command works on a database directory, not on a cluster",
-      "name the directory with --db DIR",
-    );
-  }
-  throw usage(
-    "which database?",
-    "name its directory with --db DIR (KVCTL_DB), or nodes with -e HOST:PORT (KVCTL_ENDPOINTS)",
-  );
 }
 
 /** Options of the verbs that mean something on one kind of place only. */

@@ -1,12 +1,13 @@
 /** How a command reaches the cluster it was told of, and the options that all verbs share. */
-import type { ConnectOptions } from "../../src/client/api.ts";
+
+import type { Bucket, Client, ConnectOptions, Stored } from "../../src/client/api.ts";
+import type { Context } from "../../src/client/context.ts";
 import { decodePem, decodeSettings, secretLines } from "../../src/settings-text.ts";
-import { CommandError, usage } from "./exit.ts";
-import { readSecret, readText } from "./files.ts";
+import { keyOf, keyOption, limitOf } from "./arguments.ts";
 import type { Invocation } from "./command.ts";
-import type { Bucket, Client } from "../../src/client/api.ts";
-import { connect } from "../../src/client/client.ts";
-import { Context } from "../../src/client/context.ts";
+import { CommandError, exits, usage } from "./exit.ts";
+import { readSecret, readText } from "./files.ts";
+import type { Output } from "./output.ts";
 import { parseTimeout } from "./units.ts";
 
 /**
@@ -28,6 +29,7 @@ export async function withClient<T>(
   }
   const credentials = await credentialsOf(invocation);
   const dc = invocation.options["dc"] ?? process.env["KVCTL_DC"];
+  const { connect } = await import("../../src/client/client.ts");
   const client = await connect(endpoints, {
     ...{ routing, timeoutMs: timeoutOf(invocation) },
     dc: typeof dc === "string" && dc !== "" ? dc : undefined,
@@ -40,13 +42,51 @@ export async function withClient<T>(
   }
 }
 
-/** What a node answers to an operator's command. Nodes of this version answer in this form. */
+/** Sends an admin request and trusts the shape of the reply. */
 export async function askNode<T>(
   invocation: Invocation,
   client: Client,
-  { name, args = {} }: { readonly name: string; readonly args?: object },
+  name: string,
+  args: object = {},
 ): Promise<T> {
   return (await client.admin(name, args, { timeoutMs: timeoutOf(invocation) })) as T;
+}
+
+/** Connects, sends one admin request and prints the reply, as JSON or through `format`. */
+export async function printAdminReply<T>(
+  invocation: Invocation,
+  name: string,
+  format: (reply: T) => string,
+  args?: object,
+): Promise<number> {
+  const reply = await withClient(invocation, (client) =>
+    askNode<T>(invocation, client, name, args),
+  );
+  await invocation.output.result(reply, format(reply));
+  return exits.ok;
+}
+
+/** Checked here: a node would speak of the form in which it gets the key. */
+export async function keyArguments(invocation: Invocation): Promise<object> {
+  const { checkBucket, keyFrom } = await import("../../src/client/input.ts");
+  const { bucket: name } = invocation.options;
+  if (typeof name === "string") checkBucket(name);
+  const bucket = typeof name === "string" ? name : "";
+  const { bytes } = keyFrom(bucket, keyOf(invocation));
+  return { key: Buffer.from(bytes).toString("hex"), bucket };
+}
+
+/** A script is told nothing but the exit code, unless it asks for JSON. */
+export async function sayStored(output: Output, what: object, stored: Stored): Promise<void> {
+  const { acks, context } = stored;
+  await output.result({ ...what, acks, context }, "");
+  if (!output.json && output.isTerminal) output.note(`OK  acks=${acks}  context=${context}`);
+}
+
+export function scanOptionsOf(invocation: Invocation) {
+  const { options } = invocation;
+  const prefix = keyOption(options, "prefix");
+  return { prefix, limit: limitOf(options["limit"]), timeoutMs: timeoutOf(invocation) };
 }
 
 /** The key space that --bucket names. */
@@ -69,7 +109,8 @@ export function quorumOf({ options }: Invocation) {
   };
 }
 
-export function contextOf({ options }: Invocation): Context | undefined {
+export async function contextOf({ options }: Invocation): Promise<Context | undefined> {
+  const { Context } = await import("../../src/client/context.ts");
   const text = options["context"];
   return typeof text === "string" ? Context.parse(text) : undefined;
 }

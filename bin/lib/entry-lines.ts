@@ -5,10 +5,10 @@
  * "valuesBase64". "expiresAt" and "bucket" are optional, and a line with "settings" and no key
  * creates a bucket. TSV has key TAB value, without any escapes.
  */
-import { type Encoding, encode, textOf } from "./bytes.ts";
+
 import type { BatchOperation } from "../../native-free-engine/index.ts";
 import { expiresAtMax } from "../../src/core/base/limits.ts";
-import { decode, describeKey, quote, show } from "./bytes.ts";
+import { decode, describeKey, type Encoding, encode, quote, show, textOf } from "./bytes.ts";
 import { CommandError } from "./exit.ts";
 
 export type Format = "ndjson" | "tsv";
@@ -128,7 +128,7 @@ export function entryObject(
   key: Uint8Array,
   value: Uint8Array | undefined,
   encoding: Encoding,
-): unknown {
+): Record<string, unknown> {
   return JSON.parse(formatEntry(key, value, { format: "ndjson", encoding }));
 }
 

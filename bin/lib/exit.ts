@@ -3,6 +3,7 @@
  * the way from any error to its code. Errors of the engine and of the cluster have their exit codes
  * in registries of their own; kvctl's own codes are here.
  */
+
 import { advice } from "./advice.ts";
 
 export const exits = {

@@ -1,11 +1,11 @@
 /** Formats the lines of an export from any source, and reports what TSV cannot represent. */
+
 import type { BucketRecord } from "../../src/index.ts";
-import { entryLine } from "./entry-lines.ts";
 import { formatOf } from "./arguments.ts";
 import { type Encoding, encodingOf, show } from "./bytes.ts";
-import { formatEntry, type LineForm } from "./entry-lines.ts";
-import { CommandError, exits, usage } from "./exit.ts";
 import type { Invocation } from "./command.ts";
+import { entryLine, formatEntry, type LineForm } from "./entry-lines.ts";
+import { CommandError, exits, usage } from "./exit.ts";
 import { type Output, warn } from "./output.ts";
 import { plural } from "./units.ts";
 

@@ -1,4 +1,5 @@
 /** Files of kvctl besides databases: the only file here that touches the file system. */
+
 import { existsSync, fstatSync, mkdtempSync, rmSync, statSync } from "node:fs";
 import { chmod, chown, open, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -4,8 +4,9 @@
  * line looked at. A byte order mark before the first line is dropped. No line is held beyond
  * `lineBytesMax`, however long it is.
  */
-import { CommandError } from "./exit.ts";
+
 import { isUtf8 } from "node:buffer";
+import { CommandError } from "./exit.ts";
 
 /** A line without its line feed, or why it cannot be given. */
 export type Line = string | { readonly problem: string };

@@ -1,11 +1,12 @@
 /** Changes of membership: each is shown before it is made, and a person is asked. */
+
 import { createInterface } from "node:readline";
 import type { Plan } from "../../src/index.ts";
-import { table } from "./table.ts";
-import { plural, size } from "./units.ts";
-import { exits, usage } from "./exit.ts";
 import type { Invocation } from "./command.ts";
 import { askNode, withClient } from "./connection.ts";
+import { exits } from "./exit.ts";
+import { table } from "./table.ts";
+import { plural, size } from "./units.ts";
 
 /** What a node answers once a change is in force. */
 export interface Changed {
@@ -15,55 +16,7 @@ export interface Changed {
   readonly staged: number;
 }
 
-export async function plan(invocation: Invocation): Promise<number> {
-  const found = await withClient(invocation, (client) => {
-    return askNode<Plan>(invocation, client, { name: "plan" });
-  });
-  const text = found.changes.length === 0 ? "nothing is staged\n" : planText(found);
-  await invocation.output.result(found, text);
-  return exits.ok;
-}
-
-export function commit(invocation: Invocation): Promise<number> {
-  const { options } = invocation;
-  return change(invocation, {
-    question: "commit this plan?",
-    planned: {},
-    name: "commit",
-    // What others have staged since is not committed unseen.
-    args: (shown) => ({ plan: options["plan"] ?? shown?.id }),
-    done: (changed, copies) => movingText("committed", changed, copies),
-  });
-}
-
-export function abort(invocation: Invocation): Promise<number> {
-  return change(invocation, {
-    question: "take back what is staged, and what has not moved yet?",
-    planned: undefined,
-    name: "abort",
-    args: () => ({}),
-    done: ({ epoch }) => `taken back, in epoch ${epoch}; partitions that moved stay moved\n`,
-  });
-}
-
-export function leave(invocation: Invocation): Promise<number> {
-  return changeOf(invocation, "leave", {});
-}
-
-export function remove(invocation: Invocation): Promise<number> {
-  return changeOf(invocation, "remove", {});
-}
-
-export function weight(invocation: Invocation): Promise<number> {
-  const [, text = ""] = invocation.args;
-  const value = /^\d+(\.\d+)?$/.test(text) ? Number(text) : Number.NaN;
-  if (Number.isNaN(value)) {
-    throw usage(`a weight is a number above 0, at most 100, got ${JSON.stringify(text)}`);
-  }
-  return changeOf(invocation, "weight", { weight: value });
-}
-
-function changeOf(invocation: Invocation, kind: string, more: object): Promise<number> {
+export function changeOf(invocation: Invocation, kind: string, more: object = {}): Promise<number> {
   const { options, args } = invocation;
   const [node] = args;
   const stage = options["stage"] === true;
@@ -86,12 +39,11 @@ interface Wanted {
   done(changed: Changed, copies: number): string;
 }
 
-async function change(invocation: Invocation, wanted: Wanted): Promise<number> {
+export async function change(invocation: Invocation, wanted: Wanted): Promise<number> {
   const { output } = invocation;
   const { planned, name } = wanted;
   return withClient(invocation, async (client) => {
-    const shown =
-      planned && (await askNode<Plan>(invocation, client, { name: "plan", args: planned }));
+    const shown = planned && (await askNode<Plan>(invocation, client, "plan", planned));
     // Where nothing is staged there is nothing to show or to ask: the node says so.
     const isEmpty = shown?.changes.length === 0;
     if (shown !== undefined && !isEmpty && !output.json) output.note(planText(shown).trimEnd());
@@ -102,7 +54,7 @@ async function change(invocation: Invocation, wanted: Wanted): Promise<number> {
       return exits.ok;
     }
     const args = wanted.args(shown);
-    const changed = await askNode<Changed>(invocation, client, { name, args });
+    const changed = await askNode<Changed>(invocation, client, name, args);
     await output.result(changed, wanted.done(changed, shown?.copies ?? 0));
     return exits.ok;
   });
@@ -116,7 +68,7 @@ async function answerTo({ options, output }: Invocation, question: string): Prom
 }
 
 /** Where an owner is gone its place is taken at once, and no move is left: it fills as an owner. */
-function movingText(done: string, { epoch }: Changed, copies: number): string {
+export function movingText(done: string, { epoch }: Changed, copies: number): string {
   if (copies === 0) return `${done}, in epoch ${epoch}; no data moves\n`;
   const count = plural(copies, "copy", "copies");
   return `${done}, in epoch ${epoch}; ${count} on the way: kvctl transfers shows how far\n`;
@@ -169,9 +121,9 @@ function signed(value: number): string {
 
 /** A question to the person at the terminal, who may also end it with Ctrl-C or Ctrl-D. */
 
-export type Answer = "yes" | "no" | "interrupted";
+type Answer = "yes" | "no" | "interrupted";
 
-export interface Terminal {
+interface Terminal {
   readonly input: NodeJS.ReadableStream;
   readonly output: NodeJS.WritableStream;
 }

@@ -3,6 +3,7 @@
  * reader that goes away (`| head`) is no error: `isClosed` turns true, and what is printed after
  * that goes nowhere.
  */
+
 import type { Failure } from "./exit.ts";
 
 export interface Output {
@@ -142,4 +143,22 @@ function inWords({ message, code, hint, applied }: Failure): string {
   if (applied === "maybe") lines.push("It may have taken effect: read before trying again.");
   if (hint !== undefined) lines.push(`hint: ${hint}`);
   return lines.join("\n");
+}
+
+const chunkCharacters = 64 << 10;
+
+export async function printLines<T>(
+  output: Output,
+  entries: AsyncIterable<T>,
+  format: (entry: T) => string,
+): Promise<void> {
+  let text = "";
+  for await (const entry of entries) {
+    text += format(entry);
+    if (output.isClosed) break;
+    if (text.length < chunkCharacters) continue;
+    await output.write(text);
+    text = "";
+  }
+  if (text !== "") await output.write(text);
 }

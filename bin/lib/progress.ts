@@ -2,6 +2,7 @@
  * How far a long job is, on stderr: a line that redraws itself on a terminal, one line every ten
  * seconds elsewhere. It has no timer of its own: the job calls `update` as often as it likes.
  */
+
 import type { Output } from "./output.ts";
 
 export interface Progress {

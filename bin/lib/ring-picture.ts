@@ -1,4 +1,5 @@
 /** The ring as a picture in characters: each place on the circle shows its first live owner. */
+
 import type { RingState } from "../../src/index.ts";
 
 const rows = 11;

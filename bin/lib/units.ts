@@ -1,4 +1,5 @@
 /** Numbers for people: durations in, counts, sizes and durations out. */
+
 import { CommandError } from "./exit.ts";
 
 const unitMs: Readonly<Record<string, number>> = {

@@ -3,8 +3,8 @@ import { spawnSync } from "node:child_process";
 import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { commands } from "../../bin/commands.ts";
 import { globalOptions } from "../../bin/lib/command.ts";
+import { commands } from "../../bin/program.ts";
 import { kvctl, kvctlHere, kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
 import { startCluster } from "./serve-process.ts";
 

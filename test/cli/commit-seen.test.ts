@@ -1,6 +1,6 @@
 /** What is committed is what was shown: others may stage something meanwhile. */
 import { expect, test, vi } from "vitest";
-import { commit } from "../../bin/lib/membership.ts";
+import { commitCommand } from "../../bin/commands/commit.ts";
 import type { Invocation } from "../../bin/lib/command.ts";
 
 const asked: { readonly name: string; readonly args?: unknown }[] = [];
@@ -8,15 +8,15 @@ const plan = { id: "5eed5eed", epoch: 3, changes: [{ kind: "leave", node: 2 }], 
 
 vi.mock("../../bin/lib/connection.ts", () => ({
   withClient: (_invocation: unknown, use: (client: unknown) => unknown) => use({}),
-  askNode: (_invocation: unknown, _client: unknown, request: (typeof asked)[number]) => {
-    asked.push(request);
-    return Promise.resolve(request.name === "plan" ? plan : { epoch: 4 });
+  askNode: (_invocation: unknown, _client: unknown, name: string, args: unknown) => {
+    asked.push({ name, args });
+    return Promise.resolve(name === "plan" ? plan : { epoch: 4 });
   },
 }));
 
 test("commit names the plan that it has shown", async () => {
   const output = { json: true, result: () => Promise.resolve() };
   const invocation = { args: [], options: {}, output } as unknown as Invocation;
-  expect(await commit(invocation)).toBe(0);
+  expect(await commitCommand.run(invocation)).toBe(0);
   expect(asked).toMatchObject([{ name: "plan" }, { name: "commit", args: { plan: plan.id } }]);
 });

@@ -1,9 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { decode, decodeArgument, quote, show } from "../../bin/lib/bytes.ts";
-import { formatEntry, lineParser } from "../../bin/lib/entry-lines.ts";
-import { inUtf8 } from "../../bin/lib/line-reader.ts";
-import { sourceOfMember } from "../../bin/lib/entry-lines.ts";
-import { type Line, linesOf } from "../../bin/lib/line-reader.ts";
+import { formatEntry, lineParser, sourceOfMember } from "../../bin/lib/entry-lines.ts";
+import { inUtf8, type Line, linesOf } from "../../bin/lib/line-reader.ts";
 import { duration, parseDuration, rate, size } from "../../bin/lib/units.ts";
 import { pick, randomBytes, randomFrom, seed } from "../support/random.ts";
 

@@ -2,7 +2,7 @@ import { spawn } from "node:child_process";
 import { existsSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { commands } from "../../bin/commands.ts";
+import { commands } from "../../bin/program.ts";
 import { openEngine } from "../../native-free-engine/index.ts";
 import { kvctlHere, kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
 

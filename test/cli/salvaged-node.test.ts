@@ -3,7 +3,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "n
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
-import { salvage } from "../../bin/commands/salvage.ts";
+import { salvageCommand } from "../../bin/commands/salvage.ts";
 import type { Invocation } from "../../bin/lib/command.ts";
 import { openEngine } from "../../native-free-engine/index.ts";
 import { forgottenVotes } from "../../src/core/consensus/vote-recovery.ts";
@@ -37,7 +37,7 @@ function damage(directory: string): void {
 
 async function salvaged(directory: string) {
   const output = { result: async () => {} };
-  const code = await salvage({
+  const code = await salvageCommand.run({
     db: directory,
     args: [],
     options: {},

@@ -1,6 +1,7 @@
 /** What kvctl makes of a status: words for people, and whether all is well. */
 import { expect, test } from "vitest";
-import { isSettled, isWhole, remembered, statusText } from "../../bin/commands/status.ts";
+import { statusText } from "../../bin/commands/status.ts";
+import { isSettled, isWhole, remembered } from "../../bin/lib/cluster-health.ts";
 import type { NodeStatus, Status } from "../../src/index.ts";
 
 const node = (id: number, diskFull = false): NodeStatus => ({

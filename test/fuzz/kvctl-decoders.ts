@@ -1,16 +1,16 @@
 /** Fuzz targets for kvctl's import lines and arguments, and for CRDT values. */
 
-import { parseHosts } from "../../bin/lib/certificates/authority.ts";
-import { contextOf, quorumOf, timeoutOf } from "../../bin/lib/connection.ts";
-import { rangeOf } from "../../bin/commands/scan.ts";
-import { formatOf, keyOf as keyArgument, limitOf } from "../../bin/lib/arguments.ts";
+import { formatOf, keyOf as keyArgument, limitOf, rangeOf } from "../../bin/lib/arguments.ts";
 import { decode } from "../../bin/lib/bytes.ts";
+import { parseHosts } from "../../bin/lib/certificates/authority.ts";
+import { type Invocation, isForCluster } from "../../bin/lib/command.ts";
+import { quorumOf, timeoutOf } from "../../bin/lib/connection.ts";
 import { formatEntry, lineParser } from "../../bin/lib/entry-lines.ts";
 import { CommandError } from "../../bin/lib/exit.ts";
-import { type Invocation, isForCluster } from "../../bin/lib/command.ts";
 import { linesOf } from "../../bin/lib/line-reader.ts";
 import { createOutput } from "../../bin/lib/output.ts";
 import { parseDuration } from "../../bin/lib/units.ts";
+import { Context } from "../../src/client/context.ts";
 import type { Crdt } from "../../src/client/crdt/crdt.ts";
 import { gSet } from "../../src/client/crdt/g-set.ts";
 import { orSet } from "../../src/client/crdt/or-set.ts";
@@ -139,7 +139,7 @@ function argumentCases(): CaseGenerator {
       () => formatOf(options),
       () => quorumOf(invocation),
       () => timeoutOf(invocation),
-      () => contextOf(invocation),
+      () => Context.parse(String(invocation.options["context"])),
       () => isForCluster(invocation),
       () => parseDuration(timeout),
       () => parseHosts(hosts),

@@ -7,7 +7,12 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { WebSocket } from "ws";
-import { createAuthority, type Holder, issue, validFor } from "../../bin/lib/certificates/authority.ts";
+import {
+  createAuthority,
+  type Holder,
+  issue,
+  validFor,
+} from "../../bin/lib/certificates/authority.ts";
 import type { Pair } from "../../bin/lib/certificates/certificate.ts";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";

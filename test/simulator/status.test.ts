@@ -1,6 +1,6 @@
 /** What `status` says of a cluster that is being written to. */
 import { expect, test } from "vitest";
-import { remembered } from "../../bin/commands/status.ts";
+import { remembered } from "../../bin/lib/cluster-health.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Status } from "../../src/index.ts";
 import { World } from "./world.ts";

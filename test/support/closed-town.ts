@@ -6,7 +6,12 @@ import { createHash, randomBytes } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createAuthority, issue, type Role, validFor } from "../../bin/lib/certificates/authority.ts";
+import {
+  createAuthority,
+  issue,
+  type Role,
+  validFor,
+} from "../../bin/lib/certificates/authority.ts";
 import type { Pair } from "../../bin/lib/certificates/certificate.ts";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";

@@ -3,9 +3,9 @@
  * on a terminal, below the lines of the story, and taken away before each new line.
  */
 import type { RingState, Status } from "../../../src/index.ts";
-import { markOf, ringPicture } from "../../lib/ring-picture.ts";
 import type { Output } from "../../lib/output.ts";
 import { bar } from "../../lib/progress.ts";
+import { markOf, ringPicture } from "../../lib/ring-picture.ts";
 import { count } from "../../lib/units.ts";
 import type { Tally } from "./load.ts";
 

@@ -1,0 +1,34 @@
+/** cleanup: progress of tombstone GC. */
+
+import { type CommandSpec, flags } from "../lib/command.ts";
+import { printAdminReply } from "../lib/connection.ts";
+import { table } from "../lib/table.ts";
+import { count } from "../lib/units.ts";
+
+export const cleanupCommand: CommandSpec = {
+  name: "cleanup",
+  summary: "what is left of deleted keys and of causal pasts, and how far its removal is",
+  options: [flags.timeout],
+  examples: ["kvctl -e localhost:7400 cleanup"],
+  run: (invocation) => printAdminReply(invocation, "cleanup", cleanupText),
+};
+
+interface Cleanup {
+  readonly nodes: readonly {
+    readonly node: number;
+    readonly reapable: number;
+    readonly tombstones: number;
+    readonly rounds: number;
+    readonly running: number;
+    readonly lastFailure: string;
+  }[];
+}
+
+function cleanupText(found: Cleanup): string {
+  const rows = found.nodes.map(({ node, reapable, tombstones, rounds, running, lastFailure }) => [
+    ...[String(node), count(reapable), count(tombstones), count(rounds), count(running)],
+    lastFailure === "" ? "-" : lastFailure,
+  ]);
+  const heads = ["node", "to clean", "tombstones", "rounds led", "running", "last failure"];
+  return table(heads, rows);
+}

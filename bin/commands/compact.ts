@@ -1,0 +1,30 @@
+/** compact: manual compaction of a key range. */
+
+import { rangeOf } from "../lib/arguments.ts";
+import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
+import { diskBytes, withDatabase } from "../lib/database.ts";
+import { exits } from "../lib/exit.ts";
+import { size } from "../lib/units.ts";
+
+export const compactCommand: CommandSpec = {
+  name: "compact",
+  summary: "merge tables down, which frees what deleted entries held",
+  options: [...flags.range, ...flags.encodings],
+  examples: ["kvctl --db data compact", "kvctl --db data compact --prefix log:"],
+  run: compact,
+};
+
+async function compact(invocation: Invocation): Promise<number> {
+  const { options, output } = invocation;
+  const { gte, lt } = rangeOf(options);
+  const [before, after] = await withDatabase(invocation, "write", async (engine) => {
+    const first = engine.stats();
+    await engine.compact({ gte, lt });
+    return [diskBytes(first), diskBytes(engine.stats())] as const;
+  });
+  await output.result(
+    { bytesBefore: before, bytesAfter: after },
+    `compacted: ${size(before)} before, ${size(after)} after\n`,
+  );
+  return exits.ok;
+}

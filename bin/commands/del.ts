@@ -1,0 +1,48 @@
+/** del: deletes one key. */
+
+import type { Engine } from "../../native-free-engine/index.ts";
+import { keyOf } from "../lib/arguments.ts";
+import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
+import { bucketOf, contextOf, quorumOf, sayStored, withClient } from "../lib/connection.ts";
+import { writeDirectory } from "../lib/database.ts";
+import { exits } from "../lib/exit.ts";
+
+export const delCommand: CommandSpec = {
+  name: "del",
+  summary: "delete a key; an absent one is fine",
+  arguments: [["<key>", "the key"]],
+  options: [
+    flags.sync,
+    flags.context,
+    flags.bucket,
+    flags.readQuorum,
+    flags.writeQuorum,
+    flags.strict,
+    flags.timeout,
+    ...flags.encodings,
+  ],
+  examples: ["kvctl --db data del user:42", "kvctl -e localhost:7400 del user:42"],
+  run: del,
+};
+
+async function del(invocation: Invocation): Promise<number> {
+  if (isForCluster(invocation)) return delOnCluster(invocation);
+  const { options, output } = invocation;
+  const key = keyOf(invocation);
+  const sync = options["sync"] === true ? true : undefined;
+  const write = (engine: Engine) => engine.delete(key, { sync });
+  await writeDirectory(invocation, "write", write, { workers: false });
+  await output.result({ deleted: true, keyBytes: key.length }, "");
+  return exits.ok;
+}
+
+async function delOnCluster(invocation: Invocation): Promise<number> {
+  const key = keyOf(invocation);
+  const { w, strict } = quorumOf(invocation);
+  const context = await contextOf(invocation);
+  const stored = await withClient(invocation, (client) =>
+    bucketOf(client, invocation).delete(key, { context, w, strict }),
+  );
+  await sayStored(invocation.output, { deleted: true, keyBytes: key.length }, stored);
+  return exits.ok;
+}

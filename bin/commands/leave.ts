@@ -1,0 +1,13 @@
+/** leave: decommissions a live node. */
+
+import { type CommandSpec, flags } from "../lib/command.ts";
+import { changeOf } from "../lib/membership.ts";
+
+export const leaveCommand: CommandSpec = {
+  name: "leave",
+  summary: "let a node go, once others hold what it has",
+  arguments: [["<node>", "its number or its address"]],
+  options: [flags.stage, flags.yes, flags.timeout],
+  examples: ["kvctl -e localhost:7400 leave 3"],
+  run: (invocation) => changeOf(invocation, "leave"),
+};

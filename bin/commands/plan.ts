@@ -1,0 +1,17 @@
+/** plan: previews the staged membership changes. */
+
+import type { Plan } from "../../src/index.ts";
+import { type CommandSpec, flags } from "../lib/command.ts";
+import { printAdminReply } from "../lib/connection.ts";
+import { planText } from "../lib/membership.ts";
+
+export const planCommand: CommandSpec = {
+  name: "plan",
+  summary: "what all that is staged would move, and how the cluster would look after",
+  options: [flags.timeout],
+  examples: ["kvctl -e localhost:7400 plan", "kvctl -e localhost:7400 plan --json"],
+  run: (invocation) =>
+    printAdminReply<Plan>(invocation, "plan", (plan) =>
+      plan.changes.length === 0 ? "nothing is staged\n" : planText(plan),
+    ),
+};

@@ -1,0 +1,82 @@
+/** put: writes one key. On a cluster it reads the causal context first, unless --blind is set. */
+
+import type { Engine } from "../../native-free-engine/index.ts";
+import { valueBytesMax } from "../../src/core/base/limits.ts";
+import { keyOf, readValue } from "../lib/arguments.ts";
+import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
+import { bucketOf, contextOf, quorumOf, sayStored, withClient } from "../lib/connection.ts";
+import { writeDirectory } from "../lib/database.ts";
+import { exits, usage } from "../lib/exit.ts";
+import { parseDuration } from "../lib/units.ts";
+
+export const putCommand: CommandSpec = {
+  name: "put",
+  summary: "store a value under a key",
+  arguments: [
+    ["<key>", "the key"],
+    ["[value]", "the value; - or nothing reads standard input; literal after --"],
+  ],
+  options: [
+    ["--file <f>", "take the value from this file"],
+    ["--ttl <time>", "let it disappear after 500ms, 30s, 5m, 1h, 7d … (-e: or never)"],
+    flags.sync,
+    flags.context,
+    flags.blind,
+    flags.bucket,
+    flags.readQuorum,
+    flags.writeQuorum,
+    flags.strict,
+    flags.timeout,
+    ...flags.encodings,
+  ],
+  examples: [
+    "kvctl --db data put user:42 Ada",
+    "kvctl -e localhost:7400 put user:42 Ada",
+    "kvctl --db data put photo --file photo.jpg",
+    "kvctl --db data put session:9 open --ttl 1h",
+    "kvctl --db data put --hex 00ff c0ffee",
+    "kvctl --db data put -- flag --verbose",
+  ],
+  run: put,
+};
+
+async function put(invocation: Invocation): Promise<number> {
+  if (isForCluster(invocation)) return putOnCluster(invocation);
+  const { options, output } = invocation;
+  const key = keyOf(invocation);
+  const ttlMs = typeof options["ttl"] === "string" ? parseDuration(options["ttl"]) : undefined;
+  const limits = await import("../../native-free-engine/index.ts");
+  const value = await readValue(invocation, limits.valueBytesMax);
+  const sync = options["sync"] === true ? true : undefined;
+  const write = (engine: Engine) => engine.put(key, value, { ttlMs, sync });
+  await writeDirectory(invocation, "create", write, { workers: false });
+  await output.result({ put: true, keyBytes: key.length, valueBytes: value.length }, "");
+  return exits.ok;
+}
+
+async function putOnCluster(invocation: Invocation): Promise<number> {
+  const { options, output } = invocation;
+  const key = keyOf(invocation);
+  const ttlMs = ttlOf(options["ttl"]);
+  const value = await readValue(invocation, valueBytesMax);
+  const { r, w, strict } = quorumOf(invocation);
+  const given = await contextOf(invocation);
+  if (given !== undefined && options["blind"] === true) {
+    throw usage("--context and --blind exclude each other");
+  }
+  const stored = await withClient(invocation, async (client) => {
+    const bucket = bucketOf(client, invocation);
+    const isBlind = options["blind"] === true;
+    const context = given ?? (isBlind ? undefined : (await bucket.get(key, { r, strict })).context);
+    return bucket.put(key, value, { context, w, strict, ttlMs });
+  });
+  const lengths = { keyBytes: key.length, valueBytes: value.length };
+  await sayStored(output, { put: true, ...lengths }, stored);
+  return exits.ok;
+}
+
+/** `never` is for a bucket whose values expire. */
+function ttlOf(text: unknown): number | undefined {
+  if (typeof text !== "string") return undefined;
+  return text === "never" ? Number.POSITIVE_INFINITY : parseDuration(text);
+}

@@ -1,0 +1,13 @@
+/** remove: removes a node that is permanently down. */
+
+import { type CommandSpec, flags } from "../lib/command.ts";
+import { changeOf } from "../lib/membership.ts";
+
+export const removeCommand: CommandSpec = {
+  name: "remove",
+  summary: "strike out a node that will not come back",
+  arguments: [["<node>", "its number or its address"]],
+  options: [flags.stage, flags.yes, flags.timeout],
+  examples: ["kvctl -e localhost:7400 remove 3"],
+  run: (invocation) => changeOf(invocation, "remove"),
+};

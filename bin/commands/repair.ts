@@ -1,0 +1,35 @@
+/** repair: runs anti-entropy on all partitions. */
+
+import { type CommandSpec, flags } from "../lib/command.ts";
+import { printAdminReply } from "../lib/connection.ts";
+import { table } from "../lib/table.ts";
+import { count } from "../lib/units.ts";
+
+export const repairCommand: CommandSpec = {
+  name: "repair",
+  summary: "compare all replicas now, and bring each up to date",
+  options: [flags.timeout],
+  examples: ["kvctl -e localhost:7400 repair"],
+  run: (invocation) => {
+    const options = { timeout: `${repairMsMax}ms`, ...invocation.options };
+    return printAdminReply({ ...invocation, options }, "repair", repairText);
+  },
+};
+
+/** A repair compares all data, so it may take long. */
+const repairMsMax = 60_000;
+
+interface Repaired {
+  readonly nodes: readonly { node: number; partitions: number; sent: number; received: number }[];
+}
+
+function repairText(found: Repaired): string {
+  const rows = found.nodes.map(({ node, partitions, sent, received }) => [
+    String(node),
+    count(partitions),
+    count(sent),
+    count(received),
+  ]);
+  const heads = ["node", "partitions compared", "keys sent", "keys received"];
+  return table(heads, rows);
+}

@@ -1,0 +1,26 @@
+/** weight: changes a node's share of the data. */
+
+import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
+import { usage } from "../lib/exit.ts";
+import { changeOf } from "../lib/membership.ts";
+
+export const weightCommand: CommandSpec = {
+  name: "weight",
+  summary: "give a node more or less of the data than others",
+  arguments: [
+    ["<node>", "its number or its address"],
+    ["<weight>", "above 0, at most 100; 1 is usual"],
+  ],
+  options: [flags.stage, flags.yes, flags.timeout],
+  examples: ["kvctl -e localhost:7400 weight 3 2"],
+  run: weight,
+};
+
+function weight(invocation: Invocation): Promise<number> {
+  const [, text = ""] = invocation.args;
+  const value = /^\d+(\.\d+)?$/.test(text) ? Number(text) : Number.NaN;
+  if (Number.isNaN(value)) {
+    throw usage(`a weight is a number above 0, at most 100, got ${JSON.stringify(text)}`);
+  }
+  return changeOf(invocation, "weight", { weight: value });
+}
