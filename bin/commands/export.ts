@@ -5,12 +5,12 @@ import type { Client, ExportedSibling } from "../../src/client/api.ts";
 import type { ResolverName } from "../../src/client/resolvers.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { isClusterError } from "../../src/errors.ts";
-import type { BucketRecord, Resolver } from "../../src/index.ts";
+import type { BucketRecord, Resolver, Status } from "../../src/index.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import { rangeOf } from "../lib/arguments.ts";
 import { quote } from "../lib/bytes.ts";
 import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
-import { scanOptionsOf, timeoutOf, withClient } from "../lib/connection.ts";
+import { askNode, scanOptionsOf, timeoutOf, withClient } from "../lib/connection.ts";
 import { readDirectory } from "../lib/database.ts";
 import { exits } from "../lib/exit.ts";
 import { ExportFormatter, settingsLine } from "../lib/export-formatter.ts";
@@ -95,7 +95,14 @@ async function exportCluster(invocation: Invocation): Promise<number> {
       if (allBuckets) return formatter.line(entry);
       const siblings = resolved(entry.siblings, settings, resolvers, formatter.isTsv);
       return formatter.line({ key: entry.key, siblings, hasBucketTtl: (settings?.ttlMs ?? 0) > 0 });
-    }).finally(() => progress.finish());
+    })
+      .catch(async (error: unknown) => {
+        if (!isClusterError(error, "QUORUM_UNAVAILABLE") && !isClusterError(error, "READ_TIMEOUT"))
+          throw error;
+        const exported = created.filter(({ name }) => allBuckets || name === bucket);
+        throw Object.assign(error, { hint: await quorumHint(invocation, client, exported) });
+      })
+      .finally(() => progress.finish());
     if (output.isClosed) return;
     formatter.warnOfLosses();
     if (!allBuckets) await warnOfOmittedBuckets(invocation, client, created, bucket ?? "");
@@ -103,6 +110,24 @@ async function exportCluster(invocation: Invocation): Promise<number> {
   // With "any" the named nodes coordinate, so one upgraded node is enough for --all-buckets.
   await withClient(invocation, run, allBuckets ? "any" : "aware");
   return exits.ok;
+}
+
+/** export has no --r or --w, so the general advice for a missed quorum does not apply. */
+async function quorumHint(
+  invocation: Invocation,
+  client: Client,
+  exported: readonly BucketRecord[],
+): Promise<string> {
+  const restart = "start the nodes that kvctl status shows as down";
+  // If the cluster's r is unavailable, name every bucket that needs more than one replica.
+  const cluster = await askNode<Status>(invocation, client, "status").catch(() => ({ r: 1 }));
+  const stricter = exported.filter(({ r }) => r > cluster.r);
+  if (stricter.length === 0) return restart;
+  const list = stricter.map(({ name, r }) => `bucket ${quote(name)} has r=${r}`).join(", ");
+  return (
+    `${list}, and export uses the largest r; ${restart}, or lower r during the export with ` +
+    `kvctl bucket set NAME --r ${cluster.r} (a lower r can miss recent writes)`
+  );
 }
 
 /**

@@ -93,7 +93,7 @@ export function describeFailure(
     exit: exitByCode[code]?.exit ?? exits.failure,
     code,
     message: thrown?.message ?? String(error),
-    hint: advice[code],
+    hint: typeof thrown?.["hint"] === "string" ? thrown["hint"] : advice[code],
     applied: typeof applied === "string" ? applied : undefined,
     file: place?.file,
     offset: place?.offset,

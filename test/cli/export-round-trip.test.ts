@@ -374,3 +374,26 @@ test("export retries a page that timed out twice, then fails", async () => {
   timeouts = 3;
   expect((await run("export", "--all-buckets")).stderr).toContain("(READ_TIMEOUT)");
 });
+
+test("--all-buckets names the bucket whose r cannot be met, and the remedy works", async () => {
+  const world = newWorld();
+  const { address } = await world.start("n1", { n: 3 });
+  await world.start("n2", { join: [address] });
+  const third = await world.start("n3", { join: [address] });
+  const run = (...args: string[]) => kvctlHere(["-e", address, ...args]);
+  expect((await run("status", "--wait", "1m")).code).toBe(0);
+  await run("bucket", "create", "orders", "--r", "3");
+  await run("bucket", "create", "carts", "--r", "2");
+  await run("put", "order:1", "paid", "--bucket", "orders");
+  await third.close();
+
+  const blocked = await run("export", "--all-buckets");
+  expect(blocked.stderr).toContain('bucket "orders" has r=3');
+  expect(blocked.stderr).toContain("kvctl bucket set NAME --r 2");
+  expect(blocked.stderr).not.toMatch(/carts|--w/);
+
+  await run("bucket", "set", "orders", "--r", "2");
+  const exported = await run("export", "--all-buckets");
+  expect(exported.code, exported.stderr).toBe(0);
+  expect(exported.stdout).toContain("order:1");
+}, 120_000);
