@@ -1,14 +1,15 @@
 /**
- * `npm test`: every check of the repository, and then one line that counts them: "N passed, N
- * failed". First the build, then the tests with everything else beside them: they wait for clocks
- * and processes often enough that both cores of a small machine stay busy. A step that fails does
- * not keep the others from running. Each tool counts as one check; the test suites count by their
- * tests.
+ * `npm test`: builds the package, runs the tests in parallel with the other checks, and prints
+ * "N passed, N failed". A failed step does not stop the others. Each tool counts as one check.
+ * With `--long` (`npm run test:long`), tests run at full size, followed by all mutants.
  */
 import { spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
+
+const isLong = process.argv.includes("--long");
+if (isLong) process.env.TEST_LONG = "1";
 
 const scratch = mkdtempSync(join(tmpdir(), "everwrite-test-"));
 const report = join(scratch, "vitest.json");
@@ -35,21 +36,20 @@ const others = [
     command: ["node", "--no-addons", "test/engine/abstract-level/run.mjs"],
     count: countLevel,
   },
-  {
-    // The others take longer than all the rest together: npm run mutants.
-    name: "mutants of storage and versions",
-    command: ["node", "test/mutants/run.mjs", "--set", "storage,versions", "--jobs", "1"],
-    count: countMutants,
-  },
 ];
+const mutants = {
+  name: "mutants",
+  command: ["node", "test/mutants/run.mjs"],
+  count: countMutants,
+  isLive: true,
+};
 
 const total = { passed: 0, failed: 0, skipped: 0 };
 const failures = [];
 const startedAt = Date.now();
-const built = take([declarations, build]);
-const beside = built.then(() => take(others));
-await built;
-await Promise.all([take([tests]), beside]);
+await take([declarations, build]);
+await Promise.all([take([tests]), take(others)]);
+if (isLong) await take([mutants]);
 rmSync(scratch, { recursive: true, force: true });
 
 const seconds = ((Date.now() - startedAt) / 1000).toFixed(0);

@@ -26,7 +26,7 @@ let failed = false;
 while (states < targetStates && !failed) {
   const vitest = join("node_modules", "vitest", "vitest.mjs");
   const args = [vitest, "run", "--config", "test/vitest.config.ts", "test/crash/"];
-  const env = { ...process.env, CRASH_SEED: String(seed), CRASH_TALLY: countFile };
+  const env = { ...process.env, TEST_LONG: "1", CRASH_SEED: String(seed), CRASH_TALLY: countFile };
   const { status } = spawnSync(process.execPath, args, { env, stdio: "inherit" });
   failed = status !== 0;
   states = readStateCount();

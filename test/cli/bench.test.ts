@@ -4,6 +4,7 @@ import { mkdirSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { closedAddress } from "../support/closed-address.ts";
+import { isLongRun } from "../support/test-size.ts";
 import { kvctl, kvctlPath, scratch } from "./run-kvctl.ts";
 import { startCluster, type TestCluster } from "./serve-process.ts";
 
@@ -66,7 +67,7 @@ describe("kvctl bench cluster", () => {
     expect(readdirSync(directory)).toEqual([]);
   });
 
-  test("starts a cluster, measures it and removes its data", async () => {
+  test.runIf(isLongRun)("starts a cluster, measures it and removes its data", async () => {
     const directory = join(scratch(), "data");
     mkdirSync(directory);
     const json = join(scratch(), "cluster.json");

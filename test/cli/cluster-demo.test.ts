@@ -6,14 +6,18 @@ import { describe, expect, test } from "vitest";
 import { agreementOf, type Replica } from "../../bin/demo/cluster/replicas.ts";
 import { pictureOf, type Scene } from "../../bin/demo/cluster/screen.ts";
 import type { RingState, Status } from "../../src/index.ts";
+import { isLongRun, sized } from "../support/test-size.ts";
 import { kvctl, kvctlPath, scratch } from "./run-kvctl.ts";
 
 describe("kvctl demo", () => {
   test("loses a node under load, gets it back, and shows that replicas agree", async () => {
     const temporary = scratch();
-    const ran = await kvctl(["demo", "--records", "2000", "--json"], {
-      env: { TMPDIR: temporary },
-    });
+    const ran = await kvctl(
+      ["demo", "--records", String(sized({ short: 200, long: 2000 })), "--json"],
+      {
+        env: { TMPDIR: temporary },
+      },
+    );
     expect(ran.code, ran.stdout + ran.stderr).toBe(0);
     const { ok, steps } = JSON.parse(ran.stdout);
     expect(ok).toBe(true);
@@ -44,21 +48,25 @@ describe("kvctl demo", () => {
     expect(existsSync(join(temporary, directory))).toBe(false);
   }, 300_000);
 
-  test("--keep leaves the directories, with what was written", async () => {
-    const temporary = scratch();
-    const args = ["demo", "--records", "100", "--nodes", "4", "--keep"];
-    const ran = await kvctl(args, { env: { TMPDIR: temporary } });
-    expect(ran.code, ran.stdout + ran.stderr).toBe(0);
-    expect(ran.stdout).toContain("each on exactly 3 nodes");
-    const [directory = ""] = readdirSync(temporary);
-    const counts = ["n1", "n2", "n3", "n4"].map(async (name) => {
-      const db = join(temporary, directory, name);
-      return Number((await kvctl(["--db", db, "scan", "--count"])).stdout);
-    });
-    const copies = (await Promise.all(counts)).reduce((sum, count) => sum + count, 0);
-    // 100 cities and 50 new records.
-    expect(copies).toBe(3 * 150);
-  }, 300_000);
+  test.runIf(isLongRun)(
+    "--keep leaves the directories, with what was written",
+    async () => {
+      const temporary = scratch();
+      const args = ["demo", "--records", "100", "--nodes", "4", "--keep"];
+      const ran = await kvctl(args, { env: { TMPDIR: temporary } });
+      expect(ran.code, ran.stdout + ran.stderr).toBe(0);
+      expect(ran.stdout).toContain("each on exactly 3 nodes");
+      const [directory = ""] = readdirSync(temporary);
+      const counts = ["n1", "n2", "n3", "n4"].map(async (name) => {
+        const db = join(temporary, directory, name);
+        return Number((await kvctl(["--db", db, "scan", "--count"])).stdout);
+      });
+      const copies = (await Promise.all(counts)).reduce((sum, count) => sum + count, 0);
+      // 100 cities and 50 new records.
+      expect(copies).toBe(3 * 150);
+    },
+    300_000,
+  );
 
   test("refuses a cluster that is too small, or no number at all", async () => {
     const ran = await kvctl(["demo", "--nodes", "2"]);

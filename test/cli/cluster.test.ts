@@ -3,6 +3,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { closedAddress } from "../support/closed-address.ts";
+import { sized } from "../support/test-size.ts";
 import { kvctlHere, scratch } from "./run-kvctl.ts";
 import { startCluster, type TestCluster } from "./serve-process.ts";
 
@@ -108,11 +109,12 @@ describe("put, get and del on a cluster", () => {
 describe("import, scan and export on a cluster", () => {
   test("what is imported can be scanned by prefix, and exported to be imported again", async () => {
     const { run, feed } = cluster;
-    const lines = Array.from({ length: 2000 }, (_, i) => `{"key":"im/${i}","value":"v${i}"}`);
+    const count = sized({ short: 300, long: 2000 });
+    const lines = Array.from({ length: count }, (_, i) => `{"key":"im/${i}","value":"v${i}"}`);
     const ran = await feed(`${lines.join("\n")}\n`, "import", "-", "--json");
     expect(ran.code, ran.stderr).toBe(0);
-    expect(JSON.parse(ran.stdout)).toMatchObject({ imported: 2000, skipped: 0 });
-    expect((await run("scan", "--prefix", "im/", "--count")).stdout).toBe("2000\n");
+    expect(JSON.parse(ran.stdout)).toMatchObject({ imported: count, skipped: 0 });
+    expect((await run("scan", "--prefix", "im/", "--count")).stdout).toBe(`${count}\n`);
     expect((await run("scan", "--prefix", "im/", "--limit", "7", "--keys-only")).stdout).toMatch(
       /^(im\/\d+\n){7}$/,
     );
@@ -122,8 +124,8 @@ describe("import, scan and export on a cluster", () => {
     expect((await feed(exported.stdout, "import", "-")).code).toBe(0);
     const again = await run("export", "--prefix", "im/");
     expect(again.stdout.trim().split("\n").sort()).toEqual([...lines].sort());
-    expect((await run("export", "--prefix", "im/1999", "--format", "tsv")).stdout).toBe(
-      "im/1999\tv1999\n",
+    expect((await run("export", "--prefix", "im/299", "--format", "tsv")).stdout).toBe(
+      "im/299\tv299\n",
     );
   });
 

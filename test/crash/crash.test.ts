@@ -17,8 +17,11 @@ import {
 } from "../support/crash-states.ts";
 import type { Mark } from "../support/history.ts";
 import { Driver } from "../support/script-driver.ts";
+import { sized } from "../support/test-size.ts";
 
-const windowOperations = 80;
+/** Distance between the disk operations that are tested. */
+const stride = sized({ short: 7, long: 1 });
+const windowOperations = 80 * stride;
 const scripts = Array.from({ length: 4 * scale }, (_, i) => scriptOf(firstSeed + i, 60));
 
 interface Then {
@@ -42,6 +45,7 @@ async function checkWindow(script: Script, from: number): Promise<boolean> {
   expect(driver.errors).toEqual([]);
   expect(driver.wrongs).toEqual([]);
   for (const moment of moments.all) {
+    if (moment.operation % stride !== 0) continue;
     const { mark, checkpoints } = moment.extra;
     for (const state of statesOf(moment, { coins: 1 + scale, seed: script.seed })) {
       try {

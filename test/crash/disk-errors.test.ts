@@ -17,6 +17,7 @@ import {
 } from "../support/crash-states.ts";
 import { randomFrom } from "../support/random.ts";
 import { Driver } from "../support/script-driver.ts";
+import { sized } from "../support/test-size.ts";
 
 const faults = ["EIO", "EIO-sticky", "ENOSPC", "ENOSPC-sticky", "short"] as const;
 /** In this script a failed sync of the directory is followed by one that succeeds. */
@@ -25,6 +26,8 @@ const fresh = Array.from({ length: scale }, (_, i) => firstSeed + 200 + i);
 const scripts = [...found, ...fresh].map((seed) => scriptOf(seed, 12));
 /** Operations after which the device is replaced or the disk has room again. */
 const healAfter = 40;
+/** Distance between the disk operations that are tested. */
+const stride = sized({ short: 11, long: 1 });
 
 /** The script with one fault; the disk heals by itself, else a full one would be waited for. */
 async function runWithFault(
@@ -58,8 +61,11 @@ async function judgeAfterFault(driver: Driver, seed: number): Promise<void> {
 
 describe.each(scripts)("$name", { timeout: loopMs }, (script) => {
   test.each(faults)("%s at any disk operation", async (fault) => {
-    const { operations } = (await runScript(script, diskFor(script))).disk;
+    const { operations, journal } = (await runScript(script, diskFor(script))).disk;
     for (let operation = 1; operation <= operations; operation++) {
+      const isRegression =
+        found.includes(script.seed) && journal[operation - 1]?.startsWith("syncDirectory");
+      if (!isRegression && (operation + faults.indexOf(fault)) % stride !== 0) continue;
       try {
         const driver = await runWithFault(script, fault, operation);
         countState();
@@ -93,7 +99,7 @@ describe.each(scripts)("reads of $name", { timeout: loopMs }, (script) => {
       return { driver, reads: disk.reads };
     };
     const { reads } = await readAll(0);
-    for (let read = 1; read <= reads; read++) {
+    for (let read = 1; read <= reads; read += sized({ short: 3, long: 1 })) {
       const { driver } = await readAll(read);
       countState();
       const where = `${script.name}: ${fault} at read ${read}`;

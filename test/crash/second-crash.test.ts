@@ -19,10 +19,11 @@ import {
 } from "../support/crash-states.ts";
 import { History, type Mark } from "../support/history.ts";
 import { Driver } from "../support/script-driver.ts";
+import { sized } from "../support/test-size.ts";
 
 const scripts = Array.from({ length: 2 * scale }, (_, i) => scriptOf(firstSeed + 100 + i, 24));
 /** One first crash in so many operations is followed by second ones. */
-const stride = 15;
+const stride = sized({ short: 75, long: 15 });
 const nothingYet: Mark = { issued: 0, durable: 0, seen: 0 };
 
 /** Opens, writes in all ways, closes. */

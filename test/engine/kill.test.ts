@@ -10,9 +10,12 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 import { pick, randomFrom, seed } from "../support/random.ts";
+import { sized } from "../support/test-size.ts";
 
-const kills = Number(process.env["KILLS"] ?? 50);
-/** The longest that a process may write. */
+const kills = Number(process.env["KILLS"] ?? sized({ short: 12, long: 50 }));
+/** Writes before the kill timer starts, so that a short run on a slow machine still compacts. */
+const writesMin = sized({ short: 50, long: 0 });
+/** Maximum delay of the kill timer. */
 const lifeMsMax = 250;
 const child = fileURLToPath(new URL("../support/kill-child.mjs", import.meta.url));
 
@@ -84,6 +87,12 @@ function runAndKill(
       running.kill("SIGKILL");
     };
     if (fate.isEarly === true) setTimeout(kill, 30 + (fate.lifeMs ?? 0));
+    let timer: NodeJS.Timeout | undefined;
+    const scheduleKill = (): void => {
+      const written = Math.max(0, life.newest + 1 - (life.found ?? 0));
+      if (fate.lifeMs === undefined || written < writesMin) return;
+      timer ??= setTimeout(kill, fate.lifeMs);
+    };
     let line = "";
     running.stdout.setEncoding("utf8").on("data", (chunk: string) => {
       const lines = (line + chunk).split("\n");
@@ -91,9 +100,10 @@ function runAndKill(
       for (const said of lines) {
         if (said.startsWith("found ")) {
           life.found = Number(said.slice(6));
-          if (fate.lifeMs !== undefined) setTimeout(kill, fate.lifeMs);
+          scheduleKill();
         } else if (/^\d+$/.test(said)) {
           life.newest = Number(said);
+          scheduleKill();
         } else {
           life.rest += said;
         }

@@ -6,9 +6,10 @@ import { describe, expect, test } from "vitest";
 import { checkModel } from "../support/model.ts";
 import { presets } from "../support/model-presets.ts";
 import { seed } from "../support/random.ts";
+import { sized } from "../support/test-size.ts";
 
-const seeds = Number(process.env["SEEDS"] ?? 2);
-const steps = Number(process.env["MODEL_STEPS"] ?? 600);
+const seeds = Number(process.env["SEEDS"] ?? sized({ short: 1, long: 2 }));
+const steps = Number(process.env["MODEL_STEPS"] ?? sized({ short: 250, long: 600 }));
 const timeout = 60_000 + seeds * steps * 100;
 
 describe(`against a sorted map, from seed ${seed}`, () => {

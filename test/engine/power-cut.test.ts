@@ -1,13 +1,15 @@
-/** A hundred power cuts for real, where the machine allows it; see test/campaigns/power-cut.mjs. */
+/** Power cuts for real, where the machine allows it; see test/campaigns/power-cut.mjs. */
 import { spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
+import { sized } from "../support/test-size.ts";
 
 const script = fileURLToPath(new URL("../campaigns/power-cut.mjs", import.meta.url));
 const seconds = 35;
+const cycles = String(sized({ short: 5, long: 100 }));
 
 test("no synced write is lost when the power is cut", { timeout: 120_000 }, async (context) => {
-  const { code, output } = await run([script, "--cycles", "100", "--seconds", String(seconds)]);
+  const { code, output } = await run([script, "--cycles", cycles, "--seconds", String(seconds)]);
   const skipped = /^power-cut: skipped: (.*)$/m.exec(output);
   if (skipped !== null) context.skip(`no power cut for real: ${skipped[1]}`);
   expect(output).toMatch(/^power-cut: [1-9]\d* cycles/m);

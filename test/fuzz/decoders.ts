@@ -7,13 +7,14 @@ import { messageDecoders } from "./message-decoders.ts";
 import { nodeDecoders } from "./node-decoders.ts";
 import { wireDecoders } from "./wire-decoders.ts";
 
-/** Two groups with about the same run time. */
-export const decoderShards: readonly [readonly FuzzTarget[], readonly FuzzTarget[]] = [
-  [...wireDecoders, ...messageDecoders, ...nodeDecoders],
-  [...engineDecoders, ...contextDecoders, ...kvctlDecoders],
+export const decoders: readonly FuzzTarget[] = [
+  ...wireDecoders,
+  ...messageDecoders,
+  ...nodeDecoders,
+  ...engineDecoders,
+  ...contextDecoders,
+  ...kvctlDecoders,
 ];
-
-export const decoders: readonly FuzzTarget[] = decoderShards.flat();
 
 /** Returns the decoder's share of `total` inputs. */
 export function inputCountOf(decoder: FuzzTarget, total: number): number {

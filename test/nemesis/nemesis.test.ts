@@ -1,26 +1,33 @@
-/** A 30-second nemesis run on real processes. */
+/** One nemesis run on real processes. */
 import { cpSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { root } from "../support/sources.ts";
+import { sized } from "../support/test-size.ts";
 import { runNemesis } from "./nemesis.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
+const seconds = sized({ short: 10, long: 30 });
 
 test("five nodes under faults lose no acknowledged write and converge", async () => {
   const logLines: string[] = [];
   const outcome = await runNemesis({
-    ...{ seed, seconds: 30, nodes: 5, without: [], pace: 1, usesTls: seed % 2 === 1 },
+    seed,
+    seconds,
+    nodes: 5,
+    without: [],
+    pace: 1,
+    usesTls: seed % 2 === 1,
     package: copyOfPackage(),
     settleMsMax: 120_000,
     log: (line) => logLines.push(line),
   });
-  const replayHint = `repeat with: npm run nemesis -- --seed ${seed} --seconds 30\n`;
+  const replayHint = `repeat with: npm run nemesis -- --seed ${seed} --seconds ${seconds}\n`;
   expect(outcome.wrongs, `${replayHint}${logLines.join("\n")}`).toEqual([]);
   // The thresholds are low so that the test passes on a busy machine.
-  expect(outcome.writes.acked).toBeGreaterThan(20);
-  expect(Object.keys(outcome.strikes).length).toBeGreaterThan(3);
+  expect(outcome.writes.acked).toBeGreaterThan(sized({ short: 5, long: 20 }));
+  expect(Object.keys(outcome.strikes).length).toBeGreaterThan(sized({ short: 1, long: 3 }));
 }, 300_000);
 
 /** Nodes restart throughout the run, so they use a copy that a concurrent build cannot change. */

@@ -11,6 +11,7 @@ import type { RunningNode } from "../../src/server/server.ts";
 import { ClosedTown } from "../support/closed-town.ts";
 import { knock, newAddress } from "../support/knock.ts";
 import { root } from "../support/sources.ts";
+import { sized } from "../support/test-size.ts";
 
 const town = new ClosedTown();
 let node: RunningNode;
@@ -43,7 +44,7 @@ test.each([
   const before = handles();
   const attacker = await attack(name);
   try {
-    for (let i = 0; i < 25; i++) {
+    for (let i = 0; i < sized({ short: 3, long: 25 }); i++) {
       await client.put(`key-${i}`, name, { timeoutMs: 20_000 });
       const { value } = await client.get(`key-${i}`, { timeoutMs: 20_000 });
       expect(Buffer.from(value ?? []).toString()).toBe(name);

@@ -16,6 +16,7 @@ import { requestFrameBytesMax } from "../../src/transport/sockets.ts";
 import { ClosedTown } from "../support/closed-town.ts";
 import { frameOf, knock } from "../support/knock.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
+import { sized } from "../support/test-size.ts";
 
 const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text));
 const text = (value: Uint8Array | undefined): string => Buffer.from(value ?? []).toString();
@@ -150,7 +151,7 @@ describe("a frame is refused, and so is what came in it,", () => {
 
   test("when it is any mutation of a good one, at random", async () => {
     const random = randomFrom(seed);
-    for (let round = 0; round < 60; round++) {
+    for (let round = 0; round < sized({ short: 15, long: 60 }); round++) {
       const wrong = Buffer.from(frameOf(put));
       for (let changes = 1 + pick(random, 3); changes > 0; changes--) {
         // Not in the key and the value, which may be anything.

@@ -26,6 +26,7 @@ import { ClosedTown } from "../support/closed-town.ts";
 import { mutate } from "../support/fuzz.ts";
 import { newAddress, openSocket } from "../support/knock.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
+import { sized } from "../support/test-size.ts";
 
 const rounds = 400;
 const random = randomFrom(seed);
@@ -252,7 +253,7 @@ describe("a whole node", () => {
       ...["Sec-WebSocket-Protocol: everwrite.client.1", "Authorization: Bearer none", "", ""],
     ].join("\r\n");
     const lanes = Array.from({ length: 8 }, async () => {
-      for (let round = 0; round < 40; round++) {
+      for (let round = 0; round < sized({ short: 8, long: 40 }); round++) {
         const text = mutateText(upgrade);
         const socket = await openSocket(node.address, { from: newAddress() });
         let answer = "";

@@ -6,6 +6,7 @@
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
+import { sized } from "../support/test-size.ts";
 import { findWrongs, type WriteSeen } from "./checks.ts";
 import { cuts } from "./faults/network.ts";
 import { crashes, freezes } from "./faults/process.ts";
@@ -20,7 +21,10 @@ import { SimClient } from "./workload.ts";
 import { World } from "./world.ts";
 
 const first = Number(process.env["SEED"] ?? 1);
-const seeds = Array.from({ length: Number(process.env["SEEDS"] ?? 3) }, (_, i) => first + i);
+const seeds = Array.from(
+  { length: Number(process.env["SEEDS"] ?? sized({ short: 1, long: 3 })) },
+  (_, i) => first + i,
+);
 const keys = Array.from({ length: 12 }, (_, i) => `key ${i}`);
 const troubleMs = 90_000;
 /** Longer than a client asks again for: its operations are forgotten after that. */

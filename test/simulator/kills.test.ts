@@ -4,6 +4,7 @@
  * again, and nothing is lost. `npm run kills` goes through every single step.
  */
 import { expect, test } from "vitest";
+import { sized } from "../support/test-size.ts";
 import { ringChanges } from "./kills/changes.ts";
 import { type Death, type Moment, play } from "./kills/play.ts";
 
@@ -29,7 +30,7 @@ test.each(ringChanges.map((change, i) => [change.name, change, seed + i] as cons
     expect(deaths.map(({ step }) => step)).toEqual(
       expect.arrayContaining(["sending transfer-chunk", "sending accept", "saving ring"]),
     );
-    for (const death of deaths) {
+    for (const death of deaths.filter((_, i) => (i + at) % sized({ short: 3, long: 1 }) === 0)) {
       const why = `npm run kills -- --seed ${at} --only ${name}: ${JSON.stringify(death)}`;
       const { hasDied, wrongs: found } = await play(change, at, death);
       expect({ hasDied, found }, why).toEqual({ hasDied: true, found: [] });

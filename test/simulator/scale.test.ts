@@ -5,6 +5,7 @@
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
+import { sized } from "../support/test-size.ts";
 import { calm } from "./network.ts";
 import { Scale } from "./scale/measure.ts";
 import { get, ownersOf, put } from "./story.ts";
@@ -99,7 +100,7 @@ test("a client that knows the partitions saves messages that any other needs", a
 
 test("what a request costs does not grow with the number of nodes, nor what they say", async () => {
   const costs = [];
-  for (const nodes of [10, 50]) {
+  for (const nodes of [10, sized({ short: 20, long: 50 })]) {
     const scale = new Scale({ nodes, seed: 90, requests: 60, partitions: 64 });
     await scale.start();
     const [put, get] = [await scale.costOf("put"), await scale.costOf("get")];
@@ -124,7 +125,7 @@ test("what a request costs does not grow with the number of nodes, nor what they
 }, 300_000);
 
 test("of ten, none takes over far more than its part when one dies", async () => {
-  const requests = 3_000;
+  const requests = sized({ short: 1_500, long: 3_000 });
   const scale = new Scale({ nodes: 10, seed: 92, requests });
   await scale.start();
   const workOf = async (): Promise<ReadonlyMap<NodeId, number>> => {

@@ -1,7 +1,23 @@
-/** A seed, a world, some clients and some trouble; then what must hold. One half of the seeds. */
-import { describe } from "vitest";
-import { testSeeds } from "./seeds.ts";
+/** Random simulator runs. Every tenth seed runs twice. SEED and SEEDS select other seeds. */
+import { describe, expect, test } from "vitest";
+import { sized } from "../support/test-size.ts";
+import { commandOf } from "./command.ts";
+import { runSeed } from "./run.ts";
+
+const first = Number(process.env["SEED"] ?? 1);
+const count = Number(process.env["SEEDS"] ?? sized({ short: 5, long: 60 }));
 
 describe("a cluster under loss, crashes, cuts, standstill and changes of its ring", () => {
-  testSeeds({ part: 0, parts: 2 });
+  for (let seed = first; seed < first + count; seed++) test(`seed ${seed}`, () => play(seed));
 });
+
+async function play(seed: number): Promise<void> {
+  const { wrongs, story, history, world } = await runSeed({ seed });
+  const why = `${commandOf({ seed })}\n${story}`;
+  expect(wrongs, why).toEqual([]);
+  expect(history.filter(({ outcome }) => outcome === "acked").length, why).toBeGreaterThan(20);
+  if (seed % 10 !== 0) return;
+  const again = await runSeed({ seed });
+  expect(again.world.trace.digest(), why).toBe(world.trace.digest());
+  expect(again.history, why).toEqual(history);
+}

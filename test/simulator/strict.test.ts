@@ -5,6 +5,7 @@
  */
 import { expect, test } from "vitest";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
+import { sized } from "../support/test-size.ts";
 import { moveCuts } from "./faults/moves.ts";
 import { cuts } from "./faults/network.ts";
 import { blackouts, crashes, freezes } from "./faults/process.ts";
@@ -69,7 +70,10 @@ test.each([seed, seed + 1])("strict reads know of strict writes, seed %i", async
   expect(counts.wrote).toBeGreaterThan(50);
 });
 
-const seeds = Array.from({ length: Number(process.env["SEEDS"] ?? 4) }, (_, i) => seed + i);
+const seeds = Array.from(
+  { length: Number(process.env["SEEDS"] ?? sized({ short: 2, long: 4 })) },
+  (_, i) => seed + i,
+);
 
 test.each(seeds)("strict reads see strict writes while partitions move, seed %i", async (own) => {
   const { world, counts } = await startWorkload(own);

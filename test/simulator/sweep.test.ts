@@ -3,12 +3,13 @@
  * overwritten by another. `npm run sweep` does all of them.
  */
 import { expect, test } from "vitest";
+import { sized } from "../support/test-size.ts";
 import { type BlockFault, blockBytes, Sweep } from "./sweep.ts";
 
 const isWhole = process.env["SWEEP"] === "all";
 const seed = Number(process.env["SEED"] ?? 1);
 /** Of each file so many blocks, spread over it. */
-const blocksMax = isWhole ? Number.POSITIVE_INFINITY : 4;
+const blocksMax = isWhole ? Number.POSITIVE_INFINITY : sized({ short: 2, long: 4 });
 
 function sampled(faults: readonly BlockFault[]): readonly BlockFault[] {
   const blocks = new Map<string, number>();

@@ -6,9 +6,10 @@
 import { describe, test } from "vitest";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
+import { sized } from "../support/test-size.ts";
 import { modelPartitions, modelTargets, StoreModel } from "./store-model.ts";
 
-const seeds = Number(process.env["SEEDS"] ?? 6);
+const seeds = Number(process.env["SEEDS"] ?? sized({ short: 2, long: 6 }));
 const steps = 250;
 const timeoutMs = 10_000 + seeds * 2_000;
 

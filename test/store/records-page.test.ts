@@ -90,7 +90,7 @@ test("a floor is saved as the page shows it, and read again", async () => {
 
 test("the page names every fact that a node saves", () => {
   const text = textOfPage(path);
-  const sources = readSources().filter(({ path: place }) => place.startsWith("src/"));
+  const sources = readSources(["src"]);
   const names = sources.flatMap(({ text: code }) =>
     [...code.matchAll(/(?:[a-z]Name = |"save-meta", name: )"([a-z-]+)"/g)].map(([, name]) => name),
   );

@@ -7,6 +7,7 @@
 import { appendFileSync } from "node:fs";
 import type { CrashOptions, MemoryDisk } from "./memory-disk/disk.ts";
 import { randomFrom } from "./random.ts";
+import { sized } from "./test-size.ts";
 
 /** The disk before an operation, and whatever else was true then. */
 export interface Moment<T> {
@@ -123,14 +124,14 @@ export function countState({ isNew } = { isNew: true }): void {
 }
 
 /**
- * What one file contributes to the 20,000 states that `npm test` promises. The scripts of a
+ * What one file contributes to the 20,000 states that `npm run test:long` checks. The scripts of a
  * campaign's seeds may be shorter: their states are added up by the campaign.
  */
 export function statesPromised(states: number): number {
-  return firstSeed === 1 ? states : 1;
+  return firstSeed === 1 ? states / sized({ short: 20, long: 1 }) : 1;
 }
 
-/** How much more than in `npm test` a campaign does. */
+/** How much more than in `npm run test:long` a campaign does. */
 export const scale = Math.max(1, Number(process.env["CRASH_SCALE"] ?? 1));
 
 /** For one loop on a busy machine. */

@@ -21,9 +21,9 @@ export interface Source {
   readonly tree: ts.SourceFile;
 }
 
-const folders = ["bin", "bench", "src", "native-free-engine", "test"];
+const allFolders = ["bin", "bench", "src", "native-free-engine", "test"];
 
-export function readSources(): Source[] {
+export function readSources(folders: readonly string[] = allFolders): Source[] {
   const paths = folders.flatMap((folder) => {
     const directory = join(root, folder);
     if (!existsSync(directory)) return [];

@@ -7,10 +7,11 @@ import { admit, forced } from "../../../src/core/ring/membership-changes.ts";
 import type { Candidate, RingState } from "../../../src/core/ring/ring-state.ts";
 import { Council, memberOf, ringOf } from "../../support/council.ts";
 import { remove, setWeight } from "../../support/ring-changes.ts";
+import { sized } from "../../support/test-size.ts";
 import { areBuiltAlike } from "../../support/v8-kinds.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
-const seeds = Number(process.env["SEEDS"] ?? 40);
+const seeds = Number(process.env["SEEDS"] ?? sized({ short: 8, long: 40 }));
 
 function candidateOf(address: string): Candidate {
   return { address, dc: "dc1", rack: "r1", weight: 1 };

@@ -11,6 +11,7 @@ import { kinds } from "../../../src/core/protocol/kinds.ts";
 import { hex } from "../../support/format-page.ts";
 import { mutate } from "../../support/fuzz.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
+import { isLongRun } from "../../support/test-size.ts";
 import { anyMessageOf, everyKind } from "../any-message.ts";
 
 const headerBytes = 10;
@@ -61,7 +62,7 @@ test.each(samples)("$kind, cut at any place", ({ frame }) => {
 test.each(samples)("$kind, with any byte changed", ({ frame }) => {
   for (let at = 0; at < frame.length; at++) {
     const before = frame[at] ?? 0;
-    for (const flip of [1, 2, 4, 8, 16, 32, 64, 128, 255]) {
+    for (const flip of isLongRun ? [1, 2, 4, 8, 16, 32, 64, 128, 255] : [1 << (at % 8), 255]) {
       frame[at] = before ^ flip;
       judge(frame);
     }

@@ -9,6 +9,7 @@ import { kinds, laneOf } from "../../../src/core/protocol/kinds.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { countMax } from "../../../src/core/protocol/writer.ts";
 import { hex } from "../../support/format-page.ts";
+import { sized } from "../../support/test-size.ts";
 import { anyMessageOf, anyRing, everyKind } from "../any-message.ts";
 
 const seed = 20251121;
@@ -35,7 +36,7 @@ describe("round trips", () => {
         expect(messagesIn(frame)).toEqual([message]);
         expect(hex(frameOf(...messagesIn(frame)))).toBe(hex(frame));
       }),
-      { seed, numRuns: 60 },
+      { seed, numRuns: sized({ short: 15, long: 60 }) },
     );
   });
 
@@ -47,7 +48,7 @@ describe("round trips", () => {
         expect(decodeRing(bytes.with(0, 3))).toBeUndefined();
         expect(decodeRing(bytes.subarray(0, -1))).toBeUndefined();
       }),
-      { seed, numRuns: 60 },
+      { seed, numRuns: sized({ short: 15, long: 60 }) },
     );
   });
 });
@@ -75,7 +76,7 @@ test("what goes to several peers is the same in each frame, wherever it stands t
         expect(writer.take().flatMap(messagesIn)).toEqual(sent[to]);
       }
     }),
-    { seed, numRuns: 40 },
+    { seed, numRuns: sized({ short: 10, long: 40 }) },
   );
 });
 

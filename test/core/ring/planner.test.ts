@@ -6,6 +6,7 @@ import { describe, expect, test } from "vitest";
 import { crowdedPartitions, type Owners, plan } from "../../../src/core/ring/planner.ts";
 import type { Member } from "../../../src/core/ring/ring-state.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
+import { sized } from "../../support/test-size.ts";
 
 const fresh = (partitions: number): Owners => Array.from({ length: partitions }, () => []);
 
@@ -115,7 +116,7 @@ describe("a random history of joins, leaves and weight changes", () => {
         let owners = plan(members, n, fresh(partitions));
         let beyond = 0;
         let moved = 0;
-        for (let step = 0, last = 1; step < 200; step++) {
+        for (let step = 0, last = 1; step < sized({ short: 40, long: 200 }); step++) {
           const die = pick(random, 10);
           const one = members[pick(random, members.length)]!;
           if (members.length < 2 || (die < 5 && members.length < 24)) {
@@ -193,7 +194,7 @@ describe("racks", () => {
 
   test("of a small cluster are spread with as few moves as any table that spreads them", () => {
     const random = randomFrom(seed);
-    for (let round = 0; round < 40; round++) {
+    for (let round = 0; round < sized({ short: 10, long: 40 }); round++) {
       const count = 3 + pick(random, 3);
       const members = membersOf(count).map((member) => ({
         ...member,

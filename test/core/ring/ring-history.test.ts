@@ -19,8 +19,9 @@ import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
 import { abort, commitStaged, stage, stageJoin } from "../../../src/core/ring/staging.ts";
 import { clusterId, memberOf } from "../../support/council.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
+import { sized } from "../../support/test-size.ts";
 
-const seeds = Number(process.env["SEEDS"] ?? 3);
+const seeds = Number(process.env["SEEDS"] ?? sized({ short: 1, long: 3 }));
 const partitions = 32;
 const membersMax = 9;
 

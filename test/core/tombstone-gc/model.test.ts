@@ -7,9 +7,10 @@ import {
   type Outcome,
   type Setting,
 } from "../../support/cleanup-model.ts";
+import { sized } from "../../support/test-size.ts";
 
 const first = Number(process.env["SEED"] ?? 1);
-const runs = Number(process.env["RUNS"] ?? 96);
+const runs = Number(process.env["RUNS"] ?? sized({ short: 32, long: 96 }));
 const steps = 1_200;
 /** Runs after which a mutant that is alive is one that the model cannot tell. */
 const runsMax = 1_500;

@@ -21,6 +21,7 @@ import {
   write,
 } from "../../../src/core/versions/versions.ts";
 import { hex } from "../../support/format-page.ts";
+import { sized } from "../../support/test-size.ts";
 import { actorOf, CausalWorld, type Copy, siblingsOf } from "../causal-model.ts";
 
 const seed = 20251121;
@@ -90,7 +91,7 @@ describe("siblings are exact", () => {
         expect(least).toEqual(most);
         expect(siblingsOf(all.versions)).toEqual(least);
       }),
-      { seed, numRuns: 1500 },
+      { seed, numRuns: sized({ short: 300, long: 1500 }) },
     );
   };
 
@@ -120,7 +121,7 @@ describe("merge", () => {
       expect(bytesOf(merge(merge(a, b), b))).toBe(bytesOf(merge(a, b)));
       expect(bytesOf(merge(a, a))).toBe(bytesOf(a));
     });
-    fc.assert(property, { seed, numRuns: 3000 });
+    fc.assert(property, { seed, numRuns: sized({ short: 600, long: 3000 }) });
   });
 
   test("is lacked exactly where it would change something", () => {
@@ -130,7 +131,7 @@ describe("merge", () => {
       expect(lacks(merge(a, b), a)).toBe(false);
       expect(includesContext(contextOf(merge(a, b)), contextOf(a))).toBe(true);
     });
-    fc.assert(property, { seed, numRuns: 500 });
+    fc.assert(property, { seed, numRuns: sized({ short: 100, long: 500 }) });
   });
 });
 
@@ -205,7 +206,7 @@ test("a client that loses three answers in ten, and retries elsewhere, leaves on
       }
       expect(siblingsOf(world.syncAll().versions)).toEqual([40]);
     }),
-    { seed, numRuns: 300 },
+    { seed, numRuns: sized({ short: 60, long: 300 }) },
   );
 });
 

@@ -23,6 +23,7 @@ import { isHidden } from "../../../native-free-engine/iterator/visibility.ts";
 import { BlockBuilder } from "../../../native-free-engine/sstable/block-builder.ts";
 import { BlockColumns } from "../../../native-free-engine/sstable/block-columns.ts";
 import { seed } from "../../support/random.ts";
+import { sized } from "../../support/test-size.ts";
 import { ArrayCursor, keyAt, valueAt } from "../array-cursor.ts";
 import { type Entry, entry, everything, seeded, text } from "../table-fixture.ts";
 
@@ -114,7 +115,7 @@ function cursorsOver(sources: readonly Entry[][], random: Random, skip: number):
   return sources.map((source) => new ArrayCursor(source, { skip, random, blocksOnceIn }));
 }
 
-const seeds = Array.from({ length: 250 }, (_, i) => seed + i);
+const seeds = Array.from({ length: sized({ short: 50, long: 250 }) }, (_, i) => seed + i);
 const prefixes = ["", "k", "a long beginning"];
 
 /** A source whose blocks hold up to so many entries each. */

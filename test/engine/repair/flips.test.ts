@@ -13,6 +13,7 @@ import {
   type Sample,
   type SampleShape,
 } from "../../support/damage-samples.ts";
+import { sized } from "../../support/test-size.ts";
 
 interface Sweep extends SampleShape {
   /** How to read each kind of file, and with which bits of each byte flipped. */
@@ -24,6 +25,8 @@ interface Way {
   readonly mask: (at: number) => number;
 }
 
+/** Distance between tested offsets. A prime, so that samples cover every alignment. */
+const stride = sized({ short: 17, long: 1 });
 const oneBit = (at: number) => 1 << (at % 8);
 const allBits = () => 0xff;
 const reader = { readOnly: true, mask: oneBit };
@@ -78,7 +81,7 @@ for (const sweep of sweeps) {
       const sample = await buildSample(sweep);
       const flipped = await flipAll(sample, kind, ways);
       expect(flipped.findings).toEqual([]);
-      expect(flipped.flips).toBeGreaterThan(kind === "current" ? 40 : 1000);
+      expect(flipped.flips).toBeGreaterThan(kind === "current" ? 40 : 1000 / stride);
     }, 300_000);
   }
 }
@@ -89,7 +92,7 @@ async function flipAll(sample: Sample, kind: string, ways: readonly Way[]) {
   let flips = 0;
   for (const { file, kind: found, bytes } of filesOf(sample.disk)) {
     if (found !== kind) continue;
-    for (let at = 0; at < bytes.length; at++) {
+    for (let at = 0; at < bytes.length; at += kind === "current" ? 1 : stride) {
       for (const { readOnly, mask } of ways) {
         const damage = flip(file, bytes, at, mask(at));
         const isReader = typeof readOnly === "function" ? readOnly(at) : readOnly;

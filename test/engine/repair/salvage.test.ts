@@ -10,6 +10,7 @@ import { buildSample, type Contents, filesOf, type Sample } from "../../support/
 import { DiskCrashed, type MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { randomFrom, seed } from "../../support/random.ts";
 import { directory, newIdentity, openStill, stillClock } from "../../support/still-world.ts";
+import { sized } from "../../support/test-size.ts";
 
 const shapes = [
   { name: "closed", closes: true, syncs: "never", logs: true },
@@ -109,7 +110,7 @@ test("a salvage that is cut off anywhere can be done again", async () => {
     for (const [name, spoil] of Object.entries(spoilers)) {
       const start = sample.disk.clone();
       spoil(start);
-      for (let operation = 1; ; operation++) {
+      for (let operation = 1; ; operation += sized({ short: 5, long: 1 })) {
         const disk = start.clone();
         disk.failAt(operation, "crash");
         const done = await salvage(disk).then(

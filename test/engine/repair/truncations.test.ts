@@ -5,7 +5,10 @@
 import { expect, test } from "vitest";
 import { judge } from "../../support/damage-judge.ts";
 import { buildSample, filesOf, recordsOf, type Sample } from "../../support/damage-samples.ts";
+import { sized } from "../../support/test-size.ts";
 
+/** Distance between tested offsets. A prime, so that samples cover every alignment. */
+const stride = sized({ short: 17, long: 1 });
 const common = ["log", "manifest", "current"];
 const samples = [
   { name: "closed", closes: true, syncs: "never", logs: true, kinds: ["table", ...common] },
@@ -23,7 +26,7 @@ for (const { kinds, ...how } of samples) {
       const sample = await buildSample(how);
       const cut = await cutAll(sample, kind);
       expect(cut.findings).toEqual([]);
-      expect(cut.cuts).toBeGreaterThan(kind === "current" ? 20 : 1000);
+      expect(cut.cuts).toBeGreaterThan(kind === "current" ? 20 : 1000 / stride);
     }, 300_000);
   }
 }
@@ -34,7 +37,7 @@ async function cutAll(sample: Sample, kind: string) {
   let cuts = 0;
   for (const { file, kind: found, bytes } of filesOf(sample.disk)) {
     if (found !== kind) continue;
-    for (let length = 0; length < bytes.length; length++) {
+    for (let length = 0; length < bytes.length; length += kind === "current" ? 1 : stride) {
       const damage = { file, bytes: bytes.slice(0, length), from: length, to: bytes.length };
       const readOnly = length % 2 === 0;
       const own = await judge(sample, records, damage, { readOnly });

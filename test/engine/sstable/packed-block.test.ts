@@ -25,6 +25,7 @@ import {
   unpackFound,
 } from "../../../native-free-engine/sstable/packed-block.ts";
 import { bytesInPage, hex } from "../../support/format-page.ts";
+import { sized } from "../../support/test-size.ts";
 import { type Entry, entry, everything, randomEntries, seeded, text } from "../table-fixture.ts";
 
 const hashSeed = 0x5eed;
@@ -81,7 +82,7 @@ test("the code writes the packed body of the page", () => {
 });
 
 describe("a packed body", () => {
-  for (let seed = 1; seed <= 40; seed++) {
+  for (let seed = 1; seed <= sized({ short: 10, long: 40 }); seed++) {
     test(`comes out as it went in, whole and value by value (seed ${seed})`, () => {
       const random = seeded(seed);
       const versions = seed % 3 === 0;

@@ -6,6 +6,7 @@ import type { NodeConfig } from "../../../src/server/config/config.ts";
 import { isNewAndAlone } from "../../../src/server/membership/duplicate-cluster.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
 import { closedAddress } from "../../support/closed-address.ts";
+import { sized } from "../../support/test-size.ts";
 import { OpenWorld } from "../open-world.ts";
 
 const unreachable = await closedAddress();
@@ -167,7 +168,9 @@ test("a cluster of one grows to two, and then three, without a failed write", as
       await client.put(`${caller} ${i}`, "value").catch((error: unknown) => failures.push(error));
     }
   };
-  const callers = Array.from({ length: 8 }, (_, caller) => write(caller));
+  const callers = Array.from({ length: sized({ short: 2, long: 8 }) }, (_, caller) =>
+    write(caller),
+  );
   // Two copies of each write are wanted from the moment on that the second is agreed on.
   for (const name of ["n2", "n3"]) {
     await start(name, { join: [first.address] });
