@@ -24,7 +24,10 @@ export const benchCommand: CommandSpec = {
 
 const text = { type: "string" } as const;
 const credentialFlags = {
-  ...{ "token-file": text, "tls-ca": text, "tls-cert": text, "tls-key": text },
+  "token-file": text,
+  "tls-ca": text,
+  "tls-cert": text,
+  "tls-key": text,
   tls: { type: "boolean" },
 } as const;
 /** Seen here, and left to the benchmark. */
@@ -62,8 +65,11 @@ function withoutCredentials(args: readonly string[]): {
   readonly rest: readonly string[];
 } {
   const { tokens } = parseArgs({
-    ...{ args: [...args], options: { ...credentialFlags, ...endpointsFlag } },
-    ...{ strict: false, tokens: true, allowPositionals: true },
+    args: [...args],
+    options: { ...credentialFlags, ...endpointsFlag },
+    strict: false,
+    tokens: true,
+    allowPositionals: true,
   });
   const taken = new Set<number>();
   const flags: Record<string, unknown> = {};

@@ -171,8 +171,12 @@ async function told(
   );
   const until = new Date(validTo).toISOString();
   const said = {
-    ...{ certificate: files.certificate, key: files.key, until },
-    ...{ subject: subject.replaceAll("\n", ", "), names: subjectAltName, fingerprint256 },
+    certificate: files.certificate,
+    key: files.key,
+    until,
+    subject: subject.replaceAll("\n", ", "),
+    names: subjectAltName,
+    fingerprint256,
   };
   const head = `wrote ${files.certificate} and ${files.key}, valid until ${until.slice(0, 10)}\n`;
   await output.result(said, head);

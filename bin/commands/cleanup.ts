@@ -26,7 +26,11 @@ interface Cleanup {
 
 function cleanupText(found: Cleanup): string {
   const rows = found.nodes.map(({ node, reapable, tombstones, rounds, running, lastFailure }) => [
-    ...[String(node), count(reapable), count(tombstones), count(rounds), count(running)],
+    String(node),
+    count(reapable),
+    count(tombstones),
+    count(rounds),
+    count(running),
     lastFailure === "" ? "-" : lastFailure,
   ]);
   const heads = ["node", "to clean", "tombstones", "rounds led", "running", "last failure"];

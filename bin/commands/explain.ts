@@ -28,7 +28,10 @@ async function explain({ args, output }: Invocation): Promise<number> {
   const [given] = args;
   if (given === undefined) {
     const rows = known.map(({ code, exit, applied, meaning }) => [
-      ...[code, String(exit), applied, meaning],
+      code,
+      String(exit),
+      applied,
+      meaning,
     ]);
     await output.result(known, table(["code", "exit", "applied", "meaning"], rows));
     return exits.ok;

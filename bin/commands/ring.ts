@@ -48,7 +48,13 @@ function ringText(state: RingState, bytes: ReadonlyMap<number, number>): string 
     const mark = markOf(state.members.findIndex((member) => member.id === id));
     const held = bytes.get(id);
     return [
-      ...[mark, String(id), address, dc, String(weight), String(owned), String(first)],
+      mark,
+      String(id),
+      address,
+      dc,
+      String(weight),
+      String(owned),
+      String(first),
       held === undefined ? "-" : size(held),
     ];
   });

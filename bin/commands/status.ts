@@ -25,7 +25,11 @@ export const statusCommand: CommandSpec = {
 const lookMs = 500;
 /** Of nodes that are not there yet, or not any more. */
 const passing: ReadonlySet<string> = new Set([
-  ...["NO_ENDPOINT", "NOT_READY", "CONNECTION_LOST", "READ_TIMEOUT", "OVERLOADED"],
+  "NO_ENDPOINT",
+  "NOT_READY",
+  "CONNECTION_LOST",
+  "READ_TIMEOUT",
+  "OVERLOADED",
 ]);
 
 /** With --wait it ends well only when one more node may be taken away and nothing is lost. */

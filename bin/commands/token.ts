@@ -107,8 +107,11 @@ async function list(invocation: Invocation): Promise<number> {
     expires: Number.isFinite(expires) ? new Date(expires).toISOString() : undefined,
   }));
   const rows = tokens.map((entry) => [
-    ...[entry.name, entry.role, entry.prefixes?.join(" ") ?? "everything"],
-    ...[entry.expires ?? "never", entry.certificate ?? ""],
+    entry.name,
+    entry.role,
+    entry.prefixes?.join(" ") ?? "everything",
+    entry.expires ?? "never",
+    entry.certificate ?? "",
   ]);
   const head = ["name", "role", "prefixes", "expires", "certificate"];
   await invocation.output.result({ tokens }, table(head, rows));

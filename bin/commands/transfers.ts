@@ -44,7 +44,10 @@ function transfersText({ moves, timeLeftMs, transfers: all }: Transfers): string
   const rows = begun
     .slice(0, rowsMax)
     .map((one) => [
-      ...[String(one.partition), String(one.source ?? "-"), String(one.target), one.phase],
+      String(one.partition),
+      String(one.source ?? "-"),
+      String(one.target),
+      one.phase,
       one.keysTotal === undefined ? count(one.keysDone) : ratio(one.keysDone, one.keysTotal),
       size(one.bytesDone),
       one.etaMs === undefined ? "-" : duration(one.etaMs),

@@ -86,7 +86,15 @@ export interface Invocation {
 
 /** Options of the verbs that mean something on one kind of place only. */
 const ofClusters = [
-  ...["bucket", "r", "w", "strict", "timeout", "context", "blind", "siblings", "resolve"],
+  "bucket",
+  "r",
+  "w",
+  "strict",
+  "timeout",
+  "context",
+  "blind",
+  "siblings",
+  "resolve",
   "node",
 ];
 const ofDirectories = ["sync", "gte", "lt", "reverse"];

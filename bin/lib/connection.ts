@@ -31,7 +31,8 @@ export async function withClient<T>(
   const dc = invocation.options["dc"] ?? process.env["KVCTL_DC"];
   const { connect } = await import("../../src/client/client.ts");
   const client = await connect(endpoints, {
-    ...{ routing, timeoutMs: timeoutOf(invocation) },
+    routing,
+    timeoutMs: timeoutOf(invocation),
     dc: typeof dc === "string" && dc !== "" ? dc : undefined,
     ...credentials,
   });

@@ -101,8 +101,14 @@ export function planText(plan: Plan): string {
       : `${plural(copies, "copy", "copies")} of ${plural(coming, "partition")} move` +
         ` (no plan could do with fewer than ${copiesMin})${about}`;
   const rows = balance.map(({ node, address, dc, weight, state, before, after }) => [
-    ...[String(node), address, dc, String(weight), state],
-    ...[String(before), String(after), signed(after - before)],
+    String(node),
+    address,
+    dc,
+    String(weight),
+    state,
+    String(before),
+    String(after),
+    signed(after - before),
   ]);
   const heads = ["id", "address", "dc", "weight", "state", "owns", "will own", "change"];
   return [

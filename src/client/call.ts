@@ -86,8 +86,13 @@ export type Remedy = "later" | "elsewhere" | "none";
 const later: ReadonlySet<string> = new Set(["OVERLOADED", "NOT_READY", "CLOSED"]);
 /** The node's own trouble, or its own view of who can be reached. */
 const elsewhere: ReadonlySet<string> = new Set([
-  ...["QUORUM_UNAVAILABLE", "DISK_FULL", "HINTS_FULL"],
-  ...["CORRUPTION", "IO", "LOG_FAILED", "INTERNAL"],
+  "QUORUM_UNAVAILABLE",
+  "DISK_FULL",
+  "HINTS_FULL",
+  "CORRUPTION",
+  "IO",
+  "LOG_FAILED",
+  "INTERNAL",
 ]);
 
 export function remedyOf({ code }: Failed): Remedy {

@@ -223,8 +223,13 @@ export class Pool implements Lines {
   #dial(address: string): void {
     if (this.#isClosed) return;
     const slot: Slot = this.#slots.get(address) ?? {
-      ...{ address, connection: undefined, pauseMs: pauseMsMin, timer: undefined },
-      ...{ why: "connecting", code: undefined, down: undefined },
+      address,
+      connection: undefined,
+      pauseMs: pauseMsMin,
+      timer: undefined,
+      why: "connecting",
+      code: undefined,
+      down: undefined,
     };
     this.#slots.set(address, slot);
     slot.timer = undefined;

@@ -225,8 +225,16 @@ const idleTicks = 100;
 
 /** What nodes tell each other when there is nothing to do. */
 const smallTalk: ReadonlySet<Message["kind"]> = new Set<Message["kind"]>([
-  ...["ping", "pong", "gossip", "gossip-reply", "lives", "lives-ask"],
-  ...["tree-open", "tree-close", "rounds", "filled"],
+  "ping",
+  "pong",
+  "gossip",
+  "gossip-reply",
+  "lives",
+  "lives-ask",
+  "tree-open",
+  "tree-close",
+  "rounds",
+  "filled",
 ] as const);
 
 class Ticker {

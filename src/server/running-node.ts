@@ -213,7 +213,9 @@ export class Running implements RunningNode {
     const { membership, log, clock, gate } = this.#parts;
     const { id } = membership.identity;
     const parts = {
-      ...{ self: id, gate, now: () => clock.now() },
+      self: id,
+      gate,
+      now: () => clock.now(),
       onRefused: () => this.#abort(refusedError(id)),
       onLeft: () => log.warn("node.left", { id }),
       onRing: (from: NodeId, state: RingState) =>

@@ -37,8 +37,13 @@ const nobody = 0;
 export function newcomersHello(now: number): Hello {
   const clock = Math.floor(now);
   return {
-    ...{ clusterId: "0".repeat(32), node: nobody, to: nobody, started: clock },
-    ...{ epoch: 0, lane: "control", clock },
+    clusterId: "0".repeat(32),
+    node: nobody,
+    to: nobody,
+    started: clock,
+    epoch: 0,
+    lane: "control",
+    clock,
   };
 }
 

@@ -190,8 +190,13 @@ const greet: RequestListener = (request, response) => {
  */
 function tlsOptionsOf({ cert, key, ca }: NodeTls): TlsOptions {
   return {
-    ...{ cert, key, ca, minVersion: "TLSv1.3", handshakeTimeout: handshakeMsMax },
-    ...{ requestCert: ca !== undefined, rejectUnauthorized: false },
+    cert,
+    key,
+    ca,
+    minVersion: "TLSv1.3",
+    handshakeTimeout: handshakeMsMax,
+    requestCert: ca !== undefined,
+    rejectUnauthorized: false,
     secureOptions: constants.SSL_OP_NO_TICKET,
   };
 }

@@ -21,7 +21,11 @@ export interface Log {
 const nothing = (): void => undefined;
 
 export const silentLog: Log = {
-  ...{ debug: nothing, info: nothing, warn: nothing, error: nothing, audit: nothing },
+  debug: nothing,
+  info: nothing,
+  warn: nothing,
+  error: nothing,
+  audit: nothing,
 };
 /** Above all of pino's own. */
 const auditLevel = 70;

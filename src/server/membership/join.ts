@@ -60,8 +60,11 @@ interface Refusal {
 const unheard: ReadonlySet<string> = new Set(["CONNECTION_LOST", "READ_TIMEOUT"]);
 /** Later attempts cannot end otherwise. */
 const final: ReadonlySet<string> = new Set([
-  ...["CLOCK_SKEW", "INVALID_ARGUMENT", "PROTOCOL_UNSUPPORTED"],
-  ...["PEER_AUTH_FAILED", "TLS_FAILED"],
+  "CLOCK_SKEW",
+  "INVALID_ARGUMENT",
+  "PROTOCOL_UNSUPPORTED",
+  "PEER_AUTH_FAILED",
+  "TLS_FAILED",
 ]);
 
 const attemptMs = 10_000;
