@@ -38,8 +38,18 @@ type AdminCommand = Command & { readonly kind: "admin" };
 
 /** Acts that change something, or make the cluster work for it. */
 const changing: ReadonlySet<string> = new Set([
-  ...["join", "leave", "remove", "weight", "commit", "abort", "ring-force", "repair"],
-  ...["bucket-create", "bucket-set", "checkpoint", "rotate-context-key"],
+  "join",
+  "leave",
+  "remove",
+  "weight",
+  "commit",
+  "abort",
+  "ring-force",
+  "repair",
+  "bucket-create",
+  "bucket-set",
+  "checkpoint",
+  "rotate-context-key",
 ]);
 const auditCharactersMax = 500;
 /** A node that has not got an epoch by then is slow to all the world, and not waited for. */

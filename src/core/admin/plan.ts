@@ -125,7 +125,11 @@ function balanceOf(state: RingState, next: RingState, goal: Owners): readonly Sh
   return next.members
     .filter((member) => member.state !== "left" || (before.get(member.id) ?? 0) > 0)
     .map(({ id, address, dc, weight, state: role }) => ({
-      ...{ node: id, address, dc, weight, state: role },
+      node: id,
+      address,
+      dc,
+      weight,
+      state: role,
       before: before.get(id) ?? 0,
       after: after.get(id) ?? 0,
     }));

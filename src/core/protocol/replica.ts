@@ -101,7 +101,10 @@ export function readReplica(reader: Reader, code: number): ReplicaMessage {
     }
     case kinds.forward:
       return {
-        ...{ kind: "forward", request, started: reader.varint(), receiver: reader.varint() },
+        kind: "forward",
+        request,
+        started: reader.varint(),
+        receiver: reader.varint(),
         command: readCommand(reader),
       };
     case kinds["forward-reply"]:

@@ -67,7 +67,9 @@ export function readCleanup(reader: Reader, code: number): CleanupMessage {
     case kinds["cut-ask"]:
       return {
         kind: "cut-ask",
-        ...{ ...about, epoch: reader.varint(), expiredBefore: reader.varint() },
+        ...about,
+        epoch: reader.varint(),
+        expiredBefore: reader.varint(),
       };
     case kinds.cut: {
       const isReady = reader.below(2, "answer to a cut") === 1;

@@ -121,7 +121,8 @@ export class Standing implements StandingView {
       const missing = (): readonly NodeId[] => this.#missing(partition, visits);
       // Of most of them nobody asks that, many times a second.
       yield {
-        ...{ partition, since: visits.since },
+        partition,
+        since: visits.since,
         get peers() {
           return missing();
         },

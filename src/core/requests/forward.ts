@@ -17,8 +17,16 @@ import type { DataCommand } from "./validate.ts";
 
 /** The receiver's own trouble: another node may fare better. */
 const codesElsewhere: ReadonlySet<string> = new Set([
-  ...["OVERLOADED", "NOT_READY", "QUORUM_UNAVAILABLE", "CLOSED"],
-  ...["DISK_FULL", "HINTS_FULL", "CORRUPTION", "IO", "LOG_FAILED", "INTERNAL"],
+  "OVERLOADED",
+  "NOT_READY",
+  "QUORUM_UNAVAILABLE",
+  "CLOSED",
+  "DISK_FULL",
+  "HINTS_FULL",
+  "CORRUPTION",
+  "IO",
+  "LOG_FAILED",
+  "INTERNAL",
 ]);
 
 export class Forward extends PendingCommand<PutCommand> {
