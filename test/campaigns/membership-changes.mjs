@@ -102,16 +102,8 @@ async function run() {
       // Each of four nodes holds 3/4 of the records, the minimum that a join or leave must move.
       const isMoving = scenario === "join" || scenario === "leave";
       const movedRatio = isMoving ? changed.logStats.streamed / ((records * 3) / 4) : undefined;
-      const ratio = changed.p99 / baseline.p99;
-      print(name, changed, { ratio, movedRatio });
-      rows.push({
-        ...changed,
-        name,
-        ratio,
-        movedRatio,
-        above: changed.p99 - baseline.p99,
-        baseline,
-      });
+      print(name, changed, movedRatio);
+      rows.push({ ...changed, scenario, name, movedRatio, baseline });
     }
   }
   await client.close();

@@ -22,7 +22,7 @@ const print = (line: string): void => void process.stdout.write(`${line}\n`);
 
 if (selected.length === 0 || !Number.isSafeInteger(seed) || !(totalInputs > 0)) {
   print(
-    `invalid --decoder, --seed or --inputs; decoders: ${decoders.map(({ name }) => name).join(", ")}`,
+    `bad --decoder, --seed or --inputs; decoders: ${decoders.map(({ name }) => name).join(", ")}`,
   );
   process.exitCode = 2;
 }

@@ -12,7 +12,15 @@ import { applyPatch } from "./patches.mjs";
 // Mutants are checked against the full-size tests.
 process.env.TEST_LONG = "1";
 
-const copiedPaths = ["native-free-engine", "src", "bin", "test", "README.md", "package.json"];
+const copiedPaths = [
+  "native-free-engine",
+  "src",
+  "bin",
+  "test",
+  "docs",
+  "README.md",
+  "package.json",
+];
 /** The tests normally take a few seconds. */
 const hangTimeoutMs = 20_000;
 

@@ -12,7 +12,7 @@ afterEach(() => {
   for (const close of closers.splice(0).reverse()) close();
 });
 
-/** A server that answers each text with the same in capitals, behind the proxy of hostId 1. */
+/** Starts a server that echoes in upper case, behind the proxy of host 1. */
 async function open() {
   const received: string[] = [];
   const server = createServer((socket) => {
