@@ -119,17 +119,9 @@ function sessionTokenCases(): CaseGenerator {
   };
 }
 
-function sessionOf(token: string): ClusterSession {
-  const unused = async () => {
-    throw new Error("unexpected bucket call");
-  };
-  const bucket = {
-    ...{ get: unused, put: unused, delete: unused, update: unused, getMany: unused },
-    scan: () => {
-      throw new Error("unexpected scan");
-    },
-  };
-  return new ClusterSession({ bucket, timeoutMs: 1000, n: () => 3 }, token);
+/** Parsing a token never calls the bucket, so an empty object is enough. */
+export function sessionOf(token: string): ClusterSession {
+  return new ClusterSession({ bucket: {} as never, timeoutMs: 1000, n: () => 3 }, token);
 }
 
 function recordCases(): CaseGenerator {

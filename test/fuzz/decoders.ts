@@ -18,6 +18,6 @@ export const decoders: readonly FuzzTarget[] = [
 
 /** Returns the decoder's share of `total` inputs. */
 export function inputCountOf(decoder: FuzzTarget, total: number): number {
-  const sum = decoders.reduce((weight, { weight: perMillion }) => weight + perMillion, 0);
+  const sum = decoders.reduce((subtotal, { weight }) => subtotal + weight, 0);
   return Math.max(1, Math.ceil((total * decoder.weight) / sum));
 }

@@ -4,11 +4,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { lineParser } from "../../bin/lib/entry-lines.ts";
-import { ClusterSession } from "../../src/client/session.ts";
 import { checkConfig } from "../../src/server/config/config.ts";
 import { parseStrictJson } from "../../src/server/config/strict-json.ts";
 import { readConfigFile } from "../../src/server/files.ts";
 import { decodeIdentity } from "../../src/server/membership/identity.ts";
+import { sessionOf } from "./context-decoders.ts";
 import { IsolatedNode } from "./isolated-node.ts";
 
 /** JSON.parse accepts this depth, but JSON.stringify overflows the stack. */
@@ -56,17 +56,8 @@ test.each(["null", "7", '"x"', "[]"])("identity record %s is reported as corrupt
 });
 
 test("session token with an array as key is rejected", () => {
-  const unused = () => Promise.reject(new Error("unexpected bucket call"));
-  const bucket = {
-    ...{ get: unused, put: unused, delete: unused, update: unused, getMany: unused },
-    scan: () => {
-      throw new Error("unexpected scan");
-    },
-  };
   const token = Buffer.from(`[[${deeplyNested},[]]]`).toString("base64url");
-  expect(() => new ClusterSession({ bucket, timeoutMs: 1000, n: () => 3 }, token)).toThrow(
-    expect.objectContaining({ code: "CONTEXT_INVALID" }),
-  );
+  expect(() => sessionOf(token)).toThrow(expect.objectContaining({ code: "CONTEXT_INVALID" }));
 });
 
 test.each([
