@@ -143,9 +143,16 @@ export class NemesisCluster {
     rmSync(node.directory, { recursive: true, force: true, maxRetries: 3 });
   }
 
-  connect(options: { readonly routing: "aware" | "any"; readonly timeoutMs: number }) {
+  /** Retries, because the first TLS handshakes can exceed the call timeout on a busy machine. */
+  async connect(options: { readonly routing: "aware" | "any"; readonly timeoutMs: number }) {
     const tls = this.#certificates?.client;
-    return this.#options.api.connect(this.addresses, { ...options, ...(tls && { tls }) });
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await this.#options.api.connect(this.addresses, { ...options, ...(tls && { tls }) });
+      } catch (error) {
+        if (attempt === 10) throw error;
+      }
+    }
   }
 
   /** Polls the status until `condition` holds. The timeout error includes the last result. */
