@@ -27,8 +27,14 @@ const cooldownSeconds = 1;
 const requestsPerSecond = 200;
 const p999LimitMs = 300;
 const known = [
-  ...["slow-loris", "slow-loris-spread", "half-open", "tls-dribble", "guesses"],
-  ...["oversized", "compressed", "fragments"],
+  "slow-loris",
+  "slow-loris-spread",
+  "half-open",
+  "tls-dribble",
+  "guesses",
+  "oversized",
+  "compressed",
+  "fragments",
 ];
 const attacks = values.attacks?.split(",") ?? known;
 
@@ -58,7 +64,9 @@ async function run() {
     for (const attack of attacks) {
       baseline.push(await runLoad(client, seconds));
       const attacker = await startAttacker({
-        ...{ attack, address: node, token },
+        attack,
+        address: node,
+        token,
         lowPriority: true,
       });
       byAttack.get(attack).push(await runLoad(client, seconds));

@@ -8,8 +8,13 @@ const strict = { strict: true };
 
 /** Errors that a restart or contention can cause. Any other error fails the campaign. */
 const transientCodes = new Set([
-  ...["CONNECTION_LOST", "NOT_READY", "OVERLOADED", "QUORUM_UNAVAILABLE"],
-  ...["READ_TIMEOUT", "WRITE_TIMEOUT", "CONFLICT"],
+  "CONNECTION_LOST",
+  "NOT_READY",
+  "OVERLOADED",
+  "QUORUM_UNAVAILABLE",
+  "READ_TIMEOUT",
+  "WRITE_TIMEOUT",
+  "CONFLICT",
 ]);
 
 export class Load {

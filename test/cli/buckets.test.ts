@@ -18,7 +18,11 @@ test("buckets are created, changed and listed, for people and for programs", asy
   expect(made.stdout).toMatch(/sessions +cluster's +cluster's +lww +7d/);
   const set = await run("bucket", "set", "sessions", "--w", "1", "--ttl", "90m", "--json");
   expect(JSON.parse(set.stdout)).toEqual({
-    ...{ name: "sessions", r: 0, w: 1, resolver: "lww", ttlMs: 5_400_000 },
+    name: "sessions",
+    r: 0,
+    w: 1,
+    resolver: "lww",
+    ttlMs: 5_400_000,
   });
   const listed = JSON.parse((await run("bucket", "list", "--json")).stdout);
   expect(listed.buckets.map(({ name }: { name: string }) => name)).toEqual(["sessions"]);

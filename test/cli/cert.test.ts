@@ -48,8 +48,12 @@ async function shake(options: {
   const { server: shown, client: own, ca = authority.certificate, host = "127.0.0.1" } = options;
   let judged: Shaken["judged"];
   const server = createServer({
-    ...{ cert: shown.certificate, key: shown.key, ca: authority.certificate },
-    ...{ requestCert: true, rejectUnauthorized: false, minVersion: "TLSv1.3" },
+    cert: shown.certificate,
+    key: shown.key,
+    ca: authority.certificate,
+    requestCert: true,
+    rejectUnauthorized: false,
+    minVersion: "TLSv1.3",
   });
   onTestFinished(() => void server.close());
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
@@ -65,7 +69,10 @@ async function shake(options: {
   const { port } = server.address() as AddressInfo;
   const ended = await new Promise<Pick<Shaken, "refused" | "protocol">>((resolve) => {
     const socket = connect({
-      ...{ port, host: "127.0.0.1", servername: host === "127.0.0.1" ? "" : host, ca },
+      port,
+      host: "127.0.0.1",
+      servername: host === "127.0.0.1" ? "" : host,
+      ca,
       ...(own === undefined ? {} : { cert: own.certificate, key: own.key }),
       checkServerIdentity: (_name, certificate) => checkHost(host, certificate.raw),
     });
@@ -99,7 +106,9 @@ describe("a certificate", () => {
       "IP Address:2001:DB8:0:0:0:0:1:2",
     ]);
     expect([parsed.subject, parsed.ca, parsed.keyUsage]).toEqual([
-      ...["CN=n1", false, ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"]],
+      "CN=n1",
+      false,
+      ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"],
     ]);
     expect(parsed.checkHost("localhost")).toBe("localhost");
     expect(parsed.checkHost("n1")).toBeUndefined();
@@ -110,7 +119,10 @@ describe("a certificate", () => {
   test("of a client says its name and role, and is good for clients only", () => {
     const parsed = new X509Certificate(client().certificate);
     expect([parsed.subjectAltName, parsed.subject, parsed.ca, parsed.keyUsage]).toEqual([
-      ...["URI:everwrite://client/ada", "O=write\nCN=ada", false, ["1.3.6.1.5.5.7.3.2"]],
+      "URI:everwrite://client/ada",
+      "O=write\nCN=ada",
+      false,
+      ["1.3.6.1.5.5.7.3.2"],
     ]);
   });
 
@@ -158,7 +170,8 @@ describe("in a handshake", () => {
   test("both sides are believed, with TLS 1.3", async () => {
     const server = node(["127.0.0.1", "localhost"]);
     expect(await shake({ server, client: client() })).toEqual({
-      ...{ refused: undefined, protocol: "TLSv1.3" },
+      refused: undefined,
+      protocol: "TLSv1.3",
       judged: { isAuthorized: true, why: undefined },
     });
     const peer = await shake({ server, client: node(["b"]), host: "localhost" });
@@ -198,7 +211,11 @@ describe("in a handshake", () => {
 
 test("hosts are names and addresses, and nothing else", () => {
   expect(parseHosts("a, b.example.com,10.0.0.1,[::1],*.example.com,a")).toEqual([
-    ...["a", "b.example.com", "10.0.0.1", "::1", "*.example.com"],
+    "a",
+    "b.example.com",
+    "10.0.0.1",
+    "::1",
+    "*.example.com",
   ]);
   const wrong = ["", "a,", "a:7400", "10.0.0", "256.1.1.1", "-a", "a-", "a..b", "a b", "é", "a\0b"];
   for (const host of [...wrong, `${"a".repeat(64)}`, "*.*.a", "a.*", "everwrite://node/x"]) {

@@ -95,7 +95,8 @@ describe("a cluster closed by certificates of kvctl cert", () => {
     await kvctlHere(["cert", "create-client", "ada", "--role", "admin", "--dir", elsewhere]);
     const foreign = (name: string): string => join(elsewhere, name);
     expect(await refused("--tls-ca", foreign("ca.crt"), "get", "greeting")).toEqual([
-      ...[8, "TLS_FAILED"],
+      8,
+      "TLS_FAILED",
     ]);
     const stolen = [
       "--tls-cert",
@@ -116,7 +117,8 @@ describe("a cluster closed by certificates of kvctl cert", () => {
     const token = join(base, "token");
     writeFileSync(token, "secret\n", { mode: 0o644 });
     expect(await refused(...ada, "--token-file", token, "get", "a")).toEqual([
-      ...[2, "INSECURE_PERMISSIONS"],
+      2,
+      "INSECURE_PERMISSIONS",
     ]);
     for (const wrong of ["", "two words", "one\ntwo", '{"tokens":[]}']) {
       writeFileSync(token, wrong, { mode: 0o600 });

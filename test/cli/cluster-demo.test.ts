@@ -22,7 +22,13 @@ describe("kvctl demo", () => {
     const { ok, steps } = JSON.parse(ran.stdout);
     expect(ok).toBe(true);
     expect(steps.map(({ name }: { name: string }) => name)).toEqual([
-      ...["started", "imported", "read", "kill -9", "back", "stopped", "compared"],
+      "started",
+      "imported",
+      "read",
+      "kill -9",
+      "back",
+      "stopped",
+      "compared",
     ]);
     expect(readdirSync(temporary)).toEqual([]);
   }, 300_000);

@@ -184,8 +184,19 @@ describe("operators", () => {
     const status = JSON.parse(ran.stdout);
     expect(Object.keys(status).sort()).toEqual(
       [
-        ...["clusterId", "epoch", "nodes", "n", "r", "w", "hintsPending", "transfers"],
-        ...["underReplicated", "rebuilding", "rootsAgree", "membershipLock", "clusterProtocol"],
+        "clusterId",
+        "epoch",
+        "nodes",
+        "n",
+        "r",
+        "w",
+        "hintsPending",
+        "transfers",
+        "underReplicated",
+        "rebuilding",
+        "rootsAgree",
+        "membershipLock",
+        "clusterProtocol",
       ].sort(),
     );
     expect(status).toMatchObject({ n: 3, r: 2, w: 2, transfers: 0, underReplicated: 0 });

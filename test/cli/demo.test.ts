@@ -26,8 +26,15 @@ describe("the embedded demo", () => {
     expect(ok).toBe(true);
     expect(JSON.stringify(steps[0])).toContain("5,000 cities");
     expect(steps.map(({ name }: { name: string }) => name)).toEqual([
-      ...["imported", "read", "scanned", "kill -9 #1", "kill -9 #2", "kill -9 #3"],
-      ...["compared", "kept", "verified"],
+      "imported",
+      "read",
+      "scanned",
+      "kill -9 #1",
+      "kill -9 #2",
+      "kill -9 #3",
+      "compared",
+      "kept",
+      "verified",
     ]);
     expect(existsSync(temporary)).toBe(true);
   });

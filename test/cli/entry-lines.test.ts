@@ -241,7 +241,12 @@ describe("units", () => {
 
   test("no time is said to have sixty seconds of a minute", () => {
     expect([45, 999.6, 1_240, 59_960, 119_600, 125_000].map(duration)).toEqual([
-      ...["45 ms", "1.00 s", "1.24 s", "1 min 0 s", "2 min 0 s", "2 min 5 s"],
+      "45 ms",
+      "1.00 s",
+      "1.24 s",
+      "1 min 0 s",
+      "2 min 0 s",
+      "2 min 5 s",
     ]);
   });
 });

@@ -5,21 +5,35 @@ import { isSettled, isWhole, remembered } from "../../bin/lib/cluster-health.ts"
 import type { NodeStatus, Status } from "../../src/index.ts";
 
 const node = (id: number, diskFull = false): NodeStatus => ({
-  ...{ id, address: `h:${id}`, dc: "dc1", rack: "rack1", weight: 1, state: "member" },
-  ...{ live: true, diskFull, hasForgottenVotes: false, partitions: 8, hints: 0 },
+  id,
+  address: `h:${id}`,
+  dc: "dc1",
+  rack: "rack1",
+  weight: 1,
+  state: "member",
+  live: true,
+  diskFull,
+  hasForgottenVotes: false,
+  partitions: 8,
+  hints: 0,
 });
 
 const well: Status = {
-  ...{
-    clusterId: "0123456789",
-    epoch: 3,
-    n: 3,
-    r: 2,
-    w: 2,
-    nodes: [1, 2, 3].map((id) => node(id)),
-  },
-  ...{ hintsPending: 0, transfers: 0, timeLeftMs: 0, staged: 0, membershipLock: null },
-  ...{ underReplicated: 0, rebuilding: 0, rootsAgree: true, differing: [] },
+  clusterId: "0123456789",
+  epoch: 3,
+  n: 3,
+  r: 2,
+  w: 2,
+  nodes: [1, 2, 3].map((id) => node(id)),
+  hintsPending: 0,
+  transfers: 0,
+  timeLeftMs: 0,
+  staged: 0,
+  membershipLock: null,
+  underReplicated: 0,
+  rebuilding: 0,
+  rootsAgree: true,
+  differing: [],
 };
 
 test("a node whose disk is full is named, and all is not well", () => {

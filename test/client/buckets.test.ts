@@ -15,8 +15,12 @@ let client: Client;
 beforeAll(async () => {
   base = mkdtempSync(join(tmpdir(), "everwrite-buckets-"));
   node = await startNode({
-    ...{ data: join(base, "n1"), listen: "127.0.0.1:0", durability: "os", partitions: 16 },
-    ...{ memtableBytes: 1 << 20, cacheBytes: 1 << 20 },
+    data: join(base, "n1"),
+    listen: "127.0.0.1:0",
+    durability: "os",
+    partitions: 16,
+    memtableBytes: 1 << 20,
+    cacheBytes: 1 << 20,
   });
   client = await node.client();
 });

@@ -257,7 +257,8 @@ describe("waiting calls", () => {
   test("that find every connection full are OVERLOADED at the deadline", async () => {
     const calls = new Calls({
       lines: { choose: () => undefined, describeFailures: () => undefined },
-      ...{ callsMax: 10, hedge: true },
+      callsMax: 10,
+      hedge: true,
     });
     const end = watch(calls.run(asking(putting, { timeoutMs: 100 })));
     await pass(105);

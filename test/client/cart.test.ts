@@ -96,6 +96,8 @@ test("an OR-Set keeps what was added on both sides, and what was taken out stays
   // Somebody who adds the pen again, later, gets it.
   edit(laptop, (cart) => orSet.add(cart, "pen"));
   expect(orSet.items(cartIn(laptop.versions.siblings.map(({ value }) => value)))).toEqual([
-    ...["book", "lamp", "pen"],
+    "book",
+    "lamp",
+    "pen",
   ]);
 });

@@ -16,8 +16,11 @@ let any: Client;
 
 async function start(name: string, join_: readonly string[] = []): Promise<RunningNode> {
   return startNode({
-    ...{ data: join(base, name), listen: "127.0.0.1:0", durability: "os" },
-    ...{ memtableBytes: 1 << 20, cacheBytes: 1 << 20 },
+    data: join(base, name),
+    listen: "127.0.0.1:0",
+    durability: "os",
+    memtableBytes: 1 << 20,
+    cacheBytes: 1 << 20,
     ...(join_.length === 0 ? {} : { join: join_ }),
     ...(name === "n1" ? { partitions: 16 } : {}),
   });

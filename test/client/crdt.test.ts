@@ -140,16 +140,26 @@ describe("what they mean", () => {
 
 describe("what is not of the type", () => {
   test.each([
-    ...["", "[]", "null", "7", "{}", "\u{feff}{}", '{"type":"g-set"}'],
-    ...['{"type":"g-set","items":[1]}', '{"type":"g-set","items":["a","a"]}'],
-    ...['{"type":"g-set","items":[],"more":1}', '{"type":"set","items":[]}'],
-    ...['{"type":"pn-counter","up":{}}', '{"type":"pn-counter","up":{"a":-1},"down":{}}'],
-    ...[
-      '{"type":"pn-counter","up":{"a":1.5},"down":{}}',
-      '{"type":"pn-counter","up":[],"down":{}}',
-    ],
-    ...['{"type":"or-set","items":{"a":[]},"removed":[]}', '{"type":"or-set","items":{"a":"t"}}'],
-    ...['{"type":"or-set","items":[],"removed":[]}', '{"type":"or-set","items":{},"removed":{}}'],
+    "",
+    "[]",
+    "null",
+    "7",
+    "{}",
+    "\u{feff}{}",
+    '{"type":"g-set"}',
+    '{"type":"g-set","items":[1]}',
+    '{"type":"g-set","items":["a","a"]}',
+    '{"type":"g-set","items":[],"more":1}',
+    '{"type":"set","items":[]}',
+    '{"type":"pn-counter","up":{}}',
+    '{"type":"pn-counter","up":{"a":-1},"down":{}}',
+
+    '{"type":"pn-counter","up":{"a":1.5},"down":{}}',
+    '{"type":"pn-counter","up":[],"down":{}}',
+    '{"type":"or-set","items":{"a":[]},"removed":[]}',
+    '{"type":"or-set","items":{"a":"t"}}',
+    '{"type":"or-set","items":[],"removed":[]}',
+    '{"type":"or-set","items":{},"removed":{}}',
   ])("%s", (text) => {
     for (const crdt of [gSet, pnCounter, orSet]) {
       expect(crdt.decode(bytesOf(text))).toBeUndefined();

@@ -75,13 +75,25 @@ export const getting = {
   trace: false,
 } as const;
 export const putting: Command = {
-  ...{ kind: "put", key, context: undefined, value: new Uint8Array(1), ttlMs: 0 },
-  ...{ operation: { at: 5, nonce: 6, retried: false }, w: undefined, strict: false },
-  ...{ deadlineMs: 0, trace: false },
+  kind: "put",
+  key,
+  context: undefined,
+  value: new Uint8Array(1),
+  ttlMs: 0,
+  operation: { at: 5, nonce: 6, retried: false },
+  w: undefined,
+  strict: false,
+  deadlineMs: 0,
+  trace: false,
 };
 export const scanning: Command = {
-  ...{ kind: "scan", partition: 0, bucket: "", prefix: new Uint8Array(0), after: undefined },
-  ...{ limit: 10, deadlineMs: 0 },
+  kind: "scan",
+  partition: 0,
+  bucket: "",
+  prefix: new Uint8Array(0),
+  after: undefined,
+  limit: 10,
+  deadlineMs: 0,
 };
 export const administering: Command = {
   kind: "admin",
@@ -92,7 +104,12 @@ export const administering: Command = {
 
 export function asking(command: Command, more: Partial<Request> = {}): Request {
   return {
-    ...{ command, place: key, token: undefined, preferred: 0, timeoutMs: 5000, signal: undefined },
+    command,
+    place: key,
+    token: undefined,
+    preferred: 0,
+    timeoutMs: 5000,
+    signal: undefined,
     ...more,
   };
 }

@@ -142,7 +142,8 @@ describe("numbers", () => {
     expect([input.quorumFrom("r", 7), input.ttlFrom(0.5)]).toEqual([7, 1]);
     // Never, and what the bucket says.
     expect([input.ttlFrom(Number.POSITIVE_INFINITY), input.ttlFrom(undefined)]).toEqual([
-      ...[0, undefined],
+      0,
+      undefined,
     ]);
     expect(input.limitFrom(undefined)).toBe(Number.POSITIVE_INFINITY);
   });

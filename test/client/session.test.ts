@@ -35,7 +35,9 @@ class Replicas {
       get: async (_key, options) => this.#get(options),
       put: async (_key, object, options) => this.put(2, text(object), options),
       delete: async (_key, options) => this.put(2, undefined, options),
-      ...{ update: refuse, getMany: refuse, scan: refuse },
+      update: refuse,
+      getMany: refuse,
+      scan: refuse,
     };
   }
 
@@ -47,7 +49,8 @@ class Replicas {
     const dot = { actor: `000000000000000${replica}`, counter: at };
     const written = write(this.held[replica] as Versions, seen, dot, {
       operation: { at, nonce: at, retried: false },
-      ...{ time: at, expiresAt: 0 },
+      time: at,
+      expiresAt: 0,
       value: value === undefined ? undefined : new Uint8Array(Buffer.from(value)),
     });
     this.held[replica] = written.versions;

@@ -136,11 +136,13 @@ describe("where one side speaks TLS and the other does not", () => {
     const door = await openDoor(node.address);
     const toPlain = await refused(node.address, { tls: { ca } });
     expect([toPlain.code, toPlain.message]).toEqual([
-      ...["TLS_FAILED", expect.stringContaining("it speaks no TLS; connect without")],
+      "TLS_FAILED",
+      expect.stringContaining("it speaks no TLS; connect without"),
     ]);
     const toTls = await refused(door.address, {});
     expect([toTls.code, toTls.message]).toEqual([
-      ...["NO_ENDPOINT", expect.stringContaining("if it speaks TLS only, connect with tls")],
+      "NO_ENDPOINT",
+      expect.stringContaining("if it speaks TLS only, connect with tls"),
     ]);
   });
 
@@ -177,11 +179,13 @@ describe("a client that is not let in", () => {
     const began = performance.now();
     // It was sent, so nobody knows; the reason is told nevertheless.
     await expect(waiting).rejects.toMatchObject({
-      ...{ code: "CONNECTION_LOST", applied: "maybe" },
+      code: "CONNECTION_LOST",
+      applied: "maybe",
       message: expect.stringContaining("revoked"),
     });
     await expect(client.get("key", { timeoutMs: 30_000 })).rejects.toMatchObject({
-      ...{ code: "AUTH_FAILED", applied: "no" },
+      code: "AUTH_FAILED",
+      applied: "no",
     });
     expect(performance.now() - began).toBeLessThan(10_000);
     node.refusal = undefined;

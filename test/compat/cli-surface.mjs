@@ -108,8 +108,17 @@ export const collectEmbedded = collector("embedded", async (scenario) => {
   writeFileSync(scenario.path("lines"), lines);
   await scenario.observeAll([
     ...["--version", "explain", "explain LOCKED", "no-such-command", "put k v --ttl 1d", "get k"],
-    ...["get absent", "import lines --on-error skip", "scan", "scan --count", "export", "compact"],
-    ...["put k w --ttl 1d", "del i", "stats", "verify", "checkpoint copy"],
+    "get absent",
+    "import lines --on-error skip",
+    "scan",
+    "scan --count",
+    "export",
+    "compact",
+    "put k w --ttl 1d",
+    "del i",
+    "stats",
+    "verify",
+    "checkpoint copy",
   ]);
   const files = readdirSync(scenario.path("db"));
   for (const file of files.filter((name) => /^(\d+\.|MANIFEST-)/.test(name))) {
@@ -146,13 +155,36 @@ export const collectCluster = collector("cluster", async (scenario) => {
   await scenario.observeAll(["plan", "commit", "status --wait 2m"]);
   writeFileSync(scenario.path("lines"), '{"keyBase64":"/w==","valueBase64":"/w=="}\n');
   await scenario.observeAll([
-    ...["get k", "get absent", "put s a --w 3", "put s b --blind --w 3", "get s"],
-    ...["get s --siblings", "get s --resolve lww", "import lines --w 3", "scan", "scan --count"],
-    ...["export", "bucket create b --ttl 1d", "bucket set b --w 3", "bucket list"],
-    ...["put k v --bucket b", "locate k", "versions k", "trace put t v", "trace get t", "del t"],
-    ...["cleanup", "repair", "rotate-context-key", "checkpoint backup"],
+    "get k",
+    "get absent",
+    "put s a --w 3",
+    "put s b --blind --w 3",
+    "get s",
+    "get s --siblings",
+    "get s --resolve lww",
+    "import lines --w 3",
+    "scan",
+    "scan --count",
+    "export",
+    "bucket create b --ttl 1d",
+    "bucket set b --w 3",
+    "bucket list",
+    "put k v --bucket b",
+    "locate k",
+    "versions k",
+    "trace put t v",
+    "trace get t",
+    "del t",
+    "cleanup",
+    "repair",
+    "rotate-context-key",
+    "checkpoint backup",
     ...["restore n1-checkpoints/backup/node-1 --data restored", "--db restored export"],
-    ...["weight 3 2 --stage", "ring", "abort", "leave 3 --stage", "abort"],
+    "weight 3 2 --stage",
+    "ring",
+    "abort",
+    "leave 3 --stage",
+    "abort",
   ]);
   await third.stop();
   await scenario.waitForStatus("node 3 to be down", ({ nodes }) => !nodes[2].live);
@@ -182,19 +214,38 @@ export const collectCluster = collector("cluster", async (scenario) => {
 
 export const collectSettings = collector("settings", async (scenario) => {
   await scenario.observeAll([
-    ...["cert create-ca", "cert create-node 127.0.0.1", "cert create-client ada --role admin"],
+    "cert create-ca",
+    "cert create-node 127.0.0.1",
+    "cert create-client ada --role admin",
     "token secret secret",
     "token create --role admin --token-file tokens --out token",
     "token create --role read --name bob --prefix b:p --expires 1d --token-file tokens",
-    ...["token list --token-file tokens", "token revoke bob --token-file tokens"],
+    "token list --token-file tokens",
+    "token revoke bob --token-file tokens",
   ]);
   const [first, second] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
   const shared = {
-    ...{ dc: "east", rack: "a", weight: 2, n: 2, r: 1, w: 1, partitions: 8, durability: "os" },
-    ...{ tlsCert: "certs/node.crt", tlsKey: "certs/node.key", tlsCa: "certs/ca.crt" },
-    ...{ peerSecretFile: "secret", tokenFile: "tokens", insecure: false, stage: false },
-    ...{ memtableBytes: 65_536, cacheBytes: 1 << 20, vectorEntriesMax: 10, joinMsMax: 60_000 },
-    ...{ backups: "backups", logLevel: "error" },
+    dc: "east",
+    rack: "a",
+    weight: 2,
+    n: 2,
+    r: 1,
+    w: 1,
+    partitions: 8,
+    durability: "os",
+    tlsCert: "certs/node.crt",
+    tlsKey: "certs/node.key",
+    tlsCa: "certs/ca.crt",
+    peerSecretFile: "secret",
+    tokenFile: "tokens",
+    insecure: false,
+    stage: false,
+    memtableBytes: 65_536,
+    cacheBytes: 1 << 20,
+    vectorEntriesMax: 10,
+    joinMsMax: 60_000,
+    backups: "backups",
+    logLevel: "error",
   };
   const file = { ...shared, data: "n1", listen: first, advertise: first, join: [], tuning: {} };
   writeFileSync(scenario.path("valid.json"), JSON.stringify(file));

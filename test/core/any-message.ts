@@ -307,7 +307,11 @@ const fields: { readonly [K in Kind]: Fields<K> } = {
   filled: { epoch: whole, partitions: fc.array(small) },
   "cut-ask": { partition: whole, attempt: whole, epoch: whole, expiredBefore: whole },
   cut: {
-    ...{ partition: whole, attempt: whole, isReady: fc.boolean(), round: whole, promised: whole },
+    partition: whole,
+    attempt: whole,
+    isReady: fc.boolean(),
+    round: whole,
+    promised: whole,
     events,
   },
   "loose-ask": { partition: whole, attempt: whole, epoch: whole },

@@ -39,8 +39,15 @@ function stateOf(
   const { n = 3, moves = [] } = more;
   const clusterId = "5eed".repeat(8);
   return {
-    ...{ clusterId, generation: 1, epoch: 1, n, members, owners, moves },
-    ...{ buckets: [], staged: [] },
+    clusterId,
+    generation: 1,
+    epoch: 1,
+    n,
+    members,
+    owners,
+    moves,
+    buckets: [],
+    staged: [],
   };
 }
 

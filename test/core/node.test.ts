@@ -14,8 +14,15 @@ const operation = { at: 1, nonce: 1, retried: false };
 const change = { operation, time: 1, expiresAt: 0, value: Uint8Array.of(2) };
 const { versions } = write(noVersions, emptyContext, dot, change);
 const copy: Message = {
-  ...{ kind: "write", request: 5, key: keyOf("", Uint8Array.of(1)), versions, round: 0 },
-  ...{ hintFor: [], relay: [], repair: false, deadlineMs: 1_000 },
+  kind: "write",
+  request: 5,
+  key: keyOf("", Uint8Array.of(1)),
+  versions,
+  round: 0,
+  hintFor: [],
+  relay: [],
+  repair: false,
+  deadlineMs: 1_000,
 };
 
 /** Node 1 of three that own everything; the third has left, or is as the test says. */
@@ -23,8 +30,15 @@ function nodeBeside(third: Partial<Member>): Node {
   const members = [memberOf(1), memberOf(2), { ...memberOf(3), ...third }];
   const row = third.state === "left" ? [1, 2] : [1, 2, 3];
   const ring = {
-    ...{ clusterId: "5eed".repeat(8), generation: 1, epoch: 5, n: 3, members },
-    ...{ owners: [row, row], moves: [], buckets: [], staged: [] },
+    clusterId: "5eed".repeat(8),
+    generation: 1,
+    epoch: 5,
+    n: 3,
+    members,
+    owners: [row, row],
+    moves: [],
+    buckets: [],
+    staged: [],
   };
   const node = new Node({ self: 1, started: 1, ring, random: seededRandom(1), r: 2, w: 2 });
   node.start(1);
@@ -71,7 +85,8 @@ test("clients hear who is being filled, and who is filled again", () => {
   const tell = (heartbeat: number, filling: number) => {
     const usual = { started: 1, epoch: 5, hints: 0, suspects: [] };
     const message: Message = {
-      ...{ kind: "gossip", heartbeats: [{ node: 2, heartbeat, filling, ...usual }] },
+      kind: "gossip",
+      heartbeats: [{ node: 2, heartbeat, filling, ...usual }],
     };
     return askedLast(node.step({ kind: "message", now: 2, from: 3, message }));
   };

@@ -15,9 +15,15 @@ function answerOf(state: Member["state"], moves: readonly Move[]): readonly Mess
   const sent: Message[] = [];
   const ring = new Ring(
     {
-      ...{ clusterId: "5eed".repeat(8), generation: 1, epoch: 1, n: 2, moves },
-      ...{ members: [memberOf(1), memberOf(2), { ...memberOf(3), state }] },
-      ...{ owners: [[1, 2]], buckets: [], staged: [] },
+      clusterId: "5eed".repeat(8),
+      generation: 1,
+      epoch: 1,
+      n: 2,
+      moves,
+      members: [memberOf(1), memberOf(2), { ...memberOf(3), state }],
+      owners: [[1, 2]],
+      buckets: [],
+      staged: [],
     },
     3,
   );
@@ -35,8 +41,15 @@ function answerOf(state: Member["state"], moves: readonly Move[]): readonly Mess
   });
   const key = keyOf("", Uint8Array.of(1));
   replica.receive(0, 1, {
-    ...{ kind: "write", request: 5, key, versions: noVersions, round: 0, hintFor: [2] },
-    ...{ relay: [], repair: false, deadlineMs: 1_000 },
+    kind: "write",
+    request: 5,
+    key,
+    versions: noVersions,
+    round: 0,
+    hintFor: [2],
+    relay: [],
+    repair: false,
+    deadlineMs: 1_000,
   });
   return sent;
 }

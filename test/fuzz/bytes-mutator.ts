@@ -21,9 +21,27 @@ export interface FuzzSample {
 const u32s = [0, 1, 2, 7, 8, 0x7f, 0x80, 0xff, 0xffff, 0x10000, 0x7fffffff, 0xffffffff];
 const u64s = [0, 1, 0xffffffff, 2 ** 32, 2 ** 48, Number.MAX_SAFE_INTEGER];
 const varints = [
-  ...[0, 1, 2, 0x7f, 0x80, 0x3fff, 0x4000, 0xffff, 0x10000, 0x10001, 2 ** 28 - 1, 2 ** 28],
-  ...[2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 48 - 1, 2 ** 48],
-  ...[Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER - 1, 2 ** 53],
+  0,
+  1,
+  2,
+  0x7f,
+  0x80,
+  0x3fff,
+  0x4000,
+  0xffff,
+  0x10000,
+  0x10001,
+  2 ** 28 - 1,
+  2 ** 28,
+  2 ** 31 - 1,
+  2 ** 31,
+  2 ** 32 - 1,
+  2 ** 32,
+  2 ** 48 - 1,
+  2 ** 48,
+  Number.MAX_SAFE_INTEGER,
+  Number.MAX_SAFE_INTEGER - 1,
+  2 ** 53,
 ].map(encodeVarint);
 /** Overlong or out-of-range encodings. */
 const invalidVarints = [

@@ -198,7 +198,10 @@ function sampleOfBytes(bytes: Uint8Array): FuzzSample {
 
 function identityCases(): CaseGenerator {
   const identity = {
-    ...{ clusterId, id: 3, address: "127.0.0.1:7400", started: 1_700_000_000_000 },
+    clusterId,
+    id: 3,
+    address: "127.0.0.1:7400",
+    started: 1_700_000_000_000,
     contextKeys: [newMacKey(2), newMacKey(1)] as const,
   };
   const text = Buffer.from(encodeIdentity(identity)).toString();

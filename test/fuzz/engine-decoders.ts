@@ -226,21 +226,51 @@ async function checkDatabase(
 /** CURRENT, the lock record, and the JSON in manifest records and table properties. */
 function textFileCases(): CaseGenerator {
   const lock = {
-    ...{ pid: 5, startTime: "1", bootId: "b", namespace: "n", pids: "p", socket: "" },
-    ...{ hostname: "h", since: 7, kernelLock: "n", livenessSocket: "", isRemote: false },
+    pid: 5,
+    startTime: "1",
+    bootId: "b",
+    namespace: "n",
+    pids: "p",
+    socket: "",
+    hostname: "h",
+    since: 7,
+    kernelLock: "n",
+    livenessSocket: "",
+    isRemote: false,
   };
   const table = {
-    ...{ level: 1, number: 7, bytes: 4096, entries: 9, tombstones: 1, minSequence: 64 },
-    ...{ maxSequence: 900, firstExpiry: 0, smallest: "YQ==", largest: "eg==" },
+    level: 1,
+    number: 7,
+    bytes: 4096,
+    entries: 9,
+    tombstones: 1,
+    minSequence: 64,
+    maxSequence: 900,
+    firstExpiry: 0,
+    smallest: "YQ==",
+    largest: "eg==",
   };
   const state = {
-    ...{ comparator: "bytewise", databaseId: "00".repeat(16), hashSeed: 7, nextFile: 9 },
-    ...{ lastSequence: 900, logNumber: 8, sealedLogs: [{ number: 6, end: 640 }], added: [table] },
-    ...{ removed: [{ level: 0, number: 3 }], must: [] },
+    comparator: "bytewise",
+    databaseId: "00".repeat(16),
+    hashSeed: 7,
+    nextFile: 9,
+    lastSequence: 900,
+    logNumber: 8,
+    sealedLogs: [{ number: 6, end: 640 }],
+    added: [table],
+    removed: [{ level: 0, number: 3 }],
+    must: [],
   };
   const properties = {
-    ...{ formatVersion: 1, keys: 8, keyBytes: 80, valueBytes: 800, blocks: 2, deflatedBlocks: 0 },
-    ...{ ...table, rawBytes: 4000 },
+    formatVersion: 1,
+    keys: 8,
+    keyBytes: 80,
+    valueBytes: 800,
+    blocks: 2,
+    deflatedBlocks: 0,
+    ...table,
+    rawBytes: 4000,
   };
   const texts = [
     currentContent(7),

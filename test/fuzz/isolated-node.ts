@@ -18,9 +18,16 @@ export const partitions = 2;
 const stepsMax = 20_000;
 const ownerIds = [1, 2, 3];
 export const ring: RingState = {
-  ...{ clusterId: "5eed".repeat(8), generation: 1, epoch: 5, n: 3, protocol: 2 },
-  ...{ members: [1, 2, 3, 4].map((id) => memberOf(id)), owners: [ownerIds, ownerIds] },
-  ...{ moves: [{ partition: 1, to: [1, 2, 4] }], buckets: [], staged: [] },
+  clusterId: "5eed".repeat(8),
+  generation: 1,
+  epoch: 5,
+  n: 3,
+  protocol: 2,
+  members: [1, 2, 3, 4].map((id) => memberOf(id)),
+  owners: [ownerIds, ownerIds],
+  moves: [{ partition: 1, to: [1, 2, 4] }],
+  buckets: [],
+  staged: [],
 };
 
 type InputEvent = Parameters<Node["step"]>[0];
@@ -28,7 +35,12 @@ type InputEvent = Parameters<Node["step"]>[0];
 export class IsolatedNode {
   readonly #store = new MemoryStore(partitions);
   readonly #node = new Node({
-    ...{ self: 1, started: 1, ring, random: seededRandom(1), r: 2, w: 2 },
+    self: 1,
+    started: 1,
+    ring,
+    random: seededRandom(1),
+    r: 2,
+    w: 2,
   });
   readonly #writer = new FrameWriter(2);
   readonly sent: (readonly [to: number, message: Message])[] = [];

@@ -117,19 +117,24 @@ function argumentCases(): CaseGenerator {
     const [key, timeout, limit] = [mutated("key"), mutated("timeout"), mutated("limit")];
     const encoding = oneOf(random, ["hex", "base64", "text"]);
     const options = {
-      ...{
-        [encoding]: true,
-        timeout,
-        limit,
-        context: mutated("context"),
-        format: mutated("format"),
-      },
-      ...{ r: mutated("quorum"), w: mutated("quorum"), gte: key, reverse: random() < 0.5 },
+      [encoding]: true,
+      timeout,
+      limit,
+      context: mutated("context"),
+      format: mutated("format"),
+      r: mutated("quorum"),
+      w: mutated("quorum"),
+      gte: key,
+      reverse: random() < 0.5,
       ...(random() < 0.3 ? { prefix: key, gte: undefined } : {}),
     };
     const invocation: Invocation = {
-      ...{ args: [key], options, output, onInterrupt: () => undefined },
-      ...{ db: random() < 0.5 ? "data" : undefined, endpoints: mutated("endpoints") },
+      args: [key],
+      options,
+      output,
+      onInterrupt: () => undefined,
+      db: random() < 0.5 ? "data" : undefined,
+      endpoints: mutated("endpoints"),
     };
     const hosts = mutated("hosts");
     const parsers = [

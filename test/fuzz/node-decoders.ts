@@ -31,9 +31,22 @@ export const nodeDecoders: readonly FuzzTarget[] = [
 
 const environmentValues = ["127.0.0.1:7400", "true", "3", "0.5", "sync", "a:1,b:2"];
 const settings = {
-  ...{ data: "n1", listen: "127.0.0.1:7400", join: ["a:1", "b:2"], dc: "dc1", weight: 2.5 },
-  ...{ n: 3, r: 2, w: 2, partitions: 64, durability: "sync", insecure: false, stage: true },
-  ...{ tlsCert: "c", tlsKey: "k", memtableBytes: 65_536, tuning: { "cleanup.intervalMs": 5 } },
+  data: "n1",
+  listen: "127.0.0.1:7400",
+  join: ["a:1", "b:2"],
+  dc: "dc1",
+  weight: 2.5,
+  n: 3,
+  r: 2,
+  w: 2,
+  partitions: 64,
+  durability: "sync",
+  insecure: false,
+  stage: true,
+  tlsCert: "c",
+  tlsKey: "k",
+  memtableBytes: 65_536,
+  tuning: { "cleanup.intervalMs": 5 },
 };
 
 /** Mutates either the configuration file or one environment variable. */
@@ -99,8 +112,13 @@ function secretFileCases(): CaseGenerator {
 
 function helloCases(): CaseGenerator {
   const hello: Hello = {
-    ...{ clusterId: "0123456789abcdef".repeat(2), node: 3, to: 1, started: 1_700_000_000_000 },
-    ...{ epoch: 12, lane: "data", clock: 1_700_000_000_500 },
+    clusterId: "0123456789abcdef".repeat(2),
+    node: 3,
+    to: 1,
+    started: 1_700_000_000_000,
+    epoch: 12,
+    lane: "data",
+    clock: 1_700_000_000_500,
   };
   const headers = encodeHello(hello);
   const names = Object.keys(headers);

@@ -61,15 +61,20 @@ test("session token with an array as key is rejected", () => {
 });
 
 test.each([
-  ...["null", "7", "[]", '{"ask":"versions"}', '{"ask":"versions","bucket":"","key":"6"}'],
-  ...[
-    '{"ask":"checkpoint","name":"../../etc","node":0}',
-    `{"ask":"versions","bucket":${deeplyNested}}`,
-  ],
+  "null",
+  "7",
+  "[]",
+  '{"ask":"versions"}',
+  '{"ask":"versions","bucket":"","key":"6"}',
+
+  '{"ask":"checkpoint","name":"../../etc","node":0}',
+  `{"ask":"versions","bucket":${deeplyNested}}`,
 ])("malformed survey %.40s gets an error reply", (question) => {
   const node = new IsolatedNode();
   node.deliver({
-    ...{ kind: "message", now: 1000, from: 2 },
+    kind: "message",
+    now: 1000,
+    from: 2,
     message: { kind: "survey", request: 9, question },
   });
   const failure = JSON.stringify({ failure: "unknown question" });

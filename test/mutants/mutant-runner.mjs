@@ -73,7 +73,9 @@ export class MutantRunner {
     const only = title === "" ? [] : ["--testNamePattern", patternOf(title).source];
     const args = [program, "run", "--config", "vitest.config.mjs", ...only, test];
     const child = spawn(process.execPath, args, {
-      ...{ cwd: this.#directory, detached: true, stdio: "ignore" },
+      cwd: this.#directory,
+      detached: true,
+      stdio: "ignore",
     });
     const ended = new Promise((resolve) => child.on("close", resolve));
     let timer;
@@ -96,8 +98,15 @@ export class MutantRunner {
 
   async #open() {
     this.#vitest ??= createVitest("test", {
-      ...{ root: this.#directory, config: false, watch: false, cache: false, reporters: [{}] },
-      ...{ include: ["test/**/*.test.ts"], pool: "forks", maxWorkers: 1, testTimeout: 60_000 },
+      root: this.#directory,
+      config: false,
+      watch: false,
+      cache: false,
+      reporters: [{}],
+      include: ["test/**/*.test.ts"],
+      pool: "forks",
+      maxWorkers: 1,
+      testTimeout: 60_000,
       bail: 1,
     });
     return this.#vitest;

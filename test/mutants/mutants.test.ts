@@ -11,8 +11,17 @@ import { applyPatch, readPatches } from "./patches.mjs";
 const patches = readPatches();
 /** What a mutant may be asked for by: `npm run mutants -- --set storage`. */
 const sets = [
-  ...["storage", "versions", "quorum", "far", "handoff", "sync"],
-  ...["ring", "transfer", "cleanup", "access", "client"],
+  "storage",
+  "versions",
+  "quorum",
+  "far",
+  "handoff",
+  "sync",
+  "ring",
+  "transfer",
+  "cleanup",
+  "access",
+  "client",
 ];
 
 describe("the deliberately broken sources", () => {

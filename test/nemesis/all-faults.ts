@@ -6,8 +6,21 @@ import { corruption, halfOpen, networkPartition, packetLoss, slowLinks } from ".
 import { descriptorLimit, kill, killAll, pause, stop } from "./process-faults.ts";
 
 export const allFaults: readonly NemesisFault[] = [
-  ...[kill, killAll, stop, pause, descriptorLimit],
-  ...[networkPartition, slowLinks, halfOpen, corruption, packetLoss],
-  ...[fullDisk, fullRack, powerCut, slowDisk],
-  ...[join, leave, wipe],
+  kill,
+  killAll,
+  stop,
+  pause,
+  descriptorLimit,
+  networkPartition,
+  slowLinks,
+  halfOpen,
+  corruption,
+  packetLoss,
+  fullDisk,
+  fullRack,
+  powerCut,
+  slowDisk,
+  join,
+  leave,
+  wipe,
 ];

@@ -112,7 +112,10 @@ export class NemesisCluster {
     const syncs = new SlowSyncs(join(scratch, `n${hostId}.sync-ms`));
     const serveCommand = [process.execPath, ...syncs.flags, kvctl, "serve", "--json"];
     const node = new NodeProcess({
-      ...{ hostId, directory, syncs, logFile: join(scratch, `n${hostId}.log`) },
+      hostId,
+      directory,
+      syncs,
+      logFile: join(scratch, `n${hostId}.log`),
       program: [...(network?.commandPrefix(hostId) ?? []), ...serveCommand],
       flags: [
         ...["--data", directory, "--listen", `${host}:${target.port}`],

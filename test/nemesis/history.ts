@@ -115,9 +115,21 @@ export interface CallFailure {
 
 /** Errors that injected faults can cause. Any other error is a bug in the cluster or the test. */
 const expectedCodes = new Set([
-  ...["QUORUM_UNAVAILABLE", "SESSION_NOT_SATISFIED", "OVERLOADED", "NOT_READY", "HINTS_FULL"],
-  ...["DISK_FULL", "WRITE_TIMEOUT", "READ_TIMEOUT", "CONNECTION_LOST", "NO_ENDPOINT"],
-  ...["TOO_MANY_SIBLINGS", "CONFLICT", "LOG_FAILED", "IO", "TLS_FAILED"],
+  "QUORUM_UNAVAILABLE",
+  "SESSION_NOT_SATISFIED",
+  "OVERLOADED",
+  "NOT_READY",
+  "HINTS_FULL",
+  "DISK_FULL",
+  "WRITE_TIMEOUT",
+  "READ_TIMEOUT",
+  "CONNECTION_LOST",
+  "NO_ENDPOINT",
+  "TOO_MANY_SIBLINGS",
+  "CONFLICT",
+  "LOG_FAILED",
+  "IO",
+  "TLS_FAILED",
 ]);
 
 function classifyError(error: unknown): CallFailure {

@@ -115,7 +115,11 @@ async function runSeeds(without: readonly string[]): Promise<number> {
     const usesTls = values.tls === undefined ? seed % 2 === 1 : values.tls === "yes";
     if (values.keep !== undefined) mkdirSync(values.keep, { recursive: true });
     const options: NemesisOptions = {
-      ...{ seed, without, usesTls, settleMsMax, log },
+      seed,
+      without,
+      usesTls,
+      settleMsMax,
+      log,
       seconds: Number(values.seconds),
       nodes: Number(values.nodes),
       pace: Number(values.pace),

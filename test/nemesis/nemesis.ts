@@ -134,7 +134,11 @@ class NemesisRun {
     const writes = { acked: 0, maybe: 0, failed: 0 };
     for (const { outcome } of history.writes) writes[outcome] += 1;
     return {
-      ...{ seed, findings, settleMs, writes, strikes: this.#faultCounts },
+      seed,
+      findings,
+      settleMs,
+      writes,
+      strikes: this.#faultCounts,
       wrongs: [...new Set(violations)],
       skipped: chosen.filter((kind) => !isSupported(kind)).map(({ name }) => name),
       deaths: cluster.nodes.flatMap(({ expectedExits }) => expectedExits),
@@ -164,7 +168,12 @@ class NemesisRun {
       ? mountImage(join(scratch, "rack"), volumeBytes.image, teardown)
       : undefined;
     const cluster = new NemesisCluster({
-      ...{ package: this.#options.package, api, scratch, usesTls, network, teardown },
+      package: this.#options.package,
+      api,
+      scratch,
+      usesTls,
+      network,
+      teardown,
       random: namedRandomStream(seed, "places"),
       // The last node uses the small tmpfs. The three nodes before it share the ext4 image, so a
       // power cut hits every replica of some keys.

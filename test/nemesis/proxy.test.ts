@@ -27,7 +27,10 @@ async function open() {
   const { port } = server.address() as { port: number };
   const links = new LinkTable();
   const proxy = await NodeProxy.open({
-    ...{ hostId: 1, host: "127.0.0.1", target: { host: "127.0.0.1", port }, links },
+    hostId: 1,
+    host: "127.0.0.1",
+    target: { host: "127.0.0.1", port },
+    links,
     random: seededRandom(1),
     resolveSource: () => 2,
   });

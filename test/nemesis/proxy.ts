@@ -68,7 +68,10 @@ export class NodeProxy {
     );
     const relay = new Relay({
       link: { from, to: hostId },
-      ...{ downstream, target, links, random },
+      downstream,
+      target,
+      links,
+      random,
       onClose: () => {
         links.delete(relay);
         this.#relays.delete(relay);

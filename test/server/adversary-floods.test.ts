@@ -39,7 +39,13 @@ function handles(): number {
 }
 
 test.each([
-  ...["slow-loris", "half-open", "tls-dribble", "guesses", "oversized", "compressed", "fragments"],
+  "slow-loris",
+  "half-open",
+  "tls-dribble",
+  "guesses",
+  "oversized",
+  "compressed",
+  "fragments",
 ])("%s: whoever may is served meanwhile, and nothing is left of it", async (name) => {
   const before = handles();
   const attacker = await attack(name);

@@ -42,8 +42,15 @@ function putting(name = key): Message {
     request: 7,
     token: undefined,
     command: {
-      ...{ kind: "put", key: name, value: bytes("applied"), w: undefined, strict: false },
-      ...{ ttlMs: undefined, trace: false, deadlineMs: 1000, context: undefined },
+      kind: "put",
+      key: name,
+      value: bytes("applied"),
+      w: undefined,
+      strict: false,
+      ttlMs: undefined,
+      trace: false,
+      deadlineMs: 1000,
+      context: undefined,
       operation: { at: Date.now(), nonce: 1, retried: false },
     },
   };
@@ -127,18 +134,30 @@ describe("a frame is refused, and so is what came in it,", () => {
 
   test("when a client speaks as a node", async () => {
     const versions = {
-      ...{ vector: [], dots: [], operations: [] },
+      vector: [],
+      dots: [],
+      operations: [],
       siblings: [
         {
           dot: { actor: "0123456789abcdef", counter: 1 },
-          ...{ operation: undefined, time: Date.now(), expiresAt: 0, value: bytes("applied") },
+          operation: undefined,
+          time: Date.now(),
+          expiresAt: 0,
+          value: bytes("applied"),
         },
       ],
     };
     const asNode: readonly Message[] = [
       {
-        ...{ kind: "write", request: 1, key, versions, round: 0, hintFor: [], relay: [] },
-        ...{ repair: false, deadlineMs: 1000 },
+        kind: "write",
+        request: 1,
+        key,
+        versions,
+        round: 0,
+        hintFor: [],
+        relay: [],
+        repair: false,
+        deadlineMs: 1000,
       } as unknown as Message,
       { kind: "go-away" },
       { kind: "result", request: 1, result: { kind: "answer", json: "1" }, token: undefined },
@@ -162,7 +181,9 @@ describe("a frame is refused, and so is what came in it,", () => {
       socket.end(wrong);
       await closed;
       expect([seed, round, text((await admin.get("canary")).value)]).toEqual([
-        ...[seed, round, "alive"],
+        seed,
+        round,
+        "alive",
       ]);
     }
     await nothingHappened();
@@ -184,12 +205,18 @@ test("a node that proved itself and sends what is no frame is cut off", async ()
   const wrong = [bytes("x"), put.subarray(0, 20), Buffer.concat([put, put]), new Uint8Array(0)];
   for (const payload of wrong) {
     const hello = encodeHello({
-      ...{ clusterId: node.clusterId, node: 9, to: node.id, started: Date.now() },
-      ...{ epoch: 99, lane: "data", clock: Date.now() },
+      clusterId: node.clusterId,
+      node: 9,
+      to: node.id,
+      started: Date.now(),
+      epoch: 99,
+      lane: "data",
+      clock: Date.now(),
     });
     const headers = { ...hello, ...prove(hello, secrets, Date.now()).headers };
     const { status, socket, closed } = await knock(node.address, {
-      ...{ protocol: "everwrite.peer.2", headers },
+      protocol: "everwrite.peer.2",
+      headers,
     });
     expect(status).toBe(101);
     socket.write(frameOf(payload));

@@ -120,8 +120,18 @@ test("mutated settings are settings or CONFIG_INVALID", async () => {
   try {
     const path = join(base, "node.json");
     const settings = {
-      ...{ data: "n1", listen: "127.0.0.1:7400", join: ["a:1", "b:2"], dc: "dc1", weight: 2 },
-      ...{ n: 3, r: 2, w: 2, durability: "sync", tlsCert: "c", tlsKey: "k", insecure: false },
+      data: "n1",
+      listen: "127.0.0.1:7400",
+      join: ["a:1", "b:2"],
+      dc: "dc1",
+      weight: 2,
+      n: 3,
+      r: 2,
+      w: 2,
+      durability: "sync",
+      tlsCert: "c",
+      tlsKey: "k",
+      insecure: false,
     };
     await each(JSON.stringify(settings), async (mutated) => {
       writeFileSync(path, mutated);
@@ -138,8 +148,13 @@ test("mutated settings are settings or CONFIG_INVALID", async () => {
 
 describe("the hello of a node", () => {
   const hello: Hello = {
-    ...{ clusterId: "0123456789abcdef".repeat(2), node: 3, to: 1, started: 1_700_000_000_000 },
-    ...{ epoch: 12, lane: "data", clock: 1_700_000_000_500 },
+    clusterId: "0123456789abcdef".repeat(2),
+    node: 3,
+    to: 1,
+    started: 1_700_000_000_000,
+    epoch: 12,
+    lane: "data",
+    clock: 1_700_000_000_500,
   };
   const headers = encodeHello(hello);
   const names = Object.keys(headers);
@@ -248,9 +263,16 @@ describe("a whole node", () => {
 
   test("outlives mutated upgrades, and lets none in that has no token", async () => {
     const upgrade = [
-      ...["GET / HTTP/1.1", `Host: ${node.address}`, "Upgrade: websocket", "Connection: Upgrade"],
-      ...["Sec-WebSocket-Version: 13", "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA=="],
-      ...["Sec-WebSocket-Protocol: everwrite.client.1", "Authorization: Bearer none", "", ""],
+      "GET / HTTP/1.1",
+      `Host: ${node.address}`,
+      "Upgrade: websocket",
+      "Connection: Upgrade",
+      "Sec-WebSocket-Version: 13",
+      "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==",
+      "Sec-WebSocket-Protocol: everwrite.client.1",
+      "Authorization: Bearer none",
+      "",
+      "",
     ].join("\r\n");
     const lanes = Array.from({ length: 8 }, async () => {
       for (let round = 0; round < sized({ short: 8, long: 40 }); round++) {

@@ -38,8 +38,13 @@ afterAll(() => town.close());
 /** The headers of a node that says it is number 9. */
 function hello(more: Partial<Hello> = {}): Headers {
   return encodeHello({
-    ...{ clusterId: node.clusterId, node: 9, to: node.id, started: Date.now() },
-    ...{ epoch: 99, lane: "data", clock: Date.now() },
+    clusterId: node.clusterId,
+    node: 9,
+    to: node.id,
+    started: Date.now(),
+    epoch: 99,
+    lane: "data",
+    clock: Date.now(),
     ...more,
   });
 }
@@ -58,8 +63,14 @@ const putting: Uint8Array = framesOf({
   request: 1,
   token: undefined,
   command: {
-    ...{ kind: "put", key: attack, value: bytes("applied"), w: undefined, strict: false },
-    ...{ ttlMs: undefined, trace: false, deadlineMs: 1000 },
+    kind: "put",
+    key: attack,
+    value: bytes("applied"),
+    w: undefined,
+    strict: false,
+    ttlMs: undefined,
+    trace: false,
+    deadlineMs: 1000,
     operation: { at: Date.now(), nonce: 1, retried: false },
     context: { vector: [], dots: [], operations: [] },
   },
@@ -67,7 +78,9 @@ const putting: Uint8Array = framesOf({
 
 async function knocked(options: KnockOptions): Promise<readonly [number, string | undefined]> {
   const { status, code, socket } = await knock(node.address, {
-    ...{ tls, behind: putting, from: newAddress() },
+    tls,
+    behind: putting,
+    from: newAddress(),
     ...options,
   });
   socket.destroy();
@@ -86,7 +99,9 @@ async function nothingHappened(): Promise<void> {
 
 test("the attack works for who may write, so that what follows means something", async () => {
   const { status, socket } = await knock(node.address, {
-    ...{ tls, behind: putting, headers: bearer(town.token("writer")) },
+    tls,
+    behind: putting,
+    headers: bearer(town.token("writer")),
   });
   expect(status).toBe(101);
   await expect.poll(async () => (await admin.get("attack")).values.length).toBe(1);
@@ -130,7 +145,8 @@ describe("a client is refused", () => {
     const headers = { ...bearer(town.token("root")), origin: "https://example.com" };
     expect(await knocked({ headers })).toEqual([403, "ORIGIN_REFUSED"]);
     expect(await knocked({ headers: { ...headers, origin: "null" } })).toEqual([
-      ...[403, "ORIGIN_REFUSED"],
+      403,
+      "ORIGIN_REFUSED",
     ]);
     await nothingHappened();
   });
@@ -217,8 +233,13 @@ describe("a node is refused", () => {
       expect(await knocked({ protocol: peer, headers: { ...headers, ...proof } })).toEqual(refusal);
     }
     const changes: readonly Partial<Hello>[] = [
-      ...[{ node: 8 }, { to: 2 }, { lane: "control" as const }, { epoch: 100 }, { started: 1 }],
-      ...[{ clusterId: "f".repeat(32) }, { clock: 1 }],
+      { node: 8 },
+      { to: 2 },
+      { lane: "control" as const },
+      { epoch: 100 },
+      { started: 1 },
+      { clusterId: "f".repeat(32) },
+      { clock: 1 },
     ];
     for (const change of changes) {
       const headers = hello();
@@ -238,9 +259,15 @@ describe("a node is refused", () => {
       request: 1,
       token: undefined,
       command: {
-        ...{ kind: "admin", name: "join", deadlineMs: 1000 },
+        kind: "admin",
+        name: "join",
+        deadlineMs: 1000,
         arguments: JSON.stringify({
-          ...{ address: "127.0.0.1:9", dc: "dc1", rack: "r", weight: 1, attempt: "a".repeat(16) },
+          address: "127.0.0.1:9",
+          dc: "dc1",
+          rack: "r",
+          weight: 1,
+          attempt: "a".repeat(16),
           clock: Date.now(),
         }),
       },
@@ -249,7 +276,8 @@ describe("a node is refused", () => {
     expect(await knocked({ protocol: peer, headers, behind: joining })).toEqual(refusal);
     // An administrator among the clients may much, but is no node.
     await expect(admin.admin("join", { address: "127.0.0.1:9" })).rejects.toMatchObject({
-      ...{ code: "FORBIDDEN", applied: "no" },
+      code: "FORBIDDEN",
+      applied: "no",
     });
     await nothingHappened();
   });

@@ -38,8 +38,13 @@ async function start(number: number): Promise<void> {
   const first = nodes[0]?.address;
   nodes.push(
     await startNode({
-      ...{ data: join(base, `n${number}`), listen: address, advertise: link.address },
-      ...{ durability: "os", memtableBytes: 1 << 20, cacheBytes: 1 << 20, dc },
+      data: join(base, `n${number}`),
+      listen: address,
+      advertise: link.address,
+      durability: "os",
+      memtableBytes: 1 << 20,
+      cacheBytes: 1 << 20,
+      dc,
       ...(first === undefined ? { partitions: 8 } : { join: [first] }),
     }),
   );

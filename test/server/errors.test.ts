@@ -28,7 +28,9 @@ test("an error knows whether it was applied, from its code or from who knows bet
   const error = new ClusterError("WRITE_TIMEOUT", "refused", { applied: "no", cause });
   expect([error.applied, error.cause, error.name]).toEqual(["no", cause, "ClusterError"]);
   expect([isClusterError(error), isClusterError(error, "IO"), isClusterError(cause)]).toEqual([
-    ...[true, false, false],
+    true,
+    false,
+    false,
   ]);
 });
 

@@ -105,7 +105,12 @@ export function knock(
   hello: Partial<Parameters<typeof encodeHello>[0]> = {},
 ): Promise<{ readonly status: number; readonly body: string; readonly socket: WebSocket }> {
   const whole = {
-    ...{ clusterId, node: 2, to: 1, started: 5, epoch: 1, lane: "data" as const },
+    clusterId,
+    node: 2,
+    to: 1,
+    started: 5,
+    epoch: 1,
+    lane: "data" as const,
     clock: Date.now(),
     ...hello,
   };

@@ -27,8 +27,12 @@ afterEach(async () => {
 
 async function start(name: string, seed?: RunningNode): Promise<RunningNode> {
   const node = await startNode({
-    ...{ data: join(base, name), listen: "127.0.0.1:0", durability: "os", tuning },
-    ...{ memtableBytes: 1 << 20, cacheBytes: 1 << 20 },
+    data: join(base, name),
+    listen: "127.0.0.1:0",
+    durability: "os",
+    tuning,
+    memtableBytes: 1 << 20,
+    cacheBytes: 1 << 20,
     ...(seed === undefined ? { partitions: 16 } : { join: [seed.address] }),
   });
   closers.push(() => node.close().catch(() => undefined));

@@ -16,7 +16,8 @@ export const openGate: ClientGate & PeerGate = {
   judgePeer: () => ({ kind: "proved", headers: {}, grounds: undefined }),
   holds: () => true,
   judgeClient: () => ({
-    ...{ kind: "pass", principal: { name: "anyone", role: "admin", scopes: undefined } },
+    kind: "pass",
+    principal: { name: "anyone", role: "admin", scopes: undefined },
   }),
   judgeAgain: (pass) => pass,
 };
@@ -24,7 +25,11 @@ export const openGate: ClientGate & PeerGate = {
 /** Members at these addresses, numbered from 1, which all own everything. */
 export function ringOf(addresses: readonly string[], more: Partial<RingState> = {}): RingState {
   const members = addresses.map((address, i) => ({
-    ...{ id: i + 1, address, dc: "dc1", rack: "rack1", weight: 1 },
+    id: i + 1,
+    address,
+    dc: "dc1",
+    rack: "rack1",
+    weight: 1,
     state: "member" as const,
   }));
   const owners = Array.from({ length: 4 }, () => members.map(({ id }) => id));
@@ -54,7 +59,10 @@ export async function openPort(port = 0): Promise<{
 }> {
   const opened = {
     admit: (_incoming: Incoming): Admission => ({
-      ...{ kind: "refused", status: 503, code: "NOT_READY", message: "not yet" },
+      kind: "refused",
+      status: 503,
+      code: "NOT_READY",
+      message: "not yet",
     }),
   } as { admit: (incoming: Incoming) => Admission };
   const listener = await listen({

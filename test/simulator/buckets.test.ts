@@ -15,10 +15,16 @@ type Put = Command & { readonly kind: "put" };
 function put(world: World, at: NodeId, value: string | undefined, more: Partial<Put> = {}) {
   operations += 1;
   return world.ask(at, {
-    ...{ kind: "put", key: keyIn("sessions"), context: undefined, ttlMs: undefined, w: undefined },
+    kind: "put",
+    key: keyIn("sessions"),
+    context: undefined,
+    ttlMs: undefined,
+    w: undefined,
     value: value === undefined ? undefined : Buffer.from(value),
     operation: { at: Math.floor(world.timeline.now), nonce: operations, retried: false },
-    ...{ strict: false, deadlineMs: 2_000, trace: false },
+    strict: false,
+    deadlineMs: 2_000,
+    trace: false,
     ...more,
   });
 }
@@ -207,7 +213,8 @@ describe("an expired value", () => {
     await world.run(15_000);
     for (const id of world.ids) expect(await valuesAt(world, id)).toEqual(["new"]);
     const answer = await world.admin(1, "versions", {
-      ...{ bucket: "sessions", key: Buffer.from("key").toString("hex") },
+      bucket: "sessions",
+      key: Buffer.from("key").toString("hex"),
     });
     const { replicas } = answer as { replicas: { versions: { siblings: unknown[] } }[] };
     expect(replicas.map(({ versions }) => versions.siblings.length)).toEqual([1, 1, 1]);
@@ -250,8 +257,13 @@ describe("an expired value", () => {
 
 async function scannedAt(world: World, at: NodeId): Promise<readonly object[]> {
   const page = await world.ask(at, {
-    ...{ kind: "scan", partition: partitionOf(world), after: undefined, limit: 10 },
-    ...{ bucket: "sessions", prefix: new Uint8Array(), deadlineMs: 2_000 },
+    kind: "scan",
+    partition: partitionOf(world),
+    after: undefined,
+    limit: 10,
+    bucket: "sessions",
+    prefix: new Uint8Array(),
+    deadlineMs: 2_000,
   });
   if (page?.kind !== "page") throw new Error(`scan at ${at}: ${JSON.stringify(page)}`);
   return page.entries;

@@ -40,7 +40,8 @@ function coordinate(watch: Watch, node: number, value: string, counter = 1): Ver
   const work: StoreWork = {
     ...({ kind: "write", key: cart, context: emptyContext, targets: [] } as const),
     change: { operation, time: 1, expiresAt: 0, value: Buffer.from(value) },
-    ...{ siblingsMax: 9, siblingBytesMax: 1_000 },
+    siblingsMax: 9,
+    siblingBytesMax: 1_000,
   };
   const context = contextOf(versions);
   const written = { kind: "written", versions, context, isDuplicate: false, round: 0 } as const;
@@ -54,7 +55,9 @@ function putOf(value: string, counter = 1, strict = false): Command & { kind: "p
     ...({ kind: "put", key: cart, context: undefined, ttlMs: 0, w: undefined } as const),
     value: Buffer.from(value),
     operation: { at: 1, nonce: counter, retried: false },
-    ...{ strict, deadlineMs: 1_000, trace: false },
+    strict,
+    deadlineMs: 1_000,
+    trace: false,
   };
 }
 
@@ -76,7 +79,10 @@ function answer(watch: Watch, command: Command, result: Result): void {
 
 describe("the history of clients", () => {
   const written = (value: string | undefined, more: Partial<WriteSeen> = {}): WriteSeen => ({
-    ...{ key: "a", value, knew: [], outcome: "acked" },
+    key: "a",
+    value,
+    knew: [],
+    outcome: "acked",
     ...more,
   });
   const held = (...values: string[]) => new Map([["a", [{ values, versions: values.join() }]]]);
@@ -231,9 +237,12 @@ describe("what stores and nodes say", () => {
       ...({ kind: "write", key: cart, context: emptyContext, targets: [3] } as const),
       change: {
         operation: { at: 1, nonce: 1, retried: false },
-        ...{ time: 1, expiresAt: 0, value: Buffer.from("milk") },
+        time: 1,
+        expiresAt: 0,
+        value: Buffer.from("milk"),
       },
-      ...{ siblingsMax: 9, siblingBytesMax: 1_000 },
+      siblingsMax: 9,
+      siblingBytesMax: 1_000,
     };
     const context = contextOf(versions);
     const written = { kind: "written", versions, context, isDuplicate: false, round: 0 } as const;
@@ -251,7 +260,8 @@ describe("what stores and nodes say", () => {
 describe("what clients are told", () => {
   const get: Command = {
     ...({ kind: "get", key: cart, r: undefined, strict: true } as const),
-    ...{ deadlineMs: 1_000, trace: false },
+    deadlineMs: 1_000,
+    trace: false,
   };
 
   test("a context of a read that does not cover a value", () => {

@@ -29,7 +29,10 @@ const keys = Array.from({ length: 12 }, (_, i) => `key ${i}`);
 const troubleMs = 90_000;
 /** Longer than a client asks again for: its operations are forgotten after that. */
 const cleanup = {
-  ...{ intervalMs: 1_000, retryMs: 500, restMs: 3_000, looseAgainMs: 300 },
+  intervalMs: 1_000,
+  retryMs: 500,
+  restMs: 3_000,
+  looseAgainMs: 300,
   skewMs: 500,
 };
 /** Some values end by themselves, most of them in the middle of it all. */

@@ -36,8 +36,13 @@ test("a node that is struck out while cut off has acknowledged nothing alone", a
     world.network.partition([4], [1, 2, 3]);
     const wanted: Command = {
       ...({ kind: "put", key: keyFrom("late"), context: undefined } as const),
-      ...{ value: Buffer.from("v"), deadlineMs: 10_000, trace: false },
-      ...{ ttlMs: 0, operation: { at: 1, nonce: 1, retried: false }, w: 1, strict: false },
+      value: Buffer.from("v"),
+      deadlineMs: 10_000,
+      trace: false,
+      ttlMs: 0,
+      operation: { at: 1, nonce: 1, retried: false },
+      w: 1,
+      strict: false,
     };
     const outcome = await world.ask(4, wanted);
     unheard += Number(stateOf(world) === "left");

@@ -92,7 +92,12 @@ test("one that all its members leave is given up without a loss", async () => {
   await settled(world, first);
   const ring = world.ringOf(first);
   expect(ring.members.map(({ state }) => state)).toEqual([
-    ...["left", "left", "left", "member", "member", "member"],
+    "left",
+    "left",
+    "left",
+    "member",
+    "member",
+    "member",
   ]);
   for (const row of ring.owners) expect([...row].sort()).toEqual([...east]);
   for (const key of keys) {

@@ -10,10 +10,16 @@ async function put(world: World, at: NodeId, key: string, value: string | undefi
   const { context } = await get(world, at, key);
   operations += 1;
   const result = await world.ask(at, {
-    ...{ kind: "put", key: keyFrom(key), context, ttlMs: undefined, w: undefined },
+    kind: "put",
+    key: keyFrom(key),
+    context,
+    ttlMs: undefined,
+    w: undefined,
     value: value === undefined ? undefined : Buffer.from(value),
     operation: { at: Math.floor(world.timeline.now), nonce: operations, retried: false },
-    ...{ strict: false, deadlineMs: 2_000, trace: false },
+    strict: false,
+    deadlineMs: 2_000,
+    trace: false,
   });
   expect(result).toMatchObject({ kind: "stored" });
 }

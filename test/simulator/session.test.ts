@@ -60,7 +60,9 @@ function bucketOf(world: World, random: Random): Bucket {
     put: (name, value, options) =>
       write(textOf(name as Uint8Array), Buffer.from(value as string), options?.context),
     delete: (name, options) => write(textOf(name as Uint8Array), undefined, options?.context),
-    ...{ update: refuse, getMany: refuse, scan: refuse },
+    update: refuse,
+    getMany: refuse,
+    scan: refuse,
   };
 }
 

@@ -24,7 +24,10 @@ test("what is not needed goes: kinds, nodes, clients, time, and strike by strike
   const shrunk = await shrink({ seed: 7, seconds: 20 }, { run, runsMax: 200 });
   expect(shrunk?.options).toEqual({
     seed: 7,
-    ...{ seconds: 2, nodes: 4, clients: 1, script: ["crash 4", "crash 30"] },
+    seconds: 2,
+    nodes: 4,
+    clients: 1,
+    script: ["crash 4", "crash 30"],
     without: ["cut", "echo", "repeat", "loss", "latency"],
   });
   expect(shrunk?.wrongs).toHaveLength(1);

@@ -13,10 +13,16 @@ test("under steady writes all copies count as the same once each partition was",
   const write = (): void => {
     operations += 1;
     void world.ask(1, {
-      ...{ kind: "put", key: keyOf("", Buffer.from(`key ${operations}`)), context: undefined },
-      ...{ value: Buffer.from("value"), ttlMs: undefined, w: undefined, strict: false },
+      kind: "put",
+      key: keyOf("", Buffer.from(`key ${operations}`)),
+      context: undefined,
+      value: Buffer.from("value"),
+      ttlMs: undefined,
+      w: undefined,
+      strict: false,
       operation: { at: Math.floor(world.timeline.now), nonce: operations, retried: false },
-      ...{ deadlineMs: 2_000, trace: false },
+      deadlineMs: 2_000,
+      trace: false,
     });
   };
   const look = async (earlier: object): Promise<Status> => {

@@ -64,7 +64,9 @@ export class World {
     this.watch = new Watch({ partitions: filled.partitions, isFar: this.network.isFar });
     this.#wire = new Wire(this);
     this.#driver = new Driver({
-      ...{ timeline: this.timeline, trace: this.trace, watch: this.watch },
+      timeline: this.timeline,
+      trace: this.trace,
+      watch: this.watch,
       tickMs: filled.tickMs,
       beforeEffect: (node, effect) => this.beforeEffect(node, effect),
       noticed: (node, { notice }) => this.notices.push({ at: this.timeline.now, node, notice }),

@@ -37,7 +37,8 @@ const whole: Versions = {
   siblings: [milk],
 };
 const remembering: Versions = {
-  ...{ ...whole, siblings: [] },
+  ...whole,
+  siblings: [],
   operations: [
     { at: then, nonce: 5, retried: false },
     { at: then - 250, nonce: 6, retried: true },
@@ -45,7 +46,9 @@ const remembering: Versions = {
   ],
 };
 const stripped: Versions = {
-  ...{ vector: [], dots: [], operations: [] },
+  vector: [],
+  dots: [],
+  operations: [],
   siblings: [{ ...milk, operation: undefined }],
 };
 
@@ -101,7 +104,7 @@ test("the page names every fact that a node saves", () => {
 test("operations that are not sorted are damage, not a guess", () => {
   const shown = bytesInPage("remembering-record", path).slice();
   // So much earlier that the second began before 1970.
-  const early = [...shown.subarray(0, 0x12), ...[0x81, 0xa0, 0xab, 0xfe, 0xf9, 0x7f]];
+  const early = [...shown.subarray(0, 0x12), 0x81, 0xa0, 0xab, 0xfe, 0xf9, 0x7f];
   const bytesOf = Uint8Array.from([...early, ...shown.subarray(0x14)]);
   expect(decodeRecord(bytesOf, actors)).toMatchObject({
     kind: "invalid",

@@ -117,8 +117,12 @@ function sourceAddress(i) {
 
 function upgradeRequest(host, token) {
   const lines = [
-    ...["GET / HTTP/1.1", `Host: ${host}`, "Upgrade: websocket", "Connection: Upgrade"],
-    ...["Sec-WebSocket-Version: 13", "Sec-WebSocket-Protocol: everwrite.client.1"],
+    "GET / HTTP/1.1",
+    `Host: ${host}`,
+    "Upgrade: websocket",
+    "Connection: Upgrade",
+    "Sec-WebSocket-Version: 13",
+    "Sec-WebSocket-Protocol: everwrite.client.1",
     `Sec-WebSocket-Key: ${randomBytes(16).toString("base64")}`,
     `Authorization: Bearer ${token}`,
   ];

@@ -323,8 +323,12 @@ export class CleanupModel {
   #ways(): NodeWays {
     const { rules, lateCut, forgetsByTime: _, ...mutant } = this.#mutant;
     return {
-      ...{ looseIgnoresHints: false, countersPerKey: false, keepsActor: false },
-      ...{ reusesStandIn: false, trustsOldDisk: false, ...mutant },
+      looseIgnoresHints: false,
+      countersPerKey: false,
+      keepsActor: false,
+      reusesStandIn: false,
+      trustsOldDisk: false,
+      ...mutant,
       rules: { ...realRules, ...rules },
       lateCut: lateCut === true ? () => this.#seenByAll() : undefined,
       newActor: () => (++this.#drawn).toString(16).padStart(16, "0"),

@@ -254,7 +254,10 @@ export class ModelNode {
     const expiring = ends.filter((end) => end > 0);
     const promised = this.ways.trustsOldDisk ? this.floor.round : this.promised;
     return {
-      ...{ partition: 0, round: this.floor.round, promised, isSweeping: false },
+      partition: 0,
+      round: this.floor.round,
+      promised,
+      isSweeping: false,
       expiresFrom: expiring.length === 0 ? 0 : Math.min(...expiring),
       reapable: held.filter(hasPast).length,
       tombstones: held.filter(isTombstone).length,

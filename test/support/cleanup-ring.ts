@@ -26,8 +26,15 @@ export class ModelRing {
     const eastern = isApart ? [3, 4, 6] : [];
     const members = ids.map((id) => memberOf(id, eastern.includes(id) ? "east" : "west"));
     this.#state = {
-      ...{ clusterId: "5eed".repeat(8), generation: 1, epoch: 1, n: isApart ? 2 : 3, members },
-      ...{ owners: [owners, owners], moves: [], buckets: [], staged: [] },
+      clusterId: "5eed".repeat(8),
+      generation: 1,
+      epoch: 1,
+      n: isApart ? 2 : 3,
+      members,
+      owners: [owners, owners],
+      moves: [],
+      buckets: [],
+      staged: [],
     };
     for (const id of ids) this.#rings.set(id, new Ring(this.#state, id));
   }

@@ -48,8 +48,15 @@ export interface TownParts {
 
 const tuning: CleanupTuning = {
   ...cleanupDefaults,
-  ...{ intervalMs: 30, retryMs: 20, surveyMs: 10, restMs: 0, looseAgainMs: 30, looseMsMax: 900 },
-  ...{ answerMs: 900, compareMsMax: 1_000, skewMs: 20 },
+  intervalMs: 30,
+  retryMs: 20,
+  surveyMs: 10,
+  restMs: 0,
+  looseAgainMs: 30,
+  looseMsMax: 900,
+  answerMs: 900,
+  compareMsMax: 1_000,
+  skewMs: 20,
 };
 
 export class CleanupTown {
@@ -87,7 +94,10 @@ export class CleanupTown {
     const isLive = (other: NodeId): boolean => this.reaches(id, other);
     const machine = new Cleanup({
       ...stubContext(),
-      ...{ self: id, random, tuning, ring: () => ringOf(id) },
+      self: id,
+      random,
+      tuning,
+      ring: () => ringOf(id),
       liveness: {
         isLive,
         latencyMs: () => 1,

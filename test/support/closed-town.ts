@@ -77,8 +77,11 @@ export class ClosedTown {
   /** Small and quick: few partitions, no wait for the disk. */
   async start(name: string, more: Partial<NodeConfig> = {}): Promise<RunningNode> {
     const node = await startNode({
-      ...{ data: join(this.base, name), listen: "127.0.0.1:0", durability: "os" },
-      ...{ memtableBytes: 1 << 20, cacheBytes: 1 << 20 },
+      data: join(this.base, name),
+      listen: "127.0.0.1:0",
+      durability: "os",
+      memtableBytes: 1 << 20,
+      cacheBytes: 1 << 20,
       ...(more.join === undefined ? { partitions: 16 } : {}),
       ...this.protection,
       ...more,

@@ -49,8 +49,12 @@ const known = new WeakMap<Setup, Map<string, Shown>>();
  */
 const mergedStride = 16;
 const neverMerges: LevelLimits = {
-  ...{ l0Trigger: 1000, l0SlowAt: 2000, l0StopAt: 3000 },
-  ...{ baseBytes: 1 << 30, growth: 10, tableBytes: 1 << 20 },
+  l0Trigger: 1000,
+  l0SlowAt: 2000,
+  l0StopAt: 3000,
+  baseBytes: 1 << 30,
+  growth: 10,
+  tableBytes: 1 << 20,
 };
 
 /** Opens the database and says after how many units it stands; throws when after none. */

@@ -81,7 +81,9 @@ export async function knock(address: string, options: KnockOptions = {}): Promis
   const lines = [
     "GET / HTTP/1.1",
     `Host: ${address}`,
-    ...["Upgrade: websocket", "Connection: Upgrade", "Sec-WebSocket-Version: 13"],
+    "Upgrade: websocket",
+    "Connection: Upgrade",
+    "Sec-WebSocket-Version: 13",
     `Sec-WebSocket-Key: ${randomBytes(16).toString("base64")}`,
     `Sec-WebSocket-Protocol: ${protocol}`,
     ...Object.entries(headers).map(([name, value]) => `${name}: ${value}`),

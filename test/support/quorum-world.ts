@@ -66,7 +66,12 @@ export class QuorumNode {
       missed: (node) => this.missed.push(node),
     };
     const parts = {
-      ...{ self: id, out: world.outOf(id, this), ring: () => ring, liveness, r, w },
+      self: id,
+      out: world.outOf(id, this),
+      ring: () => ring,
+      liveness,
+      r,
+      w,
       standing: { of: () => this.standing },
       cleanup: { isSettled: () => !this.isStarting },
       random: seededRandom(id),
@@ -190,7 +195,10 @@ export class QuorumWorld {
       value: value === undefined ? undefined : new TextEncoder().encode(value),
       ttlMs: 0,
       operation: { at: this.now, nonce: this.#operations, retried: false },
-      ...{ w: undefined, strict: false, deadlineMs: 5_000, trace: false },
+      w: undefined,
+      strict: false,
+      deadlineMs: 5_000,
+      trace: false,
       ...more,
     };
     return command;
@@ -200,17 +208,26 @@ export class QuorumWorld {
   ringOf(self: NodeId): RingView {
     const { nodes, n, owners, future, away = [] } = this.#options;
     const members = Array.from({ length: nodes }, (_, i) => ({
-      ...{ id: i + 1, address: `n${i + 1}:7400`, rack: "r1", weight: 1, state: "member" as const },
+      id: i + 1,
+      address: `n${i + 1}:7400`,
+      rack: "r1",
+      weight: 1,
+      state: "member" as const,
       dc: away.includes(i + 1) ? "dc2" : "dc1",
     }));
     const all = Array.from({ length: 16 }, (_, partition) => partition);
     const to = future ?? [];
     return new OnePartition(
       {
-        ...{ clusterId: "5eed".repeat(8), generation: 1, epoch: 1, n, members },
+        clusterId: "5eed".repeat(8),
+        generation: 1,
+        epoch: 1,
+        n,
+        members,
         owners: all.map(() => owners),
         moves: to.length === 0 ? [] : all.map((partition) => ({ partition, to })),
-        ...{ buckets: [], staged: [] },
+        buckets: [],
+        staged: [],
       },
       self,
     );

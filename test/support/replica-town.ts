@@ -219,7 +219,8 @@ export class Town {
     const common = { ...stubContext(), self: id, out, random, liveness, ring: () => house.ring };
     const share = (): number => this.share;
     const standing = new Standing({
-      ...{ ...common, started: house.started },
+      ...common,
+      started: house.started,
       members: {
         epochOf: (node) => this.epochs.get(node) ?? this.#houses.get(node)?.ring.state.epoch,
         isFilled: (now, node, partition) => filled.isFilled(now, node, partition),
@@ -235,7 +236,8 @@ export class Town {
         standing.visited(partition, peer, begunAt),
     };
     const exchanges = new Exchanges({
-      ...{ ...common, share },
+      ...common,
+      share,
       standing: filling,
       onRound: () => {},
     });

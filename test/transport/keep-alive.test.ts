@@ -23,7 +23,7 @@ test("a silent connection is ended the second time, one that answers stays", () 
   expect(silent.terminate).not.toHaveBeenCalled();
   vi.advanceTimersByTime(2000);
   expect([live, silent, gone].map(({ terminate }) => terminate.mock.calls.length)).toEqual([
-    ...[0, 1, 0],
+    0, 1, 0,
   ]);
   keepAlive.stop();
   expect(vi.getTimerCount()).toBe(0);

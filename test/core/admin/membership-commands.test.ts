@@ -81,7 +81,11 @@ class Desk {
           hasForgottenVotes: this.forgetful.has(id),
           diskFull: false,
           bytes: 100 * owners.filter((row) => row.includes(id)).length,
-          ...{ hints: [], rebuilding: 0, catchingUp: 0, timeLeftMs: 0, roots: {} },
+          hints: [],
+          rebuilding: 0,
+          catchingUp: 0,
+          timeLeftMs: 0,
+          roots: {},
         },
       ]),
     );
@@ -96,7 +100,10 @@ class Desk {
 const desk = (count: number): Desk =>
   new Desk(ringOf(Array.from({ length: count }, (_, i) => memberOf(i + 1))));
 const comer = (id: number, more: Given = {}): Given => ({
-  ...{ address: `n${id}:7400`, dc: "dc1", rack: "r1", weight: 1 },
+  address: `n${id}:7400`,
+  dc: "dc1",
+  rack: "r1",
+  weight: 1,
   ...more,
 });
 

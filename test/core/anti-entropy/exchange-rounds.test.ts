@@ -16,8 +16,15 @@ function responder(hash = root) {
   const rounds: object[] = [];
   const members = [memberOf(1), memberOf(2)];
   const state = {
-    ...{ clusterId: "5eed".repeat(8), generation: 1, epoch: 1, n: 2, members },
-    ...{ owners: [[1, 2]], moves: [], buckets: [], staged: [] },
+    clusterId: "5eed".repeat(8),
+    generation: 1,
+    epoch: 1,
+    n: 2,
+    members,
+    owners: [[1, 2]],
+    moves: [],
+    buckets: [],
+    staged: [],
   };
   const hashes = [hash];
   const tree: StoreOutcome = { kind: "tree", ready: true, round: 5, hashes };

@@ -7,10 +7,22 @@ const input = Uint8Array.from({ length: 64 }, (_, i) => i);
 
 /** Of the first 0, 1, 2 … bytes of 00 01 02 …, as in the paper's reference code. */
 const vectors = [
-  ...["726fdb47dd0e0e31", "74f839c593dc67fd", "0d6c8009d9a94f5a", "85676696d7fb7e2d"],
-  ...["cf2794e0277187b7", "18765564cd99a68d", "cbc9466e58fee3ce", "ab0200f58b01d137"],
-  ...["93f5f5799a932462", "9e0082df0ba9e4b0", "7a5dbbc594ddb9f3", "f4b32f46226bada7"],
-  ...["751e8fbc860ee5fb", "14ea5627c0843d90", "f723ca908e7af2ee", "a129ca6149be45e5"],
+  "726fdb47dd0e0e31",
+  "74f839c593dc67fd",
+  "0d6c8009d9a94f5a",
+  "85676696d7fb7e2d",
+  "cf2794e0277187b7",
+  "18765564cd99a68d",
+  "cbc9466e58fee3ce",
+  "ab0200f58b01d137",
+  "93f5f5799a932462",
+  "9e0082df0ba9e4b0",
+  "7a5dbbc594ddb9f3",
+  "f4b32f46226bada7",
+  "751e8fbc860ee5fb",
+  "14ea5627c0843d90",
+  "f723ca908e7af2ee",
+  "a129ca6149be45e5",
 ];
 
 test("the vectors of the paper", () => {

@@ -44,7 +44,10 @@ class Town {
 
   constructor(count: number) {
     this.houses = Array.from({ length: count }, () => ({
-      ...{ disk: new Map(), started: 0, life: undefined, forgotten: 0 },
+      disk: new Map(),
+      started: 0,
+      life: undefined,
+      forgotten: 0,
     }));
     for (let id = 1; id <= count; id++) this.start(id);
   }
@@ -78,7 +81,9 @@ class Town {
     const life: Process = {
       lives: new Lives({
         ...stubContext(),
-        ...{ self: id, started, out },
+        self: id,
+        started,
+        out,
         liveness: { isLive: (node: NodeId) => this.house(node).life !== undefined } as never,
         ring: () => ({ state: { members } }) as unknown as RingView,
         heartbeat: () => life.heartbeat,
@@ -88,7 +93,9 @@ class Town {
           life.isFilled = false;
         },
       }),
-      ...{ heartbeat: 0, isFilled: true, pending },
+      heartbeat: 0,
+      isFilled: true,
+      pending,
     };
     house.life = life;
     life.lives.start();

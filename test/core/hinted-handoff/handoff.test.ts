@@ -283,8 +283,11 @@ test("what was counted before a target came up is not told to it", () => {
     },
     random: seededRandom(seed),
     liveness: {
-      ...{ isLive: () => isUp, latencyMs: () => 1, late: () => false },
-      ...{ answered: () => {}, missed: () => {} },
+      isLive: () => isUp,
+      latencyMs: () => 1,
+      late: () => false,
+      answered: () => {},
+      missed: () => {},
     },
     ring: () => new Ring(town.state, 4),
     startedOf: () => 77,

@@ -67,8 +67,13 @@ const ring: RingState = {
   members: [
     { id: 1, address: "10.0.0.1:7400", dc: "dc1", rack: "r1", weight: 1, state: "member" },
     {
-      ...{ id: 2, address: "10.0.0.2:7400", dc: "dc1", rack: "r2", state: "leaving" },
-      ...{ weight: 0.5, weightBefore: 1 },
+      id: 2,
+      address: "10.0.0.2:7400",
+      dc: "dc1",
+      rack: "r2",
+      state: "leaving",
+      weight: 0.5,
+      weightBefore: 1,
     },
   ],
   owners: [

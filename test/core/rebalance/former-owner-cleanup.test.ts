@@ -17,8 +17,13 @@ function run(outcome: StoreOutcome, isTaken: boolean) {
   const due: (() => void)[] = [];
   let now = 0;
   const ring = {
-    ...{ self: 1, partitions, held: () => [], owners: () => [2], holders: () => [2] },
-    ...{ dcOf: () => "dc1", future: () => undefined },
+    self: 1,
+    partitions,
+    held: () => [],
+    owners: () => [2],
+    holders: () => [2],
+    dcOf: () => "dc1",
+    future: () => undefined,
   } as unknown as RingView;
   const parts = {
     self: 1,

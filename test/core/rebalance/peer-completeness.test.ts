@@ -10,9 +10,15 @@ import { memberOf } from "../../support/replica-town.ts";
 /** Node 1 owns partition 0, is to own 1, and holds nothing of 2. */
 function ringIn(epoch: number): Ring {
   const state = {
-    ...{ clusterId: "5eed".repeat(8), generation: 1, epoch, n: 1 },
-    ...{ members: [memberOf(1), memberOf(2)], owners: [[1], [2], [2], [2]] },
-    ...{ moves: [{ partition: 1, to: [1] }], buckets: [], staged: [] },
+    clusterId: "5eed".repeat(8),
+    generation: 1,
+    epoch,
+    n: 1,
+    members: [memberOf(1), memberOf(2)],
+    owners: [[1], [2], [2], [2]],
+    moves: [{ partition: 1, to: [1] }],
+    buckets: [],
+    staged: [],
   };
   return new Ring(state, 1);
 }

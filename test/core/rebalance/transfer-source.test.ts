@@ -10,17 +10,28 @@ import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-town.ts";
 
 const ask: TransferMessage & { readonly kind: "transfer-ask" } = {
-  ...{ kind: "transfer-ask", transfer: 3, partition: 0, root: { high: 1, low: 1 } },
-  ...{ skip: new Uint8Array(0), chunks: 4, after: undefined },
+  kind: "transfer-ask",
+  transfer: 3,
+  partition: 0,
+  root: { high: 1, low: 1 },
+  skip: new Uint8Array(0),
+  chunks: 4,
+  after: undefined,
 };
 
 /** What node 1, which owns partition 0 alone, answers with this standing of its own. */
 function answersOf(standing: Standing, partition = 0): readonly Message[] {
   const sent: Message[] = [];
   const state = {
-    ...{ clusterId: "5eed".repeat(8), generation: 1, epoch: 1, n: 1 },
-    ...{ members: [memberOf(1), memberOf(2)], owners: [[1], [2]] },
-    ...{ moves: [{ partition: 0, to: [2] }], buckets: [], staged: [] },
+    clusterId: "5eed".repeat(8),
+    generation: 1,
+    epoch: 1,
+    n: 1,
+    members: [memberOf(1), memberOf(2)],
+    owners: [[1], [2]],
+    moves: [{ partition: 0, to: [2] }],
+    buckets: [],
+    staged: [],
   };
   const ring = new Ring(state, 1);
   const outbound = new Outbound({

@@ -48,7 +48,11 @@ describe("a scan", () => {
     let after: Parameters<typeof keyOf>[1] | undefined;
     for (;;) {
       world.request(1, {
-        ...{ kind: "scan", partition: 0, limit, bucket: "", prefix: new Uint8Array(0) },
+        kind: "scan",
+        partition: 0,
+        limit,
+        bucket: "",
+        prefix: new Uint8Array(0),
         after: after === undefined ? undefined : keyOf("", after),
         deadlineMs: 1_000,
       });

@@ -289,14 +289,21 @@ describe("answers", () => {
     const { lastRequest: request } = world;
     const reply = {
       kind: "read-reply" as const,
-      ...{ request, standing: "current" as const, round: 0 },
-      ...{ digest: digestOf(noVersions), versions: undefined, failure: undefined },
+      request,
+      standing: "current" as const,
+      round: 0,
+      digest: digestOf(noVersions),
+      versions: undefined,
+      failure: undefined,
     };
     const before = answers.length;
     coordinator.receive(world.now, 2, reply);
     coordinator.receive(world.now, 2, { ...reply, request: request + 76 });
     coordinator.receive(world.now, 2, {
-      ...{ kind: "write-reply", request, outcome: "stored", failure: undefined },
+      kind: "write-reply",
+      request,
+      outcome: "stored",
+      failure: undefined,
     });
     expect(answers.slice(before)).toEqual([{ node: 2, tookMs: 3_010 }]);
     expect(world.results).toHaveLength(1);
@@ -338,7 +345,10 @@ describe("answers", () => {
     const { lastRequest: request } = world;
     for (let i = 0; i < 3; i++) {
       world.node(1).coordinator.receive(world.now, 2, {
-        ...{ kind: "write-reply", request, outcome: "stored", failure: undefined },
+        kind: "write-reply",
+        request,
+        outcome: "stored",
+        failure: undefined,
       });
     }
     expect(world.results).toEqual([]);
@@ -350,7 +360,10 @@ describe("answers", () => {
     world.request(1, world.put(cart, "milk"));
     const { lastRequest: request } = world;
     world.node(1).coordinator.receive(world.now, 2, {
-      ...{ kind: "write-reply", request, outcome: "refused", failure: undefined },
+      kind: "write-reply",
+      request,
+      outcome: "refused",
+      failure: undefined,
     });
     world.link(1, 3, "open");
     world.settle();

@@ -10,8 +10,14 @@ const { resolver } = bucket;
 
 function withBucket(more: { readonly r?: number; readonly w?: number; readonly ttlMs?: number }) {
   const state: RingState = {
-    ...{ clusterId: "5eed".repeat(8), generation: 1, epoch: 1, n: 3 },
-    ...{ members: [memberOf(1)], owners: [[1], [1]], moves: [], staged: [] },
+    clusterId: "5eed".repeat(8),
+    generation: 1,
+    epoch: 1,
+    n: 3,
+    members: [memberOf(1)],
+    owners: [[1], [1]],
+    moves: [],
+    staged: [],
     buckets: [{ ...bucket, ...more }],
   };
   return { r: 2, w: 2, ring: () => new Ring(state, 1) };

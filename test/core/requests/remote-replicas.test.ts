@@ -26,8 +26,15 @@ function memberIn(id: number): Member {
 function stateOf(owners: readonly (readonly number[])[], count = 6): RingState {
   const members = Array.from({ length: count }, (_, i) => memberIn(i + 1));
   return {
-    ...{ clusterId: "5eed".repeat(8), generation: 1, epoch: 1, n: 3, members, owners },
-    ...{ moves: [], buckets: [], staged: [] },
+    clusterId: "5eed".repeat(8),
+    generation: 1,
+    epoch: 1,
+    n: 3,
+    members,
+    owners,
+    moves: [],
+    buckets: [],
+    staged: [],
   };
 }
 

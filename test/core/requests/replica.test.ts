@@ -12,7 +12,13 @@ const dot = { actor: "0".repeat(15).concat("1"), counter: 1 };
 const { versions } = write(noVersions, noVersions, dot, change);
 const common = { request: 5, key: cart, deadlineMs: 1_000 };
 const copy: ReplicaMessage & { kind: "write" } = {
-  ...{ kind: "write", ...common, versions, round: 0, hintFor: [], relay: [], repair: false },
+  kind: "write",
+  ...common,
+  versions,
+  round: 0,
+  hintFor: [],
+  relay: [],
+  repair: false,
 };
 
 function worldOf(): QuorumWorld {
@@ -117,7 +123,11 @@ describe("a list", () => {
     const world = worldOf();
     world.node(2).store.put({ key: cart, versions });
     const list: ReplicaMessage = {
-      ...{ kind: "list", request: 5, partition: 0, after: undefined, limit: 10 },
+      kind: "list",
+      request: 5,
+      partition: 0,
+      after: undefined,
+      limit: 10,
     };
     expect(tell(world, 2, list)).toEqual(["n2 > n1 lists 1 keys"]);
     expect(tell(world, 4, list)).toEqual(["n4 > n1 lists 0 keys"]);

@@ -15,8 +15,14 @@ const change = { operation, time: 1, expiresAt: 0, value: Uint8Array.of(2) };
 const dot = { actor: "a".repeat(16), counter: 1 };
 const { versions } = write(noVersions, emptyContext, dot, change);
 const state = {
-  ...{ clusterId: "5eed".repeat(8), generation: 1, epoch: 1, n: 2 },
-  ...{ members: [memberOf(1), memberOf(2)], moves: [], buckets: [], staged: [] },
+  clusterId: "5eed".repeat(8),
+  generation: 1,
+  epoch: 1,
+  n: 2,
+  members: [memberOf(1), memberOf(2)],
+  moves: [],
+  buckets: [],
+  staged: [],
   owners: Array.from({ length: 4 }, () => [1, 2]),
 };
 
@@ -37,8 +43,15 @@ function answersTo(stale: number): readonly Message[] {
     cleanup: { isSettled: () => true },
   });
   replica.receive(0, 2, {
-    ...{ kind: "write", request: 5, key, versions, round: 0, hintFor: [], relay: [] },
-    ...{ repair: false, deadlineMs: 1_000 },
+    kind: "write",
+    request: 5,
+    key,
+    versions,
+    round: 0,
+    hintFor: [],
+    relay: [],
+    repair: false,
+    deadlineMs: 1_000,
   });
   return sent;
 }

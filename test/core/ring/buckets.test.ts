@@ -11,7 +11,11 @@ import type { RingState } from "../../../src/core/ring/ring-state.ts";
 
 const seed = 20261121;
 const member = {
-  ...{ id: 1, address: "n1:7400", dc: "dc1", rack: "r1", weight: 1 },
+  id: 1,
+  address: "n1:7400",
+  dc: "dc1",
+  rack: "r1",
+  weight: 1,
   state: "member" as const,
 };
 const empty = foundRing({ clusterId: "5eed".repeat(8), member, n: 3, partitions: 2 });
@@ -26,11 +30,19 @@ describe("a bucket", () => {
     const created = stateAfter(createBucket(empty, { name: "carts", resolver: "union" }));
     expect(created).toMatchObject({ epoch: empty.epoch + 1 });
     expect(bucketIn(created, "carts")).toEqual({
-      ...{ name: "carts", r: 0, w: 0, resolver: "union", ttlMs: 0 },
+      name: "carts",
+      r: 0,
+      w: 0,
+      resolver: "union",
+      ttlMs: 0,
     });
     const changed = stateAfter(setBucket(created, { name: "carts", w: 1, ttlMs: 5 }));
     expect(bucketIn(changed, "carts")).toEqual({
-      ...{ name: "carts", r: 0, w: 1, resolver: "union", ttlMs: 5 },
+      name: "carts",
+      r: 0,
+      w: 1,
+      resolver: "union",
+      ttlMs: 5,
     });
     expect(checkSuccessor(created, changed)).toEqual([]);
   });

@@ -38,8 +38,13 @@ test(`${runs} runs lose nothing, bring nothing back, and leave nothing`, () => {
     acked += outcome.acked;
     const why = `SEED=${seed} RUNS=1 ${JSON.stringify(setting)}`;
     expect({ ...outcome, rounds: 0, acked: 0 }, why).toEqual({
-      ...{ lost: 0, resurrected: 0, expired: 0, divided: 0, left: 0 },
-      ...{ rounds: 0, acked: 0 },
+      lost: 0,
+      resurrected: 0,
+      expired: 0,
+      divided: 0,
+      left: 0,
+      rounds: 0,
+      acked: 0,
     });
   }
   // Some before the end, and one after it, in each run.

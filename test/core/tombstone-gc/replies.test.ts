@@ -47,8 +47,11 @@ function answerOf(message: CleanupMessage, situation: Situation = {}): Message |
     },
     random: seededRandom(1),
     liveness: {
-      ...{ isLive: () => true, latencyMs: () => 1, late: () => false },
-      ...{ answered: () => {}, missed: () => {} },
+      isLive: () => true,
+      latencyMs: () => 1,
+      late: () => false,
+      answered: () => {},
+      missed: () => {},
     },
     standing: { of: () => world.standing, lost: () => {} },
     exchanges: { exchangeNow: () => {} },
@@ -66,9 +69,15 @@ function answerOf(message: CleanupMessage, situation: Situation = {}): Message |
 
 function ringWith(moves: NonNullable<Situation["moves"]>): Ring {
   const state = {
-    ...{ clusterId: "5eed".repeat(8), generation: 1, epoch: 5, n: 2, moves },
-    ...{ members: [1, 2, 3].map((id) => memberOf(id)), owners: [[1, 2]] },
-    ...{ buckets: [], staged: [] },
+    clusterId: "5eed".repeat(8),
+    generation: 1,
+    epoch: 5,
+    n: 2,
+    moves,
+    members: [1, 2, 3].map((id) => memberOf(id)),
+    owners: [[1, 2]],
+    buckets: [],
+    staged: [],
   };
   return new Ring(state, 1);
 }

@@ -12,7 +12,10 @@ import { memberOf } from "../../support/replica-town.ts";
 const own = "a".repeat(16);
 const other = "b".repeat(16);
 const tuning = {
-  ...{ restMs: 1_000, answerMs: 2_000, looseAgainMs: 100, looseMsMax: 5_000 },
+  restMs: 1_000,
+  answerMs: 2_000,
+  looseAgainMs: 100,
+  looseMsMax: 5_000,
   compareMsMax: 10_000,
 };
 type Answer = CleanupMessage & { readonly kind: "cut" | "loose" | "sealed" };
@@ -32,14 +35,24 @@ class Round {
 
   constructor() {
     const state = {
-      ...{ clusterId: "5eed".repeat(8), generation: 1, epoch: 1, n: 3 },
+      clusterId: "5eed".repeat(8),
+      generation: 1,
+      epoch: 1,
+      n: 3,
       members: [1, 2, 3, 4].map(memberOf),
-      ...{ owners: [[1, 2, 3]], moves: [], buckets: [], staged: [] },
+      owners: [[1, 2, 3]],
+      moves: [],
+      buckets: [],
+      staged: [],
     };
     const ring = new Ring(state, 1);
     this.attempt = new Attempt({
       ...stubContext(),
-      ...{ self: 1, partition: 0, attempt: 9, tuning, expiredBefore: 0 },
+      self: 1,
+      partition: 0,
+      attempt: 9,
+      tuning,
+      expiredBefore: 0,
       liveness: {
         isLive: (node) => !this.dead.has(node),
         latencyMs: () => 1,

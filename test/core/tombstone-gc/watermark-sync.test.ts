@@ -18,8 +18,15 @@ function ringOf(epoch: number, owners: readonly number[], moves: readonly Move[]
   const members = [1, 2, 3].map((id) => memberOf(id));
   return new Ring(
     {
-      ...{ clusterId: "5eed".repeat(8), generation: 1, epoch, n: 3, members, moves },
-      ...{ owners: [owners, [1, 2, 3]], buckets: [], staged: [] },
+      clusterId: "5eed".repeat(8),
+      generation: 1,
+      epoch,
+      n: 3,
+      members,
+      moves,
+      owners: [owners, [1, 2, 3]],
+      buckets: [],
+      staged: [],
     },
     3,
   );
@@ -49,8 +56,11 @@ class Desk {
       notice: () => {},
     },
     liveness: {
-      ...{ isLive: () => true, latencyMs: () => 1, late: () => false },
-      ...{ answered: () => {}, missed: () => {} },
+      isLive: () => true,
+      latencyMs: () => 1,
+      late: () => false,
+      answered: () => {},
+      missed: () => {},
     },
     standing: {
       of: () => this.standing,

@@ -42,8 +42,12 @@ test("of more tables than may be open at a time, each is opened once for all ste
   const disk = new MemoryDisk();
   const clock = new ModelClock();
   const limits = {
-    ...{ l0Trigger: 8, l0SlowAt: 1000, l0StopAt: 2000 },
-    ...{ baseBytes: 1 << 30, growth: 10, tableBytes: 1 << 10 },
+    l0Trigger: 8,
+    l0SlowAt: 1000,
+    l0StopAt: 2000,
+    baseBytes: 1 << 30,
+    growth: 10,
+    tableBytes: 1 << 10,
   };
   let engine = await open(disk, clock, { limits });
   const value = new Uint8Array(1000);
@@ -150,8 +154,12 @@ test("tables may come to many times their size once they are no longer compresse
   const disk = new MemoryDisk();
   const clock = new ModelClock();
   const limits = {
-    ...{ l0Trigger: 8, l0SlowAt: 16, l0StopAt: 32 },
-    ...{ baseBytes: 1 << 20, growth: 10, tableBytes: 8 << 10 },
+    l0Trigger: 8,
+    l0SlowAt: 16,
+    l0StopAt: 32,
+    baseBytes: 1 << 20,
+    growth: 10,
+    tableBytes: 8 << 10,
   };
   const value = new Uint8Array(800);
   const count = 500;

@@ -40,11 +40,17 @@ const inTurns = (turn: number): Sweep["kinds"] => {
 
 const sweeps: readonly Sweep[] = [
   {
-    ...{ name: "closed", closes: true, syncs: "never", logs: true },
+    name: "closed",
+    closes: true,
+    syncs: "never",
+    logs: true,
     kinds: { table: [reader], ...inTurns(0) },
   },
   {
-    ...{ name: "killed", closes: false, syncs: "often", logs: true },
+    name: "killed",
+    closes: false,
+    syncs: "often",
+    logs: true,
     kinds: { table: [readerOfAll], ...inTurns(1) },
   },
   { name: "closed, a sync", closes: true, syncs: "once", logs: true, kinds: { log: [writer] } },

@@ -11,8 +11,12 @@ test("a disk that others fill is noticed also while writes are slowed", async ()
   disk.capacityBytes = 16 << 20;
   // One table at level 0 is as many as slow writes down to the utmost, and none is merged.
   const limits = {
-    ...{ l0Trigger: 100, l0SlowAt: 0, l0StopAt: 1 },
-    ...{ baseBytes: 1 << 30, growth: 10, tableBytes: 1 << 20 },
+    l0Trigger: 100,
+    l0SlowAt: 0,
+    l0StopAt: 1,
+    baseBytes: 1 << 30,
+    growth: 10,
+    tableBytes: 1 << 20,
   };
   const context = {
     memoryBytes: 1 << 26,

@@ -90,7 +90,8 @@ describe.each([...names])("%s", (name, { role, prefixes }) => {
         };
         const mayWrite = isHeld && role !== "read";
         expect({ bucket, key, ...said }).toEqual({
-          ...{ bucket, key },
+          bucket,
+          key,
           get: isHeld ? "done" : "FORBIDDEN",
           scan: isHeld ? "done" : "FORBIDDEN",
           put: mayWrite ? "done" : "FORBIDDEN",
@@ -112,7 +113,8 @@ describe.each([...names])("%s", (name, { role, prefixes }) => {
     const verdict = role === "admin" ? "done" : "FORBIDDEN";
     for (const command of ["hints", "repair", "rotate-context-key"]) {
       expect({ command, is: await outcome(() => client.admin(command)) }).toEqual({
-        ...{ command, is: verdict },
+        command,
+        is: verdict,
       });
     }
     expect(await outcome(() => client.admin("join", {}))).toBe("FORBIDDEN");

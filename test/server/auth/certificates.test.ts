@@ -17,11 +17,14 @@ function made(more: Partial<X509Certificate>): X509Certificate {
 
 test("nodes and clients differ by their URI, roles of clients by their organization", () => {
   expect(read({ kind: "node", name: "n1", hosts: ["a.example"] })).toMatchObject({
-    ...{ kind: "node", name: "n1" },
+    kind: "node",
+    name: "n1",
   });
   for (const role of ["read", "write", "admin"] as const) {
     expect(read({ kind: "client", name: "ada", role })).toMatchObject({
-      ...{ kind: "client", name: "ada", role },
+      kind: "client",
+      name: "ada",
+      role,
     });
   }
 });

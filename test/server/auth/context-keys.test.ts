@@ -18,7 +18,9 @@ function member(keys: MacKeys = founding, save: (keys: MacKeys) => Promise<void>
   const told: MacKeys[] = [];
   const failures: unknown[] = [];
   const own = new ContextKeys({
-    ...{ clusterId, keys, newKey: newMacKey },
+    clusterId,
+    keys,
+    newKey: newMacKey,
     save: async (all) => {
       await save(all);
       saved.push(all);
@@ -67,9 +69,7 @@ describe("on one node", () => {
       tokens.push(seal());
     }
     expect(tokens.map(numberIn)).toEqual([1, 2, 3, 4]);
-    expect(tokens.map(opens)).toEqual([
-      ...["CONTEXT_INVALID", "CONTEXT_INVALID", "opened", "opened"],
-    ]);
+    expect(tokens.map(opens)).toEqual(["CONTEXT_INVALID", "CONTEXT_INVALID", "opened", "opened"]);
     own.close();
   });
 

@@ -17,7 +17,13 @@ import { encodeHello } from "../../../src/transport/handshake.ts";
 const secrets = parseSecrets("a secret of the cluster") as PeerSecrets;
 const others = parseSecrets("a secret of another one") as PeerSecrets;
 const claims = encodeHello({
-  ...{ clusterId: "0".repeat(32), node: 2, to: 1, started: 5, epoch: 3, lane: "data", clock: 7 },
+  clusterId: "0".repeat(32),
+  node: 2,
+  to: 1,
+  started: 5,
+  epoch: 3,
+  lane: "data",
+  clock: 7,
 });
 const now = 1_700_000_000_000;
 
@@ -54,7 +60,8 @@ test("the worked example of WIRE.md is a proof, and so is its answer", () => {
   expect(Object.fromEntries(said)).toEqual(claims);
   const verdict = judged(shown, { now: Number(shown[timeHeader]) });
   expect(verdict).toMatchObject({
-    ...{ kind: "proved", headers: { [proofHeader]: shown[`answer ${proofHeader}`] } },
+    kind: "proved",
+    headers: { [proofHeader]: shown[`answer ${proofHeader}`] },
   });
 });
 
@@ -112,7 +119,8 @@ describe("a recorded proof", () => {
     const { headers } = prove(claims, secrets, now);
     const judge = new ProofJudge(now + 100);
     expect(judge.judge(headers, { claims, secrets, now: now + 200 })).toMatchObject({
-      ...{ kind: "refused", why: expect.stringContaining("ms off") },
+      kind: "refused",
+      why: expect.stringContaining("ms off"),
     });
   });
 

@@ -141,7 +141,9 @@ describe("a node that does not prove to be one of the cluster", () => {
     };
     for (const [which, tls] of Object.entries(wrong)) {
       expect({ which, ...(await knock(tls)) }).toMatchObject({
-        ...{ which, status: 403, code: "PEER_AUTH_FAILED" },
+        which,
+        status: 403,
+        code: "PEER_AUTH_FAILED",
       });
     }
     expect(await knock(world.nodeTls("n2"))).toMatchObject({ status: 101 });
@@ -152,8 +154,12 @@ describe("a node that does not prove to be one of the cluster", () => {
     const node = await world.start("a", { tokenFile: world.writeTokens() });
     const client = await world.connect(node, { token });
     const asked = client.admin("join", {
-      ...{ address: "127.0.0.1:9", dc: "dc1", rack: "r1", weight: 1 },
-      ...{ attempt: "x", clock: Date.now() },
+      address: "127.0.0.1:9",
+      dc: "dc1",
+      rack: "r1",
+      weight: 1,
+      attempt: "x",
+      clock: Date.now(),
     });
     await expect(asked).rejects.toMatchObject({ code: "FORBIDDEN", applied: "no" });
   });
@@ -227,7 +233,10 @@ test("the token file rules over what a client's certificate says of its role", a
   world.ruling({ name: "adas", certificate: "ada", role: "read", prefixes: [":a/"] });
   world.ruling({ name: "eves", certificate: "eve", role: "admin", expires: "2020-01-01" });
   const node = await world.start("a", {
-    ...{ n: 1, ...world.tls(), tlsCa, tokenFile: world.writeTokens() },
+    n: 1,
+    ...world.tls(),
+    tlsCa,
+    tokenFile: world.writeTokens(),
   });
   const forbidden = { code: "FORBIDDEN", applied: "no" };
   const ada = await world.connect(node, { tls: world.clientTls("ada", "admin") });

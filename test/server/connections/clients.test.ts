@@ -99,16 +99,31 @@ async function connect({ address }: Edge): Promise<Client> {
 
 const get: Command = { kind: "get", key, r: 1, strict: false, deadlineMs: 100, trace: false };
 const put: Command = {
-  ...{ kind: "put", key, context: undefined, value: Uint8Array.of(1), ttlMs: 0, w: 1 },
-  ...{ operation: { at: 1, nonce: 2, retried: false }, strict: false, deadlineMs: 100 },
+  kind: "put",
+  key,
+  context: undefined,
+  value: Uint8Array.of(1),
+  ttlMs: 0,
+  w: 1,
+  operation: { at: 1, nonce: 2, retried: false },
+  strict: false,
+  deadlineMs: 100,
   trace: false,
 };
 const found = (value: Uint8Array): Result => ({
-  ...{ kind: "found", values: [value], context, fastest: 1, degraded: false },
-  ...{ written: [{ time: 1, actor: "0".repeat(16) }], trace: undefined },
+  kind: "found",
+  values: [value],
+  context,
+  fastest: 1,
+  degraded: false,
+  written: [{ time: 1, actor: "0".repeat(16) }],
+  trace: undefined,
 });
 const request = (id: number, command: Command, token?: Uint8Array): Message => ({
-  ...{ kind: "request", request: id, command, token },
+  kind: "request",
+  request: id,
+  command,
+  token,
 });
 
 async function stillServes(node: Edge): Promise<void> {
@@ -182,7 +197,10 @@ test("the runtime's own commands do not reach the core", async () => {
   const node = await edge();
   const client = await connect(node);
   const admin = (name: string): Command => ({
-    ...{ kind: "admin", name, arguments: "{}", deadlineMs: 100 },
+    kind: "admin",
+    name,
+    arguments: "{}",
+    deadlineMs: 100,
   });
   client.send(request(1, admin("own")), request(2, admin("status")));
   await until(() => client.received.length === 1 && node.submitted.length === 1);

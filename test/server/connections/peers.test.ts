@@ -34,7 +34,9 @@ test("messages of all lanes arrive, with who sent them, once the link is up", as
   second.peers.send(1, ping(4));
   await until(() => second.received.length === 3 && first.received.length === 1);
   expect(second.received.map(({ from, message }) => `${from} ${message.kind}`).sort()).toEqual([
-    ...["1 hints-reply", "1 ping", "1 survey"],
+    "1 hints-reply",
+    "1 ping",
+    "1 survey",
   ]);
   expect(first.received).toEqual([{ from: 2, message: ping(4) }]);
 });
@@ -334,8 +336,16 @@ test("a peer that does not read costs bounded memory, and probes still pass", as
   const value = new Uint8Array(1 << 20);
   const key = { bucket: "", bytes: Uint8Array.of(1), high: 0, low: 0 };
   const command = {
-    ...{ kind: "put" as const, key, context: undefined, value, ttlMs: 0, w: 1, strict: false },
-    ...{ operation: { at: 1, nonce: 1, retried: false }, deadlineMs: 100, trace: false },
+    kind: "put" as const,
+    key,
+    context: undefined,
+    value,
+    ttlMs: 0,
+    w: 1,
+    strict: false,
+    operation: { at: 1, nonce: 1, retried: false },
+    deadlineMs: 100,
+    trace: false,
   };
   for (let request = 0; request < 128; request++)
     first.peers.send(2, { kind: "forward", request, started: 1, receiver: 1, command });

@@ -36,8 +36,12 @@ afterEach(async () => {
 
 async function start(name: string, more: object = {}): Promise<RunningNode> {
   const node = await startNode({
-    ...{ data: join(base, name), listen: "127.0.0.1:0", durability: "os" },
-    ...{ memtableBytes: 1 << 20, cacheBytes: 1 << 20, backups: join(base, "backups", name) },
+    data: join(base, name),
+    listen: "127.0.0.1:0",
+    durability: "os",
+    memtableBytes: 1 << 20,
+    cacheBytes: 1 << 20,
+    backups: join(base, "backups", name),
     ...(name === "n1" ? { partitions: 16 } : {}),
     ...more,
   });
@@ -168,7 +172,8 @@ describe("a checkpoint", () => {
     await withClient(first, async (client) => {
       for (const name of ["", "../x", "/tmp/x", "a/b", ".hidden", "a b", "x".repeat(65), 7]) {
         await expect(client.admin("checkpoint", { name })).rejects.toMatchObject({
-          ...{ code: "INVALID_ARGUMENT", applied: "no" },
+          code: "INVALID_ARGUMENT",
+          applied: "no",
         });
       }
       await expect(client.admin("checkpoint", { name: "a", node: 9 })).rejects.toMatchObject({

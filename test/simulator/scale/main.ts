@@ -36,7 +36,9 @@ async function measureAll(): Promise<readonly ScaleFigures[]> {
   for (const nodes of values.nodes.split(",").map(Number)) {
     const began = performance.now();
     const scale = new Scale({
-      ...{ nodes, seed: Number(seed), requests: Number(requests) },
+      nodes,
+      seed: Number(seed),
+      requests: Number(requests),
       ...(partitions === undefined ? {} : { partitions: Number(partitions) }),
       ...(tick === undefined ? {} : { tickMs: Number(tick) }),
     });

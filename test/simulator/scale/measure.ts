@@ -80,8 +80,11 @@ export class Scale {
     const { nodes, partitions } = this.#options;
     await this.start();
     return {
-      ...{ nodes, partitions, ownership: this.ownership() },
-      ...{ put: await this.costOf("put"), get: await this.costOf("get") },
+      nodes,
+      partitions,
+      ownership: this.ownership(),
+      put: await this.costOf("put"),
+      get: await this.costOf("get"),
       ...(await this.rest()),
       newsRounds: await this.newsRounds(),
       absentMs: await this.absentMs(),
