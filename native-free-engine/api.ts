@@ -1,72 +1,74 @@
 /**
- * The public shapes of the embedded engine. Names are fixed: other programs are written against
- * them. Keys and values are bytes; a string stands for its UTF-8 bytes; an absent key is
- * `undefined`, never an exception. Wrong types throw a `TypeError`, everything else that can go
- * wrong rejects with an `EngineError` (see errors.ts).
+ * Public types of the embedded engine. Keys and values are bytes; strings are encoded as UTF-8. An
+ * argument of the wrong type causes a `TypeError`, and any other failure an `EngineError`.
  */
 
-/** Bytes going in: copied before the call returns, so the caller may reuse them. */
+/** A key or value. Strings are encoded as UTF-8. Buffers are copied before the call returns. */
 export type BytesInput = string | Uint8Array;
 
 /**
- * When a write is acknowledged. `os`: once the operating system has it (survives a killed
- * process); `interval`: the same, with an fdatasync every 100 ms (a power cut loses at most that);
- * `sync`: after fdatasync (survives a power cut).
+ * Determines when a write is acknowledged.
+ * - `os`: after the operating system has accepted it. The write survives a process crash.
+ * - `interval`: like `os`, plus an fdatasync every 100 ms. A power cut loses the last interval.
+ * - `sync`: after fdatasync. The write survives a power cut.
  */
 export type Durability = "os" | "interval" | "sync";
 
 /**
- * How blocks are compressed. `values`: each value by itself, which reads hardly notice; `deflate`:
- * whole blocks, which saves more and slows down reads that the cache cannot answer, several times.
+ * SSTable compression. `values` compresses each value separately and barely slows reads. `deflate`
+ * compresses whole blocks; it saves more space but makes uncached reads several times slower.
  */
 export type Codec = "none" | "values" | "deflate";
 
 /**
- * One codec for all levels, or one per level from 0 down (the last repeats). `auto` is `values`
- * once the database is larger than its cache, and `none` before.
+ * One codec for all levels, or one per level starting at 0, where the last applies to all deeper
+ * levels. `auto` uses `none` until the database outgrows the block cache, then `values`.
  */
 export type Compression = "auto" | Codec | readonly Codec[];
 
 export interface EngineOptions {
-  /** Make the database if there is none. Default true. */
+  /** Creates the database if needed; if false, fails with DATABASE_MISSING. Default true. */
   readonly createIfMissing?: boolean;
-  /** Refuse an existing database. Default false. */
+  /** Fails with DATABASE_EXISTS if the database exists. Default false. */
   readonly errorIfExists?: boolean;
-  /** Open without the lock, beside a live writer; sees the state at opening. Default false. */
+  /** Opens a fixed, read-only view without locking, even while a writer runs. Default false. */
   readonly readOnly?: boolean;
   readonly durability?: Durability;
-  /** Bytes of one memtable and of its commit log. Default 16 MiB. */
+  /** Size of one memtable and its WAL file, from 1 KiB to 128 MiB. Default 16 MiB. */
   readonly memtableBytes?: number;
-  /** Most bytes of the block cache. Default: an eighth of memory, at most 104 MiB. */
+  /** Block cache capacity, up to 1 GiB. Default: one eighth of memory, at most 104 MiB. */
   readonly cacheBytes?: number;
   /**
    * Descriptor budget, at least 14. Default 1000. All but 10 are for reading tables. Worker
    * threads and the files of a running compaction are not counted.
    */
   readonly maxOpenFiles?: number;
-  /** Default `auto`. What is there keeps its codec until it is merged. */
+  /** Codec for new tables. Existing tables keep theirs until compacted. Default `auto`. */
   readonly compression?: Compression;
   /**
-   * `false` runs flush and compaction in slices on this thread. Default true, where the package's
-   * own files are there: not from within a bundle.
+   * Runs flushes and compactions in worker threads. If false, or if the package is bundled, they
+   * run in short time slices on the calling thread. Default true.
    */
   readonly workers?: boolean;
 }
 
 export interface ReadOptions {
-  /** Read the state at the time of this snapshot. */
+  /** Reads from this snapshot. Default: the current state. */
   readonly snapshot?: Snapshot | undefined;
 }
 
 export interface WriteOptions {
-  /** Resolve only after fdatasync, whatever the engine's durability. */
+  /** Waits for fdatasync before resolving. Default: true only if `durability` is `sync`. */
   readonly sync?: boolean | undefined;
-  /** Makes room in the end, or is small and must go on: on a full disk it is taken as deletions. */
+  /**
+   * Lets the write use the disk space reserved for deletes when the disk is nearly full. Intended
+   * for small, essential writes and those that free space. Default: true only for deletes.
+   */
   readonly frees?: boolean | undefined;
 }
 
 export interface PutOptions extends WriteOptions {
-  /** The entry disappears this many milliseconds from now. Above 0, at most ten years. */
+  /** Time to live in milliseconds: above 0, at most ten years. Default: no expiry. */
   readonly ttlMs?: number | undefined;
 }
 
@@ -81,7 +83,7 @@ export type BatchOperation =
     }
   | { readonly type: "del"; readonly key: BytesInput };
 
-/** Bounds in byte order; without any, everything. */
+/** A key range in bytewise order. An omitted bound leaves that side unbounded. */
 export interface Range {
   readonly gt?: BytesInput | undefined;
   readonly gte?: BytesInput | undefined;
@@ -91,16 +93,15 @@ export interface Range {
 
 export interface ScanOptions extends Range, ReadOptions {
   readonly reverse?: boolean | undefined;
-  /** At most this many entries; -1 or absent means all. */
+  /** Maximum number of entries. Default -1, which means no limit. */
   readonly limit?: number | undefined;
-  /** `false` yields empty values and reads less. Default true. */
+  /** `false` returns keys with empty values, which is cheaper. Default true. */
   readonly values?: boolean | undefined;
   /** `true` sets `expiresAtMs` on each pair that expires. Default false. */
   readonly expiries?: boolean | undefined;
   /**
-   * For scans that nobody waits for. The first after many writes has to put these in order, 40 ms
-   * of work for a full memtable: with `true` it rests in between, so that other calls hardly
-   * notice, and may begin a second later. Default false.
+   * For background scans. The first scan after many writes sorts the memtable, which takes up to 40
+   * ms. `true` spreads that work out, and may delay the scan by a second. Default false.
    */
   readonly patient?: boolean | undefined;
 }
@@ -111,25 +112,25 @@ export type Pair = [key: Uint8Array, value: Uint8Array] & {
 };
 
 /**
- * Entries in key order, of one instant: the state when the scan was made.
- * Keys and values are views of larger buffers: one kept value can pin 64 KiB, so copy what you
- * keep for long. One call at a time; a scan that was not read to its end must be closed.
+ * Iterates in key order over the state at the time the scan was created. Make one call at a time,
+ * and close a scan that you do not read to the end. Keys and values are views of shared 64 KiB
+ * buffers, so copy any that you retain.
  */
 export interface Scan extends AsyncIterable<Pair> {
   /**
-   * The next entries, at most `count`, however large; fewer or none only at the end. Once it has
-   * failed it goes on failing, until `seek` says where to continue.
+   * Returns the next `count` entries regardless of their size, or fewer at the end of the scan.
+   * After a failure, every call rejects until `seek` sets a new position.
    */
   nextMany(count: number): Promise<Pair[]>;
-  /** Continue at the first entry at or after this key (in the direction of the scan). */
+  /** Moves to the first entry at or after `key`, or at or before it in a reverse scan. */
   seek(key: BytesInput): void;
-  /** Idempotent. */
+  /** Releases the scan's tables and memtables. Idempotent. */
   close(): Promise<void>;
 }
 
-/** The state at one instant, also for expiry. Holds back clean-up until closed. */
+/** A point-in-time read view. Its entries are neither expired nor reclaimed until it is closed. */
 export interface Snapshot extends AsyncDisposable {
-  /** Idempotent. */
+  /** Releases the snapshot. Idempotent. */
   close(): Promise<void>;
 }
 
@@ -143,39 +144,39 @@ export interface LevelStats {
 
 export interface EngineStats {
   readonly levels: readonly LevelStats[];
-  /** Bytes in the memtable that takes writes, and in those waiting for their flush. */
+  /** Bytes in the active memtable. */
   readonly memtableBytes: number;
   readonly flushQueueBytes: number;
   readonly logBytes: number;
-  /** Bytes the caller wrote, and what reached the disk: log, flush, compaction. */
+  /** Bytes written by the application since opening, including per-operation headers. */
   readonly userBytes: number;
   readonly logBytesWritten: number;
   readonly flushBytesWritten: number;
   readonly compactionBytesRead: number;
   readonly compactionBytesWritten: number;
-  /** (log + flush + compaction) / user; 0 before the first write. */
+  /** WAL, flush and compaction bytes written, divided by `userBytes`. 0 before any write. */
   readonly writeAmplification: number;
   readonly flushes: number;
   readonly compactions: number;
   readonly trivialMoves: number;
-  /** Flushes and compactions that run or are due: 0 once the tree is in shape. */
+  /** Number of running or pending flushes and compactions. */
   readonly backgroundJobs: number;
   readonly cacheBytes: number;
   readonly cacheBytesMax: number;
   readonly cacheHits: number;
   readonly cacheMisses: number;
-  /** Tables that a read did not have to look into, because their filter said no. */
+  /** Table lookups avoided by Bloom filters. */
   readonly filterSkips: number;
-  /** Milliseconds that writes were held back because flush or compaction was behind. */
+  /** Total duration of write stalls in milliseconds. */
   readonly stallMs: number;
   readonly openScans: number;
   readonly openSnapshots: number;
   readonly readOnly: boolean;
-  /** Puts are refused, until there is more free space on the disk. */
+  /** True while puts are rejected with DISK_FULL. */
   readonly diskFull: boolean;
-  /** The failure that made the engine refuse writes, if there was one. */
+  /** The WAL, flush or compaction failure that stopped writes, if any. */
   readonly backgroundError: Error | undefined;
-  /** What opening found: records replayed, and bytes of an unfinished tail that were dropped. */
+  /** WAL records and entries replayed on open, and the bytes dropped from a torn tail. */
   readonly recovery: {
     readonly records: number;
     readonly entries: number;
@@ -186,26 +187,39 @@ export interface EngineStats {
 export interface Engine extends AsyncDisposable {
   get(key: BytesInput, options?: ReadOptions): Promise<Uint8Array | undefined>;
   getSync(key: BytesInput, options?: ReadOptions): Uint8Array | undefined;
-  /** In the order of the keys. */
+  /** Reads all keys from one consistent state. Returns the values in the order of `keys`. */
   getMany(keys: readonly BytesInput[], options?: ReadOptions): Promise<(Uint8Array | undefined)[]>;
   has(key: BytesInput, options?: ReadOptions): Promise<boolean>;
-  /** Resolves when the write is as durable as asked (see `Durability`). */
+  /**
+   * Stores a value of up to 16 MiB under a key of up to 64 KiB, and resolves once the requested
+   * `Durability` is reached. Rejects with KEY_TOO_LARGE, VALUE_TOO_LARGE, KEY_ENCODING or
+   * TTL_INVALID for invalid input, and with DISK_FULL, READ_ONLY or LOG_FAILED if it cannot write.
+   */
   put(key: BytesInput, value: BytesInput, options?: PutOptions): Promise<void>;
-  /** Deleting an absent key is fine. */
+  /** Deletes a key. Succeeds if the key does not exist. */
   delete(key: BytesInput, options?: WriteOptions): Promise<void>;
-  /** All or nothing, also across a crash. */
+  /**
+   * Applies the operations atomically, even across a crash. Rejects with the same errors as `put`,
+   * or with BATCH_TOO_LARGE if the batch exceeds 128 MiB.
+   */
   batch(operations: readonly BatchOperation[], options?: WriteOptions): Promise<void>;
   scan(options?: ScanOptions): Scan;
   snapshot(): Snapshot;
-  /** Writes what is in memory into tables; resolves when they are durable. */
+  /** Flushes all memtables to SSTables, and resolves when the tables are durable. */
   flush(): Promise<void>;
-  /** Merges the range down to its lowest level, which also drops deleted entries. */
+  /** Compacts `range` (default: all keys) into its deepest level, dropping deleted entries. */
   compact(range?: Range): Promise<void>;
-  /** A consistent copy in a new directory: tables linked, the log copied. */
+  /**
+   * Creates a consistent copy of the database while writes continue, hard-linking tables where
+   * possible. Rejects with DIRECTORY_INVALID if `directory` exists and is not empty.
+   */
   checkpoint(directory: string): Promise<void>;
-  /** About how many bytes on disk the range takes, memtables included. */
+  /** Estimates the bytes that `range` (default: all keys) occupies in tables and memtables. */
   approximateBytes(range?: Range): number;
   stats(): EngineStats;
-  /** Idempotent. Lets running calls finish, `compact` after its current step; seals the log. */
+  /**
+   * Waits for running calls, syncs the WAL and releases the lock. A running `compact` stops after
+   * its current step. Later reads and writes fail with CLOSED. Idempotent.
+   */
   close(): Promise<void>;
 }

@@ -1,7 +1,6 @@
 /**
- * A checkpoint: a consistent copy that is a database of its own. Tables never change, so they get
- * a second name; what is in memory is written out as the logs that it is the image of. Writers go
- * on meanwhile: the copy is of the moment at which the active segment was sealed.
+ * Creates a checkpoint: a consistent copy of the database as of the moment the active segment is
+ * sealed. SSTables are hard-linked and memtables are saved as WAL files, while writes continue.
  */
 
 import {
@@ -18,16 +17,16 @@ import { EngineError } from "./errors.ts";
 import { ManifestWriter, switchCurrent } from "./manifest/manifest.ts";
 import type { Version } from "./manifest/version.ts";
 
-/** Bytes of a log written between two turns of the loop. */
+/** WAL bytes written per event-loop turn. */
 const sliceBytes = 1 << 20;
 
-/** Makes the copy in a directory that is absent or empty. */
+/** `directory` must be empty or not exist. */
 export async function checkpoint(parts: EngineParts, directory: string): Promise<void> {
   const { disk, tree, commit, segments } = parts;
-  // Nothing may come between: a write of the same tick would be cut in two by the seal.
+  // Do not await between this loop and the seal, or the seal could split a new write group.
   while (!commit.flushGroup()) await commit.settled();
   if (commit.failure !== undefined) throw commit.failure;
-  // Nor from here to the first name in it: another copy would take the directory for empty, too.
+  // Do not await until the first file exists, or two checkpoints could both pass this check.
   const isThere = disk.existsSync(directory);
   if (isThere && !disk.isEmptySync(directory)) throw notEmpty(directory);
   if (tree.active.memtable.keyCount > 0 && !segments.sealActive(0)) throw commit.failure;
@@ -53,7 +52,7 @@ export async function checkpoint(parts: EngineParts, directory: string): Promise
 interface Target {
   readonly directory: string;
   readonly version: Version;
-  /** The path of a file to be made. What has that name from then on is this copy's. */
+  /** Returns the path for a new file and records it for cleanup. Throws if the file exists. */
   readonly claim: (name: string) => string;
 }
 
@@ -90,19 +89,19 @@ async function copyInto(parts: EngineParts, { directory, version, claim }: Targe
 }
 
 function notEmpty(directory: string): EngineError {
-  return new EngineError("DIRECTORY_INVALID", `${directory} is not empty; name a new directory`);
+  return new EngineError("DIRECTORY_INVALID", `${directory} is not empty; choose a new directory`);
 }
 
 /**
- * Takes away what a copy that failed has made, so that it can be tried again under the same name.
- * CURRENT, the last, goes first: without it the rest is no database.
+ * Removes the files of a failed checkpoint, so that it can be retried in the same directory.
+ * CURRENT is removed first, so a partial cleanup never looks like a valid database.
  */
 function discard(disk: Disk, claimed: readonly string[], directory: string | undefined): void {
   try {
     for (const path of [...claimed].reverse()) if (disk.existsSync(path)) disk.removeSync(path);
     if (directory !== undefined) disk.removeDirectorySync(directory);
   } catch {
-    // A disk that takes nothing away either: why the copy failed is what the caller must know.
+    // Ignore cleanup errors, so that the caller sees the original failure.
   }
 }
 

@@ -1,7 +1,4 @@
-/**
- * The parts of an open engine, put together. Each part gets the few functions it needs; this file
- * alone knows them all.
- */
+/** Creates and connects the components of an open engine, and shuts them down in order. */
 
 import { reservedFiles } from "./base/limits.ts";
 import { Background } from "./compaction/scheduler.ts";
@@ -28,17 +25,17 @@ import { fileHeaderBytes } from "./wal/record.ts";
 import { Commit } from "./write/group-commit.ts";
 import { Segments } from "./write/segments.ts";
 
-/** With durability "interval", writes are durable at most this long after they were made. */
+/** Time between WAL syncs when `durability` is "interval". */
 const intervalMs = 100;
 
-/** The world around an engine. */
+/** The engine's interfaces to the operating system. Tests substitute their own. */
 export interface World {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly workers: Workers;
 }
 
-/** What reads and writes share. */
+/** State shared by the read and write paths. */
 interface State extends World {
   readonly directory: string;
   readonly settings: Settings;
@@ -54,14 +51,12 @@ interface State extends World {
   readonly snapshots: Snapshots;
   readonly spare: SpareBuffers;
   readonly space: DiskSpace;
-  /** Scans not closed yet: closing the engine closes them. */
+  /** Open scans, which are closed together with the engine. */
   readonly scans: Set<EngineScan>;
-  /** The next file number. */
   readonly takeNumber: () => number;
   readonly nextFile: () => number;
 }
 
-/** What writes and what goes on behind them. */
 interface WritePath {
   readonly segments: Segments;
   readonly commit: Commit;
@@ -70,11 +65,11 @@ interface WritePath {
 
 export interface EngineParts extends State, WritePath {
   readonly reader: Reader;
-  /** Waits for the calls that run. */
+  /** Closes the engine after the `running` calls have settled. */
   shutDown(running: Iterable<Promise<void>>): Promise<void>;
 }
 
-/** Puts an engine together around what recovery found, and starts its background work. */
+/** Builds the components from the recovered state and starts background work. */
 export function assemble(
   world: World,
   place: { readonly directory: string; readonly settings: Settings },
@@ -98,14 +93,13 @@ export function assemble(
   const parts: EngineParts = {
     reader: new Reader({ tree, hashSeed, clock, turn, pace }),
     shutDown: (running) => shutDown(parts, running, { manifest, lock }),
-    // Spread last, here and below: each object that begins with a spread is of a hidden class of
-    // its own, and code that was compiled for one engine is thrown away when it meets another.
+    // Keep spreads last. V8 gives each literal that starts with a spread a new hidden class, so
+    // opening a second engine would deoptimize the code compiled for the first.
     ...state,
     ...writePath,
   };
   if (!settings.readOnly) {
-    // What the process before left in its log becomes a table while this one is at work already, or
-    // each opening would read it again.
+    // Flush a large recovered WAL in the background, so that later opens need not replay it.
     if (4 * tree.active.memtable.end > settings.memtableBytes) parts.segments.sealActive(0);
     parts.background.compactSoon();
   }
@@ -154,7 +148,7 @@ function stateOf(
   };
 }
 
-/** Commit, segments and background know each other, so each gets the others as functions. */
+/** These three components depend on each other, so they receive lazy accessors. */
 function writePathOf(state: State, manifest: ManifestChain | undefined): WritePath {
   const { clock, turn, workers, space, snapshots } = state;
   const { hashSeed } = state.identity;
@@ -199,16 +193,13 @@ function manifestState({ identity, tree, nextFile, sealedLogs }: State): Manifes
   };
 }
 
-/**
- * With durability "interval": after a write, syncs once an interval until nothing is left to sync.
- * Returns what is to be called after each write.
- */
+/** Returns a post-write callback that syncs the WAL periodically until all writes are durable. */
 function intervalSync(
   clock: Clock,
   parts: () => Pick<WritePath, "commit" | "background">,
 ): () => void {
   let running = false;
-  // A failure is kept by the commit path, which refuses every later write with it.
+  // Sync errors are ignored here: GroupCommit records them and rejects later writes.
   const loop = async (): Promise<void> => {
     const { commit, background } = parts();
     do {
@@ -226,9 +217,9 @@ function intervalSync(
 }
 
 /**
- * Closing: running calls end, held writes get their room, background work stops, and the logs that
- * no table has yet are sealed, synced and noted in the manifest, so that a later open can tell
- * damage from an unfinished tail. Whatever fails on the way, files and lock are let go of.
+ * Waits for running calls and stalled writes, then stops background work. Unflushed WALs are
+ * sealed, synced and recorded in the manifest, so that recovery can distinguish corruption from a
+ * torn tail. Files and the lock are released even if a step fails.
  */
 
 export async function shutDown(
@@ -243,7 +234,7 @@ export async function shutDown(
     await Promise.allSettled(calls);
     await commit.settled();
     while (commit.hasHeldWrites && background.failure === undefined) {
-      // Where no room can be made for them, they are refused, and what was taken is kept.
+      // If the flush fails, reject only the stalled writes. Accepted writes are still synced.
       await background.flushed().catch((cause) => commit.refuseHeld(noRoom(cause)));
       await commit.logRetry;
       await commit.settled();
@@ -257,10 +248,10 @@ export async function shutDown(
     await background.stop();
     files.removesObsolete = false;
     await files.idle();
-    // Tables are closed when the last read that is still running has let go of them: one that goes
-    // on to another table would open it again, and nobody would ever close that.
+    // Release the tables instead of closing them. A running read could reopen a closed table and
+    // leak its descriptor.
     tree.set.release();
-    // A sync that still runs would hold its file open beyond the close.
+    // A running sync would keep its file open after close() resolves.
     await commit.idle();
     for (const { log } of [tree.active, ...tree.sealed]) log.close();
     held.manifest?.close();
@@ -271,11 +262,11 @@ export async function shutDown(
 
 function noRoom(cause: unknown): EngineError {
   if (isShortage(cause)) return shortageError(cause);
-  const said = "the engine was closed while the write waited for room on a full disk";
+  const said = "the engine was closed while the write was waiting for free disk space";
   return new EngineError("DISK_FULL", said, { cause });
 }
 
-/** After this, every operation of the logs is provably durable. */
+/** Syncs the unflushed WALs and records their lengths in the manifest. */
 async function sealLogs(parts: EngineParts): Promise<void> {
   const { tree, commit, background } = parts;
   if (tree.active.memtable.end > fileHeaderBytes) commit.seal(tree.active);

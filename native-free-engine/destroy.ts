@@ -1,17 +1,17 @@
-/** Removing a database: files that are ours, then the directory if nothing else is left in it. */
+/** Deletes a database's files, and its directory if no other files remain. */
 
 import { currentName, parseName } from "./base/file-names.ts";
 import type { Disk } from "./env/disk.ts";
 import { refuseLevelDb } from "./recovery/foreign-database.ts";
 
-/** Takes the lock first, so a database in use is refused. An absent one is fine. */
+/** Rejects with LOCKED if the database is in use. Does nothing if the directory is missing. */
 export async function destroyOn(disk: Disk, directory: string): Promise<void> {
   if (!disk.existsSync(directory)) return;
   refuseLevelDb(disk, directory);
   const lock = await disk.lock(directory);
   try {
     const names = disk.listSync(directory);
-    // Without CURRENT what is left after a crash is no database, so it goes first.
+    // Remove CURRENT first, so that a crash cannot leave a partial database that looks valid.
     if (names.includes(currentName)) {
       disk.removeSync(`${directory}/${currentName}`);
       disk.syncDirectorySync(directory);
@@ -27,7 +27,7 @@ export async function destroyOn(disk: Disk, directory: string): Promise<void> {
   try {
     disk.removeDirectorySync(directory);
   } catch (error) {
-    // Somebody else's files are in it: those stay.
+    // Keep a directory that contains unrelated files.
     if (!["ENOTEMPTY", "EEXIST"].includes(String((error as { code?: unknown }).code))) throw error;
   }
 }

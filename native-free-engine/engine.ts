@@ -1,7 +1,6 @@
 /**
- * The engine's public methods. Arguments are checked here; then a write goes to commit.ts, which
- * fills the active segment (segments.ts) that background.ts flushes when it is full; a point read
- * goes to reader.ts, a scan to open-scan.ts. Async methods never throw: they reject.
+ * The `Engine` implementation. It validates arguments and delegates to write/group-commit.ts,
+ * read/point-reader.ts and read/open-scan.ts. Async methods reject instead of throwing.
  */
 
 import type {
@@ -41,13 +40,13 @@ import type { TableMeta } from "./sstable/table-info.ts";
 import { expiryOf } from "./write/batch.ts";
 
 const nothing = new Uint8Array(0);
-/** Given by nobody, so that there is nothing to look for in it. */
+/** Sentinel for "no options", so that hot paths skip validation. */
 const noOptions = {};
 
 export class LsmEngine implements Engine {
   readonly #parts: EngineParts;
   readonly #syncs: boolean;
-  /** Flushes, merges and checkpoints under way: closing waits for them. */
+  /** Running flush, compact and checkpoint calls, which close() waits for. */
   readonly #running = new Set<Promise<void>>();
   #closing: Promise<void> | undefined;
 
@@ -192,7 +191,7 @@ export class LsmEngine implements Engine {
     const before = takeNumber();
     await this.#lookInto({ smallest: bounds.low, largest: bounds.high });
     await background.compactBy(() => {
-      // A merge of everything can take minutes: closing waits for the step that runs, not for all.
+      // A full compaction can take minutes, so let close() stop it between steps.
       this.#checkOpen();
       const holdsOld = ({ number }: TableMeta) =>
         snapshots.count === 0 && tree.set.handle(number)?.holdsOld === true;
@@ -202,7 +201,7 @@ export class LsmEngine implements Engine {
     if (background.failure !== undefined) throw background.failure;
   }
 
-  /** Each step asks the tables what they hold: opening thousands in one would stop the loop. */
+  /** Loads table properties asynchronously, so the picker does not block on opening tables. */
   async #lookInto(within: KeyBounds): Promise<void> {
     const set = this.#parts.tree.set.retain();
     try {
@@ -243,7 +242,7 @@ export class LsmEngine implements Engine {
   #checkWritable(): void {
     if (this.#closing !== undefined) throw closed();
     if (this.#parts.settings.readOnly) {
-      throw new EngineError("READ_ONLY", "the engine was opened with readOnly: true");
+      throw new EngineError("READ_ONLY", "cannot write: the engine was opened with readOnly: true");
     }
   }
 }
@@ -252,7 +251,6 @@ function closed(): EngineError {
   return new EngineError("CLOSED", "the engine is closed");
 }
 
-/** The engine's numbers, gathered from the parts that count them. */
 export function statsOf(parts: EngineParts): EngineStats {
   const { tree, segments, background, cache, commit, settings, snapshots, scans, space } = parts;
   const { counters } = background;

@@ -1,36 +1,57 @@
-/**
- * Everything that can go wrong in the engine, by code. The registry below is the one source of
- * `err.code`, of kvctl's exit code and of what a caller may assume about the operation.
- */
+/** The engine's error class and the registry of its error codes. */
 
-/** Whether the failed operation took effect: a later read may (not) show it. */
+/** Whether a failed operation took effect. After `maybe`, a read may or may not see the write. */
 export type Applied = "no" | "maybe" | "yes";
 
-/** Each code: kvctl's exit code, and what is usually true of the operation. */
+/** For each error code: kvctl's exit code, the default `applied` value and a description. */
 export const engineCodes = {
-  CLOSED: { exit: 1, applied: "no", meaning: "the engine, snapshot or scan was closed before" },
-  CORRUPTION: { exit: 1, applied: "no", meaning: "bytes on disk are not what was written" },
-  DATABASE_EXISTS: { exit: 2, applied: "no", meaning: "errorIfExists, and it does" },
-  DATABASE_MISSING: { exit: 2, applied: "no", meaning: "nothing to open at that location" },
-  DIRECTORY_INVALID: { exit: 2, applied: "no", meaning: "the location cannot hold a database" },
-  DISK_FULL: { exit: 6, applied: "no", meaning: "too little free space to accept writes safely" },
-  FORMAT_TOO_NEW: { exit: 2, applied: "no", meaning: "written by a newer version of Everwrite" },
-  IO: { exit: 1, applied: "maybe", meaning: "the operating system refused a file operation" },
-  KEY_ENCODING: { exit: 2, applied: "no", meaning: "a string that has no UTF-8 form" },
-  KEY_TOO_LARGE: { exit: 2, applied: "no", meaning: "longer than keyBytesMax" },
-  VALUE_TOO_LARGE: { exit: 2, applied: "no", meaning: "longer than valueBytesMax" },
-  BATCH_TOO_LARGE: { exit: 2, applied: "no", meaning: "longer than batchBytesMax" },
-  TTL_INVALID: { exit: 2, applied: "no", meaning: "a time to live that is no positive number" },
-  LOCKED: { exit: 2, applied: "no", meaning: "another process, or this one, has it open" },
-  OPTION_INVALID: { exit: 2, applied: "no", meaning: "an option of the wrong type or range" },
-  LOG_FAILED: { exit: 1, applied: "maybe", meaning: "a log write failed; reopen to write again" },
-  READ_ONLY: { exit: 2, applied: "no", meaning: "the engine was opened to read" },
-  WORKER: { exit: 1, applied: "no", meaning: "a flush or compaction thread died or hung" },
+  CLOSED: { exit: 1, applied: "no", meaning: "the engine, snapshot or scan is closed" },
+  CORRUPTION: { exit: 1, applied: "no", meaning: "a database file is corrupt or missing" },
+  DATABASE_EXISTS: {
+    exit: 2,
+    applied: "no",
+    meaning: "the database exists and errorIfExists is set",
+  },
+  DATABASE_MISSING: { exit: 2, applied: "no", meaning: "no database exists at this path" },
+  DIRECTORY_INVALID: {
+    exit: 2,
+    applied: "no",
+    meaning: "the path is not usable as a database directory",
+  },
+  DISK_FULL: { exit: 6, applied: "no", meaning: "not enough free disk space to accept writes" },
+  FORMAT_TOO_NEW: {
+    exit: 2,
+    applied: "no",
+    meaning: "the data was written by a newer version of Everwrite",
+  },
+  IO: { exit: 1, applied: "maybe", meaning: "a file system operation failed" },
+  KEY_ENCODING: {
+    exit: 2,
+    applied: "no",
+    meaning: "a string has a lone surrogate and cannot be encoded as UTF-8",
+  },
+  KEY_TOO_LARGE: { exit: 2, applied: "no", meaning: "the key exceeds the size limit" },
+  VALUE_TOO_LARGE: { exit: 2, applied: "no", meaning: "the value exceeds the size limit" },
+  BATCH_TOO_LARGE: { exit: 2, applied: "no", meaning: "the batch exceeds the size limit" },
+  TTL_INVALID: { exit: 2, applied: "no", meaning: "the TTL or expiry time is invalid" },
+  LOCKED: { exit: 2, applied: "no", meaning: "the database is already open for writing" },
+  OPTION_INVALID: {
+    exit: 2,
+    applied: "no",
+    meaning: "an option is unknown or has an invalid value",
+  },
+  LOG_FAILED: {
+    exit: 1,
+    applied: "maybe",
+    meaning: "a WAL write or sync failed; reopen the database to resume writes",
+  },
+  READ_ONLY: { exit: 2, applied: "no", meaning: "the database was opened read-only" },
+  WORKER: { exit: 1, applied: "no", meaning: "a flush or compaction thread crashed or hung" },
 } as const;
 
 export type EngineCode = keyof typeof engineCodes;
 
-/** Where in which file the damage is; offsets count bytes from the start of the file. */
+/** The file, and the byte offset in it, that an error refers to. */
 export interface Place {
   readonly file: string;
   readonly offset?: number;
@@ -42,7 +63,7 @@ export interface EngineErrorOptions {
   readonly place?: Place;
 }
 
-/** Every operational failure of the engine. Wrong argument types are plain `TypeError`s. */
+/** An engine failure with a stable code. Arguments of the wrong type cause a `TypeError`. */
 export class EngineError extends Error {
   override readonly name = "EngineError";
   readonly code: EngineCode;
@@ -57,7 +78,6 @@ export class EngineError extends Error {
   }
 }
 
-/** Damage, named by file and offset, with the way out. */
 export function corruption(place: Place, what: string): EngineError {
   const at = place.offset === undefined ? "" : ` at byte ${place.offset}`;
   return new EngineError("CORRUPTION", `${place.file}${at}: ${what}`, { place });
@@ -67,10 +87,9 @@ export function isEngineError(error: unknown, code?: EngineCode): error is Engin
   return error instanceof EngineError && (code === undefined || error.code === code);
 }
 
-/** A file operation that the operating system refused; `what` says which, as in "write". */
+/** Wraps a failed file operation. `operation` is a verb such as "read" or "write". */
 export function ioError(place: Place, what: string, cause: unknown): EngineError {
   const said = cause instanceof Error ? cause.message : String(cause);
-  // What could not be read has changed nothing.
   const applied = what === "read" ? "no" : "maybe";
   return new EngineError("IO", `${what} of ${place.file} failed: ${said}`, {
     cause,
@@ -79,7 +98,7 @@ export function ioError(place: Place, what: string, cause: unknown): EngineError
   });
 }
 
-/** System errors as ours, with their cause; `what` was being done. Anything else passes. */
+/** Wraps a Node system error as an IO error. Returns any other error unchanged. */
 export function coded(error: unknown, what: string): unknown {
   const code = (error as { code?: unknown } | undefined)?.code;
   if (error instanceof EngineError || typeof code !== "string") return error;

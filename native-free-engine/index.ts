@@ -1,7 +1,6 @@
 /**
- * The door of the embedded engine: `import { openEngine } from "everwrite/engine"`. Nothing of the
- * cluster is pulled in, the thread pool only by who may write, and what is rarely asked for
- * (verify, salvage, destroy) only when it is: kvctl starts for a single get.
+ * Entry point of "everwrite/engine". It imports no cluster code. Worker threads, verify, salvage
+ * and destroy load on demand, which keeps startup fast for one-off commands such as `kvctl get`.
  */
 
 import { randomBytes } from "node:crypto";
@@ -49,9 +48,9 @@ export type { SalvageReport } from "./repair/salvage.ts";
 export type { VerifyProblem, VerifyReport } from "./repair/verify.ts";
 
 /**
- * Opens a database directory, making it unless told not to. Rejects with LOCKED while another
- * process (or this one) has it open for writing, CORRUPTION naming file and offset where bytes are
- * not what was written, and the other codes of `engineCodes`.
+ * Opens the database in the directory `location`, creating it by default. Rejects with LOCKED if it
+ * is already open for writing, CORRUPTION if a file is damaged, OPTION_INVALID for a bad option, or
+ * another code from `engineCodes`.
  */
 export async function openEngine(location: string, options: EngineOptions = {}): Promise<Engine> {
   const directory = absolutePath(location);
@@ -70,7 +69,7 @@ export async function openEngine(location: string, options: EngineOptions = {}):
   return engine;
 }
 
-/** Reads every byte of a database and checks it, without changing anything. */
+/** Checks every file of the database at `location` and reports problems. Modifies nothing. */
 export async function verifyEngine(location: string): Promise<VerifyReport> {
   const directory = absolutePath(location);
   const { verifyOn } = await import("./repair/verify.ts");
@@ -78,8 +77,8 @@ export async function verifyEngine(location: string): Promise<VerifyReport> {
 }
 
 /**
- * Makes a damaged database openable again with everything that can still be read. What cannot is
- * moved to `lost/` and reported; values are never invented.
+ * Rebuilds the damaged database at `location` from its readable data. Damaged files are moved to
+ * `lost/` and reported. Rejects with LOCKED if the database is open for writing.
  */
 export async function salvageEngine(location: string): Promise<SalvageReport> {
   const directory = absolutePath(location);
@@ -87,7 +86,10 @@ export async function salvageEngine(location: string): Promise<SalvageReport> {
   return salvageOn(nodeDisk(), systemClock, directory, newIdentity);
 }
 
-/** Removes a database: its own files, and the directory if nothing else is in it. */
+/**
+ * Deletes the database at `location`, and the directory if no other files remain. Does nothing if
+ * the directory is missing. Rejects with LOCKED if the database is open for writing.
+ */
 export async function destroyEngine(location: string): Promise<void> {
   const directory = absolutePath(location);
   const { destroyOn } = await import("./destroy.ts");

@@ -1,7 +1,4 @@
-/**
- * The door of offline inspection: what stands in one file of a database, as plain objects, without
- * opening the database. Damage does not stop it: what is readable is shown, and where it is not.
- */
+/** Decodes one database file offline, reporting its readable contents and any corruption. */
 import { basename } from "node:path";
 import { manifestName, parseName } from "./base/file-names.ts";
 import { loadHash } from "./base/hash.ts";
@@ -20,7 +17,7 @@ export interface DescribedCurrent {
   readonly damage: readonly DescribedDamage[];
 }
 
-/** A file that is none of the formats, by its name. */
+/** A file that is not a table, WAL, manifest or CURRENT file. */
 export interface DescribedOther {
   readonly kind: "lock" | "temporary" | "other";
   readonly file: string;
@@ -30,13 +27,13 @@ export interface DescribedOther {
 export type FileDescription = DescribedRecords | DescribedTable | DescribedCurrent | DescribedOther;
 
 export interface DescribeOptions {
-  /** At most so many entries (and blocks, or records) are listed; counts are of all. */
+  /** Maximum entries, blocks or records to list. Totals cover the whole file. Default 1000. */
   readonly limit?: number;
 }
 
 const defaultLimit = 1000;
 
-/** Goes by the name of the file; rejects with a system error where it cannot be read. */
+/** Infers the format from the file name. Rejects with a system error if the read fails. */
 export function describeFile(path: string, options?: DescribeOptions): Promise<FileDescription> {
   return describeFileOn(nodeDisk(), path, options);
 }
@@ -67,6 +64,6 @@ function describeCurrent(bytes: Uint8Array, file: string): DescribedCurrent {
   const found = parseCurrent(Buffer.from(bytes.slice(0, 64)).toString("latin1"));
   const base = { kind: "current", file, bytes: bytes.length } as const;
   if (found.kind === "ok") return { ...base, manifest: manifestName(found.number), damage: [] };
-  const what = found.kind === "damaged" ? found.what : "it is empty";
+  const what = found.kind === "damaged" ? found.what : "the file is empty";
   return { ...base, damage: [{ offset: 0, what }] };
 }

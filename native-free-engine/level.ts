@@ -1,8 +1,7 @@
 /**
- * The door for users of Level: `import { EverwriteLevel } from "everwrite/level"` takes the place
- * of classic-level's class. abstract-level does encodings, sublevels, hooks and states; here its
- * private methods become calls of the engine. Reads call the engine synchronously, so that they
- * see the state at the call whatever is written while they settle.
+ * Entry point of "everwrite/level": `EverwriteLevel`, a replacement for `ClassicLevel`.
+ * abstract-level handles encodings, sublevels, hooks and state. Reads call the engine
+ * synchronously, so they see the state at call time regardless of later writes.
  */
 
 import {
@@ -79,7 +78,7 @@ const manifest = {
   additionalMethods: { approximateSize: true, compactRange: true, flush: true, checkpoint: true },
 };
 
-/** Typings only: the methods of abstract-level with the options that are ours. */
+/** An abstract-level database backed by the Everwrite engine. */
 export interface EverwriteLevel<KDefault = string, VDefault = string> {
   open(): Promise<void>;
   open(options: OpenOptions): Promise<void>;
@@ -125,7 +124,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
   readonly #location: string;
   readonly #directory: string;
   #engine: Engine | undefined;
-  /** Operations of several steps, which close() lets finish. */
+  /** Multi-step operations that close() waits for. */
   readonly #running = new Set<Promise<unknown>>();
 
   constructor(location: string, options?: DatabaseOptions<KDefault, VDefault> | undefined) {
@@ -136,12 +135,12 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
     this.#location = location;
   }
 
-  /** As it was passed to the constructor. */
+  /** The directory path that was passed to the constructor. */
   get location(): string {
     return this.#location;
   }
 
-  /** About how many bytes on disk the keys from `start` up to and without `end` take. */
+  /** Estimates the bytes on disk for keys from `start` (inclusive) to `end` (exclusive). */
   async approximateSize<K = KDefault>(
     start: K,
     end: K,
@@ -154,7 +153,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
     });
   }
 
-  /** Merges the keys from `start` to `end` down to their lowest level. */
+  /** Compacts the keys from `start` to `end`, both inclusive, into their deepest level. */
   async compactRange<K = KDefault>(start: K, end: K, options?: StartEndOptions<K>): Promise<void> {
     refuseNoBounds(start, end);
     return this.#whenOpen((engine) => {
@@ -163,33 +162,36 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
     });
   }
 
-  /** Writes what is in memory into tables. */
+  /** Flushes all memtables to SSTables. */
   async flush(): Promise<void> {
     return this.#whenOpen((engine) => engine.flush());
   }
 
-  /** A consistent copy in a new directory, made of links where the file system can. */
+  /** Creates a consistent copy in a new or empty directory, using hard links where possible. */
   async checkpoint(directory: string): Promise<void> {
     const target = absolutePath(directory);
     return this.#whenOpen((engine) => engine.checkpoint(target));
   }
 
-  /** Numbers under LevelDB's names for them, the empty string for others. */
+  /**
+   * Returns `leveldb.stats`, `leveldb.sstables`, `leveldb.num-files-at-levelN` or
+   * `leveldb.approximate-memory-usage`. Returns an empty string for any other property.
+   */
   getProperty(property: string): string {
     if (typeof property !== "string") {
-      throw new TypeError("property must be a string, as in 'leveldb.stats'");
+      throw new TypeError("property must be a string, such as 'leveldb.stats'");
     }
     if (this.status !== "open") throw notOpen();
     return propertyOf(this.#opened().stats(), property);
   }
 
-  /** Removes a closed database: its own files, and the directory if nothing else is in it. */
+  /** Deletes a closed database, and its directory if no other files remain. */
   static async destroy(location: string): Promise<void> {
     refuseNoLocation(location);
     await destroyEngine(location).catch(rethrow);
   }
 
-  /** Makes a damaged, closed database openable again with everything that can still be read. */
+  /** Rebuilds a closed, damaged database from its readable data; see `salvageEngine`. */
   static async repair(location: string): Promise<SalvageReport> {
     refuseNoLocation(location);
     return salvageEngine(location).catch(rethrow);
@@ -240,7 +242,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
 
   async _hasMany(keys: readonly Shown[], options: ReadRequest): Promise<boolean[]> {
     const { snapshot } = options;
-    // The caller's hold on the snapshot ends with this call's first wait.
+    // abstract-level releases its snapshot reference at the first await, so take another.
     snapshot?.ref();
     try {
       const answers = hasMany(this.#opened(), keys.map(copyOf), snapshotIn(options));
@@ -297,7 +299,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
     return this.#engine;
   }
 
-  /** Runs once the database is open, and before it closes. */
+  /** Defers `operation` while the database is opening. close() waits for it to finish. */
   async #whenOpen<T>(operation: (engine: Engine) => Promise<T>): Promise<T> {
     if (this.status === "opening") return this.deferAsync(() => this.#whenOpen(operation));
     if (this.status !== "open") throw notOpen();
@@ -320,7 +322,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
     end: K,
     options: StartEndOptions<K> | undefined,
   ): [start: string | Uint8Array, end: string | Uint8Array] {
-    // The typings know names and objects apart, and that leaving it out stands for the default.
+    // keyEncoding() accepts a name, an object or undefined, but no overload covers the union.
     const given = options?.keyEncoding as Transcoder.MixedEncoding<K, Shown, K>;
     const encoding = this.keyEncoding(given);
     return [bytesOf(encoding.encode(start)), bytesOf(encoding.encode(end))];

@@ -1,8 +1,6 @@
 /**
- * What stands between an iterator of abstract-level and a scan of the engine: entries are read
- * ahead in small chunks, handed out in the form asked for, and a call stops where the bytes it
- * has gathered exceed the high-water mark. The limit is the iterator's business, because entries
- * that were read ahead and then dropped by a seek do not count.
+ * Adapts an engine scan to an abstract-level iterator, with read-ahead and a byte high-water mark.
+ * The iterator enforces `limit`, because buffered entries that a seek discards must not count.
  */
 import type { Pair, Range, Scan } from "../api.ts";
 import { boundsOf, isWithin, type ScanBounds } from "../iterator/scan.ts";
@@ -21,14 +19,10 @@ export interface EntryOptions {
 }
 
 const defaultHighWaterMarkBytes = 16 << 10;
-/**
- * Most entries of one read ahead. The engine counts entries, not bytes, so this bounds how far a
- * read can overshoot where small entries are followed by large ones.
- */
+/** Maximum entries per read-ahead. Bounds the overshoot when large entries follow small ones. */
 const chunkEntries = 128;
-/** all() keeps everything anyway. */
+/** Entries per read in all(), which ignores the high-water mark. */
 const wholeChunkEntries = 1024;
-/** Assumed before the first entry is seen. */
 const firstEntryBytes = 2 << 10;
 const none: readonly Pair[] = [];
 
@@ -42,13 +36,13 @@ export class EntryReader {
   #ahead = none;
   #taken = 0;
   #entryBytes = firstEntryBytes;
-  /** Nobody has read since the start or the last seek: then one entry is often all they want. */
+  /** True after opening or seeking. Callers often need one entry then, so skip read-ahead. */
   #untouched = true;
   #ended = false;
 
   /**
-   * Where the scan cannot be opened, reads fail: abstract-level's iterators of keys and values
-   * could no longer be closed if making the iterator inside of them threw.
+   * If `open` throws, the error is deferred to reads. Throwing here would leave abstract-level's
+   * key and value iterators impossible to close.
    */
   constructor(range: Range, options: EntryOptions, open: () => Scan) {
     try {
@@ -59,17 +53,16 @@ export class EntryReader {
     }
     this.#showKey = options.keys ? showShared(options.keyEncoding) : undefined;
     this.#showValue = options.values ? showShared(options.valueEncoding) : undefined;
-    // As classic-level reads it: an unsigned 32-bit integer, so that Infinity means 0.
+    // Convert to uint32 as classic-level does, so Infinity becomes 0.
     this.#highWaterMarkBytes = (options.highWaterMarkBytes ?? defaultHighWaterMarkBytes) >>> 0;
     this.#signal = options.signal;
   }
 
-  /** How many entries were read and not yet handed out. */
   get ahead(): number {
     return this.#ahead.length - this.#taken;
   }
 
-  /** Not a promise where the entry is already here. `room` is how many the limit still allows. */
+  /** Returns a buffered entry synchronously. `remaining` is the unused part of the limit. */
   next(room: number): Entry | undefined | Promise<Entry | undefined> {
     if (this.#taken < this.#ahead.length) return this.#take();
     return this.#ended ? undefined : this.#nextFromScan(room);
@@ -90,7 +83,6 @@ export class EntryReader {
     return entries;
   }
 
-  /** Everything that is left, whatever its size. */
   async all(room: number): Promise<Entry[]> {
     const entries: Entry[] = [];
     while (entries.length < room) {
@@ -104,7 +96,7 @@ export class EntryReader {
     return entries;
   }
 
-  /** Out of its range an iterator ends, where the engine's scan would go on at the edge. */
+  /** Seeking out of range ends a Level iterator, whereas an engine scan would clamp the target. */
   seek(target: string | Uint8Array): void {
     this.#ahead = none;
     this.#taken = 0;
@@ -129,7 +121,7 @@ export class EntryReader {
     return this.#taken < this.#ahead.length ? this.#take() : undefined;
   }
 
-  /** As many entries as will about reach the bytes left. */
+  /** Reads about `bytesLeft` bytes, estimated from the average entry size. */
   #readAhead(room: number, bytesLeft: number): Promise<void> {
     const fitting = Math.floor(bytesLeft / this.#entryBytes) + 1;
     return this.#read(Math.min(room, fitting, chunkEntries));
@@ -143,7 +135,7 @@ export class EntryReader {
     } catch (error) {
       throw levelError(error);
     }
-    // The signal may have come while the read was under way, or in the caller's same turn.
+    // The signal may have been aborted during the read.
     if (this.#signal?.aborted) throw abortError(this.#signal.reason);
     this.#ahead = pairs;
     this.#taken = 0;
@@ -158,7 +150,7 @@ export class EntryReader {
     return [this.#showKey?.(key), this.#showValue?.(value)];
   }
 
-  /** What counts is what the caller gets. */
+  /** Counts only the bytes that are returned to the caller. */
   #bytesOf([key, value]: Pair): number {
     const keyBytes = this.#showKey === undefined ? 0 : key.length;
     return this.#showValue === undefined ? keyBytes : keyBytes + value.length;

@@ -1,7 +1,4 @@
-/**
- * The engine's errors as users of abstract-level know them: an error with a LEVEL_ code, and the
- * EngineError, which names file and offset where there is damage, as its cause.
- */
+/** Maps engine errors to abstract-level's LEVEL_ codes. The EngineError becomes the `cause`. */
 import { type EngineCode, EngineError } from "../errors.ts";
 
 const levelCodes = {
@@ -33,18 +30,17 @@ export class LevelError extends Error {
   constructor(code: LevelCode, message: string, cause?: unknown) {
     super(message, { cause });
     this.code = code;
-    // The web's name for it, which callers compare with.
+    // Callers detect aborts by this web-standard name.
     if (code === "LEVEL_ABORTED") this.name = "AbortError";
   }
 }
 
-/** What to throw instead of `error`: itself, unless it is the engine's. */
+/** Converts an EngineError to a LevelError. Returns any other error unchanged. */
 export function levelError(error: unknown): unknown {
   if (!(error instanceof EngineError)) return error;
   return new LevelError(levelCodes[error.code], error.message, error);
 }
 
-/** For the rejected side of the engine's promises. */
 export function rethrow(error: unknown): never {
   throw levelError(error);
 }

@@ -1,6 +1,6 @@
 /**
- * The three forms in which abstract-level hands keys and values over and wants them back: `utf8`
- * strings, `buffer` Buffers, `view` Uint8Arrays. Every other encoding is made of these above us.
+ * Converts between engine bytes and abstract-level's storage formats: `utf8` (string), `buffer`
+ * (Buffer) and `view` (Uint8Array). abstract-level maps every other encoding to one of these.
  */
 import type { BytesInput } from "../api.ts";
 
@@ -9,14 +9,14 @@ export type Shown = string | Buffer | Uint8Array;
 export type Show = (bytes: Uint8Array) => Shown;
 export type ShowFound = (bytes: Uint8Array | undefined) => Shown | undefined;
 
-/** In every Node since 20, in TypeScript's library only since es2024. */
+/** Node 20 has `isWellFormed`, but TypeScript declares it only from es2024. */
 type Text = string & { isWellFormed(): boolean };
 
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /**
- * For the engine, which refuses strings without a UTF-8 form. Users of Level expect a lone
- * surrogate to become U+FFFD instead. Asking takes 8 ns for ASCII.
+ * Replaces lone surrogates with U+FFFD, as Level users expect; the engine would reject them. The
+ * check takes 8 ns for ASCII.
  */
 export function bytesOf(given: Shown): BytesInput {
   if (typeof given === "string") {
@@ -25,13 +25,13 @@ export function bytesOf(given: Shown): BytesInput {
   return given instanceof Uint8Array ? given : bytesOfView(given);
 }
 
-/** The same, of one's own: the caller may reuse a buffer before the bytes are needed. */
+/** Like `toBytesInput`, but copies, because the caller may reuse its buffer. */
 export function copyOf(given: Shown): BytesInput {
   const bytes = bytesOf(given);
   return typeof bytes === "string" ? bytes : Buffer.from(bytes);
 }
 
-/** From a point read, whose bytes belong to whoever gets them; absent stays absent. */
+/** Returns the converter for point reads. The engine has already copied their bytes. */
 export function showFound(format: FormatName): ShowFound {
   switch (format) {
     case "utf8":
@@ -43,7 +43,7 @@ export function showFound(format: FormatName): ShowFound {
   }
 }
 
-/** From bytes of a scan. They are copied, so that one retained value does not pin a 64 KiB slab. */
+/** Returns the converter for scans. It copies, so a retained value does not pin a 64 KiB slab. */
 export function showShared(format: FormatName): Show {
   switch (format) {
     case "utf8":
@@ -55,7 +55,7 @@ export function showShared(format: FormatName): Show {
   }
 }
 
-/** The `view` encoding lets every kind of view pass, and realms have a Uint8Array each. */
+/** The `view` encoding accepts any ArrayBufferView, including those from another realm. */
 function bytesOfView(view: ArrayBufferView): Uint8Array {
   if (!ArrayBuffer.isView(view)) return view;
   return new Uint8Array(view.buffer, view.byteOffset, view.byteLength);

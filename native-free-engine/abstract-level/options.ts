@@ -1,6 +1,6 @@
 /**
- * What EverwriteLevel understands beyond abstract-level, and how classic-level's names of things
- * become the engine's. Options that only make sense for LevelDB are accepted and change nothing.
+ * EverwriteLevel's options, and the mapping from classic-level's option names to the engine's.
+ * LevelDB-specific options are accepted and ignored.
  */
 import type {
   AbstractBatchOperation,
@@ -31,38 +31,38 @@ import {
 } from "../base/limits.ts";
 
 export interface OpenOptions extends AbstractOpenOptions {
-  /** `true` stands for deflate on all levels, `false` for none. Default `auto`. */
+  /** `true` selects deflate on all levels and `false` disables compression. Default `auto`. */
   compression?: boolean | Compression | undefined;
-  /** Most bytes of the block cache. Default: an eighth of memory, at most 104 MiB. */
+  /** Block cache capacity in bytes. Default: one eighth of memory, at most 104 MiB. */
   cacheSize?: number | undefined;
-  /** Bytes that are gathered in memory and one log before they become a table. Default 16 MiB. */
+  /** Memtable size in bytes. Default 16 MiB. */
   writeBufferSize?: number | undefined;
-  /** Open without the lock, beside a live writer; sees the state at opening. */
+  /** Opens a fixed, read-only view without locking, even while a writer runs. Default `false`. */
   readOnly?: boolean | undefined;
-  /** When a write without `sync` is acknowledged. Default `os`. */
+  /** Durability of writes that do not set `sync`. Default `os`. */
   durability?: Durability | undefined;
   /** Not supported: a second open for writing fails with LEVEL_LOCKED, also in another thread. */
   multithreading?: boolean | undefined;
-  /** Descriptor budget; see `EngineOptions.maxOpenFiles`. */
+  /** File descriptor budget; see `EngineOptions.maxOpenFiles`. Default 1000. */
   maxOpenFiles?: number | undefined;
-  /** No effect, as for the two below: the engine chooses. */
+  /** Ignored. Accepted for compatibility with classic-level. */
   blockSize?: number | undefined;
   blockRestartInterval?: number | undefined;
   maxFileSize?: number | undefined;
 }
 
 export interface ReadOptions {
-  /** No effect: what is read once seldom displaces what is read often. */
+  /** Ignored. Blocks that are read once rarely evict frequently read blocks from the cache. */
   fillCache?: boolean | undefined;
 }
 
 export interface WriteOptions {
-  /** Resolve only when the write survives a power cut. Default `false`. */
+  /** Resolves only after fdatasync, so the write survives a power cut. Default `false`. */
   sync?: boolean | undefined;
 }
 
 export interface ExpiryOptions {
-  /** The entry disappears this many milliseconds from now. */
+  /** Time to live in milliseconds: above 0, at most ten years. Default: no expiry. */
   ttlMs?: number | undefined;
 }
 
@@ -101,7 +101,7 @@ export type KeyIteratorOptions<K> = AbstractKeyIteratorOptions<K> & AdditionalIt
 export type ValueIteratorOptions<K, V> = AbstractValueIteratorOptions<K, V> &
   AdditionalIteratorOptions;
 
-/** Sizes beyond what the engine allows are brought into its range, as LevelDB does. */
+/** Clamps sizes to the engine's limits, as LevelDB does. */
 export function engineOptionsOf(options: OpenOptions): EngineOptions {
   const { createIfMissing, errorIfExists, readOnly, durability } = options;
   const { compression, cacheSize, writeBufferSize, maxOpenFiles } = options;
@@ -126,7 +126,7 @@ function compressionOf(choice: boolean | Compression): Compression {
   return choice ? "deflate" : "none";
 }
 
-/** Anything but a number passes, and the engine's refusal names the option. */
+/** Returns non-numbers unchanged, so that the engine reports the invalid option. */
 function within(size: number, min: number, max: number): number {
   return typeof size === "number" ? Math.floor(Math.min(Math.max(size, min), max)) : size;
 }

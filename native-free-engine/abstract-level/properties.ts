@@ -1,9 +1,9 @@
-/** getProperty(): the names of LevelDB, answered with the numbers of this engine. */
+/** Implements getProperty(): maps LevelDB's property names to engine statistics. */
 import type { EngineStats, LevelStats } from "../api.ts";
 
 const filesAtLevel = /^leveldb\.num-files-at-level(\d+)$/;
 
-/** The empty string for names that mean nothing here. */
+/** Returns an empty string for an unknown property. */
 export function propertyOf(stats: EngineStats, name: string): string {
   const level = filesAtLevel.exec(name)?.[1];
   if (level !== undefined) {

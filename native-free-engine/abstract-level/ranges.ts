@@ -1,7 +1,6 @@
-/** Operations on many keys that would take too long in one go, in slices of one state. */
+/** clear() and hasMany(), run in chunks over one snapshot to avoid blocking the event loop. */
 import type { BytesInput, Engine, Range, Snapshot } from "../api.ts";
 
-/** Keys of one slice. */
 const sliceKeys = 1000;
 
 export interface RangeToClear extends Range {
@@ -10,7 +9,7 @@ export interface RangeToClear extends Range {
   readonly snapshot?: Snapshot | undefined;
 }
 
-/** Deletes what is in the range at the call; what is written meanwhile stays or goes. */
+/** Deletes the keys in the range at call time. Concurrent writes may or may not survive. */
 export async function clearRange(engine: Engine, range: RangeToClear): Promise<void> {
   const scan = engine.scan({ ...range, values: false });
   try {
@@ -24,7 +23,7 @@ export async function clearRange(engine: Engine, range: RangeToClear): Promise<v
   }
 }
 
-/** Which of the keys are there at the call, without reading values out. */
+/** Checks which keys exist at call time, without returning their values. */
 export function hasMany(
   engine: Engine,
   keys: readonly BytesInput[],
@@ -52,7 +51,7 @@ async function hasSlices(
   }
 }
 
-/** Each `has` reads at its call, so all of them see one state. */
+/** All lookups start in the same tick, so they see the same state. */
 function hasSlice(
   engine: Engine,
   keys: readonly BytesInput[],

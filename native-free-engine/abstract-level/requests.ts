@@ -1,6 +1,6 @@
 /**
- * What abstract-level passes down to a database's private methods: encodings are normalized to our
- * three formats and keys are encoded; options of ours pass through untouched.
+ * The arguments that abstract-level passes to the private methods, and their conversion to engine
+ * options. Keys arrive encoded, and encodings are normalized to a `StorageFormat`.
  */
 import type { AbstractSnapshot } from "abstract-level";
 import type { BytesInput, PutOptions, Range, ReadOptions, WriteOptions } from "../api.ts";
@@ -18,12 +18,12 @@ export interface RangeRequest {
   readonly lt?: Shown;
   readonly lte?: Shown;
   readonly reverse: boolean;
-  /** -1 for all. */
+  /** -1 means no limit. */
   readonly limit: number;
   readonly snapshot?: AbstractSnapshot | undefined;
 }
 
-/** A copy that abstract-level made for us, so key and value may be replaced in place. */
+/** abstract-level copies each operation, so its key and value may be replaced in place. */
 export type Operation =
   | { readonly type: "put"; key: Shown; value: Shown; readonly ttlMs?: number | undefined }
   | { readonly type: "del"; key: Shown };
@@ -35,7 +35,7 @@ export function readOf(request: { snapshot?: AbstractSnapshot | undefined }): Re
   return snapshot === undefined ? current : { snapshot };
 }
 
-/** Those of ours among what abstract-level passes on, which has encodings, too. */
+/** Drops encodings and other options that the engine would reject as unknown. */
 export function writeOf({ sync }: WriteOptions): WriteOptions | undefined {
   return sync === undefined ? undefined : { sync };
 }
@@ -50,13 +50,13 @@ export function rangeOf({ gt, gte, lt, lte }: RangeRequest): Range {
 
 export function refuseNoLocation(location: unknown): void {
   if (typeof location !== "string" || location === "") {
-    throw new TypeError("location must be the path of a directory: a string that is not empty");
+    throw new TypeError("location must be the path of a directory, as a non-empty string");
   }
 }
 
 export function refuseNoBounds(start: unknown, end: unknown): void {
   if (start === undefined || end === undefined) {
-    throw new TypeError("start and end of the range must both be given");
+    throw new TypeError("the start and end arguments are required");
   }
 }
 

@@ -1,7 +1,6 @@
 /**
- * What a user of EverwriteLevel holds besides the database: iterators, snapshots, chained batches.
- * abstract-level does the book-keeping (busy, closed, reference counts) and calls the methods with
- * an underscore.
+ * EverwriteLevel's iterators, snapshots and chained batches. abstract-level tracks their state and
+ * reference counts, and calls the underscore-prefixed methods.
  */
 import {
   AbstractChainedBatch,
@@ -23,7 +22,7 @@ export class LevelIterator<TDatabase, K, V> extends AbstractIterator<TDatabase, 
     this.#reader = reader;
   }
 
-  /** How many entries have been read ahead of next(). */
+  /** Number of entries in the read-ahead buffer. */
   get cached(): number {
     return this.#reader.ahead;
   }
@@ -53,7 +52,7 @@ export class LevelSnapshot extends AbstractSnapshot {
   readonly inner: Snapshot;
 
   constructor(inner: Snapshot, options: { owner: object }) {
-    // The typings leave out the constructor's argument: the database that will close it.
+    // abstract-level's typings omit the constructor argument, which names the owning database.
     super(...([options] as unknown as []));
     this.inner = inner;
   }
@@ -63,7 +62,6 @@ export class LevelSnapshot extends AbstractSnapshot {
   }
 }
 
-/** The engine's side of the snapshot in read options. */
 export function snapshotIn(options: {
   snapshot?: AbstractSnapshot | undefined;
 }): Snapshot | undefined {
@@ -73,7 +71,7 @@ export function snapshotIn(options: {
   throw new TypeError("options.snapshot must come from snapshot() of this database");
 }
 
-/** Holds operations until write(), so their bytes are copied: callers reuse buffers. */
+/** Buffers operations until write(). Copies their bytes, because callers may reuse buffers. */
 export class LevelBatch<TDatabase, K, V> extends AbstractChainedBatch<TDatabase, K, V> {
   readonly #engine: Engine;
   #operations: BatchOperation[] = [];
@@ -100,7 +98,7 @@ export class LevelBatch<TDatabase, K, V> extends AbstractChainedBatch<TDatabase,
   }
 }
 
-/** Typings only: the options that are ours. */
+/** A chained batch that also accepts the `ttlMs` and `sync` options. */
 export interface ChainedBatch<TDatabase, K, V> extends AbstractChainedBatch<TDatabase, K, V> {
   put(key: K, value: V): this;
   put<KGiven = K, VGiven = V>(

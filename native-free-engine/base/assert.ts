@@ -1,14 +1,11 @@
-/**
- * Claims that only a bug in this program can break. Bytes from a disk, a wire or a user are
- * never asserted on: those are errors with a code.
- */
+/** Assertions of internal invariants. Invalid disk, network or user input gets a coded error. */
 
-/** Throws when the claim is false; also in production, where a wrong answer costs more. */
+/** Stays enabled in production, where a wrong result is worse than a crash. */
 export function assert(claim: boolean, because: string): asserts claim {
-  if (!claim) throw new Error(`broken assertion: ${because}`);
+  if (!claim) throw new Error(`assertion failed: ${because}`);
 }
 
-/** Closes a switch over a union: the compiler refuses a member that has no case. */
+/** Exhaustiveness check: fails to compile if a switch misses a member of a union. */
 export function unreachable(value: never): never {
-  throw new Error(`broken assertion: no case for ${JSON.stringify(value)}`);
+  throw new Error(`assertion failed: unhandled case ${JSON.stringify(value)}`);
 }

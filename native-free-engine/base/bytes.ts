@@ -1,10 +1,9 @@
 /**
- * Bytes without ceremony: comparing, and fixed-width little-endian integers in place.
- * Every function takes (bytes, offset) pairs, never a fresh view: a `subarray` costs about 45 ns
- * in V8, more than most of what is done here.
+ * Byte comparison, little-endian integers and varints. Functions take a buffer and an offset
+ * because creating a `subarray` costs about 45 ns in V8, more than most of these operations.
  */
 
-/** Orders two byte ranges as unsigned bytes, shorter first on a tie. */
+/** Compares two byte ranges lexicographically. */
 export function compareBytes(
   a: Uint8Array,
   aAt: number,
@@ -21,12 +20,10 @@ export function compareBytes(
   return aLength - bLength;
 }
 
-/** Orders two whole arrays. */
 export function compare(a: Uint8Array, b: Uint8Array): number {
   return compareBytes(a, 0, a.length, b, 0, b.length);
 }
 
-/** How many leading bytes two ranges have in common. */
 export function sharedPrefixBytes(
   a: Uint8Array,
   aAt: number,
@@ -41,12 +38,12 @@ export function sharedPrefixBytes(
   return i;
 }
 
-/** How many bytes of a key its head holds. */
+/** Number of key bytes that `keyHead` encodes. */
 export const headBytes = 6;
 
 /**
- * The first six bytes as an exact number whose order is byte order; absent bytes count as zero,
- * so equal heads still need a comparison of the bytes.
+ * Returns a key's head: its first six bytes as a big-endian number, padded with zeros. Heads sort
+ * like their keys, so a full comparison is needed only when two heads are equal.
  */
 export function headOf(bytes: Uint8Array, at: number, length: number): number {
   if (length >= 6) {
@@ -80,7 +77,7 @@ export function writeU32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at + 3] = value >>> 24;
 }
 
-/** Six bytes: sequences and times, exact in a double. */
+/** Used for sequence numbers and timestamps; a double holds 48 bits exactly. */
 export function readU48(bytes: Uint8Array, at: number): number {
   return readU32(bytes, at) + readU16(bytes, at + 4) * 4294967296;
 }
@@ -90,7 +87,7 @@ export function writeU48(bytes: Uint8Array, at: number, value: number): void {
   writeU16(bytes, at + 4, Math.floor(value / 4294967296));
 }
 
-/** Eight bytes on disk, of which a number holds 53 bits: the caller checks the bound. */
+/** Exact only up to 2^53. The caller must check the range. */
 export function readU64(bytes: Uint8Array, at: number): number {
   return readU32(bytes, at) + readU32(bytes, at + 4) * 4294967296;
 }
@@ -100,7 +97,6 @@ export function writeU64(bytes: Uint8Array, at: number, value: number): void {
   writeU32(bytes, at + 4, Math.floor(value / 4294967296));
 }
 
-/** How many bytes `writeVarint` takes. */
 export function varintBytes(value: number): number {
   if (value < 0x80) return 1;
   if (value < 0x4000) return 2;
@@ -108,7 +104,7 @@ export function varintBytes(value: number): number {
   return value < 0x10000000 ? 4 : 5;
 }
 
-/** LEB128 of an unsigned 32-bit integer; returns the offset behind it. */
+/** Writes a uint32 as LEB128 and returns the end offset. */
 export function writeVarint(bytes: Uint8Array, at: number, value: number): number {
   let rest = value;
   let next = at;
@@ -125,12 +121,12 @@ export function readVarint(bytes: Uint8Array, at: number): number {
   return first < 0x80 ? first : readLongVarint(bytes, at);
 }
 
-/** The offset behind it. */
+/** Returns the offset after the varint at `at`. */
 export function behindVarint(bytes: Uint8Array, at: number): number {
   return bytes[at]! < 0x80 ? at + 1 : behindLongVarint(bytes, at);
 }
 
-/** One of two to five bytes. Loops look at the first byte themselves. */
+/** Reads a varint of two to five bytes. Hot loops inline the one-byte case. */
 export function readLongVarint(bytes: Uint8Array, at: number): number {
   let value = bytes[at]! & 0x7f;
   for (let i = 1, scale = 128; i < 5; i++, scale *= 128) {

@@ -6,21 +6,19 @@
 import { markAsUntransferable } from "node:worker_threads";
 
 const slabBytes = 64 << 10;
-/** From here on a value gets a buffer of its own, so that keeping it pins nothing else. */
+/** Values of at least this size get their own buffer, so retaining one does not pin a slab. */
 const ownBytes = 4 << 10;
 
 let slab = new ArrayBuffer(0);
 let slabView = new Uint8Array(slab);
 let used = 0;
 
-/** A copy of `bytes[at, at + length)`. */
 export function copyOut(bytes: Uint8Array, at: number, length: number): Uint8Array {
   const copy = allocateOut(length);
   copy.set(new Uint8Array(bytes.buffer, bytes.byteOffset + at, length));
   return copy;
 }
 
-/** A copy of all of `bytes`. */
 export function copyAllOut(bytes: Uint8Array): Uint8Array {
   const copy = allocateOut(bytes.length);
   copy.set(bytes);
@@ -30,7 +28,7 @@ export function copyAllOut(bytes: Uint8Array): Uint8Array {
 /** Uninitialized memory for one key or value. The caller must overwrite every byte. */
 export function allocateOut(length: number): Uint8Array {
   if (length >= ownBytes) return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
-  // Also replaces a slab that was detached despite the mark: its length is then 0.
+  // A slab that was detached despite being untransferable has length 0, and is replaced too.
   if (used + length >= slabView.length) newSlab();
   const place = used;
   used += (length + 7) & ~7;

@@ -1,25 +1,23 @@
 /**
- * A position in one sorted source of entries: a table, or a memtable. Order is key ascending by
- * bytes, then newest first. Entries carry their kind, sequence and expiry; what of them is visible
- * is decided above (visible.ts).
+ * The cursor interface of SSTables and memtables. Entries are sorted by key, then newest first.
+ * Cursors also return tombstones and expired entries; the merging iterator filters them out.
  */
 
-/** What an entry says. Part of the file format. */
+/** Entry kinds. Part of the file format. */
 export const kindTombstone = 0;
 export const kindValue = 1;
 export const kindExpiring = 2;
 
-/** States of a cursor. `blocked`: the move needs a disk read that should not block the loop. */
+/** Cursor states. `blocked` means that the move needs an asynchronous read; see `load`. */
 export const atEnd = 0;
 export const atEntry = 1;
 export const blocked = 2;
 
 /**
- * The fields describe the entry under the cursor and hold until it moves. The key is
- * `bytes[prefixAt, +prefixLength]` followed by `bytes[suffixAt, +suffixLength]`; the value is
- * `bytes[valueAt, +valueLength]`. `head` is headOf() of the key behind its first `skip` bytes
- * (`skip` is given when the cursor is made; all keys that will be compared share those bytes), so
- * that most comparisons are of two numbers.
+ * The fields describe the current entry and are valid until the cursor moves. The key is
+ * `bytes[prefixAt, +prefixLength]` followed by `bytes[suffixAt, +suffixLength]`, and the value is
+ * `bytes[valueAt, +valueLength]`. `head` is the `keyHead` of the key without the prefix that all
+ * merged keys share (the cursor's `skip` option), so most comparisons are numeric.
  */
 export interface Cursor {
   state: number;
@@ -31,21 +29,20 @@ export interface Cursor {
   valueAt: number;
   valueLength: number;
   kind: number;
-  /** 0 when it is below every snapshot that could ask. */
+  /** 0 if the entry is older than every live snapshot. */
   sequence: number;
-  /** Absolute expiry in milliseconds, 0 for never. */
+  /** Expiry time in Unix milliseconds, or 0 for none. */
   expiry: number;
   head: number;
-  /** To the first entry, the last one, or the first at or after a key. */
   first(): void;
   last(): void;
   seek(key: Uint8Array, at: number, length: number): void;
-  /** To the last entry with a key below (or, if `orEqual`, at) the key given. */
+  /** Moves to the last entry with a key less than `key`, or equal to it if `orEqual` is set. */
   seekBelow(key: Uint8Array, at: number, length: number, orEqual: boolean): void;
   next(): void;
   previous(): void;
   /** Finishes the move that left the cursor blocked. */
   load(): Promise<void>;
-  /** Lets go of buffers and files. Idempotent. */
+  /** Releases buffers and files. Idempotent. */
   close(): void;
 }

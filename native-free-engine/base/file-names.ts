@@ -1,21 +1,20 @@
 /**
- * The names of the files in a database directory, and what a name says. Numbers come from one
- * counter, are written with at least six digits, and are compared as numbers: as text, 1000000
- * would sort before 999999. A name counts as ours only if we would write it exactly so, because
- * opening a database removes those of our files that it no longer needs.
+ * Builds and parses the file names of a database directory. File numbers come from one counter,
+ * have at least six digits, and must be compared numerically. Parsing accepts only the exact names
+ * that the engine writes, because opening a database deletes obsolete files that it recognizes.
  */
 
 export type NameKind = "table" | "log" | "manifest" | "current" | "lock" | "temporary" | "other";
 
 export interface ParsedName {
   readonly kind: NameKind;
-  /** Of tables, logs and manifests (temporary ones too); 0 for all others. */
+  /** File number of a table, WAL or manifest, including temporary ones. Otherwise 0. */
   readonly number: number;
 }
 
 export const currentName = "CURRENT";
 export const lockName = "LOCK";
-/** Behind the name of a file that becomes real by a rename. */
+/** Marks a file that is renamed into place once it is complete. */
 export const temporarySuffix = ".tmp";
 
 export function tableName(number: number): string {

@@ -1,21 +1,18 @@
 /**
- * The one hash of the engine: xxHash. Short inputs (keys, small log records) are hashed here in
- * JavaScript, bit for bit XXH32: 15 ns for 16 bytes against 54 ns through WebAssembly. Longer ones
- * go to xxhash-wasm's XXH64, about 8 GB/s, of which a checksum keeps the low 32 bits.
- * `loadHash` must have resolved once in each thread before `checksum` sees more than 1 KiB.
+ * xxHash for keys and checksums. Short inputs use XXH32 in JavaScript, which hashes 16 bytes in 15
+ * ns instead of WebAssembly's 54 ns. Long inputs use xxhash-wasm's XXH64, at about 8 GB/s.
  */
 import xxhash, { type XXHashAPI } from "xxhash-wasm";
 import { assert } from "./assert.ts";
 
-/** Up to here a checksum is XXH32, beyond it the low half of XXH64. Part of the file format. */
+/** Checksums use XXH32 up to this length, else XXH64's low 32 bits. Part of the file format. */
 export const shortBytesMax = 1024;
-/** Longer inputs are chained. Part of the file format, too. */
+/** Longer inputs are hashed in chunks, each seeding the next. Part of the file format. */
 export const chunkBytes = 1 << 20;
 /**
- * What fits into the memory that xxhash-wasm begins with, beside its state. It would grow for more,
- * and to grow is to detach the old one. The first array buffer that a thread detaches makes V8
- * throw away all compiled code that touches typed arrays, and check each access from then on: at
- * its first flush a node lost dozens of functions in the middle of its work (--trace-deopt).
+ * Largest input that fits in xxhash-wasm's initial memory. Growing that memory detaches its
+ * ArrayBuffer. The first detach in a thread makes V8 deoptimize all code that uses typed arrays and
+ * add a check to every later access.
  */
 const pieceBytes = 60 << 10;
 
@@ -27,7 +24,7 @@ const prime5 = 0x165667b1;
 
 let wasm: XXHashAPI | undefined;
 
-/** Compiles the WebAssembly half; cheap and harmless to call again. */
+/** Each thread must await this before calling `checksum` on more than 1 KiB. Idempotent. */
 export async function loadHash(): Promise<void> {
   wasm ??= await xxhash();
 }
@@ -67,10 +64,7 @@ export function hash32(bytes: Uint8Array, at: number, length: number, seed: numb
   return (hash ^ (hash >>> 16)) >>> 0;
 }
 
-/**
- * The checksum of records and blocks. The seed says where the bytes belong (file and offset), so
- * that intact bytes in the wrong place are damage too.
- */
+/** Checksums a record or block. Seeding with `locationSeed` also detects misplaced data. */
 export function checksum(bytes: Uint8Array, at: number, length: number, seed: number): number {
   if (length <= shortBytesMax) return hash32(bytes, at, length, seed);
   assert(wasm !== undefined, "loadHash was not awaited in this thread");
@@ -92,7 +86,7 @@ function hash64(wasm: XXHashAPI, bytes: Uint8Array, seed: bigint): bigint {
   return hash.digest();
 }
 
-/** Mixes a file number and an offset into a seed: the same bytes elsewhere do not pass. */
+/** Derives a checksum seed from a file number and an offset. */
 export function placeSeed(fileNumber: number, offset: number): number {
   return (Math.imul(fileNumber, prime1) ^ Math.imul(offset, prime2) ^ (offset / 4294967296)) >>> 0;
 }

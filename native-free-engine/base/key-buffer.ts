@@ -1,7 +1,7 @@
 /**
- * One buffer into which each key that is looked up is copied (about 10 ns), so that everything
- * behind it sees one kind of array: a call site that meets both Buffer and Uint8Array runs 1.7
- * times slower. Nothing may hold on to it across a turn or an await: the next call overwrites it.
+ * A shared scratch buffer for lookup keys. Copying a key costs about 10 ns and keeps the read path
+ * monomorphic: a call site that sees both Buffer and Uint8Array is 1.7 times slower. The next
+ * lookup overwrites the buffer, so its contents are invalid after an await.
  */
 import { types } from "node:util";
 import { EngineError } from "../errors.ts";
@@ -10,21 +10,24 @@ import { describe, refuseLoneSurrogates, utf8Bytes } from "./text.ts";
 
 export const register = new Uint8Array(keyBytesMax);
 const registerBuffer = Buffer.from(register.buffer);
-/** Up to this length a loop over char codes beats a call into the runtime. */
+/** Up to this length, a JavaScript loop copies faster than a native call. */
 const loopMax = 40;
 
-/** Copies a key into the register and returns its length; throws on anything that is no key. */
+/** Validates a key, copies it into `keyBuffer` and returns its length in bytes. */
 export function takeKey(key: string | Uint8Array): number {
   return typeof key === "string" ? takeText(key) : takeBytes(key);
 }
 
-/** The bytes of a key that must outlive this call. */
+/** Validates a key and returns its bytes in a new buffer. */
 export function copyOfKey(key: string | Uint8Array): Uint8Array {
   return register.slice(0, takeKey(key));
 }
 
 export function keyTooLarge(bytes: number): EngineError {
-  return new EngineError("KEY_TOO_LARGE", `key is ${bytes} bytes, the limit is ${keyBytesMax}`);
+  return new EngineError(
+    "KEY_TOO_LARGE",
+    `key is ${bytes} bytes, over the limit of ${keyBytesMax}; use a shorter key`,
+  );
 }
 
 function takeText(key: string): number {
@@ -46,7 +49,7 @@ function takeText(key: string): number {
 }
 
 function takeBytes(key: Uint8Array): number {
-  // Another realm, as that of a test runner, has a class of its own.
+  // `instanceof` fails for arrays from another realm, such as a test runner's vm context.
   if (!(key instanceof Uint8Array) && !types.isUint8Array(key)) {
     throw new TypeError(`key must be a string or a Uint8Array, got ${describe(key)}`);
   }

@@ -1,21 +1,16 @@
-/**
- * Hard ceilings of the engine and how they relate. Configuration may lower one, never raise it.
- */
+/** Hard limits of the engine. No option can raise them. */
 import { assert } from "./assert.ts";
 
-/** Longest key. A key may also be empty. */
+/** Maximum key size: 64 KiB. Empty keys are allowed. */
 export const keyBytesMax = 64 << 10;
-/** Longest value. A value may also be empty. */
+/** Maximum value size: 16 MiB. Empty values are allowed. */
 export const valueBytesMax = 16 << 20;
-/** Largest atomic batch, counted as its bytes in the commit log. */
+/** Maximum size of an atomic batch, as encoded in the WAL: 128 MiB. */
 export const batchBytesMax = 128 << 20;
-/** Largest memtable that an option may ask for. */
 export const memtableBytesMax = 128 << 20;
-/** Smallest memtable that an option may ask for. */
 export const memtableBytesMin = 1 << 10;
-/** Largest block cache: offsets into it must stay small integers in V8. */
+/** Keeps offsets into the block cache within V8's small integer range. */
 export const cacheBytesMax = 1 << 30;
-/** Levels of the tree; 0 holds flushed memtables, newest first. */
 export const levelCount = 7;
 /** Tables kept open at once; the least recently used is closed first. */
 export const openTablesMax = 512;
@@ -26,4 +21,4 @@ export const openFilesMax = 1 << 20;
 export const reservedFiles = 10;
 
 assert(keyBytesMax + valueBytesMax < batchBytesMax, "one entry must fit into one batch");
-assert(batchBytesMax < 2 ** 31, "an offset in a log must stay a small integer");
+assert(batchBytesMax < 2 ** 31, "WAL offsets must fit in 31 bits");

@@ -1,25 +1,22 @@
-/**
- * The answer of a lookup in one source: how it went, and where the entry is.
- */
+/** The result of a point lookup in one memtable or SSTable. */
 
-/** How a lookup went. `needsDisk`: the answer is not in memory, and reading was not allowed. */
+/** Lookup outcomes. `needsDisk`: the data is not cached and blocking reads were not allowed. */
 export const absent = 0;
 export const present = 1;
 export const needsDisk = 2;
 
 /**
- * Where a lookup left its answer. The value is `bytes[at, +length]`, in a buffer that the next
- * lookup may overwrite: copy it first. Reused between lookups, because a hit should allocate
- * nothing but the copy.
+ * Output parameter of a lookup, reused to avoid allocation. The value is `bytes[at, +length]`. Copy
+ * it before the next lookup, which may overwrite the buffer.
  */
 export interface Found {
   bytes: Uint8Array;
   at: number;
   length: number;
   kind: number;
-  /** Absolute expiry in milliseconds, 0 for never. */
+  /** Expiry time in Unix milliseconds, or 0 for none. */
   expiry: number;
-  /** 0 where the table does not keep it, because no snapshot could tell. */
+  /** 0 if the table dropped the sequence number because no snapshot needed it. */
   sequence: number;
 }
 

@@ -1,17 +1,14 @@
-/**
- * Strings as bytes: a string stands for its UTF-8 form, and one that has none (a lone surrogate)
- * is refused, because replacing it would let two different keys become one.
- */
+/** UTF-8 validation. Lone surrogates are rejected, as replacing them could make keys collide. */
 import { EngineError } from "../errors.ts";
 
-/** UTF-8 length of a string that may be written; refuses strings without a UTF-8 form. */
+/** Returns the UTF-8 length in bytes. Throws KEY_ENCODING for a lone surrogate. */
 export function utf8Bytes(text: string): number {
   const bytes = Buffer.byteLength(text, "utf8");
   if (bytes !== text.length) refuseLoneSurrogates(text);
   return bytes;
 }
 
-/** Where the first lone surrogate stands, or -1. */
+/** Returns the index of the first lone surrogate, or -1. */
 export function loneSurrogateAt(text: string): number {
   for (let i = 0; i < text.length; i++) {
     const unit = text.charCodeAt(i);
@@ -32,7 +29,7 @@ export function refuseLoneSurrogates(text: string): void {
   );
 }
 
-/** What a caller passed, for a TypeError that says so. */
+/** Names the type of a value for an error message. */
 export function describe(value: unknown): string {
   if (value === null) return "null";
   if (typeof value !== "object") return typeof value;

@@ -1,12 +1,9 @@
-/**
- * The Clock port: what the engine knows of time. Wall time decides expiry only; the other two
- * pace work and never order anything.
- */
+/** The engine's time source. Wall time is used only for expiry; no clock orders writes. */
 export interface Clock {
-  /** Wall clock, milliseconds since 1970. May jump. */
+  /** Wall-clock time in Unix milliseconds. May jump in either direction. */
   now(): number;
-  /** Milliseconds from an arbitrary start, with fractions; never goes back. */
+  /** Monotonic time in fractional milliseconds, from an arbitrary origin. */
   elapsed(): number;
-  /** Resolves after at least that long; 0 means after one turn of the event loop. */
+  /** Resolves after at least `ms` milliseconds. 0 waits for the next event-loop turn. */
   sleep(ms: number): Promise<void>;
 }

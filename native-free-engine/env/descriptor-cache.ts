@@ -46,7 +46,7 @@ export class DescriptorCache {
     const entry: Entry = { path, file: undefined, lastUse: 0, reads: 0 };
     let isClosed = false;
     const file = (): DiskFile => {
-      assert(!isClosed, "a closed file is not reopened");
+      assert(!isClosed, "a file must not be used after it is closed");
       entry.lastUse = ++this.#uses;
       return entry.file ?? this.#reopen(entry);
     };

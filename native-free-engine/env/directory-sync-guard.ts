@@ -1,9 +1,8 @@
 /**
- * A disk on which a failed sync of a directory is final. When one fails, nobody knows which of the
- * names made before it are durable, and a later sync that succeeds proves nothing about them; but
- * a directory is shared: the sync that a compaction asked for may be the one that would have made
- * the name of a commit log durable. So after one failure each later sync of that directory fails,
- * whoever asks, until the database is opened again or the directory made anew.
+ * Wraps a Disk so that after one failed directory sync, all later syncs of that directory fail
+ * until the database is reopened or the directory is recreated. The failure may have lost any
+ * pending directory entry, even if a later sync succeeds. For example, a compaction's failed sync
+ * may have lost the entry of a new WAL file.
  */
 import { type Disk, forwardTo } from "./disk.ts";
 
@@ -33,12 +32,12 @@ export function withFinalSyncs(disk: Disk): Disk {
     async syncDirectory(directory) {
       check(directory);
       await disk.syncDirectory(directory).catch((error) => remember(directory, error));
-      // One that was under way when another failed has proved nothing either.
+      // A concurrent sync may have failed in the meantime, which invalidates this one.
       check(directory);
     },
     makeDirectorySync(directory) {
       disk.makeDirectorySync(directory);
-      // One that is empty, new or not, holds none of the names that are in doubt.
+      // An empty directory has no entries that the failed sync could have lost.
       if (failures.has(directory) && disk.listSync(directory).length === 0) {
         failures.delete(directory);
       }

@@ -1,8 +1,7 @@
 /**
- * A full disk is met before it hurts: below a reserve, puts are refused while everything that is
- * in memory can still be flushed; above it, they resume by themselves. Deletions make room
- * in the end, so half of the reserve is theirs; merges take what those leave who may still write
- * (merge-room.ts). Reads always go on.
+ * Monitors free disk space and keeps a reserve, so that memtables can always be flushed. Puts are
+ * rejected below the reserve and resume automatically. Deletes eventually free space, so they may
+ * use half of the reserve. Reads are never rejected.
  */
 
 import { EngineError, isEngineError } from "../errors.ts";
@@ -10,11 +9,11 @@ import type { Clock } from "./clock.ts";
 import type { Disk } from "./disk.ts";
 import type { Turn } from "./event-loop-budget.ts";
 
-/** While it is written to, and while writes are refused, the disk is asked this often. */
+/** Interval between free-space checks while writes arrive. */
 const askAgainMs = 100;
-/** Writes resume with half as much again free, so that the two states do not alternate. */
+/** Hysteresis: puts resume once free space reaches this multiple of the reserve. */
 const resumeRatio = 1.5;
-/** Of the reserve, what no merge takes: flushes, logs and the manifest go on with it. */
+/** Fraction of the reserve that compactions always leave for flushes, WALs and the manifest. */
 const lastShare = 1 / 8;
 
 export class DiskSpace {
@@ -42,7 +41,7 @@ export class DiskSpace {
     this.#turn = parts.turn;
   }
 
-  /** Throws where that may not be done now. */
+  /** Throws DISK_FULL if there is too little free space for this kind of write. */
   admit(work: "fills" | "frees"): void {
     const refusal = this.#refusal;
     if (refusal === undefined) return;
@@ -50,26 +49,25 @@ export class DiskSpace {
     if (work === "fills" || this.#isAlmostGone) throw refusal;
   }
 
-  /** Whether puts are refused. To look at it has the disk looked at, where nobody writes, too. */
+  /** True while puts are rejected. Also refreshes a stale reading in the background. */
   get isFull(): boolean {
     this.#askAgain();
     return this.#refusal !== undefined;
   }
 
   /**
-   * Called at each write: merges and other programs take space too, and one write that finds none
-   * would end them all. The turn's time is at hand, and exact enough.
+   * Rechecks periodically during writes: compactions and other programs also use space, and one
+   * ENOSPC fails the WAL permanently. Uses the turn's start time to avoid reading the clock.
    */
   onWritten(): void {
     if (this.#turn.startedAt - this.#askedAt > askAgainMs) this.askSoon();
   }
 
-  /** Looks at the disk without waiting: called whenever a segment was filled. */
   askSoon(): void {
     void this.ask();
   }
 
-  /** Looks at the disk. Never rejects: a disk that cannot tell counts as having room. */
+  /** Measures free space. Never rejects: if the measurement fails, writes are allowed. */
   ask(): Promise<void> {
     this.#asking ??= this.#ask();
     return this.#asking;
@@ -90,9 +88,9 @@ export class DiskSpace {
   }
 
   /**
-   * How much a merge may write. Whoever is still admitted keeps his share: puts the reserve, and
-   * deletions half of it, which is enough where the merge was asked for. Where nobody is, only a
-   * merge can help.
+   * Returns the bytes that a compaction may write. It must leave the whole reserve while puts are
+   * accepted, or half if only deletes are accepted or the compaction is manual. Once deletes are
+   * rejected too, only compaction can free space, so it leaves just `minimumReserveFraction`.
    */
   async roomToMerge({ isAsked }: { readonly isAsked: boolean }): Promise<number> {
     await this.ask();
@@ -112,13 +110,12 @@ export class DiskSpace {
     const reserve = this.#reserveBytes;
     return new EngineError(
       "DISK_FULL",
-      `only ${mebibytes(free)} free on the disk of ${this.#directory}, below the reserve: ` +
-        `deletions take ${mebibytes(reserve / 2)}, puts ${mebibytes(resumeRatio * reserve)}`,
+      `only ${mebibytes(free)} free on the disk of ${this.#directory}; free up space: ` +
+        `deletes need ${mebibytes(reserve / 2)} and puts need ${mebibytes(resumeRatio * reserve)}`,
     );
   }
 }
 
-/** Whether it is over once the disk has room. */
 export function isNoRoom(error: unknown): boolean {
   if (isEngineError(error, "DISK_FULL")) return true;
   const cause = isEngineError(error, "IO") ? error.cause : error;

@@ -1,32 +1,29 @@
 /**
- * The Disk port: all the engine knows of files. `node-disk.ts` is the real one, `memory-disk.ts`
- * the one that can crash, fail and rot.
- *
- * The durability contract, which every implementation keeps and the crash tests enforce:
- * - bytes written are visible to reads at once, durable only after `sync` of that file resolves;
- * - a name made, renamed or removed is durable only after `syncDirectory` of its directory;
+ * The engine's file system interface. node-disk.ts implements it; tests use an in-memory disk that
+ * injects faults. The crash tests enforce this contract:
+ * - written bytes are readable immediately, but durable only after `sync` resolves;
+ * - creating, renaming or removing a file is durable only after `syncDirectory`;
  * - syncing a directory locked through this disk never fails for lack of descriptors;
- * - `close` makes nothing durable;
- * - after a failed `sync` nobody knows which bytes are durable, and a second `sync` proves nothing;
- * - a write may be short: it returns how many bytes it took, and callers go on from there.
+ * - closing a file does not sync it;
+ * - after a failed `sync`, unsynced bytes may be lost even if a second `sync` succeeds;
+ * - a write may be partial, and returns the number of bytes written.
  *
- * Methods whose names end in Sync finish before they return. On this class of machine a
- * page-cached 4 KiB `readSync` costs about 1 µs and an awaited read 40 to 55 µs, so the hot paths
- * ask synchronously and turn asynchronous only where the disk has proved slow.
- * Failures are thrown as Node's system errors (`code`: ENOENT, ENOSPC, EIO); callers wrap them.
+ * A 4 KiB read from the page cache takes about 1 µs synchronously and 40 to 55 µs asynchronously,
+ * so hot paths use the Sync methods unless the disk is slow. Methods throw Node system errors such
+ * as ENOENT, ENOSPC and EIO, which callers wrap.
  */
 
-/** How a file is opened. `create` fails when the name exists; `reuse` writes an existing file. */
+/** `create` fails if the file exists. `reuse` opens an existing file for writing. */
 export type OpenMode = "read" | "create" | "reuse";
 
 export interface DiskFile {
-  /** Reads up to `length` bytes at `position` into `target` at `at`; short only at the end. */
+  /** Reads from file offset `position` into `target[at, +length]`. Short only at end of file. */
   readSync(target: Uint8Array, at: number, length: number, position: number): number;
   read(target: Uint8Array, at: number, length: number, position: number): Promise<number>;
-  /** Writes `length` bytes of `source` from `at` to `position`; may write fewer. */
+  /** Writes `source[at, +length]` at file offset `position`. May write fewer bytes. */
   writeSync(source: Uint8Array, at: number, length: number, position: number): number;
   write(source: Uint8Array, at: number, length: number, position: number): Promise<number>;
-  /** fdatasync: content, and the size needed to read it back. */
+  /** Calls fdatasync, which persists the file's content and size. */
   syncSync(): void;
   sync(): Promise<void>;
   bytesSync(): number;
@@ -34,23 +31,23 @@ export interface DiskFile {
   closeSync(): void;
 }
 
-/** Returned by `lock`; held until `release`, and by the kernel only while the process lives. */
+/** A directory lock, held until `release` is called or the process dies. */
 export interface DiskLock {
   release(): Promise<void>;
 }
 
 export interface Disk {
   openSync(path: string, mode: OpenMode): DiskFile;
-  /** File names in a directory, sorted; no directories. Throws ENOENT when there is none. */
+  /** Returns sorted file names, without subdirectories. Throws ENOENT for a missing directory. */
   listSync(directory: string): string[];
-  /** Whether nothing at all is in a directory, no other directory either. */
+  /** True if the directory has neither files nor subdirectories. */
   isEmptySync(directory: string): boolean;
   existsSync(path: string): boolean;
-  /** Makes the directory and its parents, and makes the new names durable. */
+  /** Durably creates the directory and its missing parents. */
   makeDirectorySync(directory: string): void;
   /** Replaces `to` if it exists. */
   renameSync(from: string, to: string): void;
-  /** A second name for the same bytes where the file system can, else a copy. */
+  /** Creates a hard link, or a copy if the file system cannot link. */
   linkSync(from: string, to: string): void;
   removeSync(path: string): void;
   remove(path: string): Promise<void>;
@@ -60,10 +57,7 @@ export interface Disk {
   syncDirectory(directory: string): Promise<void>;
   /** Bytes an unprivileged writer may still use on the file system of `directory`. */
   freeBytes(directory: string): Promise<number>;
-  /**
-   * Takes the single-writer lock of a database directory, or throws an `EngineError` with code
-   * LOCKED that names the holder (process id, host, since when).
-   */
+  /** Takes the directory's single-writer lock, or rejects with LOCKED, naming the holder. */
   lock(directory: string): Promise<DiskLock>;
 }
 
@@ -87,7 +81,7 @@ export function forwardTo(disk: Disk): Disk {
   };
 }
 
-/** Writes all of it, whatever the number of short writes that takes. */
+/** Repeats partial writes until `length` bytes are written. */
 export function writeFullySync(
   file: DiskFile,
   source: Uint8Array,
@@ -100,7 +94,7 @@ export function writeFullySync(
   }
 }
 
-/** Reads until `length` bytes or the end of the file; returns how many came. */
+/** Reads `length` bytes, or up to the end of the file. Returns the number of bytes read. */
 export function readFullySync(
   file: DiskFile,
   target: Uint8Array,
@@ -117,7 +111,7 @@ export function readFullySync(
   return done;
 }
 
-/** The same, the event loop going on meanwhile, into the beginning of `target`. */
+/** Asynchronous version of `readFullySync`. Fills `target` from offset 0. */
 export async function readFully(
   file: DiskFile,
   target: Uint8Array,
@@ -133,7 +127,6 @@ export async function readFully(
   return done;
 }
 
-/** All bytes of a file. */
 export function readWhole(disk: Disk, path: string): Uint8Array {
   const file = disk.openSync(path, "read");
   try {

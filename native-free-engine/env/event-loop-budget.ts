@@ -1,15 +1,13 @@
 /**
- * Fairness: no caller can starve the event loop. Answers found in memory settle as microtasks,
- * and `for (;;) await engine.get(key)` would then never let a timer fire. So after 1 ms of work
- * within one turn of the loop, promises settle on the next turn instead.
+ * Prevents callers from starving the event loop. In-memory results resolve as microtasks, so `for
+ * (;;) await engine.get(key)` would never let a timer fire. After 1 ms of work in one event-loop
+ * turn, promises are deferred to the next turn.
  */
 import type { Clock } from "./clock.ts";
 
-/** Work within one turn before promises wait for the next. */
 const turnMs = 1;
-/** The clock is asked once in this many units of work: reading it costs as much as a small get. */
+/** Reading the clock costs as much as a small get, so it is not read on every call. */
 const unitsPerLook = 16;
-/** Between slices of work that nobody waits for. */
 const restMs = 2;
 
 export class Turn {
@@ -19,21 +17,21 @@ export class Turn {
   #startedAt = 0;
   #units = 0;
   #waiting: (() => void)[] = [];
-  /** They wait to begin. */
+  /** Callers blocked in `waitForBudget`. */
   #queue: (() => void)[] = [];
-  /** Until the last of those who rest may go on. */
+  /** Resolves when the most recent caller of `throttle` may continue. */
   #rested: Promise<void> = Promise.resolve();
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** When the latest turn that had work began, by the clock's elapsed time. */
+  /** Monotonic time of the first work in the most recent event-loop turn that had any. */
   get startedAt(): number {
     return this.#startedAt;
   }
 
-  /** Counts work (1 for a small call) and tells whether its promise must wait for the next turn. */
+  /** Records `units` of work (1 per small call). Returns true if this turn's budget is spent. */
   isOver(units: number): boolean {
     if (!this.#watching) this.#watch();
     this.#units += units;
@@ -43,20 +41,19 @@ export class Turn {
     return this.#late;
   }
 
-  /** Calls back on the next turn of the loop, in order of asking. */
+  /** Runs `action` on the next event-loop turn, in FIFO order. */
   onNext(action: () => void): void {
     if (!this.#watching) this.#watch();
     this.#waiting.push(action);
   }
 
-  /** A promise of that value for the next turn. */
   later<T>(value: T): Promise<T> {
     return new Promise((resolve) => this.onNext(() => resolve(value)));
   }
 
   /**
-   * For work whose outcome is large: it waits before it begins. Once a turn comes, one after the
-   * other begins, when the one before has handed over its outcome, until that turn is over too.
+   * Delays the start of work that produces a large result. From the next turn on, waiters resume
+   * one at a time, each after the previous one has delivered its result, while the budget lasts.
    */
   admission(): Promise<void> {
     return new Promise((resolve) => {
@@ -65,7 +62,7 @@ export class Turn {
     });
   }
 
-  /** For whoever can wait: all who rest go on one after the other, with a pause before each. */
+  /** Paces low-priority work: callers resume one at a time, `throttleDelayMs` apart. */
   rest(): Promise<void> {
     this.#rested = this.#rested.then(() => this.#clock.sleep(restMs));
     return this.#rested;
@@ -77,7 +74,7 @@ export class Turn {
       if (admitted > 0 && this.isOver(0)) break;
       begin();
       admitted += 1;
-      // It works when it is resumed, and then its caller is.
+      // Yield three microtasks, so that the waiter and then its caller can run.
       await undefined;
       await undefined;
       await undefined;

@@ -127,7 +127,7 @@ export function lockedError(
 function describeHolder(holder: LockHolder | undefined): string {
   if (holder === undefined) return "another process has it open";
   const { pid, hostname, since, isSelf } = holder;
-  const subject = isSelf ? `this very process (${pid})` : `process ${pid}`;
+  const subject = isSelf ? `this process (${pid})` : `process ${pid}`;
   // A damaged record may hold a time for which `toISOString` throws.
   const date = new Date(since);
   const time = Number.isNaN(date.getTime()) ? "an unknown time" : date.toISOString();

@@ -1,9 +1,7 @@
 /**
- * The Disk port over node:fs. Plain descriptors and callbacks, not FileHandle: its promises cost
- * more. Reads and writes go straight into and out of shared memory, too.
- *
- * A descriptor is closed only after the asynchronous calls that use it have come back: the system
- * hands a freed number to the next open, and a late write would land in somebody else's file.
+ * Implements `Disk` on node:fs with raw descriptors and callbacks, which are cheaper than
+ * FileHandle. A descriptor is closed only after its asynchronous calls finish: the OS reuses
+ * descriptor numbers, so a late write could otherwise go to an unrelated file.
  */
 
 import fs from "node:fs";
@@ -17,7 +15,7 @@ import { lockDirectory } from "./node-lock.ts";
 const flags: Record<OpenMode, string> = { read: "r", create: "wx+", reuse: "r+" };
 const dataMode = 0o644;
 const isWindows = process.platform === "win32";
-/** Virus scanners hold a file for moments; together about two seconds. */
+/** On Windows, virus scanners briefly lock files. Retry a rename for about two seconds. */
 const renameAttemptsMax = 100;
 const renamePauseMs = 20;
 
@@ -26,9 +24,8 @@ const asyncOpen = promisify(fs.open);
 const asyncSync = promisify(fs.fsync);
 const asyncStatfs = promisify(fs.statfs);
 
-/** The disk of this machine. */
 export function nodeDisk(): Disk {
-  // One descriptor per locked directory. A failed sync is final, so it must not depend on `open`.
+  // Keep each locked directory open: a failed sync is permanent, so it must not hit EMFILE.
   const reserved = new Map<string, number>();
   const syncReserved = (directory: string, error: unknown): void => {
     const descriptor = reserved.get(directory);
@@ -90,7 +87,6 @@ class NodeFile implements DiskFile {
   readonly #path: string;
   #descriptor: number;
   #closing = false;
-  /** Asynchronous calls under way. */
   #pending = 0;
 
   constructor(path: string, descriptor: number) {
@@ -103,7 +99,7 @@ class NodeFile implements DiskFile {
       try {
         return fs.readSync(this.#open("read"), target, at, length, position);
       } catch (error) {
-        // A signal can cut a read short on network file systems; libuv retries all but reads.
+        // Signals can interrupt reads on network file systems, and libuv does not retry reads.
         if (codeOf(error) !== "EINTR") throw error;
       }
     }
@@ -163,7 +159,7 @@ class NodeFile implements DiskFile {
   ): Promise<T> {
     const descriptor = this.#open(call);
     return new Promise((resolve, reject) => {
-      // Arguments out of range throw from here, before anything is under way.
+      // `start` throws on invalid arguments, so count the call only after it returns.
       start(descriptor, (error, value) => {
         this.#pending -= 1;
         if (this.#closing && this.#pending === 0) this.#release();
@@ -178,7 +174,7 @@ class NodeFile implements DiskFile {
     try {
       fs.closeSync(this.#descriptor);
     } catch {
-      // Nothing durable hangs on close, and the descriptor is gone whatever it reports.
+      // Durability does not depend on close, and the descriptor is freed even if close fails.
     }
     this.#descriptor = -1;
   }
@@ -196,8 +192,8 @@ function makeSyncedDirectory(directory: string): void {
   const path = resolve(directory);
   const first = makeDirectory(path);
   if (first === undefined) {
-    // It was there, perhaps made by a process that died before it could sync the name. A parent
-    // that we may not read is somebody else's, and so was the making.
+    // The directory exists, but its creator may have crashed before syncing the parent. Skip an
+    // unreadable parent: another user owns it and created the directory.
     try {
       syncDirectorySync(dirname(path));
     } catch (error) {
@@ -225,7 +221,6 @@ function rename(from: string, to: string): void {
   }
 }
 
-/** Reasons why a file system has no second name for a file: then a copy has to do. */
 const linkless = new Set(["EXDEV", "EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EMLINK"]);
 
 function link(from: string, to: string): void {
@@ -252,7 +247,7 @@ function copyDurably(from: string, to: string): void {
   }
 }
 
-/** Windows cannot open a directory to sync it; NTFS journals its names. */
+/** No-op on Windows, which cannot sync a directory. NTFS journals directory entries. */
 function syncDirectorySync(directory: string): void {
   if (isWindows) return;
   const descriptor = fs.openSync(join(directory, "."), "r");
@@ -283,7 +278,7 @@ async function syncDirectory(directory: string): Promise<void> {
   }
 }
 
-/** Some network and FUSE file systems have no such call for directories: it cannot be had there. */
+/** Some network and FUSE file systems do not support fsync on directories. */
 function isUnsupported(error: unknown): boolean {
   const code = codeOf(error);
   return code === "EINVAL" || code === "ENOTSUP" || code === "EOPNOTSUPP" || code === "ENOSYS";

@@ -473,7 +473,7 @@ function isLocal(realPath: string): boolean {
   return type === fs.statfsSync("/", { bigint: true }).type;
 }
 
-/** Returns undefined if the file is absent. A read error throws: it says nothing of the holder. */
+/** Returns undefined if the file is absent. Throws on read errors, as the holder may be alive. */
 function readLockFile(path: string): string | undefined {
   let descriptor: number;
   try {

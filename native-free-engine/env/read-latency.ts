@@ -1,52 +1,49 @@
 /**
- * Decides whether reads may block the event loop. A page-cached read takes about 1 µs on this
- * thread and 40 µs through the thread pool, a cold one milliseconds either way. So reads are
- * synchronous until one was slow, then asynchronous until a few of those were quick: one slow read
- * blocks the loop per episode, no more.
+ * Chooses between synchronous and asynchronous reads. A page-cached read takes about 1 µs directly
+ * and 40 µs through the thread pool; an uncached read takes milliseconds. One slow read switches to
+ * asynchronous mode, and several consecutive fast reads switch back.
  */
 import type { Clock } from "./clock.ts";
 
-/** A synchronous read beyond this ends the fast episode. */
+/** A synchronous read slower than this switches to asynchronous mode. */
 export const slowReadMs = 2;
-/** An asynchronous read below this, with nothing queued before it, counts as quick. */
+/** An asynchronous read counts as fast below this latency, excluding queueing. */
 export const quickReadMs = 1;
-/** So many quick reads in a row make reads synchronous again. */
+/** Consecutive fast reads needed to return to synchronous mode. */
 export const quickReadsNeeded = 3;
-/** Threads that serve Node's file reads: what queues behind them says nothing of the disk. */
+/** Default size of Node's thread pool, used to discount queueing time. */
 const poolThreads = 4;
 
 export class ReadPace {
   readonly #clock: Clock;
   #fast: boolean;
   #quickLeft: number;
-  /** Asynchronous reads begun and not ended. */
   #underWay = 0;
 
-  /** `startsSlow`: nothing is known of the disk yet; the first quick read settles it. */
+  /** With `startsSlow`, reads are asynchronous until the first fast read. */
   constructor(clock: Clock, options: { readonly startsSlow: boolean } = { startsSlow: false }) {
     this.#clock = clock;
     this.#fast = !options.startsSlow;
     this.#quickLeft = 1;
   }
 
-  /** Whether a read may block now. */
   synchronous(): boolean {
     return this.#fast;
   }
 
-  /** Before a synchronous read; hand the result to `end`. */
+  /** Returns the start time to pass to `endSyncRead`. */
   begin(): number {
     return this.#clock.elapsed();
   }
 
-  /** After a synchronous read, failed or not. */
+  /** Must also be called if the read failed. */
   end(begun: number): void {
     if (this.#clock.elapsed() - begun <= slowReadMs) return;
     this.#fast = false;
     this.#quickLeft = quickReadsNeeded;
   }
 
-  /** Times an asynchronous read. A failed one says nothing of the pace. */
+  /** Runs an asynchronous read, and records its latency if it succeeds. */
   async timed<T>(read: () => Promise<T>): Promise<T> {
     const begun = this.#clock.elapsed();
     const waves = 1 + Math.floor(this.#underWay / poolThreads);

@@ -1,7 +1,6 @@
 /**
- * The machine's clock. Its timers keep the process alive: whoever sleeps owes somebody an answer,
- * and a process that exits meanwhile would leave that promise unsettled for ever. So sleep only
- * while there is work to come back to.
+ * The real `Clock`. Its timers keep the process alive, so that a pending operation always settles.
+ * Call `sleep` only while work is pending, or the process cannot exit.
  */
 import type { Clock } from "./clock.ts";
 
@@ -17,7 +16,7 @@ function nextTurn(): Promise<void> {
   });
 }
 
-/** Node's timers count whole milliseconds and may fire a fraction early: then they go again. */
+/** Node's timers can fire a fraction of a millisecond early, so re-arm until the deadline. */
 function sleepUntil(until: number): Promise<void> {
   return new Promise((resolve) => {
     const wake = (): void => {

@@ -1,7 +1,6 @@
 /**
- * The memory of a memtable. While one follows the other it is handed on, because fresh pages cost a
- * fault each, and because a worker thread keeps the arenas it has seen alive until its own next
- * collection. Nothing relies on zeros but the index.
+ * Allocates and recycles memtable buffers. Reuse avoids page faults, and limits memory because a
+ * worker thread retains old arenas until its next GC. Only the index must be zeroed for reuse.
  */
 import { fileHeaderBytes } from "../wal/record.ts";
 
@@ -11,7 +10,7 @@ export interface MemtableBuffers {
   readonly keys: Int32Array;
 }
 
-/** Memory for the next memtable, kept while it will soon be needed: one is filled, one flushed. */
+/** Holds the buffers of one flushed memtable for reuse by the next. */
 export class SpareBuffers {
   #kept: MemtableBuffers | undefined;
 
@@ -31,8 +30,8 @@ export class SpareBuffers {
 }
 
 /**
- * Beyond these, memory grows to its full size at once. To rearrange a large index or to copy a
- * large arena takes several milliseconds each time, while pages that nobody writes cost nothing.
+ * Above these sizes, buffers grow straight to their maximum. Each large copy or rehash takes
+ * several milliseconds, whereas untouched pages cost nothing.
  */
 const stepArenaBytes = 1 << 20;
 const stepIndexSlots = 1 << 14;
@@ -41,7 +40,7 @@ const stepIndexSlots = 1 << 14;
 const firstArenaBytes = 64 << 10;
 const firstIndexSlots = 1 << 10;
 
-/** `full`: at the size that it may grow to, else small. */
+/** Allocates the maximum size if `full` is set, otherwise the initial size. */
 export function newBuffers(size: {
   readonly bytesMax: number;
   readonly full: boolean;
@@ -51,37 +50,35 @@ export function newBuffers(size: {
   return { arena: new SharedArrayBuffer(arenaBytesFor(bytes)), ...indexOf(slots) };
 }
 
-/** The index of a log that is there already: as large as it will be needed, if keys are small. */
+/** Sizes an index for a recovered WAL of `bytes` bytes, assuming small entries. */
 export function indexForLog(bytes: number): Omit<MemtableBuffers, "arena"> {
   return indexOf(slotsFor(bytes));
 }
 
 /**
- * It may fill up to five eighths. With half, an arena full of entries of 128 bytes just exceeded
- * it, and the memtable's last write rearranged all of it: 10 ms and more.
+ * The maximum load factor is 5/8. At 1/2, an arena filled with 128-byte entries would trigger a
+ * rehash of 10 ms or more on its last write.
  */
 export function indexOf(slots: number): Omit<MemtableBuffers, "arena"> {
   return { index: new Int32Array(2 * slots), keys: new Int32Array((slots * 5) / 8) };
 }
 
-/** To what an arena of so many bytes grows. */
 export function grownArena(bytes: number, need: number, bytesMax: number): number {
   let grown = bytes;
   while (grown < need) grown *= 4;
   return arenaBytesFor(grown > stepArenaBytes ? bytesMax : Math.min(grown, bytesMax));
 }
 
-/** To how many slots an index of so many grows. */
 export function grownSlots(slots: number, bytesMax: number): number {
   return slots < stepIndexSlots ? 2 * slots : Math.max(2 * slots, slotsFor(bytesMax));
 }
 
-/** Bytes of an arena that holds so many. */
+/** Rounds up to a multiple of 8 that fits at least the file header. */
 export function arenaBytesFor(bytes: number): number {
   return (Math.max(bytes, fileHeaderBytes) + 7) & ~7;
 }
 
-/** Slots for a full arena of entries of some 64 bytes at half load, a power of two. */
+/** Returns one slot per 64 arena bytes, rounded up to a power of two. */
 function slotsFor(bytes: number): number {
   let slots = firstIndexSlots;
   while (slots < bytes >>> 6) slots *= 2;

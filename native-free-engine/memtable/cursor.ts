@@ -1,7 +1,4 @@
-/**
- * A cursor over the keys of a memtable as they were at one instant: one entry a key, its newest
- * version below the limit. Reads the arena in place; never blocks.
- */
+/** A memtable cursor. It returns the newest visible version of each key and never blocks. */
 import { headOf } from "../base/bytes.ts";
 import { atEnd, atEntry, type Cursor } from "../base/cursor.ts";
 import { emptyFound } from "../base/lookup-result.ts";
@@ -31,7 +28,7 @@ export class MemtableCursor implements Cursor {
   readonly #limit: number;
   readonly #skip: number;
   readonly #found = emptyFound();
-  /** The keys of one bucket: the one that the cursor stands in. */
+  /** Arena offsets of the current bucket's keys, in key order. */
   #keys = noKeys;
   #position = 0;
 
@@ -82,7 +79,7 @@ export class MemtableCursor implements Cursor {
     this.#keys = noKeys;
   }
 
-  /** The share of keys in [low, high), from 0 to 1. */
+  /** Returns the fraction of keys in [low, high). */
   shareWithin(low: Uint8Array | undefined, high: Uint8Array | undefined): number {
     const all = this.#memtable.keyCount;
     const from = low === undefined ? 0 : this.#order.rank(low);
@@ -90,7 +87,7 @@ export class MemtableCursor implements Cursor {
     return Math.max(0, to - from) / all;
   }
 
-  /** Shows the nearest key from that position on, in that direction, that is visible. */
+  /** Moves to the first visible key, starting at index `from` and advancing by `step`. */
   #settle(from: number, step: 1 | -1): void {
     let keys = this.#keys;
     for (let i = from; ; i += step) {
