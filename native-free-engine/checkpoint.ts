@@ -11,7 +11,7 @@ import {
   tableName,
   temporarySuffix,
 } from "./base/file-names.ts";
-import type { EngineParts } from "./components.ts";
+import type { EngineComponents } from "./components.ts";
 import { type Disk, writeFullySync } from "./env/disk.ts";
 import { EngineError } from "./errors.ts";
 import { ManifestWriter, switchCurrent } from "./manifest/manifest.ts";
@@ -21,54 +21,60 @@ import type { Version } from "./manifest/version.ts";
 const sliceBytes = 1 << 20;
 
 /** `directory` must be empty or not exist. */
-export async function checkpoint(parts: EngineParts, directory: string): Promise<void> {
-  const { disk, tree, commit, segments } = parts;
+export async function createCheckpoint(
+  components: EngineComponents,
+  directory: string,
+): Promise<void> {
+  const { disk, tree, commit, segments } = components;
   // Do not await between this loop and the seal, or the seal could split a new write group.
   while (!commit.flushGroup()) await commit.settled();
   if (commit.failure !== undefined) throw commit.failure;
   // Do not await until the first file exists, or two checkpoints could both pass this check.
-  const isThere = disk.existsSync(directory);
-  if (isThere && !disk.isEmptySync(directory)) throw notEmpty(directory);
+  const existed = disk.existsSync(directory);
+  if (existed && !disk.isEmptySync(directory)) throw notEmptyError(directory);
   if (tree.active.memtable.keyCount > 0 && !segments.sealActive(0)) throw commit.failure;
   const view = tree.view();
-  const claimed: string[] = [];
-  const claim = (name: string): string => {
+  const reservedPaths: string[] = [];
+  const reservePath = (name: string): string => {
     const path = pathIn(directory, name);
-    if (disk.existsSync(path)) throw notEmpty(directory);
-    claimed.push(path);
+    if (disk.existsSync(path)) throw notEmptyError(directory);
+    reservedPaths.push(path);
     return path;
   };
   try {
     disk.makeDirectorySync(directory);
-    await copyInto(parts, { directory, version: view.set.version, claim });
+    await writeCheckpointFiles(components, { directory, version: view.set.version, reservePath });
   } catch (error) {
-    discard(disk, claimed, isThere ? undefined : directory);
+    removePartialCheckpoint(disk, reservedPaths, existed ? undefined : directory);
     throw error;
   } finally {
     view.release();
   }
 }
 
-interface Target {
+interface CheckpointTarget {
   readonly directory: string;
   readonly version: Version;
   /** Returns the path for a new file and records it for cleanup. Throws if the file exists. */
-  readonly claim: (name: string) => string;
+  readonly reservePath: (name: string) => string;
 }
 
-async function copyInto(parts: EngineParts, { directory, version, claim }: Target): Promise<void> {
-  const { disk, tree, identity, takeNumber } = parts;
+async function writeCheckpointFiles(
+  components: EngineComponents,
+  { directory, version, reservePath }: CheckpointTarget,
+): Promise<void> {
+  const { disk, tree, identity, takeNumber } = components;
   const sealed = [...tree.sealed].reverse().map((segment) => segment.memtable);
-  const start = sealed[0] ?? tree.active.memtable;
+  const oldestMemtable = sealed[0] ?? tree.active.memtable;
   for (const table of version.levels.flat()) {
     const name = tableName(table.number);
-    disk.linkSync(pathIn(parts.directory, name), claim(name));
+    disk.linkSync(pathIn(components.directory, name), reservePath(name));
   }
   for (const { logNumber, arena, end } of sealed) {
-    await writeLog(parts, claim(logName(logNumber)), arena, end);
+    await writeLog(components, reservePath(logName(logNumber)), arena, end);
   }
   const number = takeNumber();
-  claim(manifestName(number));
+  reservePath(manifestName(number));
   const manifest = await ManifestWriter.create({
     disk,
     directory,
@@ -77,18 +83,18 @@ async function copyInto(parts: EngineParts, { directory, version, claim }: Targe
       ...identity,
       version,
       nextFile: number + 1,
-      lastSequence: start.firstSequence,
-      logNumber: start.logNumber,
+      lastSequence: oldestMemtable.firstSequence,
+      logNumber: oldestMemtable.logNumber,
       sealedLogs: sealed.map((memtable) => ({ number: memtable.logNumber, end: memtable.end })),
     },
   });
   manifest.close();
-  claim(currentName + temporarySuffix);
-  claim(currentName);
+  reservePath(currentName + temporarySuffix);
+  reservePath(currentName);
   await switchCurrent(disk, directory, number);
 }
 
-function notEmpty(directory: string): EngineError {
+function notEmptyError(directory: string): EngineError {
   return new EngineError("DIRECTORY_INVALID", `${directory} is not empty; choose a new directory`);
 }
 
@@ -96,9 +102,14 @@ function notEmpty(directory: string): EngineError {
  * Removes the files of a failed checkpoint, so that it can be retried in the same directory.
  * CURRENT is removed first, so a partial cleanup never looks like a valid database.
  */
-function discard(disk: Disk, claimed: readonly string[], directory: string | undefined): void {
+function removePartialCheckpoint(
+  disk: Disk,
+  reservedPaths: readonly string[],
+  directory: string | undefined,
+): void {
   try {
-    for (const path of [...claimed].reverse()) if (disk.existsSync(path)) disk.removeSync(path);
+    for (const path of [...reservedPaths].reverse())
+      if (disk.existsSync(path)) disk.removeSync(path);
     if (directory !== undefined) disk.removeDirectorySync(directory);
   } catch {
     // Ignore cleanup errors, so that the caller sees the original failure.
@@ -106,16 +117,16 @@ function discard(disk: Disk, claimed: readonly string[], directory: string | und
 }
 
 async function writeLog(
-  parts: EngineParts,
+  components: EngineComponents,
   path: string,
   arena: Uint8Array,
   end: number,
 ): Promise<void> {
-  const file = parts.disk.openSync(path, "create");
+  const file = components.disk.openSync(path, "create");
   try {
     for (let at = 0; at < end; at += sliceBytes) {
       writeFullySync(file, arena, at, Math.min(sliceBytes, end - at), at);
-      await parts.clock.sleep(0);
+      await components.clock.sleep(0);
     }
     await file.sync();
   } finally {

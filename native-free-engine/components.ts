@@ -6,9 +6,9 @@ import type { Workers } from "./compaction/workers.ts";
 import type { Clock } from "./env/clock.ts";
 import { DescriptorCache } from "./env/descriptor-cache.ts";
 import { type Disk, type DiskLock, forwardTo } from "./env/disk.ts";
-import { DiskSpace } from "./env/disk-space.ts";
-import { Turn } from "./env/event-loop-budget.ts";
-import { ReadPace } from "./env/read-latency.ts";
+import { DiskSpaceMonitor } from "./env/disk-space.ts";
+import { EventLoopBudget } from "./env/event-loop-budget.ts";
+import { ReadLatencyMonitor } from "./env/read-latency.ts";
 import { EngineError, isShortage, shortageError } from "./errors.ts";
 import type { EngineScan } from "./iterator/scan.ts";
 import { ManifestChain } from "./manifest/manifest.ts";
@@ -26,31 +26,31 @@ import { Commit } from "./write/group-commit.ts";
 import { Segments } from "./write/segments.ts";
 
 /** Time between WAL syncs when `durability` is "interval". */
-const intervalMs = 100;
+const syncIntervalMs = 100;
 
 /** The engine's interfaces to the operating system. Tests substitute their own. */
-export interface World {
+export interface Env {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly workers: Workers;
 }
 
 /** State shared by the read and write paths. */
-interface State extends World {
+interface SharedState extends Env {
   readonly directory: string;
   readonly settings: Settings;
   readonly identity: Identity;
   readonly report: Recovered["report"];
   readonly sealedLogs: Recovered["sealedLogs"];
-  readonly turn: Turn;
+  readonly turn: EventLoopBudget;
   readonly cache: BlockCache;
-  readonly pace: ReadPace;
+  readonly pace: ReadLatencyMonitor;
   readonly files: OpenTables;
   readonly descriptors: DescriptorCache;
   readonly tree: Tree;
   readonly snapshots: Snapshots;
   readonly spare: SpareBuffers;
-  readonly space: DiskSpace;
+  readonly space: DiskSpaceMonitor;
   /** Open scans, which are closed together with the engine. */
   readonly scans: Set<EngineScan>;
   readonly takeNumber: () => number;
@@ -63,20 +63,20 @@ interface WritePath {
   readonly background: Background;
 }
 
-export interface EngineParts extends State, WritePath {
+export interface EngineComponents extends SharedState, WritePath {
   readonly reader: Reader;
   /** Closes the engine after the `running` calls have settled. */
   shutDown(running: Iterable<Promise<void>>): Promise<void>;
 }
 
 /** Builds the components from the recovered state and starts background work. */
-export function assemble(
-  world: World,
-  place: { readonly directory: string; readonly settings: Settings },
+export function createComponents(
+  env: Env,
+  config: { readonly directory: string; readonly settings: Settings },
   recovered: Recovered,
   lock: DiskLock | undefined,
-): EngineParts {
-  const state = stateOf(world, place, recovered);
+): EngineComponents {
+  const state = createSharedState(env, config, recovered);
   const { disk, directory, settings, tree, clock, turn, pace, takeNumber } = state;
   const manifest =
     recovered.manifest === undefined
@@ -88,11 +88,11 @@ export function assemble(
           takeNumber,
           state: () => manifestState(state),
         });
-  const writePath = writePathOf(state, manifest);
+  const writePath = createWritePath(state, manifest);
   const { hashSeed } = recovered.identity;
-  const parts: EngineParts = {
+  const components: EngineComponents = {
     reader: new Reader({ tree, hashSeed, clock, turn, pace }),
-    shutDown: (running) => shutDown(parts, running, { manifest, lock }),
+    shutDown: (running) => shutDown(components, running, { manifest, lock }),
     // Keep spreads last. V8 gives each literal that starts with a spread a new hidden class, so
     // opening a second engine would deoptimize the code compiled for the first.
     ...state,
@@ -100,28 +100,28 @@ export function assemble(
   };
   if (!settings.readOnly) {
     // Flush a large recovered WAL in the background, so that later opens need not replay it.
-    if (4 * tree.active.memtable.end > settings.memtableBytes) parts.segments.sealActive(0);
-    parts.background.compactSoon();
+    if (4 * tree.active.memtable.end > settings.memtableBytes) components.segments.sealActive(0);
+    components.background.compactSoon();
   }
-  return parts;
+  return components;
 }
 
-function stateOf(
-  world: World,
-  place: { readonly directory: string; readonly settings: Settings },
+function createSharedState(
+  env: Env,
+  config: { readonly directory: string; readonly settings: Settings },
   recovered: Recovered,
-): State {
-  const { clock } = world;
-  const turn = new Turn(clock);
-  const { directory, settings } = place;
+): SharedState {
+  const { clock } = env;
+  const turn = new EventLoopBudget(clock);
+  const { directory, settings } = config;
   const { hashSeed } = recovered.identity;
-  const descriptors = new DescriptorCache(world.disk, clock, settings.maxOpenFiles - reservedFiles);
+  const descriptors = new DescriptorCache(env.disk, clock, settings.maxOpenFiles - reservedFiles);
   const disk: Disk = {
-    ...forwardTo(world.disk),
+    ...forwardTo(env.disk),
     openSync: (path, mode) => descriptors.openSync(path, mode),
   };
   const cache = new BlockCache(settings.cacheBytes);
-  const pace = new ReadPace(clock, { startsSlow: true });
+  const pace = new ReadLatencyMonitor(clock, { startsSlow: true });
   const files = new OpenTables({ disk, directory, hashSeed, cache, pace });
   const set = TableSet.of(files, recovered.version, { tails: recovered.tails });
   const { reserveBytes } = settings.tuning;
@@ -137,24 +137,24 @@ function stateOf(
     tree: new Tree(recovered.active, recovered.sealed, set, recovered.sequence),
     snapshots: new Snapshots(),
     spare: new SpareBuffers(),
-    space: new DiskSpace({ disk, directory, clock, turn, reserveBytes }),
+    space: new DiskSpaceMonitor({ disk, directory, clock, turn, reserveBytes }),
     scans: new Set(),
     takeNumber: () => nextFile++,
     nextFile: () => nextFile,
     descriptors,
-    ...world,
+    ...env,
     disk,
-    ...place,
+    ...config,
   };
 }
 
 /** These three components depend on each other, so they receive lazy accessors. */
-function writePathOf(state: State, manifest: ManifestChain | undefined): WritePath {
+function createWritePath(state: SharedState, manifest: ManifestChain | undefined): WritePath {
   const { clock, turn, workers, space, snapshots } = state;
   const { hashSeed } = state.identity;
-  const syncSoon =
+  const scheduleSync =
     state.settings.durability === "interval"
-      ? intervalSync(clock, () => ({ commit, background }))
+      ? createIntervalSyncer(clock, () => ({ commit, background }))
       : undefined;
   const segments: Segments = new Segments({
     hashSeed,
@@ -163,10 +163,10 @@ function writePathOf(state: State, manifest: ManifestChain | undefined): WritePa
     onWritten: () => {
       space.onWritten();
       background.onWritten();
-      syncSoon?.();
+      scheduleSync?.();
     },
     prepareFlush: () => workers.prepare(),
-    onSealed: () => space.askSoon(),
+    onSealed: () => space.refreshInBackground(),
     ...state,
   });
   const commit: Commit = new Commit({ steps: segments, clock, turn });
@@ -181,7 +181,7 @@ function writePathOf(state: State, manifest: ManifestChain | undefined): WritePa
   return { segments, commit, background };
 }
 
-function manifestState({ identity, tree, nextFile, sealedLogs }: State): ManifestState {
+function manifestState({ identity, tree, nextFile, sealedLogs }: SharedState): ManifestState {
   const oldest = (tree.sealed.at(-1) ?? tree.active).memtable;
   return {
     ...identity,
@@ -194,16 +194,16 @@ function manifestState({ identity, tree, nextFile, sealedLogs }: State): Manifes
 }
 
 /** Returns a post-write callback that syncs the WAL periodically until all writes are durable. */
-function intervalSync(
+function createIntervalSyncer(
   clock: Clock,
-  parts: () => Pick<WritePath, "commit" | "background">,
+  components: () => Pick<WritePath, "commit" | "background">,
 ): () => void {
   let running = false;
   // Sync errors are ignored here: GroupCommit records them and rejects later writes.
   const loop = async (): Promise<void> => {
-    const { commit, background } = parts();
+    const { commit, background } = components();
     do {
-      await clock.sleep(intervalMs);
+      await clock.sleep(syncIntervalMs);
       if (background.isStopping) break;
       await commit.syncAll().catch(() => {});
     } while (commit.isBehind && commit.failure === undefined);
@@ -223,11 +223,11 @@ function intervalSync(
  */
 
 export async function shutDown(
-  parts: EngineParts,
+  components: EngineComponents,
   calls: Iterable<Promise<void>>,
-  held: { readonly manifest: ManifestChain | undefined; readonly lock: DiskLock | undefined },
+  resources: { readonly manifest: ManifestChain | undefined; readonly lock: DiskLock | undefined },
 ): Promise<void> {
-  const { commit, background, files, tree, workers, scans } = parts;
+  const { commit, background, files, tree, workers, scans } = components;
   try {
     background.drain();
     for (const scan of [...scans]) await scan.close();
@@ -235,14 +235,14 @@ export async function shutDown(
     await commit.settled();
     while (commit.hasHeldWrites && background.failure === undefined) {
       // If the flush fails, reject only the stalled writes. Accepted writes are still synced.
-      await background.flushed().catch((cause) => commit.refuseHeld(noRoom(cause)));
+      await background.flushed().catch((cause) => commit.refuseHeld(stalledWriteError(cause)));
       await commit.logRetry;
       await commit.settled();
     }
     await background.stop();
-    if (held.manifest !== undefined && commit.failure === undefined) {
-      await sealLogs(parts);
-      await held.manifest.finish();
+    if (resources.manifest !== undefined && commit.failure === undefined) {
+      await sealLogs(components);
+      await resources.manifest.finish();
     }
   } finally {
     await background.stop();
@@ -254,21 +254,21 @@ export async function shutDown(
     // A running sync would keep its file open after close() resolves.
     await commit.idle();
     for (const { log } of [tree.active, ...tree.sealed]) log.close();
-    held.manifest?.close();
+    resources.manifest?.close();
     await workers.close();
-    await held.lock?.release();
+    await resources.lock?.release();
   }
 }
 
-function noRoom(cause: unknown): EngineError {
+function stalledWriteError(cause: unknown): EngineError {
   if (isShortage(cause)) return shortageError(cause);
-  const said = "the engine was closed while the write was waiting for free disk space";
-  return new EngineError("DISK_FULL", said, { cause });
+  const message = "the engine was closed while the write was waiting for free disk space";
+  return new EngineError("DISK_FULL", message, { cause });
 }
 
 /** Syncs the unflushed WALs and records their lengths in the manifest. */
-async function sealLogs(parts: EngineParts): Promise<void> {
-  const { tree, commit, background } = parts;
+async function sealLogs(components: EngineComponents): Promise<void> {
+  const { tree, commit, background } = components;
   if (tree.active.memtable.end > fileHeaderBytes) commit.seal(tree.active);
   if (commit.failure !== undefined) throw commit.failure;
   const unflushed = [tree.active, ...tree.sealed].filter(

@@ -1,11 +1,11 @@
 /** Deletes a database's files, and its directory if no other files remain. */
 
-import { currentName, parseName } from "./base/file-names.ts";
+import { currentName, parseFileName } from "./base/file-names.ts";
 import type { Disk } from "./env/disk.ts";
 import { refuseLevelDb } from "./recovery/foreign-database.ts";
 
 /** Rejects with LOCKED if the database is in use. Does nothing if the directory is missing. */
-export async function destroyOn(disk: Disk, directory: string): Promise<void> {
+export async function destroyDatabase(disk: Disk, directory: string): Promise<void> {
   if (!disk.existsSync(directory)) return;
   refuseLevelDb(disk, directory);
   const lock = await disk.lock(directory);
@@ -17,7 +17,7 @@ export async function destroyOn(disk: Disk, directory: string): Promise<void> {
       disk.syncDirectorySync(directory);
     }
     for (const name of names) {
-      const { kind } = parseName(name);
+      const { kind } = parseFileName(name);
       if (kind === "other" || kind === "current" || kind === "lock") continue;
       disk.removeSync(`${directory}/${name}`);
     }

@@ -19,11 +19,11 @@ import type {
 } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
 import { kindExpiring, kindTombstone, kindValue } from "./base/cursor.ts";
-import { describe } from "./base/text.ts";
-import { checkpoint } from "./checkpoint.ts";
+import { describeType } from "./base/text.ts";
+import { createCheckpoint } from "./checkpoint.ts";
 import { pickRange } from "./compaction/picker.ts";
-import type { EngineParts } from "./components.ts";
-import { coded, EngineError } from "./errors.ts";
+import type { EngineComponents } from "./components.ts";
+import { EngineError, wrapSystemError } from "./errors.ts";
 import { boundsOf } from "./iterator/scan.ts";
 import type { SnapshotMark } from "./iterator/visibility.ts";
 import { type KeyBounds, overlaps } from "./manifest/version.ts";
@@ -39,46 +39,47 @@ import { approximateBytes, openScan } from "./read/open-scan.ts";
 import type { TableMeta } from "./sstable/table-info.ts";
 import { expiryOf } from "./write/batch.ts";
 
-const nothing = new Uint8Array(0);
+const emptyValue = new Uint8Array(0);
 /** Sentinel for "no options", so that hot paths skip validation. */
 const noOptions = {};
 
 export class LsmEngine implements Engine {
-  readonly #parts: EngineParts;
-  readonly #syncs: boolean;
+  readonly #components: EngineComponents;
+  readonly #syncByDefault: boolean;
   /** Running flush, compact and checkpoint calls, which close() waits for. */
-  readonly #running = new Set<Promise<void>>();
+  readonly #runningCalls = new Set<Promise<void>>();
   #closing: Promise<void> | undefined;
 
-  constructor(parts: EngineParts) {
-    this.#parts = parts;
-    this.#syncs = parts.settings.durability === "sync";
+  constructor(components: EngineComponents) {
+    this.#components = components;
+    this.#syncByDefault = components.settings.durability === "sync";
   }
 
   get(key: BytesInput, options: ReadOptions = noOptions): Promise<Uint8Array | undefined> {
     try {
-      return this.#parts.reader.get(key, this.#readable(options));
+      return this.#components.reader.get(key, this.#prepareRead(options));
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
   getSync(key: BytesInput, options: ReadOptions = noOptions): Uint8Array | undefined {
-    return this.#parts.reader.getSync(key, this.#readable(options));
+    return this.#components.reader.getSync(key, this.#prepareRead(options));
   }
 
   async getMany(
     keys: readonly BytesInput[],
     options: ReadOptions = noOptions,
   ): Promise<(Uint8Array | undefined)[]> {
-    const mark = this.#readable(options);
-    if (!Array.isArray(keys)) throw new TypeError(`keys must be an array, got ${describe(keys)}`);
-    return this.#parts.reader.getMany(keys, mark);
+    const mark = this.#prepareRead(options);
+    if (!Array.isArray(keys))
+      throw new TypeError(`keys must be an array, got ${describeType(keys)}`);
+    return this.#components.reader.getMany(keys, mark);
   }
 
   has(key: BytesInput, options: ReadOptions = noOptions): Promise<boolean> {
     try {
-      return this.#parts.reader.has(key, this.#readable(options));
+      return this.#components.reader.has(key, this.#prepareRead(options));
     } catch (error) {
       return Promise.reject(error);
     }
@@ -87,13 +88,13 @@ export class LsmEngine implements Engine {
   put(key: BytesInput, value: BytesInput, options: PutOptions = noOptions): Promise<void> {
     try {
       this.#checkWritable();
-      this.#parts.space.admit(options.frees === true ? "frees" : "fills");
+      this.#components.space.checkWriteAllowed(options.frees === true ? "frees" : "fills");
       if (options !== noOptions) refuseUnknown(options, putNames);
-      const sync = options.sync ?? this.#syncs;
+      const sync = options.sync ?? this.#syncByDefault;
       const { ttlMs } = options;
-      if (ttlMs === undefined) return this.#parts.commit.write(kindValue, key, value, 0, sync);
-      const expiry = expiryOf(ttlMs, this.#parts.clock.now());
-      return this.#parts.commit.write(kindExpiring, key, value, expiry, sync);
+      if (ttlMs === undefined) return this.#components.commit.write(kindValue, key, value, 0, sync);
+      const expiry = expiryOf(ttlMs, this.#components.clock.now());
+      return this.#components.commit.write(kindExpiring, key, value, expiry, sync);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -102,10 +103,10 @@ export class LsmEngine implements Engine {
   delete(key: BytesInput, options: WriteOptions = noOptions): Promise<void> {
     try {
       this.#checkWritable();
-      this.#parts.space.admit("frees");
+      this.#components.space.checkWriteAllowed("frees");
       if (options !== noOptions) refuseUnknown(options, writeNames);
-      const sync = options.sync ?? this.#syncs;
-      return this.#parts.commit.write(kindTombstone, key, nothing, 0, sync);
+      const sync = options.sync ?? this.#syncByDefault;
+      return this.#components.commit.write(kindTombstone, key, emptyValue, 0, sync);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -115,51 +116,54 @@ export class LsmEngine implements Engine {
     try {
       this.#checkWritable();
       if (!Array.isArray(operations)) {
-        throw new TypeError(`operations must be an array, got ${describe(operations)}`);
+        throw new TypeError(`operations must be an array, got ${describeType(operations)}`);
       }
       const frees = options.frees ?? operations.every((operation) => operation?.type === "del");
-      this.#parts.space.admit(frees ? "frees" : "fills");
+      this.#components.space.checkWriteAllowed(frees ? "frees" : "fills");
       if (options !== noOptions) refuseUnknown(options, writeNames);
-      const sync = options.sync ?? this.#syncs;
-      return this.#parts.commit.writeBatch(operations, this.#parts.clock.now(), sync);
+      const sync = options.sync ?? this.#syncByDefault;
+      return this.#components.commit.writeBatch(operations, this.#components.clock.now(), sync);
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
   scan(options: ScanOptions = noOptions): Scan {
-    return openScan(this.#parts, options, this.#readable(options, scanNames));
+    return openScan(this.#components, options, this.#prepareRead(options, scanNames));
   }
 
   snapshot(): Snapshot {
     this.#checkOpen();
-    return this.#parts.snapshots.take(this.#parts.tree.sequence, this.#parts.clock.now());
+    return this.#components.snapshots.take(
+      this.#components.tree.sequence,
+      this.#components.clock.now(),
+    );
   }
 
   flush(): Promise<void> {
-    return this.#runToEnd(this.#flush());
+    return this.#trackCall(this.#flush());
   }
 
   compact(range: Range = noOptions): Promise<void> {
-    return this.#runToEnd(this.#compact(range));
+    return this.#trackCall(this.#compact(range));
   }
 
   checkpoint(directory: string): Promise<void> {
-    return this.#runToEnd(this.#checkpoint(directory));
+    return this.#trackCall(this.#checkpoint(directory));
   }
 
   approximateBytes(range: Range = noOptions): number {
     this.#checkOpen();
     refuseUnknown(range, rangeNames);
-    return approximateBytes(this.#parts, range);
+    return approximateBytes(this.#components, range);
   }
 
   stats(): EngineStats {
-    return statsOf(this.#parts);
+    return collectEngineStats(this.#components);
   }
 
   close(): Promise<void> {
-    this.#closing ??= this.#parts.shutDown(this.#running);
+    this.#closing ??= this.#components.shutDown(this.#runningCalls);
     return this.#closing;
   }
 
@@ -167,16 +171,16 @@ export class LsmEngine implements Engine {
     return this.close();
   }
 
-  #runToEnd(work: Promise<void>): Promise<void> {
-    const done = work.finally(() => this.#running.delete(done));
-    this.#running.add(done);
+  #trackCall(work: Promise<void>): Promise<void> {
+    const done = work.finally(() => this.#runningCalls.delete(done));
+    this.#runningCalls.add(done);
     return done;
   }
 
   async #flush(): Promise<void> {
     this.#checkWritable();
-    this.#parts.space.admit("frees");
-    const { commit, tree, segments, background } = this.#parts;
+    this.#components.space.checkWriteAllowed("frees");
+    const { commit, tree, segments, background } = this.#components;
     while (!commit.flushGroup()) await commit.settled();
     if (commit.failure !== undefined) throw commit.failure;
     if (tree.active.memtable.keyCount > 0 && !segments.sealActive(0)) throw commit.failure;
@@ -187,9 +191,9 @@ export class LsmEngine implements Engine {
     refuseUnknown(range, rangeNames);
     const bounds = boundsOf(range);
     await this.#flush();
-    const { background, tree, snapshots, clock, takeNumber } = this.#parts;
+    const { background, tree, snapshots, clock, takeNumber } = this.#components;
     const before = takeNumber();
-    await this.#lookInto({ smallest: bounds.low, largest: bounds.high });
+    await this.#preloadTableProperties({ smallest: bounds.low, largest: bounds.high });
     await background.compactBy(() => {
       // A full compaction can take minutes, so let close() stop it between steps.
       this.#checkOpen();
@@ -202,12 +206,12 @@ export class LsmEngine implements Engine {
   }
 
   /** Loads table properties asynchronously, so the picker does not block on opening tables. */
-  async #lookInto(within: KeyBounds): Promise<void> {
-    const set = this.#parts.tree.set.retain();
+  async #preloadTableProperties(bounds: KeyBounds): Promise<void> {
+    const set = this.#components.tree.set.retain();
     try {
       for (const handle of set.handles) {
         this.#checkOpen();
-        if (overlaps(handle.meta, within)) await handle.learnHoldsOld();
+        if (overlaps(handle.meta, bounds)) await handle.learnHoldsOld();
       }
     } finally {
       set.release();
@@ -216,43 +220,44 @@ export class LsmEngine implements Engine {
 
   async #checkpoint(directory: string): Promise<void> {
     if (typeof directory !== "string" || directory === "") {
-      throw new TypeError(`directory must be a path, got ${describe(directory)}`);
+      throw new TypeError(`directory must be a path, got ${describeType(directory)}`);
     }
     this.#checkWritable();
-    this.#parts.space.admit("fills");
+    this.#components.space.checkWriteAllowed("fills");
     try {
-      await checkpoint(this.#parts, absolutePath(directory));
+      await createCheckpoint(this.#components, absolutePath(directory));
     } catch (error) {
-      throw coded(error, "checkpoint");
+      throw wrapSystemError(error, "checkpoint");
     }
   }
 
-  #readable(options: ReadOptions, names = readNames): SnapshotMark | undefined {
-    if (this.#closing !== undefined) throw closed();
+  #prepareRead(options: ReadOptions, names = readNames): SnapshotMark | undefined {
+    if (this.#closing !== undefined) throw closedError();
     if (options === noOptions) return undefined;
     refuseUnknown(options, names);
     const { snapshot } = options;
-    return snapshot === undefined ? undefined : this.#parts.snapshots.markOf(snapshot);
+    return snapshot === undefined ? undefined : this.#components.snapshots.markOf(snapshot);
   }
 
   #checkOpen(): void {
-    if (this.#closing !== undefined) throw closed();
+    if (this.#closing !== undefined) throw closedError();
   }
 
   #checkWritable(): void {
-    if (this.#closing !== undefined) throw closed();
-    if (this.#parts.settings.readOnly) {
+    if (this.#closing !== undefined) throw closedError();
+    if (this.#components.settings.readOnly) {
       throw new EngineError("READ_ONLY", "cannot write: the engine was opened with readOnly: true");
     }
   }
 }
 
-function closed(): EngineError {
+function closedError(): EngineError {
   return new EngineError("CLOSED", "the engine is closed");
 }
 
-export function statsOf(parts: EngineParts): EngineStats {
-  const { tree, segments, background, cache, commit, settings, snapshots, scans, space } = parts;
+export function collectEngineStats(components: EngineComponents): EngineStats {
+  const { tree, segments, background, cache, commit, settings, snapshots, scans, space } =
+    components;
   const { counters } = background;
   const userBytes = commit.userBytes;
   const written = segments.logBytes + counters.flushBytesWritten + counters.compactionBytesWritten;
@@ -282,7 +287,7 @@ export function statsOf(parts: EngineParts): EngineStats {
     readOnly: settings.readOnly,
     diskFull: !settings.readOnly && space.isFull,
     backgroundError: background.failure ?? commit.failure,
-    recovery: parts.report,
+    recovery: components.report,
   };
 }
 

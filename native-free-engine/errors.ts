@@ -78,9 +78,9 @@ export class EngineError extends Error {
   }
 }
 
-export function corruption(place: Place, what: string): EngineError {
+export function corruptionError(place: Place, problem: string): EngineError {
   const at = place.offset === undefined ? "" : ` at byte ${place.offset}`;
-  return new EngineError("CORRUPTION", `${place.file}${at}: ${what}`, { place });
+  return new EngineError("CORRUPTION", `${place.file}${at}: ${problem}`, { place });
 }
 
 export function isEngineError(error: unknown, code?: EngineCode): error is EngineError {
@@ -88,10 +88,10 @@ export function isEngineError(error: unknown, code?: EngineCode): error is Engin
 }
 
 /** Wraps a failed file operation. `operation` is a verb such as "read" or "write". */
-export function ioError(place: Place, what: string, cause: unknown): EngineError {
-  const said = cause instanceof Error ? cause.message : String(cause);
-  const applied = what === "read" ? "no" : "maybe";
-  return new EngineError("IO", `${what} of ${place.file} failed: ${said}`, {
+export function ioError(place: Place, operation: string, cause: unknown): EngineError {
+  const reason = cause instanceof Error ? cause.message : String(cause);
+  const applied = operation === "read" ? "no" : "maybe";
+  return new EngineError("IO", `${operation} of ${place.file} failed: ${reason}`, {
     cause,
     applied,
     place,
@@ -99,11 +99,11 @@ export function ioError(place: Place, what: string, cause: unknown): EngineError
 }
 
 /** Wraps a Node system error as an IO error. Returns any other error unchanged. */
-export function coded(error: unknown, what: string): unknown {
+export function wrapSystemError(error: unknown, operation: string): unknown {
   const code = (error as { code?: unknown } | undefined)?.code;
   if (error instanceof EngineError || typeof code !== "string") return error;
-  const said = error instanceof Error ? error.message : String(error);
-  return new EngineError("IO", `${what} failed: ${said}`, { cause: error });
+  const reason = error instanceof Error ? error.message : String(error);
+  return new EngineError("IO", `${operation} failed: ${reason}`, { cause: error });
 }
 
 /** Node's code for a worker thread that could not start. */

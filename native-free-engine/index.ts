@@ -92,8 +92,8 @@ export async function salvageEngine(location: string): Promise<SalvageReport> {
  */
 export async function destroyEngine(location: string): Promise<void> {
   const directory = absolutePath(location);
-  const { destroyOn } = await import("./destroy.ts");
-  return destroyOn(nodeDisk(), directory);
+  const { destroyDatabase } = await import("./destroy.ts");
+  return destroyDatabase(nodeDisk(), directory);
 }
 
 function newIdentity(): Identity {

@@ -1,8 +1,8 @@
 /** Decodes one database file offline, reporting its readable contents and any corruption. */
 import { basename } from "node:path";
-import { manifestName, parseName } from "./base/file-names.ts";
+import { manifestName, parseFileName } from "./base/file-names.ts";
 import { loadHash } from "./base/hash.ts";
-import { type Disk, readWhole } from "./env/disk.ts";
+import { type Disk, readWholeFile } from "./env/disk.ts";
 import { nodeDisk } from "./env/node-disk.ts";
 import { parseCurrent } from "./manifest/manifest.ts";
 import type { DescribedDamage } from "./repair/inspect-entry.ts";
@@ -45,8 +45,8 @@ export async function describeFileOn(
 ): Promise<FileDescription> {
   await loadHash();
   const name = basename(path);
-  const { kind, number } = parseName(name);
-  const bytes = readWhole(disk, path);
+  const { kind, number } = parseFileName(name);
+  const bytes = readWholeFile(disk, path);
   switch (kind) {
     case "log":
     case "manifest":
@@ -61,9 +61,9 @@ export async function describeFileOn(
 }
 
 function describeCurrent(bytes: Uint8Array, file: string): DescribedCurrent {
-  const found = parseCurrent(Buffer.from(bytes.slice(0, 64)).toString("latin1"));
+  const parsed = parseCurrent(Buffer.from(bytes.slice(0, 64)).toString("latin1"));
   const base = { kind: "current", file, bytes: bytes.length } as const;
-  if (found.kind === "ok") return { ...base, manifest: manifestName(found.number), damage: [] };
-  const what = found.kind === "damaged" ? found.what : "the file is empty";
+  if (parsed.kind === "ok") return { ...base, manifest: manifestName(parsed.number), damage: [] };
+  const what = parsed.kind === "damaged" ? parsed.what : "the file is empty";
   return { ...base, damage: [{ offset: 0, what }] };
 }

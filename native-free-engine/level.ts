@@ -12,15 +12,19 @@ import {
   type AbstractValueIterator,
   type Transcoder,
 } from "abstract-level";
-import { type EntryOptions, EntryReader } from "./abstract-level/entry-reader.ts";
-import { levelError, notOpen, rethrow } from "./abstract-level/errors.ts";
-import { bytesOf, copyOf, type Shown, showFound } from "./abstract-level/formats.ts";
+import { EntryReader, type EntryReaderOptions } from "./abstract-level/entry-reader.ts";
+import { notOpenError, throwLevelError, toLevelError } from "./abstract-level/errors.ts";
+import {
+  copyInput,
+  type LevelData,
+  lookupConverter,
+  toBytesInput,
+} from "./abstract-level/formats.ts";
 import {
   type BatchOperation,
   type BatchOptions,
   type DatabaseOptions,
   type DelOptions,
-  engineOptionsOf,
   type GetManyOptions,
   type GetOptions,
   type HasManyOptions,
@@ -30,28 +34,29 @@ import {
   type OpenOptions,
   type PutOptions,
   type StartEndOptions,
+  toEngineOptions,
   type ValueIteratorOptions,
   type WriteOptions,
 } from "./abstract-level/options.ts";
-import { propertyOf } from "./abstract-level/properties.ts";
+import { formatProperty } from "./abstract-level/properties.ts";
 import { clearRange, hasMany } from "./abstract-level/ranges.ts";
 import {
-  type Operation,
-  putOf,
-  type RangeRequest,
-  type ReadRequest,
-  rangeOf,
-  readOf,
-  refuseNoBounds,
-  refuseNoLocation,
-  writeOf,
+  type LevelOperation,
+  type LevelRangeRequest,
+  type LevelReadRequest,
+  toPutOptions,
+  toRange,
+  toReadOptions,
+  toWriteOptions,
+  validateBounds,
+  validateLocation,
 } from "./abstract-level/requests.ts";
 import {
   type ChainedBatch,
-  LevelBatch,
-  LevelIterator,
-  LevelSnapshot,
-  snapshotIn,
+  EverwriteBatch,
+  EverwriteIterator,
+  EverwriteSnapshot,
+  unwrapSnapshot,
 } from "./abstract-level/resources.ts";
 import type { Engine, BatchOperation as EngineOperation } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
@@ -67,7 +72,7 @@ export type Iterator<TDatabase, K, V> = AbstractIterator<TDatabase, K, V>;
 export type KeyIterator<TDatabase, K> = AbstractKeyIterator<TDatabase, K>;
 export type ValueIterator<TDatabase, K, V> = AbstractValueIterator<TDatabase, K, V>;
 
-const manifest = {
+const supportedFeatures = {
   encodings: { utf8: true, buffer: true, view: true },
   has: true,
   getSync: true,
@@ -128,9 +133,9 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
   readonly #running = new Set<Promise<unknown>>();
 
   constructor(location: string, options?: DatabaseOptions<KDefault, VDefault> | undefined) {
-    refuseNoLocation(location);
+    validateLocation(location);
     const directory = absolutePath(location);
-    super(manifest, options);
+    super(supportedFeatures, options);
     this.#directory = directory;
     this.#location = location;
   }
@@ -146,18 +151,18 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
     end: K,
     options?: StartEndOptions<K>,
   ): Promise<number> {
-    refuseNoBounds(start, end);
+    validateBounds(start, end);
     return this.#whenOpen(async (engine) => {
-      const [gte, lt] = this.#bounds(start, end, options);
+      const [gte, lt] = this.#encodeBounds(start, end, options);
       return engine.approximateBytes({ gte, lt });
     });
   }
 
   /** Compacts the keys from `start` to `end`, both inclusive, into their deepest level. */
   async compactRange<K = KDefault>(start: K, end: K, options?: StartEndOptions<K>): Promise<void> {
-    refuseNoBounds(start, end);
+    validateBounds(start, end);
     return this.#whenOpen((engine) => {
-      const [gte, lte] = this.#bounds(start, end, options);
+      const [gte, lte] = this.#encodeBounds(start, end, options);
       return engine.compact({ gte, lte });
     });
   }
@@ -181,150 +186,159 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
     if (typeof property !== "string") {
       throw new TypeError("property must be a string, such as 'leveldb.stats'");
     }
-    if (this.status !== "open") throw notOpen();
-    return propertyOf(this.#opened().stats(), property);
+    if (this.status !== "open") throw notOpenError();
+    return formatProperty(this.#requireEngine().stats(), property);
   }
 
   /** Deletes a closed database, and its directory if no other files remain. */
   static async destroy(location: string): Promise<void> {
-    refuseNoLocation(location);
-    await destroyEngine(location).catch(rethrow);
+    validateLocation(location);
+    await destroyEngine(location).catch(throwLevelError);
   }
 
   /** Rebuilds a closed, damaged database from its readable data; see `salvageEngine`. */
   static async repair(location: string): Promise<SalvageReport> {
-    refuseNoLocation(location);
-    return salvageEngine(location).catch(rethrow);
+    validateLocation(location);
+    return salvageEngine(location).catch(throwLevelError);
   }
 
   async _open(options: OpenOptions): Promise<void> {
     try {
-      this.#engine = await openEngine(this.#directory, engineOptionsOf(options));
+      this.#engine = await openEngine(this.#directory, toEngineOptions(options));
     } catch (error) {
       if (options.multithreading && isEngineError(error, "LOCKED")) {
         error.message +=
           "; the multithreading option is not supported: write from one thread, " +
           "and open with readOnly: true in the others";
       }
-      throw levelError(error);
+      throw toLevelError(error);
     }
   }
 
   async _close(): Promise<void> {
     await Promise.allSettled(this.#running);
-    await this.#engine?.close().catch(rethrow);
+    await this.#engine?.close().catch(throwLevelError);
     this.#engine = undefined;
   }
 
-  _get(key: Shown, options: ReadRequest): Promise<Shown | undefined> {
-    const found = this.#opened().get(bytesOf(key), readOf(options));
-    return found.then(showFound(options.valueEncoding), rethrow);
+  _get(key: LevelData, options: LevelReadRequest): Promise<LevelData | undefined> {
+    const result = this.#requireEngine().get(toBytesInput(key), toReadOptions(options));
+    return result.then(lookupConverter(options.valueEncoding), throwLevelError);
   }
 
-  _getSync(key: Shown, options: ReadRequest): Shown | undefined {
+  _getSync(key: LevelData, options: LevelReadRequest): LevelData | undefined {
     try {
-      const found = this.#opened().getSync(bytesOf(key), readOf(options));
-      return showFound(options.valueEncoding)(found);
+      const result = this.#requireEngine().getSync(toBytesInput(key), toReadOptions(options));
+      return lookupConverter(options.valueEncoding)(result);
     } catch (error) {
-      throw levelError(error);
+      throw toLevelError(error);
     }
   }
 
-  _getMany(keys: readonly Shown[], options: ReadRequest): Promise<(Shown | undefined)[]> {
-    const found = this.#opened().getMany(keys.map(bytesOf), readOf(options));
-    const show = showFound(options.valueEncoding);
-    return found.then((values) => values.map(show), rethrow);
+  _getMany(
+    keys: readonly LevelData[],
+    options: LevelReadRequest,
+  ): Promise<(LevelData | undefined)[]> {
+    const result = this.#requireEngine().getMany(keys.map(toBytesInput), toReadOptions(options));
+    const convert = lookupConverter(options.valueEncoding);
+    return result.then((values) => values.map(convert), throwLevelError);
   }
 
-  _has(key: Shown, options: ReadRequest): Promise<boolean> {
-    return this.#opened().has(bytesOf(key), readOf(options)).catch(rethrow);
+  _has(key: LevelData, options: LevelReadRequest): Promise<boolean> {
+    return this.#requireEngine()
+      .has(toBytesInput(key), toReadOptions(options))
+      .catch(throwLevelError);
   }
 
-  async _hasMany(keys: readonly Shown[], options: ReadRequest): Promise<boolean[]> {
+  async _hasMany(keys: readonly LevelData[], options: LevelReadRequest): Promise<boolean[]> {
     const { snapshot } = options;
     // abstract-level releases its snapshot reference at the first await, so take another.
     snapshot?.ref();
     try {
-      const answers = hasMany(this.#opened(), keys.map(copyOf), snapshotIn(options));
-      return await this.#finish(answers);
+      const results = hasMany(this.#requireEngine(), keys.map(copyInput), unwrapSnapshot(options));
+      return await this.#trackOperation(results);
     } finally {
       snapshot?.unref();
     }
   }
 
-  _put(key: Shown, value: Shown, options: PutOptions<unknown, unknown>): Promise<void> {
-    return this.#opened().put(bytesOf(key), bytesOf(value), putOf(options)).catch(rethrow);
+  _put(key: LevelData, value: LevelData, options: PutOptions<unknown, unknown>): Promise<void> {
+    return this.#requireEngine()
+      .put(toBytesInput(key), toBytesInput(value), toPutOptions(options))
+      .catch(throwLevelError);
   }
 
-  _del(key: Shown, options: WriteOptions): Promise<void> {
-    return this.#opened().delete(bytesOf(key), writeOf(options)).catch(rethrow);
+  _del(key: LevelData, options: WriteOptions): Promise<void> {
+    return this.#requireEngine()
+      .delete(toBytesInput(key), toWriteOptions(options))
+      .catch(throwLevelError);
   }
 
-  _batch(operations: Operation[], options: WriteOptions): Promise<void> {
+  _batch(operations: LevelOperation[], options: WriteOptions): Promise<void> {
     for (const operation of operations) {
-      operation.key = bytesOf(operation.key);
-      if (operation.type === "put") operation.value = bytesOf(operation.value);
+      operation.key = toBytesInput(operation.key);
+      if (operation.type === "put") operation.value = toBytesInput(operation.value);
     }
-    const ready: readonly EngineOperation[] = operations;
-    return this.#opened().batch(ready, writeOf(options)).catch(rethrow);
+    const converted: readonly EngineOperation[] = operations;
+    return this.#requireEngine().batch(converted, toWriteOptions(options)).catch(throwLevelError);
   }
 
-  _chainedBatch(): LevelBatch<this, KDefault, VDefault> {
-    return new LevelBatch(this, this.#opened());
+  _chainedBatch(): EverwriteBatch<this, KDefault, VDefault> {
+    return new EverwriteBatch(this, this.#requireEngine());
   }
 
-  _clear(options: RangeRequest): Promise<void> {
+  _clear(options: LevelRangeRequest): Promise<void> {
     const { reverse, limit } = options;
-    const range = { ...rangeOf(options), ...readOf(options), reverse, limit };
-    return this.#finish(clearRange(this.#opened(), range));
+    const range = { ...toRange(options), ...toReadOptions(options), reverse, limit };
+    return this.#trackOperation(clearRange(this.#requireEngine(), range));
   }
 
   _iterator(
-    options: RangeRequest & EntryOptions & AbstractIteratorOptions<KDefault, VDefault>,
-  ): LevelIterator<this, KDefault, VDefault> {
+    options: LevelRangeRequest & EntryReaderOptions & AbstractIteratorOptions<KDefault, VDefault>,
+  ): EverwriteIterator<this, KDefault, VDefault> {
     const { reverse, values } = options;
-    const range = rangeOf(options);
+    const range = toRange(options);
     const reader = new EntryReader(range, options, () =>
-      this.#opened().scan({ ...range, ...readOf(options), reverse, values }),
+      this.#requireEngine().scan({ ...range, ...toReadOptions(options), reverse, values }),
     );
-    return new LevelIterator(this, options, reader);
+    return new EverwriteIterator(this, options, reader);
   }
 
-  _snapshot(options: { owner: object }): LevelSnapshot {
-    return new LevelSnapshot(this.#opened().snapshot(), options);
+  _snapshot(options: { owner: object }): EverwriteSnapshot {
+    return new EverwriteSnapshot(this.#requireEngine().snapshot(), options);
   }
 
-  #opened(): Engine {
-    if (this.#engine === undefined) throw notOpen();
+  #requireEngine(): Engine {
+    if (this.#engine === undefined) throw notOpenError();
     return this.#engine;
   }
 
   /** Defers `operation` while the database is opening. close() waits for it to finish. */
   async #whenOpen<T>(operation: (engine: Engine) => Promise<T>): Promise<T> {
     if (this.status === "opening") return this.deferAsync(() => this.#whenOpen(operation));
-    if (this.status !== "open") throw notOpen();
-    return this.#finish(operation(this.#opened()));
+    if (this.status !== "open") throw notOpenError();
+    return this.#trackOperation(operation(this.#requireEngine()));
   }
 
-  async #finish<T>(operation: Promise<T>): Promise<T> {
+  async #trackOperation<T>(operation: Promise<T>): Promise<T> {
     this.#running.add(operation);
     try {
       return await operation;
     } catch (error) {
-      throw levelError(error);
+      throw toLevelError(error);
     } finally {
       this.#running.delete(operation);
     }
   }
 
-  #bounds<K>(
+  #encodeBounds<K>(
     start: K,
     end: K,
     options: StartEndOptions<K> | undefined,
   ): [start: string | Uint8Array, end: string | Uint8Array] {
     // keyEncoding() accepts a name, an object or undefined, but no overload covers the union.
-    const given = options?.keyEncoding as Transcoder.MixedEncoding<K, Shown, K>;
-    const encoding = this.keyEncoding(given);
-    return [bytesOf(encoding.encode(start)), bytesOf(encoding.encode(end))];
+    const requested = options?.keyEncoding as Transcoder.MixedEncoding<K, LevelData, K>;
+    const encoding = this.keyEncoding(requested);
+    return [toBytesInput(encoding.encode(start)), toBytesInput(encoding.encode(end))];
   }
 }

@@ -1,13 +1,13 @@
 /** Opening an engine on given ports: the door's work, without the choice of a real disk. */
 import type { EngineOptions } from "./api.ts";
-import { parseName } from "./base/file-names.ts";
+import { parseFileName } from "./base/file-names.ts";
 import { loadHash } from "./base/hash.ts";
 import { namedWorkers } from "./compaction/workers.ts";
-import { assemble, type World } from "./components.ts";
+import { createComponents, type Env } from "./components.ts";
 import { LsmEngine } from "./engine.ts";
-import { withFinalSyncs } from "./env/directory-sync-guard.ts";
+import { withDirectorySyncGuard } from "./env/directory-sync-guard.ts";
 import type { Disk } from "./env/disk.ts";
-import { isNoRoom, mebibytes } from "./env/disk-space.ts";
+import { formatMebibytes, isDiskFullError } from "./env/disk-space.ts";
 import { EngineError, isEngineError } from "./errors.ts";
 import { type Settings, settingsOf, type Tuning } from "./options.ts";
 import { refuseLevelDb } from "./recovery/foreign-database.ts";
@@ -28,7 +28,7 @@ const readOnlyTriesMax = 50;
 const readOnlyWaitMs = 10;
 
 export async function openOn(
-  world: World,
+  world: Env,
   directory: string,
   options: EngineOptions,
   context: OpenContext,
@@ -48,12 +48,12 @@ export async function openOn(
 }
 
 async function openToWrite(
-  outside: World,
+  outside: Env,
   directory: string,
   settings: Settings,
   context: OpenContext,
 ): Promise<LsmEngine> {
-  const disk = withFinalSyncs(outside.disk);
+  const disk = withDirectorySyncGuard(outside.disk);
   const world = { ...outside, disk, workers: namedWorkers(disk, outside.workers) };
   if (!disk.existsSync(directory)) {
     // Says so, without making a directory, where nothing may be created.
@@ -65,13 +65,13 @@ async function openToWrite(
   const lock = await disk.lock(directory);
   try {
     const recovered = await recover({ ...world, directory, settings, ...context });
-    const parts = assemble(world, { directory, settings }, recovered, lock);
+    const parts = createComponents(world, { directory, settings }, recovered, lock);
     // Whoever opens on a full disk is told with his first write.
-    await parts.space.ask();
+    await parts.space.refresh();
     return new LsmEngine(parts);
   } catch (error) {
     await lock.release();
-    throw isNoRoom(error) ? fullDisk(disk, { directory, settings }, error) : error;
+    throw isDiskFullError(error) ? fullDisk(disk, { directory, settings }, error) : error;
   }
 }
 
@@ -83,17 +83,17 @@ function fullDisk(
 ): EngineError {
   let bytes = settings.tuning.reserveBytes / 2;
   for (const name of disk.listSync(directory)) {
-    if (parseName(name).kind !== "log") continue;
+    if (parseFileName(name).kind !== "log") continue;
     const log = disk.openSync(`${directory}/${name}`, "read");
     bytes += log.bytesSync();
     log.closeSync();
   }
-  const said = `cannot open ${directory}: its disk is full, and ${mebibytes(bytes)} must be free`;
+  const said = `cannot open ${directory}: its disk is full, and ${formatMebibytes(bytes)} must be free`;
   return new EngineError("DISK_FULL", said, { cause });
 }
 
 async function openToRead(
-  world: World,
+  world: Env,
   directory: string,
   settings: Settings,
   context: OpenContext,
@@ -104,7 +104,7 @@ async function openToRead(
   for (let tries = 1; ; tries++) {
     try {
       const recovered = recoverReadOnly({ ...world, directory, settings, ...context });
-      const parts = assemble(world, { directory, settings }, recovered, undefined);
+      const parts = createComponents(world, { directory, settings }, recovered, undefined);
       try {
         // An open file stays readable when the writer removes its name.
         for (const handle of parts.tree.set.handles) handle.table();

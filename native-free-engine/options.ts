@@ -20,7 +20,7 @@ import {
   openFilesMax,
   openFilesMin,
 } from "./base/limits.ts";
-import { describe } from "./base/text.ts";
+import { describeType } from "./base/text.ts";
 import { EngineError } from "./errors.ts";
 
 export interface LevelLimits {
@@ -110,7 +110,7 @@ export function settingsOf(
   tuning?: Partial<Tuning>,
 ): Settings {
   if (typeof options !== "object" || options === null) {
-    throw new TypeError(`options must be an object, got ${describe(options)}`);
+    throw new TypeError(`options must be an object, got ${describeType(options)}`);
   }
   refuseUnknown(options, names);
   const memtableBytes = integer("memtableBytes", options.memtableBytes, defaultMemtableBytes, {

@@ -4,91 +4,96 @@
  */
 import type { Pair, Range, Scan } from "../api.ts";
 import { boundsOf, isWithin, type ScanBounds } from "../iterator/scan.ts";
-import { abortError, levelError } from "./errors.ts";
-import { type FormatName, type Show, type Shown, showShared } from "./formats.ts";
+import { abortError, toLevelError } from "./errors.ts";
+import {
+  type LevelData,
+  type ScanConverter,
+  type StorageFormat,
+  scanConverter,
+} from "./formats.ts";
 
-export type Entry = [key: Shown | undefined, value: Shown | undefined];
+export type LevelEntry = [key: LevelData | undefined, value: LevelData | undefined];
 
-export interface EntryOptions {
+export interface EntryReaderOptions {
   readonly keys: boolean;
   readonly values: boolean;
-  readonly keyEncoding: FormatName;
-  readonly valueEncoding: FormatName;
+  readonly keyEncoding: StorageFormat;
+  readonly valueEncoding: StorageFormat;
   readonly highWaterMarkBytes?: number | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
 const defaultHighWaterMarkBytes = 16 << 10;
 /** Maximum entries per read-ahead. Bounds the overshoot when large entries follow small ones. */
-const chunkEntries = 128;
+const readAheadEntriesMax = 128;
 /** Entries per read in all(), which ignores the high-water mark. */
-const wholeChunkEntries = 1024;
-const firstEntryBytes = 2 << 10;
-const none: readonly Pair[] = [];
+const readAllChunkEntries = 1024;
+const initialEntryBytesEstimate = 2 << 10;
+const noPairs: readonly Pair[] = [];
 
 export class EntryReader {
   readonly #scan: Scan;
   readonly #bounds: ScanBounds = { low: undefined, high: undefined };
-  readonly #showKey: Show | undefined;
-  readonly #showValue: Show | undefined;
+  readonly #convertKey: ScanConverter | undefined;
+  readonly #convertValue: ScanConverter | undefined;
   readonly #highWaterMarkBytes: number;
   readonly #signal: AbortSignal | undefined;
-  #ahead = none;
-  #taken = 0;
-  #entryBytes = firstEntryBytes;
+  #buffer = noPairs;
+  #bufferIndex = 0;
+  #averageEntryBytes = initialEntryBytesEstimate;
   /** True after opening or seeking. Callers often need one entry then, so skip read-ahead. */
-  #untouched = true;
+  #isFirstRead = true;
   #ended = false;
 
   /**
    * If `open` throws, the error is deferred to reads. Throwing here would leave abstract-level's
    * key and value iterators impossible to close.
    */
-  constructor(range: Range, options: EntryOptions, open: () => Scan) {
+  constructor(range: Range, options: EntryReaderOptions, open: () => Scan) {
     try {
       this.#bounds = boundsOf(range);
       this.#scan = open();
     } catch (error) {
       this.#scan = failedScan(error);
     }
-    this.#showKey = options.keys ? showShared(options.keyEncoding) : undefined;
-    this.#showValue = options.values ? showShared(options.valueEncoding) : undefined;
+    this.#convertKey = options.keys ? scanConverter(options.keyEncoding) : undefined;
+    this.#convertValue = options.values ? scanConverter(options.valueEncoding) : undefined;
     // Convert to uint32 as classic-level does, so Infinity becomes 0.
     this.#highWaterMarkBytes = (options.highWaterMarkBytes ?? defaultHighWaterMarkBytes) >>> 0;
     this.#signal = options.signal;
   }
 
-  get ahead(): number {
-    return this.#ahead.length - this.#taken;
+  get bufferedCount(): number {
+    return this.#buffer.length - this.#bufferIndex;
   }
 
   /** Returns a buffered entry synchronously. `remaining` is the unused part of the limit. */
-  next(room: number): Entry | undefined | Promise<Entry | undefined> {
-    if (this.#taken < this.#ahead.length) return this.#take();
-    return this.#ended ? undefined : this.#nextFromScan(room);
+  next(remaining: number): LevelEntry | undefined | Promise<LevelEntry | undefined> {
+    if (this.#bufferIndex < this.#buffer.length) return this.#take();
+    return this.#ended ? undefined : this.#nextFromScan(remaining);
   }
 
-  async nextMany(count: number): Promise<Entry[]> {
-    const entries: Entry[] = [];
+  async nextMany(count: number): Promise<LevelEntry[]> {
+    const entries: LevelEntry[] = [];
     let bytes = 0;
     while (entries.length < count && bytes <= this.#highWaterMarkBytes) {
-      if (this.#taken === this.#ahead.length) {
+      if (this.#bufferIndex === this.#buffer.length) {
         if (this.#ended) break;
         await this.#readAhead(count - entries.length, this.#highWaterMarkBytes - bytes);
         continue;
       }
-      bytes += this.#bytesOf(this.#ahead[this.#taken]!);
+      bytes += this.#returnedBytes(this.#buffer[this.#bufferIndex]!);
       entries.push(this.#take());
     }
     return entries;
   }
 
-  async all(room: number): Promise<Entry[]> {
-    const entries: Entry[] = [];
-    while (entries.length < room) {
-      if (this.#taken === this.#ahead.length) {
+  async all(remaining: number): Promise<LevelEntry[]> {
+    const entries: LevelEntry[] = [];
+    while (entries.length < remaining) {
+      if (this.#bufferIndex === this.#buffer.length) {
         if (this.#ended) break;
-        await this.#read(Math.min(wholeChunkEntries, room - entries.length));
+        await this.#read(Math.min(readAllChunkEntries, remaining - entries.length));
         continue;
       }
       entries.push(this.#take());
@@ -98,62 +103,62 @@ export class EntryReader {
 
   /** Seeking out of range ends a Level iterator, whereas an engine scan would clamp the target. */
   seek(target: string | Uint8Array): void {
-    this.#ahead = none;
-    this.#taken = 0;
-    this.#untouched = true;
+    this.#buffer = noPairs;
+    this.#bufferIndex = 0;
+    this.#isFirstRead = true;
     try {
       this.#ended = !isWithin(this.#bounds, target);
       if (!this.#ended) this.#scan.seek(target);
     } catch (error) {
-      throw levelError(error);
+      throw toLevelError(error);
     }
   }
 
   close(): Promise<void> {
-    this.#ahead = none;
-    this.#taken = 0;
+    this.#buffer = noPairs;
+    this.#bufferIndex = 0;
     return this.#scan.close();
   }
 
-  async #nextFromScan(room: number): Promise<Entry | undefined> {
-    if (this.#untouched) await this.#read(1);
-    else await this.#readAhead(room, this.#highWaterMarkBytes);
-    return this.#taken < this.#ahead.length ? this.#take() : undefined;
+  async #nextFromScan(remaining: number): Promise<LevelEntry | undefined> {
+    if (this.#isFirstRead) await this.#read(1);
+    else await this.#readAhead(remaining, this.#highWaterMarkBytes);
+    return this.#bufferIndex < this.#buffer.length ? this.#take() : undefined;
   }
 
   /** Reads about `bytesLeft` bytes, estimated from the average entry size. */
-  #readAhead(room: number, bytesLeft: number): Promise<void> {
-    const fitting = Math.floor(bytesLeft / this.#entryBytes) + 1;
-    return this.#read(Math.min(room, fitting, chunkEntries));
+  #readAhead(remaining: number, bytesLeft: number): Promise<void> {
+    const estimatedCount = Math.floor(bytesLeft / this.#averageEntryBytes) + 1;
+    return this.#read(Math.min(remaining, estimatedCount, readAheadEntriesMax));
   }
 
   async #read(count: number): Promise<void> {
-    this.#untouched = false;
+    this.#isFirstRead = false;
     let pairs: readonly Pair[];
     try {
       pairs = await this.#scan.nextMany(count);
     } catch (error) {
-      throw levelError(error);
+      throw toLevelError(error);
     }
     // The signal may have been aborted during the read.
     if (this.#signal?.aborted) throw abortError(this.#signal.reason);
-    this.#ahead = pairs;
-    this.#taken = 0;
+    this.#buffer = pairs;
+    this.#bufferIndex = 0;
     if (pairs.length < count) this.#ended = true;
     if (pairs.length === 0) return;
-    const bytes = pairs.reduce((sum, pair) => sum + this.#bytesOf(pair), 0);
-    this.#entryBytes = Math.max(1, bytes / pairs.length);
+    const bytes = pairs.reduce((sum, pair) => sum + this.#returnedBytes(pair), 0);
+    this.#averageEntryBytes = Math.max(1, bytes / pairs.length);
   }
 
-  #take(): Entry {
-    const [key, value] = this.#ahead[this.#taken++]!;
-    return [this.#showKey?.(key), this.#showValue?.(value)];
+  #take(): LevelEntry {
+    const [key, value] = this.#buffer[this.#bufferIndex++]!;
+    return [this.#convertKey?.(key), this.#convertValue?.(value)];
   }
 
   /** Counts only the bytes that are returned to the caller. */
-  #bytesOf([key, value]: Pair): number {
-    const keyBytes = this.#showKey === undefined ? 0 : key.length;
-    return this.#showValue === undefined ? keyBytes : keyBytes + value.length;
+  #returnedBytes([key, value]: Pair): number {
+    const keyBytes = this.#convertKey === undefined ? 0 : key.length;
+    return this.#convertValue === undefined ? keyBytes : keyBytes + value.length;
   }
 }
 

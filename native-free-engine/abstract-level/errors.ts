@@ -36,19 +36,19 @@ export class LevelError extends Error {
 }
 
 /** Converts an EngineError to a LevelError. Returns any other error unchanged. */
-export function levelError(error: unknown): unknown {
+export function toLevelError(error: unknown): unknown {
   if (!(error instanceof EngineError)) return error;
   return new LevelError(levelCodes[error.code], error.message, error);
 }
 
-export function rethrow(error: unknown): never {
-  throw levelError(error);
+export function throwLevelError(error: unknown): never {
+  throw toLevelError(error);
 }
 
 export function abortError(reason: unknown): LevelError {
   return new LevelError("LEVEL_ABORTED", "the operation was aborted", reason);
 }
 
-export function notOpen(): LevelError {
+export function notOpenError(): LevelError {
   return new LevelError("LEVEL_DATABASE_NOT_OPEN", "the database is not open");
 }

@@ -4,13 +4,13 @@
  */
 import type { BytesInput } from "../api.ts";
 
-export type FormatName = "utf8" | "buffer" | "view";
-export type Shown = string | Buffer | Uint8Array;
-export type Show = (bytes: Uint8Array) => Shown;
-export type ShowFound = (bytes: Uint8Array | undefined) => Shown | undefined;
+export type StorageFormat = "utf8" | "buffer" | "view";
+export type LevelData = string | Buffer | Uint8Array;
+export type ScanConverter = (bytes: Uint8Array) => LevelData;
+export type LookupConverter = (bytes: Uint8Array | undefined) => LevelData | undefined;
 
 /** Node 20 has `isWellFormed`, but TypeScript declares it only from es2024. */
-type Text = string & { isWellFormed(): boolean };
+type Es2024String = string & { isWellFormed(): boolean };
 
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
@@ -18,71 +18,71 @@ const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
  * Replaces lone surrogates with U+FFFD, as Level users expect; the engine would reject them. The
  * check takes 8 ns for ASCII.
  */
-export function bytesOf(given: Shown): BytesInput {
-  if (typeof given === "string") {
-    return (given as Text).isWellFormed() ? given : Buffer.from(given);
+export function toBytesInput(data: LevelData): BytesInput {
+  if (typeof data === "string") {
+    return (data as Es2024String).isWellFormed() ? data : Buffer.from(data);
   }
-  return given instanceof Uint8Array ? given : bytesOfView(given);
+  return data instanceof Uint8Array ? data : viewToBytes(data);
 }
 
 /** Like `toBytesInput`, but copies, because the caller may reuse its buffer. */
-export function copyOf(given: Shown): BytesInput {
-  const bytes = bytesOf(given);
+export function copyInput(data: LevelData): BytesInput {
+  const bytes = toBytesInput(data);
   return typeof bytes === "string" ? bytes : Buffer.from(bytes);
 }
 
 /** Returns the converter for point reads. The engine has already copied their bytes. */
-export function showFound(format: FormatName): ShowFound {
+export function lookupConverter(format: StorageFormat): LookupConverter {
   switch (format) {
     case "utf8":
-      return foundText;
+      return resultAsText;
     case "buffer":
-      return foundBuffer;
+      return resultAsBuffer;
     case "view":
-      return foundBytes;
+      return resultAsBytes;
   }
 }
 
 /** Returns the converter for scans. It copies, so a retained value does not pin a 64 KiB slab. */
-export function showShared(format: FormatName): Show {
+export function scanConverter(format: StorageFormat): ScanConverter {
   switch (format) {
     case "utf8":
-      return textOf;
+      return decodeUtf8;
     case "buffer":
-      return bufferOf;
+      return copyToBuffer;
     case "view":
-      return copyOfBytes;
+      return copyBytes;
   }
 }
 
 /** The `view` encoding accepts any ArrayBufferView, including those from another realm. */
-function bytesOfView(view: ArrayBufferView): Uint8Array {
+function viewToBytes(view: ArrayBufferView): Uint8Array {
   if (!ArrayBuffer.isView(view)) return view;
   return new Uint8Array(view.buffer, view.byteOffset, view.byteLength);
 }
 
-function textOf(bytes: Uint8Array): string {
+function decodeUtf8(bytes: Uint8Array): string {
   return decoder.decode(bytes);
 }
 
-function bufferOf(bytes: Uint8Array): Buffer {
+function copyToBuffer(bytes: Uint8Array): Buffer {
   return Buffer.from(bytes);
 }
 
-function copyOfBytes(bytes: Uint8Array): Uint8Array {
+function copyBytes(bytes: Uint8Array): Uint8Array {
   return bytes.slice();
 }
 
-function foundText(bytes: Uint8Array | undefined): string | undefined {
+function resultAsText(bytes: Uint8Array | undefined): string | undefined {
   return bytes === undefined ? undefined : decoder.decode(bytes);
 }
 
-function foundBuffer(bytes: Uint8Array | undefined): Buffer | undefined {
+function resultAsBuffer(bytes: Uint8Array | undefined): Buffer | undefined {
   return bytes === undefined
     ? undefined
     : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
-function foundBytes(bytes: Uint8Array | undefined): Uint8Array | undefined {
+function resultAsBytes(bytes: Uint8Array | undefined): Uint8Array | undefined {
   return bytes;
 }

@@ -102,7 +102,7 @@ export type ValueIteratorOptions<K, V> = AbstractValueIteratorOptions<K, V> &
   AdditionalIteratorOptions;
 
 /** Clamps sizes to the engine's limits, as LevelDB does. */
-export function engineOptionsOf(options: OpenOptions): EngineOptions {
+export function toEngineOptions(options: OpenOptions): EngineOptions {
   const { createIfMissing, errorIfExists, readOnly, durability } = options;
   const { compression, cacheSize, writeBufferSize, maxOpenFiles } = options;
   return {
@@ -110,23 +110,23 @@ export function engineOptionsOf(options: OpenOptions): EngineOptions {
     ...(errorIfExists !== undefined && { errorIfExists }),
     ...(readOnly !== undefined && { readOnly }),
     ...(durability !== undefined && { durability }),
-    ...(compression !== undefined && { compression: compressionOf(compression) }),
-    ...(cacheSize !== undefined && { cacheBytes: within(cacheSize, 0, cacheBytesMax) }),
+    ...(compression !== undefined && { compression: toCompression(compression) }),
+    ...(cacheSize !== undefined && { cacheBytes: clamp(cacheSize, 0, cacheBytesMax) }),
     // Other values, such as RocksDB's -1 for "unlimited", select the default.
     ...(typeof maxOpenFiles === "number" &&
-      maxOpenFiles > 0 && { maxOpenFiles: within(maxOpenFiles, openFilesMin, openFilesMax) }),
+      maxOpenFiles > 0 && { maxOpenFiles: clamp(maxOpenFiles, openFilesMin, openFilesMax) }),
     ...(writeBufferSize !== undefined && {
-      memtableBytes: within(writeBufferSize, memtableBytesMin, memtableBytesMax),
+      memtableBytes: clamp(writeBufferSize, memtableBytesMin, memtableBytesMax),
     }),
   };
 }
 
-function compressionOf(choice: boolean | Compression): Compression {
+function toCompression(choice: boolean | Compression): Compression {
   if (typeof choice !== "boolean") return choice;
   return choice ? "deflate" : "none";
 }
 
 /** Returns non-numbers unchanged, so that the engine reports the invalid option. */
-function within(size: number, min: number, max: number): number {
+function clamp(size: number, min: number, max: number): number {
   return typeof size === "number" ? Math.floor(Math.min(Math.max(size, min), max)) : size;
 }

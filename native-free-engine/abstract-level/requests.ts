@@ -4,19 +4,19 @@
  */
 import type { AbstractSnapshot } from "abstract-level";
 import type { BytesInput, PutOptions, Range, ReadOptions, WriteOptions } from "../api.ts";
-import { bytesOf, type FormatName, type Shown } from "./formats.ts";
-import { snapshotIn } from "./resources.ts";
+import { type LevelData, type StorageFormat, toBytesInput } from "./formats.ts";
+import { unwrapSnapshot } from "./resources.ts";
 
-export interface ReadRequest {
+export interface LevelReadRequest {
   readonly snapshot?: AbstractSnapshot | undefined;
-  readonly valueEncoding: FormatName;
+  readonly valueEncoding: StorageFormat;
 }
 
-export interface RangeRequest {
-  readonly gt?: Shown;
-  readonly gte?: Shown;
-  readonly lt?: Shown;
-  readonly lte?: Shown;
+export interface LevelRangeRequest {
+  readonly gt?: LevelData;
+  readonly gte?: LevelData;
+  readonly lt?: LevelData;
+  readonly lte?: LevelData;
   readonly reverse: boolean;
   /** -1 means no limit. */
   readonly limit: number;
@@ -24,42 +24,42 @@ export interface RangeRequest {
 }
 
 /** abstract-level copies each operation, so its key and value may be replaced in place. */
-export type Operation =
-  | { readonly type: "put"; key: Shown; value: Shown; readonly ttlMs?: number | undefined }
-  | { readonly type: "del"; key: Shown };
+export type LevelOperation =
+  | { readonly type: "put"; key: LevelData; value: LevelData; readonly ttlMs?: number | undefined }
+  | { readonly type: "del"; key: LevelData };
 
-const current: ReadOptions = {};
+const noSnapshot: ReadOptions = {};
 
-export function readOf(request: { snapshot?: AbstractSnapshot | undefined }): ReadOptions {
-  const snapshot = snapshotIn(request);
-  return snapshot === undefined ? current : { snapshot };
+export function toReadOptions(request: { snapshot?: AbstractSnapshot | undefined }): ReadOptions {
+  const snapshot = unwrapSnapshot(request);
+  return snapshot === undefined ? noSnapshot : { snapshot };
 }
 
 /** Drops encodings and other options that the engine would reject as unknown. */
-export function writeOf({ sync }: WriteOptions): WriteOptions | undefined {
+export function toWriteOptions({ sync }: WriteOptions): WriteOptions | undefined {
   return sync === undefined ? undefined : { sync };
 }
 
-export function putOf({ sync, ttlMs }: PutOptions): PutOptions | undefined {
+export function toPutOptions({ sync, ttlMs }: PutOptions): PutOptions | undefined {
   return sync === undefined && ttlMs === undefined ? undefined : { sync, ttlMs };
 }
 
-export function rangeOf({ gt, gte, lt, lte }: RangeRequest): Range {
-  return { gt: bound(gt), gte: bound(gte), lt: bound(lt), lte: bound(lte) };
+export function toRange({ gt, gte, lt, lte }: LevelRangeRequest): Range {
+  return { gt: toBound(gt), gte: toBound(gte), lt: toBound(lt), lte: toBound(lte) };
 }
 
-export function refuseNoLocation(location: unknown): void {
+export function validateLocation(location: unknown): void {
   if (typeof location !== "string" || location === "") {
     throw new TypeError("location must be the path of a directory, as a non-empty string");
   }
 }
 
-export function refuseNoBounds(start: unknown, end: unknown): void {
+export function validateBounds(start: unknown, end: unknown): void {
   if (start === undefined || end === undefined) {
     throw new TypeError("the start and end arguments are required");
   }
 }
 
-function bound(given: Shown | undefined): BytesInput | undefined {
-  return given === undefined ? undefined : bytesOf(given);
+function toBound(key: LevelData | undefined): BytesInput | undefined {
+  return key === undefined ? undefined : toBytesInput(key);
 }

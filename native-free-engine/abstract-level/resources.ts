@@ -9,12 +9,12 @@ import {
   AbstractSnapshot,
 } from "abstract-level";
 import type { BatchOperation, Engine, Snapshot, WriteOptions } from "../api.ts";
-import type { Entry, EntryReader } from "./entry-reader.ts";
-import { rethrow } from "./errors.ts";
-import { copyOf, type Shown } from "./formats.ts";
+import type { EntryReader, LevelEntry } from "./entry-reader.ts";
+import { throwLevelError } from "./errors.ts";
+import { copyInput, type LevelData } from "./formats.ts";
 import type { ChainedBatchPutOptions, ChainedBatchWriteOptions, ExpiryOptions } from "./options.ts";
 
-export class LevelIterator<TDatabase, K, V> extends AbstractIterator<TDatabase, K, V> {
+export class EverwriteIterator<TDatabase, K, V> extends AbstractIterator<TDatabase, K, V> {
   readonly #reader: EntryReader;
 
   constructor(db: TDatabase, options: AbstractIteratorOptions<K, V>, reader: EntryReader) {
@@ -24,23 +24,23 @@ export class LevelIterator<TDatabase, K, V> extends AbstractIterator<TDatabase, 
 
   /** Number of entries in the read-ahead buffer. */
   get cached(): number {
-    return this.#reader.ahead;
+    return this.#reader.bufferedCount;
   }
 
-  _next(): Entry | undefined | Promise<Entry | undefined> {
+  _next(): LevelEntry | undefined | Promise<LevelEntry | undefined> {
     return this.#reader.next(this.limit - this.count);
   }
 
-  _nextv(size: number): Promise<Entry[]> {
+  _nextv(size: number): Promise<LevelEntry[]> {
     return this.#reader.nextMany(size);
   }
 
-  _all(): Promise<Entry[]> {
+  _all(): Promise<LevelEntry[]> {
     return this.#reader.all(this.limit - this.count);
   }
 
-  _seek(target: Shown): void {
-    this.#reader.seek(copyOf(target));
+  _seek(target: LevelData): void {
+    this.#reader.seek(copyInput(target));
   }
 
   _close(): Promise<void> {
@@ -48,7 +48,7 @@ export class LevelIterator<TDatabase, K, V> extends AbstractIterator<TDatabase, 
   }
 }
 
-export class LevelSnapshot extends AbstractSnapshot {
+export class EverwriteSnapshot extends AbstractSnapshot {
   readonly inner: Snapshot;
 
   constructor(inner: Snapshot, options: { owner: object }) {
@@ -62,17 +62,17 @@ export class LevelSnapshot extends AbstractSnapshot {
   }
 }
 
-export function snapshotIn(options: {
+export function unwrapSnapshot(options: {
   snapshot?: AbstractSnapshot | undefined;
 }): Snapshot | undefined {
   const { snapshot } = options;
   if (snapshot === undefined || snapshot === null) return undefined;
-  if (snapshot instanceof LevelSnapshot) return snapshot.inner;
+  if (snapshot instanceof EverwriteSnapshot) return snapshot.inner;
   throw new TypeError("options.snapshot must come from snapshot() of this database");
 }
 
 /** Buffers operations until write(). Copies their bytes, because callers may reuse buffers. */
-export class LevelBatch<TDatabase, K, V> extends AbstractChainedBatch<TDatabase, K, V> {
+export class EverwriteBatch<TDatabase, K, V> extends AbstractChainedBatch<TDatabase, K, V> {
   readonly #engine: Engine;
   #operations: BatchOperation[] = [];
 
@@ -81,12 +81,12 @@ export class LevelBatch<TDatabase, K, V> extends AbstractChainedBatch<TDatabase,
     this.#engine = engine;
   }
 
-  _put(key: Shown, value: Shown, { ttlMs }: ExpiryOptions): void {
-    this.#operations.push({ type: "put", key: copyOf(key), value: copyOf(value), ttlMs });
+  _put(key: LevelData, value: LevelData, { ttlMs }: ExpiryOptions): void {
+    this.#operations.push({ type: "put", key: copyInput(key), value: copyInput(value), ttlMs });
   }
 
-  _del(key: Shown): void {
-    this.#operations.push({ type: "del", key: copyOf(key) });
+  _del(key: LevelData): void {
+    this.#operations.push({ type: "del", key: copyInput(key) });
   }
 
   _clear(): void {
@@ -94,7 +94,7 @@ export class LevelBatch<TDatabase, K, V> extends AbstractChainedBatch<TDatabase,
   }
 
   _write(options: WriteOptions): Promise<void> {
-    return this.#engine.batch(this.#operations, options).catch(rethrow);
+    return this.#engine.batch(this.#operations, options).catch(throwLevelError);
   }
 }
 

@@ -1,8 +1,8 @@
 /** Assertions of internal invariants. Invalid disk, network or user input gets a coded error. */
 
 /** Stays enabled in production, where a wrong result is worse than a crash. */
-export function assert(claim: boolean, because: string): asserts claim {
-  if (!claim) throw new Error(`assertion failed: ${because}`);
+export function assert(condition: boolean, message: string): asserts condition {
+  if (!condition) throw new Error(`assertion failed: ${message}`);
 }
 
 /** Exhaustiveness check: fails to compile if a switch misses a member of a union. */

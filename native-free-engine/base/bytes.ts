@@ -12,8 +12,8 @@ export function compareBytes(
   bAt: number,
   bLength: number,
 ): number {
-  const shared = aLength < bLength ? aLength : bLength;
-  for (let i = 0; i < shared; i++) {
+  const minLength = aLength < bLength ? aLength : bLength;
+  for (let i = 0; i < minLength; i++) {
     const difference = a[aAt + i]! - b[bAt + i]!;
     if (difference !== 0) return difference;
   }
@@ -32,9 +32,9 @@ export function sharedPrefixBytes(
   bAt: number,
   bLength: number,
 ): number {
-  const shared = aLength < bLength ? aLength : bLength;
+  const minLength = aLength < bLength ? aLength : bLength;
   let i = 0;
-  while (i < shared && a[aAt + i] === b[bAt + i]) i++;
+  while (i < minLength && a[aAt + i] === b[bAt + i]) i++;
   return i;
 }
 
@@ -45,7 +45,7 @@ export const headBytes = 6;
  * Returns a key's head: its first six bytes as a big-endian number, padded with zeros. Heads sort
  * like their keys, so a full comparison is needed only when two heads are equal.
  */
-export function headOf(bytes: Uint8Array, at: number, length: number): number {
+export function keyHead(bytes: Uint8Array, at: number, length: number): number {
   if (length >= 6) {
     const high = (bytes[at]! << 16) | (bytes[at + 1]! << 8) | bytes[at + 2]!;
     const low = (bytes[at + 3]! << 16) | (bytes[at + 4]! << 8) | bytes[at + 5]!;
@@ -122,8 +122,8 @@ export function readVarint(bytes: Uint8Array, at: number): number {
 }
 
 /** Returns the offset after the varint at `at`. */
-export function behindVarint(bytes: Uint8Array, at: number): number {
-  return bytes[at]! < 0x80 ? at + 1 : behindLongVarint(bytes, at);
+export function skipVarint(bytes: Uint8Array, at: number): number {
+  return bytes[at]! < 0x80 ? at + 1 : skipLongVarint(bytes, at);
 }
 
 /** Reads a varint of two to five bytes. Hot loops inline the one-byte case. */
@@ -137,7 +137,7 @@ export function readLongVarint(bytes: Uint8Array, at: number): number {
   return value;
 }
 
-export function behindLongVarint(bytes: Uint8Array, at: number): number {
+export function skipLongVarint(bytes: Uint8Array, at: number): number {
   let next = at + 1;
   while (next < at + 4 && bytes[next]! >= 0x80) next++;
   return next + 1;

@@ -7,11 +7,11 @@ import { markAsUntransferable } from "node:worker_threads";
 
 const slabBytes = 64 << 10;
 /** Values of at least this size get their own buffer, so retaining one does not pin a slab. */
-const ownBytes = 4 << 10;
+const dedicatedBufferBytesMin = 4 << 10;
 
 let slab = new ArrayBuffer(0);
 let slabView = new Uint8Array(slab);
-let used = 0;
+let slabUsedBytes = 0;
 
 export function copyOut(bytes: Uint8Array, at: number, length: number): Uint8Array {
   const copy = allocateOut(length);
@@ -27,17 +27,18 @@ export function copyAllOut(bytes: Uint8Array): Uint8Array {
 
 /** Uninitialized memory for one key or value. The caller must overwrite every byte. */
 export function allocateOut(length: number): Uint8Array {
-  if (length >= ownBytes) return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
+  if (length >= dedicatedBufferBytesMin)
+    return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
   // A slab that was detached despite being untransferable has length 0, and is replaced too.
-  if (used + length >= slabView.length) newSlab();
-  const place = used;
-  used += (length + 7) & ~7;
-  return new Uint8Array(slab, place, length);
+  if (slabUsedBytes + length >= slabView.length) newSlab();
+  const offset = slabUsedBytes;
+  slabUsedBytes += (length + 7) & ~7;
+  return new Uint8Array(slab, offset, length);
 }
 
 function newSlab(): void {
   slab = Buffer.allocUnsafeSlow(slabBytes).buffer as ArrayBuffer;
   markAsUntransferable(slab);
   slabView = new Uint8Array(slab);
-  used = 0;
+  slabUsedBytes = 0;
 }

@@ -4,10 +4,10 @@
  * that the engine writes, because opening a database deletes obsolete files that it recognizes.
  */
 
-export type NameKind = "table" | "log" | "manifest" | "current" | "lock" | "temporary" | "other";
+export type FileKind = "table" | "log" | "manifest" | "current" | "lock" | "temporary" | "other";
 
-export interface ParsedName {
-  readonly kind: NameKind;
+export interface ParsedFileName {
+  readonly kind: FileKind;
   /** File number of a table, WAL or manifest, including temporary ones. Otherwise 0. */
   readonly number: number;
 }
@@ -18,27 +18,27 @@ export const lockName = "LOCK";
 export const temporarySuffix = ".tmp";
 
 export function tableName(number: number): string {
-  return `${digits(number)}.sst`;
+  return `${padFileNumber(number)}.sst`;
 }
 
 export function logName(number: number): string {
-  return `${digits(number)}.log`;
+  return `${padFileNumber(number)}.log`;
 }
 
 export function manifestName(number: number): string {
-  return `MANIFEST-${digits(number)}`;
+  return `MANIFEST-${padFileNumber(number)}`;
 }
 
 export function pathIn(directory: string, name: string): string {
   return `${directory}/${name}`;
 }
 
-export function parseName(name: string): ParsedName {
+export function parseFileName(name: string): ParsedFileName {
   if (name === currentName) return { kind: "current", number: 0 };
   if (name === lockName) return { kind: "lock", number: 0 };
   if (name.endsWith(temporarySuffix)) return parseTemporary(name);
-  const found = /^(?:MANIFEST-)?(\d{6,16})(?:\.sst|\.log)?$/.exec(name);
-  const number = Number(found?.[1] ?? 0);
+  const match = /^(?:MANIFEST-)?(\d{6,16})(?:\.sst|\.log)?$/.exec(name);
+  const number = Number(match?.[1] ?? 0);
   if (number === 0 || !Number.isSafeInteger(number)) return { kind: "other", number: 0 };
   if (name === tableName(number)) return { kind: "table", number };
   if (name === logName(number)) return { kind: "log", number };
@@ -46,12 +46,12 @@ export function parseName(name: string): ParsedName {
   return { kind: "other", number: 0 };
 }
 
-function parseTemporary(name: string): ParsedName {
-  const target = parseName(name.slice(0, -temporarySuffix.length));
+function parseTemporary(name: string): ParsedFileName {
+  const target = parseFileName(name.slice(0, -temporarySuffix.length));
   if (target.kind === "other" || target.kind === "temporary") return { kind: "other", number: 0 };
   return { kind: "temporary", number: target.number };
 }
 
-function digits(number: number): string {
+function padFileNumber(number: number): string {
   return String(number).padStart(6, "0");
 }

@@ -6,15 +6,15 @@ import xxhash, { type XXHashAPI } from "xxhash-wasm";
 import { assert } from "./assert.ts";
 
 /** Checksums use XXH32 up to this length, else XXH64's low 32 bits. Part of the file format. */
-export const shortBytesMax = 1024;
+export const xxh32BytesMax = 1024;
 /** Longer inputs are hashed in chunks, each seeding the next. Part of the file format. */
-export const chunkBytes = 1 << 20;
+export const checksumChunkBytes = 1 << 20;
 /**
  * Largest input that fits in xxhash-wasm's initial memory. Growing that memory detaches its
  * ArrayBuffer. The first detach in a thread makes V8 deoptimize all code that uses typed arrays and
  * add a check to every later access.
  */
-const pieceBytes = 60 << 10;
+const wasmInputBytesMax = 60 << 10;
 
 const prime1 = 0x9e3779b1;
 const prime2 = 0x85ebca77;
@@ -40,10 +40,10 @@ export function hash32(bytes: Uint8Array, at: number, length: number, seed: numb
     let c = seed | 0;
     let d = (seed - prime1) | 0;
     for (const limit = end - 16; next <= limit; next += 16) {
-      a = round(a, word(bytes, next));
-      b = round(b, word(bytes, next + 4));
-      c = round(c, word(bytes, next + 8));
-      d = round(d, word(bytes, next + 12));
+      a = round(a, readWord(bytes, next));
+      b = round(b, readWord(bytes, next + 4));
+      c = round(c, readWord(bytes, next + 8));
+      d = round(d, readWord(bytes, next + 12));
     }
     hash = (((a << 1) | (a >>> 31)) + ((b << 7) | (b >>> 25))) | 0;
     hash = (hash + ((c << 12) | (c >>> 20)) + ((d << 18) | (d >>> 14))) | 0;
@@ -52,7 +52,7 @@ export function hash32(bytes: Uint8Array, at: number, length: number, seed: numb
   }
   hash = (hash + length) | 0;
   for (; next + 4 <= end; next += 4) {
-    hash = (hash + Math.imul(word(bytes, next), prime3)) | 0;
+    hash = (hash + Math.imul(readWord(bytes, next), prime3)) | 0;
     hash = Math.imul((hash << 17) | (hash >>> 15), prime4);
   }
   for (; next < end; next++) {
@@ -66,11 +66,11 @@ export function hash32(bytes: Uint8Array, at: number, length: number, seed: numb
 
 /** Checksums a record or block. Seeding with `locationSeed` also detects misplaced data. */
 export function checksum(bytes: Uint8Array, at: number, length: number, seed: number): number {
-  if (length <= shortBytesMax) return hash32(bytes, at, length, seed);
+  if (length <= xxh32BytesMax) return hash32(bytes, at, length, seed);
   assert(wasm !== undefined, "loadHash was not awaited in this thread");
   let chained = seed >>> 0;
-  for (let done = 0; done < length; done += chunkBytes) {
-    const size = Math.min(chunkBytes, length - done);
+  for (let done = 0; done < length; done += checksumChunkBytes) {
+    const size = Math.min(checksumChunkBytes, length - done);
     const view = new Uint8Array(bytes.buffer, bytes.byteOffset + at + done, size);
     chained = Number(hash64(wasm, view, BigInt(chained)) & 0xffffffffn);
   }
@@ -78,16 +78,16 @@ export function checksum(bytes: Uint8Array, at: number, length: number, seed: nu
 }
 
 function hash64(wasm: XXHashAPI, bytes: Uint8Array, seed: bigint): bigint {
-  if (bytes.length <= pieceBytes) return wasm.h64Raw(bytes, seed);
+  if (bytes.length <= wasmInputBytesMax) return wasm.h64Raw(bytes, seed);
   const hash = wasm.create64(seed);
-  for (let at = 0; at < bytes.length; at += pieceBytes) {
-    hash.update(bytes.subarray(at, at + pieceBytes));
+  for (let at = 0; at < bytes.length; at += wasmInputBytesMax) {
+    hash.update(bytes.subarray(at, at + wasmInputBytesMax));
   }
   return hash.digest();
 }
 
 /** Derives a checksum seed from a file number and an offset. */
-export function placeSeed(fileNumber: number, offset: number): number {
+export function locationSeed(fileNumber: number, offset: number): number {
   return (Math.imul(fileNumber, prime1) ^ Math.imul(offset, prime2) ^ (offset / 4294967296)) >>> 0;
 }
 
@@ -96,7 +96,7 @@ function round(lane: number, input: number): number {
   return Math.imul((mixed << 13) | (mixed >>> 19), prime1);
 }
 
-function word(bytes: Uint8Array, at: number): number {
+function readWord(bytes: Uint8Array, at: number): number {
   const low = bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16);
   return low | (bytes[at + 3]! << 24);
 }

@@ -6,59 +6,59 @@
 import { types } from "node:util";
 import { EngineError } from "../errors.ts";
 import { keyBytesMax } from "./limits.ts";
-import { describe, refuseLoneSurrogates, utf8Bytes } from "./text.ts";
+import { describeType, rejectLoneSurrogates, utf8Bytes } from "./text.ts";
 
-export const register = new Uint8Array(keyBytesMax);
-const registerBuffer = Buffer.from(register.buffer);
+export const keyBuffer = new Uint8Array(keyBytesMax);
+const keyNodeBuffer = Buffer.from(keyBuffer.buffer);
 /** Up to this length, a JavaScript loop copies faster than a native call. */
-const loopMax = 40;
+const copyLoopBytesMax = 40;
 
 /** Validates a key, copies it into `keyBuffer` and returns its length in bytes. */
-export function takeKey(key: string | Uint8Array): number {
-  return typeof key === "string" ? takeText(key) : takeBytes(key);
+export function loadKey(key: string | Uint8Array): number {
+  return typeof key === "string" ? loadStringKey(key) : loadBinaryKey(key);
 }
 
 /** Validates a key and returns its bytes in a new buffer. */
-export function copyOfKey(key: string | Uint8Array): Uint8Array {
-  return register.slice(0, takeKey(key));
+export function copyKey(key: string | Uint8Array): Uint8Array {
+  return keyBuffer.slice(0, loadKey(key));
 }
 
-export function keyTooLarge(bytes: number): EngineError {
+export function keyTooLargeError(bytes: number): EngineError {
   return new EngineError(
     "KEY_TOO_LARGE",
     `key is ${bytes} bytes, over the limit of ${keyBytesMax}; use a shorter key`,
   );
 }
 
-function takeText(key: string): number {
+function loadStringKey(key: string): number {
   const length = key.length;
-  if (length <= loopMax) {
+  if (length <= copyLoopBytesMax) {
     let i = 0;
     for (; i < length; i++) {
       const unit = key.charCodeAt(i);
       if (unit > 0x7f) break;
-      register[i] = unit;
+      keyBuffer[i] = unit;
     }
     if (i === length) return length;
-    refuseLoneSurrogates(key);
-    return registerBuffer.write(key, 0, "utf8");
+    rejectLoneSurrogates(key);
+    return keyNodeBuffer.write(key, 0, "utf8");
   }
   const bytes = utf8Bytes(key);
-  if (bytes > keyBytesMax) throw keyTooLarge(bytes);
-  return registerBuffer.write(key, 0, "utf8");
+  if (bytes > keyBytesMax) throw keyTooLargeError(bytes);
+  return keyNodeBuffer.write(key, 0, "utf8");
 }
 
-function takeBytes(key: Uint8Array): number {
+function loadBinaryKey(key: Uint8Array): number {
   // `instanceof` fails for arrays from another realm, such as a test runner's vm context.
   if (!(key instanceof Uint8Array) && !types.isUint8Array(key)) {
-    throw new TypeError(`key must be a string or a Uint8Array, got ${describe(key)}`);
+    throw new TypeError(`key must be a string or a Uint8Array, got ${describeType(key)}`);
   }
   const length = key.length;
-  if (length > keyBytesMax) throw keyTooLarge(length);
-  if (length <= loopMax) {
-    for (let i = 0; i < length; i++) register[i] = key[i]!;
+  if (length > keyBytesMax) throw keyTooLargeError(length);
+  if (length <= copyLoopBytesMax) {
+    for (let i = 0; i < length; i++) keyBuffer[i] = key[i]!;
   } else {
-    register.set(key);
+    keyBuffer.set(key);
   }
   return length;
 }

@@ -9,7 +9,7 @@ export const needsDisk = 2;
  * Output parameter of a lookup, reused to avoid allocation. The value is `bytes[at, +length]`. Copy
  * it before the next lookup, which may overwrite the buffer.
  */
-export interface Found {
+export interface LookupResult {
   bytes: Uint8Array;
   at: number;
   length: number;
@@ -20,8 +20,8 @@ export interface Found {
   sequence: number;
 }
 
-const nothing = new Uint8Array(0);
+const emptyBytes = new Uint8Array(0);
 
-export function emptyFound(): Found {
-  return { bytes: nothing, at: 0, length: 0, kind: 0, expiry: 0, sequence: 0 };
+export function newLookupResult(): LookupResult {
+  return { bytes: emptyBytes, at: 0, length: 0, kind: 0, expiry: 0, sequence: 0 };
 }

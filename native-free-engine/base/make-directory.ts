@@ -9,19 +9,19 @@ import { dirname, resolve } from "node:path";
 export function makeDirectory(directory: string, mode = 0o777): string | undefined {
   const missing: string[] = [];
   let path = resolve(directory);
-  for (; !isThere(path) && path !== dirname(path); path = dirname(path)) missing.unshift(path);
+  for (; !pathExists(path) && path !== dirname(path); path = dirname(path)) missing.unshift(path);
   // The path exists. This call throws if it is not a directory.
-  if (missing.length === 0) makeOne(path, mode);
-  for (const each of missing) makeOne(each, mode);
+  if (missing.length === 0) ensureDirectory(path, mode);
+  for (const missingPath of missing) ensureDirectory(missingPath, mode);
   return missing[0];
 }
 
-function isThere(path: string): boolean {
+function pathExists(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false }) !== undefined;
 }
 
 /** Tolerates a directory that another process has just created. */
-function makeOne(path: string, mode: number): void {
+function ensureDirectory(path: string, mode: number): void {
   try {
     mkdirSync(path, { mode });
   } catch (error) {

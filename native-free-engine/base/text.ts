@@ -4,12 +4,12 @@ import { EngineError } from "../errors.ts";
 /** Returns the UTF-8 length in bytes. Throws KEY_ENCODING for a lone surrogate. */
 export function utf8Bytes(text: string): number {
   const bytes = Buffer.byteLength(text, "utf8");
-  if (bytes !== text.length) refuseLoneSurrogates(text);
+  if (bytes !== text.length) rejectLoneSurrogates(text);
   return bytes;
 }
 
 /** Returns the index of the first lone surrogate, or -1. */
-export function loneSurrogateAt(text: string): number {
+export function findLoneSurrogate(text: string): number {
   for (let i = 0; i < text.length; i++) {
     const unit = text.charCodeAt(i);
     if (unit < 0xd800 || unit > 0xdfff) continue;
@@ -20,8 +20,8 @@ export function loneSurrogateAt(text: string): number {
   return -1;
 }
 
-export function refuseLoneSurrogates(text: string): void {
-  const at = loneSurrogateAt(text);
+export function rejectLoneSurrogates(text: string): void {
+  const at = findLoneSurrogate(text);
   if (at === -1) return;
   throw new EngineError(
     "KEY_ENCODING",
@@ -30,7 +30,7 @@ export function refuseLoneSurrogates(text: string): void {
 }
 
 /** Names the type of a value for an error message. */
-export function describe(value: unknown): string {
+export function describeType(value: unknown): string {
   if (value === null) return "null";
   if (typeof value !== "object") return typeof value;
   return value.constructor?.name ?? "object";

@@ -10,7 +10,7 @@ import { kindTombstone, kindValue } from "../base/cursor.ts";
 import { pathIn, tableName } from "../base/file-names.ts";
 import { keyBytesMax } from "../base/limits.ts";
 import type { Disk } from "../env/disk.ts";
-import { corruption, type EngineError } from "../errors.ts";
+import { corruptionError, type EngineError } from "../errors.ts";
 import { Retention } from "../iterator/visibility.ts";
 import { bytesOf } from "../manifest/version.ts";
 import { kindBits } from "../sstable/block.ts";
@@ -109,7 +109,7 @@ export function countEntries(job: CompactionJob, entriesIn: number): void {
 /** Damage that the merge sees, but not in which of its inputs. */
 function damagedInputs(job: CompactionJob, what: string): EngineError {
   const names = job.runs.flat().map(({ number }) => tableName(number));
-  return corruption({ file: job.directory }, `${what} in one of ${names.join(", ")}`);
+  return corruptionError({ file: job.directory }, `${what} in one of ${names.join(", ")}`);
 }
 
 /** The tables being written: a new one begins where the last has its size, between two keys. */

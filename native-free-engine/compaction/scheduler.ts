@@ -9,9 +9,9 @@ import { assert } from "../base/assert.ts";
 import { tableName } from "../base/file-names.ts";
 import type { Clock } from "../env/clock.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
-import { type DiskSpace, isNoRoom, mebibytes } from "../env/disk-space.ts";
+import { type DiskSpaceMonitor, formatMebibytes, isDiskFullError } from "../env/disk-space.ts";
 import { ShortageRetries } from "../env/shortage-retries.ts";
-import { coded, EngineError, isShortage, shortageError } from "../errors.ts";
+import { EngineError, isShortage, shortageError, wrapSystemError } from "../errors.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
 import type { ManifestChain } from "../manifest/manifest.ts";
 import { type OpenTables, TableSet } from "../manifest/table-set.ts";
@@ -44,7 +44,7 @@ export interface BackgroundParts {
   readonly clock: Clock;
   readonly workers: Workers;
   readonly tree: Tree;
-  readonly space: DiskSpace;
+  readonly space: DiskSpaceMonitor;
   readonly commit: () => Commit;
   readonly files: OpenTables;
   readonly descriptors: DescriptorCache;
@@ -357,10 +357,10 @@ export class Background {
         retries.reset();
         return result;
       } catch (error) {
-        if (!isShortage(error)) throw coded(error, job.kind);
+        if (!isShortage(error)) throw wrapSystemError(error, job.kind);
         // A failed job removes its outputs, so it can run again with the same file numbers.
         this.#parts.descriptors.shrink();
-        if (this.#stopping || !(await retries.wait())) throw coded(error, job.kind);
+        if (this.#stopping || !(await retries.wait())) throw wrapSystemError(error, job.kind);
       }
     }
   }
@@ -388,7 +388,7 @@ export class Background {
     if (this.#stopping) return false;
     // A manifest that failed stays so: there is nothing to wait for.
     const poisoned = this.#parts.manifest?.failure !== undefined;
-    if (!poisoned && isNoRoom(error)) {
+    if (!poisoned && isDiskFullError(error)) {
       if (this.#draining) this.#noRoom = { error };
       else await this.#parts.clock.sleep(diskFullRetryMs);
       return !this.#draining;
@@ -504,20 +504,20 @@ export interface Admission {
 }
 
 class MergeRoom {
-  readonly #space: DiskSpace;
+  readonly #space: DiskSpaceMonitor;
   /** Where a merge was tried that might not fit: in the same version the next would fail, too. */
   #triedIn: Version | undefined;
 
-  constructor(space: DiskSpace) {
+  constructor(space: DiskSpaceMonitor) {
     this.#space = space;
   }
 
   /** Throws DISK_FULL where the merge is not to be begun now. */
   async enter(merge: Merge): Promise<Admission> {
     const { bytes, version, isAsked } = merge;
-    const room = await this.#space.roomToMerge(merge);
+    const room = await this.#space.compactionBytesAvailable(merge);
     const check = async (parts: number): Promise<void> => {
-      const left = await this.#space.roomToMerge(merge);
+      const left = await this.#space.compactionBytesAvailable(merge);
       if (left < bytes / parts) throw noRoom(bytes, left);
     };
     if (bytes <= room) return { partBytesMax: Number.POSITIVE_INFINITY, check };
@@ -531,7 +531,7 @@ class MergeRoom {
 }
 
 function noRoom(bytes: number, room: number): EngineError {
-  const left = mebibytes(Math.max(0, room));
-  const what = `tables of ${mebibytes(bytes)} cannot be merged: the disk has ${left} for that`;
+  const left = formatMebibytes(Math.max(0, room));
+  const what = `tables of ${formatMebibytes(bytes)} cannot be merged: the disk has ${left} for that`;
   return new EngineError("DISK_FULL", `${what} beside the reserve`);
 }

@@ -6,34 +6,34 @@
  */
 import { type Disk, forwardTo } from "./disk.ts";
 
-export function withFinalSyncs(disk: Disk): Disk {
+export function withDirectorySyncGuard(disk: Disk): Disk {
   const failures = new Map<string, unknown>();
-  const check = (directory: string): void => {
+  const throwIfFailed = (directory: string): void => {
     const cause = failures.get(directory);
     if (cause === undefined) return;
-    const said = cause instanceof Error ? cause.message : String(cause);
-    const error = new Error(`EIO: an earlier sync of ${directory} failed: ${said}`, { cause });
+    const reason = cause instanceof Error ? cause.message : String(cause);
+    const error = new Error(`EIO: an earlier sync of ${directory} failed: ${reason}`, { cause });
     throw Object.assign(error, { code: "EIO", syscall: "fsync" });
   };
-  const remember = (directory: string, error: unknown): never => {
+  const recordFailure = (directory: string, error: unknown): never => {
     failures.set(directory, error);
     throw error;
   };
   return {
     ...forwardTo(disk),
     syncDirectorySync(directory) {
-      check(directory);
+      throwIfFailed(directory);
       try {
         disk.syncDirectorySync(directory);
       } catch (error) {
-        remember(directory, error);
+        recordFailure(directory, error);
       }
     },
     async syncDirectory(directory) {
-      check(directory);
-      await disk.syncDirectory(directory).catch((error) => remember(directory, error));
+      throwIfFailed(directory);
+      await disk.syncDirectory(directory).catch((error) => recordFailure(directory, error));
       // A concurrent sync may have failed in the meantime, which invalidates this one.
-      check(directory);
+      throwIfFailed(directory);
     },
     makeDirectorySync(directory) {
       disk.makeDirectorySync(directory);

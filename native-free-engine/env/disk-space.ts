@@ -7,52 +7,52 @@
 import { EngineError, isEngineError } from "../errors.ts";
 import type { Clock } from "./clock.ts";
 import type { Disk } from "./disk.ts";
-import type { Turn } from "./event-loop-budget.ts";
+import type { EventLoopBudget } from "./event-loop-budget.ts";
 
 /** Interval between free-space checks while writes arrive. */
-const askAgainMs = 100;
+const refreshIntervalMs = 100;
 /** Hysteresis: puts resume once free space reaches this multiple of the reserve. */
 const resumeRatio = 1.5;
 /** Fraction of the reserve that compactions always leave for flushes, WALs and the manifest. */
-const lastShare = 1 / 8;
+const minimumReserveFraction = 1 / 8;
 
-export class DiskSpace {
+export class DiskSpaceMonitor {
   readonly #disk: Disk;
   readonly #directory: string;
   readonly #reserveBytes: number;
   readonly #clock: Clock;
-  readonly #turn: Turn;
-  #refusal: EngineError | undefined;
-  #isAlmostGone = false;
-  #asking: Promise<void> | undefined;
-  #askedAt = Number.NEGATIVE_INFINITY;
+  readonly #budget: EventLoopBudget;
+  #fullError: EngineError | undefined;
+  #rejectsDeletes = false;
+  #refreshing: Promise<void> | undefined;
+  #refreshedAt = Number.NEGATIVE_INFINITY;
 
-  constructor(parts: {
+  constructor(deps: {
     readonly disk: Disk;
     readonly directory: string;
     readonly reserveBytes: number;
     readonly clock: Clock;
-    readonly turn: Turn;
+    readonly turn: EventLoopBudget;
   }) {
-    this.#disk = parts.disk;
-    this.#directory = parts.directory;
-    this.#reserveBytes = parts.reserveBytes;
-    this.#clock = parts.clock;
-    this.#turn = parts.turn;
+    this.#disk = deps.disk;
+    this.#directory = deps.directory;
+    this.#reserveBytes = deps.reserveBytes;
+    this.#clock = deps.clock;
+    this.#budget = deps.turn;
   }
 
   /** Throws DISK_FULL if there is too little free space for this kind of write. */
-  admit(work: "fills" | "frees"): void {
-    const refusal = this.#refusal;
-    if (refusal === undefined) return;
-    this.#askAgain();
-    if (work === "fills" || this.#isAlmostGone) throw refusal;
+  checkWriteAllowed(work: "fills" | "frees"): void {
+    const error = this.#fullError;
+    if (error === undefined) return;
+    this.#refreshIfStale();
+    if (work === "fills" || this.#rejectsDeletes) throw error;
   }
 
   /** True while puts are rejected. Also refreshes a stale reading in the background. */
   get isFull(): boolean {
-    this.#askAgain();
-    return this.#refusal !== undefined;
+    this.#refreshIfStale();
+    return this.#fullError !== undefined;
   }
 
   /**
@@ -60,30 +60,30 @@ export class DiskSpace {
    * ENOSPC fails the WAL permanently. Uses the turn's start time to avoid reading the clock.
    */
   onWritten(): void {
-    if (this.#turn.startedAt - this.#askedAt > askAgainMs) this.askSoon();
+    if (this.#budget.startedAt - this.#refreshedAt > refreshIntervalMs) this.refreshInBackground();
   }
 
-  askSoon(): void {
-    void this.ask();
+  refreshInBackground(): void {
+    void this.refresh();
   }
 
   /** Measures free space. Never rejects: if the measurement fails, writes are allowed. */
-  ask(): Promise<void> {
-    this.#asking ??= this.#ask();
-    return this.#asking;
+  refresh(): Promise<void> {
+    this.#refreshing ??= this.#measure();
+    return this.#refreshing;
   }
 
-  async #ask(): Promise<void> {
-    this.#askedAt = this.#clock.elapsed();
+  async #measure(): Promise<void> {
+    this.#refreshedAt = this.#clock.elapsed();
     try {
       const free = await this.#disk.freeBytes(this.#directory);
-      const need = this.#reserveBytes * (this.#refusal === undefined ? 1 : resumeRatio);
-      this.#refusal = free >= need ? undefined : this.#full(free);
-      this.#isAlmostGone = free < this.#reserveBytes / 2;
+      const requiredBytes = this.#reserveBytes * (this.#fullError === undefined ? 1 : resumeRatio);
+      this.#fullError = free >= requiredBytes ? undefined : this.#createFullError(free);
+      this.#rejectsDeletes = free < this.#reserveBytes / 2;
     } catch {
-      this.#refusal = undefined;
+      this.#fullError = undefined;
     } finally {
-      this.#asking = undefined;
+      this.#refreshing = undefined;
     }
   }
 
@@ -92,37 +92,37 @@ export class DiskSpace {
    * accepted, or half if only deletes are accepted or the compaction is manual. Once deletes are
    * rejected too, only compaction can free space, so it leaves just `minimumReserveFraction`.
    */
-  async roomToMerge({ isAsked }: { readonly isAsked: boolean }): Promise<number> {
-    await this.ask();
-    const isForPuts = this.#refusal === undefined && !isAsked;
-    const share = this.#isAlmostGone ? lastShare : isForPuts ? 1 : 1 / 2;
+  async compactionBytesAvailable({ isManual }: { readonly isManual: boolean }): Promise<number> {
+    await this.refresh();
+    const keepsFullReserve = this.#fullError === undefined && !isManual;
+    const fraction = this.#rejectsDeletes ? minimumReserveFraction : keepsFullReserve ? 1 : 1 / 2;
     return this.#disk.freeBytes(this.#directory).then(
-      (free) => free - share * this.#reserveBytes,
+      (free) => free - fraction * this.#reserveBytes,
       () => Number.POSITIVE_INFINITY,
     );
   }
 
-  #askAgain(): void {
-    if (this.#clock.elapsed() - this.#askedAt > askAgainMs) this.askSoon();
+  #refreshIfStale(): void {
+    if (this.#clock.elapsed() - this.#refreshedAt > refreshIntervalMs) this.refreshInBackground();
   }
 
-  #full(free: number): EngineError {
+  #createFullError(free: number): EngineError {
     const reserve = this.#reserveBytes;
     return new EngineError(
       "DISK_FULL",
-      `only ${mebibytes(free)} free on the disk of ${this.#directory}; free up space: ` +
-        `deletes need ${mebibytes(reserve / 2)} and puts need ${mebibytes(resumeRatio * reserve)}`,
+      `only ${formatMebibytes(free)} free on the disk of ${this.#directory}; free up space: ` +
+        `deletes need ${formatMebibytes(reserve / 2)} and puts need ${formatMebibytes(resumeRatio * reserve)}`,
     );
   }
 }
 
-export function isNoRoom(error: unknown): boolean {
+export function isDiskFullError(error: unknown): boolean {
   if (isEngineError(error, "DISK_FULL")) return true;
   const cause = isEngineError(error, "IO") ? error.cause : error;
-  const system = (cause as { code?: unknown } | undefined)?.code;
-  return system === "ENOSPC" || system === "EDQUOT";
+  const systemCode = (cause as { code?: unknown } | undefined)?.code;
+  return systemCode === "ENOSPC" || systemCode === "EDQUOT";
 }
 
-export function mebibytes(bytes: number): string {
+export function formatMebibytes(bytes: number): string {
   return `${(bytes / (1 << 20)).toFixed(1)} MiB`;
 }

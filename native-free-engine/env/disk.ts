@@ -104,9 +104,9 @@ export function readFullySync(
 ): number {
   let done = 0;
   while (done < length) {
-    const got = file.readSync(target, at + done, length - done, position + done);
-    if (got === 0) break;
-    done += got;
+    const bytesRead = file.readSync(target, at + done, length - done, position + done);
+    if (bytesRead === 0) break;
+    done += bytesRead;
   }
   return done;
 }
@@ -120,14 +120,14 @@ export async function readFully(
 ): Promise<number> {
   let done = 0;
   while (done < length) {
-    const got = await file.read(target, done, length - done, position + done);
-    if (got === 0) break;
-    done += got;
+    const bytesRead = await file.read(target, done, length - done, position + done);
+    if (bytesRead === 0) break;
+    done += bytesRead;
   }
   return done;
 }
 
-export function readWhole(disk: Disk, path: string): Uint8Array {
+export function readWholeFile(disk: Disk, path: string): Uint8Array {
   const file = disk.openSync(path, "read");
   try {
     const bytes = new Uint8Array(file.bytesSync());

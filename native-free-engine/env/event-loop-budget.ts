@@ -5,22 +5,22 @@
  */
 import type { Clock } from "./clock.ts";
 
-const turnMs = 1;
+const budgetPerTurnMs = 1;
 /** Reading the clock costs as much as a small get, so it is not read on every call. */
-const unitsPerLook = 16;
-const restMs = 2;
+const unitsPerClockCheck = 16;
+const throttleDelayMs = 2;
 
-export class Turn {
+export class EventLoopBudget {
   readonly #clock: Clock;
-  #watching = false;
-  #late = false;
+  #isTurnActive = false;
+  #isExhausted = false;
   #startedAt = 0;
   #units = 0;
-  #waiting: (() => void)[] = [];
+  #nextTurnActions: (() => void)[] = [];
   /** Callers blocked in `waitForBudget`. */
-  #queue: (() => void)[] = [];
+  #waiters: (() => void)[] = [];
   /** Resolves when the most recent caller of `throttle` may continue. */
-  #rested: Promise<void> = Promise.resolve();
+  #throttleChain: Promise<void> = Promise.resolve();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -32,69 +32,69 @@ export class Turn {
   }
 
   /** Records `units` of work (1 per small call). Returns true if this turn's budget is spent. */
-  isOver(units: number): boolean {
-    if (!this.#watching) this.#watch();
+  shouldYield(units: number): boolean {
+    if (!this.#isTurnActive) this.#startTurn();
     this.#units += units;
-    if (this.#units < unitsPerLook) return this.#late;
+    if (this.#units < unitsPerClockCheck) return this.#isExhausted;
     this.#units = 0;
-    this.#late = this.#clock.elapsed() - this.#startedAt > turnMs;
-    return this.#late;
+    this.#isExhausted = this.#clock.elapsed() - this.#startedAt > budgetPerTurnMs;
+    return this.#isExhausted;
   }
 
   /** Runs `action` on the next event-loop turn, in FIFO order. */
-  onNext(action: () => void): void {
-    if (!this.#watching) this.#watch();
-    this.#waiting.push(action);
+  onNextTurn(action: () => void): void {
+    if (!this.#isTurnActive) this.#startTurn();
+    this.#nextTurnActions.push(action);
   }
 
-  later<T>(value: T): Promise<T> {
-    return new Promise((resolve) => this.onNext(() => resolve(value)));
+  resolveNextTurn<T>(value: T): Promise<T> {
+    return new Promise((resolve) => this.onNextTurn(() => resolve(value)));
   }
 
   /**
    * Delays the start of work that produces a large result. From the next turn on, waiters resume
    * one at a time, each after the previous one has delivered its result, while the budget lasts.
    */
-  admission(): Promise<void> {
+  waitForBudget(): Promise<void> {
     return new Promise((resolve) => {
-      if (!this.#watching) this.#watch();
-      this.#queue.push(resolve);
+      if (!this.#isTurnActive) this.#startTurn();
+      this.#waiters.push(resolve);
     });
   }
 
   /** Paces low-priority work: callers resume one at a time, `throttleDelayMs` apart. */
-  rest(): Promise<void> {
-    this.#rested = this.#rested.then(() => this.#clock.sleep(restMs));
-    return this.#rested;
+  throttle(): Promise<void> {
+    this.#throttleChain = this.#throttleChain.then(() => this.#clock.sleep(throttleDelayMs));
+    return this.#throttleChain;
   }
 
-  async #admit(): Promise<void> {
-    let admitted = 0;
-    for (const begin of this.#queue) {
-      if (admitted > 0 && this.isOver(0)) break;
-      begin();
-      admitted += 1;
+  async #resumeWaiters(): Promise<void> {
+    let resumed = 0;
+    for (const resume of this.#waiters) {
+      if (resumed > 0 && this.shouldYield(0)) break;
+      resume();
+      resumed += 1;
       // Yield three microtasks, so that the waiter and then its caller can run.
       await undefined;
       await undefined;
       await undefined;
     }
-    this.#queue = this.#queue.slice(admitted);
-    if (this.#queue.length > 0 && !this.#watching) this.#watch();
+    this.#waiters = this.#waiters.slice(resumed);
+    if (this.#waiters.length > 0 && !this.#isTurnActive) this.#startTurn();
   }
 
-  #watch(): void {
-    this.#watching = true;
+  #startTurn(): void {
+    this.#isTurnActive = true;
     this.#startedAt = this.#clock.elapsed();
     // The clock never rejects, and the actions only resolve promises.
     void this.#clock.sleep(0).then(() => {
-      this.#watching = false;
-      this.#late = false;
+      this.#isTurnActive = false;
+      this.#isExhausted = false;
       this.#units = 0;
-      const actions = this.#waiting;
-      this.#waiting = [];
+      const actions = this.#nextTurnActions;
+      this.#nextTurnActions = [];
       for (const action of actions) action();
-      if (this.#queue.length > 0) void this.#admit();
+      if (this.#waiters.length > 0) void this.#resumeWaiters();
     });
   }
 }

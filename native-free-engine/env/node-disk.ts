@@ -13,7 +13,7 @@ import type { Disk, DiskFile, DiskLock, OpenMode } from "./disk.ts";
 import { lockDirectory } from "./node-lock.ts";
 
 const flags: Record<OpenMode, string> = { read: "r", create: "wx+", reuse: "r+" };
-const dataMode = 0o644;
+const fileMode = 0o644;
 const isWindows = process.platform === "win32";
 /** On Windows, virus scanners briefly lock files. Retry a rename for about two seconds. */
 const renameAttemptsMax = 100;
@@ -33,7 +33,7 @@ export function nodeDisk(): Disk {
     syncDescriptor(descriptor);
   };
   return {
-    openSync: (path, mode) => new NodeFile(path, fs.openSync(path, flags[mode], dataMode)),
+    openSync: (path, mode) => new NodeFile(path, fs.openSync(path, flags[mode], fileMode)),
     listSync: listFiles,
     isEmptySync: (directory) => fs.readdirSync(directory).length === 0,
     existsSync: (path) => fs.existsSync(path),
@@ -53,8 +53,8 @@ export function nodeDisk(): Disk {
     syncDirectory: (directory) =>
       syncDirectory(directory).catch((error) => syncReserved(directory, error)),
     freeBytes: async (directory) => {
-      const system = await asyncStatfs(directory);
-      return system.bavail * system.bsize;
+      const stats = await asyncStatfs(directory);
+      return stats.bavail * stats.bsize;
     },
     lock: (directory) => lockAndReserve(directory, reserved),
   };
@@ -87,7 +87,7 @@ class NodeFile implements DiskFile {
   readonly #path: string;
   #descriptor: number;
   #closing = false;
-  #pending = 0;
+  #pendingCalls = 0;
 
   constructor(path: string, descriptor: number) {
     this.#path = path;
@@ -97,10 +97,10 @@ class NodeFile implements DiskFile {
   readSync(target: Uint8Array, at: number, length: number, position: number): number {
     for (;;) {
       try {
-        return fs.readSync(this.#open("read"), target, at, length, position);
+        return fs.readSync(this.#requireDescriptor("read"), target, at, length, position);
       } catch (error) {
         // Signals can interrupt reads on network file systems, and libuv does not retry reads.
-        if (codeOf(error) !== "EINTR") throw error;
+        if (errorCode(error) !== "EINTR") throw error;
       }
     }
   }
@@ -112,13 +112,13 @@ class NodeFile implements DiskFile {
           fs.read(descriptor, target, at, length, position, done);
         });
       } catch (error) {
-        if (codeOf(error) !== "EINTR") throw error;
+        if (errorCode(error) !== "EINTR") throw error;
       }
     }
   }
 
   writeSync(source: Uint8Array, at: number, length: number, position: number): number {
-    return fs.writeSync(this.#open("write"), source, at, length, position);
+    return fs.writeSync(this.#requireDescriptor("write"), source, at, length, position);
   }
 
   async write(source: Uint8Array, at: number, length: number, position: number): Promise<number> {
@@ -128,7 +128,7 @@ class NodeFile implements DiskFile {
   }
 
   syncSync(): void {
-    fs.fdatasyncSync(this.#open("fdatasync"));
+    fs.fdatasyncSync(this.#requireDescriptor("fdatasync"));
   }
 
   async sync(): Promise<void> {
@@ -138,16 +138,16 @@ class NodeFile implements DiskFile {
   }
 
   bytesSync(): number {
-    return fs.fstatSync(this.#open("fstat")).size;
+    return fs.fstatSync(this.#requireDescriptor("fstat")).size;
   }
 
   closeSync(): void {
     if (this.#closing) return;
     this.#closing = true;
-    if (this.#pending === 0) this.#release();
+    if (this.#pendingCalls === 0) this.#release();
   }
 
-  #open(call: string): number {
+  #requireDescriptor(call: string): number {
     if (!this.#closing) return this.#descriptor;
     const message = `EBADF: file is closed, ${call} '${this.#path}'`;
     throw Object.assign(new Error(message), { code: "EBADF", syscall: call, path: this.#path });
@@ -157,16 +157,16 @@ class NodeFile implements DiskFile {
     call: string,
     start: (descriptor: number, done: (error: Error | null, value: T) => void) => void,
   ): Promise<T> {
-    const descriptor = this.#open(call);
+    const descriptor = this.#requireDescriptor(call);
     return new Promise((resolve, reject) => {
       // `start` throws on invalid arguments, so count the call only after it returns.
       start(descriptor, (error, value) => {
-        this.#pending -= 1;
-        if (this.#closing && this.#pending === 0) this.#release();
+        this.#pendingCalls -= 1;
+        if (this.#closing && this.#pendingCalls === 0) this.#release();
         if (error) reject(error);
         else resolve(value);
       });
-      this.#pending += 1;
+      this.#pendingCalls += 1;
     });
   }
 
@@ -197,13 +197,13 @@ function makeSyncedDirectory(directory: string): void {
     try {
       syncDirectorySync(dirname(path));
     } catch (error) {
-      if (!isRefusal(error)) throw error;
+      if (!isPermissionError(error)) throw error;
     }
     return;
   }
-  for (let made = path; ; made = dirname(made)) {
-    syncDirectorySync(dirname(made));
-    if (made === first || made === dirname(made)) return;
+  for (let created = path; ; created = dirname(created)) {
+    syncDirectorySync(dirname(created));
+    if (created === first || created === dirname(created)) return;
   }
 }
 
@@ -213,21 +213,28 @@ function rename(from: string, to: string): void {
       fs.renameSync(from, to);
       return;
     } catch (error) {
-      const code = codeOf(error);
-      const passing = code === "EPERM" || code === "EACCES" || code === "EBUSY";
-      if (!isWindows || !passing || attempt === renameAttemptsMax) throw error;
+      const code = errorCode(error);
+      const isTransient = code === "EPERM" || code === "EACCES" || code === "EBUSY";
+      if (!isWindows || !isTransient || attempt === renameAttemptsMax) throw error;
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, renamePauseMs);
     }
   }
 }
 
-const linkless = new Set(["EXDEV", "EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EMLINK"]);
+const linkUnsupportedCodes = new Set([
+  "EXDEV",
+  "EPERM",
+  "ENOTSUP",
+  "EOPNOTSUPP",
+  "ENOSYS",
+  "EMLINK",
+]);
 
 function link(from: string, to: string): void {
   try {
     fs.linkSync(from, to);
   } catch (error) {
-    if (!linkless.has(codeOf(error) ?? "")) throw error;
+    if (!linkUnsupportedCodes.has(errorCode(error) ?? "")) throw error;
     copyDurably(from, to);
   }
 }
@@ -280,15 +287,15 @@ async function syncDirectory(directory: string): Promise<void> {
 
 /** Some network and FUSE file systems do not support fsync on directories. */
 function isUnsupported(error: unknown): boolean {
-  const code = codeOf(error);
+  const code = errorCode(error);
   return code === "EINVAL" || code === "ENOTSUP" || code === "EOPNOTSUPP" || code === "ENOSYS";
 }
 
-function isRefusal(error: unknown): boolean {
-  const code = codeOf(error);
+function isPermissionError(error: unknown): boolean {
+  const code = errorCode(error);
   return code === "EACCES" || code === "EPERM";
 }
 
-function codeOf(error: unknown): string | undefined {
+function errorCode(error: unknown): string | undefined {
   return error instanceof Error ? (error as NodeJS.ErrnoException).code : undefined;
 }

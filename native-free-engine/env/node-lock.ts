@@ -135,16 +135,18 @@ class DirectoryLock implements DiskLock {
 
     const contenders = await this.#findContenders();
     // The lowest name waits and the others withdraw, so that a race has a winner.
-    if (contenders.some((name) => name < this.#self.livenessSocket)) throw await this.#refusal();
+    if (contenders.some((name) => name < this.#self.livenessSocket))
+      throw await this.#lockedError();
     await this.#waitForWithdrawal(contenders);
     // A previous holder may have removed our socket as stale between bind() and listen().
-    if ((await this.#probe(this.#self.livenessSocket)) === "missing") throw await this.#refusal();
+    if ((await this.#probe(this.#self.livenessSocket)) === "missing")
+      throw await this.#lockedError();
 
     if (await this.#publishRecord()) {
       // 0.1.0 skips step 2, and may have displaced our record while removing a stale one.
       await this.#waitForWithdrawal(await this.#findContenders());
       if (!this.#ownsRecord()) await systemClock.sleep(pollIntervalMs);
-      if (!this.#ownsRecord()) throw await this.#refusal();
+      if (!this.#ownsRecord()) throw await this.#lockedError();
     }
     await this.#removeStaleSockets();
   }
@@ -208,7 +210,7 @@ class DirectoryLock implements DiskLock {
       }
     };
     const result = tryOpen();
-    if (result === "busy") throw await this.#refusal();
+    if (result === "busy") throw await this.#lockedError();
     // A file system may ignore the flag, so rely on it only if a second open fails.
     if (result === "opened" && tryOpen() === "busy") {
       this.#self = { ...this.#self, kernelLock: platform };
@@ -233,7 +235,7 @@ class DirectoryLock implements DiskLock {
         server.listen({ path, exclusive: true }, resolve);
       });
     } catch (error) {
-      if (hasCode(error, "EADDRINUSE")) throw await this.#refusal();
+      if (hasCode(error, "EADDRINUSE")) throw await this.#lockedError();
       rethrowShortage(error);
       return false;
     }
@@ -432,7 +434,7 @@ class DirectoryLock implements DiskLock {
   }
 
   /** Builds the LOCKED error, waiting briefly for the winner's record. */
-  async #refusal(): Promise<EngineError> {
+  async #lockedError(): Promise<EngineError> {
     let holder = await this.#liveHolder();
     for (let poll = 0; holder === undefined && poll < 2; poll++) {
       await systemClock.sleep(pollIntervalMs);

@@ -8,58 +8,58 @@ import type { Clock } from "./clock.ts";
 /** A synchronous read slower than this switches to asynchronous mode. */
 export const slowReadMs = 2;
 /** An asynchronous read counts as fast below this latency, excluding queueing. */
-export const quickReadMs = 1;
+export const fastReadMs = 1;
 /** Consecutive fast reads needed to return to synchronous mode. */
-export const quickReadsNeeded = 3;
+export const fastReadsNeeded = 3;
 /** Default size of Node's thread pool, used to discount queueing time. */
 const poolThreads = 4;
 
-export class ReadPace {
+export class ReadLatencyMonitor {
   readonly #clock: Clock;
-  #fast: boolean;
-  #quickLeft: number;
-  #underWay = 0;
+  #allowsSyncReads: boolean;
+  #fastReadsLeft: number;
+  #readsInFlight = 0;
 
   /** With `startsSlow`, reads are asynchronous until the first fast read. */
   constructor(clock: Clock, options: { readonly startsSlow: boolean } = { startsSlow: false }) {
     this.#clock = clock;
-    this.#fast = !options.startsSlow;
-    this.#quickLeft = 1;
+    this.#allowsSyncReads = !options.startsSlow;
+    this.#fastReadsLeft = 1;
   }
 
-  synchronous(): boolean {
-    return this.#fast;
+  allowsSyncReads(): boolean {
+    return this.#allowsSyncReads;
   }
 
   /** Returns the start time to pass to `endSyncRead`. */
-  begin(): number {
+  beginSyncRead(): number {
     return this.#clock.elapsed();
   }
 
   /** Must also be called if the read failed. */
-  end(begun: number): void {
-    if (this.#clock.elapsed() - begun <= slowReadMs) return;
-    this.#fast = false;
-    this.#quickLeft = quickReadsNeeded;
+  endSyncRead(startedAt: number): void {
+    if (this.#clock.elapsed() - startedAt <= slowReadMs) return;
+    this.#allowsSyncReads = false;
+    this.#fastReadsLeft = fastReadsNeeded;
   }
 
   /** Runs an asynchronous read, and records its latency if it succeeds. */
-  async timed<T>(read: () => Promise<T>): Promise<T> {
-    const begun = this.#clock.elapsed();
-    const waves = 1 + Math.floor(this.#underWay / poolThreads);
-    this.#underWay++;
+  async timeAsyncRead<T>(read: () => Promise<T>): Promise<T> {
+    const startedAt = this.#clock.elapsed();
+    const queueFactor = 1 + Math.floor(this.#readsInFlight / poolThreads);
+    this.#readsInFlight++;
     try {
       const result = await read();
-      this.#note(this.#clock.elapsed() - begun < quickReadMs * waves);
+      this.#recordAsyncRead(this.#clock.elapsed() - startedAt < fastReadMs * queueFactor);
       return result;
     } finally {
-      this.#underWay--;
+      this.#readsInFlight--;
     }
   }
 
-  #note(quick: boolean): void {
-    if (this.#fast) return;
-    this.#quickLeft = quick ? this.#quickLeft - 1 : quickReadsNeeded;
-    if (this.#quickLeft <= 0) this.#fast = true;
+  #recordAsyncRead(isFast: boolean): void {
+    if (this.#allowsSyncReads) return;
+    this.#fastReadsLeft = isFast ? this.#fastReadsLeft - 1 : fastReadsNeeded;
+    if (this.#fastReadsLeft <= 0) this.#allowsSyncReads = true;
   }
 }

@@ -17,14 +17,14 @@ function nextTurn(): Promise<void> {
 }
 
 /** Node's timers can fire a fraction of a millisecond early, so re-arm until the deadline. */
-function sleepUntil(until: number): Promise<void> {
+function sleepUntil(deadline: number): Promise<void> {
   return new Promise((resolve) => {
-    const wake = (): void => {
-      const left = until - performance.now();
-      if (left <= 0) resolve();
-      else setTimeout(wake, Math.min(Math.ceil(left), timerMsMax));
+    const onTimer = (): void => {
+      const remainingMs = deadline - performance.now();
+      if (remainingMs <= 0) resolve();
+      else setTimeout(onTimer, Math.min(Math.ceil(remainingMs), timerMsMax));
     };
-    wake();
+    onTimer();
   });
 }
 

@@ -8,8 +8,8 @@ import type { BytesInput, Pair, Range, Scan } from "../api.ts";
 import { compareBytes } from "../base/bytes.ts";
 import { allocateOut, copyOut } from "../base/copy-out.ts";
 import { atEnd, blocked, kindExpiring } from "../base/cursor.ts";
-import { copyOfKey, register, takeKey } from "../base/key-buffer.ts";
-import type { Turn } from "../env/event-loop-budget.ts";
+import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
+import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { EngineError } from "../errors.ts";
 import type { EntryShown, Walk } from "./merging-iterator.ts";
 
@@ -38,7 +38,7 @@ export interface ScanParts {
   readonly limit: number;
   readonly values: boolean;
   readonly expiries: boolean;
-  readonly turn: Turn;
+  readonly turn: EventLoopBudget;
   readonly isPatient: boolean;
   /** Lets go of the view. Called once. */
   readonly onClose: () => void;
@@ -82,11 +82,11 @@ export class EngineScan implements Scan {
       // them had read waiting for the turn, collecting garbage took a third of the time, and 50
       // entries cost 60 us instead of 25.
       const { turn, isPatient } = this.#parts;
-      if (turn.isOver(unitsPerCall)) await turn.admission();
+      if (turn.shouldYield(unitsPerCall)) await turn.waitForBudget();
       this.#walk ??= this.#parts.begin();
       while (this.#walk === undefined && !this.#closed) {
-        if (isPatient) await turn.rest();
-        else if (turn.isOver(unitsPerLook)) await turn.later(undefined);
+        if (isPatient) await turn.throttle();
+        else if (turn.shouldYield(unitsPerLook)) await turn.resolveNextTurn(undefined);
         this.#walk = this.#parts.begin();
       }
       const walk = this.#walk;
@@ -99,10 +99,10 @@ export class EngineScan implements Scan {
         bytes += this.#fill(walk, pairs, want, bytesMax - bytes);
         if (pairs.length === want || bytes >= bytesMax || this.#ended) break;
         if (walk.state === blocked) await walk.load();
-        if (turn.isOver(entriesPerLook)) await turn.later(undefined);
+        if (turn.shouldYield(entriesPerLook)) await turn.resolveNextTurn(undefined);
         if (this.#closed) throw new EngineError("CLOSED", "the scan was closed while reading");
       }
-      turn.isOver(pairs.length >>> 1);
+      turn.shouldYield(pairs.length >>> 1);
       this.#left -= pairs.length;
       return pairs;
     } catch (error) {
@@ -117,11 +117,11 @@ export class EngineScan implements Scan {
   seek(key: string | Uint8Array): void {
     if (this.#closed) throw new EngineError("CLOSED", "the scan is closed");
     if (this.#busy) throw new TypeError("a scan cannot seek while nextMany runs");
-    const length = takeKey(key);
+    const length = loadKey(key);
     this.#ended = false;
     try {
-      if (this.#walk === undefined) this.#sought = register.slice(0, length);
-      else this.#seek(this.#walk, register, length);
+      if (this.#walk === undefined) this.#sought = keyBuffer.slice(0, length);
+      else this.#seek(this.#walk, keyBuffer, length);
       this.#failure = undefined;
     } catch (error) {
       this.#failure = { error };
@@ -184,7 +184,7 @@ export class EngineScan implements Scan {
     let bytes = 0;
     for (let looked = 0; pairs.length < want && walk.state !== blocked; looked++) {
       if (looked === entriesPerLook) {
-        if (turn.isOver(entriesPerLook >> 1)) break;
+        if (turn.shouldYield(entriesPerLook >> 1)) break;
         looked = 0;
       }
       if (walk.state === atEnd || this.#isOutside(walk.current)) {
@@ -242,9 +242,9 @@ export function boundsOf(range: Range): ScanBounds {
 
 export function isWithin({ low, high }: ScanBounds, key: BytesInput): boolean {
   if (low === undefined && high === undefined) return true;
-  const length = takeKey(key);
-  if (low !== undefined && compareBytes(register, 0, length, low, 0, low.length) < 0) return false;
-  return high === undefined || compareBytes(register, 0, length, high, 0, high.length) < 0;
+  const length = loadKey(key);
+  if (low !== undefined && compareBytes(keyBuffer, 0, length, low, 0, low.length) < 0) return false;
+  return high === undefined || compareBytes(keyBuffer, 0, length, high, 0, high.length) < 0;
 }
 
 /** The key itself, or the smallest key above it. */
@@ -252,10 +252,10 @@ function bound(
   from: BytesInput | undefined,
   above: BytesInput | undefined,
 ): Uint8Array | undefined {
-  if (from !== undefined) return copyOfKey(from);
+  if (from !== undefined) return copyKey(from);
   if (above === undefined) return undefined;
-  const length = takeKey(above);
+  const length = loadKey(above);
   const successor = new Uint8Array(length + 1);
-  successor.set(register.subarray(0, length));
+  successor.set(keyBuffer.subarray(0, length));
   return successor;
 }

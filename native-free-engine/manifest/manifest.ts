@@ -13,14 +13,14 @@ import {
   currentName,
   logName,
   manifestName,
-  parseName,
+  parseFileName,
   pathIn,
   temporarySuffix,
 } from "../base/file-names.ts";
 import { hash32 } from "../base/hash.ts";
 import { type Disk, type DiskFile, readFullySync, writeFullySync } from "../env/disk.ts";
 import {
-  corruption,
+  corruptionError,
   type EngineError,
   ioError,
   isEngineError,
@@ -382,7 +382,7 @@ export function currentContent(number: number): string {
 
 /** What the whole content of the file says. */
 export function parseCurrent(content: string): CurrentFound {
-  const { kind, number } = parseName(content.slice(0, Math.max(0, content.indexOf(" "))));
+  const { kind, number } = parseFileName(content.slice(0, Math.max(0, content.indexOf(" "))));
   if (kind === "manifest" && content === currentContent(number)) return { kind: "ok", number };
   const shown = JSON.stringify(content.slice(0, 40));
   return { kind: "damaged", what: `it reads ${shown}, which is no manifest's name and checksum` };
@@ -476,13 +476,13 @@ export function refuseLostEdits(
   if (names.includes(logName(state.logNumber))) return;
   const known = new Set(state.version.levels.flat().map((table) => table.number));
   for (const file of names) {
-    const { kind, number } = parseName(file);
+    const { kind, number } = parseFileName(file);
     // The table of a log has a higher number; a lower one is left from before the last recovery.
     if (kind !== "table" || known.has(number) || number < state.logNumber) continue;
     const path = `${directory}/${file}`;
     if (lastSequenceOf(disk, path, number) <= state.lastSequence) continue;
     const what = `newer than all that the manifest knows, and ${logName(state.logNumber)} is gone`;
-    throw corruption({ file, offset: 0 }, `${what}: the manifest has lost its end`);
+    throw corruptionError({ file, offset: 0 }, `${what}: the manifest has lost its end`);
   }
 }
 

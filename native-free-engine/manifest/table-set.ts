@@ -7,7 +7,7 @@
 import { pathIn, tableName } from "../base/file-names.ts";
 import { openTablesMax } from "../base/limits.ts";
 import type { Disk } from "../env/disk.ts";
-import type { ReadPace } from "../env/read-latency.ts";
+import type { ReadLatencyMonitor } from "../env/read-latency.ts";
 import type { BlockCache } from "../sstable/block-cache.ts";
 import { KeyIndex } from "../sstable/key-index.ts";
 import type { PlainTail, Tails } from "../sstable/metadata.ts";
@@ -20,7 +20,7 @@ export interface TableSetContext {
   readonly directory: string;
   readonly hashSeed: number;
   readonly cache: BlockCache;
-  readonly pace: ReadPace;
+  readonly pace: ReadLatencyMonitor;
 }
 
 /** One table file, opened when first read; the least recently read are closed beyond a limit. */

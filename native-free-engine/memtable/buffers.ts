@@ -12,20 +12,20 @@ export interface MemtableBuffers {
 
 /** Holds the buffers of one flushed memtable for reuse by the next. */
 export class SpareBuffers {
-  #kept: MemtableBuffers | undefined;
+  #buffers: MemtableBuffers | undefined;
 
   get isEmpty(): boolean {
-    return this.#kept === undefined;
+    return this.#buffers === undefined;
   }
 
   keep(buffers: MemtableBuffers): void {
-    this.#kept ??= buffers;
+    this.#buffers ??= buffers;
   }
 
   take(): MemtableBuffers | undefined {
-    const kept = this.#kept;
-    this.#kept = undefined;
-    return kept;
+    const buffers = this.#buffers;
+    this.#buffers = undefined;
+    return buffers;
   }
 }
 
@@ -33,44 +33,44 @@ export class SpareBuffers {
  * Above these sizes, buffers grow straight to their maximum. Each large copy or rehash takes
  * several milliseconds, whereas untouched pages cost nothing.
  */
-const stepArenaBytes = 1 << 20;
-const stepIndexSlots = 1 << 14;
+const gradualGrowthBytesMax = 1 << 20;
+const gradualGrowthSlotsMax = 1 << 14;
 
 /** Arenas start small, because a program may open a thousand databases and write to few. */
-const firstArenaBytes = 64 << 10;
-const firstIndexSlots = 1 << 10;
+const initialArenaBytes = 64 << 10;
+const initialIndexSlots = 1 << 10;
 
 /** Allocates the maximum size if `full` is set, otherwise the initial size. */
-export function newBuffers(size: {
+export function allocateBuffers(size: {
   readonly bytesMax: number;
   readonly full: boolean;
 }): MemtableBuffers {
-  const bytes = size.full ? size.bytesMax : Math.min(size.bytesMax, firstArenaBytes);
-  const slots = size.full ? slotsFor(size.bytesMax) : firstIndexSlots;
-  return { arena: new SharedArrayBuffer(arenaBytesFor(bytes)), ...indexOf(slots) };
+  const bytes = size.full ? size.bytesMax : Math.min(size.bytesMax, initialArenaBytes);
+  const slots = size.full ? slotsFor(size.bytesMax) : initialIndexSlots;
+  return { arena: new SharedArrayBuffer(arenaBytesFor(bytes)), ...allocateIndex(slots) };
 }
 
 /** Sizes an index for a recovered WAL of `bytes` bytes, assuming small entries. */
-export function indexForLog(bytes: number): Omit<MemtableBuffers, "arena"> {
-  return indexOf(slotsFor(bytes));
+export function allocateIndexForLog(bytes: number): Omit<MemtableBuffers, "arena"> {
+  return allocateIndex(slotsFor(bytes));
 }
 
 /**
  * The maximum load factor is 5/8. At 1/2, an arena filled with 128-byte entries would trigger a
  * rehash of 10 ms or more on its last write.
  */
-export function indexOf(slots: number): Omit<MemtableBuffers, "arena"> {
+export function allocateIndex(slots: number): Omit<MemtableBuffers, "arena"> {
   return { index: new Int32Array(2 * slots), keys: new Int32Array((slots * 5) / 8) };
 }
 
-export function grownArena(bytes: number, need: number, bytesMax: number): number {
+export function nextArenaBytes(bytes: number, requiredBytes: number, bytesMax: number): number {
   let grown = bytes;
-  while (grown < need) grown *= 4;
-  return arenaBytesFor(grown > stepArenaBytes ? bytesMax : Math.min(grown, bytesMax));
+  while (grown < requiredBytes) grown *= 4;
+  return arenaBytesFor(grown > gradualGrowthBytesMax ? bytesMax : Math.min(grown, bytesMax));
 }
 
-export function grownSlots(slots: number, bytesMax: number): number {
-  return slots < stepIndexSlots ? 2 * slots : Math.max(2 * slots, slotsFor(bytesMax));
+export function nextSlotCount(slots: number, bytesMax: number): number {
+  return slots < gradualGrowthSlotsMax ? 2 * slots : Math.max(2 * slots, slotsFor(bytesMax));
 }
 
 /** Rounds up to a multiple of 8 that fits at least the file header. */
@@ -80,7 +80,7 @@ export function arenaBytesFor(bytes: number): number {
 
 /** Returns one slot per 64 arena bytes, rounded up to a power of two. */
 function slotsFor(bytes: number): number {
-  let slots = firstIndexSlots;
+  let slots = initialIndexSlots;
   while (slots < bytes >>> 6) slots *= 2;
   return slots;
 }

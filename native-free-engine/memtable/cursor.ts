@@ -1,7 +1,7 @@
 /** A memtable cursor. It returns the newest visible version of each key and never blocks. */
-import { headOf } from "../base/bytes.ts";
+import { keyHead } from "../base/bytes.ts";
 import { atEnd, atEntry, type Cursor } from "../base/cursor.ts";
-import { emptyFound } from "../base/lookup-result.ts";
+import { newLookupResult } from "../base/lookup-result.ts";
 import { keyLengthMask, keyOffset } from "../wal/operation.ts";
 import type { MemtableOrder } from "./key-order.ts";
 import type { Memtable } from "./memtable.ts";
@@ -27,47 +27,47 @@ export class MemtableCursor implements Cursor {
   readonly #order: MemtableOrder;
   readonly #limit: number;
   readonly #skip: number;
-  readonly #found = emptyFound();
+  readonly #entry = newLookupResult();
   /** Arena offsets of the current bucket's keys, in key order. */
   #keys = noKeys;
   #position = 0;
 
   /** `limit` is the offset below which operations are visible. */
-  constructor(memtable: Memtable, limits: { readonly limit: number; readonly skip: number }) {
+  constructor(memtable: Memtable, options: { readonly limit: number; readonly skip: number }) {
     this.#memtable = memtable;
     this.bytes = memtable.arena;
     this.#words = wordsOf(memtable.arena);
-    this.#order = memtable.order(limits.limit);
-    this.#limit = limits.limit;
-    this.#skip = limits.skip;
+    this.#order = memtable.order(options.limit);
+    this.#limit = options.limit;
+    this.#skip = options.skip;
   }
 
   first(): void {
     this.#keys = this.#order.edge(1);
-    this.#settle(0, 1);
+    this.#moveToVisible(0, 1);
   }
 
   last(): void {
     this.#keys = this.#order.edge(-1);
-    this.#settle(this.#keys.length - 1, -1);
+    this.#moveToVisible(this.#keys.length - 1, -1);
   }
 
   seek(key: Uint8Array, at: number, length: number): void {
     this.#keys = this.#order.around(key, at, length);
-    this.#settle(this.#order.below(this.#keys, key, at, length, 0), 1);
+    this.#moveToVisible(this.#order.below(this.#keys, key, at, length, 0), 1);
   }
 
   seekBelow(key: Uint8Array, at: number, length: number, orEqual: boolean): void {
     this.#keys = this.#order.around(key, at, length);
-    this.#settle(this.#order.below(this.#keys, key, at, length, orEqual ? 1 : 0) - 1, -1);
+    this.#moveToVisible(this.#order.below(this.#keys, key, at, length, orEqual ? 1 : 0) - 1, -1);
   }
 
   next(): void {
-    this.#settle(this.#position + 1, 1);
+    this.#moveToVisible(this.#position + 1, 1);
   }
 
   previous(): void {
-    this.#settle(this.#position - 1, -1);
+    this.#moveToVisible(this.#position - 1, -1);
   }
 
   load(): Promise<void> {
@@ -80,45 +80,45 @@ export class MemtableCursor implements Cursor {
   }
 
   /** Returns the fraction of keys in [low, high). */
-  shareWithin(low: Uint8Array | undefined, high: Uint8Array | undefined): number {
-    const all = this.#memtable.keyCount;
+  fractionInRange(low: Uint8Array | undefined, high: Uint8Array | undefined): number {
+    const keyCount = this.#memtable.keyCount;
     const from = low === undefined ? 0 : this.#order.rank(low);
-    const to = high === undefined ? all : this.#order.rank(high);
-    return Math.max(0, to - from) / all;
+    const to = high === undefined ? keyCount : this.#order.rank(high);
+    return Math.max(0, to - from) / keyCount;
   }
 
   /** Moves to the first visible key, starting at index `from` and advancing by `step`. */
-  #settle(from: number, step: 1 | -1): void {
+  #moveToVisible(from: number, step: 1 | -1): void {
     let keys = this.#keys;
     for (let i = from; ; i += step) {
       if (i < 0 || i >= keys.length) {
-        const beside = this.#order.beside(keys, step);
-        if (beside === undefined) break;
-        keys = beside;
+        const adjacent = this.#order.beside(keys, step);
+        if (adjacent === undefined) break;
+        keys = adjacent;
         this.#keys = keys;
         i = step > 0 ? 0 : keys.length - 1;
       }
       const at = this.#memtable.newestOf(keys[i]!, this.#limit);
       if (at === 0) continue;
       this.#position = i;
-      this.#show(at);
+      this.#loadEntry(at);
       return;
     }
     this.state = atEnd;
   }
 
-  #show(at: number): void {
-    const found = this.#found;
-    this.#memtable.describe(at, found);
+  #loadEntry(at: number): void {
+    const entry = this.#entry;
+    this.#memtable.describe(at, entry);
     const kindAndKey = this.#words[(at >>> 2) + 1]!;
-    this.suffixAt = keyOffset(at, found.kind);
+    this.suffixAt = keyOffset(at, entry.kind);
     this.suffixLength = kindAndKey & keyLengthMask;
-    this.valueAt = found.at;
-    this.valueLength = found.length;
-    this.kind = found.kind;
-    this.expiry = found.expiry;
-    this.sequence = found.sequence;
-    this.head = headOf(this.bytes, this.suffixAt + this.#skip, this.suffixLength - this.#skip);
+    this.valueAt = entry.at;
+    this.valueLength = entry.length;
+    this.kind = entry.kind;
+    this.expiry = entry.expiry;
+    this.sequence = entry.sequence;
+    this.head = keyHead(this.bytes, this.suffixAt + this.#skip, this.suffixLength - this.#skip);
     this.state = atEntry;
   }
 }

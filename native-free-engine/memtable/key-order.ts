@@ -15,7 +15,7 @@
  * What a cursor was given stays as it is: sorting makes a new array. Keys that come later may
  * stand in buckets that the cursor reaches later; it tells them by their offsets.
  */
-import { compareBytes, headOf, sharedPrefixBytes } from "../base/bytes.ts";
+import { compareBytes, keyHead, sharedPrefixBytes } from "../base/bytes.ts";
 import { keyLengthMask, keyOffset } from "../wal/operation.ts";
 import { mergeOperations, sortOperations } from "./sort-operations.ts";
 
@@ -221,7 +221,7 @@ export class MemtableOrder {
       const operation = operations[i]!;
       const at = this.#keyOf(operation);
       const length = this.#lengthOf(operation);
-      const head = headOf(arena, at + shared, length - shared);
+      const head = keyHead(arena, at + shared, length - shared);
       const bucket = buckets[this.#search(head, arena, at, length)]!;
       if (bucket.tail.push(operation) === bucketLarge) this.#large.push(bucket);
     }
@@ -235,7 +235,7 @@ export class MemtableOrder {
     const given = length < shared ? length : shared;
     const side = compareBytes(key, at, given, this.#arena, this.#keyOf(this.#first), shared);
     if (side !== 0) return side < 0 ? 0 : last;
-    return this.#search(headOf(key, at + shared, length - shared), key, at, length);
+    return this.#search(keyHead(key, at + shared, length - shared), key, at, length);
   }
 
   /** The same for a key with the prefix of all, whose head behind that is given. */
@@ -258,7 +258,7 @@ export class MemtableOrder {
   #findHeads(): void {
     this.#heads = Float64Array.from(this.#buckets, ({ low }) => {
       const length = this.#lengthOf(low) - this.#shared;
-      return headOf(this.#arena, this.#keyOf(low) + this.#shared, length);
+      return keyHead(this.#arena, this.#keyOf(low) + this.#shared, length);
     });
   }
 

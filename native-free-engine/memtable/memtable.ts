@@ -12,7 +12,7 @@ import { assert } from "../base/assert.ts";
 import { readU64, writeU64 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
 import { hash32 } from "../base/hash.ts";
-import type { Found } from "../base/lookup-result.ts";
+import type { LookupResult } from "../base/lookup-result.ts";
 import {
   expiryBytes,
   forEachOperation,
@@ -24,13 +24,13 @@ import {
 import { fileHeaderBytes, logMagic, recordHeaderBytes, writeFileHeader } from "../wal/record.ts";
 import type { Log } from "../wal/writer.ts";
 import {
+  allocateBuffers,
+  allocateIndex,
+  allocateIndexForLog,
   arenaBytesFor,
-  grownArena,
-  grownSlots,
-  indexForLog,
-  indexOf,
   type MemtableBuffers,
-  newBuffers,
+  nextArenaBytes,
+  nextSlotCount,
 } from "./buffers.ts";
 import { MemtableOrder } from "./key-order.ts";
 
@@ -81,7 +81,7 @@ export class Memtable {
     this.previous = options.previous;
     this.#hashSeed = options.hashSeed;
     this.#bytesMax = options.bytesMax;
-    const { arena, index, keys } = options.buffers ?? newBuffers(options);
+    const { arena, index, keys } = options.buffers ?? allocateBuffers(options);
     this.#arena = new Uint8Array(arena);
     this.#words = new Int32Array(arena);
     this.#text = Buffer.from(arena);
@@ -110,7 +110,7 @@ export class Memtable {
       full: false,
       buffers: {
         arena: new SharedArrayBuffer(arenaBytesFor(0)),
-        ...indexForLog(log.end),
+        ...allocateIndexForLog(log.end),
       },
     });
     memtable.#useArena(log.arena.buffer as SharedArrayBuffer);
@@ -245,7 +245,7 @@ export class Memtable {
    * The newest operation on a key below the offset `limit`. Fills `found` and returns true, also
    * for a tombstone.
    */
-  find(key: Uint8Array, length: number, hash: number, limit: number, found: Found): boolean {
+  find(key: Uint8Array, length: number, hash: number, limit: number, found: LookupResult): boolean {
     if (limit <= 0) return false;
     let at = this.#index[this.#slotOf(key, 0, length, hash | 0)]!;
     while (at >= limit) at = this.#words[at >>> 2]!;
@@ -269,7 +269,7 @@ export class Memtable {
   }
 
   /** The value part of the operation at this offset. */
-  describe(at: number, found: Found): void {
+  describe(at: number, found: LookupResult): void {
     const word = at >>> 2;
     const kind = this.#words[word + 1]! >>> 24;
     const keyAt = keyOffset(at, kind);
@@ -352,7 +352,7 @@ export class Memtable {
   }
 
   #growArena(need: number): void {
-    const buffer = new SharedArrayBuffer(grownArena(this.#arena.length, need, this.#bytesMax));
+    const buffer = new SharedArrayBuffer(nextArenaBytes(this.#arena.length, need, this.#bytesMax));
     const arena = new Uint8Array(buffer);
     arena.set(new Uint8Array(this.#arena.buffer, 0, this.#end));
     this.#useArena(buffer);
@@ -370,8 +370,8 @@ export class Memtable {
 
   #growIndex(): void {
     const old = this.#index;
-    const slots = grownSlots(this.#mask + 1, this.#bytesMax);
-    const { index, keys } = indexOf(slots);
+    const slots = nextSlotCount(this.#mask + 1, this.#bytesMax);
+    const { index, keys } = allocateIndex(slots);
     const mask = slots - 1;
     for (let i = 0; i < old.length; i += 2) {
       const at = old[i]!;

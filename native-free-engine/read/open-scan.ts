@@ -3,10 +3,10 @@
 import type { Range, Scan, ScanOptions } from "../api.ts";
 import { compare, sharedPrefixBytes } from "../base/bytes.ts";
 import type { Cursor } from "../base/cursor.ts";
-import { describe } from "../base/text.ts";
+import { describeType } from "../base/text.ts";
 import type { Clock } from "../env/clock.ts";
-import type { Turn } from "../env/event-loop-budget.ts";
-import type { ReadPace } from "../env/read-latency.ts";
+import type { EventLoopBudget } from "../env/event-loop-budget.ts";
+import type { ReadLatencyMonitor } from "../env/read-latency.ts";
 import { RunCursor } from "../iterator/level-iterator.ts";
 import { BackwardWalk, ForwardWalk, type Walk } from "../iterator/merging-iterator.ts";
 import { boundsOf, EngineScan, type ScanBounds } from "../iterator/scan.ts";
@@ -20,8 +20,8 @@ import type { Tree, View } from "./tree.ts";
 interface ScanContext {
   readonly tree: Tree;
   readonly clock: Clock;
-  readonly turn: Turn;
-  readonly pace: ReadPace;
+  readonly turn: EventLoopBudget;
+  readonly pace: ReadLatencyMonitor;
   readonly scans: Set<EngineScan>;
 }
 
@@ -77,7 +77,7 @@ export function approximateBytes(parts: ScanContext, range: Range): number {
   for (const { memtable } of [tree.active, ...tree.sealed]) {
     if (memtable.keyCount === 0) continue;
     const cursor = new MemtableCursor(memtable, { limit: memtable.end, skip: 0 });
-    bytes += Math.round(memtable.end * cursor.shareWithin(low, high));
+    bytes += Math.round(memtable.end * cursor.fractionInRange(low, high));
   }
   return bytes;
 }
@@ -91,7 +91,7 @@ function limitOf(limit: number | undefined): number {
 }
 
 function describeLimit(limit: unknown): string {
-  return typeof limit === "number" ? String(limit) : describe(limit);
+  return typeof limit === "number" ? String(limit) : describeType(limit);
 }
 
 /** Whether the first reader need not wait; if not, a slice of what it waits for is done. */
@@ -123,7 +123,7 @@ function cursorsOf(parts: ScanContext, view: View, bounds: ScanBounds, sequence:
   // What the ends of a run share, all between them does.
   for (const run of runs) keys.push(run[0]!.meta.smallest, run.at(-1)!.meta.largest);
   const skip = sharedByAll(keys);
-  const mayRead = () => parts.pace.synchronous();
+  const mayRead = () => parts.pace.allowsSyncReads();
   const runCursor = (tables: readonly TableHandle[]) => new RunCursor(tables, { skip, mayRead });
   return [
     ...memtables.map(

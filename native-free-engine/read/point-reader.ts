@@ -8,11 +8,17 @@
 import { copyOut } from "../base/copy-out.ts";
 import { kindExpiring, kindTombstone } from "../base/cursor.ts";
 import { hash32 } from "../base/hash.ts";
-import { copyOfKey, register, takeKey } from "../base/key-buffer.ts";
-import { absent, emptyFound, type Found, needsDisk, present } from "../base/lookup-result.ts";
+import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
+import {
+  absent,
+  type LookupResult,
+  needsDisk,
+  newLookupResult,
+  present,
+} from "../base/lookup-result.ts";
 import type { Clock } from "../env/clock.ts";
-import type { Turn } from "../env/event-loop-budget.ts";
-import type { ReadPace } from "../env/read-latency.ts";
+import type { EventLoopBudget } from "../env/event-loop-budget.ts";
+import type { ReadLatencyMonitor } from "../env/read-latency.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
 import { type TableHandle, type TableSet, tableFor } from "../manifest/table-set.ts";
 import type { Tree } from "./tree.ts";
@@ -26,16 +32,22 @@ const bytesPerSlice = 256 << 10;
 /** Work is counted in small gets: copying this many bytes of a value is worth another one. */
 const bytesPerUnitShift = 12;
 /** Where the last lookup left its answer; read before the next one. */
-const found = emptyFound();
+const found = newLookupResult();
 
 export class Reader {
   readonly #tree: Tree;
   readonly #hashSeed: number;
   readonly #clock: Clock;
-  readonly #turn: Turn;
-  readonly #pace: ReadPace;
+  readonly #turn: EventLoopBudget;
+  readonly #pace: ReadLatencyMonitor;
 
-  constructor(parts: { tree: Tree; hashSeed: number; clock: Clock; turn: Turn; pace: ReadPace }) {
+  constructor(parts: {
+    tree: Tree;
+    hashSeed: number;
+    clock: Clock;
+    turn: EventLoopBudget;
+    pace: ReadLatencyMonitor;
+  }) {
     this.#tree = parts.tree;
     this.#hashSeed = parts.hashSeed;
     this.#clock = parts.clock;
@@ -53,7 +65,9 @@ export class Reader {
     if (outcome === needsDisk) return this.#readSlowly([key], mark).then((values) => values[0]);
     const value = outcome === present ? this.#value(found, mark) : undefined;
     const units = value === undefined ? 1 : 1 + (value.length >>> bytesPerUnitShift);
-    return this.#turn.isOver(units) ? this.#turn.later(value) : Promise.resolve(value);
+    return this.#turn.shouldYield(units)
+      ? this.#turn.resolveNextTurn(value)
+      : Promise.resolve(value);
   }
 
   has(key: Key, mark: SnapshotMark | undefined): Promise<boolean> {
@@ -62,7 +76,7 @@ export class Reader {
       return this.#readSlowly([key], mark).then((values) => values[0] !== undefined);
     }
     const answer = outcome === present && !this.#isHidden(found, mark);
-    return this.#turn.isOver(1) ? this.#turn.later(answer) : Promise.resolve(answer);
+    return this.#turn.shouldYield(1) ? this.#turn.resolveNextTurn(answer) : Promise.resolve(answer);
   }
 
   getMany(keys: readonly Key[], mark: SnapshotMark | undefined): Promise<Value[]> {
@@ -79,34 +93,34 @@ export class Reader {
       values[i] = value;
     }
     const units = 1 + (keys.length >>> 1) + (bytes >>> bytesPerUnitShift);
-    const over = this.#turn.isOver(units);
-    return over ? this.#turn.later(values) : Promise.resolve(values);
+    const over = this.#turn.shouldYield(units);
+    return over ? this.#turn.resolveNextTurn(values) : Promise.resolve(values);
   }
 
   /** Fills `found`, also for a tombstone. Reads as the pace allows, without one whenever needed. */
-  #find(key: Key, mark: SnapshotMark | undefined, pace: ReadPace | undefined): number {
-    const length = takeKey(key);
-    const hash = hash32(register, 0, length, this.#hashSeed);
+  #find(key: Key, mark: SnapshotMark | undefined, pace: ReadLatencyMonitor | undefined): number {
+    const length = loadKey(key);
+    const hash = hash32(keyBuffer, 0, length, this.#hashSeed);
     const tree = this.#tree;
     const end = mark === undefined ? tree.sequence : mark.sequence + 1;
     const active = tree.active.memtable;
-    if (active.find(register, length, hash, end - active.firstSequence, found)) return present;
+    if (active.find(keyBuffer, length, hash, end - active.firstSequence, found)) return present;
     const sealed = tree.sealed;
     for (let i = 0; i < sealed.length; i++) {
       const memtable = sealed[i]!.memtable;
-      if (memtable.find(register, length, hash, end - memtable.firstSequence, found)) {
+      if (memtable.find(keyBuffer, length, hash, end - memtable.firstSequence, found)) {
         return present;
       }
     }
     return findInTables(tree.set, length, hash, end - 1, pace);
   }
 
-  #value(answer: Found, mark: SnapshotMark | undefined): Value {
+  #value(answer: LookupResult, mark: SnapshotMark | undefined): Value {
     if (this.#isHidden(answer, mark)) return undefined;
     return copyOut(answer.bytes, answer.at, answer.length);
   }
 
-  #isHidden(answer: Found, mark: SnapshotMark | undefined): boolean {
+  #isHidden(answer: LookupResult, mark: SnapshotMark | undefined): boolean {
     if (answer.kind === kindTombstone) return true;
     if (answer.kind !== kindExpiring) return false;
     return answer.expiry <= (mark === undefined ? this.#clock.now() : mark.time);
@@ -121,11 +135,11 @@ export class Reader {
     given: SnapshotMark | undefined,
     values: Value[] = [],
   ): Promise<Value[]> {
-    const copies = keys.map(copyOfKey);
+    const copies = keys.map(copyKey);
     const view = this.#tree.view();
     const end = given === undefined ? view.sequence : given.sequence + 1;
     const mark = { sequence: end - 1, time: given?.time ?? this.#clock.now() };
-    const answer = emptyFound();
+    const answer = newLookupResult();
     try {
       for (const key of copies.slice(values.length)) {
         const hash = hash32(key, 0, key.length, this.#hashSeed);
@@ -137,7 +151,7 @@ export class Reader {
           : await this.#inTables(view.set, key, hash, mark, answer);
         values.push(value);
         const units = 1 + ((value?.length ?? 0) >>> bytesPerUnitShift);
-        if (this.#turn.isOver(units)) await this.#turn.later(undefined);
+        if (this.#turn.shouldYield(units)) await this.#turn.resolveNextTurn(undefined);
       }
       return values;
     } finally {
@@ -150,12 +164,12 @@ export class Reader {
     key: Uint8Array,
     hash: number,
     mark: SnapshotMark,
-    answer: Found,
+    answer: LookupResult,
   ): Promise<Value> {
     const { sequence } = mark;
     for (const handle of candidates(set, key)) {
       if (handle.meta.minSequence > sequence) continue;
-      const mayRead = this.#pace.synchronous();
+      const mayRead = this.#pace.allowsSyncReads();
       const table = mayRead ? handle.table() : await handle.tableSlowly();
       const quick = table.find(key, 0, key.length, hash, sequence, answer, mayRead);
       // Taken out before anything is awaited: the cache may give the place to another block.
@@ -179,7 +193,7 @@ function findInTables(
   length: number,
   hash: number,
   sequence: number,
-  pace: ReadPace | undefined,
+  pace: ReadLatencyMonitor | undefined,
 ): number {
   const fresh = set.fresh;
   for (let i = 0; i < fresh.length; i++) {
@@ -188,7 +202,7 @@ function findInTables(
   }
   const runs = set.runs;
   for (let i = 0; i < runs.length; i++) {
-    const handle = tableFor(runs[i]!, register, 0, length);
+    const handle = tableFor(runs[i]!, keyBuffer, 0, length);
     if (handle === undefined) continue;
     const answer = findInTable(handle, length, hash, sequence, pace);
     if (answer !== absent) return answer;
@@ -201,13 +215,13 @@ function findInTable(
   length: number,
   hash: number,
   sequence: number,
-  pace: ReadPace | undefined,
+  pace: ReadLatencyMonitor | undefined,
 ): number {
   if (handle.meta.minSequence > sequence) return absent;
   // Asked for each table: a slow read in the one before ends the fast episode.
-  const mayRead = pace === undefined || pace.synchronous();
+  const mayRead = pace === undefined || pace.allowsSyncReads();
   if (!(mayRead || handle.isOpen)) return needsDisk;
-  return handle.table().find(register, 0, length, hash, sequence, found, mayRead);
+  return handle.table().find(keyBuffer, 0, length, hash, sequence, found, mayRead);
 }
 
 function candidates(set: TableSet, key: Uint8Array): TableHandle[] {

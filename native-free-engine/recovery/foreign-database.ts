@@ -5,7 +5,7 @@
  * that is told by the magic of its other files.
  */
 
-import { parseName, pathIn } from "../base/file-names.ts";
+import { parseFileName, pathIn } from "../base/file-names.ts";
 import { type Disk, readFullySync } from "../env/disk.ts";
 import { EngineError } from "../errors.ts";
 import { currentText } from "../manifest/manifest.ts";
@@ -36,7 +36,7 @@ function readableCurrent(disk: Disk, directory: string): string | undefined {
 }
 
 function isOurs(disk: Disk, directory: string, name: string): boolean {
-  const { kind } = parseName(name);
+  const { kind } = parseFileName(name);
   if (kind !== "log" && kind !== "manifest") return false;
   const file = disk.openSync(pathIn(directory, name), "read");
   try {

@@ -5,9 +5,15 @@
  */
 
 import { assert, unreachable } from "../base/assert.ts";
-import { currentName, logName, manifestName, parseName, tableName } from "../base/file-names.ts";
+import {
+  currentName,
+  logName,
+  manifestName,
+  parseFileName,
+  tableName,
+} from "../base/file-names.ts";
 import type { Disk } from "../env/disk.ts";
-import { corruption, EngineError } from "../errors.ts";
+import { corruptionError, EngineError } from "../errors.ts";
 import {
   ManifestWriter,
   readCurrent,
@@ -63,7 +69,10 @@ export function findDatabase(disk: Disk, directory: string, settings: Settings):
   switch (current.kind) {
     case "damaged":
       refuseLevelDb(disk, directory);
-      throw corruption({ file: currentName, offset: 0 }, `${current.what}; kvctl salvage can help`);
+      throw corruptionError(
+        { file: currentName, offset: 0 },
+        `${current.what}; kvctl salvage can help`,
+      );
     case "missing":
       refuseOrphans(names);
       if (settings.createIfMissing) return { names, state: undefined };
@@ -79,9 +88,12 @@ export function findDatabase(disk: Disk, directory: string, settings: Settings):
     case "ok":
       return { names, state: found.state };
     case "missing":
-      throw corruption({ file: manifestName(current.number) }, "the file CURRENT names is missing");
+      throw corruptionError(
+        { file: manifestName(current.number) },
+        "the file CURRENT names is missing",
+      );
     case "damaged":
-      throw corruption(found.place, found.what);
+      throw corruptionError(found.place, found.what);
     case "tooNew":
       throw new EngineError(
         "FORMAT_TOO_NEW",
@@ -194,7 +206,7 @@ export function replayNeeded(
 ): Replay {
   refuseLostEdits(disk, directory, names, state);
   const numbers = names
-    .map(parseName)
+    .map(parseFileName)
     .filter((name) => name.kind === "log" && name.number >= state.logNumber)
     .map((name) => name.number)
     .sort((a, b) => a - b);
@@ -213,13 +225,13 @@ export function checkTables(disk: Disk, directory: string, version: Version): vo
   for (const table of version.levels.flat()) {
     const file = tableName(table.number);
     if (!disk.existsSync(`${directory}/${file}`)) {
-      throw corruption({ file }, "the file is missing; the manifest needs it");
+      throw corruptionError({ file }, "the file is missing; the manifest needs it");
     }
     const handle = disk.openSync(`${directory}/${file}`, "read");
     const bytes = handle.bytesSync();
     handle.closeSync();
     if (bytes === table.bytes) continue;
-    throw corruption(
+    throw corruptionError(
       { file, offset: Math.min(bytes, table.bytes) },
       `the file is ${bytes} bytes long, the manifest says ${table.bytes}`,
     );
@@ -240,11 +252,11 @@ function firstState(identity: Identity): ManifestState {
 /** Never starts empty over existing data. */
 function refuseOrphans(names: readonly string[]): void {
   const data = names.find((name) => {
-    const { kind } = parseName(name);
+    const { kind } = parseFileName(name);
     return kind === "table" || kind === "log";
   });
   if (data === undefined) return;
-  throw corruption(
+  throw corruptionError(
     { file: currentName },
     `the file is missing, although ${data} is there; kvctl salvage can rebuild it`,
   );
@@ -258,7 +270,7 @@ function removeObsolete(
 ): void {
   const tables = new Set(live.version.levels.flat().map((table) => table.number));
   for (const name of names) {
-    const { kind, number } = parseName(name);
+    const { kind, number } = parseFileName(name);
     const obsolete =
       kind === "temporary" ||
       (kind === "table" && !tables.has(number)) ||
@@ -274,7 +286,7 @@ function removeObsolete(
 }
 
 function highestNumber(names: readonly string[]): number {
-  return names.reduce((highest, name) => Math.max(highest, parseName(name).number), 0);
+  return names.reduce((highest, name) => Math.max(highest, parseFileName(name).number), 0);
 }
 
 function namesIn(disk: Disk, directory: string): readonly string[] {

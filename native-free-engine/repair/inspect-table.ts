@@ -1,6 +1,6 @@
 /** What stands in a table file: its tail, every block, and the entries up to a limit. */
 import type { Codec } from "../api.ts";
-import { placeSeed } from "../base/hash.ts";
+import { locationSeed } from "../base/hash.ts";
 import { isEngineError } from "../errors.ts";
 import { BlockColumns } from "../sstable/block-columns.ts";
 import { codecName, decompress } from "../sstable/compression.ts";
@@ -60,7 +60,7 @@ export function describeTableFile(
     // What is left at the end is the tail, of which it was said what is wrong with it.
     if (!isBlock && to === bytes.length) continue;
     const what = isBlock
-      ? blockDamage(bytes, from, to - from, placeSeed(number, from))
+      ? blockDamage(bytes, from, to - from, locationSeed(number, from))
       : "no block";
     const body = what === undefined ? decompress(bytes, from, to - trailerBytes) : undefined;
     const wrong = body === undefined ? what : columns.decode(body, 0, body.length, 0);

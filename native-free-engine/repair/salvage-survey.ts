@@ -5,8 +5,8 @@
  * speak for themselves.
  */
 
-import { currentName, manifestName, parseName, pathIn, tableName } from "../base/file-names.ts";
-import { type Disk, readWhole } from "../env/disk.ts";
+import { currentName, manifestName, parseFileName, pathIn, tableName } from "../base/file-names.ts";
+import { type Disk, readWholeFile } from "../env/disk.ts";
 import { EngineError, isEngineError } from "../errors.ts";
 import { decodeState, parsePayload } from "../manifest/json.ts";
 import { readCurrent, readManifest, refuseLostEdits } from "../manifest/manifest.ts";
@@ -39,7 +39,7 @@ export function survey(disk: Disk, directory: string, newIdentity: () => Identit
   const names = disk.listSync(directory);
   const numbersOf = (kind: string) =>
     names
-      .map(parseName)
+      .map(parseFileName)
       .filter((name) => name.kind === kind)
       .map(({ number }) => number)
       .sort((a, b) => a - b);
@@ -78,7 +78,7 @@ export function survey(disk: Disk, directory: string, newIdentity: () => Identit
       Math.max(
         0,
         found?.nextFile ?? 0,
-        ...[...names, ...lostNames(disk, directory)].map((name) => parseName(name).number),
+        ...[...names, ...lostNames(disk, directory)].map((name) => parseFileName(name).number),
       ),
   };
 }
@@ -125,7 +125,7 @@ function identityIn(
   for (const number of numbers) {
     const path = pathIn(directory, manifestName(number));
     if (!disk.existsSync(path)) continue;
-    const bytes = readWhole(disk, path);
+    const bytes = readWholeFile(disk, path);
     const record = readRecord(bytes, fileHeaderBytes, bytes.length, number);
     if (record.kind !== "record" || record.type !== typeEdit) continue;
     const text = Buffer.from(bytes.buffer, record.payloadAt, record.payloadBytes).toString();

@@ -7,8 +7,8 @@
 
 import { compare, readU32 } from "../base/bytes.ts";
 import { pathIn, tableName } from "../base/file-names.ts";
-import { placeSeed } from "../base/hash.ts";
-import { type Disk, readWhole } from "../env/disk.ts";
+import { locationSeed } from "../base/hash.ts";
+import { type Disk, readWholeFile } from "../env/disk.ts";
 import { isEngineError } from "../errors.ts";
 import { BlockColumns } from "../sstable/block-columns.ts";
 import { decompress } from "../sstable/compression.ts";
@@ -80,7 +80,7 @@ function readTable(
   directory: string,
   number: number,
 ): { readonly bytes: Uint8Array; readonly tail: Tail | undefined } {
-  const bytes = readWhole(disk, pathIn(directory, tableName(number)));
+  const bytes = readWholeFile(disk, pathIn(directory, tableName(number)));
   return { bytes, tail: tailOf(() => decodeWholeTable(bytes, { number })) };
 }
 
@@ -106,7 +106,7 @@ function* stretchesOf(
   for (let i = 0; i + 1 < offsets.length; i++) {
     const from = offsets[i]!;
     const to = offsets[i + 1]!;
-    const what = blockDamage(bytes, from, to - from, placeSeed(number, from));
+    const what = blockDamage(bytes, from, to - from, locationSeed(number, from));
     yield { from, to, isBlock: what === undefined };
   }
 }
@@ -120,7 +120,7 @@ export function* searchBlocks(bytes: Uint8Array, number: number): Generator<Stre
     const from = codec === codecNone ? end - readU32(bytes, end + 1) : start;
     const to = end + trailerBytes;
     if (from < start || from >= end) continue;
-    if (blockDamage(bytes, from, to - from, placeSeed(number, from)) !== undefined) continue;
+    if (blockDamage(bytes, from, to - from, locationSeed(number, from)) !== undefined) continue;
     if (from > start) yield { from: start, to: from, isBlock: false };
     yield { from, to, isBlock: true };
     start = to;

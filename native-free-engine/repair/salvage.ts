@@ -13,7 +13,7 @@
  * so that a salvage that was interrupted can be begun again.
  */
 
-import { logName, parseName, pathIn, tableName } from "../base/file-names.ts";
+import { logName, parseFileName, pathIn, tableName } from "../base/file-names.ts";
 import { loadHash } from "../base/hash.ts";
 import { levelCount } from "../base/limits.ts";
 import type { Job } from "../compaction/job.ts";
@@ -360,7 +360,7 @@ class Salvage {
     const live = new Set(this.#tables.map(({ table }) => tableName(table.number)));
     for (const name of [...this.#damaged, ...this.#replaced]) {
       const path = pathIn(this.#directory, name);
-      const { kind } = parseName(name);
+      const { kind } = parseFileName(name);
       if (kind === "current" || live.has(name) || !this.#disk.existsSync(path)) continue;
       this.#disk.removeSync(path);
     }

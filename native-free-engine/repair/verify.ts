@@ -6,8 +6,8 @@
 import { compare } from "../base/bytes.ts";
 import { currentName, tableName } from "../base/file-names.ts";
 import { loadHash } from "../base/hash.ts";
-import { type Disk, readWhole } from "../env/disk.ts";
-import { corruption, EngineError, isEngineError } from "../errors.ts";
+import { type Disk, readWholeFile } from "../env/disk.ts";
+import { corruptionError, EngineError, isEngineError } from "../errors.ts";
 import type { ManifestState } from "../manifest/version.ts";
 import { settingsOf } from "../options.ts";
 import { type Found, findDatabase, replayNeeded } from "../recovery/recovery.ts";
@@ -113,7 +113,7 @@ function verifyTable(disk: Disk, directory: string, state: ManifestState, meta: 
       return entries;
     }
     const place = { file: tableName(number), offset: 0 };
-    throw corruption(place, "the table has other bounds than the manifest says");
+    throw corruptionError(place, "the table has other bounds than the manifest says");
   } finally {
     table.release();
   }
@@ -129,7 +129,7 @@ function addFurther(
   const file = tableName(number);
   const path = `${directory}/${file}`;
   if (!disk.existsSync(path)) return;
-  const { damage } = describeTableFile(readWhole(disk, path), { name: file, number }, 0);
+  const { damage } = describeTableFile(readWholeFile(disk, path), { name: file, number }, 0);
   for (const { offset, what } of damage) {
     if (problems.some((other) => other.file === file && other.offset === offset)) continue;
     problems.push({ file, offset, what });

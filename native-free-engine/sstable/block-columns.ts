@@ -3,7 +3,7 @@
  * Everything is checked on the way: each entry ends where the next one begins, and the last one
  * where the block ends.
  */
-import { compareBytes, headOf, readU16, readU32 } from "../base/bytes.ts";
+import { compareBytes, keyHead, readU16, readU32 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
 import {
   bodyHeaderBytes,
@@ -126,7 +126,7 @@ export class BlockColumns {
       this.kind[i] = view.kind;
       this.sequence[i] = view.sequence;
       this.expiry[i] = view.expiry;
-      const head = headOf(bytes, suffixAt + beyond, suffixLength - beyond);
+      const head = keyHead(bytes, suffixAt + beyond, suffixLength - beyond);
       this.head[i] = wide ? base + Math.floor(head / scale) : head;
     }
     if (to === n && next !== end) return "bytes behind the last entry of a block";

@@ -6,10 +6,10 @@
  */
 import { assert } from "../base/assert.ts";
 import { tableName } from "../base/file-names.ts";
-import { placeSeed } from "../base/hash.ts";
+import { locationSeed } from "../base/hash.ts";
 import { type Disk, type DiskFile, readFully, readFullySync } from "../env/disk.ts";
-import type { ReadPace } from "../env/read-latency.ts";
-import { corruption, type EngineError } from "../errors.ts";
+import type { ReadLatencyMonitor } from "../env/read-latency.ts";
+import { corruptionError, type EngineError } from "../errors.ts";
 import { damaged, entriesAt } from "./block.ts";
 import { type Body, freshBytes, ownBody, type RunBuffers } from "./block-body.ts";
 import type { BlockCache } from "./block-cache.ts";
@@ -38,7 +38,7 @@ export interface BlockReaderOptions {
   readonly number: number;
   readonly cache: BlockCache;
   /** Told how long reads take; without one, nobody wants to know. */
-  readonly pace?: ReadPace | undefined;
+  readonly pace?: ReadLatencyMonitor | undefined;
 }
 
 export class BlockReader {
@@ -117,7 +117,7 @@ export class BlockReader {
     try {
       const read = () => readFully(this.#open(), bytes, length, at);
       const { pace } = this.#options;
-      const got = await (pace === undefined ? read() : pace.timed(read));
+      const got = await (pace === undefined ? read() : pace.timeAsyncRead(read));
       if (got !== length) throw this.damage(first, "the file ends inside of a block");
     } catch (cause) {
       throw readFailure(this.#options.number, at, cause);
@@ -132,7 +132,7 @@ export class BlockReader {
     const { bytes } = run;
     const at = this.offsets[block]! - this.offsets[run.first]!;
     const length = this.offsets[block + 1]! - this.offsets[block]!;
-    const seed = placeSeed(this.#options.number, this.offsets[block]!);
+    const seed = locationSeed(this.#options.number, this.offsets[block]!);
     const what = blockDamage(bytes, at, length, seed);
     if (what !== undefined) throw this.damage(block, what);
     const end = at + length - trailerBytes;
@@ -164,7 +164,7 @@ export class BlockReader {
 
   damage(block: number, what: string): EngineError {
     const file = tableName(this.#options.number);
-    return corruption({ file, offset: this.offsets[block]! }, what);
+    return corruptionError({ file, offset: this.offsets[block]! }, what);
   }
 
   retain(): void {
@@ -193,7 +193,7 @@ export class BlockReader {
     const run = { bytes: scratch, first: wanted, end };
     for (let block = wanted + 1; block < end; block++) {
       // A neighbour may be damaged: that is for those to say who ask for it.
-      const seed = placeSeed(this.#options.number, this.offsets[block]!);
+      const seed = locationSeed(this.#options.number, this.offsets[block]!);
       const bytes = this.offsets[block + 1]! - this.offsets[block]!;
       if (blockDamage(scratch, this.offsets[block]! - at, bytes, seed) !== undefined) break;
       this.#admit(run, block);
@@ -234,17 +234,17 @@ export class BlockReader {
 
   #readSync(target: Uint8Array, length: number, position: number): void {
     const { number, pace } = this.#options;
-    const begun = pace === undefined ? 0 : pace.begin();
+    const begun = pace === undefined ? 0 : pace.beginSyncRead();
     let got = 0;
     try {
       got = readFullySync(this.#open(), target, 0, length, position);
     } catch (cause) {
       throw readFailure(number, position, cause);
     } finally {
-      pace?.end(begun);
+      pace?.endSyncRead(begun);
     }
     if (got === length) return;
-    throw corruption({ file: tableName(number), offset: position }, "the file ends early");
+    throw corruptionError({ file: tableName(number), offset: position }, "the file ends early");
   }
 
   #open(): DiskFile {

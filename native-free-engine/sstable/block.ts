@@ -11,15 +11,15 @@
  * 478, and 51 against 76 ns in a hot one. That is why tags and offsets stand in front.
  */
 import {
-  behindLongVarint,
-  headOf,
+  keyHead,
   readLongVarint,
   readU16,
   readU32,
   readU48,
+  skipLongVarint,
 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
-import { absent, type Found, present } from "../base/lookup-result.ts";
+import { absent, type LookupResult, present } from "../base/lookup-result.ts";
 
 export const bodyHeaderBytes = 8;
 /** Offsets are u32 instead of u16. */
@@ -88,12 +88,12 @@ export function readEntry(bytes: Uint8Array, at: number, flags: number, entry: E
   let suffixLength = bytes[next++]!;
   if (suffixLength >= 0x80) {
     suffixLength = readLongVarint(bytes, next - 1);
-    next = behindLongVarint(bytes, next - 1);
+    next = skipLongVarint(bytes, next - 1);
   }
   let valueLength = bytes[next++]!;
   if (valueLength >= 0x80) {
     valueLength = readLongVarint(bytes, next - 1);
-    next = behindLongVarint(bytes, next - 1);
+    next = skipLongVarint(bytes, next - 1);
   }
   entry.kind = kind;
   if ((flags & flagSequences) === 0) {
@@ -130,7 +130,7 @@ export function searchBlock(
   keyLength: number,
   hash: number,
   sequence: number,
-  found: Found,
+  found: LookupResult,
 ): number {
   const n = readU32(bytes, at);
   const tag = hash >>> 24;
@@ -176,7 +176,7 @@ export function prefixHead(
   skip: number,
 ): { readonly base: number; readonly scale: number } {
   const taken = Math.min(6, prefixLength - skip);
-  return { base: headOf(bytes, prefixAt + skip, taken), scale: scales[taken]! };
+  return { base: keyHead(bytes, prefixAt + skip, taken), scale: scales[taken]! };
 }
 
 function same(a: Uint8Array, aAt: number, b: Uint8Array, bAt: number, length: number): boolean {

@@ -8,8 +8,8 @@
  */
 import { readU32, readU64, writeU32, writeU64 } from "../base/bytes.ts";
 import { tableName } from "../base/file-names.ts";
-import { checksum, placeSeed } from "../base/hash.ts";
-import { corruption, EngineError } from "../errors.ts";
+import { checksum, locationSeed } from "../base/hash.ts";
+import { corruptionError, EngineError } from "../errors.ts";
 
 export const tableMagic = "EVRWTSST";
 export const tableVersion = 1;
@@ -62,7 +62,7 @@ export function sealBlock(
   const end = at + length;
   bytes[end] = block.codec;
   writeU32(bytes, end + 1, block.rawBytes);
-  const seed = placeSeed(block.number, block.offset);
+  const seed = locationSeed(block.number, block.offset);
   writeU32(bytes, end + 5, checksum(bytes, at, length + 5, seed));
   return length + trailerBytes;
 }
@@ -95,7 +95,7 @@ export function sectionOf(
   to: number,
   place: { number: number; offset: number },
 ): Section {
-  const seed = placeSeed(place.number, place.offset);
+  const seed = locationSeed(place.number, place.offset);
   return { at: place.offset, bytes: to - from, checksum: checksum(bytes, from, to - from, seed) };
 }
 
@@ -115,7 +115,7 @@ export function writeFooter(
   writeSection(bytes, at + 48, footer.properties);
   writeU32(bytes, at + 64, version);
   for (let i = 0; i < 8; i++) bytes[at + 68 + i] = tableMagic.charCodeAt(i);
-  const seed = placeSeed(footer.number, offset);
+  const seed = locationSeed(footer.number, offset);
   writeU32(bytes, at + 76, checksum(bytes, at, 76, seed));
 }
 
@@ -129,12 +129,12 @@ export function readFooter(
   const where = { file: tableName(place.number), offset };
   for (let i = 0; i < 8; i++) {
     if (bytes[at + 68 + i] !== tableMagic.charCodeAt(i)) {
-      throw corruption(where, `the table does not end with ${tableMagic}`);
+      throw corruptionError(where, `the table does not end with ${tableMagic}`);
     }
   }
-  const seed = placeSeed(place.number, offset);
+  const seed = locationSeed(place.number, offset);
   if (readU32(bytes, at + 76) !== checksum(bytes, at, 76, seed)) {
-    throw corruption(where, "footer checksum does not match");
+    throw corruptionError(where, "footer checksum does not match");
   }
   const version = readU32(bytes, at + 64);
   if (version > tableVersion) {
@@ -150,7 +150,7 @@ export function readFooter(
     properties: readSection(bytes, at + 48),
   };
   if (footer.number !== place.number) {
-    throw corruption(where, `the footer names table ${footer.number}`);
+    throw corruptionError(where, `the footer names table ${footer.number}`);
   }
   const { index, filter, properties } = footer;
   if (
@@ -158,7 +158,7 @@ export function readFooter(
     filter.at + filter.bytes !== properties.at ||
     properties.at + properties.bytes !== offset
   ) {
-    throw corruption(where, "the parts of the tail do not lie end to end");
+    throw corruptionError(where, "the parts of the tail do not lie end to end");
   }
   return footer;
 }
@@ -170,10 +170,10 @@ export function checkSection(
   section: Section,
   what: { place: TablePlace; name: string },
 ): void {
-  const seed = placeSeed(what.place.number, section.at);
+  const seed = locationSeed(what.place.number, section.at);
   if (checksum(bytes, at, section.bytes, seed) === section.checksum) return;
   const where = { file: tableName(what.place.number), offset: section.at };
-  throw corruption(where, `${what.name} checksum does not match`);
+  throw corruptionError(where, `${what.name} checksum does not match`);
 }
 
 function writeSection(bytes: Uint8Array, at: number, section: Section): void {

@@ -7,7 +7,7 @@
  * In a file: u32 count | u32 prefix length | u32 key bytes | count ends (u32, cumulative) |
  * prefix | keys without the prefix.
  */
-import { compareBytes, headOf, readU32, sharedPrefixBytes, writeU32 } from "../base/bytes.ts";
+import { compareBytes, keyHead, readU32, sharedPrefixBytes, writeU32 } from "../base/bytes.ts";
 
 const headerBytes = 12;
 
@@ -81,7 +81,7 @@ export class KeyIndex {
     const keysAt = prefixAt + prefixLength;
     const heads = new Float64Array(count);
     for (let i = 0, from = 0; i < count; i++) {
-      heads[i] = headOf(bytes, keysAt + from, ends[i]! - from);
+      heads[i] = keyHead(bytes, keysAt + from, ends[i]! - from);
       from = ends[i]!;
     }
     return new KeyIndex({ bytes, prefixAt, prefixLength, ends, heads });
@@ -112,7 +112,7 @@ export class KeyIndex {
     }
     const rest = at + prefixLength;
     const restLength = length - prefixLength;
-    const head = headOf(key, rest, restLength);
+    const head = keyHead(key, rest, restLength);
     const heads = this.#heads;
     let low = 0;
     let high = this.count;

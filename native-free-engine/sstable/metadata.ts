@@ -8,7 +8,7 @@
 import { readU32, writeU32 } from "../base/bytes.ts";
 import { tableName } from "../base/file-names.ts";
 import { type Disk, type DiskFile, readFully, readFullySync } from "../env/disk.ts";
-import { corruption, EngineError, isEngineError } from "../errors.ts";
+import { corruptionError, EngineError, isEngineError } from "../errors.ts";
 import { type Filter, filterHeaderBytes, readFilter, writeFilter } from "./bloom-filter.ts";
 import {
   checkSection,
@@ -101,7 +101,7 @@ export function decodeTail(tail: Uint8Array, tailAt: number, place: TablePlace):
   const footerAt = tail.length - footerBytes;
   const footer = readFooter(tail, footerAt, place, tailAt + footerAt);
   const file = tableName(place.number);
-  const refuse = (offset: number, what: string) => corruption({ file, offset }, what);
+  const refuse = (offset: number, what: string) => corruptionError({ file, offset }, what);
   if (footer.index.at !== tailAt) throw refuse(tailAt, "the index does not begin the tail");
   checkSection(tail, 0, footer.index, { place, name: "index" });
   const filterAt = footer.filter.at - tailAt;
@@ -155,15 +155,15 @@ function* tailSteps(
   const footerAt = bytes - footerBytes;
   const end = new Uint8Array(footerBytes);
   if (footerAt < 0 || (yield { target: end, at: footerAt }) !== footerBytes) {
-    throw corruption({ file: name, offset: 0 }, `no table has only ${bytes} bytes`);
+    throw corruptionError({ file: name, offset: 0 }, `no table has only ${bytes} bytes`);
   }
   const tailAt = readFooter(end, 0, place, footerAt).index.at;
   if (tailAt > footerAt) {
-    throw corruption({ file: name, offset: footerAt }, "the index begins behind the footer");
+    throw corruptionError({ file: name, offset: footerAt }, "the index begins behind the footer");
   }
   const tail = new Uint8Array(bytes - tailAt);
   if ((yield { target: tail, at: tailAt }) !== tail.length) {
-    throw corruption({ file: name, offset: tailAt }, "the file ends inside of the tail");
+    throw corruptionError({ file: name, offset: tailAt }, "the file ends inside of the tail");
   }
   return decodeTail(tail, tailAt, place);
 }
@@ -173,10 +173,10 @@ export function decodeWholeTable(bytes: Uint8Array, place: TablePlace): Tail {
   const file = tableName(place.number);
   const footerAt = bytes.length - footerBytes;
   if (footerAt < 0)
-    throw corruption({ file, offset: 0 }, `no table has only ${bytes.length} bytes`);
+    throw corruptionError({ file, offset: 0 }, `no table has only ${bytes.length} bytes`);
   const tailAt = readFooter(bytes, footerAt, place, footerAt).index.at;
   if (tailAt > footerAt) {
-    throw corruption({ file, offset: footerAt }, "the index begins behind the footer");
+    throw corruptionError({ file, offset: footerAt }, "the index begins behind the footer");
   }
   return decodeTail(bytes.subarray(tailAt), tailAt, place);
 }
@@ -187,7 +187,7 @@ export function openTableFile(disk: Disk, path: string, number: number): DiskFil
     return disk.openSync(path, "read");
   } catch (cause) {
     if ((cause as { code?: unknown }).code === "ENOENT") {
-      throw corruption({ file: tableName(number) }, "the table is missing");
+      throw corruptionError({ file: tableName(number) }, "the table is missing");
     }
     throw readFailure(number, 0, cause);
   }

@@ -8,7 +8,7 @@
  */
 import { readU16, readU32, readVarint, varintBytes, writeU16, writeVarint } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
-import type { Found } from "../base/lookup-result.ts";
+import type { LookupResult } from "../base/lookup-result.ts";
 import {
   bodyHeaderBytes,
   damaged,
@@ -169,7 +169,7 @@ function unpackEntry(from: number, end: number, flags: number, to: number, keeps
 }
 
 /** Unpacks a value that `searchBlock` found in the body at `at`; false where it makes no sense. */
-export function unpackFound(found: Found, bytes: Uint8Array, at: number): boolean {
+export function unpackFound(found: LookupResult, bytes: Uint8Array, at: number): boolean {
   if (!isPacked(bytes, at) || found.length > packableBytesMax) return false;
   let length = 0;
   if ((found.kind & referringBit) !== 0) {

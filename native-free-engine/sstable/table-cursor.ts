@@ -4,7 +4,7 @@
  * cache. All bytes it shows are in buffers that are written once, so values may be kept as views.
  */
 import { atEnd, atEntry, blocked, type Cursor } from "../base/cursor.ts";
-import { emptyFound } from "../base/lookup-result.ts";
+import { newLookupResult } from "../base/lookup-result.ts";
 import type { EngineError } from "../errors.ts";
 import { damaged, packedBit } from "./block.ts";
 import { addToOwn, type Body, ownBody } from "./block-body.ts";
@@ -24,7 +24,7 @@ const spareColumnsMax = 256;
 const noColumns = new BlockColumns();
 const noBytes = new Uint8Array(0);
 /** A packed value on its way out. */
-const lone = emptyFound();
+const lone = newLookupResult();
 /** More blocks than this are never in one read. */
 const aheadMax = 1 << 16;
 

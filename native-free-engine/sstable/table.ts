@@ -5,10 +5,10 @@
  */
 import { type Cursor, kindExpiring } from "../base/cursor.ts";
 import { tableName } from "../base/file-names.ts";
-import { absent, type Found, needsDisk, present } from "../base/lookup-result.ts";
+import { absent, type LookupResult, needsDisk, present } from "../base/lookup-result.ts";
 import type { Disk, DiskFile } from "../env/disk.ts";
-import type { ReadPace } from "../env/read-latency.ts";
-import { corruption } from "../errors.ts";
+import type { ReadLatencyMonitor } from "../env/read-latency.ts";
+import { corruptionError } from "../errors.ts";
 import { damaged, searchBlock } from "./block.ts";
 import type { Body } from "./block-body.ts";
 import type { BlockCache } from "./block-cache.ts";
@@ -29,7 +29,13 @@ import { TableCursor, type TableCursorOptions } from "./table-cursor.ts";
 import type { TableMeta } from "./table-info.ts";
 import { verifyTable } from "./verify.ts";
 
-export { absent, emptyFound, type Found, needsDisk, present } from "../base/lookup-result.ts";
+export {
+  absent,
+  type LookupResult as Found,
+  needsDisk,
+  newLookupResult as emptyFound,
+  present,
+} from "../base/lookup-result.ts";
 
 export interface TableOptions {
   readonly disk: Disk;
@@ -38,7 +44,7 @@ export interface TableOptions {
   readonly hashSeed: number;
   readonly cache: BlockCache;
   /** Told how long reads take. */
-  readonly pace?: ReadPace | undefined;
+  readonly pace?: ReadLatencyMonitor | undefined;
 }
 
 export class Table {
@@ -67,14 +73,14 @@ export class Table {
   static open(options: TableOptions): Table {
     const { disk, path, meta, pace } = options;
     const file = openTableFile(disk, path, meta.number);
-    const begun = pace?.begin() ?? 0;
+    const begun = pace?.beginSyncRead() ?? 0;
     try {
       return Table.#over(options, readTail(file, meta), file);
     } catch (cause) {
       file.closeSync();
       throw readFailure(meta.number, 0, cause);
     } finally {
-      pace?.end(begun);
+      pace?.endSyncRead(begun);
     }
   }
 
@@ -84,7 +90,11 @@ export class Table {
     const file = openTableFile(disk, path, meta.number);
     try {
       const read = () => readTailSlowly(file, meta);
-      return Table.#over(options, await (pace === undefined ? read() : pace.timed(read)), file);
+      return Table.#over(
+        options,
+        await (pace === undefined ? read() : pace.timeAsyncRead(read)),
+        file,
+      );
     } catch (cause) {
       file.closeSync();
       throw readFailure(meta.number, 0, cause);
@@ -116,7 +126,7 @@ export class Table {
     length: number,
     hash: number,
     sequence: number,
-    found: Found,
+    found: LookupResult,
     mayRead: boolean,
   ): number {
     if (!mayContain(this.#bits, this.#bitCount, this.#probes, hash)) {
@@ -141,7 +151,7 @@ export class Table {
     length: number,
     hash: number,
     sequence: number,
-    found: Found,
+    found: LookupResult,
   ): Promise<number> {
     if (!mayContain(this.#bits, this.#bitCount, this.#probes, hash)) {
       this.#cache.filterSkips++;
@@ -163,7 +173,7 @@ export class Table {
     return answer;
   }
 
-  #unpack(found: Found, { bytes, at }: Body, block: number): void {
+  #unpack(found: LookupResult, { bytes, at }: Body, block: number): void {
     if (unpackFound(found, bytes, at)) return;
     throw this.#reader.damage(block, "a value does not decompress");
   }
@@ -236,7 +246,7 @@ function readerOptions(options: TableOptions) {
 function checkMeta(tail: Tail, options: TableOptions): void {
   const { meta, hashSeed } = options;
   const refuse = (what: string) =>
-    corruption({ file: tableName(meta.number), offset: tail.footerAt }, what);
+    corruptionError({ file: tableName(meta.number), offset: tail.footerAt }, what);
   if (tail.hashSeed !== hashSeed) {
     throw refuse("the table belongs to another database (hash seed)");
   }

@@ -9,7 +9,7 @@
  * All of it happens between two work areas, because V8 knows where a constant array stands: a step
  * of a loop over one takes a third of the time, and four bytes at once cost no more than one.
  */
-import { behindVarint, readVarint, varintBytes, writeVarint } from "../base/bytes.ts";
+import { readVarint, skipVarint, varintBytes, writeVarint } from "../base/bytes.ts";
 import { packableBytesMax } from "./format.ts";
 
 /** Copies of four bytes at a time run over their end. */
@@ -117,7 +117,7 @@ function writeSequence(to: number, from: number, length: number, more: number): 
  */
 export function unpackValue(from: number, end: number, reference: Reference, to: number): number {
   const { at: referenceAt, end: referenceEnd } = reference;
-  let at = behindVarint(packed, from);
+  let at = skipVarint(packed, from);
   const limit = to + readVarint(packed, from);
   if (limit > packableBytesMax) return -1;
   let next = to;
@@ -126,7 +126,7 @@ export function unpackValue(from: number, end: number, reference: Reference, to:
     let length = head >>> 4;
     if (length === nibbleMax) {
       length += readVarint(packed, at);
-      at = behindVarint(packed, at);
+      at = skipVarint(packed, at);
     }
     if (length > limit - next || length > end - at) return -1;
     unpack(at, next, length);
@@ -134,11 +134,11 @@ export function unpackValue(from: number, end: number, reference: Reference, to:
     at += length;
     if (next === limit) break;
     const distance = readVarint(packed, at);
-    at = behindVarint(packed, at);
+    at = skipVarint(packed, at);
     let copied = (head & nibbleMax) + copyBytesMin;
     if (copied === nibbleMax + copyBytesMin) {
       copied += readVarint(packed, at);
-      at = behindVarint(packed, at);
+      at = skipVarint(packed, at);
     }
     if (at > end || copied > limit - next) return -1;
     let source = next - distance;

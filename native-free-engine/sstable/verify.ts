@@ -6,7 +6,7 @@ import { compare } from "../base/bytes.ts";
 import { kindExpiring, kindTombstone } from "../base/cursor.ts";
 import { tableName } from "../base/file-names.ts";
 import { hash32 } from "../base/hash.ts";
-import { corruption } from "../errors.ts";
+import { corruptionError } from "../errors.ts";
 import { BlockColumns } from "./block-columns.ts";
 import type { BlockReader } from "./block-reader.ts";
 import { mayContain } from "./bloom-filter.ts";
@@ -61,7 +61,7 @@ export function* verifyTable(
   // Each block was right by itself, so that what disagrees is what the properties say.
   const offset = tail.offsets.at(-1);
   const refuse = (what: string) =>
-    corruption({ file: tableName(number), ...(offset === undefined ? {} : { offset }) }, what);
+    corruptionError({ file: tableName(number), ...(offset === undefined ? {} : { offset }) }, what);
   for (const name of Object.keys(counts) as (keyof Counts)[]) {
     if (counts[name] === properties[name]) continue;
     throw refuse(`${counts[name]} ${name}, of which the properties say ${properties[name]}`);

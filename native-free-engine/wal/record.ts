@@ -8,7 +8,7 @@
  * tell an unfinished tail from damage (replay.ts).
  */
 import { readU16, readU32, readU64, writeU16, writeU32, writeU64 } from "../base/bytes.ts";
-import { checksum, hash32, placeSeed } from "../base/hash.ts";
+import { checksum, hash32, locationSeed } from "../base/hash.ts";
 
 export const formatVersion = 1;
 export const fileHeaderBytes = 64;
@@ -114,7 +114,7 @@ export function sealRecord(
   writeU32(bytes, at + 12, fields.operations);
   writeU64(bytes, at + 16, fields.durableSequence);
   const covered = recordHeaderBytes - 4 + fields.payloadBytes;
-  writeU32(bytes, at, checksum(bytes, at + 4, covered, placeSeed(fileNumber, offset)));
+  writeU32(bytes, at, checksum(bytes, at + 4, covered, locationSeed(fileNumber, offset)));
 }
 
 /** Reads the record at `at` of a file whose bytes are `bytes[0, length)`. */
@@ -139,7 +139,7 @@ export function readRecord(
     return { kind: "unreadable", what: `record of ${payloadBytes} payload bytes does not fit` };
   }
   const covered = recordHeaderBytes - 4 + payloadBytes;
-  if (readU32(bytes, at) !== checksum(bytes, at + 4, covered, placeSeed(fileNumber, at))) {
+  if (readU32(bytes, at) !== checksum(bytes, at + 4, covered, locationSeed(fileNumber, at))) {
     return { kind: "unreadable", what: "record checksum does not match" };
   }
   if (bytes[at + 9] !== 0 || readU16(bytes, at + 10) !== 0) {

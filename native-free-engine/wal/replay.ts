@@ -8,7 +8,7 @@
 import { assert } from "../base/assert.ts";
 import { logName } from "../base/file-names.ts";
 import { type Disk, readFullySync } from "../env/disk.ts";
-import { corruption, EngineError } from "../errors.ts";
+import { corruptionError, EngineError } from "../errors.ts";
 import { areOperations } from "./operation.ts";
 import {
   fileHeaderBytes,
@@ -178,7 +178,10 @@ function refuseMissing(
     ({ number }) => number >= oldestNeeded && !loaded.some((log) => log.number === number),
   );
   if (gone !== undefined) {
-    throw corruption({ file: logName(gone.number) }, "the file is missing; the manifest needs it");
+    throw corruptionError(
+      { file: logName(gone.number) },
+      "the file is missing; the manifest needs it",
+    );
   }
 }
 
@@ -230,7 +233,7 @@ function stop(
 ): Replay {
   const { at, sequence, what, sealedEnd, rest } = found;
   if (sealedEnd !== undefined && at < sealedEnd) {
-    throw corruption({ file: log.file, offset: at }, `${what}, in a log that was whole`);
+    throw corruptionError({ file: log.file, offset: at }, `${what}, in a log that was whole`);
   }
   let end = sequence;
   for (const [position, other] of [log, ...rest].entries()) {
@@ -238,7 +241,7 @@ function stop(
     for (const record of readableRecords(other, from)) {
       if (record.durableSequence > sequence) {
         const proof = `${other.file} at byte ${record.at} proves that it was durable`;
-        throw corruption({ file: log.file, offset: at }, `${what}, and ${proof}`);
+        throw corruptionError({ file: log.file, offset: at }, `${what}, and ${proof}`);
       }
       end = Math.max(end, record.endSequence);
     }

@@ -3,9 +3,9 @@
 import { types } from "node:util";
 import type { BatchOperation } from "../api.ts";
 import { kindExpiring, kindTombstone, kindValue } from "../base/cursor.ts";
-import { keyTooLarge } from "../base/key-buffer.ts";
+import { keyTooLargeError } from "../base/key-buffer.ts";
 import { batchBytesMax, keyBytesMax, valueBytesMax } from "../base/limits.ts";
-import { describe, utf8Bytes } from "../base/text.ts";
+import { describeType, utf8Bytes } from "../base/text.ts";
 import { EngineError } from "../errors.ts";
 import { operationBytes } from "../wal/operation.ts";
 
@@ -54,7 +54,7 @@ export function boundOf(
   value: string | Uint8Array,
 ): number {
   const keyBytes = bytesOf(key, "key");
-  if (keyBytes > keyBytesMax) throw keyTooLarge(keyBytes);
+  if (keyBytes > keyBytesMax) throw keyTooLargeError(keyBytes);
   const valueBytes = bytesOf(value, "value");
   if (valueBytes > valueBytesMax) {
     throw new EngineError(
@@ -77,7 +77,7 @@ export function checkBatch(bytes: number): void {
 function bytesOf(input: string | Uint8Array, what: string): number {
   if (typeof input === "string") return utf8Bytes(input);
   if (input instanceof Uint8Array || types.isUint8Array(input)) return input.length;
-  throw new TypeError(`${what} must be a string or a Uint8Array, got ${describe(input)}`);
+  throw new TypeError(`${what} must be a string or a Uint8Array, got ${describeType(input)}`);
 }
 
 /** Times to live: checked, and turned into the absolute time at which an entry disappears. */
@@ -87,7 +87,7 @@ export const ttlMsMax = 10 * 365 * 24 * 3600 * 1000;
 
 export function expiryOf(ttlMs: number, now: number): number {
   if (typeof ttlMs !== "number") {
-    throw new TypeError(`ttlMs must be a number of milliseconds, got ${describe(ttlMs)}`);
+    throw new TypeError(`ttlMs must be a number of milliseconds, got ${describeType(ttlMs)}`);
   }
   if (!(ttlMs > 0 && ttlMs <= ttlMsMax)) {
     throw new EngineError(

@@ -9,7 +9,7 @@
 
 import type { BatchOperation } from "../api.ts";
 import type { Clock } from "../env/clock.ts";
-import type { Turn } from "../env/event-loop-budget.ts";
+import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { ShortageRetries } from "../env/shortage-retries.ts";
 import { type EngineError, shortageError } from "../errors.ts";
 import type { Segment } from "../memtable/memtable.ts";
@@ -60,7 +60,7 @@ interface Group {
 export class Commit {
   readonly #steps: CommitSteps;
   readonly #clock: Clock;
-  readonly #turn: Turn;
+  readonly #turn: EventLoopBudget;
   readonly #syncs: LogSyncs;
   readonly #retries: ShortageRetries;
   #logRetry: Promise<void> | undefined;
@@ -78,7 +78,7 @@ export class Commit {
   /** Bytes of operations taken since opening. */
   #userBytes = 0;
 
-  constructor(parts: { steps: CommitSteps; clock: Clock; turn: Turn }) {
+  constructor(parts: { steps: CommitSteps; clock: Clock; turn: EventLoopBudget }) {
     this.#steps = parts.steps;
     this.#clock = parts.clock;
     this.#turn = parts.turn;
@@ -366,7 +366,7 @@ export class Commit {
   /** Acknowledges, at once unless someone is behind or the loop has waited long enough. */
   #settle(deferred: Deferred, bytes: number, operations: number): void {
     // Counted also where a delay follows: the disk's free space is looked after by the turn's time.
-    const isOver = this.#turn.isOver(operations);
+    const isOver = this.#turn.shouldYield(operations);
     const hold = this.#steps.holdMsPerByte();
     this.#delayMs = hold === 0 ? 0 : this.#delayMs + bytes * hold;
     if (this.#delayMs >= delayMsMin) {
@@ -377,7 +377,7 @@ export class Commit {
       void this.#clock.sleep(ms).then(deferred.resolve);
       return;
     }
-    if (isOver) this.#turn.onNext(deferred.resolve);
+    if (isOver) this.#turn.onNextTurn(deferred.resolve);
     else deferred.resolve();
   }
 }

@@ -5,7 +5,7 @@
  */
 
 import type { Clock } from "../env/clock.ts";
-import type { Turn } from "../env/event-loop-budget.ts";
+import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { EngineError } from "../errors.ts";
 import type { Segment } from "../memtable/memtable.ts";
 
@@ -19,7 +19,7 @@ export interface SyncSteps {
 export class LogSyncs {
   readonly #steps: SyncSteps;
   readonly #clock: Clock;
-  readonly #turn: Turn;
+  readonly #turn: EventLoopBudget;
   readonly #pace: SyncPace;
   readonly #onFailure: (error: EngineError) => void;
   /** Oldest first. */
@@ -31,7 +31,7 @@ export class LogSyncs {
   constructor(parts: {
     readonly steps: SyncSteps;
     readonly clock: Clock;
-    readonly turn: Turn;
+    readonly turn: EventLoopBudget;
     readonly pace: SyncPace;
     readonly onFailure: (error: EngineError) => void;
   }) {
@@ -155,7 +155,7 @@ export class LogSyncs {
     this.#waiters = waiting.filter((waiter) => waiter.sequence > durable);
     for (const { sequence, deferred } of waiting) {
       if (sequence > durable) continue;
-      if (this.#turn.isOver(4)) this.#turn.onNext(deferred.resolve);
+      if (this.#turn.shouldYield(4)) this.#turn.onNextTurn(deferred.resolve);
       else deferred.resolve();
     }
   }

@@ -1,7 +1,7 @@
 /** What callers pass in, checked before anything is sent; a wrong type is a `TypeError`. */
 
 import { types } from "node:util";
-import { describe, loneSurrogateAt } from "../../native-free-engine/base/text.ts";
+import { describeType, findLoneSurrogate } from "../../native-free-engine/base/text.ts";
 import { type Key, keyOf } from "../core/base/key.ts";
 import {
   bucketBytesMax,
@@ -79,11 +79,11 @@ export function bytesOf(input: BytesInput, what: string): Uint8Array {
   // Another realm, as that of a test runner, has a class of its own.
   if (input instanceof Uint8Array || types.isUint8Array(input)) return copyOf(input);
   if (typeof input !== "string") {
-    throw new TypeError(`a ${what} is a string or a Uint8Array, not ${describe(input)}`);
+    throw new TypeError(`a ${what} is a string or a Uint8Array, not ${describeType(input)}`);
   }
   const ascii = asciiOf(input);
   if (ascii !== undefined) return ascii;
-  if (loneSurrogateAt(input) >= 0) {
+  if (findLoneSurrogate(input) >= 0) {
     throw new ClusterError(
       "KEY_ENCODING",
       `the ${what} is a string with half of a surrogate pair, which UTF-8 cannot hold; pass bytes`,
@@ -107,7 +107,7 @@ export function keyFrom(bucket: string, input: BytesInput): Key {
 /** A string is no list of its letters. */
 export function listFrom(keys: readonly BytesInput[]): readonly BytesInput[] {
   if (Array.isArray(keys)) return keys;
-  throw new TypeError(`keys are an array of strings or Uint8Arrays, not ${describe(keys)}`);
+  throw new TypeError(`keys are an array of strings or Uint8Arrays, not ${describeType(keys)}`);
 }
 
 export function valueFrom(input: BytesInput): Uint8Array {
@@ -137,7 +137,7 @@ export function contextFrom(given: Context | undefined): Context | undefined {
 
 export function signalFrom(given: AbortSignal | undefined): AbortSignal | undefined {
   if (given === undefined || given instanceof AbortSignal) return given;
-  throw new TypeError(`a signal is an AbortSignal, not ${describe(given)}`);
+  throw new TypeError(`a signal is an AbortSignal, not ${describeType(given)}`);
 }
 
 export function limitFrom(given: number | undefined): number {
@@ -169,7 +169,7 @@ export function settingsFrom(options: ConnectOptions) {
     throw new ClusterError("INVALID_ARGUMENT", message);
   }
   if (dc !== undefined && typeof dc !== "string") {
-    throw new TypeError(`dc is the name of a data centre, not ${describe(dc)}`);
+    throw new TypeError(`dc is the name of a data centre, not ${describeType(dc)}`);
   }
   // Others would end the header, or could not be sent in one.
   if (token !== undefined && !/^[\x21-\x7e]+$/.test(token)) {

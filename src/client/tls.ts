@@ -2,7 +2,7 @@
 
 import { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
-import { describe } from "../../native-free-engine/base/text.ts";
+import { describeType } from "../../native-free-engine/base/text.ts";
 import { ClusterError, messageOf } from "../errors.ts";
 import type { DialTls } from "../transport/sockets.ts";
 import type { BytesInput, ConnectOptions } from "./api.ts";
@@ -15,7 +15,7 @@ export function tlsFrom(given: ConnectOptions["tls"]): DialTls | undefined {
   if (given === undefined) return undefined;
   if (given === true) return {};
   if (typeof given !== "object" || given === null) {
-    throw new TypeError(`tls is true or { ca, cert, key, servername }, not ${describe(given)}`);
+    throw new TypeError(`tls is true or { ca, cert, key, servername }, not ${describeType(given)}`);
   }
   const unknown = Object.keys(given).find((name) => !known.includes(name));
   if (unknown !== undefined) throw invalid(`tls has no ${JSON.stringify(unknown)}`);
@@ -44,7 +44,7 @@ export function tlsFrom(given: ConnectOptions["tls"]): DialTls | undefined {
 function pemOf(name: string, given: BytesInput | undefined, label: string): string | undefined {
   if (given === undefined) return undefined;
   if (typeof given !== "string" && !(given instanceof Uint8Array)) {
-    throw new TypeError(`tls.${name} is a string or a Uint8Array, not ${describe(given)}`);
+    throw new TypeError(`tls.${name} is a string or a Uint8Array, not ${describeType(given)}`);
   }
   const text = typeof given === "string" ? given : Buffer.from(given).toString("latin1");
   if (new RegExp(`-----BEGIN [A-Z ]*${label}-----`).test(text)) return text;

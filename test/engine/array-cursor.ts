@@ -3,7 +3,7 @@
  * its fields while it is blocked, and cuts keys into prefix and suffix wherever it likes. Only
  * buffers it has shown are never written again, which is what walks rely on.
  */
-import { compare, headOf } from "../../native-free-engine/base/bytes.ts";
+import { compare, keyHead } from "../../native-free-engine/base/bytes.ts";
 import { atEnd, atEntry, blocked, type Cursor } from "../../native-free-engine/base/cursor.ts";
 import type { Entry } from "./table-fixture.ts";
 
@@ -117,7 +117,7 @@ export class ArrayCursor implements Cursor {
     this.kind = entry.kind;
     this.sequence = entry.sequence;
     this.expiry = entry.expiry;
-    this.head = headOf(key, skip, Math.max(0, key.length - skip));
+    this.head = keyHead(key, skip, Math.max(0, key.length - skip));
   }
 }
 

@@ -4,11 +4,11 @@
  * verifies, opens and reads a whole database with one mutated file.
  */
 
-import { parseName } from "../../native-free-engine/base/file-names.ts";
+import { parseFileName } from "../../native-free-engine/base/file-names.ts";
 import { hash32, loadHash } from "../../native-free-engine/base/hash.ts";
-import { emptyFound, present } from "../../native-free-engine/base/lookup-result.ts";
+import { newLookupResult, present } from "../../native-free-engine/base/lookup-result.ts";
 import { decodeLockRecord, encodeLockRecord } from "../../native-free-engine/env/lock-record.ts";
-import { corruption, isEngineError } from "../../native-free-engine/errors.ts";
+import { corruptionError, isEngineError } from "../../native-free-engine/errors.ts";
 import { decodeEdit, decodeState, parsePayload } from "../../native-free-engine/manifest/json.ts";
 import {
   currentContent,
@@ -128,7 +128,7 @@ function checkLog(bytes: Uint8Array, { number }: SampleFile): void {
 function checkManifest(bytes: Uint8Array, { file, number }: SampleFile): void {
   describeRecords(bytes, { kind: "manifest", name: file, number }, 100);
   const found = readManifest({ disk: diskWith(file, bytes), directory, number });
-  if (found.kind === "damaged") throw corruption(found.place, found.what);
+  if (found.kind === "damaged") throw corruptionError(found.place, found.what);
 }
 
 function checkTable(bytes: Uint8Array, { file, number }: SampleFile): void {
@@ -150,7 +150,7 @@ async function blockCases(): Promise<CaseGenerator> {
     return { bytes, fields: fieldsOfBlock(bytes) };
   });
   const columns = new BlockColumns();
-  const found = emptyFound();
+  const found = newLookupResult();
   return (random) => {
     const bytes = mutateSample(random, samples);
     const floor = pick(random, 9);
@@ -281,7 +281,7 @@ function textFileCases(): CaseGenerator {
   return (random) => {
     const text = mutateText(random, texts);
     return textCase(text, () => {
-      parseName(text);
+      parseFileName(text);
       const bytes = new Uint8Array(Buffer.from(text, "latin1"));
       const payload = parsePayload(text);
       const fields = payload.kind === "fields" ? payload.fields : new Map<string, unknown>();

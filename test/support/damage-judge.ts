@@ -3,7 +3,7 @@
  * is read in every way there is, and one finding is returned for each broken promise.
  */
 
-import { parseName } from "../../native-free-engine/base/file-names.ts";
+import { parseFileName } from "../../native-free-engine/base/file-names.ts";
 import type { LsmEngine } from "../../native-free-engine/engine.ts";
 import { type EngineError, isEngineError } from "../../native-free-engine/errors.ts";
 import { verifyOn } from "../../native-free-engine/repair/verify.ts";
@@ -54,7 +54,7 @@ async function verify(disk: MemoryDisk, damage: Damage, findings: string[]): Pro
   for (const { file, offset, what } of report.problems) {
     if (!isPlace(file, offset, what)) findings.push(`verify: no place in ${file}: ${what}`);
   }
-  if (parseName(damage.file).kind === "table" && report.problems[0]?.file !== damage.file) {
+  if (parseFileName(damage.file).kind === "table" && report.problems[0]?.file !== damage.file) {
     findings.push("verify does not name the damaged table");
   }
   return report.ok;
@@ -68,7 +68,7 @@ function allowedContents(
 ): readonly Contents[] {
   const { states } = sample;
   const full = states.at(-1) ?? new Map();
-  if (sample.isClosed || parseName(damage.file).kind !== "log") return [full];
+  if (sample.isClosed || parseFileName(damage.file).kind !== "log") return [full];
   const own = records.filter(({ file }) => file === damage.file);
   const isHit = (record: LogRecord) =>
     record.file === damage.file && record.next > damage.from && record.start < damage.to;
@@ -165,7 +165,7 @@ function unnamed(what: string, error: unknown): readonly string[] {
 
 /** A bare name of a database's file, and an offset in it unless the file is gone. */
 function isPlace(file: string, offset: number | undefined, what: string): boolean {
-  const { kind } = parseName(file);
+  const { kind } = parseFileName(file);
   const isFile = kind === "table" || kind === "log" || kind === "manifest" || kind === "current";
   return isFile && (offset !== undefined || what.includes("missing"));
 }

@@ -3,7 +3,7 @@
  * states through which their contents went: what damage to one byte may show, and nothing else.
  */
 import { compare } from "../../native-free-engine/base/bytes.ts";
-import { type NameKind, parseName } from "../../native-free-engine/base/file-names.ts";
+import { type FileKind, parseFileName } from "../../native-free-engine/base/file-names.ts";
 import type { LsmEngine } from "../../native-free-engine/engine.ts";
 import {
   fileHeaderBytes,
@@ -176,7 +176,7 @@ export function recordsOf(disk: MemoryDisk): readonly LogRecord[] {
 
 export interface SampleFile {
   readonly file: string;
-  readonly kind: NameKind;
+  readonly kind: FileKind;
   readonly number: number;
   readonly bytes: Uint8Array;
 }
@@ -184,7 +184,7 @@ export interface SampleFile {
 export function filesOf(disk: MemoryDisk): readonly SampleFile[] {
   return disk.files().map((path) => {
     const file = path.slice(directory.length + 1);
-    return { file, ...parseName(file), bytes: disk.bytesOf(path) };
+    return { file, ...parseFileName(file), bytes: disk.bytesOf(path) };
   });
 }
 

@@ -3,7 +3,7 @@
  * put to the test as well.
  */
 import { readU32, readU64, writeU32 } from "../../native-free-engine/base/bytes.ts";
-import { checksum, hash32, placeSeed } from "../../native-free-engine/base/hash.ts";
+import { checksum, hash32, locationSeed } from "../../native-free-engine/base/hash.ts";
 import { EngineError } from "../../native-free-engine/errors.ts";
 import { footerBytes } from "../../native-free-engine/sstable/format.ts";
 import { fileHeaderBytes, recordHeaderBytes } from "../../native-free-engine/wal/record.ts";
@@ -55,7 +55,7 @@ export function sealRecords(bytes: Uint8Array, number: number): void {
     const next = at + recordHeaderBytes + payloadBytes;
     if (next > bytes.length) return;
     const covered = recordHeaderBytes - 4 + payloadBytes;
-    writeU32(bytes, at, checksum(bytes, at + 4, covered, placeSeed(number, at)));
+    writeU32(bytes, at, checksum(bytes, at + 4, covered, locationSeed(number, at)));
     at = next;
   }
 }
@@ -68,10 +68,10 @@ export function sealTail(bytes: Uint8Array, number: number): void {
     const at = readU64(bytes, footerAt + section);
     const length = readU32(bytes, footerAt + section + 8);
     if (at + length > bytes.length) continue;
-    const sum = checksum(bytes, at, length, placeSeed(number, at));
+    const sum = checksum(bytes, at, length, locationSeed(number, at));
     writeU32(bytes, footerAt + section + 12, sum);
   }
-  const seed = placeSeed(number, footerAt);
+  const seed = locationSeed(number, footerAt);
   writeU32(bytes, footerAt + 76, checksum(bytes, footerAt, 76, seed));
 }
 

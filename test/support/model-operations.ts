@@ -3,7 +3,7 @@
  * oracle, and compares. All their choices come from their own seed, so that an operation means the
  * same when others before it are left out.
  */
-import { destroyOn } from "../../native-free-engine/destroy.ts";
+import { destroyDatabase } from "../../native-free-engine/destroy.ts";
 import type { ModelDriver } from "./model-driver.ts";
 import { bytesOf, shown, valueIn } from "./model-oracle.ts";
 import * as reads from "./model-reads.ts";
@@ -147,5 +147,5 @@ async function copyAndCompare(driver: ModelDriver, random: Random): Promise<void
     await driver.compareWith(copy, { state: states[1]!, time });
   }
   await copy.close();
-  await destroyOn(driver.disk, directory);
+  await destroyDatabase(driver.disk, directory);
 }

@@ -5,7 +5,7 @@
 
 import { kindValue } from "../../../native-free-engine/base/cursor.ts";
 import { checksum, hash32, loadHash } from "../../../native-free-engine/base/hash.ts";
-import { emptyFound } from "../../../native-free-engine/base/lookup-result.ts";
+import { newLookupResult } from "../../../native-free-engine/base/lookup-result.ts";
 import { Memtable } from "../../../native-free-engine/memtable/memtable.ts";
 import { searchBlock } from "../../../native-free-engine/sstable/block.ts";
 import { BlockBuilder } from "../../../native-free-engine/sstable/block-builder.ts";
@@ -25,7 +25,7 @@ import type { MicroCase, MicroSuite } from "./harness.ts";
 const seed = 7;
 const operationsPerCall = 1000;
 const latestSequence = Number.MAX_SAFE_INTEGER;
-const found = emptyFound();
+const found = newLookupResult();
 
 export const microSuites: readonly MicroSuite[] = [
   { name: "block-search", prepare: blockSearch },

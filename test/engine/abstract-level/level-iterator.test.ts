@@ -1,11 +1,11 @@
 /** Reading through EverwriteLevel: iterators, snapshots, and in which form bytes come back. */
 import { describe, expect, test } from "vitest";
-import type { LevelIterator } from "../../../native-free-engine/abstract-level/resources.ts";
+import type { EverwriteIterator } from "../../../native-free-engine/abstract-level/resources.ts";
 import type { EverwriteLevel } from "../../../native-free-engine/level.ts";
 import { codeOf, openLevel } from "./fixture.ts";
 
 /** What nobody but a test looks at. */
-type Iterating = LevelIterator<EverwriteLevel, string, string>;
+type Iterating = EverwriteIterator<EverwriteLevel, string, string>;
 
 async function openFour(): Promise<EverwriteLevel> {
   const db = await openLevel();

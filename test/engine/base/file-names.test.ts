@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import {
   logName,
   manifestName,
-  parseName,
+  parseFileName,
   pathIn,
   tableName,
 } from "../../../native-free-engine/base/file-names.ts";
@@ -19,20 +19,20 @@ test("a name says the kind and the number it was made from", () => {
     "MANIFEST-000012",
   ]);
   for (const number of numbers) {
-    expect(parseName(tableName(number))).toEqual({ kind: "table", number });
-    expect(parseName(logName(number))).toEqual({ kind: "log", number });
-    expect(parseName(manifestName(number))).toEqual({ kind: "manifest", number });
+    expect(parseFileName(tableName(number))).toEqual({ kind: "table", number });
+    expect(parseFileName(logName(number))).toEqual({ kind: "log", number });
+    expect(parseFileName(manifestName(number))).toEqual({ kind: "manifest", number });
   }
-  expect(parseName("CURRENT")).toEqual({ kind: "current", number: 0 });
-  expect(parseName("LOCK")).toEqual({ kind: "lock", number: 0 });
+  expect(parseFileName("CURRENT")).toEqual({ kind: "current", number: 0 });
+  expect(parseFileName("LOCK")).toEqual({ kind: "lock", number: 0 });
 });
 
 test("a temporary file is known by what it was to become", () => {
-  expect(parseName("CURRENT.tmp")).toEqual({ kind: "temporary", number: 0 });
-  expect(parseName("000033.sst.tmp")).toEqual({ kind: "temporary", number: 33 });
-  expect(parseName("notes.tmp").kind).toBe("other");
-  expect(parseName("CURRENT.tmp.tmp").kind).toBe("other");
-  expect(parseName(".tmp").kind).toBe("other");
+  expect(parseFileName("CURRENT.tmp")).toEqual({ kind: "temporary", number: 0 });
+  expect(parseFileName("000033.sst.tmp")).toEqual({ kind: "temporary", number: 33 });
+  expect(parseFileName("notes.tmp").kind).toBe("other");
+  expect(parseFileName("CURRENT.tmp.tmp").kind).toBe("other");
+  expect(parseFileName(".tmp").kind).toBe("other");
 });
 
 test("a name that we would write otherwise is not ours", () => {
@@ -57,7 +57,8 @@ test("a name that we would write otherwise is not ours", () => {
     "lock",
     "٠٠٠٠٣٣.sst",
   ];
-  for (const name of strangers) expect(parseName(name), name).toEqual({ kind: "other", number: 0 });
+  for (const name of strangers)
+    expect(parseFileName(name), name).toEqual({ kind: "other", number: 0 });
 });
 
 test("a path is the directory and the name", () => {

@@ -1,8 +1,8 @@
 /** The checksum of long inputs: what it is, whatever their length, and what it must not do. */
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { checksum, chunkBytes, loadHash } from "../../../native-free-engine/base/hash.ts";
+import { checksum, checksumChunkBytes, loadHash } from "../../../native-free-engine/base/hash.ts";
 
-const bytes = new Uint8Array(3 * chunkBytes);
+const bytes = new Uint8Array(3 * checksumChunkBytes);
 const grow = vi.spyOn(memoryOfWasm(), "grow");
 
 afterAll(() => grow.mockRestore());
@@ -20,9 +20,9 @@ test.each([
   [61440, 2554167731],
   [61441, 232130642],
   [65536, 3487703940],
-  [chunkBytes, 869531514],
-  [chunkBytes + 1, 2489085196],
-  [3 * chunkBytes, 3353484697],
+  [checksumChunkBytes, 869531514],
+  [checksumChunkBytes + 1, 2489085196],
+  [3 * checksumChunkBytes, 3353484697],
 ])("of %i bytes it is what databases on disk have", (length, expected) => {
   expect(checksum(bytes, 0, length, 7)).toBe(expected);
 });

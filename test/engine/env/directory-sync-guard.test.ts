@@ -2,7 +2,7 @@
 import { beforeAll, describe, expect, test } from "vitest";
 import { loadHash } from "../../../native-free-engine/base/hash.ts";
 import { inlineWorkers, namedWorkers } from "../../../native-free-engine/compaction/workers.ts";
-import { withFinalSyncs } from "../../../native-free-engine/env/directory-sync-guard.ts";
+import { withDirectorySyncGuard } from "../../../native-free-engine/env/directory-sync-guard.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ScriptClock } from "../../support/script-clock.ts";
 import { flushJob, newDisk, put } from "../job-fixture.ts";
@@ -12,7 +12,7 @@ beforeAll(loadHash);
 describe("a directory whose sync failed", () => {
   test("is not synced again, however it is asked", async () => {
     const inner = new MemoryDisk();
-    const disk = withFinalSyncs(inner);
+    const disk = withDirectorySyncGuard(inner);
     disk.makeDirectorySync("/db");
     disk.syncDirectorySync("/db");
     inner.failAt(inner.operations + 1, "ENOSPC");
@@ -23,7 +23,7 @@ describe("a directory whose sync failed", () => {
 
   test("does not keep another from being synced", async () => {
     const inner = new MemoryDisk();
-    const disk = withFinalSyncs(inner);
+    const disk = withDirectorySyncGuard(inner);
     disk.makeDirectorySync("/db");
     disk.makeDirectorySync("/copy");
     inner.failAt(inner.operations + 1, "EIO");

@@ -9,7 +9,7 @@ import { createInterface } from "node:readline";
 import { pathToFileURL } from "node:url";
 import { Worker } from "node:worker_threads";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { destroyOn } from "../../../native-free-engine/destroy.ts";
+import { destroyDatabase } from "../../../native-free-engine/destroy.ts";
 import type { LockRecord } from "../../../native-free-engine/env/lock-record.ts";
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { lockDirectory } from "../../../native-free-engine/env/node-lock.ts";
@@ -83,7 +83,7 @@ describe("in one process", () => {
 
   test("destroy keeps the record of the next holder", async () => {
     const lock = async () => ({ release: async () => void cleanups.push(await hold()) });
-    await destroyOn({ ...nodeDisk(), lock }, directory);
+    await destroyDatabase({ ...nodeDisk(), lock }, directory);
     expect(readRecord().pid).toBe(process.pid);
   });
 

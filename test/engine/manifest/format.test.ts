@@ -3,7 +3,7 @@
  * reads.
  */
 import { expect, test } from "vitest";
-import { placeSeed } from "../../../native-free-engine/base/hash.ts";
+import { locationSeed } from "../../../native-free-engine/base/hash.ts";
 import {
   ManifestWriter,
   readCurrent,
@@ -78,6 +78,6 @@ test("the page is about this version of the format, and its seeds are computed a
     return Number(mixed & 0xffffffffn);
   };
   for (const offset of [0, 64, 0x7fffffff, 0x80000000, 2 ** 32 + 8, 2 ** 40]) {
-    expect(placeSeed(12, offset)).toBe(said(12, offset));
+    expect(locationSeed(12, offset)).toBe(said(12, offset));
   }
 });

@@ -198,9 +198,9 @@ describe("the order of a memtable", () => {
     for (let i = 0; i < 50; i++) {
       const [low, high] = [randomBytes(random, 4), randomBytes(random, 4)];
       const within = [...hex].filter((key) => key >= hexOf(low) && key < hexOf(high)).length;
-      expect(cursor.shareWithin(low, high)).toBe(within / hex.size);
+      expect(cursor.fractionInRange(low, high)).toBe(within / hex.size);
       const from = [...hex].filter((key) => key >= hexOf(low)).length;
-      expect(cursor.shareWithin(low, undefined)).toBe(from / hex.size);
+      expect(cursor.fractionInRange(low, undefined)).toBe(from / hex.size);
     }
   });
 });

@@ -7,7 +7,7 @@ import {
   kindValue,
 } from "../../../native-free-engine/base/cursor.ts";
 import { hash32, loadHash } from "../../../native-free-engine/base/hash.ts";
-import { emptyFound } from "../../../native-free-engine/base/lookup-result.ts";
+import { newLookupResult } from "../../../native-free-engine/base/lookup-result.ts";
 import { MemtableCursor } from "../../../native-free-engine/memtable/cursor.ts";
 import { Memtable } from "../../../native-free-engine/memtable/memtable.ts";
 import { forEachOperation } from "../../../native-free-engine/wal/operation.ts";
@@ -48,7 +48,7 @@ function write(
 }
 
 function read(memtable: Memtable, key: Uint8Array, limit = memtable.end) {
-  const found = emptyFound();
+  const found = newLookupResult();
   const hash = hash32(key, 0, key.length, hashSeed);
   if (!memtable.find(key, key.length, hash, limit, found)) return undefined;
   const { bytes, at, length, kind, expiry, sequence } = found;
@@ -125,7 +125,7 @@ describe("a memtable", () => {
       forEachOperation(memtable.arena, memtable.end, () => {});
       model.clear();
       forEachOperation(memtable.arena, memtable.end, (at) => {
-        const found = emptyFound();
+        const found = newLookupResult();
         memtable.describe(at, found);
         const value = hex(found.bytes.slice(found.at, found.at + found.length));
         const keyAt = at + 12;

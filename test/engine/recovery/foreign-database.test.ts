@@ -1,6 +1,6 @@
 /** A database of LevelDB is refused by all that would read, repair or remove it, and stays. */
 import { expect, test } from "vitest";
-import { destroyOn } from "../../../native-free-engine/destroy.ts";
+import { destroyDatabase } from "../../../native-free-engine/destroy.ts";
 import { salvageOn } from "../../../native-free-engine/repair/salvage.ts";
 import { verifyOn } from "../../../native-free-engine/repair/verify.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
@@ -21,7 +21,7 @@ const attempts: Readonly<Record<string, (disk: MemoryDisk) => Promise<unknown>>>
   "opening to read": (disk) => openStill(disk, { readOnly: true }),
   verify: (disk) => verifyOn(disk, directory),
   salvage: (disk) => salvageOn(disk, stillClock, directory, newIdentity),
-  destroy: (disk) => destroyOn(disk, directory),
+  destroy: (disk) => destroyDatabase(disk, directory),
 };
 
 for (const [name, attempt] of Object.entries(attempts)) {

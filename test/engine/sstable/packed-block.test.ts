@@ -6,7 +6,7 @@ import { beforeAll, describe, expect, test } from "vitest";
 import { writeU32 } from "../../../native-free-engine/base/bytes.ts";
 import { kindValue } from "../../../native-free-engine/base/cursor.ts";
 import { hash32, loadHash } from "../../../native-free-engine/base/hash.ts";
-import { emptyFound, present } from "../../../native-free-engine/base/lookup-result.ts";
+import { newLookupResult, present } from "../../../native-free-engine/base/lookup-result.ts";
 import {
   flagPacked,
   kindBits,
@@ -53,7 +53,7 @@ function unpacked(bytes: Uint8Array, keeps = false): Uint8Array | undefined {
 }
 
 function find(bytes: Uint8Array, key: Uint8Array, sequence = everything): Uint8Array {
-  const found = emptyFound();
+  const found = newLookupResult();
   const hash = hash32(key, 0, key.length, hashSeed);
   const end = bytes.length;
   const answer = searchBlock(bytes, 0, end, key, 0, key.length, hash, sequence, found);
@@ -158,7 +158,7 @@ describe("a packed body", () => {
 
   test("is refused where a kind says so and the block does not", () => {
     const body = bodyOf([entry("a", new Uint8Array(140_000))].map((one) => ({ ...one, kind: 3 })));
-    const found = emptyFound();
+    const found = newLookupResult();
     const key = text("a");
     const hash = hash32(key, 0, 1, hashSeed);
     const answer = searchBlock(body, 0, body.length, key, 0, 1, hash, everything, found);

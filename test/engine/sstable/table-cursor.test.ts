@@ -3,7 +3,7 @@
  * memory. The model is the definition: key ascending by bytes, then newest first.
  */
 import { beforeAll, describe, expect, test } from "vitest";
-import { compare, headOf } from "../../../native-free-engine/base/bytes.ts";
+import { compare, keyHead } from "../../../native-free-engine/base/bytes.ts";
 import { atEnd, atEntry, blocked, type Cursor } from "../../../native-free-engine/base/cursor.ts";
 import { hash32, loadHash } from "../../../native-free-engine/base/hash.ts";
 import { loadFilterPackage } from "../../../native-free-engine/sstable/bloom-filter.ts";
@@ -63,7 +63,7 @@ describe("random moves agree with a sorted array", () => {
         const wanted = entries[at];
         expect(shown(cursor)).toEqual(wanted);
         if (wanted === undefined) at = -1;
-        else expect(cursor.head).toBe(headOf(wanted.key, skip, wanted.key.length - skip));
+        else expect(cursor.head).toBe(keyHead(wanted.key, skip, wanted.key.length - skip));
       }
       cursor.close();
       table.release();

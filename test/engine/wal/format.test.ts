@@ -2,7 +2,7 @@
 import { beforeAll, expect, test } from "vitest";
 import { kindExpiring, kindTombstone, kindValue } from "../../../native-free-engine/base/cursor.ts";
 import { hash32, loadHash } from "../../../native-free-engine/base/hash.ts";
-import { emptyFound } from "../../../native-free-engine/base/lookup-result.ts";
+import { newLookupResult } from "../../../native-free-engine/base/lookup-result.ts";
 import { Memtable } from "../../../native-free-engine/memtable/memtable.ts";
 import { forEachOperation } from "../../../native-free-engine/wal/operation.ts";
 import { sealRecord, typeGroup, typeSeal } from "../../../native-free-engine/wal/record.ts";
@@ -59,7 +59,7 @@ test("the code reads the log of the page", () => {
   forEachOperation(log.arena, log.end, (at) => places.push(at));
   expect(places).toEqual([0x58, 0x6c, 0x98, 0xb4]);
   const memtable = Memtable.adopt(shape, log);
-  const found = emptyFound();
+  const found = newLookupResult();
   const valueAt = (key: string, limit: number) => {
     const hash = hash32(text(key), 0, key.length, shape.hashSeed);
     expect(memtable.find(text(key), key.length, hash, limit, found)).toBe(true);
