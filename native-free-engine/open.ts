@@ -1,4 +1,4 @@
-/** Opening an engine on given ports: the door's work, without the choice of a real disk. */
+/** Opens an engine on a given `Env`: validates the options, takes the lock and runs recovery. */
 import type { EngineOptions } from "./api.ts";
 import { parseFileName } from "./base/file-names.ts";
 import { loadHash } from "./base/hash.ts";
@@ -13,7 +13,7 @@ import { type Settings, settingsOf, type Tuning } from "./options.ts";
 import { refuseLevelDb } from "./recovery/foreign-database.ts";
 import { findDatabase, type Identity, recover, recoverReadOnly } from "./recovery/recovery.ts";
 
-/** What a test may choose besides. */
+/** Inputs that are not user options, and that tests can override. */
 export interface OpenContext {
   readonly memoryBytes: number;
   readonly newIdentity: () => Identity;
@@ -21,8 +21,8 @@ export interface OpenContext {
 }
 
 /**
- * A reader beside a live writer may find a file gone: it looks again, so often and after so long.
- * What fails twice in the same words is no such moment, but what is on the disk.
+ * A read-only open retries, because a concurrent writer may delete a file that it needs. The same
+ * error twice in a row is treated as permanent.
  */
 const readOnlyTriesMax = 50;
 const readOnlyWaitMs = 10;
@@ -56,17 +56,17 @@ async function openToWrite(
   const disk = withDirectorySyncGuard(outside.disk);
   const world = { ...outside, disk, workers: namedWorkers(disk, outside.workers) };
   if (!disk.existsSync(directory)) {
-    // Says so, without making a directory, where nothing may be created.
+    // Throws DATABASE_MISSING unless `createIfMissing` is set.
     findDatabase(disk, directory, settings);
     disk.makeDirectorySync(directory);
   }
-  // Before the lock, whose file LevelDB has, too.
+  // Check before locking, because LevelDB also uses a file named LOCK.
   refuseLevelDb(disk, directory);
   const lock = await disk.lock(directory);
   try {
     const recovered = await recover({ ...world, directory, settings, ...context });
     const parts = createComponents(world, { directory, settings }, recovered, lock);
-    // Whoever opens on a full disk is told with his first write.
+    // Measure free space now, so that even the first write is rejected on a full disk.
     await parts.space.refresh();
     return new LsmEngine(parts);
   } catch (error) {
@@ -75,7 +75,7 @@ async function openToWrite(
   }
 }
 
-/** Logs are written anew before the old ones go, and a node that starts writes who it is. */
+/** Opening needs space to rewrite the WALs, plus half the reserve for a node's startup writes. */
 function fullDisk(
   disk: Disk,
   { directory, settings }: { readonly directory: string; readonly settings: Settings },
@@ -88,7 +88,7 @@ function fullDisk(
     bytes += log.bytesSync();
     log.closeSync();
   }
-  const said = `cannot open ${directory}: its disk is full, and ${formatMebibytes(bytes)} must be free`;
+  const said = `cannot open ${directory}: the disk is full; ${formatMebibytes(bytes)} must be free`;
   return new EngineError("DISK_FULL", said, { cause });
 }
 
@@ -98,7 +98,7 @@ async function openToRead(
   settings: Settings,
   context: OpenContext,
 ): Promise<LsmEngine> {
-  // What follows is synchronous, and a program may look again and again at what another one writes.
+  // Recovery is synchronous. Yield, so that reopening in a loop cannot starve the event loop.
   await world.clock.sleep(0);
   let before: string | undefined;
   for (let tries = 1; ; tries++) {
@@ -106,7 +106,7 @@ async function openToRead(
       const recovered = recoverReadOnly({ ...world, directory, settings, ...context });
       const parts = createComponents(world, { directory, settings }, recovered, undefined);
       try {
-        // An open file stays readable when the writer removes its name.
+        // Open every table now: an open file stays readable after the writer unlinks it.
         for (const handle of parts.tree.set.handles) handle.table();
       } catch (error) {
         parts.files.closeAll();
@@ -124,7 +124,7 @@ async function openToRead(
   }
 }
 
-/** System errors get a code of ours, and keep their cause. */
+/** Wraps a Node system error as DIRECTORY_INVALID or IO. Returns any other error unchanged. */
 function wrapped(error: unknown, directory: string): unknown {
   const code = (error as { code?: unknown } | undefined)?.code;
   if (error instanceof EngineError || typeof code !== "string") return error;

@@ -1,7 +1,4 @@
-/**
- * What a caller may choose, checked at the door, and the constants behind it. Tests pass other
- * constants (blocks of 256 bytes, a cache of one byte) through `Tuning`; users cannot.
- */
+/** Validates engine options and fills in defaults. `Tuning` holds constants that tests override. */
 import type {
   Codec,
   Compression,
@@ -24,14 +21,14 @@ import { describeType } from "./base/text.ts";
 import { EngineError } from "./errors.ts";
 
 export interface LevelLimits {
-  /** Tables at level 0 that start a compaction; slow writes down; nearly stop them. */
+  /** Level 0 table counts at which compaction starts, writes slow down and writes nearly stop. */
   readonly l0Trigger: number;
   readonly l0SlowAt: number;
   readonly l0StopAt: number;
-  /** Size of level 1; each deeper one is `growth` times the one above. */
+  /** Target size of level 1. Each deeper level is `growth` times larger. */
   readonly baseBytes: number;
   readonly growth: number;
-  /** Size of the tables written. */
+  /** Target size of a compaction's output tables. */
   readonly tableBytes: number;
 }
 
@@ -51,13 +48,13 @@ export interface Settings {
 export interface Tuning {
   readonly blockBytes: number;
   readonly limits: LevelLimits;
-  /** Full memtables that may wait for their flush before writes have to wait. */
+  /** Maximum number of memtables waiting for a flush before writes stall. */
   readonly sealedMax: number;
-  /** Quiet time after which tables of level 0 are merged although they are few. */
+  /** Idle time after which level 0 is compacted even below `l0Trigger`. */
   readonly idleMs: number;
-  /** Below this much free space on the disk, writes are refused. */
+  /** Puts are rejected when free disk space falls below this. */
   readonly reserveBytes: number;
-  /** A manifest that is longer than this may be replaced by a fresh one. */
+  /** Size above which the manifest may be rewritten as a new file. */
   readonly manifestRollBytes: number;
 }
 
@@ -76,8 +73,8 @@ const codecs: readonly Codec[] = ["none", "values", "deflate"];
 const defaultOpenFiles = 1000;
 const defaultMemtableBytes = 16 << 20;
 /**
- * It holds a million entries of 16 and 100 bytes, and with it 10 million are loaded and read in
- * less than 400 MiB, Node's own 60 among them.
+ * Fits one million entries with 16-byte keys and 100-byte values. Loading and reading ten million
+ * keeps the process under 400 MiB, including Node's own 60 MiB.
  */
 const defaultCacheBytes = 104 << 20;
 
@@ -85,13 +82,13 @@ function defaultTuning(memtableBytes: number): Tuning {
   return {
     blockBytes: 4096,
     limits: {
-      // Against 4, by the time that level 0 was empty again, 4 million random puts were written 3.2
-      // times instead of 3.8, and 2 million 3.2 instead of 3.4.
+      // Compared with a trigger of 4, write amplification falls from 3.8 to 3.2 for 4 million
+      // random puts, and from 3.4 to 3.2 for 2 million.
       l0Trigger: 8,
       l0SlowAt: 16,
       l0StopAt: 32,
-      // Against half of it, loads of 3 to 20 million random puts merge 2.8 entries a put instead of
-      // 3.1, and a third less behind the last one (the plans of pick.ts, played through).
+      // Compared with half this size, simulated loads of 3 to 20 million random puts compact 2.8
+      // entries per put instead of 3.1, and end with a third less compaction backlog.
       baseBytes: 16 * memtableBytes,
       growth: 10,
       tableBytes: 32 << 20,
@@ -143,9 +140,8 @@ export function settingsOf(
 }
 
 /**
- * The codec for new tables of that level in a database of so many bytes, were none compressed.
- * What fits the cache is read from memory and stays as it is; of what does not, the cache holds
- * more when it is packed.
+ * Chooses the codec for new tables. `databaseBytes` is the uncompressed size. `auto` compresses
+ * only once the database outgrows the cache, because the cache then holds more of it.
  */
 export function codecAt(
   { compression, cacheBytes }: Settings,
@@ -194,10 +190,7 @@ function invalid(name: string, value: unknown, rule: string): EngineError {
   return new EngineError("OPTION_INVALID", `option ${name} ${rule}, got ${shown.slice(0, 64)}`);
 }
 
-/**
- * Options of calls, by name: one that is misspelt would be ignored, and a scan then go through the
- * whole database. `for … in` makes no objects, so that puts with options can afford it.
- */
+/** The option names that a call accepts. */
 type NamesOf<T> = Readonly<Record<keyof T, true>>;
 
 export const readNames: NamesOf<ReadOptions> = { snapshot: true };
@@ -214,11 +207,14 @@ export const scanNames: NamesOf<ScanOptions> = {
   patient: true,
 };
 
-/** Throws OPTION_INVALID for the first option that has none of these names. */
+/**
+ * Throws OPTION_INVALID for an unknown option; otherwise a misspelled bound would scan the whole
+ * database. `for … in` does not allocate, so the check is cheap enough for puts.
+ */
 export function refuseUnknown(options: object, names: Readonly<Record<string, true>>): void {
   for (const name in options) {
     if (names[name] === true) continue;
     const known = Object.keys(names).join(", ");
-    throw new EngineError("OPTION_INVALID", `there is no option ${name}; there are ${known}`);
+    throw new EngineError("OPTION_INVALID", `unknown option ${name}; valid options: ${known}`);
   }
 }

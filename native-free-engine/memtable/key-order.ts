@@ -1,47 +1,38 @@
 /**
- * The keys of a memtable in order, put in order only where somebody looks. A scan needs them
- * sorted, a put must not pay for it, and a short scan beside writes should pay for what it reads.
+ * Sorts a memtable's keys lazily, so that puts do no sorting and a scan sorts only what it reads.
  *
- * Keys stand in buckets, each a range of the key space. New keys go to the tail of their bucket,
- * unsorted. A bucket is sorted when a cursor reaches it, or, if it has become too large for that,
- * cut by keys picked at random. So the first scan of a memtable of 100,000 keys spreads them
- * without sorting, and a scan after k new keys finds k buckets and sorts the few it walks over.
- * One array of all keys, merged anew, made 50 entries after a put cost 60 to 70 us; this, 30.
+ * Keys are partitioned into buckets by range, with boundaries sampled from all keys. New keys join
+ * their bucket's unsorted tail. When a cursor reaches a bucket, the bucket is sorted, or split if
+ * it is too large. A 50-entry scan after a put takes 30 µs, against 60 to 70 with one array.
  *
- * Taking in the keys of a full memtable is the work of 30 to 40 ms, so it comes in slices: whoever
- * can wait lets the loop turn between them (open-scan.ts). The key space is divided first, by a
- * sample of all keys that there are, so that a key is put where it belongs once and for all.
- *
- * What a cursor was given stays as it is: sorting makes a new array. Keys that come later may
- * stand in buckets that the cursor reaches later; it tells them by their offsets.
+ * Distributing the keys of a full memtable takes 30 to 40 ms, so it runs in batches between which
+ * the caller can yield. Sorting allocates a new array, so arrays held by cursors never change.
+ * Cursors recognize newer keys by their arena offsets and skip them.
  */
 import { compareBytes, keyHead, sharedPrefixBytes } from "../base/bytes.ts";
 import { keyLengthMask, keyOffset } from "../wal/operation.ts";
 import { mergeOperations, sortOperations } from "./sort-operations.ts";
 
-/** A bucket with more keys is cut when it is reached: sorting so many takes under 0.1 ms. */
+/** A cursor splits a larger bucket instead of sorting it. Sorting 512 keys takes under 0.1 ms. */
 const bucketMax = 512;
-/** Keys a bucket begins with, about: half, so that it is not cut again soon. */
+/** Buckets start half full, so that they are not split again soon. */
 const bucketAim = bucketMax / 2;
 /**
- * A bucket with more keys is cut although nobody has reached it yet, one in each slice: cutting so
- * many takes 1 ms, and keys that come in ascending order all go to the last bucket.
+ * Buckets of this size are split eagerly, one per batch, at 1 ms each. Otherwise keys written in
+ * ascending order would accumulate in the last bucket.
  */
 const bucketLarge = 4096;
-/** Keys looked at for each bucket to be: enough that few are twice as large as others. */
+/** Enough samples that few buckets end up twice as large as the others. */
 const samplesPerBucket = 8;
 const bucketsPerCut = 1024;
-/**
- * Keys taken in at a time: the work of 0.3 ms once this code is compiled, and before of 10 ms. So
- * it begins with fewer, and doubles them.
- */
+/** A full batch takes 0.3 ms, but 10 ms before JIT compilation, so batches start small. */
 const takenAtOnce = 1024;
 const takenFirst = 64;
 
 const noKeys: Int32Array = new Int32Array(0);
 
 interface Bucket {
-  /** Its smallest key, as an operation. The first bucket also has all keys below. */
+  /** Arena offset of the lower-bound key. The first bucket also holds all smaller keys. */
   readonly low: number;
   sorted: Int32Array;
   tail: number[];
@@ -51,11 +42,11 @@ export class MemtableOrder {
   #arena: Uint8Array;
   #words: Int32Array;
   readonly #buckets: Bucket[] = [];
-  /** Those that have grown large, until they are cut. */
+  /** Buckets waiting for an eager split. */
   readonly #large: Bucket[] = [];
-  /** Of the smallest key of each bucket behind what all keys share, to search in one array. */
+  /** The `keyHead` of each bucket's lower bound after the common prefix, for binary search. */
   #heads = new Float64Array(0);
-  /** What all keys share: so many first bytes of the first operation. */
+  /** Length of the prefix that all keys have in common. */
   #shared = 0;
   #first = 0;
   #size = 0;
@@ -66,18 +57,18 @@ export class MemtableOrder {
     this.#words = words;
   }
 
-  /** The arena has moved: the same operations at the same offsets. */
+  /** Switches to a reallocated arena. Offsets remain valid. */
   useArena(arena: Uint8Array, words: Int32Array): void {
     this.#arena = arena;
     this.#words = words;
   }
 
-  /** So many keys were taken in, in the order of their arrival. */
+  /** Number of keys added so far. Keys are added in insertion order. */
   get size(): number {
     return this.#size;
   }
 
-  /** Takes in some more of all keys that there are, each given by its first operation. */
+  /** Adds the next batch from `offsets`, which lists the first operation of every key. */
   takeIn(all: Int32Array): void {
     const first = all[0];
     if (first === undefined) return;
@@ -93,33 +84,32 @@ export class MemtableOrder {
     if (place >= 0) this.#cut(place);
   }
 
-  /** The bytes with which all keys begin. */
   prefix(): Uint8Array {
     const at = this.#keyOf(this.#first);
     return this.#arena.slice(at, at + this.#shared);
   }
 
-  /** The keys of the first or last bucket, in order; empty when there are none. */
+  /** Returns the sorted keys of the first (`step` 1) or last (`step` -1) non-empty bucket. */
   edge(step: 1 | -1): Int32Array {
     return this.#sortedFrom(step > 0 ? 0 : this.#buckets.length - 1, step) ?? noKeys;
   }
 
-  /** The keys of the bucket where this key belongs, in order; of the nearest, if it has none. */
+  /** Returns the sorted keys of the bucket covering `key`, or of the nearest non-empty bucket. */
   around(key: Uint8Array, at: number, length: number): Int32Array {
     const place = this.#settledPlace(key, at, length);
     return this.#sortedFrom(place, -1) ?? this.#sortedFrom(place + 1, 1) ?? noKeys;
   }
 
-  /** The keys that follow those of a bucket given before, in that direction. */
+  /** Returns the sorted keys of the bucket next to `keys` in direction `step`. */
   beside(keys: Int32Array, step: 1 | -1): Int32Array | undefined {
     const last = keys[step > 0 ? keys.length - 1 : 0];
     if (last === undefined) return undefined;
-    // If the bucket was cut since, its other parts have nothing but keys that came later.
+    // If the bucket was split in the meantime, the keys skipped here are newer than the cursor.
     const place = this.#place(this.#arena, this.#keyOf(last), this.#lengthOf(last));
     return this.#sortedFrom(place + step, step);
   }
 
-  /** How many of these keys compare with the given one below `order`. */
+  /** Counts the keys less than `key`. If `order` is 1, also counts an equal key. */
   below(keys: Int32Array, key: Uint8Array, at: number, length: number, order: 0 | 1): number {
     let low = 0;
     let high = keys.length;
@@ -131,7 +121,7 @@ export class MemtableOrder {
     return low;
   }
 
-  /** How many keys are below this one. */
+  /** Counts the keys less than `key` across all buckets. */
   rank(key: Uint8Array): number {
     const place = this.#settledPlace(key, 0, key.length);
     const keys = this.#buckets[place]?.sorted ?? noKeys;
@@ -140,7 +130,6 @@ export class MemtableOrder {
     return rank;
   }
 
-  /** Divides the key space for all that will be taken in. */
   #begin(first: number, all: Int32Array): void {
     this.#first = first;
     this.#shared = this.#lengthOf(first);
@@ -149,7 +138,7 @@ export class MemtableOrder {
     else this.#findHeads();
   }
 
-  /** Where this key belongs, once the bucket there is sorted; -1 of no buckets. */
+  /** Sorts the bucket covering `key` and returns its index, or -1 if there are no buckets. */
   #settledPlace(key: Uint8Array, at: number, length: number): number {
     for (;;) {
       const place = this.#place(key, at, length);
@@ -158,8 +147,8 @@ export class MemtableOrder {
   }
 
   /**
-   * The keys of the first bucket that has any, from this one on. Of an early instant only some keys
-   * were taken in, while the buckets were made for all that there are: many are empty then.
+   * Returns the sorted keys of the first non-empty bucket from `index` on. Buckets can be empty
+   * because boundaries are sampled from all keys, while an old snapshot adds only the early ones.
    */
   #sortedFrom(place: number, step: 1 | -1): Int32Array | undefined {
     const buckets = this.#buckets;
@@ -177,7 +166,7 @@ export class MemtableOrder {
     return this.#buckets[at]!.sorted;
   }
 
-  /** Sorts a bucket, or cuts it into several; returns how many it is now. */
+  /** Returns the number of resulting buckets: 1 if the bucket was sorted, more if it was split. */
   #settle(place: number): number {
     const bucket = this.#buckets[place]!;
     if (bucket.tail.length === 0) return 1;
@@ -189,7 +178,7 @@ export class MemtableOrder {
     return 1;
   }
 
-  /** Replaces a bucket by several, with the same keys; returns how many. */
+  /** Splits a bucket and redistributes its keys. Returns the number of resulting buckets. */
   #cut(place: number): number {
     const all = allOf(this.#buckets[place]!);
     const parts = this.#divide(place, all);
@@ -197,13 +186,13 @@ export class MemtableOrder {
     return parts;
   }
 
-  /** Replaces a bucket by several empty ones, for these keys; returns how many. */
+  /** Replaces a bucket with empty ones, sampling bounds from `offsets`. Returns their count. */
   #divide(place: number, all: Int32Array): number {
     const parts = Math.min(bucketsPerCut, Math.round(all.length / bucketAim));
     const samples = samplesOf(all, parts * samplesPerBucket);
     this.#share(samples);
     sortOperations(this.#arena, samples);
-    // No sample is picked twice, so every part has a key: a cut always gets further.
+    // Samples are distinct, so every new bucket gets a key and a split always makes progress.
     const cut = Array.from({ length: parts }, (_, i): Bucket => {
       const low = i === 0 ? this.#buckets[place]!.low : samples[i * samplesPerBucket]!;
       return { low, sorted: noKeys, tail: [] };
@@ -227,7 +216,7 @@ export class MemtableOrder {
     }
   }
 
-  /** The last bucket that begins at the key or below; the first if none does. -1 of no buckets. */
+  /** Returns the index of the bucket covering `key`, or -1 if there are no buckets. */
   #place(key: Uint8Array, at: number, length: number): number {
     const last = this.#buckets.length - 1;
     if (last < 1) return last;
@@ -238,7 +227,7 @@ export class MemtableOrder {
     return this.#search(keyHead(key, at + shared, length - shared), key, at, length);
   }
 
-  /** The same for a key with the prefix of all, whose head behind that is given. */
+  /** Binary search for the bucket of a key that starts with the common prefix. */
   #search(head: number, key: Uint8Array, at: number, length: number): number {
     const heads = this.#heads;
     let low = 1;
@@ -262,7 +251,6 @@ export class MemtableOrder {
     });
   }
 
-  /** From now on all keys share no more than these do. */
   #share(operations: Int32Array): void {
     const arena = this.#arena;
     const firstAt = this.#keyOf(this.#first);
@@ -302,7 +290,7 @@ function allOf(bucket: Bucket): Int32Array {
   return all;
 }
 
-/** One key from each of `count` stretches, wherever in it: keys may come in a pattern. */
+/** Picks one pseudo-random key per stride. A fixed position would be biased by periodic keys. */
 function samplesOf(all: Int32Array, count: number): Int32Array {
   const stretch = all.length / count;
   return Int32Array.from({ length: count }, (_, i) => {

@@ -1,11 +1,9 @@
 /**
- * The memtable: the newest writes, in memory. An arena that is the image of its commit log (see
- * log/operation.ts) and an open-addressing index over it. Versions of one key hang on their
- * `previous` offsets, newest first, so a reader of an older instant walks past what it must not
- * see.
+ * The memtable: an arena with the same bytes as its WAL file (see wal/operation.ts), plus an
+ * open-addressing hash index. Versions of a key are linked newest first by `previous` offsets.
  *
- * Measured against a `Map` of strings: insert 69 against 176 ns, hit 180 against 230, and no
- * garbage. The arena is a SharedArrayBuffer, so that the flush thread reads it without a copy.
+ * Compared with a `Map` of strings, an insert takes 69 ns instead of 176, a hit 180 instead of 230,
+ * and neither allocates. The arena is shared memory, so the flush thread reads it in place.
  */
 
 import { assert } from "../base/assert.ts";
@@ -34,7 +32,7 @@ import {
 } from "./buffers.ts";
 import { MemtableOrder } from "./key-order.ts";
 
-/** What a record costs beyond its operations in an empty memtable, with room for a seal. */
+/** Bytes to reserve for the file header, a record header, padding and the seal. */
 export const overheadBytes = fileHeaderBytes + 4 * recordHeaderBytes;
 
 export interface MemtableOptions {
@@ -42,25 +40,25 @@ export interface MemtableOptions {
   readonly firstSequence: number;
   readonly previous: { readonly number: number; readonly end: number };
   readonly hashSeed: number;
-  /** The arena never grows beyond this. */
+  /** Maximum size of the arena. */
   readonly bytesMax: number;
-  /** Start at full size: worth it once writes have filled one memtable. */
+  /** Allocates the full size up front. Set once the workload has filled a memtable. */
   readonly full: boolean;
-  /** Of a memtable of the same size that nobody reads any more. */
+  /** Recycled buffers from an unreferenced memtable of the same size. */
   readonly buffers?: MemtableBuffers | undefined;
 }
 
 export class Memtable {
   readonly logNumber: number;
   readonly firstSequence: number;
-  /** The log that this one continues. */
+  /** File number and length of the preceding WAL. */
   readonly previous: { readonly number: number; readonly end: number };
   readonly #hashSeed: number;
   readonly #bytesMax: number;
   #arena: Uint8Array;
   #words: Int32Array;
   #text: Buffer;
-  /** Where the next operation or record goes. */
+  /** Offset of the next operation or record. */
   #end = fileHeaderBytes;
   /** Pairs (offset of the newest operation, hash); offset 0 is an empty slot. */
   #index: Int32Array;
@@ -68,11 +66,11 @@ export class Memtable {
   /** Offset of the first operation of each key, in order of arrival. */
   #keys: Int32Array;
   #keyCount = 0;
-  /** A bit for each 32 bytes of arena: whether an operation there has a newer one on its key. */
+  /** One bit per 32 arena bytes, set if an operation starting there has a newer version. */
   #superseded: Uint8Array;
-  /** Knows the first so many keys; made for the first reader. */
+  /** Created lazily by the first scan. */
   #order: MemtableOrder | undefined;
-  /** Views that may read this memtable after the tree has let go of it. */
+  /** Number of read views that pin this memtable, possibly beyond its flush. */
   #readers = 0;
 
   constructor(options: MemtableOptions) {
@@ -98,7 +96,7 @@ export class Memtable {
     });
   }
 
-  /** A memtable over the image of a log that has been read and verified up to `end`. */
+  /** Builds a memtable over WAL contents that have been verified up to `end`. */
   static adopt(
     options: Omit<MemtableOptions, "bytesMax" | "full" | "previous">,
     log: { readonly arena: Uint8Array; readonly end: number },
@@ -131,7 +129,7 @@ export class Memtable {
     this.#readers -= 1;
   }
 
-  /** Its memory for a successor of full size; none while somebody reads it. The end of this one. */
+  /** Returns the buffers for reuse and invalidates the memtable, unless a reader still pins it. */
   giveBuffers(): MemtableBuffers | undefined {
     if (this.#readers > 0) return undefined;
     return {
@@ -149,7 +147,7 @@ export class Memtable {
     return this.#keyCount;
   }
 
-  /** Whether a record with that many bytes of operations, and a seal behind it, still fits. */
+  /** Grows the arena to fit `bytes` of operations and a seal. Returns false if they cannot fit. */
   fits(bytes: number): boolean {
     const need = this.#end + bytes + 3 * recordHeaderBytes + 8;
     if (need <= this.#arena.length) return true;
@@ -158,10 +156,10 @@ export class Memtable {
     return true;
   }
 
-  /** Leaves room for a record's header; the operations of the record follow. */
+  /** Reserves space for a record header and returns its offset. */
   beginRecord(): number {
     const at = this.#end;
-    assert(at % 8 === 0, "records begin at multiples of 8");
+    assert(at % 8 === 0, "a record offset must be a multiple of 8");
     this.#end = at + recordHeaderBytes;
     return at;
   }
@@ -176,8 +174,8 @@ export class Memtable {
   }
 
   /**
-   * Encodes one operation behind the others and returns its offset; `index` makes it findable.
-   * The caller has asked `fits` with at least `boundOf` of the same arguments.
+   * Appends an operation and returns its offset. Call `ensureCapacity` with its encoded size first,
+   * and `index` afterwards to make it visible to lookups.
    */
   encode(
     kind: number,
@@ -204,7 +202,7 @@ export class Memtable {
     return at;
   }
 
-  /** Copies operations as they stand in another log; returns the offset of the first. */
+  /** Appends encoded operations from another WAL and returns the offset of the first. */
   copyOperations(source: Uint8Array, from: number, end: number): number {
     const at = this.#end;
     this.#arena.set(source.subarray(from, end), at);
@@ -212,13 +210,13 @@ export class Memtable {
     return at;
   }
 
-  /** The same as `index` for an operation that was in another chain, or came from a disk. */
+  /** Like `index`, for an operation that was copied or read from disk. */
   indexAnew(at: number): void {
-    this.#words[at >>> 2] = 0; // Chains of elsewhere could lead anywhere.
+    this.#words[at >>> 2] = 0; // The stored `previous` offset may be invalid here.
     this.index(at);
   }
 
-  /** Makes the operation at this offset the newest of its key; returns the offset behind it. */
+  /** Indexes the operation at `at` as its key's newest version. Returns its end offset. */
   index(at: number): number {
     const words = this.#words;
     const kindAndKey = words[(at >>> 2) + 1]!;
@@ -241,10 +239,7 @@ export class Memtable {
     return at + operationBytes(kind, keyLength, valueLength);
   }
 
-  /**
-   * The newest operation on a key below the offset `limit`. Fills `found` and returns true, also
-   * for a tombstone.
-   */
+  /** Fills `result` with the key's newest operation below offset `limit`, even a tombstone. */
   find(key: Uint8Array, length: number, hash: number, limit: number, found: LookupResult): boolean {
     if (limit <= 0) return false;
     let at = this.#index[this.#slotOf(key, 0, length, hash | 0)]!;
@@ -254,10 +249,10 @@ export class Memtable {
     return true;
   }
 
-  /** The version of the key of the operation at `first` that stands below `limit`, or 0. */
+  /** Given a key's first operation, returns the offset of its newest one below `limit`, or 0. */
   newestOf(first: number, limit: number): number {
     if (first >= limit) return 0;
-    // Written once, as most keys: without a look into the index a scan takes 80 ns, not 270.
+    // Most keys are written once. Skipping the index cuts a scan step from 270 ns to 80 ns.
     if ((this.#superseded[first >>> 8]! & (1 << ((first >>> 5) & 7))) === 0) return first;
     const kindAndKey = this.#words[(first >>> 2) + 1]!;
     const keyAt = keyOffset(first, kindAndKey >>> 24);
@@ -268,7 +263,7 @@ export class Memtable {
     return at;
   }
 
-  /** The value part of the operation at this offset. */
+  /** Decodes the value location and metadata of the operation at `at` into `result`. */
   describe(at: number, found: LookupResult): void {
     const word = at >>> 2;
     const kind = this.#words[word + 1]! >>> 24;
@@ -282,8 +277,8 @@ export class Memtable {
   }
 
   /**
-   * The keys in order, with all of those that were written below the offset `limit`. It may be
-   * kept: later keys can be told by their offsets.
+   * Returns the key order, covering at least the keys written below offset `limit`. It stays valid
+   * during later writes, because newer keys have higher offsets.
    */
   order(limit: number): MemtableOrder {
     this.#order ??= new MemtableOrder(this.#arena, this.#words);
@@ -291,7 +286,7 @@ export class Memtable {
     return this.#order;
   }
 
-  /** A slice of the work that `order` would do at once; true when nothing of it is left. */
+  /** Does one batch of the work of `order`. Returns true when no work remains. */
   orderMore(limit: number): boolean {
     this.#order ??= new MemtableOrder(this.#arena, this.#words);
     if (!this.#isInOrder(this.#order, limit)) this.#orderMore(this.#order);
@@ -331,7 +326,7 @@ export class Memtable {
     return length;
   }
 
-  /** The slot that holds this key, or the empty one where it belongs. */
+  /** Returns the slot that holds the key, or the empty slot to insert it into. */
   #slotOf(key: Uint8Array, keyAt: number, length: number, hash: number): number {
     const index = this.#index;
     const words = this.#words;
@@ -388,7 +383,7 @@ export class Memtable {
   }
 }
 
-/** A stretch of the sequence: a memtable, and the commit log that its arena is the image of. */
+/** A memtable and its WAL file, which cover a contiguous range of sequence numbers. */
 export interface Segment {
   readonly memtable: Memtable;
   readonly log: Log;

@@ -1,9 +1,8 @@
 /**
- * Sorting operations of an arena by key, newest first among equals. Of each key 40 bits are packed
- * over 24 bits of index into a BigUint64Array, whose own `sort` needs no callback: 115 ns an entry,
- * against 426 with a comparator. Runs that tie in those bits are then put in order by bytes. Bits
- * that are the same in all keys say nothing of their order and are left out (telling-bits.ts): 40
- * reach over ten decimal digits then, and 131,000 such keys sort in 0.6 of the time.
+ * Sorts arena operations by key, then newest first. Each entry packs 40 key bits and a 24-bit index
+ * into a BigUint64Array, which sorts natively in 115 ns per entry instead of 426 with a comparator.
+ * Ties are then sorted by full key. Bits that are equal in all keys are skipped, so 40 bits cover
+ * ten decimal digits, and 131,000 such keys sort in 60 % of the time.
  */
 
 import { assert } from "../base/assert.ts";
@@ -11,13 +10,13 @@ import { compareBytes, sharedPrefixBytes } from "../base/bytes.ts";
 import { keyLengthMask, keyOffset } from "../wal/operation.ts";
 
 const indexBits = 24;
-/** For fewer keys it is not worth looking which bits tell them apart. */
+/** Below this key count, finding the discriminating bits costs more than it saves. */
 const tellingMin = 4096;
-/** Up to so many ties are sorted by insertion, without calls through a comparator. */
+/** Runs of ties up to this length use insertion sort, which avoids comparator calls. */
 const insertionMax = 16;
 const indexMask = (1 << indexBits) - 1;
 
-/** The same bytes as 32-bit words, for reading operation headers. */
+/** Returns a 32-bit view of the arena, for reading operation headers. */
 export function wordsOf(arena: Uint8Array): Int32Array {
   return new Int32Array(arena.buffer, arena.byteOffset, arena.length >>> 2);
 }
@@ -26,7 +25,7 @@ export function wordsOf(arena: Uint8Array): Int32Array {
 export function sortOperations(arena: Uint8Array, offsets: Int32Array): void {
   const count = offsets.length;
   if (count < 2) return;
-  assert(count <= indexMask, "no arena holds that many operations");
+  assert(count <= indexMask, "the operation count must fit in 24 bits");
   const words = wordsOf(arena);
   const skip = sharedByAll(arena, words, offsets);
   const packed = new Uint32Array(2 * count);
@@ -79,7 +78,7 @@ function packTellingBits(
       const position = positions[p]!;
       bits += worth[(p << 8) | (position < length ? arena[at + position]! : 0)]!;
     }
-    // Divided, because shifts end at 32 bits.
+    // Divide, because JavaScript shifts truncate to 32 bits.
     packed[2 * i + 1] = bits / 256;
     packed[2 * i] = ((bits % 256) << indexBits) | i;
   }
@@ -101,7 +100,6 @@ export function mergeOperations(arena: Uint8Array, a: Int32Array, b: Int32Array)
   return merged;
 }
 
-/** Orders two operations by key alone. */
 export function compareKeys(arena: Uint8Array, words: Int32Array, a: number, b: number): number {
   const aKey = words[(a >>> 2) + 1]!;
   const bKey = words[(b >>> 2) + 1]!;
@@ -115,7 +113,7 @@ export function compareKeys(arena: Uint8Array, words: Int32Array, a: number, b: 
   );
 }
 
-/** The first index from `from` on whose key is not below that of `operation`. */
+/** Returns the first index at or after `from` with a key not less than that of `operation`. */
 function positionOf(
   arena: Uint8Array,
   words: Int32Array,
@@ -124,7 +122,7 @@ function positionOf(
   operation: number,
 ): number {
   let low = from;
-  // Gallop first: fresh keys often stand close together.
+  // Gallop before the binary search, because new keys are often close together.
   let step = 1;
   while (low + step <= sorted.length) {
     if (compareKeys(arena, words, sorted[low + step - 1]!, operation) >= 0) break;
@@ -155,7 +153,7 @@ function sharedByAll(arena: Uint8Array, words: Int32Array, offsets: Int32Array):
   return shared;
 }
 
-/** Sorts each run of operations whose packed 40 bits are equal. */
+/** Sorts each run of operations with equal packed key bits. */
 function orderTies(
   arena: Uint8Array,
   words: Int32Array,
@@ -173,7 +171,7 @@ function orderTies(
   }
 }
 
-/** Ties are mostly short: keys that differ in their last digit, or versions of one key. */
+/** Most runs of ties are short: versions of one key, or keys that differ in the last digit. */
 function insertionSort(
   arena: Uint8Array,
   words: Int32Array,
@@ -199,29 +197,23 @@ function samePacked(packed: Uint32Array, a: number, b: number): boolean {
   return packed[2 * a]! >>> indexBits === packed[2 * b]! >>> indexBits;
 }
 
-/**
- * Which bits tell keys apart. A bit that is the same in every key can be left out without changing
- * their order: of decimal digits four bits in eight remain. Together with all that the keys share
- * at their beginning, this lets a few bits say much.
- */
-
-/** Bits in all. Sums of their worths are whole numbers, exact in a double. */
+/** Key bits per packed entry. A double holds 40 bits exactly. */
 const bitsMax = 40;
-/** So many bytes behind the shared prefix are looked at. */
+/** Number of key bytes examined after the common prefix. */
 const bytesMax = 16;
-/** After so many keys it is seen whether anything can be left out at all. */
+/** After this number of keys, stop if all of the first 40 bits already vary. */
 const triedFirst = 256;
 
 export interface TellingBits {
-  /** Bytes of a key that tell something, from the first on. */
+  /** Offsets of the key bytes that vary, in ascending order. */
   readonly positions: Int32Array;
-  /** What a byte adds to the 40 bits: 256 values for each position. Behind a key's end is 0. */
+  /** Each byte value's contribution to the packed bits: 256 entries per position. */
   readonly worth: Float64Array;
 }
 
 /**
- * Of the operations at these offsets, whose keys all share their first `skip` bytes. None when no
- * bit of the first 40 can be left out, which shows after a few dozens of random keys.
+ * Finds the bits that differ between keys after their common prefix of `skip` bytes. Only those
+ * bits affect the order. Returns undefined if the first 40 bits all differ, as in random keys.
  */
 function tellingBits(
   arena: Uint8Array,
@@ -255,10 +247,7 @@ function tellingBits(
   return { positions: Int32Array.from(positions, (position) => position + skip), worth };
 }
 
-/**
- * For each byte behind the shared prefix, the bits in which not all keys are the same; undefined
- * when those are all bits of the first bytes.
- */
+/** Returns a mask of varying bits per key byte, or undefined if the first 40 bits all vary. */
 function differingBits(
   arena: Uint8Array,
   words: Int32Array,
@@ -284,7 +273,7 @@ function differingBits(
   return differing;
 }
 
-/** The bits of a byte that stand in the mask, moved together. */
+/** Packs the bits of `byte` selected by `mask` into the low bits, like x86 PEXT. */
 function gathered(byte: number, mask: number): number {
   let bits = 0;
   for (let bit = 7; bit >= 0; bit--) {

@@ -1,4 +1,4 @@
-/** From the tree to a scan: which sources take part, newest first, and how they are merged. */
+/** Opens a scan by merging cursors over the memtables and SSTables that overlap its range. */
 
 import type { Range, Scan, ScanOptions } from "../api.ts";
 import { compare, sharedPrefixBytes } from "../base/bytes.ts";
@@ -60,7 +60,7 @@ export function openScan(
   return scan;
 }
 
-/** About how many bytes of tables and memtables lie within the bounds. */
+/** Estimates the table and memtable bytes within the range. */
 export function approximateBytes(parts: ScanContext, range: Range): number {
   const { low, high } = boundsOf(range);
   const { tree } = parts;
@@ -94,12 +94,12 @@ function describeLimit(limit: unknown): string {
   return typeof limit === "number" ? String(limit) : describeType(limit);
 }
 
-/** Whether the first reader need not wait; if not, a slice of what it waits for is done. */
+/** Does one batch of key ordering. Returns true once every memtable is ready to scan. */
 function areInOrder(memtables: readonly Memtable[], sequence: number): boolean {
   return memtables.every((memtable) => memtable.orderMore(limitIn(memtable, sequence)));
 }
 
-/** The offset below which a reader of that sequence sees operations. */
+/** Returns the arena offset below which operations are visible at `sequence`. */
 function limitIn(memtable: Memtable, sequence: number): number {
   return sequence + 1 - memtable.firstSequence;
 }
@@ -117,10 +117,10 @@ function cursorsOf(parts: ScanContext, view: View, bounds: ScanBounds, sequence:
     (memtable) =>
       memtable.firstSequence <= sequence && memtable.order(limitIn(memtable, sequence)).size > 0,
   );
-  // Loops, because flatMap alone took 7 % of a scan of one entry.
+  // Use plain loops: flatMap took 7 % of the time of a one-entry scan.
   const keys = memtables.map((memtable) => memtable.order(limitIn(memtable, sequence)).prefix());
   for (const { meta } of fresh) keys.push(meta.smallest, meta.largest);
-  // What the ends of a run share, all between them does.
+  // A prefix shared by a level's first and last keys is shared by all keys between them.
   for (const run of runs) keys.push(run[0]!.meta.smallest, run.at(-1)!.meta.largest);
   const skip = sharedByAll(keys);
   const mayRead = () => parts.pace.allowsSyncReads();
@@ -134,7 +134,6 @@ function cursorsOf(parts: ScanContext, view: View, bounds: ScanBounds, sequence:
   ];
 }
 
-/** The bytes with which every key of every source begins. */
 function sharedByAll(keys: readonly Uint8Array[]): number {
   const first = keys[0];
   if (first === undefined) return 0;

@@ -1,8 +1,7 @@
 /**
- * Point reads: memtable, memtables waiting for their flush, level 0 from the newest table, then
- * one table of each deeper level. The first answer is the newest, so it is the answer, also when
- * it says that the key was deleted. All of it is synchronous while what it needs is in memory or
- * comes quickly from the page cache; a disk that has proved slow is read asynchronously.
+ * Point reads. The search order is the active memtable, sealed memtables, level 0 newest first,
+ * then one table per deeper level. The first match wins, even a tombstone. Reads are synchronous
+ * unless they miss the cache while the disk is slow.
  */
 
 import { copyOut } from "../base/copy-out.ts";
@@ -26,12 +25,12 @@ import type { Tree } from "./tree.ts";
 type Value = Uint8Array | undefined;
 type Key = string | Uint8Array;
 
-/** Up to so many keys, and up to that many bytes of values, getMany answers in one go. */
+/** getMany yields to the event loop if it exceeds this key count or value size. */
 const keysPerSlice = 256;
 const bytesPerSlice = 256 << 10;
-/** Work is counted in small gets: copying this many bytes of a value is worth another one. */
+/** Copying 4 KiB of a value counts as one unit of the event-loop budget. */
 const bytesPerUnitShift = 12;
-/** Where the last lookup left its answer; read before the next one. */
+/** Shared by all synchronous lookups. Each lookup overwrites it. */
 const found = newLookupResult();
 
 export class Reader {
@@ -59,7 +58,7 @@ export class Reader {
     return this.#find(key, mark, undefined) === present ? this.#value(found, mark) : undefined;
   }
 
-  /** Reads at the call, so that the answer is of that instant, whenever it settles. */
+  /** Returns the value at call time, even if the promise resolves later. */
   get(key: Key, mark: SnapshotMark | undefined): Promise<Value> {
     const outcome = this.#find(key, mark, this.#pace);
     if (outcome === needsDisk) return this.#readSlowly([key], mark).then((values) => values[0]);
@@ -97,7 +96,7 @@ export class Reader {
     return over ? this.#turn.resolveNextTurn(values) : Promise.resolve(values);
   }
 
-  /** Fills `found`, also for a tombstone. Reads as the pace allows, without one whenever needed. */
+  /** Fills `sharedResult`, even for a tombstone. Without a latency monitor, reads may block. */
   #find(key: Key, mark: SnapshotMark | undefined, pace: ReadLatencyMonitor | undefined): number {
     const length = loadKey(key);
     const hash = hash32(keyBuffer, 0, length, this.#hashSeed);
@@ -126,10 +125,7 @@ export class Reader {
     return answer.expiry <= (mark === undefined ? this.#clock.now() : mark.time);
   }
 
-  /**
-   * One state for all keys, with awaited reads and pauses for the loop. `values` are those of the
-   * first keys, if they were read just now.
-   */
+  /** Reads all keys from one view, yielding as needed. `values` holds results already read. */
   async #readSlowly(
     keys: readonly Key[],
     given: SnapshotMark | undefined,
@@ -172,7 +168,7 @@ export class Reader {
       const mayRead = this.#pace.allowsSyncReads();
       const table = mayRead ? handle.table() : await handle.tableSlowly();
       const quick = table.find(key, 0, key.length, hash, sequence, answer, mayRead);
-      // Taken out before anything is awaited: the cache may give the place to another block.
+      // Copy the value before any await, because the cache may evict its block.
       if (quick === present) return this.#value(answer, mark);
       if (quick === absent) continue;
       table.retain();
@@ -187,7 +183,7 @@ export class Reader {
   }
 }
 
-/** `needsDisk` when a block is missing and the pace forbids reading. The key is in the register. */
+/** Looks up the key in `keyBuffer`. Returns `needsDisk` on a cache miss while the disk is slow. */
 function findInTables(
   set: TableSet,
   length: number,
@@ -218,7 +214,7 @@ function findInTable(
   pace: ReadLatencyMonitor | undefined,
 ): number {
   if (handle.meta.minSequence > sequence) return absent;
-  // Asked for each table: a slow read in the one before ends the fast episode.
+  // Check per table, because a slow read of the previous table disables synchronous reads.
   const mayRead = pace === undefined || pace.allowsSyncReads();
   if (!(mayRead || handle.isOpen)) return needsDisk;
   return handle.table().find(keyBuffer, 0, length, hash, sequence, found, mayRead);

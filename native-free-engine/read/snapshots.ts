@@ -1,6 +1,6 @@
 /**
- * Live snapshots: marks that flush and compaction respect, so that what each may see is kept. A
- * snapshot holds no files and no memtables, only its place in the sequence and its time.
+ * Tracks open snapshots, so that flushes and compactions keep the versions that they can see. A
+ * snapshot is only a sequence number and a timestamp; it pins no files or memtables.
  */
 
 import type { Snapshot } from "../api.ts";
@@ -10,14 +10,14 @@ import type { SnapshotMark } from "../iterator/visibility.ts";
 export class Snapshots {
   readonly #live = new Set<LiveSnapshot>();
 
-  /** Of everything below `end`, at that time. */
+  /** Creates a snapshot of the sequence numbers below `end`. Expiry is evaluated at `time`. */
   take(end: number, time: number): Snapshot {
     const snapshot = new LiveSnapshot(this.#live, { sequence: end - 1, time });
     this.#live.add(snapshot);
     return snapshot;
   }
 
-  /** The mark of a snapshot that a caller passed in. */
+  /** Validates a caller's snapshot and returns its sequence number and time. */
   markOf(snapshot: Snapshot): SnapshotMark {
     if (!(snapshot instanceof LiveSnapshot) || !snapshot.isOf(this.#live)) {
       throw new TypeError("options.snapshot must come from snapshot() of this engine");
@@ -26,7 +26,7 @@ export class Snapshots {
     return snapshot.mark;
   }
 
-  /** Ascending, as jobs want them. */
+  /** Returns the open snapshots in ascending sequence order, as compaction requires. */
   marks(): SnapshotMark[] {
     const marks = [...this.#live].map((snapshot) => snapshot.mark);
     return marks.sort((a, b) => a.sequence - b.sequence);

@@ -1,13 +1,11 @@
 /**
- * What a reader sees: the memtable that takes writes, those waiting for their flush, and the set
- * of tables. A view pins one such state, so that scans and checkpoints are of one instant while
- * flushes and compactions go on.
+ * The current state of the LSM tree: the active memtable, the sealed memtables and the SSTables.
  */
 
 import type { TableSet } from "../manifest/table-set.ts";
 import type { Memtable, Segment } from "../memtable/memtable.ts";
 
-/** A state of the tree at one instant. Must be released. */
+/** Pins the memtables and tables of one instant across flushes and compactions until released. */
 export interface View {
   /** Newest first. */
   readonly memtables: readonly Memtable[];
@@ -19,10 +17,10 @@ export interface View {
 
 export class Tree {
   active: Segment;
-  /** Full segments whose flush is not done, newest first. */
+  /** Segments waiting to be flushed, newest first. */
   sealed: readonly Segment[];
   set: TableSet;
-  /** Everything below is written to the log and may be read. */
+  /** Operations below this sequence number are in the WAL and visible to reads. */
   sequence: number;
 
   constructor(active: Segment, sealed: readonly Segment[], set: TableSet, sequence: number) {
@@ -46,14 +44,12 @@ export class Tree {
     return { memtables, set, sequence: this.sequence, release };
   }
 
-  /** Makes the set current and lets go of the one before. */
   replaceSet(set: TableSet): void {
     const before = this.set;
     this.set = set;
     before.release();
   }
 
-  /** Bytes in memory that wait for a flush. */
   get sealedBytes(): number {
     return this.sealed.reduce((sum, segment) => sum + segment.memtable.end, 0);
   }

@@ -1,11 +1,9 @@
 /**
- * Records: the frame that commit logs and manifests share. A file opens with a 64-byte header,
- * then come records, each a multiple of 8 bytes, then nothing or zeros. Layout: FORMAT.md.
+ * The record format of WALs and manifests: a 64-byte file header, 8-byte aligned records, then
+ * optional zeros. See docs/formats/engine.md.
  *
- * Each checksum is seeded with the file's number and the record's offset, so that a stale record
- * in a recycled file, or one written to the wrong place, never parses. Each log record also says
- * up to which sequence everything was durable when it was written: that is what lets recovery
- * tell an unfinished tail from damage (replay.ts).
+ * Checksums are seeded with the file number and offset, so a stale or misplaced record is invalid.
+ * WAL records store `durableSequence`, which lets recovery distinguish a torn tail from corruption.
  */
 import { readU16, readU32, readU64, writeU16, writeU32, writeU64 } from "../base/bytes.ts";
 import { checksum, hash32, locationSeed } from "../base/hash.ts";
@@ -25,9 +23,9 @@ export const manifestMagic = "EVRWTMAN";
 export interface FileHeader {
   readonly magic: string;
   readonly number: number;
-  /** Logs: the sequence that byte 0 of this file stands for. Manifests: 0. */
+  /** In a WAL, the sequence number of byte 0. In a manifest, 0. */
   readonly firstSequence: number;
-  /** The file that this one continues, and its length in bytes; 0 and 0 for none. */
+  /** Number and length of the preceding file. Both are 0 if there is none. */
   readonly previousNumber: number;
   readonly previousEnd: number;
 }
@@ -35,9 +33,9 @@ export interface FileHeader {
 export interface RecordFields {
   readonly type: number;
   readonly payloadBytes: number;
-  /** Logs: operations in the payload. */
+  /** WAL only: the number of operations in the payload. */
   readonly operations: number;
-  /** Logs: every sequence below this was durable before the record was written. */
+  /** WAL only: all lower sequence numbers were durable before this record was written. */
   readonly durableSequence: number;
 }
 
@@ -48,9 +46,8 @@ export type HeaderFound =
 
 export type RecordFound =
   | ({ readonly kind: "record"; readonly payloadAt: number; readonly next: number } & RecordFields)
-  /** Zeros from here on, or exactly the end of the file. */
+  /** The end of the file, or the start of its zero padding. */
   | { readonly kind: "end" }
-  /** Neither a record nor an end. */
   | { readonly kind: "unreadable"; readonly what: string };
 
 export function writeFileHeader(bytes: Uint8Array, at: number, header: FileHeader): void {
@@ -64,14 +61,14 @@ export function writeFileHeader(bytes: Uint8Array, at: number, header: FileHeade
   writeU32(bytes, at + 60, hash32(bytes, at, 60, header.number >>> 0));
 }
 
-/** `number` comes from the file's name: a renamed file does not pass for another. */
+/** `expected.number` comes from the file name, so a renamed file fails validation. */
 export function readFileHeader(
   bytes: Uint8Array,
   length: number,
   expected: { readonly magic: string; readonly number: number },
 ): HeaderFound {
   if (length < fileHeaderBytes) {
-    return { kind: "damaged", what: `header is ${length} of ${fileHeaderBytes} bytes` };
+    return { kind: "damaged", what: `header is truncated: ${length} of ${fileHeaderBytes} bytes` };
   }
   if (readU32(bytes, 60) !== hash32(bytes, 0, 60, expected.number >>> 0)) {
     return { kind: "damaged", what: "header checksum does not match" };
@@ -91,14 +88,14 @@ export function readFileHeader(
     previousEnd: readU64(bytes, 40),
   };
   if (header.number !== expected.number) {
-    return { kind: "damaged", what: `header names file ${header.number}` };
+    return { kind: "damaged", what: `header has the wrong file number ${header.number}` };
   }
   return { kind: "header", header };
 }
 
 /**
- * Fills in the header of a record whose payload already stands behind it. `offset` is its place in
- * the file, where that is not its place in the buffer.
+ * Writes the header and checksum of the record at `at`, once its payload is in place. `offset` is
+ * the record's position in the file, if that differs from `at`.
  */
 export function sealRecord(
   bytes: Uint8Array,
@@ -117,7 +114,7 @@ export function sealRecord(
   writeU32(bytes, at, checksum(bytes, at + 4, covered, locationSeed(fileNumber, offset)));
 }
 
-/** Reads the record at `at` of a file whose bytes are `bytes[0, length)`. */
+/** Reads the record at offset `at`. `bytes[0, length)` holds the whole file. */
 export function readRecord(
   bytes: Uint8Array,
   at: number,
@@ -128,7 +125,7 @@ export function readRecord(
   if (at + recordHeaderBytes > length) {
     return isZero(bytes, at, length)
       ? { kind: "end" }
-      : { kind: "unreadable", what: `${length - at} bytes left for a record header` };
+      : { kind: "unreadable", what: `record header is truncated to ${length - at} bytes` };
   }
   const payloadBytes = readU32(bytes, at + 4);
   const next = at + recordHeaderBytes + payloadBytes;
@@ -136,7 +133,10 @@ export function readRecord(
     return { kind: "end" };
   }
   if (next > length || payloadBytes % 8 !== 0) {
-    return { kind: "unreadable", what: `record of ${payloadBytes} payload bytes does not fit` };
+    return {
+      kind: "unreadable",
+      what: `record has an invalid payload length of ${payloadBytes} bytes`,
+    };
   }
   const covered = recordHeaderBytes - 4 + payloadBytes;
   if (readU32(bytes, at) !== checksum(bytes, at + 4, covered, locationSeed(fileNumber, at))) {

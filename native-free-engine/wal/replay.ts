@@ -1,9 +1,7 @@
 /**
- * Reading commit logs back. Recovery keeps a prefix of what was written: it stops at the first
- * record it cannot read and drops what follows. But only where that can be an unfinished tail: if
- * any readable record further on says that the place was durable, or the manifest says that the
- * log was closed cleanly at a later offset, those bytes were once safe on disk, so this is damage
- * and opening is refused. Sequences run on from log to log, which makes one rule for all of them.
+ * Replays WAL files. Replay stops at the first unreadable record and drops the rest as a torn tail.
+ * If a later record or the manifest shows that the unreadable bytes were once durable, it throws
+ * CORRUPTION instead. Sequence numbers continue across files, so the rule spans all WALs.
  */
 import { assert } from "../base/assert.ts";
 import { logName } from "../base/file-names.ts";
@@ -19,19 +17,18 @@ import {
   typeSeal,
 } from "./record.ts";
 
-/** A log that a clean close sealed, or an opening wrote again: it must be readable up to `end`. */
+/** A WAL that was closed cleanly or rewritten by recovery. It must be readable up to `end`. */
 export interface SealedLog {
   readonly number: number;
   readonly end: number;
 }
 
-/** One log as recovery found it. */
 export interface ReplayedLog {
   readonly number: number;
   readonly firstSequence: number;
-  /** The file's bytes, over a SharedArrayBuffer, as a flush wants them. */
+  /** The file's contents, in shared memory so that a flush thread can read them. */
   readonly arena: Uint8Array;
-  /** Records in [fileHeaderBytes, end) are whole. */
+  /** Records in [fileHeaderBytes, end) are valid. */
   readonly end: number;
   readonly records: number;
   readonly operations: number;
@@ -39,9 +36,9 @@ export interface ReplayedLog {
 
 export interface Replay {
   readonly logs: readonly ReplayedLog[];
-  /** The first sequence that no log has used. */
+  /** The first unused sequence number. */
   readonly nextSequence: number;
-  /** Bytes behind the place where reading stopped that may have held records. */
+  /** Size of the discarded tail. */
   readonly droppedBytes: number;
   readonly stoppedAt: { readonly file: string; readonly offset: number } | undefined;
 }
@@ -53,7 +50,7 @@ interface LoadedLog {
   readonly bytes: number;
 }
 
-/** Where reading one log ended, and why. */
+/** Describes the valid prefix of one WAL file. */
 interface Extent {
   readonly firstSequence: number;
   readonly previousNumber: number;
@@ -62,19 +59,19 @@ interface Extent {
   readonly records: number;
   readonly operations: number;
   readonly sealed: boolean;
-  /** Undefined when everything was read. */
+  /** Why parsing stopped early, or undefined if the whole file was valid. */
   readonly trouble: string | undefined;
 }
 
 /**
- * Reads the logs with these numbers (ascending). `nextSequence` is where a log may begin at the
- * earliest. Throws CORRUPTION, FORMAT_TOO_NEW or the disk's own errors.
+ * Reads the WALs in `numbers`, which must be ascending. No WAL may start before `nextSequence`.
+ * Throws CORRUPTION, FORMAT_TOO_NEW or a system error.
  */
 export function replayLogs(options: {
   readonly disk: Disk;
   readonly directory: string;
   readonly numbers: readonly number[];
-  /** Logs from this number on hold what no table has. */
+  /** Number of the oldest WAL that has not been flushed. */
   readonly oldestNeeded: number;
   readonly sealed: readonly SealedLog[];
   readonly nextSequence: number;
@@ -107,7 +104,6 @@ export function replayLogs(options: {
   return { logs, nextSequence, droppedBytes: 0, stoppedAt: undefined };
 }
 
-/** All bytes of a log, as they stand in the file. */
 export function loadLog(disk: Disk, directory: string, number: number): LoadedLog {
   const file = logName(number);
   const handle = disk.openSync(`${directory}/${file}`, "read");
@@ -150,16 +146,16 @@ function readExtent(log: LoadedLog, nextSequence: number): Extent {
     const base = { firstSequence, previousNumber, previousEnd, records, operations, sealed };
     if (record.kind === "end") return { ...base, end: at, trouble: undefined };
     if (record.kind === "unreadable") {
-      // Behind its seal a log has only space that was prepared: what stands there is nobody's.
+      // Only preallocated space follows a seal, so garbage there is harmless.
       return { ...base, end: at, trouble: sealed ? undefined : record.what };
     }
     if (record.type !== typeGroup && record.type !== typeSeal) {
       return { ...base, end: at, trouble: `record of unknown type ${record.type}` };
     }
-    if (sealed) return { ...base, end: at, trouble: "record behind the log's seal" };
+    if (sealed) return { ...base, end: at, trouble: "unexpected record after the log's seal" };
     const { payloadAt, next, operations: count, type } = record;
     if ((type === typeSeal && count > 0) || !areOperations(log.arena, payloadAt, next, count)) {
-      return { ...base, end: at, trouble: `record is not ${count} operations` };
+      return { ...base, end: at, trouble: `record does not hold ${count} valid operations` };
     }
     sealed = record.type === typeSeal;
     records += 1;
@@ -168,7 +164,7 @@ function readExtent(log: LoadedLog, nextSequence: number): Extent {
   }
 }
 
-/** A log that was sealed by a clean close must be there. */
+/** Throws CORRUPTION if an unflushed WAL that the manifest lists as sealed is missing. */
 function refuseMissing(
   oldestNeeded: number,
   sealed: readonly SealedLog[],
@@ -180,14 +176,14 @@ function refuseMissing(
   if (gone !== undefined) {
     throw corruptionError(
       { file: logName(gone.number) },
-      "the file is missing; the manifest needs it",
+      "the file is listed in the manifest but is missing",
     );
   }
 }
 
 /**
- * Whether the log that the first one continues is missing, in words. A crash takes the name of a
- * log that was never synced, and may leave that of a later one: then nothing behind it counts.
+ * Returns a message if the first WAL's predecessor is needed but missing. A crash can lose an
+ * unsynced WAL file and keep a later one, which must then be dropped too.
  */
 function missingBefore(oldestNeeded: number, first: LoadedLog | undefined): string | undefined {
   if (first === undefined) return undefined;
@@ -196,7 +192,7 @@ function missingBefore(oldestNeeded: number, first: LoadedLog | undefined): stri
   return `log continues ${logName(found.header.previousNumber)}, which is missing`;
 }
 
-/** Why this log does not continue the one before it, if it does not. */
+/** Returns a message if this WAL does not start where the previous one ends. */
 function gapBefore(
   extent: Extent,
   previous: { readonly number: number; readonly end: number } | undefined,
@@ -209,7 +205,7 @@ function gapBefore(
   return `${said}, but ${logName(previous.number)} ends at byte ${previous.end}`;
 }
 
-/** Whether the log reaches the length that its successor remembers. */
+/** Checks that the WAL is at least as long as its successor's header states. */
 function endsBefore(extent: Extent, log: LoadedLog, successor: LoadedLog): boolean {
   const found = readFileHeader(successor.arena, successor.bytes, {
     magic: logMagic,
@@ -219,7 +215,7 @@ function endsBefore(extent: Extent, log: LoadedLog, successor: LoadedLog): boole
   return extent.end >= found.header.previousEnd;
 }
 
-/** Ends the replay here, or refuses if the place was once durable. */
+/** Ends the replay at a torn tail. Throws CORRUPTION if the position was once durable. */
 function stop(
   logs: readonly ReplayedLog[],
   log: LoadedLog,
@@ -233,15 +229,18 @@ function stop(
 ): Replay {
   const { at, sequence, what, sealedEnd, rest } = found;
   if (sealedEnd !== undefined && at < sealedEnd) {
-    throw corruptionError({ file: log.file, offset: at }, `${what}, in a log that was whole`);
+    throw corruptionError(
+      { file: log.file, offset: at },
+      `${what}, although the manifest lists the log as complete`,
+    );
   }
   let end = sequence;
   for (const [position, other] of [log, ...rest].entries()) {
     const from = position === 0 ? at : fileHeaderBytes;
     for (const record of readableRecords(other, from)) {
       if (record.durableSequence > sequence) {
-        const proof = `${other.file} at byte ${record.at} proves that it was durable`;
-        throw corruptionError({ file: log.file, offset: at }, `${what}, and ${proof}`);
+        const proof = `the record at byte ${record.at} of ${other.file} shows that this data was synced`;
+        throw corruptionError({ file: log.file, offset: at }, `${what}; ${proof}`);
       }
       end = Math.max(end, record.endSequence);
     }
@@ -255,14 +254,14 @@ function stop(
   };
 }
 
-/** Every record that can be read from some offset on, wherever it begins. */
+/** Yields every valid record from offset `from` on, skipping corrupt bytes. */
 function* readableRecords(
   log: LoadedLog,
   from: number,
 ): Generator<{ at: number; durableSequence: number; endSequence: number }> {
   const found = readFileHeader(log.arena, log.bytes, { magic: logMagic, number: log.number });
   const base = found.kind === "header" ? found.header.firstSequence : 0;
-  assert(from % 8 === 0, "records begin at multiples of 8");
+  assert(from % 8 === 0, "a record offset must be a multiple of 8");
   for (let at = Math.max(from, fileHeaderBytes); at < log.bytes; ) {
     const type = log.arena[at + 8];
     if (type !== typeGroup && type !== typeSeal) {
@@ -279,7 +278,7 @@ function* readableRecords(
   }
 }
 
-/** Zeros at the end of a log are space that was prepared, not data that was lost. */
+/** Excludes trailing zeros, which are preallocated space and not lost data. */
 function lastByte(log: LoadedLog): number {
   let end = log.bytes;
   while (end > 0 && log.arena[end - 1] === 0) end -= 1;

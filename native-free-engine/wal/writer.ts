@@ -1,17 +1,12 @@
 /**
- * One commit log being written: the arena's image on disk, appended to in order. The file is made
- * by the first write. A failed write or sync poisons the log for good: after it nobody knows what
- * is on the disk, and a sync that succeeds later would prove nothing (the kernel may have dropped
- * the dirty pages it could not write).
+ * Appends a memtable's arena to its WAL file, which is created on first use. A failed write or sync
+ * is permanent: the kernel may have dropped the dirty pages, so a retry could falsely succeed.
  */
 import { assert } from "../base/assert.ts";
 import { type Disk, type DiskFile, writeFullySync } from "../env/disk.ts";
 import { EngineError, isShortage } from "../errors.ts";
 
-/**
- * Space is written with zeros ahead of the records once writes are synced, so that most
- * fdatasyncs change no metadata. Zeros read as the log's end.
- */
+/** Zeros written ahead of synced writes, so that most fdatasync calls update no metadata. */
 const prewriteBytes = 256 << 10;
 const zeros = new Uint8Array(64 << 10);
 
@@ -40,7 +35,7 @@ export class Log {
     this.name = options.name;
   }
 
-  /** Bytes that the operating system has. */
+  /** Bytes written to the file, including those not yet synced. */
   get written(): number {
     return this.#written;
   }
@@ -72,7 +67,7 @@ export class Log {
     }
   }
 
-  /** Hands the arena's bytes up to `end` to the operating system. */
+  /** Appends the unwritten part of `arena[0, end)` to the file. */
   writeSync(arena: Uint8Array, end: number, prewrite: boolean): void {
     this.#guard("write", () => {
       const file = this.#open();
@@ -82,7 +77,7 @@ export class Log {
     });
   }
 
-  /** The same without blocking the loop, for groups of megabytes. */
+  /** Asynchronous version of `writeSync`, for large write groups. */
   async write(arena: Uint8Array, end: number): Promise<void> {
     await this.#guardAsync("write", async () => {
       const file = this.#open();
@@ -92,7 +87,7 @@ export class Log {
     });
   }
 
-  /** Makes everything written durable, and the file's name with its first bytes. */
+  /** Makes all written bytes durable. The first call also syncs the directory entry. */
   syncSync(): void {
     this.#guard("sync", () => {
       const upTo = this.#written;
@@ -113,7 +108,7 @@ export class Log {
     });
   }
 
-  /** Takes effect once what runs has ended: a reused descriptor must not be synced by mistake. */
+  /** Closes the file after pending calls finish, so that they cannot hit a reused descriptor. */
   close(): void {
     this.#closed = true;
     if (this.#running > 0) return;
@@ -122,7 +117,7 @@ export class Log {
   }
 
   #open(): DiskFile {
-    assert(!this.#closed, "a closed log is not written");
+    assert(!this.#closed, "a WAL must not be written after it is closed");
     this.#file ??= this.#disk.openSync(`${this.#directory}/${this.name}`, "create");
     return this.#file;
   }
@@ -160,8 +155,8 @@ export class Log {
     const said = cause instanceof Error ? cause.message : String(cause);
     this.#failure ??= new EngineError(
       "LOG_FAILED",
-      `${what} of commit log ${this.name} failed: ${said}; ` +
-        "no further write is accepted until the database is opened again",
+      `${what} of WAL file ${this.name} failed: ${said}; ` +
+        "writes are rejected until the database is reopened",
       { cause, place: { file: this.name, offset: this.#written } },
     );
     return this.#failure;

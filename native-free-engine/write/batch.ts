@@ -1,4 +1,4 @@
-/** One put or delete as the commit path takes it, and the way there from a caller's batch. */
+/** Validates puts, deletes and TTLs, and converts batch operations to their internal form. */
 
 import { types } from "node:util";
 import type { BatchOperation } from "../api.ts";
@@ -13,13 +13,13 @@ export interface Write {
   readonly kind: number;
   readonly key: string | Uint8Array;
   readonly value: string | Uint8Array;
-  /** Absolute, in milliseconds; 0 for never. */
+  /** Expiry time in Unix milliseconds, or 0 for none. */
   readonly expiry: number;
 }
 
 const nothing = new Uint8Array(0);
 
-/** Checks a batch's operation and turns its time to live, counted from `now`, into an expiry. */
+/** Validates a batch operation and converts its TTL to an expiry time, counted from `now`. */
 export function writeOf(operation: BatchOperation, now: number): Write {
   if (operation?.type === "del") {
     return { kind: kindTombstone, key: operation.key, value: nothing, expiry: 0 };
@@ -38,7 +38,7 @@ export function writeOf(operation: BatchOperation, now: number): Write {
   return { kind: kindExpiring, key, value, expiry: expiryOf(ttlMs, now) };
 }
 
-/** The same with bytes of its own: the caller may change his once the call has returned. */
+/** Copies the key and value, because the caller may reuse its buffers after the call returns. */
 export function copyOf(write: Write): Write {
   return { ...write, key: ownBytes(write.key), value: ownBytes(write.value) };
 }
@@ -47,7 +47,7 @@ function ownBytes(input: string | Uint8Array): string | Uint8Array {
   return typeof input === "string" ? input : new Uint8Array(input);
 }
 
-/** Bytes that an operation can take at most; refuses what is over a limit or of a wrong type. */
+/** Checks the types and sizes of the key and value, and returns the operation's encoded size. */
 export function boundOf(
   kind: number,
   key: string | Uint8Array,
@@ -59,18 +59,17 @@ export function boundOf(
   if (valueBytes > valueBytesMax) {
     throw new EngineError(
       "VALUE_TOO_LARGE",
-      `value is ${valueBytes} bytes, the limit is ${valueBytesMax}`,
+      `value is ${valueBytes} bytes, over the limit of ${valueBytesMax}; split it across keys`,
     );
   }
   return operationBytes(kind, keyBytes, valueBytes);
 }
 
-/** Refuses a batch that no log could hold in one record. */
 export function checkBatch(bytes: number): void {
   if (bytes <= batchBytesMax) return;
   throw new EngineError(
     "BATCH_TOO_LARGE",
-    `batch is ${bytes} bytes in the log, the limit is ${batchBytesMax}; split it`,
+    `batch is ${bytes} bytes encoded, over the limit of ${batchBytesMax}; use smaller batches`,
   );
 }
 
@@ -80,9 +79,7 @@ function bytesOf(input: string | Uint8Array, what: string): number {
   throw new TypeError(`${what} must be a string or a Uint8Array, got ${describeType(input)}`);
 }
 
-/** Times to live: checked, and turned into the absolute time at which an entry disappears. */
-
-/** Ten years: a longer one is a mistake in the unit. */
+/** Ten years. A longer TTL almost certainly uses the wrong unit. */
 export const ttlMsMax = 10 * 365 * 24 * 3600 * 1000;
 
 export function expiryOf(ttlMs: number, now: number): number {
@@ -92,7 +89,7 @@ export function expiryOf(ttlMs: number, now: number): number {
   if (!(ttlMs > 0 && ttlMs <= ttlMsMax)) {
     throw new EngineError(
       "TTL_INVALID",
-      `ttlMs is ${ttlMs}, it must be above 0 and at most ${ttlMsMax} (ten years)`,
+      `ttlMs must be above 0 and at most ${ttlMsMax} (ten years), got ${ttlMs}`,
     );
   }
   return Math.ceil(now + ttlMs);
@@ -107,6 +104,6 @@ function absoluteExpiryOf(expiresAtMs: number): number {
   }
   throw new EngineError(
     "TTL_INVALID",
-    `expiresAtMs is ${String(expiresAtMs)}, it must be whole Unix milliseconds, 1 to ${expiryMax}`,
+    `expiresAtMs must be whole Unix milliseconds, 1 to ${expiryMax}, got ${String(expiresAtMs)}`,
   );
 }

@@ -1,10 +1,10 @@
 /**
- * Group commit. Writes of one tick become one record and one write to the log; they are visible
- * once it is written and acknowledged then, or after fdatasync where asked. While one fdatasync
- * runs, what arrives becomes the next group, so throughput grows with the number of callers.
+ * Group commit. All writes of one tick form one WAL record. They become visible once it is written,
+ * and are acknowledged then, or after fdatasync if requested. Writes that arrive during an
+ * fdatasync share the next one, so throughput grows with concurrency.
  *
- * Writes are never refused for being too many: when flush or compaction is behind, promises
- * settle later (in proportion), and when no memtable has room they wait in order.
+ * Overload causes write stalls, never errors. Acknowledgements are delayed in proportion to the
+ * flush and compaction backlog, and writes queue in order while no memtable has space.
  */
 
 import type { BatchOperation } from "../api.ts";
@@ -17,29 +17,27 @@ import { sealRecord, typeGroup, typeSeal } from "../wal/record.ts";
 import { boundOf, checkBatch, copyOf, type Write, writeOf } from "./batch.ts";
 import { type Deferred, defer, LogSyncs, SyncPace, type SyncSteps } from "./wal-syncer.ts";
 
-/** A group beyond this is written without blocking the loop. */
+/** Larger groups are written asynchronously. */
 const blockingWriteMax = 1 << 20;
-/** Delays are slept in steps of at least this, and at most that: timers count milliseconds. */
+/** Bounds of one stall delay. Shorter delays accumulate, as timers have 1 ms resolution. */
 const delayMsMin = 1;
 const delayMsMax = 100;
 
-/** All the write path needs from the engine. */
+/** The engine operations that group commit depends on. */
 export interface CommitSteps extends SyncSteps {
-  /** The segment that takes writes now. */
   active(): Segment;
-  /** Seals the active segment and starts one with room for that many bytes, if there may be one. */
+  /** Starts a new segment with space for `bytes`. Returns false if the write must stall. */
   rotate(bytes: number): boolean;
   /** Closes cached table descriptors during a shortage. */
   releaseDescriptors(): void;
-  /** Operations below this sequence may be read. */
+  /** Makes the operations below `sequence` visible to reads. */
   publish(sequence: number): void;
-  /** Milliseconds by which each byte is to be held back: 0 while no one is behind. */
+  /** Write delay per byte. 0 while flushes and compactions keep up. */
   holdMsPerByte(): number;
-  /** Milliseconds that writes were held back. */
   stalled(ms: number): void;
 }
 
-/** Writes that wait, with their own copies, until there is room. */
+/** A queued write or batch, with copies of its keys and values. */
 interface Held {
   readonly writes: readonly Write[];
   readonly bytes: number;
@@ -47,12 +45,12 @@ interface Held {
   readonly deferred: Deferred;
 }
 
-/** A record in the making. */
+/** The WAL record that is being built. */
 interface Group {
   readonly segment: Segment;
   readonly at: number;
   operations: number;
-  /** Owed once the record is written, and once it is durable. */
+  /** Resolved when the record is written. `syncAck` is resolved when it is durable. */
   plain: Deferred | undefined;
   synced: Deferred | undefined;
 }
@@ -73,9 +71,9 @@ export class Commit {
   #releasing = false;
   #delayMs = 0;
   #failure: EngineError | undefined;
-  /** After a failure: makes durable what was acknowledged before it. */
+  /** The sync that runs after a failure, to persist the writes already acknowledged. */
   #lastSync: Promise<void> | undefined;
-  /** Bytes of operations taken since opening. */
+  /** Encoded size of all operations accepted since opening. */
   #userBytes = 0;
 
   constructor(parts: { steps: CommitSteps; clock: Clock; turn: EventLoopBudget }) {
@@ -90,7 +88,7 @@ export class Commit {
     });
   }
 
-  /** Why no write is accepted any more, if so. */
+  /** The error that permanently stopped writes, if any. */
   get failure(): EngineError | undefined {
     return this.#failure;
   }
@@ -99,7 +97,7 @@ export class Commit {
     return this.#userBytes;
   }
 
-  /** Pending while held writes wait for a descriptor for the next log. Never rejects. */
+  /** Pending while stalled writes wait for a descriptor for the next WAL. Never rejects. */
   get logRetry(): Promise<void> | undefined {
     return this.#logRetry;
   }
@@ -108,7 +106,7 @@ export class Commit {
     return this.#held.length > 0;
   }
 
-  /** Takes one put or delete; throws at once on input that is over a limit. */
+  /** Adds a put or delete to the current group. Throws synchronously on invalid input. */
   write(
     kind: number,
     key: string | Uint8Array,
@@ -129,7 +127,7 @@ export class Commit {
     return promiseOf(group, sync);
   }
 
-  /** Takes a batch, all or nothing; `now` turns times to live into expiries. */
+  /** Adds a batch atomically. TTLs are counted from `now`. */
   writeBatch(batch: readonly BatchOperation[], now: number, sync: boolean): Promise<void> {
     if (this.#failure !== undefined) throw this.#failure;
     const writes: Write[] = [];
@@ -146,15 +144,15 @@ export class Commit {
     return this.#append(writes, sync);
   }
 
-  /** Room was made: lets waiting writes go on, in their order. */
+  /** Retries the stalled writes in order. Call this when memtable space may be available. */
   roomMade(): void {
-    // Making room writes a group, which makes room: the loop below then just goes on.
+    // Guard against reentry: `#makeRoom` can commit a group, which calls this method.
     if (this.#releasing || this.#held.length === 0) return;
     this.#releasing = true;
     for (let first = this.#held[0]; first !== undefined; first = this.#held[0]) {
       const { writes, bytes, sync, deferred } = first;
       const hasRoom = this.#failure === undefined && this.#hasRoom(bytes);
-      // Looking for room writes a group, and that can fail: then nobody may go on waiting.
+      // If that commit failed, continue the loop to reject every stalled write.
       if (!hasRoom && this.#failure === undefined) break;
       this.#held.shift();
       if (this.#failure !== undefined) deferred.reject(this.#failure);
@@ -165,8 +163,8 @@ export class Commit {
   }
 
   /**
-   * Writes the open group now, and then no record is in the making: a segment may be sealed. False
-   * while an earlier group is still on its way; await `settled` and ask again.
+   * Writes the open group, so that the segment can be sealed. Returns false while an asynchronous
+   * write is in flight; await `waitForWrites` and try again.
    */
   flushGroup(): boolean {
     if (this.#writing !== undefined) return false;
@@ -174,7 +172,7 @@ export class Commit {
     return this.#writing === undefined;
   }
 
-  /** Resolves when every write taken so far is in the log. Never rejects. */
+  /** Resolves when every accepted write is in the WAL. Never rejects. */
   async settled(): Promise<void> {
     while (this.#group !== undefined || this.#writing !== undefined) {
       if (!this.flushGroup()) await this.#writing;
@@ -188,7 +186,6 @@ export class Commit {
     await this.#syncs.idle();
   }
 
-  /** Whether something is written that is not durable. */
   get isBehind(): boolean {
     return this.#syncs.isBehind;
   }
@@ -203,7 +200,7 @@ export class Commit {
     await deferred.promise;
   }
 
-  /** Ends a segment's log with a seal: a reader then knows that nothing was to follow. */
+  /** Appends a seal record, which marks the segment's WAL as complete. */
   seal(segment: Segment): void {
     const { memtable, log } = segment;
     const at = memtable.beginRecord();
@@ -215,24 +212,23 @@ export class Commit {
     });
     try {
       log.writeSync(memtable.arena, memtable.end, false);
-      // The next log says that this one reaches to its seal, so nothing there counts without it.
+      // Sync the seal too: recovery drops the next WAL unless this one has its full length.
       this.#syncs.written(segment);
     } catch (error) {
       this.fail(error as EngineError);
     }
   }
 
-  /** A flush made this segment's operations durable: its log needs no sync any more. */
+  /** Stops syncing the WAL of a segment that has been flushed to a table. */
   forget(segment: Segment): void {
     this.#syncs.forget(segment);
   }
 
-  /** Refuses the writes that wait, and no others: there will be no room for them. */
   refuseHeld(error: EngineError): void {
     for (const { deferred } of this.#held.splice(0)) deferred.reject(error);
   }
 
-  /** Refuses everything from now on. */
+  /** Rejects all pending and future writes. */
   fail(error: EngineError): void {
     this.#failure ??= error;
     const group = this.#group;
@@ -243,7 +239,7 @@ export class Commit {
     this.#lastSync ??= this.#syncRest();
   }
 
-  /** The logs may be sound: a flush can fail, too. Never rejects. */
+  /** The WALs may still be healthy, for example after a failed flush. Never rejects. */
   async #syncRest(): Promise<void> {
     await this.settled();
     await this.#syncs.finish();
@@ -260,7 +256,7 @@ export class Commit {
   }
 
   #hold(writes: readonly Write[], bytes: number, sync: boolean): Promise<void> {
-    // Looking for room may have been what failed; then nobody will ever make any.
+    // If `#makeRoom` just failed the WAL, a queued write would never be resumed.
     if (this.#failure !== undefined) return Promise.reject(this.#failure);
     if (this.#held.length === 0) this.#heldSince = this.#clock.elapsed();
     const deferred = defer();
@@ -292,7 +288,7 @@ export class Commit {
   #fitsMemtable(bytes: number): boolean {
     if (this.#steps.active().memtable.fits(bytes)) return true;
     if (!this.flushGroup() || this.#failure !== undefined) return false;
-    // A new memtable starts small: asking again lets it grow.
+    // A new memtable may start small, so grow it to fit.
     return this.#steps.rotate(bytes) && this.#steps.active().memtable.fits(bytes);
   }
 
@@ -363,9 +359,9 @@ export class Commit {
     rejectGroup(group, error);
   }
 
-  /** Acknowledges, at once unless someone is behind or the loop has waited long enough. */
+  /** Acknowledges a group, with a delay during a write stall or if the turn's budget is spent. */
   #settle(deferred: Deferred, bytes: number, operations: number): void {
-    // Counted also where a delay follows: the disk's free space is looked after by the turn's time.
+    // Charge the budget even when stalling: free-space checks rely on its turn start time.
     const isOver = this.#turn.shouldYield(operations);
     const hold = this.#steps.holdMsPerByte();
     this.#delayMs = hold === 0 ? 0 : this.#delayMs + bytes * hold;

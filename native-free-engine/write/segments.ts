@@ -1,7 +1,4 @@
-/**
- * Segments: a memtable and its log, made, filled, sealed and let go of in order. This is what the
- * commit path sees of the engine (`CommitSteps`).
- */
+/** Creates, seals and releases segments. A segment is a memtable and its WAL file. */
 
 import { logName } from "../base/file-names.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
@@ -27,11 +24,10 @@ export interface SegmentParts {
   readonly takeNumber: () => number;
   readonly background: () => { flushSoon(): void; readonly holdMsPerByte: number };
   readonly commit: () => Commit;
-  /** More bytes are with the operating system. */
+  /** Called after each group is written to the WAL. */
   readonly onWritten: () => void;
-  /** The first flush is not far: a thread may be started now. */
+  /** Called once, ahead of the first flush, so that a worker thread can start early. */
   readonly prepareFlush: () => void;
-  /** A segment was filled: a moment to look after the disk's free space. */
   readonly onSealed: () => void;
 }
 
@@ -69,12 +65,12 @@ export class Segments implements CommitSteps {
       return true;
     }
     if (tree.sealed.length < settings.tuning.sealedMax) return this.sealActive(bytes);
-    // Flushing may have been paused by a shortage.
+    // Flushing may have been paused by a shortage of descriptors or threads.
     this.#parts.background().flushSoon();
     return false;
   }
 
-  /** Seals the active segment whatever waits already; false when its log has failed. */
+  /** Seals the active segment even if the flush queue is full. Returns false if the WAL failed. */
   sealActive(bytes: number): boolean {
     const { tree, commit, background } = this.#parts;
     const full = tree.active;
@@ -118,7 +114,7 @@ export class Segments implements CommitSteps {
     this.#stallMs += ms;
   }
 
-  /** The flush of the oldest sealed segment is in the manifest: its log is not needed. */
+  /** Releases the oldest sealed segment and deletes its WAL, once its table is in the manifest. */
   flushed(segment: Segment): void {
     const { files, tree } = this.#parts;
     const newer = tree.sealed.at(-1) ?? tree.active;

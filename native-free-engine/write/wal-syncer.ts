@@ -1,7 +1,6 @@
 /**
- * Making logs durable: which segments have bytes that a power cut would lose, and who waits for
- * them. One sync runs at a time, and what was written before it began is covered by it. Logs are
- * synced in their order, so that nothing is acknowledged before what came first.
+ * Syncs WAL files and acknowledges the writes waiting for them. One sync runs at a time and covers
+ * all earlier writes. WALs are synced oldest first, so writes become durable in order.
  */
 
 import type { Clock } from "../env/clock.ts";
@@ -9,9 +8,8 @@ import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { EngineError } from "../errors.ts";
 import type { Segment } from "../memtable/memtable.ts";
 
-/** All that syncing needs from the engine. */
 export interface SyncSteps {
-  /** Everything below this sequence survives a power cut. */
+  /** Records that all operations below `sequence` are durable. */
   markDurable(sequence: number): void;
   durableSequence(): number;
 }
@@ -42,14 +40,13 @@ export class LogSyncs {
     this.#onFailure = parts.onFailure;
   }
 
-  /** More bytes of this segment's log are with the operating system. */
   written(segment: Segment): void {
     if (this.#unsynced.at(-1) !== segment) this.#unsynced.push(segment);
   }
 
-  /** Settles when everything up to the sequence is durable. */
+  /** Resolves `deferred` once all operations below `sequence` are durable. */
   wait(sequence: number, deferred: Deferred): void {
-    // A large write may come back after the sync that ended everything.
+    // An asynchronous write can complete after a sync has failed.
     if (this.#failure !== undefined) {
       deferred.reject(this.#failure);
       return;
@@ -58,39 +55,38 @@ export class LogSyncs {
     this.#start();
   }
 
-  /** Whether anything written is not durable yet. */
   get isBehind(): boolean {
     return this.#unsynced.length > 0;
   }
 
-  /** The first sequence that is not written yet, as far as it is not durable. */
+  /** The sequence number at the end of the written WAL data. */
   get lastWritten(): number {
     const segment = this.#unsynced.at(-1);
     if (segment === undefined) return this.#steps.durableSequence();
     return segment.memtable.firstSequence + segment.log.written;
   }
 
-  /** Resolves when no sync is under way. Never rejects. */
+  /** Resolves when no sync is running. Never rejects. */
   async idle(): Promise<void> {
     while (this.#syncing !== undefined) await this.#syncing;
   }
 
-  /** A flush made this segment's operations durable: its log needs no sync any more. */
+  /** Stops syncing the WAL of a segment that has been flushed to a table. */
   forget(segment: Segment): void {
     this.#unsynced = this.#unsynced.filter((other) => other !== segment);
     this.#resolveDurable();
   }
 
   /**
-   * Syncs what is left, as far as the logs are sound. Nobody waits for it, but durability
-   * "interval" has promised it to those who were answered before the failure. Never rejects.
+   * Syncs the remaining healthy WALs after a failure. Writes that were acknowledged under
+   * durability "interval" must still become durable. Never rejects.
    */
   async finish(): Promise<void> {
     await this.idle();
     await this.#syncLater();
   }
 
-  /** Nobody can be promised anything any more. */
+  /** Rejects all current and future waiters. */
   fail(error: EngineError): void {
     this.#failure ??= error.applied === "no" ? unsure(error) : error;
     for (const waiter of this.#waiters.splice(0)) waiter.deferred.reject(this.#failure);
@@ -128,8 +124,8 @@ export class LogSyncs {
     for (const segment of [...this.#unsynced]) {
       if (!this.#unsynced.includes(segment)) continue;
       const from = this.#clock.elapsed();
-      // Read only now: what was written while older logs were synced is covered by this one, and
-      // must be known as durable too, since the segment may be off the list after it.
+      // Read the size just before the sync, so that it includes writes made while older WALs were
+      // syncing. The segment may leave `#unsynced` afterwards, so they must be marked now.
       const size = segment.log.written;
       try {
         await segment.log.sync();
@@ -143,7 +139,7 @@ export class LogSyncs {
       if (segment.log.written === size) {
         this.#unsynced = this.#unsynced.filter((other) => other !== segment);
       }
-      // All older logs were synced before, and they are full.
+      // All older WALs are sealed and already synced.
       this.#steps.markDurable(segment.memtable.firstSequence + size);
       this.#resolveDurable();
     }
@@ -161,23 +157,21 @@ export class LogSyncs {
   }
 }
 
-/** Who waits for a sync has written already, whatever the failed flush or merge says of itself. */
+/** A write waiting for a sync is already in the WAL, so its error must not say `applied: "no"`. */
 function unsure(cause: EngineError): EngineError {
   return new EngineError(cause.code, cause.message, { cause, applied: "maybe" });
 }
 
 /**
- * Whether an fdatasync may block the loop. Where one takes 150 µs, a trip through the thread pool
- * costs a quarter on top; where it takes milliseconds, blocking would hold up everyone else.
+ * Syncs may block the event loop while their average latency is below this. The thread pool adds 25
+ * % to a 150 µs fdatasync, but blocking for milliseconds would delay other requests.
  */
-
-/** Blocking is allowed while syncs stay under this on average. */
 const quickMs = 1;
-/** Weight of the newest sample. */
+/** Weight of the newest sample in the moving average. */
 const weight = 0.2;
 
 export class SyncPace {
-  /** Unknown disks count as slow until they have shown otherwise. */
+  /** Assume a slow disk until measurements show otherwise. */
   #averageMs = 2 * quickMs;
 
   isQuick(): boolean {
@@ -185,12 +179,12 @@ export class SyncPace {
   }
 
   note(ms: number): void {
-    // One outlier of 20 ms must not be averaged away: it sends the next syncs to the pool.
+    // A single 20 ms outlier is enough to move the following syncs to the thread pool.
     this.#averageMs += (ms - this.#averageMs) * weight;
   }
 }
 
-/** A promise whose fate is decided elsewhere: an acknowledgement that is still owed. */
+/** A promise with its resolve and reject functions, used for a pending acknowledgement. */
 export interface Deferred {
   readonly promise: Promise<void>;
   readonly resolve: () => void;
