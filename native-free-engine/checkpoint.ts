@@ -27,13 +27,13 @@ export async function createCheckpoint(
 ): Promise<void> {
   const { disk, tree, commit, segments } = components;
   // Do not await between this loop and the seal, or the seal could split a new write group.
-  while (!commit.flushGroup()) await commit.settled();
+  while (!commit.flushGroup()) await commit.waitForWrites();
   if (commit.failure !== undefined) throw commit.failure;
   // Do not await until the first file exists, or two checkpoints could both pass this check.
   const existed = disk.existsSync(directory);
   if (existed && !disk.isEmptySync(directory)) throw notEmptyError(directory);
   if (tree.active.memtable.keyCount > 0 && !segments.sealActive(0)) throw commit.failure;
-  const view = tree.view();
+  const view = tree.acquireView();
   const reservedPaths: string[] = [];
   const reservePath = (name: string): string => {
     const path = pathIn(directory, name);

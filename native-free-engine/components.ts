@@ -15,15 +15,15 @@ import { ManifestChain } from "./manifest/manifest.ts";
 import { OpenTables, TableSet } from "./manifest/table-set.ts";
 import type { ManifestState } from "./manifest/version.ts";
 import { SpareBuffers } from "./memtable/buffers.ts";
-import type { Settings } from "./options.ts";
-import { Reader } from "./read/point-reader.ts";
-import { Snapshots } from "./read/snapshots.ts";
-import { Tree } from "./read/tree.ts";
+import type { EngineSettings } from "./options.ts";
+import { PointReader } from "./read/point-reader.ts";
+import { SnapshotList } from "./read/snapshots.ts";
+import { LsmTree } from "./read/tree.ts";
 import type { Identity, Recovered } from "./recovery/recovery.ts";
 import { BlockCache } from "./sstable/block-cache.ts";
 import { fileHeaderBytes } from "./wal/record.ts";
-import { Commit } from "./write/group-commit.ts";
-import { Segments } from "./write/segments.ts";
+import { GroupCommit } from "./write/group-commit.ts";
+import { SegmentManager } from "./write/segments.ts";
 
 /** Time between WAL syncs when `durability` is "interval". */
 const syncIntervalMs = 100;
@@ -38,7 +38,7 @@ export interface Env {
 /** State shared by the read and write paths. */
 interface SharedState extends Env {
   readonly directory: string;
-  readonly settings: Settings;
+  readonly settings: EngineSettings;
   readonly identity: Identity;
   readonly report: Recovered["report"];
   readonly sealedLogs: Recovered["sealedLogs"];
@@ -47,8 +47,8 @@ interface SharedState extends Env {
   readonly pace: ReadLatencyMonitor;
   readonly files: OpenTables;
   readonly descriptors: DescriptorCache;
-  readonly tree: Tree;
-  readonly snapshots: Snapshots;
+  readonly tree: LsmTree;
+  readonly snapshots: SnapshotList;
   readonly spare: SpareBuffers;
   readonly space: DiskSpaceMonitor;
   /** Open scans, which are closed together with the engine. */
@@ -58,13 +58,13 @@ interface SharedState extends Env {
 }
 
 interface WritePath {
-  readonly segments: Segments;
-  readonly commit: Commit;
+  readonly segments: SegmentManager;
+  readonly commit: GroupCommit;
   readonly background: Background;
 }
 
 export interface EngineComponents extends SharedState, WritePath {
-  readonly reader: Reader;
+  readonly reader: PointReader;
   /** Closes the engine after the `running` calls have settled. */
   shutDown(running: Iterable<Promise<void>>): Promise<void>;
 }
@@ -72,7 +72,7 @@ export interface EngineComponents extends SharedState, WritePath {
 /** Builds the components from the recovered state and starts background work. */
 export function createComponents(
   env: Env,
-  config: { readonly directory: string; readonly settings: Settings },
+  config: { readonly directory: string; readonly settings: EngineSettings },
   recovered: Recovered,
   lock: DiskLock | undefined,
 ): EngineComponents {
@@ -91,7 +91,7 @@ export function createComponents(
   const writePath = createWritePath(state, manifest);
   const { hashSeed } = recovered.identity;
   const components: EngineComponents = {
-    reader: new Reader({ tree, hashSeed, clock, turn, pace }),
+    reader: new PointReader({ tree, hashSeed, clock, turn, pace }),
     shutDown: (running) => shutDown(components, running, { manifest, lock }),
     // Keep spreads last. V8 gives each literal that starts with a spread a new hidden class, so
     // opening a second engine would deoptimize the code compiled for the first.
@@ -108,7 +108,7 @@ export function createComponents(
 
 function createSharedState(
   env: Env,
-  config: { readonly directory: string; readonly settings: Settings },
+  config: { readonly directory: string; readonly settings: EngineSettings },
   recovered: Recovered,
 ): SharedState {
   const { clock } = env;
@@ -134,8 +134,8 @@ function createSharedState(
     cache,
     pace,
     files,
-    tree: new Tree(recovered.active, recovered.sealed, set, recovered.sequence),
-    snapshots: new Snapshots(),
+    tree: new LsmTree(recovered.active, recovered.sealed, set, recovered.sequence),
+    snapshots: new SnapshotList(),
     spare: new SpareBuffers(),
     space: new DiskSpaceMonitor({ disk, directory, clock, turn, reserveBytes }),
     scans: new Set(),
@@ -156,7 +156,7 @@ function createWritePath(state: SharedState, manifest: ManifestChain | undefined
     state.settings.durability === "interval"
       ? createIntervalSyncer(clock, () => ({ commit, background }))
       : undefined;
-  const segments: Segments = new Segments({
+  const segments: SegmentManager = new SegmentManager({
     hashSeed,
     background: () => background,
     commit: () => commit,
@@ -169,12 +169,12 @@ function createWritePath(state: SharedState, manifest: ManifestChain | undefined
     onSealed: () => space.refreshInBackground(),
     ...state,
   });
-  const commit: Commit = new Commit({ steps: segments, clock, turn });
+  const commit: GroupCommit = new GroupCommit({ host: segments, clock, turn });
   const background: Background = new Background({
     hashSeed,
     commit: () => commit,
     manifest,
-    onFlushed: (segment) => segments.flushed(segment),
+    onFlushed: (segment) => segments.onFlushed(segment),
     ...state,
     snapshots: () => snapshots.marks(),
   });
@@ -206,7 +206,7 @@ function createIntervalSyncer(
       await clock.sleep(syncIntervalMs);
       if (background.isStopping) break;
       await commit.syncAll().catch(() => {});
-    } while (commit.isBehind && commit.failure === undefined);
+    } while (commit.hasUnsyncedWrites && commit.failure === undefined);
     running = false;
   };
   return () => {
@@ -232,12 +232,14 @@ export async function shutDown(
     background.drain();
     for (const scan of [...scans]) await scan.close();
     await Promise.allSettled(calls);
-    await commit.settled();
-    while (commit.hasHeldWrites && background.failure === undefined) {
+    await commit.waitForWrites();
+    while (commit.hasStalledWrites && background.failure === undefined) {
       // If the flush fails, reject only the stalled writes. Accepted writes are still synced.
-      await background.flushed().catch((cause) => commit.refuseHeld(stalledWriteError(cause)));
+      await background
+        .flushed()
+        .catch((cause) => commit.rejectStalledWrites(stalledWriteError(cause)));
       await commit.logRetry;
-      await commit.settled();
+      await commit.waitForWrites();
     }
     await background.stop();
     if (resources.manifest !== undefined && commit.failure === undefined) {
@@ -275,7 +277,7 @@ async function sealLogs(components: EngineComponents): Promise<void> {
     ({ memtable }) => memtable.end > fileHeaderBytes,
   );
   if (unflushed.length === 0) return;
-  for (const { log } of unflushed) if (log.synced < log.written) await log.sync();
+  for (const { log } of unflushed) if (log.syncedBytes < log.writtenBytes) await log.sync();
   const sealedLogs = unflushed.map(({ memtable }) => ({
     number: memtable.logNumber,
     end: memtable.end,

@@ -28,16 +28,16 @@ import { boundsOf } from "./iterator/scan.ts";
 import type { SnapshotMark } from "./iterator/visibility.ts";
 import { type KeyBounds, overlaps } from "./manifest/version.ts";
 import {
-  putNames,
-  rangeNames,
-  readNames,
-  refuseUnknown,
-  scanNames,
-  writeNames,
+  putOptionNames,
+  rangeOptionNames,
+  readOptionNames,
+  rejectUnknownOptions,
+  scanOptionNames,
+  writeOptionNames,
 } from "./options.ts";
 import { approximateBytes, openScan } from "./read/open-scan.ts";
 import type { TableMeta } from "./sstable/table-info.ts";
-import { expiryOf } from "./write/batch.ts";
+import { ttlToExpiry } from "./write/batch.ts";
 
 const emptyValue = new Uint8Array(0);
 /** Sentinel for "no options", so that hot paths skip validation. */
@@ -89,11 +89,11 @@ export class LsmEngine implements Engine {
     try {
       this.#checkWritable();
       this.#components.space.checkWriteAllowed(options.frees === true ? "frees" : "fills");
-      if (options !== noOptions) refuseUnknown(options, putNames);
+      if (options !== noOptions) rejectUnknownOptions(options, putOptionNames);
       const sync = options.sync ?? this.#syncByDefault;
       const { ttlMs } = options;
       if (ttlMs === undefined) return this.#components.commit.write(kindValue, key, value, 0, sync);
-      const expiry = expiryOf(ttlMs, this.#components.clock.now());
+      const expiry = ttlToExpiry(ttlMs, this.#components.clock.now());
       return this.#components.commit.write(kindExpiring, key, value, expiry, sync);
     } catch (error) {
       return Promise.reject(error);
@@ -104,7 +104,7 @@ export class LsmEngine implements Engine {
     try {
       this.#checkWritable();
       this.#components.space.checkWriteAllowed("frees");
-      if (options !== noOptions) refuseUnknown(options, writeNames);
+      if (options !== noOptions) rejectUnknownOptions(options, writeOptionNames);
       const sync = options.sync ?? this.#syncByDefault;
       return this.#components.commit.write(kindTombstone, key, emptyValue, 0, sync);
     } catch (error) {
@@ -120,7 +120,7 @@ export class LsmEngine implements Engine {
       }
       const frees = options.frees ?? operations.every((operation) => operation?.type === "del");
       this.#components.space.checkWriteAllowed(frees ? "frees" : "fills");
-      if (options !== noOptions) refuseUnknown(options, writeNames);
+      if (options !== noOptions) rejectUnknownOptions(options, writeOptionNames);
       const sync = options.sync ?? this.#syncByDefault;
       return this.#components.commit.writeBatch(operations, this.#components.clock.now(), sync);
     } catch (error) {
@@ -129,7 +129,7 @@ export class LsmEngine implements Engine {
   }
 
   scan(options: ScanOptions = noOptions): Scan {
-    return openScan(this.#components, options, this.#prepareRead(options, scanNames));
+    return openScan(this.#components, options, this.#prepareRead(options, scanOptionNames));
   }
 
   snapshot(): Snapshot {
@@ -154,7 +154,7 @@ export class LsmEngine implements Engine {
 
   approximateBytes(range: Range = noOptions): number {
     this.#checkOpen();
-    refuseUnknown(range, rangeNames);
+    rejectUnknownOptions(range, rangeOptionNames);
     return approximateBytes(this.#components, range);
   }
 
@@ -181,14 +181,14 @@ export class LsmEngine implements Engine {
     this.#checkWritable();
     this.#components.space.checkWriteAllowed("frees");
     const { commit, tree, segments, background } = this.#components;
-    while (!commit.flushGroup()) await commit.settled();
+    while (!commit.flushGroup()) await commit.waitForWrites();
     if (commit.failure !== undefined) throw commit.failure;
     if (tree.active.memtable.keyCount > 0 && !segments.sealActive(0)) throw commit.failure;
     await background.flushed();
   }
 
   async #compact(range: Range): Promise<void> {
-    refuseUnknown(range, rangeNames);
+    rejectUnknownOptions(range, rangeOptionNames);
     const bounds = boundsOf(range);
     await this.#flush();
     const { background, tree, snapshots, clock, takeNumber } = this.#components;
@@ -231,12 +231,12 @@ export class LsmEngine implements Engine {
     }
   }
 
-  #prepareRead(options: ReadOptions, names = readNames): SnapshotMark | undefined {
+  #prepareRead(options: ReadOptions, names = readOptionNames): SnapshotMark | undefined {
     if (this.#closing !== undefined) throw closedError();
     if (options === noOptions) return undefined;
-    refuseUnknown(options, names);
+    rejectUnknownOptions(options, names);
     const { snapshot } = options;
-    return snapshot === undefined ? undefined : this.#components.snapshots.markOf(snapshot);
+    return snapshot === undefined ? undefined : this.#components.snapshots.resolve(snapshot);
   }
 
   #checkOpen(): void {
@@ -265,7 +265,7 @@ export function collectEngineStats(components: EngineComponents): EngineStats {
     levels: tree.set.version.levels.map(levelStats),
     memtableBytes: tree.active.memtable.end,
     flushQueueBytes: tree.sealedBytes,
-    logBytes: [tree.active, ...tree.sealed].reduce((sum, { log }) => sum + log.written, 0),
+    logBytes: [tree.active, ...tree.sealed].reduce((sum, { log }) => sum + log.writtenBytes, 0),
     userBytes,
     logBytesWritten: segments.logBytes,
     flushBytesWritten: counters.flushBytesWritten,

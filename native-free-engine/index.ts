@@ -11,7 +11,7 @@ import { hasThreads, loadThreads, threadWorkers } from "./compaction/thread-work
 import { inlineWorkers } from "./compaction/workers.ts";
 import { nodeDisk } from "./env/node-disk.ts";
 import { systemClock } from "./env/system-clock.ts";
-import { openOn } from "./open.ts";
+import { openWithEnv } from "./open.ts";
 import type { Identity } from "./recovery/recovery.ts";
 import type { SalvageReport } from "./repair/salvage.ts";
 import type { VerifyReport } from "./repair/verify.ts";
@@ -57,7 +57,7 @@ export async function openEngine(location: string, options: EngineOptions = {}):
   const disk = nodeDisk();
   const inline = options?.workers === false || options?.readOnly === true || !hasThreads(disk);
   const workers = inline ? inlineWorkers(disk, systemClock) : threadWorkers();
-  const opened = openOn({ disk, clock: systemClock, workers }, directory, options, {
+  const opened = openWithEnv({ disk, clock: systemClock, workers }, directory, options, {
     memoryBytes: process.constrainedMemory?.() || totalmem(),
     newIdentity,
   });

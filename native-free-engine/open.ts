@@ -9,7 +9,7 @@ import { withDirectorySyncGuard } from "./env/directory-sync-guard.ts";
 import type { Disk } from "./env/disk.ts";
 import { formatMebibytes, isDiskFullError } from "./env/disk-space.ts";
 import { EngineError, isEngineError } from "./errors.ts";
-import { type Settings, settingsOf, type Tuning } from "./options.ts";
+import { type EngineSettings, type EngineTuning, resolveEngineSettings } from "./options.ts";
 import { refuseLevelDb } from "./recovery/foreign-database.ts";
 import { findDatabase, type Identity, recover, recoverReadOnly } from "./recovery/recovery.ts";
 
@@ -17,18 +17,18 @@ import { findDatabase, type Identity, recover, recoverReadOnly } from "./recover
 export interface OpenContext {
   readonly memoryBytes: number;
   readonly newIdentity: () => Identity;
-  readonly tuning?: Partial<Tuning>;
+  readonly tuning?: Partial<EngineTuning>;
 }
 
 /**
  * A read-only open retries, because a concurrent writer may delete a file that it needs. The same
  * error twice in a row is treated as permanent.
  */
-const readOnlyTriesMax = 50;
-const readOnlyWaitMs = 10;
+const readOnlyAttemptsMax = 50;
+const readOnlyRetryDelayMs = 10;
 
-export async function openOn(
-  world: Env,
+export async function openWithEnv(
+  env: Env,
   directory: string,
   options: EngineOptions,
   context: OpenContext,
@@ -37,24 +37,24 @@ export async function openOn(
     if (typeof directory !== "string" || directory === "") {
       throw new TypeError("location must be the path of a directory");
     }
-    const settings = settingsOf(options, context, context.tuning);
+    const settings = resolveEngineSettings(options, context, context.tuning);
     await loadHash();
-    const open = settings.readOnly ? openToRead : openToWrite;
-    return await open(world, directory, settings, context);
+    const open = settings.readOnly ? openReadOnly : openReadWrite;
+    return await open(env, directory, settings, context);
   } catch (error) {
-    await world.workers.close();
-    throw typeof directory === "string" ? wrapped(error, directory) : error;
+    await env.workers.close();
+    throw typeof directory === "string" ? wrapOpenError(error, directory) : error;
   }
 }
 
-async function openToWrite(
-  outside: Env,
+async function openReadWrite(
+  baseEnv: Env,
   directory: string,
-  settings: Settings,
+  settings: EngineSettings,
   context: OpenContext,
 ): Promise<LsmEngine> {
-  const disk = withDirectorySyncGuard(outside.disk);
-  const world = { ...outside, disk, workers: namedWorkers(disk, outside.workers) };
+  const disk = withDirectorySyncGuard(baseEnv.disk);
+  const env = { ...baseEnv, disk, workers: namedWorkers(disk, baseEnv.workers) };
   if (!disk.existsSync(directory)) {
     // Throws DATABASE_MISSING unless `createIfMissing` is set.
     findDatabase(disk, directory, settings);
@@ -64,21 +64,21 @@ async function openToWrite(
   refuseLevelDb(disk, directory);
   const lock = await disk.lock(directory);
   try {
-    const recovered = await recover({ ...world, directory, settings, ...context });
-    const parts = createComponents(world, { directory, settings }, recovered, lock);
+    const recovered = await recover({ ...env, directory, settings, ...context });
+    const components = createComponents(env, { directory, settings }, recovered, lock);
     // Measure free space now, so that even the first write is rejected on a full disk.
-    await parts.space.refresh();
-    return new LsmEngine(parts);
+    await components.space.refresh();
+    return new LsmEngine(components);
   } catch (error) {
     await lock.release();
-    throw isDiskFullError(error) ? fullDisk(disk, { directory, settings }, error) : error;
+    throw isDiskFullError(error) ? diskFullError(disk, { directory, settings }, error) : error;
   }
 }
 
 /** Opening needs space to rewrite the WALs, plus half the reserve for a node's startup writes. */
-function fullDisk(
+function diskFullError(
   disk: Disk,
-  { directory, settings }: { readonly directory: string; readonly settings: Settings },
+  { directory, settings }: { readonly directory: string; readonly settings: EngineSettings },
   cause: unknown,
 ): EngineError {
   let bytes = settings.tuning.reserveBytes / 2;
@@ -88,51 +88,51 @@ function fullDisk(
     bytes += log.bytesSync();
     log.closeSync();
   }
-  const said = `cannot open ${directory}: the disk is full; ${formatMebibytes(bytes)} must be free`;
-  return new EngineError("DISK_FULL", said, { cause });
+  const message = `cannot open ${directory}: the disk is full; ${formatMebibytes(bytes)} must be free`;
+  return new EngineError("DISK_FULL", message, { cause });
 }
 
-async function openToRead(
-  world: Env,
+async function openReadOnly(
+  env: Env,
   directory: string,
-  settings: Settings,
+  settings: EngineSettings,
   context: OpenContext,
 ): Promise<LsmEngine> {
   // Recovery is synchronous. Yield, so that reopening in a loop cannot starve the event loop.
-  await world.clock.sleep(0);
-  let before: string | undefined;
-  for (let tries = 1; ; tries++) {
+  await env.clock.sleep(0);
+  let previousMessage: string | undefined;
+  for (let attempt = 1; ; attempt++) {
     try {
-      const recovered = recoverReadOnly({ ...world, directory, settings, ...context });
-      const parts = createComponents(world, { directory, settings }, recovered, undefined);
+      const recovered = recoverReadOnly({ ...env, directory, settings, ...context });
+      const components = createComponents(env, { directory, settings }, recovered, undefined);
       try {
         // Open every table now: an open file stays readable after the writer unlinks it.
-        for (const handle of parts.tree.set.handles) handle.table();
+        for (const handle of components.tree.set.handles) handle.table();
       } catch (error) {
-        parts.files.closeAll();
+        components.files.closeAll();
         throw error;
       }
-      return new LsmEngine(parts);
+      return new LsmEngine(components);
     } catch (error) {
       const fatal =
         isEngineError(error, "DATABASE_MISSING") || isEngineError(error, "FORMAT_TOO_NEW");
-      const said = String(error);
-      if (fatal || said === before || tries === readOnlyTriesMax) throw error;
-      before = said;
-      await world.clock.sleep(readOnlyWaitMs);
+      const message = String(error);
+      if (fatal || message === previousMessage || attempt === readOnlyAttemptsMax) throw error;
+      previousMessage = message;
+      await env.clock.sleep(readOnlyRetryDelayMs);
     }
   }
 }
 
 /** Wraps a Node system error as DIRECTORY_INVALID or IO. Returns any other error unchanged. */
-function wrapped(error: unknown, directory: string): unknown {
+function wrapOpenError(error: unknown, directory: string): unknown {
   const code = (error as { code?: unknown } | undefined)?.code;
   if (error instanceof EngineError || typeof code !== "string") return error;
-  const said = error instanceof Error ? error.message : String(error);
+  const message = error instanceof Error ? error.message : String(error);
   const unusable = ["ENOTDIR", "EACCES", "EPERM", "EROFS", "EEXIST"].includes(code);
   return new EngineError(
     unusable ? "DIRECTORY_INVALID" : "IO",
-    `cannot open ${directory}: ${said}`,
+    `cannot open ${directory}: ${message}`,
     {
       cause: error,
       applied: "no",

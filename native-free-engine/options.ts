@@ -32,7 +32,7 @@ export interface LevelLimits {
   readonly tableBytes: number;
 }
 
-export interface Settings {
+export interface EngineSettings {
   readonly createIfMissing: boolean;
   readonly errorIfExists: boolean;
   readonly readOnly: boolean;
@@ -42,10 +42,10 @@ export interface Settings {
   readonly maxOpenFiles: number;
   readonly compression: "auto" | readonly Codec[];
   readonly workers: boolean;
-  readonly tuning: Tuning;
+  readonly tuning: EngineTuning;
 }
 
-export interface Tuning {
+export interface EngineTuning {
   readonly blockBytes: number;
   readonly limits: LevelLimits;
   /** Maximum number of memtables waiting for a flush before writes stall. */
@@ -58,7 +58,7 @@ export interface Tuning {
   readonly manifestRollBytes: number;
 }
 
-const names: Readonly<Record<keyof EngineOptions, true>> = {
+const engineOptionNames: Readonly<Record<keyof EngineOptions, true>> = {
   createIfMissing: true,
   errorIfExists: true,
   readOnly: true,
@@ -78,7 +78,7 @@ const defaultMemtableBytes = 16 << 20;
  */
 const defaultCacheBytes = 104 << 20;
 
-function defaultTuning(memtableBytes: number): Tuning {
+function defaultTuning(memtableBytes: number): EngineTuning {
   return {
     blockBytes: 4096,
     limits: {
@@ -101,40 +101,45 @@ function defaultTuning(memtableBytes: number): Tuning {
 }
 
 /** Fills in defaults; throws OPTION_INVALID naming the option, the value and what is allowed. */
-export function settingsOf(
+export function resolveEngineSettings(
   options: EngineOptions,
   machine: { readonly memoryBytes: number },
-  tuning?: Partial<Tuning>,
-): Settings {
+  tuning?: Partial<EngineTuning>,
+): EngineSettings {
   if (typeof options !== "object" || options === null) {
     throw new TypeError(`options must be an object, got ${describeType(options)}`);
   }
-  refuseUnknown(options, names);
-  const memtableBytes = integer("memtableBytes", options.memtableBytes, defaultMemtableBytes, {
-    min: memtableBytesMin,
-    max: memtableBytesMax,
-  });
-  const eighth = Math.floor(machine.memoryBytes / 8);
-  const cacheBytes = integer(
+  rejectUnknownOptions(options, engineOptionNames);
+  const memtableBytes = integerOption(
+    "memtableBytes",
+    options.memtableBytes,
+    defaultMemtableBytes,
+    {
+      min: memtableBytesMin,
+      max: memtableBytesMax,
+    },
+  );
+  const eighthOfMemory = Math.floor(machine.memoryBytes / 8);
+  const cacheBytes = integerOption(
     "cacheBytes",
     options.cacheBytes,
-    Math.min(defaultCacheBytes, eighth),
+    Math.min(defaultCacheBytes, eighthOfMemory),
     { min: 0, max: cacheBytesMax },
   );
-  const readOnly = flag("readOnly", options.readOnly, false);
+  const readOnly = booleanOption("readOnly", options.readOnly, false);
   return {
-    createIfMissing: flag("createIfMissing", options.createIfMissing, true) && !readOnly,
-    errorIfExists: flag("errorIfExists", options.errorIfExists, false),
+    createIfMissing: booleanOption("createIfMissing", options.createIfMissing, true) && !readOnly,
+    errorIfExists: booleanOption("errorIfExists", options.errorIfExists, false),
     readOnly,
-    durability: oneOf("durability", options.durability ?? "os", ["os", "interval", "sync"]),
+    durability: enumOption("durability", options.durability ?? "os", ["os", "interval", "sync"]),
     memtableBytes,
     cacheBytes,
-    maxOpenFiles: integer("maxOpenFiles", options.maxOpenFiles, defaultOpenFiles, {
+    maxOpenFiles: integerOption("maxOpenFiles", options.maxOpenFiles, defaultOpenFiles, {
       min: openFilesMin,
       max: openFilesMax,
     }),
-    compression: compressionOf(options.compression ?? "auto"),
-    workers: flag("workers", options.workers, true),
+    compression: parseCompression(options.compression ?? "auto"),
+    workers: booleanOption("workers", options.workers, true),
     tuning: { ...defaultTuning(memtableBytes), ...tuning },
   };
 }
@@ -143,8 +148,8 @@ export function settingsOf(
  * Chooses the codec for new tables. `databaseBytes` is the uncompressed size. `auto` compresses
  * only once the database outgrows the cache, because the cache then holds more of it.
  */
-export function codecAt(
-  { compression, cacheBytes }: Settings,
+export function codecForLevel(
+  { compression, cacheBytes }: EngineSettings,
   level: number,
   databaseBytes: number,
 ): Codec {
@@ -152,54 +157,58 @@ export function codecAt(
   return compression[Math.min(level, compression.length - 1)] ?? "none";
 }
 
-function compressionOf(choice: Compression): "auto" | readonly Codec[] {
+function parseCompression(choice: Compression): "auto" | readonly Codec[] {
   if (choice === "auto") return choice;
   const levels: readonly unknown[] = typeof choice === "string" ? [choice] : choice;
   if (!Array.isArray(levels) || levels.length === 0) {
     const rule = `must be "auto", ${codecs.join(", ")} or one of these per level`;
-    throw invalid("compression", choice, rule);
+    throw invalidOptionError("compression", choice, rule);
   }
-  return levels.map((level) => oneOf("compression", level, codecs));
+  return levels.map((level) => enumOption("compression", level, codecs));
 }
 
-function integer(
+function integerOption(
   name: string,
   value: number | undefined,
-  otherwise: number,
+  defaultValue: number,
   bounds: { readonly min: number; readonly max: number },
 ): number {
-  if (value === undefined) return otherwise;
+  if (value === undefined) return defaultValue;
   if (Number.isInteger(value) && value >= bounds.min && value <= bounds.max) return value;
-  throw invalid(name, value, `must be a whole number from ${bounds.min} to ${bounds.max}`);
+  throw invalidOptionError(
+    name,
+    value,
+    `must be a whole number from ${bounds.min} to ${bounds.max}`,
+  );
 }
 
-function flag(name: string, value: boolean | undefined, otherwise: boolean): boolean {
-  if (value === undefined) return otherwise;
+function booleanOption(name: string, value: boolean | undefined, defaultValue: boolean): boolean {
+  if (value === undefined) return defaultValue;
   if (typeof value === "boolean") return value;
-  throw invalid(name, value, "must be true or false");
+  throw invalidOptionError(name, value, "must be true or false");
 }
 
-function oneOf<T extends string>(name: string, value: unknown, allowed: readonly T[]): T {
+function enumOption<T extends string>(name: string, value: unknown, allowed: readonly T[]): T {
   const match = allowed.find((choice) => choice === value);
   if (match !== undefined) return match;
-  throw invalid(name, value, `must be one of ${allowed.join(", ")}`);
+  throw invalidOptionError(name, value, `must be one of ${allowed.join(", ")}`);
 }
 
-function invalid(name: string, value: unknown, rule: string): EngineError {
-  const shown = typeof value === "string" ? JSON.stringify(value) : String(value);
-  return new EngineError("OPTION_INVALID", `option ${name} ${rule}, got ${shown.slice(0, 64)}`);
+function invalidOptionError(name: string, value: unknown, rule: string): EngineError {
+  const formatted = typeof value === "string" ? JSON.stringify(value) : String(value);
+  return new EngineError("OPTION_INVALID", `option ${name} ${rule}, got ${formatted.slice(0, 64)}`);
 }
 
 /** The option names that a call accepts. */
-type NamesOf<T> = Readonly<Record<keyof T, true>>;
+type OptionNames<T> = Readonly<Record<keyof T, true>>;
 
-export const readNames: NamesOf<ReadOptions> = { snapshot: true };
-export const writeNames: NamesOf<WriteOptions> = { sync: true, frees: true };
-export const putNames: NamesOf<PutOptions> = { ...writeNames, ttlMs: true };
-export const rangeNames: NamesOf<Range> = { gt: true, gte: true, lt: true, lte: true };
-export const scanNames: NamesOf<ScanOptions> = {
-  ...rangeNames,
-  ...readNames,
+export const readOptionNames: OptionNames<ReadOptions> = { snapshot: true };
+export const writeOptionNames: OptionNames<WriteOptions> = { sync: true, frees: true };
+export const putOptionNames: OptionNames<PutOptions> = { ...writeOptionNames, ttlMs: true };
+export const rangeOptionNames: OptionNames<Range> = { gt: true, gte: true, lt: true, lte: true };
+export const scanOptionNames: OptionNames<ScanOptions> = {
+  ...rangeOptionNames,
+  ...readOptionNames,
   reverse: true,
   limit: true,
   values: true,
@@ -211,10 +220,13 @@ export const scanNames: NamesOf<ScanOptions> = {
  * Throws OPTION_INVALID for an unknown option; otherwise a misspelled bound would scan the whole
  * database. `for … in` does not allocate, so the check is cheap enough for puts.
  */
-export function refuseUnknown(options: object, names: Readonly<Record<string, true>>): void {
+export function rejectUnknownOptions(
+  options: object,
+  allowedNames: Readonly<Record<string, true>>,
+): void {
   for (const name in options) {
-    if (names[name] === true) continue;
-    const known = Object.keys(names).join(", ");
+    if (allowedNames[name] === true) continue;
+    const known = Object.keys(allowedNames).join(", ");
     throw new EngineError("OPTION_INVALID", `unknown option ${name}; valid options: ${known}`);
   }
 }

@@ -7,7 +7,7 @@ import { kindExpiring, kindTombstone } from "../base/cursor.ts";
 import { pathIn, tableName } from "../base/file-names.ts";
 import type { Disk } from "../env/disk.ts";
 import { Retention } from "../iterator/visibility.ts";
-import { compareKeys, sortOperations, wordsOf } from "../memtable/sort-operations.ts";
+import { compareKeys, sortOperations, wordView } from "../memtable/sort-operations.ts";
 import { TableWriter } from "../sstable/writer.ts";
 import {
   forEachOperation,
@@ -66,7 +66,7 @@ function* writeEntries(
   arena: Uint8Array,
   offsets: Int32Array,
 ): Generator<void, void> {
-  const words = wordsOf(arena);
+  const words = wordView(arena);
   const retention = new Retention(job.snapshots, job.now);
   for (let i = 0; i < offsets.length; i++) {
     if (i % entriesPerStep === 0) yield;

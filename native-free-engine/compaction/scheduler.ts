@@ -18,10 +18,10 @@ import { type OpenTables, TableSet } from "../manifest/table-set.ts";
 import { applyEdit, bytesOf, type Edit, rawBytesOf, type Version } from "../manifest/version.ts";
 import type { SpareBuffers } from "../memtable/buffers.ts";
 import type { Segment } from "../memtable/memtable.ts";
-import { codecAt, type Settings } from "../options.ts";
-import type { Tree } from "../read/tree.ts";
+import { codecForLevel, type EngineSettings } from "../options.ts";
+import type { LsmTree } from "../read/tree.ts";
 import type { Tails } from "../sstable/metadata.ts";
-import type { Commit } from "../write/group-commit.ts";
+import type { GroupCommit } from "../write/group-commit.ts";
 import type { Job, JobResult } from "./job.ts";
 import { type PickState, type Plan, pickCompaction, pickIdle, pressure } from "./picker.ts";
 import { partsOf, runParts } from "./subcompactions.ts";
@@ -39,13 +39,13 @@ const resumeAfterMs = 500;
 
 export interface BackgroundParts {
   readonly directory: string;
-  readonly settings: Settings;
+  readonly settings: EngineSettings;
   readonly hashSeed: number;
   readonly clock: Clock;
   readonly workers: Workers;
-  readonly tree: Tree;
+  readonly tree: LsmTree;
   readonly space: DiskSpaceMonitor;
-  readonly commit: () => Commit;
+  readonly commit: () => GroupCommit;
   readonly files: OpenTables;
   readonly descriptors: DescriptorCache;
   /** Absent where the database was opened to read: then there is no background work. */
@@ -143,7 +143,7 @@ export class Background {
     this.#flushing = this.#flushAll().finally(() => {
       this.#flushing = undefined;
       if (this.#pausedBy.has("flush")) {
-        this.#parts.commit().refuseHeld(shortageError(this.#pausedBy.get("flush")));
+        this.#parts.commit().rejectStalledWrites(shortageError(this.#pausedBy.get("flush")));
         return;
       }
       // One may have been sealed between the last look and this moment.
@@ -222,7 +222,7 @@ export class Background {
       assert(manifest !== undefined, "a database opened to read is not edited");
       const version = applyEdit(tree.set.version, edit);
       await manifest.append({ nextFile: nextFile(), ...edit });
-      tree.replaceSet(TableSet.of(files, version, { previous: tree.set, tails }));
+      tree.replaceTableSet(TableSet.of(files, version, { previous: tree.set, tails }));
       this.#measurePressure();
     });
     this.#edits = done.then(
@@ -269,8 +269,8 @@ export class Background {
     this.counters.flushBytesWritten += result.bytesWritten;
     tree.sealed = tree.sealed.filter((other) => other !== segment);
     onFlushed(segment);
-    commit().forget(segment);
-    commit().roomMade();
+    commit().onSegmentFlushed(segment);
+    commit().resumeStalledWrites();
     this.compactSoon();
   }
 
@@ -374,7 +374,7 @@ export class Background {
 
   #jobBase(level: number) {
     const { directory, settings, hashSeed, clock, snapshots, tree } = this.#parts;
-    const compression = codecAt(settings, level, rawBytesOf(tree.set.version));
+    const compression = codecForLevel(settings, level, rawBytesOf(tree.set.version));
     return {
       directory,
       shape: { hashSeed, blockBytes: settings.tuning.blockBytes, compression, level },
@@ -446,8 +446,8 @@ function blended(rate: number, bytes: number, ms: number): number {
 const quietShare = 1 / 64;
 
 export interface QuietParts {
-  readonly tree: Tree;
-  readonly settings: Settings;
+  readonly tree: LsmTree;
+  readonly settings: EngineSettings;
   readonly clock: Clock;
 }
 

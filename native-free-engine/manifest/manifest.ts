@@ -34,10 +34,10 @@ import {
   readFileHeader,
   readRecord,
   recordHeaderBytes,
-  sealRecord,
-  typeEdit,
-  typeSeal,
+  recordTypeEdit,
+  recordTypeSeal,
   writeFileHeader,
+  writeRecordHeader,
 } from "../wal/record.ts";
 import {
   decodeEdit,
@@ -165,14 +165,14 @@ export class ManifestWriter {
     const end = Math.ceil(textEnd / sectorBytes) * sectorBytes;
     const bytes = new Uint8Array(end - this.#bytes).fill(0x20);
     bytes.set(text, recordHeaderBytes);
-    this.#put(bytes, typeEdit);
+    this.#put(bytes, recordTypeEdit);
     await this.#file.sync();
     this.#durable = end;
-    this.#put(new Uint8Array(recordHeaderBytes), typeSeal);
+    this.#put(new Uint8Array(recordHeaderBytes), recordTypeSeal);
   }
 
   #put(bytes: Uint8Array, type: number): void {
-    sealRecord(
+    writeRecordHeader(
       bytes,
       0,
       this.number,
@@ -236,7 +236,7 @@ function readEdits(bytes: Uint8Array, number: number): EditsFound {
       if (state === undefined) return { kind: "damaged", offset: at, what };
       return { kind: "ok", state, tornBytes: tailBytes(bytes, at) };
     }
-    if (edit.type !== typeEdit || edit.durableSequence !== durable) {
+    if (edit.type !== recordTypeEdit || edit.durableSequence !== durable) {
       return { kind: "damaged", offset: at, what: "a record that does not belong here" };
     }
     const payload = parsePayload(textOf(bytes, edit.payloadAt, edit.payloadBytes));
@@ -248,7 +248,7 @@ function readEdits(bytes: Uint8Array, number: number): EditsFound {
     durable = edit.next;
     const seal = readRecord(bytes, durable, bytes.length, number);
     if (seal.kind === "record") {
-      if (seal.type !== typeSeal || seal.durableSequence !== durable) {
+      if (seal.type !== recordTypeSeal || seal.durableSequence !== durable) {
         return { kind: "damaged", offset: durable, what: "a record that does not belong here" };
       }
     } else {
@@ -286,8 +286,8 @@ function witnessBehind(bytes: Uint8Array, from: number, number: number): number 
   for (let at = from; at + recordHeaderBytes <= bytes.length; at += 8) {
     // Cheap tests first: a checksum at every step could cost the square of the file's length.
     const type = bytes[at + 8];
-    if (type === typeSeal ? readU32(bytes, at + 4) !== 0 : type !== typeEdit) continue;
-    if (type === typeEdit && bytes[at + recordHeaderBytes] !== openingBrace) continue;
+    if (type === recordTypeSeal ? readU32(bytes, at + 4) !== 0 : type !== recordTypeEdit) continue;
+    if (type === recordTypeEdit && bytes[at + recordHeaderBytes] !== openingBrace) continue;
     const record = readRecord(bytes, at, bytes.length, number);
     if (record.kind === "record" && record.durableSequence > from) return at;
   }

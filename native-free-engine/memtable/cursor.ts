@@ -5,7 +5,7 @@ import { newLookupResult } from "../base/lookup-result.ts";
 import { keyLengthMask, keyOffset } from "../wal/operation.ts";
 import type { MemtableOrder } from "./key-order.ts";
 import type { Memtable } from "./memtable.ts";
-import { wordsOf } from "./sort-operations.ts";
+import { wordView } from "./sort-operations.ts";
 
 const noKeys: Int32Array = new Int32Array(0);
 
@@ -36,30 +36,33 @@ export class MemtableCursor implements Cursor {
   constructor(memtable: Memtable, options: { readonly limit: number; readonly skip: number }) {
     this.#memtable = memtable;
     this.bytes = memtable.arena;
-    this.#words = wordsOf(memtable.arena);
+    this.#words = wordView(memtable.arena);
     this.#order = memtable.order(options.limit);
     this.#limit = options.limit;
     this.#skip = options.skip;
   }
 
   first(): void {
-    this.#keys = this.#order.edge(1);
+    this.#keys = this.#order.firstBucket(1);
     this.#moveToVisible(0, 1);
   }
 
   last(): void {
-    this.#keys = this.#order.edge(-1);
+    this.#keys = this.#order.firstBucket(-1);
     this.#moveToVisible(this.#keys.length - 1, -1);
   }
 
   seek(key: Uint8Array, at: number, length: number): void {
-    this.#keys = this.#order.around(key, at, length);
-    this.#moveToVisible(this.#order.below(this.#keys, key, at, length, 0), 1);
+    this.#keys = this.#order.bucketNear(key, at, length);
+    this.#moveToVisible(this.#order.countBelow(this.#keys, key, at, length, 0), 1);
   }
 
   seekBelow(key: Uint8Array, at: number, length: number, orEqual: boolean): void {
-    this.#keys = this.#order.around(key, at, length);
-    this.#moveToVisible(this.#order.below(this.#keys, key, at, length, orEqual ? 1 : 0) - 1, -1);
+    this.#keys = this.#order.bucketNear(key, at, length);
+    this.#moveToVisible(
+      this.#order.countBelow(this.#keys, key, at, length, orEqual ? 1 : 0) - 1,
+      -1,
+    );
   }
 
   next(): void {
@@ -92,13 +95,13 @@ export class MemtableCursor implements Cursor {
     let keys = this.#keys;
     for (let i = from; ; i += step) {
       if (i < 0 || i >= keys.length) {
-        const adjacent = this.#order.beside(keys, step);
+        const adjacent = this.#order.adjacentBucket(keys, step);
         if (adjacent === undefined) break;
         keys = adjacent;
         this.#keys = keys;
         i = step > 0 ? 0 : keys.length - 1;
       }
-      const at = this.#memtable.newestOf(keys[i]!, this.#limit);
+      const at = this.#memtable.newestVersion(keys[i]!, this.#limit);
       if (at === 0) continue;
       this.#position = i;
       this.#loadEntry(at);
@@ -109,7 +112,7 @@ export class MemtableCursor implements Cursor {
 
   #loadEntry(at: number): void {
     const entry = this.#entry;
-    this.#memtable.describe(at, entry);
+    this.#memtable.readEntry(at, entry);
     const kindAndKey = this.#words[(at >>> 2) + 1]!;
     this.suffixAt = keyOffset(at, entry.kind);
     this.suffixLength = kindAndKey & keyLengthMask;

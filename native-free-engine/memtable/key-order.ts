@@ -14,20 +14,20 @@ import { keyLengthMask, keyOffset } from "../wal/operation.ts";
 import { mergeOperations, sortOperations } from "./sort-operations.ts";
 
 /** A cursor splits a larger bucket instead of sorting it. Sorting 512 keys takes under 0.1 ms. */
-const bucketMax = 512;
+const bucketKeysMax = 512;
 /** Buckets start half full, so that they are not split again soon. */
-const bucketAim = bucketMax / 2;
+const bucketKeysTarget = bucketKeysMax / 2;
 /**
  * Buckets of this size are split eagerly, one per batch, at 1 ms each. Otherwise keys written in
  * ascending order would accumulate in the last bucket.
  */
-const bucketLarge = 4096;
+const eagerSplitKeys = 4096;
 /** Enough samples that few buckets end up twice as large as the others. */
 const samplesPerBucket = 8;
-const bucketsPerCut = 1024;
+const bucketsPerSplitMax = 1024;
 /** A full batch takes 0.3 ms, but 10 ms before JIT compilation, so batches start small. */
-const takenAtOnce = 1024;
-const takenFirst = 64;
+const batchKeysMax = 1024;
+const initialBatchKeys = 64;
 
 const noKeys: Int32Array = new Int32Array(0);
 
@@ -43,14 +43,14 @@ export class MemtableOrder {
   #words: Int32Array;
   readonly #buckets: Bucket[] = [];
   /** Buckets waiting for an eager split. */
-  readonly #large: Bucket[] = [];
+  readonly #oversized: Bucket[] = [];
   /** The `keyHead` of each bucket's lower bound after the common prefix, for binary search. */
   #heads = new Float64Array(0);
   /** Length of the prefix that all keys have in common. */
-  #shared = 0;
-  #first = 0;
+  #prefixLength = 0;
+  #firstOperation = 0;
   #size = 0;
-  #atOnce = takenFirst;
+  #batchSize = initialBatchKeys;
 
   constructor(arena: Uint8Array, words: Int32Array) {
     this.#arena = arena;
@@ -69,48 +69,48 @@ export class MemtableOrder {
   }
 
   /** Adds the next batch from `offsets`, which lists the first operation of every key. */
-  takeIn(all: Int32Array): void {
-    const first = all[0];
+  addBatch(offsets: Int32Array): void {
+    const first = offsets[0];
     if (first === undefined) return;
-    if (this.#size === 0) this.#begin(first, all);
-    const some = all.subarray(this.#size, this.#size + this.#atOnce);
-    this.#atOnce = Math.min(takenAtOnce, 2 * this.#atOnce);
-    this.#size += some.length;
-    this.#share(some);
-    this.#spread(some);
-    const large = this.#large.pop();
-    if (large === undefined) return;
-    const place = this.#buckets.indexOf(large);
-    if (place >= 0) this.#cut(place);
+    if (this.#size === 0) this.#initBuckets(first, offsets);
+    const batch = offsets.subarray(this.#size, this.#size + this.#batchSize);
+    this.#batchSize = Math.min(batchKeysMax, 2 * this.#batchSize);
+    this.#size += batch.length;
+    this.#updateCommonPrefix(batch);
+    this.#distribute(batch);
+    const oversized = this.#oversized.pop();
+    if (oversized === undefined) return;
+    const index = this.#buckets.indexOf(oversized);
+    if (index >= 0) this.#split(index);
   }
 
-  prefix(): Uint8Array {
-    const at = this.#keyOf(this.#first);
-    return this.#arena.slice(at, at + this.#shared);
+  commonPrefix(): Uint8Array {
+    const at = this.#keyOffset(this.#firstOperation);
+    return this.#arena.slice(at, at + this.#prefixLength);
   }
 
   /** Returns the sorted keys of the first (`step` 1) or last (`step` -1) non-empty bucket. */
-  edge(step: 1 | -1): Int32Array {
+  firstBucket(step: 1 | -1): Int32Array {
     return this.#sortedFrom(step > 0 ? 0 : this.#buckets.length - 1, step) ?? noKeys;
   }
 
   /** Returns the sorted keys of the bucket covering `key`, or of the nearest non-empty bucket. */
-  around(key: Uint8Array, at: number, length: number): Int32Array {
-    const place = this.#settledPlace(key, at, length);
-    return this.#sortedFrom(place, -1) ?? this.#sortedFrom(place + 1, 1) ?? noKeys;
+  bucketNear(key: Uint8Array, at: number, length: number): Int32Array {
+    const index = this.#findAndSortBucket(key, at, length);
+    return this.#sortedFrom(index, -1) ?? this.#sortedFrom(index + 1, 1) ?? noKeys;
   }
 
   /** Returns the sorted keys of the bucket next to `keys` in direction `step`. */
-  beside(keys: Int32Array, step: 1 | -1): Int32Array | undefined {
+  adjacentBucket(keys: Int32Array, step: 1 | -1): Int32Array | undefined {
     const last = keys[step > 0 ? keys.length - 1 : 0];
     if (last === undefined) return undefined;
     // If the bucket was split in the meantime, the keys skipped here are newer than the cursor.
-    const place = this.#place(this.#arena, this.#keyOf(last), this.#lengthOf(last));
-    return this.#sortedFrom(place + step, step);
+    const index = this.#findBucket(this.#arena, this.#keyOffset(last), this.#keyLength(last));
+    return this.#sortedFrom(index + step, step);
   }
 
   /** Counts the keys less than `key`. If `order` is 1, also counts an equal key. */
-  below(keys: Int32Array, key: Uint8Array, at: number, length: number, order: 0 | 1): number {
+  countBelow(keys: Int32Array, key: Uint8Array, at: number, length: number, order: 0 | 1): number {
     let low = 0;
     let high = keys.length;
     while (low < high) {
@@ -123,26 +123,26 @@ export class MemtableOrder {
 
   /** Counts the keys less than `key` across all buckets. */
   rank(key: Uint8Array): number {
-    const place = this.#settledPlace(key, 0, key.length);
-    const keys = this.#buckets[place]?.sorted ?? noKeys;
-    let rank = this.below(keys, key, 0, key.length, 0);
-    for (let i = 0; i < place; i++) rank += sizeOf(this.#buckets[i]!);
+    const index = this.#findAndSortBucket(key, 0, key.length);
+    const keys = this.#buckets[index]?.sorted ?? noKeys;
+    let rank = this.countBelow(keys, key, 0, key.length, 0);
+    for (let i = 0; i < index; i++) rank += bucketSize(this.#buckets[i]!);
     return rank;
   }
 
-  #begin(first: number, all: Int32Array): void {
-    this.#first = first;
-    this.#shared = this.#lengthOf(first);
+  #initBuckets(first: number, offsets: Int32Array): void {
+    this.#firstOperation = first;
+    this.#prefixLength = this.#keyLength(first);
     this.#buckets.push({ low: first, sorted: noKeys, tail: [] });
-    if (all.length > bucketMax) this.#divide(0, all);
-    else this.#findHeads();
+    if (offsets.length > bucketKeysMax) this.#createBuckets(0, offsets);
+    else this.#rebuildHeads();
   }
 
   /** Sorts the bucket covering `key` and returns its index, or -1 if there are no buckets. */
-  #settledPlace(key: Uint8Array, at: number, length: number): number {
+  #findAndSortBucket(key: Uint8Array, at: number, length: number): number {
     for (;;) {
-      const place = this.#place(key, at, length);
-      if (place < 0 || this.#settle(place) === 1) return place;
+      const index = this.#findBucket(key, at, length);
+      if (index < 0 || this.#sortOrSplit(index) === 1) return index;
     }
   }
 
@@ -150,81 +150,92 @@ export class MemtableOrder {
    * Returns the sorted keys of the first non-empty bucket from `index` on. Buckets can be empty
    * because boundaries are sampled from all keys, while an old snapshot adds only the early ones.
    */
-  #sortedFrom(place: number, step: 1 | -1): Int32Array | undefined {
+  #sortedFrom(index: number, step: 1 | -1): Int32Array | undefined {
     const buckets = this.#buckets;
-    for (let at = place; at >= 0 && at < buckets.length; at += step) {
-      if (sizeOf(buckets[at]!) > 0) return this.#sortedAt(at, step);
+    for (let at = index; at >= 0 && at < buckets.length; at += step) {
+      if (bucketSize(buckets[at]!) > 0) return this.#sortedAt(at, step);
     }
     return undefined;
   }
 
-  #sortedAt(place: number, step: 1 | -1): Int32Array {
-    let at = place;
-    for (let parts = this.#settle(at); parts > 1; parts = this.#settle(at)) {
-      if (step < 0) at += parts - 1;
+  #sortedAt(index: number, step: 1 | -1): Int32Array {
+    let at = index;
+    for (
+      let bucketCount = this.#sortOrSplit(at);
+      bucketCount > 1;
+      bucketCount = this.#sortOrSplit(at)
+    ) {
+      if (step < 0) at += bucketCount - 1;
     }
     return this.#buckets[at]!.sorted;
   }
 
   /** Returns the number of resulting buckets: 1 if the bucket was sorted, more if it was split. */
-  #settle(place: number): number {
-    const bucket = this.#buckets[place]!;
+  #sortOrSplit(index: number): number {
+    const bucket = this.#buckets[index]!;
     if (bucket.tail.length === 0) return 1;
-    if (sizeOf(bucket) > bucketMax) return this.#cut(place);
-    const fresh = Int32Array.from(bucket.tail);
-    sortOperations(this.#arena, fresh);
-    bucket.sorted = mergeOperations(this.#arena, bucket.sorted, fresh);
+    if (bucketSize(bucket) > bucketKeysMax) return this.#split(index);
+    const newKeys = Int32Array.from(bucket.tail);
+    sortOperations(this.#arena, newKeys);
+    bucket.sorted = mergeOperations(this.#arena, bucket.sorted, newKeys);
     bucket.tail = [];
     return 1;
   }
 
   /** Splits a bucket and redistributes its keys. Returns the number of resulting buckets. */
-  #cut(place: number): number {
-    const all = allOf(this.#buckets[place]!);
-    const parts = this.#divide(place, all);
-    this.#spread(all);
-    return parts;
+  #split(index: number): number {
+    const offsets = bucketKeys(this.#buckets[index]!);
+    const bucketCount = this.#createBuckets(index, offsets);
+    this.#distribute(offsets);
+    return bucketCount;
   }
 
   /** Replaces a bucket with empty ones, sampling bounds from `offsets`. Returns their count. */
-  #divide(place: number, all: Int32Array): number {
-    const parts = Math.min(bucketsPerCut, Math.round(all.length / bucketAim));
-    const samples = samplesOf(all, parts * samplesPerBucket);
-    this.#share(samples);
+  #createBuckets(index: number, offsets: Int32Array): number {
+    const bucketCount = Math.min(bucketsPerSplitMax, Math.round(offsets.length / bucketKeysTarget));
+    const samples = sampleKeys(offsets, bucketCount * samplesPerBucket);
+    this.#updateCommonPrefix(samples);
     sortOperations(this.#arena, samples);
     // Samples are distinct, so every new bucket gets a key and a split always makes progress.
-    const cut = Array.from({ length: parts }, (_, i): Bucket => {
-      const low = i === 0 ? this.#buckets[place]!.low : samples[i * samplesPerBucket]!;
+    const newBuckets = Array.from({ length: bucketCount }, (_, i): Bucket => {
+      const low = i === 0 ? this.#buckets[index]!.low : samples[i * samplesPerBucket]!;
       return { low, sorted: noKeys, tail: [] };
     });
-    this.#buckets.splice(place, 1, ...cut);
-    this.#findHeads();
-    return parts;
+    this.#buckets.splice(index, 1, ...newBuckets);
+    this.#rebuildHeads();
+    return bucketCount;
   }
 
-  #spread(operations: Int32Array): void {
+  #distribute(operations: Int32Array): void {
     const buckets = this.#buckets;
     const arena = this.#arena;
-    const shared = this.#shared;
+    const prefixLength = this.#prefixLength;
     for (let i = 0; i < operations.length; i++) {
       const operation = operations[i]!;
-      const at = this.#keyOf(operation);
-      const length = this.#lengthOf(operation);
-      const head = keyHead(arena, at + shared, length - shared);
+      const at = this.#keyOffset(operation);
+      const length = this.#keyLength(operation);
+      const head = keyHead(arena, at + prefixLength, length - prefixLength);
       const bucket = buckets[this.#search(head, arena, at, length)]!;
-      if (bucket.tail.push(operation) === bucketLarge) this.#large.push(bucket);
+      if (bucket.tail.push(operation) === eagerSplitKeys) this.#oversized.push(bucket);
     }
   }
 
   /** Returns the index of the bucket covering `key`, or -1 if there are no buckets. */
-  #place(key: Uint8Array, at: number, length: number): number {
+  #findBucket(key: Uint8Array, at: number, length: number): number {
     const last = this.#buckets.length - 1;
     if (last < 1) return last;
-    const shared = this.#shared;
-    const given = length < shared ? length : shared;
-    const side = compareBytes(key, at, given, this.#arena, this.#keyOf(this.#first), shared);
-    if (side !== 0) return side < 0 ? 0 : last;
-    return this.#search(keyHead(key, at + shared, length - shared), key, at, length);
+    const prefixLength = this.#prefixLength;
+    const comparedLength = length < prefixLength ? length : prefixLength;
+    const comparison = compareBytes(
+      key,
+      at,
+      comparedLength,
+      this.#arena,
+      this.#keyOffset(this.#firstOperation),
+      prefixLength,
+    );
+    if (comparison !== 0) return comparison < 0 ? 0 : last;
+    return this.#search(keyHead(key, at + prefixLength, length - prefixLength), key, at, length);
   }
 
   /** Binary search for the bucket of a key that starts with the common prefix. */
@@ -244,57 +255,64 @@ export class MemtableOrder {
     return low - 1;
   }
 
-  #findHeads(): void {
+  #rebuildHeads(): void {
     this.#heads = Float64Array.from(this.#buckets, ({ low }) => {
-      const length = this.#lengthOf(low) - this.#shared;
-      return keyHead(this.#arena, this.#keyOf(low) + this.#shared, length);
+      const length = this.#keyLength(low) - this.#prefixLength;
+      return keyHead(this.#arena, this.#keyOffset(low) + this.#prefixLength, length);
     });
   }
 
-  #share(operations: Int32Array): void {
+  #updateCommonPrefix(operations: Int32Array): void {
     const arena = this.#arena;
-    const firstAt = this.#keyOf(this.#first);
-    let shared = this.#shared;
-    for (let i = 0; i < operations.length && shared > 0; i++) {
+    const firstAt = this.#keyOffset(this.#firstOperation);
+    let prefixLength = this.#prefixLength;
+    for (let i = 0; i < operations.length && prefixLength > 0; i++) {
       const operation = operations[i]!;
-      const at = this.#keyOf(operation);
-      shared = sharedPrefixBytes(arena, firstAt, shared, arena, at, this.#lengthOf(operation));
+      const at = this.#keyOffset(operation);
+      prefixLength = sharedPrefixBytes(
+        arena,
+        firstAt,
+        prefixLength,
+        arena,
+        at,
+        this.#keyLength(operation),
+      );
     }
-    if (shared === this.#shared) return;
-    this.#shared = shared;
-    this.#findHeads();
+    if (prefixLength === this.#prefixLength) return;
+    this.#prefixLength = prefixLength;
+    this.#rebuildHeads();
   }
 
   #compare(operation: number, key: Uint8Array, at: number, length: number): number {
-    const keyAt = this.#keyOf(operation);
-    return compareBytes(this.#arena, keyAt, this.#lengthOf(operation), key, at, length);
+    const keyAt = this.#keyOffset(operation);
+    return compareBytes(this.#arena, keyAt, this.#keyLength(operation), key, at, length);
   }
 
-  #keyOf(operation: number): number {
+  #keyOffset(operation: number): number {
     return keyOffset(operation, this.#words[(operation >>> 2) + 1]! >>> 24);
   }
 
-  #lengthOf(operation: number): number {
+  #keyLength(operation: number): number {
     return this.#words[(operation >>> 2) + 1]! & keyLengthMask;
   }
 }
 
-function sizeOf(bucket: Bucket): number {
+function bucketSize(bucket: Bucket): number {
   return bucket.sorted.length + bucket.tail.length;
 }
 
-function allOf(bucket: Bucket): Int32Array {
-  const all = new Int32Array(sizeOf(bucket));
-  all.set(bucket.sorted);
-  all.set(bucket.tail, bucket.sorted.length);
-  return all;
+function bucketKeys(bucket: Bucket): Int32Array {
+  const offsets = new Int32Array(bucketSize(bucket));
+  offsets.set(bucket.sorted);
+  offsets.set(bucket.tail, bucket.sorted.length);
+  return offsets;
 }
 
 /** Picks one pseudo-random key per stride. A fixed position would be biased by periodic keys. */
-function samplesOf(all: Int32Array, count: number): Int32Array {
-  const stretch = all.length / count;
+function sampleKeys(offsets: Int32Array, count: number): Int32Array {
+  const stride = offsets.length / count;
   return Int32Array.from({ length: count }, (_, i) => {
-    const within = (Math.imul(i + 1, 0x9e3779b1) >>> 0) / 2 ** 32;
-    return all[Math.floor((i + within) * stretch)]!;
+    const jitter = (Math.imul(i + 1, 0x9e3779b1) >>> 0) / 2 ** 32;
+    return offsets[Math.floor((i + jitter) * stride)]!;
   });
 }

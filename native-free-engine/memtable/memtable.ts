@@ -20,7 +20,7 @@ import {
   operationHeaderBytes,
 } from "../wal/operation.ts";
 import { fileHeaderBytes, logMagic, recordHeaderBytes, writeFileHeader } from "../wal/record.ts";
-import type { Log } from "../wal/writer.ts";
+import type { WalWriter } from "../wal/writer.ts";
 import {
   allocateBuffers,
   allocateIndex,
@@ -33,7 +33,7 @@ import {
 import { MemtableOrder } from "./key-order.ts";
 
 /** Bytes to reserve for the file header, a record header, padding and the seal. */
-export const overheadBytes = fileHeaderBytes + 4 * recordHeaderBytes;
+export const memtableOverheadBytes = fileHeaderBytes + 4 * recordHeaderBytes;
 
 export interface MemtableOptions {
   readonly logNumber: number;
@@ -57,7 +57,7 @@ export class Memtable {
   readonly #bytesMax: number;
   #arena: Uint8Array;
   #words: Int32Array;
-  #text: Buffer;
+  #nodeBuffer: Buffer;
   /** Offset of the next operation or record. */
   #end = fileHeaderBytes;
   /** Pairs (offset of the newest operation, hash); offset 0 is an empty slot. */
@@ -82,7 +82,7 @@ export class Memtable {
     const { arena, index, keys } = options.buffers ?? allocateBuffers(options);
     this.#arena = new Uint8Array(arena);
     this.#words = new Int32Array(arena);
-    this.#text = Buffer.from(arena);
+    this.#nodeBuffer = Buffer.from(arena);
     this.#index = index;
     this.#mask = index.length / 2 - 1;
     this.#keys = keys;
@@ -97,7 +97,7 @@ export class Memtable {
   }
 
   /** Builds a memtable over WAL contents that have been verified up to `end`. */
-  static adopt(
+  static fromLog(
     options: Omit<MemtableOptions, "bytesMax" | "full" | "previous">,
     log: { readonly arena: Uint8Array; readonly end: number },
   ): Memtable {
@@ -113,7 +113,7 @@ export class Memtable {
     });
     memtable.#useArena(log.arena.buffer as SharedArrayBuffer);
     memtable.#end = log.end;
-    forEachOperation(log.arena, log.end, (at) => memtable.indexAnew(at));
+    forEachOperation(log.arena, log.end, (at) => memtable.reindex(at));
     return memtable;
   }
 
@@ -130,7 +130,7 @@ export class Memtable {
   }
 
   /** Returns the buffers for reuse and invalidates the memtable, unless a reader still pins it. */
-  giveBuffers(): MemtableBuffers | undefined {
+  takeBuffers(): MemtableBuffers | undefined {
     if (this.#readers > 0) return undefined;
     return {
       arena: this.#arena.buffer as SharedArrayBuffer,
@@ -148,11 +148,11 @@ export class Memtable {
   }
 
   /** Grows the arena to fit `bytes` of operations and a seal. Returns false if they cannot fit. */
-  fits(bytes: number): boolean {
-    const need = this.#end + bytes + 3 * recordHeaderBytes + 8;
-    if (need <= this.#arena.length) return true;
-    if (need > this.#bytesMax) return false;
-    this.#growArena(need);
+  ensureCapacity(bytes: number): boolean {
+    const requiredBytes = this.#end + bytes + 3 * recordHeaderBytes + 8;
+    if (requiredBytes <= this.#arena.length) return true;
+    if (requiredBytes > this.#bytesMax) return false;
+    this.#growArena(requiredBytes);
     return true;
   }
 
@@ -189,8 +189,8 @@ export class Memtable {
       writeU64(this.#arena, next, expiry);
       next += expiryBytes;
     }
-    const keyLength = this.#put(key, next);
-    const valueLength = this.#put(value, next + keyLength);
+    const keyLength = this.#writeBytes(key, next);
+    const valueLength = this.#writeBytes(value, next + keyLength);
     const words = this.#words;
     const word = at >>> 2;
     words[word] = 0;
@@ -211,7 +211,7 @@ export class Memtable {
   }
 
   /** Like `index`, for an operation that was copied or read from disk. */
-  indexAnew(at: number): void {
+  reindex(at: number): void {
     this.#words[at >>> 2] = 0; // The stored `previous` offset may be invalid here.
     this.index(at);
   }
@@ -225,7 +225,7 @@ export class Memtable {
     const valueLength = words[(at >>> 2) + 2]!;
     const keyAt = keyOffset(at, kind);
     const hash = hash32(this.#arena, keyAt, keyLength, this.#hashSeed) | 0;
-    const slot = this.#slotOf(this.#arena, keyAt, keyLength, hash);
+    const slot = this.#findSlot(this.#arena, keyAt, keyLength, hash);
     const newest = this.#index[slot]!;
     this.#index[slot] = at;
     if (newest !== 0) {
@@ -240,17 +240,23 @@ export class Memtable {
   }
 
   /** Fills `result` with the key's newest operation below offset `limit`, even a tombstone. */
-  find(key: Uint8Array, length: number, hash: number, limit: number, found: LookupResult): boolean {
+  find(
+    key: Uint8Array,
+    length: number,
+    hash: number,
+    limit: number,
+    result: LookupResult,
+  ): boolean {
     if (limit <= 0) return false;
-    let at = this.#index[this.#slotOf(key, 0, length, hash | 0)]!;
+    let at = this.#index[this.#findSlot(key, 0, length, hash | 0)]!;
     while (at >= limit) at = this.#words[at >>> 2]!;
     if (at === 0) return false;
-    this.describe(at, found);
+    this.readEntry(at, result);
     return true;
   }
 
   /** Given a key's first operation, returns the offset of its newest one below `limit`, or 0. */
-  newestOf(first: number, limit: number): number {
+  newestVersion(first: number, limit: number): number {
     if (first >= limit) return 0;
     // Most keys are written once. Skipping the index cuts a scan step from 270 ns to 80 ns.
     if ((this.#superseded[first >>> 8]! & (1 << ((first >>> 5) & 7))) === 0) return first;
@@ -258,22 +264,22 @@ export class Memtable {
     const keyAt = keyOffset(first, kindAndKey >>> 24);
     const keyLength = kindAndKey & keyLengthMask;
     const hash = hash32(this.#arena, keyAt, keyLength, this.#hashSeed) | 0;
-    let at = this.#index[this.#slotOf(this.#arena, keyAt, keyLength, hash)]!;
+    let at = this.#index[this.#findSlot(this.#arena, keyAt, keyLength, hash)]!;
     while (at >= limit) at = this.#words[at >>> 2]!;
     return at;
   }
 
   /** Decodes the value location and metadata of the operation at `at` into `result`. */
-  describe(at: number, found: LookupResult): void {
+  readEntry(at: number, result: LookupResult): void {
     const word = at >>> 2;
     const kind = this.#words[word + 1]! >>> 24;
     const keyAt = keyOffset(at, kind);
-    found.bytes = this.#arena;
-    found.at = keyAt + (this.#words[word + 1]! & keyLengthMask);
-    found.length = this.#words[word + 2]!;
-    found.kind = kind;
-    found.expiry = kind === kindExpiring ? readU64(this.#arena, at + operationHeaderBytes) : 0;
-    found.sequence = this.firstSequence + at;
+    result.bytes = this.#arena;
+    result.at = keyAt + (this.#words[word + 1]! & keyLengthMask);
+    result.length = this.#words[word + 2]!;
+    result.kind = kind;
+    result.expiry = kind === kindExpiring ? readU64(this.#arena, at + operationHeaderBytes) : 0;
+    result.sequence = this.firstSequence + at;
   }
 
   /**
@@ -282,26 +288,26 @@ export class Memtable {
    */
   order(limit: number): MemtableOrder {
     this.#order ??= new MemtableOrder(this.#arena, this.#words);
-    while (!this.#isInOrder(this.#order, limit)) this.#orderMore(this.#order);
+    while (!this.#isOrderedUpTo(this.#order, limit)) this.#orderNextBatch(this.#order);
     return this.#order;
   }
 
   /** Does one batch of the work of `order`. Returns true when no work remains. */
-  orderMore(limit: number): boolean {
+  advanceOrder(limit: number): boolean {
     this.#order ??= new MemtableOrder(this.#arena, this.#words);
-    if (!this.#isInOrder(this.#order, limit)) this.#orderMore(this.#order);
-    return this.#isInOrder(this.#order, limit);
+    if (!this.#isOrderedUpTo(this.#order, limit)) this.#orderNextBatch(this.#order);
+    return this.#isOrderedUpTo(this.#order, limit);
   }
 
-  #isInOrder({ size }: MemtableOrder, limit: number): boolean {
+  #isOrderedUpTo({ size }: MemtableOrder, limit: number): boolean {
     return size === this.#keyCount || this.#keys[size]! >= limit;
   }
 
-  #orderMore(order: MemtableOrder): void {
-    order.takeIn(this.#keys.subarray(0, this.#keyCount));
+  #orderNextBatch(order: MemtableOrder): void {
+    order.addBatch(this.#keys.subarray(0, this.#keyCount));
   }
 
-  #put(input: string | Uint8Array, at: number): number {
+  #writeBytes(input: string | Uint8Array, at: number): number {
     if (typeof input === "string") {
       const length = input.length;
       if (length <= 40) {
@@ -314,7 +320,7 @@ export class Memtable {
         }
         if (i === length) return length;
       }
-      return this.#text.write(input, at, "utf8");
+      return this.#nodeBuffer.write(input, at, "utf8");
     }
     const length = input.length;
     if (length <= 24) {
@@ -327,7 +333,7 @@ export class Memtable {
   }
 
   /** Returns the slot that holds the key, or the empty slot to insert it into. */
-  #slotOf(key: Uint8Array, keyAt: number, length: number, hash: number): number {
+  #findSlot(key: Uint8Array, keyAt: number, length: number, hash: number): number {
     const index = this.#index;
     const words = this.#words;
     const arena = this.#arena;
@@ -346,8 +352,10 @@ export class Memtable {
     }
   }
 
-  #growArena(need: number): void {
-    const buffer = new SharedArrayBuffer(nextArenaBytes(this.#arena.length, need, this.#bytesMax));
+  #growArena(requiredBytes: number): void {
+    const buffer = new SharedArrayBuffer(
+      nextArenaBytes(this.#arena.length, requiredBytes, this.#bytesMax),
+    );
     const arena = new Uint8Array(buffer);
     arena.set(new Uint8Array(this.#arena.buffer, 0, this.#end));
     this.#useArena(buffer);
@@ -359,7 +367,7 @@ export class Memtable {
     this.#superseded = superseded;
     this.#arena = new Uint8Array(buffer);
     this.#words = new Int32Array(buffer);
-    this.#text = Buffer.from(buffer);
+    this.#nodeBuffer = Buffer.from(buffer);
     this.#order?.useArena(this.#arena, this.#words);
   }
 
@@ -386,5 +394,5 @@ export class Memtable {
 /** A memtable and its WAL file, which cover a contiguous range of sequence numbers. */
 export interface Segment {
   readonly memtable: Memtable;
-  readonly log: Log;
+  readonly log: WalWriter;
 }

@@ -11,13 +11,13 @@ import { keyLengthMask, keyOffset } from "../wal/operation.ts";
 
 const indexBits = 24;
 /** Below this key count, finding the discriminating bits costs more than it saves. */
-const tellingMin = 4096;
+const bitSelectionKeysMin = 4096;
 /** Runs of ties up to this length use insertion sort, which avoids comparator calls. */
-const insertionMax = 16;
+const insertionSortMax = 16;
 const indexMask = (1 << indexBits) - 1;
 
 /** Returns a 32-bit view of the arena, for reading operation headers. */
-export function wordsOf(arena: Uint8Array): Int32Array {
+export function wordView(arena: Uint8Array): Int32Array {
   return new Int32Array(arena.buffer, arena.byteOffset, arena.length >>> 2);
 }
 
@@ -26,16 +26,17 @@ export function sortOperations(arena: Uint8Array, offsets: Int32Array): void {
   const count = offsets.length;
   if (count < 2) return;
   assert(count <= indexMask, "the operation count must fit in 24 bits");
-  const words = wordsOf(arena);
-  const skip = sharedByAll(arena, words, offsets);
+  const words = wordView(arena);
+  const skip = commonPrefixLength(arena, words, offsets);
   const packed = new Uint32Array(2 * count);
-  const telling = count < tellingMin ? undefined : tellingBits(arena, words, offsets, skip);
-  if (telling === undefined) packFirstBytes(packed, arena, words, offsets, skip);
-  else packTellingBits(packed, arena, words, offsets, telling);
+  const discriminating =
+    count < bitSelectionKeysMin ? undefined : findDiscriminatingBits(arena, words, offsets, skip);
+  if (discriminating === undefined) packFirstBytes(packed, arena, words, offsets, skip);
+  else packDiscriminatingBits(packed, arena, words, offsets, discriminating);
   new BigUint64Array(packed.buffer).sort();
   const sorted = new Int32Array(count);
   for (let i = 0; i < count; i++) sorted[i] = offsets[packed[2 * i]! & indexMask]!;
-  orderTies(arena, words, packed, sorted);
+  sortTies(arena, words, packed, sorted);
   offsets.set(sorted);
 }
 
@@ -61,12 +62,12 @@ function packFirstBytes(
   }
 }
 
-function packTellingBits(
+function packDiscriminatingBits(
   packed: Uint32Array,
   arena: Uint8Array,
   words: Int32Array,
   offsets: Int32Array,
-  { positions, worth }: TellingBits,
+  { positions, weights }: DiscriminatingBits,
 ): void {
   for (let i = 0; i < offsets.length; i++) {
     const operation = offsets[i]!;
@@ -76,7 +77,7 @@ function packTellingBits(
     let bits = 0;
     for (let p = 0; p < positions.length; p++) {
       const position = positions[p]!;
-      bits += worth[(p << 8) | (position < length ? arena[at + position]! : 0)]!;
+      bits += weights[(p << 8) | (position < length ? arena[at + position]! : 0)]!;
     }
     // Divide, because JavaScript shifts truncate to 32 bits.
     packed[2 * i + 1] = bits / 256;
@@ -87,11 +88,11 @@ function packTellingBits(
 /** Merges two sorted arrays of distinct keys; neither is changed. */
 export function mergeOperations(arena: Uint8Array, a: Int32Array, b: Int32Array): Int32Array {
   if (a.length === 0) return b;
-  const words = wordsOf(arena);
+  const words = wordView(arena);
   const merged = new Int32Array(a.length + b.length);
   let from = 0;
   for (let j = 0; j < b.length; j++) {
-    const at = positionOf(arena, words, a, from, b[j]!);
+    const at = lowerBound(arena, words, a, from, b[j]!);
     merged.set(a.subarray(from, at), from + j);
     merged[at + j] = b[j]!;
     from = at;
@@ -114,7 +115,7 @@ export function compareKeys(arena: Uint8Array, words: Int32Array, a: number, b: 
 }
 
 /** Returns the first index at or after `from` with a key not less than that of `operation`. */
-function positionOf(
+function lowerBound(
   arena: Uint8Array,
   words: Int32Array,
   sorted: Int32Array,
@@ -138,7 +139,7 @@ function positionOf(
   return low;
 }
 
-function sharedByAll(arena: Uint8Array, words: Int32Array, offsets: Int32Array): number {
+function commonPrefixLength(arena: Uint8Array, words: Int32Array, offsets: Int32Array): number {
   const first = offsets[0]!;
   const firstKey = words[(first >>> 2) + 1]!;
   const firstAt = keyOffset(first, firstKey >>> 24);
@@ -154,7 +155,7 @@ function sharedByAll(arena: Uint8Array, words: Int32Array, offsets: Int32Array):
 }
 
 /** Sorts each run of operations with equal packed key bits. */
-function orderTies(
+function sortTies(
   arena: Uint8Array,
   words: Int32Array,
   packed: Uint32Array,
@@ -164,8 +165,8 @@ function orderTies(
   const order = (a: number, b: number) => compareKeys(arena, words, a, b) || b - a;
   for (let start = 0; start < count; ) {
     let end = start + 1;
-    while (end < count && samePacked(packed, start, end)) end++;
-    if (end - start > insertionMax) sorted.subarray(start, end).sort(order);
+    while (end < count && hasSameKeyBits(packed, start, end)) end++;
+    if (end - start > insertionSortMax) sorted.subarray(start, end).sort(order);
     else if (end - start > 1) insertionSort(arena, words, sorted, start, end);
     start = end;
   }
@@ -184,67 +185,67 @@ function insertionSort(
     let at = i;
     for (; at > start; at--) {
       const before = sorted[at - 1]!;
-      const side = compareKeys(arena, words, before, operation);
-      if (side < 0 || (side === 0 && before > operation)) break;
+      const comparison = compareKeys(arena, words, before, operation);
+      if (comparison < 0 || (comparison === 0 && before > operation)) break;
       sorted[at] = before;
     }
     sorted[at] = operation;
   }
 }
 
-function samePacked(packed: Uint32Array, a: number, b: number): boolean {
+function hasSameKeyBits(packed: Uint32Array, a: number, b: number): boolean {
   if (packed[2 * a + 1] !== packed[2 * b + 1]) return false;
   return packed[2 * a]! >>> indexBits === packed[2 * b]! >>> indexBits;
 }
 
 /** Key bits per packed entry. A double holds 40 bits exactly. */
-const bitsMax = 40;
+const packedKeyBits = 40;
 /** Number of key bytes examined after the common prefix. */
-const bytesMax = 16;
+const examinedBytesMax = 16;
 /** After this number of keys, stop if all of the first 40 bits already vary. */
-const triedFirst = 256;
+const earlyExitKeyCount = 256;
 
-export interface TellingBits {
+export interface DiscriminatingBits {
   /** Offsets of the key bytes that vary, in ascending order. */
   readonly positions: Int32Array;
   /** Each byte value's contribution to the packed bits: 256 entries per position. */
-  readonly worth: Float64Array;
+  readonly weights: Float64Array;
 }
 
 /**
  * Finds the bits that differ between keys after their common prefix of `skip` bytes. Only those
  * bits affect the order. Returns undefined if the first 40 bits all differ, as in random keys.
  */
-function tellingBits(
+function findDiscriminatingBits(
   arena: Uint8Array,
   words: Int32Array,
   offsets: Int32Array,
   skip: number,
-): TellingBits | undefined {
+): DiscriminatingBits | undefined {
   const differing = differingBits(arena, words, offsets, skip);
   if (differing === undefined) return undefined;
   const positions: number[] = [];
   const widths: number[] = [];
-  let left = bitsMax;
-  for (let p = 0; p < bytesMax && left > 0; p++) {
+  let bitsLeft = packedKeyBits;
+  for (let p = 0; p < examinedBytesMax && bitsLeft > 0; p++) {
     const bits = bitCount(differing[p]!);
     if (bits === 0) continue;
     positions.push(p);
-    widths.push(Math.min(bits, left));
-    left -= Math.min(bits, left);
+    widths.push(Math.min(bits, bitsLeft));
+    bitsLeft -= Math.min(bits, bitsLeft);
   }
-  const worth = new Float64Array(positions.length << 8);
-  let above = bitsMax;
+  const weights = new Float64Array(positions.length << 8);
+  let shift = packedKeyBits;
   positions.forEach((position, p) => {
     const width = widths[p]!;
-    above -= width;
+    shift -= width;
     const mask = differing[position]!;
     const dropped = bitCount(mask) - width;
     for (let byte = 0; byte < 256; byte++) {
-      worth[(p << 8) | byte] = (gathered(byte, mask) >>> dropped) * 2 ** above;
+      weights[(p << 8) | byte] = (extractBits(byte, mask) >>> dropped) * 2 ** shift;
     }
   });
-  return { positions: Int32Array.from(positions, (position) => position + skip), worth };
+  return { positions: Int32Array.from(positions, (position) => position + skip), weights };
 }
 
 /** Returns a mask of varying bits per key byte, or undefined if the first 40 bits all vary. */
@@ -254,17 +255,20 @@ function differingBits(
   offsets: Int32Array,
   skip: number,
 ): Uint8Array | undefined {
-  const differing = new Uint8Array(bytesMax);
-  const first = new Uint8Array(bytesMax);
+  const differing = new Uint8Array(examinedBytesMax);
+  const first = new Uint8Array(examinedBytesMax);
   for (let i = 0; i < offsets.length; i++) {
-    if (i === triedFirst && differing.subarray(0, bitsMax / 8).every((bits) => bits === 0xff)) {
+    if (
+      i === earlyExitKeyCount &&
+      differing.subarray(0, packedKeyBits / 8).every((bits) => bits === 0xff)
+    ) {
       return undefined;
     }
     const operation = offsets[i]!;
     const kindAndKey = words[(operation >>> 2) + 1]!;
     const length = (kindAndKey & keyLengthMask) - skip;
     const at = keyOffset(operation, kindAndKey >>> 24) + skip;
-    for (let p = 0; p < bytesMax; p++) {
+    for (let p = 0; p < examinedBytesMax; p++) {
       const byte = p < length ? arena[at + p]! : 0;
       if (i === 0) first[p] = byte;
       differing[p]! |= byte ^ first[p]!;
@@ -274,7 +278,7 @@ function differingBits(
 }
 
 /** Packs the bits of `byte` selected by `mask` into the low bits, like x86 PEXT. */
-function gathered(byte: number, mask: number): number {
+function extractBits(byte: number, mask: number): number {
   let bits = 0;
   for (let bit = 7; bit >= 0; bit--) {
     if ((mask & (1 << bit)) !== 0) bits = (bits << 1) | ((byte >>> bit) & 1);

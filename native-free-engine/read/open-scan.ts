@@ -15,10 +15,10 @@ import type { TableHandle } from "../manifest/table-set.ts";
 import { overlapSpan, overlaps } from "../manifest/version.ts";
 import { MemtableCursor } from "../memtable/cursor.ts";
 import type { Memtable } from "../memtable/memtable.ts";
-import type { Tree, View } from "./tree.ts";
+import type { LsmTree, ReadView } from "./tree.ts";
 
-interface ScanContext {
-  readonly tree: Tree;
+interface OpenScanDeps {
+  readonly tree: LsmTree;
   readonly clock: Clock;
   readonly turn: EventLoopBudget;
   readonly pace: ReadLatencyMonitor;
@@ -26,20 +26,20 @@ interface ScanContext {
 }
 
 export function openScan(
-  parts: ScanContext,
+  deps: OpenScanDeps,
   options: ScanOptions,
   mark: SnapshotMark | undefined,
 ): Scan {
   const bounds = boundsOf(options);
-  const limit = limitOf(options.limit);
-  const view = parts.tree.view();
-  const seen = mark ?? { sequence: view.sequence - 1, time: parts.clock.now() };
+  const limit = parseLimit(options.limit);
+  const view = deps.tree.acquireView();
+  const readPoint = mark ?? { sequence: view.sequence - 1, time: deps.clock.now() };
   const reverse = options.reverse === true;
   let cursors: readonly Cursor[] = [];
   const begin = (): Walk | undefined => {
-    if (!areInOrder(view.memtables, seen.sequence)) return undefined;
-    cursors = cursorsOf(parts, view, bounds, seen.sequence);
-    return reverse ? new BackwardWalk(cursors, seen) : new ForwardWalk(cursors, seen);
+    if (!advanceMemtableOrder(view.memtables, readPoint.sequence)) return undefined;
+    cursors = createCursors(deps, view, bounds, readPoint.sequence);
+    return reverse ? new BackwardWalk(cursors, readPoint) : new ForwardWalk(cursors, readPoint);
   };
   const scan: EngineScan = new EngineScan({
     begin,
@@ -48,30 +48,30 @@ export function openScan(
     reverse,
     values: options.values !== false,
     expiries: options.expiries === true,
-    turn: parts.turn,
+    turn: deps.turn,
     isPatient: options.patient === true,
     onClose: () => {
       for (const cursor of cursors) cursor.close();
       view.release();
-      parts.scans.delete(scan);
+      deps.scans.delete(scan);
     },
   });
-  parts.scans.add(scan);
+  deps.scans.add(scan);
   return scan;
 }
 
 /** Estimates the table and memtable bytes within the range. */
-export function approximateBytes(parts: ScanContext, range: Range): number {
+export function approximateBytes(deps: OpenScanDeps, range: Range): number {
   const { low, high } = boundsOf(range);
-  const { tree } = parts;
+  const { tree } = deps;
   let bytes = 0;
   for (const handle of tree.set.handles) {
     const { meta } = handle;
     if (!overlaps(meta, { smallest: low, largest: high })) continue;
     const table = handle.table();
     const from = low === undefined ? 0 : table.offsetOf(low, 0, low.length);
-    const isWithin = high !== undefined && compare(high, meta.largest) <= 0;
-    const to = isWithin ? table.offsetOf(high, 0, high.length) : meta.bytes;
+    const endsInTable = high !== undefined && compare(high, meta.largest) <= 0;
+    const to = endsInTable ? table.offsetOf(high, 0, high.length) : meta.bytes;
     bytes += Math.max(0, to - from);
   }
   for (const { memtable } of [tree.active, ...tree.sealed]) {
@@ -82,7 +82,7 @@ export function approximateBytes(parts: ScanContext, range: Range): number {
   return bytes;
 }
 
-function limitOf(limit: number | undefined): number {
+function parseLimit(limit: number | undefined): number {
   if (limit === undefined || limit === -1 || limit === Number.POSITIVE_INFINITY) {
     return Number.MAX_SAFE_INTEGER;
   }
@@ -95,46 +95,57 @@ function describeLimit(limit: unknown): string {
 }
 
 /** Does one batch of key ordering. Returns true once every memtable is ready to scan. */
-function areInOrder(memtables: readonly Memtable[], sequence: number): boolean {
-  return memtables.every((memtable) => memtable.orderMore(limitIn(memtable, sequence)));
+function advanceMemtableOrder(memtables: readonly Memtable[], sequence: number): boolean {
+  return memtables.every((memtable) =>
+    memtable.advanceOrder(visibleOffsetLimit(memtable, sequence)),
+  );
 }
 
 /** Returns the arena offset below which operations are visible at `sequence`. */
-function limitIn(memtable: Memtable, sequence: number): number {
+function visibleOffsetLimit(memtable: Memtable, sequence: number): number {
   return sequence + 1 - memtable.firstSequence;
 }
 
 /** Newest first: memtables, tables of level 0, then one cursor for each deeper level. */
-function cursorsOf(parts: ScanContext, view: View, bounds: ScanBounds, sequence: number): Cursor[] {
-  const within = { smallest: bounds.low, largest: bounds.high };
+function createCursors(
+  deps: OpenScanDeps,
+  view: ReadView,
+  bounds: ScanBounds,
+  sequence: number,
+): Cursor[] {
+  const keyRange = { smallest: bounds.low, largest: bounds.high };
   const inRange = (handle: TableHandle) =>
-    handle.meta.minSequence <= sequence && overlaps(handle.meta, within);
-  const fresh = view.set.fresh.filter(inRange);
+    handle.meta.minSequence <= sequence && overlaps(handle.meta, keyRange);
+  const level0 = view.set.fresh.filter(inRange);
   const runs = view.set.runs
-    .map(({ metas, tables }) => tables.slice(...overlapSpan(metas, within)))
+    .map(({ metas, tables }) => tables.slice(...overlapSpan(metas, keyRange)))
     .filter((tables) => tables.length > 0);
   const memtables = view.memtables.filter(
     (memtable) =>
-      memtable.firstSequence <= sequence && memtable.order(limitIn(memtable, sequence)).size > 0,
+      memtable.firstSequence <= sequence &&
+      memtable.order(visibleOffsetLimit(memtable, sequence)).size > 0,
   );
   // Use plain loops: flatMap took 7 % of the time of a one-entry scan.
-  const keys = memtables.map((memtable) => memtable.order(limitIn(memtable, sequence)).prefix());
-  for (const { meta } of fresh) keys.push(meta.smallest, meta.largest);
+  const keys = memtables.map((memtable) =>
+    memtable.order(visibleOffsetLimit(memtable, sequence)).commonPrefix(),
+  );
+  for (const { meta } of level0) keys.push(meta.smallest, meta.largest);
   // A prefix shared by a level's first and last keys is shared by all keys between them.
   for (const run of runs) keys.push(run[0]!.meta.smallest, run.at(-1)!.meta.largest);
-  const skip = sharedByAll(keys);
-  const mayRead = () => parts.pace.allowsSyncReads();
-  const runCursor = (tables: readonly TableHandle[]) => new RunCursor(tables, { skip, mayRead });
+  const skip = commonPrefixLength(keys);
+  const mayRead = () => deps.pace.allowsSyncReads();
+  const levelCursor = (tables: readonly TableHandle[]) => new RunCursor(tables, { skip, mayRead });
   return [
     ...memtables.map(
-      (memtable) => new MemtableCursor(memtable, { limit: limitIn(memtable, sequence), skip }),
+      (memtable) =>
+        new MemtableCursor(memtable, { limit: visibleOffsetLimit(memtable, sequence), skip }),
     ),
-    ...fresh.map((handle) => runCursor([handle])),
-    ...runs.map(runCursor),
+    ...level0.map((handle) => levelCursor([handle])),
+    ...runs.map(levelCursor),
   ];
 }
 
-function sharedByAll(keys: readonly Uint8Array[]): number {
+function commonPrefixLength(keys: readonly Uint8Array[]): number {
   const first = keys[0];
   if (first === undefined) return 0;
   let shared = first.length;

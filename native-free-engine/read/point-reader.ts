@@ -20,7 +20,7 @@ import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
 import { type TableHandle, type TableSet, tableFor } from "../manifest/table-set.ts";
-import type { Tree } from "./tree.ts";
+import type { LsmTree } from "./tree.ts";
 
 type Value = Uint8Array | undefined;
 type Key = string | Uint8Array;
@@ -31,69 +31,73 @@ const bytesPerSlice = 256 << 10;
 /** Copying 4 KiB of a value counts as one unit of the event-loop budget. */
 const bytesPerUnitShift = 12;
 /** Shared by all synchronous lookups. Each lookup overwrites it. */
-const found = newLookupResult();
+const sharedResult = newLookupResult();
 
-export class Reader {
-  readonly #tree: Tree;
+export class PointReader {
+  readonly #tree: LsmTree;
   readonly #hashSeed: number;
   readonly #clock: Clock;
-  readonly #turn: EventLoopBudget;
-  readonly #pace: ReadLatencyMonitor;
+  readonly #budget: EventLoopBudget;
+  readonly #readLatency: ReadLatencyMonitor;
 
-  constructor(parts: {
-    tree: Tree;
+  constructor(deps: {
+    tree: LsmTree;
     hashSeed: number;
     clock: Clock;
     turn: EventLoopBudget;
     pace: ReadLatencyMonitor;
   }) {
-    this.#tree = parts.tree;
-    this.#hashSeed = parts.hashSeed;
-    this.#clock = parts.clock;
-    this.#turn = parts.turn;
-    this.#pace = parts.pace;
+    this.#tree = deps.tree;
+    this.#hashSeed = deps.hashSeed;
+    this.#clock = deps.clock;
+    this.#budget = deps.turn;
+    this.#readLatency = deps.pace;
   }
 
   getSync(key: Key, mark: SnapshotMark | undefined): Value {
-    return this.#find(key, mark, undefined) === present ? this.#value(found, mark) : undefined;
+    return this.#find(key, mark, undefined) === present
+      ? this.#copyValue(sharedResult, mark)
+      : undefined;
   }
 
   /** Returns the value at call time, even if the promise resolves later. */
   get(key: Key, mark: SnapshotMark | undefined): Promise<Value> {
-    const outcome = this.#find(key, mark, this.#pace);
-    if (outcome === needsDisk) return this.#readSlowly([key], mark).then((values) => values[0]);
-    const value = outcome === present ? this.#value(found, mark) : undefined;
+    const outcome = this.#find(key, mark, this.#readLatency);
+    if (outcome === needsDisk) return this.#readAsync([key], mark).then((values) => values[0]);
+    const value = outcome === present ? this.#copyValue(sharedResult, mark) : undefined;
     const units = value === undefined ? 1 : 1 + (value.length >>> bytesPerUnitShift);
-    return this.#turn.shouldYield(units)
-      ? this.#turn.resolveNextTurn(value)
+    return this.#budget.shouldYield(units)
+      ? this.#budget.resolveNextTurn(value)
       : Promise.resolve(value);
   }
 
   has(key: Key, mark: SnapshotMark | undefined): Promise<boolean> {
-    const outcome = this.#find(key, mark, this.#pace);
+    const outcome = this.#find(key, mark, this.#readLatency);
     if (outcome === needsDisk) {
-      return this.#readSlowly([key], mark).then((values) => values[0] !== undefined);
+      return this.#readAsync([key], mark).then((values) => values[0] !== undefined);
     }
-    const answer = outcome === present && !this.#isHidden(found, mark);
-    return this.#turn.shouldYield(1) ? this.#turn.resolveNextTurn(answer) : Promise.resolve(answer);
+    const exists = outcome === present && !this.#isDeletedOrExpired(sharedResult, mark);
+    return this.#budget.shouldYield(1)
+      ? this.#budget.resolveNextTurn(exists)
+      : Promise.resolve(exists);
   }
 
   getMany(keys: readonly Key[], mark: SnapshotMark | undefined): Promise<Value[]> {
-    if (keys.length > keysPerSlice) return this.#readSlowly(keys, mark);
+    if (keys.length > keysPerSlice) return this.#readAsync(keys, mark);
     const values: Value[] = new Array(keys.length);
     let bytes = 0;
     for (let i = 0; i < keys.length; i++) {
-      const outcome = this.#find(keys[i]!, mark, this.#pace);
+      const outcome = this.#find(keys[i]!, mark, this.#readLatency);
       if (outcome === needsDisk || bytes > bytesPerSlice) {
-        return this.#readSlowly(keys, mark, values.slice(0, i));
+        return this.#readAsync(keys, mark, values.slice(0, i));
       }
-      const value = outcome === present ? this.#value(found, mark) : undefined;
+      const value = outcome === present ? this.#copyValue(sharedResult, mark) : undefined;
       if (value !== undefined) bytes += value.length;
       values[i] = value;
     }
     const units = 1 + (keys.length >>> 1) + (bytes >>> bytesPerUnitShift);
-    const over = this.#turn.shouldYield(units);
-    return over ? this.#turn.resolveNextTurn(values) : Promise.resolve(values);
+    const shouldYield = this.#budget.shouldYield(units);
+    return shouldYield ? this.#budget.resolveNextTurn(values) : Promise.resolve(values);
   }
 
   /** Fills `sharedResult`, even for a tombstone. Without a latency monitor, reads may block. */
@@ -103,51 +107,52 @@ export class Reader {
     const tree = this.#tree;
     const end = mark === undefined ? tree.sequence : mark.sequence + 1;
     const active = tree.active.memtable;
-    if (active.find(keyBuffer, length, hash, end - active.firstSequence, found)) return present;
+    if (active.find(keyBuffer, length, hash, end - active.firstSequence, sharedResult))
+      return present;
     const sealed = tree.sealed;
     for (let i = 0; i < sealed.length; i++) {
       const memtable = sealed[i]!.memtable;
-      if (memtable.find(keyBuffer, length, hash, end - memtable.firstSequence, found)) {
+      if (memtable.find(keyBuffer, length, hash, end - memtable.firstSequence, sharedResult)) {
         return present;
       }
     }
     return findInTables(tree.set, length, hash, end - 1, pace);
   }
 
-  #value(answer: LookupResult, mark: SnapshotMark | undefined): Value {
-    if (this.#isHidden(answer, mark)) return undefined;
-    return copyOut(answer.bytes, answer.at, answer.length);
+  #copyValue(result: LookupResult, mark: SnapshotMark | undefined): Value {
+    if (this.#isDeletedOrExpired(result, mark)) return undefined;
+    return copyOut(result.bytes, result.at, result.length);
   }
 
-  #isHidden(answer: LookupResult, mark: SnapshotMark | undefined): boolean {
-    if (answer.kind === kindTombstone) return true;
-    if (answer.kind !== kindExpiring) return false;
-    return answer.expiry <= (mark === undefined ? this.#clock.now() : mark.time);
+  #isDeletedOrExpired(result: LookupResult, mark: SnapshotMark | undefined): boolean {
+    if (result.kind === kindTombstone) return true;
+    if (result.kind !== kindExpiring) return false;
+    return result.expiry <= (mark === undefined ? this.#clock.now() : mark.time);
   }
 
   /** Reads all keys from one view, yielding as needed. `values` holds results already read. */
-  async #readSlowly(
+  async #readAsync(
     keys: readonly Key[],
-    given: SnapshotMark | undefined,
+    snapshot: SnapshotMark | undefined,
     values: Value[] = [],
   ): Promise<Value[]> {
     const copies = keys.map(copyKey);
-    const view = this.#tree.view();
-    const end = given === undefined ? view.sequence : given.sequence + 1;
-    const mark = { sequence: end - 1, time: given?.time ?? this.#clock.now() };
-    const answer = newLookupResult();
+    const view = this.#tree.acquireView();
+    const end = snapshot === undefined ? view.sequence : snapshot.sequence + 1;
+    const mark = { sequence: end - 1, time: snapshot?.time ?? this.#clock.now() };
+    const result = newLookupResult();
     try {
       for (const key of copies.slice(values.length)) {
         const hash = hash32(key, 0, key.length, this.#hashSeed);
         const inMemory = view.memtables.some((memtable) =>
-          memtable.find(key, key.length, hash, end - memtable.firstSequence, answer),
+          memtable.find(key, key.length, hash, end - memtable.firstSequence, result),
         );
         const value = inMemory
-          ? this.#value(answer, mark)
-          : await this.#inTables(view.set, key, hash, mark, answer);
+          ? this.#copyValue(result, mark)
+          : await this.#findInTablesAsync(view.set, key, hash, mark, result);
         values.push(value);
         const units = 1 + ((value?.length ?? 0) >>> bytesPerUnitShift);
-        if (this.#turn.shouldYield(units)) await this.#turn.resolveNextTurn(undefined);
+        if (this.#budget.shouldYield(units)) await this.#budget.resolveNextTurn(undefined);
       }
       return values;
     } finally {
@@ -155,26 +160,26 @@ export class Reader {
     }
   }
 
-  async #inTables(
+  async #findInTablesAsync(
     set: TableSet,
     key: Uint8Array,
     hash: number,
     mark: SnapshotMark,
-    answer: LookupResult,
+    result: LookupResult,
   ): Promise<Value> {
     const { sequence } = mark;
-    for (const handle of candidates(set, key)) {
+    for (const handle of candidateTables(set, key)) {
       if (handle.meta.minSequence > sequence) continue;
-      const mayRead = this.#pace.allowsSyncReads();
-      const table = mayRead ? handle.table() : await handle.tableSlowly();
-      const quick = table.find(key, 0, key.length, hash, sequence, answer, mayRead);
+      const mayBlock = this.#readLatency.allowsSyncReads();
+      const table = mayBlock ? handle.table() : await handle.tableSlowly();
+      const syncOutcome = table.find(key, 0, key.length, hash, sequence, result, mayBlock);
       // Copy the value before any await, because the cache may evict its block.
-      if (quick === present) return this.#value(answer, mark);
-      if (quick === absent) continue;
+      if (syncOutcome === present) return this.#copyValue(result, mark);
+      if (syncOutcome === absent) continue;
       table.retain();
       try {
-        const slow = await table.findSlow(key, 0, key.length, hash, sequence, answer);
-        if (slow === present) return this.#value(answer, mark);
+        const asyncOutcome = await table.findSlow(key, 0, key.length, hash, sequence, result);
+        if (asyncOutcome === present) return this.#copyValue(result, mark);
       } finally {
         table.release();
       }
@@ -191,17 +196,17 @@ function findInTables(
   sequence: number,
   pace: ReadLatencyMonitor | undefined,
 ): number {
-  const fresh = set.fresh;
-  for (let i = 0; i < fresh.length; i++) {
-    const answer = findInTable(fresh[i]!, length, hash, sequence, pace);
-    if (answer !== absent) return answer;
+  const level0 = set.fresh;
+  for (let i = 0; i < level0.length; i++) {
+    const outcome = findInTable(level0[i]!, length, hash, sequence, pace);
+    if (outcome !== absent) return outcome;
   }
   const runs = set.runs;
   for (let i = 0; i < runs.length; i++) {
     const handle = tableFor(runs[i]!, keyBuffer, 0, length);
     if (handle === undefined) continue;
-    const answer = findInTable(handle, length, hash, sequence, pace);
-    if (answer !== absent) return answer;
+    const outcome = findInTable(handle, length, hash, sequence, pace);
+    if (outcome !== absent) return outcome;
   }
   return absent;
 }
@@ -215,12 +220,12 @@ function findInTable(
 ): number {
   if (handle.meta.minSequence > sequence) return absent;
   // Check per table, because a slow read of the previous table disables synchronous reads.
-  const mayRead = pace === undefined || pace.allowsSyncReads();
-  if (!(mayRead || handle.isOpen)) return needsDisk;
-  return handle.table().find(keyBuffer, 0, length, hash, sequence, found, mayRead);
+  const mayBlock = pace === undefined || pace.allowsSyncReads();
+  if (!(mayBlock || handle.isOpen)) return needsDisk;
+  return handle.table().find(keyBuffer, 0, length, hash, sequence, sharedResult, mayBlock);
 }
 
-function candidates(set: TableSet, key: Uint8Array): TableHandle[] {
+function candidateTables(set: TableSet, key: Uint8Array): TableHandle[] {
   const deeper = set.runs.map((run) => tableFor(run, key, 0, key.length));
   return [...set.fresh, ...deeper.filter((handle) => handle !== undefined)];
 }

@@ -7,7 +7,7 @@ import type { Snapshot } from "../api.ts";
 import { EngineError } from "../errors.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
 
-export class Snapshots {
+export class SnapshotList {
   readonly #live = new Set<LiveSnapshot>();
 
   /** Creates a snapshot of the sequence numbers below `end`. Expiry is evaluated at `time`. */
@@ -18,8 +18,8 @@ export class Snapshots {
   }
 
   /** Validates a caller's snapshot and returns its sequence number and time. */
-  markOf(snapshot: Snapshot): SnapshotMark {
-    if (!(snapshot instanceof LiveSnapshot) || !snapshot.isOf(this.#live)) {
+  resolve(snapshot: Snapshot): SnapshotMark {
+    if (!(snapshot instanceof LiveSnapshot) || !snapshot.belongsTo(this.#live)) {
       throw new TypeError("options.snapshot must come from snapshot() of this engine");
     }
     if (!this.#live.has(snapshot)) throw new EngineError("CLOSED", "the snapshot is closed");
@@ -46,7 +46,7 @@ class LiveSnapshot implements Snapshot {
     this.mark = mark;
   }
 
-  isOf(live: ReadonlySet<LiveSnapshot>): boolean {
+  belongsTo(live: ReadonlySet<LiveSnapshot>): boolean {
     return this.#live === live;
   }
 

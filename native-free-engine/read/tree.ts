@@ -6,7 +6,7 @@ import type { TableSet } from "../manifest/table-set.ts";
 import type { Memtable, Segment } from "../memtable/memtable.ts";
 
 /** Pins the memtables and tables of one instant across flushes and compactions until released. */
-export interface View {
+export interface ReadView {
   /** Newest first. */
   readonly memtables: readonly Memtable[];
   readonly set: TableSet;
@@ -15,7 +15,7 @@ export interface View {
   release(): void;
 }
 
-export class Tree {
+export class LsmTree {
   active: Segment;
   /** Segments waiting to be flushed, newest first. */
   sealed: readonly Segment[];
@@ -30,24 +30,24 @@ export class Tree {
     this.sequence = sequence;
   }
 
-  view(): View {
+  acquireView(): ReadView {
     const set = this.set.retain();
     const memtables = [this.active.memtable, ...this.sealed.map((segment) => segment.memtable)];
     for (const memtable of memtables) memtable.retain();
-    let held = true;
+    let isPinned = true;
     const release = (): void => {
-      if (!held) return;
-      held = false;
+      if (!isPinned) return;
+      isPinned = false;
       set.release();
       for (const memtable of memtables) memtable.release();
     };
     return { memtables, set, sequence: this.sequence, release };
   }
 
-  replaceSet(set: TableSet): void {
-    const before = this.set;
+  replaceTableSet(set: TableSet): void {
+    const previous = this.set;
     this.set = set;
-    before.release();
+    previous.release();
   }
 
   get sealedBytes(): number {

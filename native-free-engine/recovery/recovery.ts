@@ -23,11 +23,11 @@ import {
 } from "../manifest/manifest.ts";
 import { emptyVersion, type ManifestState, type Version } from "../manifest/version.ts";
 import { Memtable, type Segment } from "../memtable/memtable.ts";
-import type { Settings } from "../options.ts";
+import type { EngineSettings } from "../options.ts";
 import type { Tails } from "../sstable/metadata.ts";
 import { fileHeaderBytes } from "../wal/record.ts";
-import { type Replay, replayLogs, type SealedLog } from "../wal/replay.ts";
-import { Log } from "../wal/writer.ts";
+import { type ReplayResult, replayLogs, type SealedLog } from "../wal/replay.ts";
+import { WalWriter } from "../wal/writer.ts";
 import { refuseLevelDb } from "./foreign-database.ts";
 import { abandon, newSegment, type RestoreParts, restore } from "./rewrite-logs.ts";
 
@@ -63,7 +63,7 @@ export interface Found {
 }
 
 /** Reads what is there; undefined state means that there is no database yet. */
-export function findDatabase(disk: Disk, directory: string, settings: Settings): Found {
+export function findDatabase(disk: Disk, directory: string, settings: EngineSettings): Found {
   const names = namesIn(disk, directory);
   const current = readCurrent(disk, directory);
   switch (current.kind) {
@@ -171,8 +171,11 @@ export function recoverReadOnly(parts: RecoveryParts): Recovered {
   const replay = replayNeeded(disk, directory, names, state);
   const sealed = replay.logs.map(({ number, firstSequence, arena, end }) => {
     const { hashSeed } = state;
-    const memtable = Memtable.adopt({ logNumber: number, firstSequence, hashSeed }, { arena, end });
-    return { memtable, log: new Log({ disk, directory, name: logName(number) }) };
+    const memtable = Memtable.fromLog(
+      { logNumber: number, firstSequence, hashSeed },
+      { arena, end },
+    );
+    return { memtable, log: new WalWriter({ disk, directory, name: logName(number) }) };
   });
   const active = newSegment(parts, state.nextFile, state, replay.nextSequence);
   return {
@@ -189,7 +192,7 @@ export function recoverReadOnly(parts: RecoveryParts): Recovered {
   };
 }
 
-function reportOf(replay: Replay): Recovered["report"] {
+function reportOf(replay: ReplayResult): Recovered["report"] {
   return {
     records: replay.logs.reduce((sum, log) => sum + log.records, 0),
     entries: replay.logs.reduce((sum, log) => sum + log.operations, 0),
@@ -203,7 +206,7 @@ export function replayNeeded(
   directory: string,
   names: readonly string[],
   state: ManifestState,
-): Replay {
+): ReplayResult {
   refuseLostEdits(disk, directory, names, state);
   const numbers = names
     .map(parseFileName)

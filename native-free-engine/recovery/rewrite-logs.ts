@@ -12,18 +12,23 @@ import type { Clock } from "../env/clock.ts";
 import type { Disk } from "../env/disk.ts";
 import { EngineError } from "../errors.ts";
 import { applyEdit, type ManifestState, type Version } from "../manifest/version.ts";
-import { Memtable, overheadBytes, type Segment } from "../memtable/memtable.ts";
-import { codecAt, type Settings } from "../options.ts";
+import { Memtable, memtableOverheadBytes, type Segment } from "../memtable/memtable.ts";
+import { codecForLevel, type EngineSettings } from "../options.ts";
 import type { PlainTail, Tails } from "../sstable/metadata.ts";
-import { behindRecord, forEachOperation } from "../wal/operation.ts";
-import { fileHeaderBytes, recordHeaderBytes, sealRecord, typeGroup } from "../wal/record.ts";
-import type { Replay, ReplayedLog } from "../wal/replay.ts";
-import { Log } from "../wal/writer.ts";
+import { forEachOperation, nextRecordOffset } from "../wal/operation.ts";
+import {
+  fileHeaderBytes,
+  recordHeaderBytes,
+  recordTypeGroup,
+  writeRecordHeader,
+} from "../wal/record.ts";
+import type { ReplayedLog, ReplayResult } from "../wal/replay.ts";
+import { WalWriter } from "../wal/writer.ts";
 
 export interface RestoreParts {
   readonly disk: Disk;
   readonly directory: string;
-  readonly settings: Settings;
+  readonly settings: EngineSettings;
   readonly clock: Clock;
   readonly workers: Workers;
 }
@@ -37,7 +42,7 @@ export interface Restored {
 export async function restore(
   parts: RestoreParts,
   state: ManifestState,
-  replay: Replay,
+  replay: ReplayResult,
   takeNumber: () => number,
 ): Promise<Restored> {
   const logs = replay.logs.filter(({ operations }) => operations > 0);
@@ -76,7 +81,7 @@ function newestThatFit(
   logs: readonly ReplayedLog[],
   memtableBytes: number,
 ): readonly ReplayedLog[] {
-  let bytes = overheadBytes;
+  let bytes = memtableOverheadBytes;
   let first = logs.length;
   while (first > 0 && bytes + logs[first - 1]!.end <= memtableBytes) {
     first -= 1;
@@ -95,22 +100,25 @@ async function rewrite(
   durableSequence: number,
 ): Promise<void> {
   const { memtable, log } = segment;
-  assert(memtable.fits(bytesOf(logs)), "what is rewritten was chosen to fit");
+  assert(memtable.ensureCapacity(bytesOf(logs)), "what is rewritten was chosen to fit");
   for (const { arena, end } of logs) {
-    for (let from = fileHeaderBytes; from < end; from = behindRecord(arena, from)) {
-      if (arena[from + 8] !== typeGroup) continue;
-      const next = behindRecord(arena, from);
+    for (let from = fileHeaderBytes; from < end; from = nextRecordOffset(arena, from)) {
+      if (arena[from + 8] !== recordTypeGroup) continue;
+      const next = nextRecordOffset(arena, from);
       const payloadAt = from + recordHeaderBytes;
       const at = memtable.beginRecord();
       const shift = memtable.copyOperations(arena, payloadAt, next) - payloadAt;
       let operations = 0;
       const index = (operation: number): void => {
-        memtable.indexAnew(operation + shift);
+        memtable.reindex(operation + shift);
         operations += 1;
       };
       forEachOperation(arena, next, index, from);
       const fields = { payloadBytes: next - payloadAt, operations, durableSequence };
-      sealRecord(memtable.arena, at, memtable.logNumber, { type: typeGroup, ...fields });
+      writeRecordHeader(memtable.arena, at, memtable.logNumber, {
+        type: recordTypeGroup,
+        ...fields,
+      });
     }
   }
   await log.write(memtable.arena, memtable.end);
@@ -134,7 +142,7 @@ async function flushLog(
     shape: {
       hashSeed: state.hashSeed,
       blockBytes: settings.tuning.blockBytes,
-      compression: codecAt(settings, 0, 0),
+      compression: codecForLevel(settings, 0, 0),
     },
     snapshots: [],
     now: clock.now(),
@@ -162,7 +170,7 @@ export function newSegment(
     bytesMax: settings.memtableBytes,
     full: 4 * bytes > settings.memtableBytes,
   });
-  return { memtable, log: new Log({ disk, directory, name: logName(logNumber) }) };
+  return { memtable, log: new WalWriter({ disk, directory, name: logName(logNumber) }) };
 }
 
 /** Sequences of records begin at multiples of 8, like their offsets. */

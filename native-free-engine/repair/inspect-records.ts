@@ -15,12 +15,12 @@ import {
   fileHeaderBytes,
   logMagic,
   manifestMagic,
-  type RecordFound,
+  type RecordReadResult,
   readFileHeader,
   readRecord,
-  typeEdit,
-  typeGroup,
-  typeSeal,
+  recordTypeEdit,
+  recordTypeGroup,
+  recordTypeSeal,
 } from "../wal/record.ts";
 import {
   type DescribedDamage,
@@ -30,7 +30,7 @@ import {
   show,
 } from "./inspect-entry.ts";
 
-type Record = Extract<RecordFound, { readonly kind: "record" }>;
+type Record = Extract<RecordReadResult, { readonly kind: "record" }>;
 
 export interface DescribedRecord {
   readonly offset: number;
@@ -122,7 +122,8 @@ function* walk(bytes: Uint8Array, number: number): Generator<Step> {
   for (let at = fileHeaderBytes; at < end; ) {
     // In a gap, a look at the type first: a checksum at each step could cost the square.
     const type = bytes[at + 8];
-    const plausible = type === typeGroup || type === typeSeal || type === typeEdit;
+    const plausible =
+      type === recordTypeGroup || type === recordTypeSeal || type === recordTypeEdit;
     const record = inGap && !plausible ? undefined : readRecord(bytes, at, bytes.length, number);
     if (record?.kind === "record") {
       inGap = false;
@@ -148,11 +149,11 @@ function describeRecord(
   const { payloadBytes, durableSequence: durable } = record;
   const base = { offset, payloadBytes, durable };
   switch (record.type) {
-    case typeGroup:
+    case recordTypeGroup:
       return { ...base, type: "group", operations: operationsOf(bytes, record, how) };
-    case typeSeal:
+    case recordTypeSeal:
       return { ...base, type: "seal" };
-    case typeEdit:
+    case recordTypeEdit:
       return { ...base, type: "edit", edit: editOf(bytes, record) };
     default:
       return { ...base, type: "unknown" };

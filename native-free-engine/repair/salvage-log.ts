@@ -7,15 +7,15 @@ import { logName } from "../base/file-names.ts";
 import type { Disk } from "../env/disk.ts";
 import { EngineError } from "../errors.ts";
 import { Memtable } from "../memtable/memtable.ts";
-import { areOperations, keyLengthMask, operationBytes } from "../wal/operation.ts";
+import { isValidPayload, keyLengthMask, operationBytes } from "../wal/operation.ts";
 import {
   fileHeaderBytes,
   logMagic,
   readFileHeader,
   readRecord,
-  sealRecord,
-  typeGroup,
-  typeSeal,
+  recordTypeGroup,
+  recordTypeSeal,
+  writeRecordHeader,
 } from "../wal/record.ts";
 import { loadLog } from "../wal/replay.ts";
 import type { LostStretch } from "./salvage-table.ts";
@@ -90,13 +90,13 @@ function readable(
 ): { readonly places: readonly number[]; readonly next: number } | undefined {
   const type = arena[at + 8];
   // A look at the type first: a checksum at every step could cost the square of the length.
-  if (type !== typeGroup && type !== typeSeal) return undefined;
+  if (type !== recordTypeGroup && type !== recordTypeSeal) return undefined;
   const record = readRecord(arena, at, bytes, number);
   if (record.kind !== "record") return undefined;
   const places: number[] = [];
   const { payloadAt, next, operations } = record;
-  if (record.type === typeSeal && operations > 0) return undefined;
-  if (!areOperations(arena, payloadAt, next, operations)) return undefined;
+  if (record.type === recordTypeSeal && operations > 0) return undefined;
+  if (!isValidPayload(arena, payloadAt, next, operations)) return undefined;
   for (let place = payloadAt; places.length < operations; place += sizeOf(arena, place)) {
     places.push(place);
   }
@@ -122,13 +122,13 @@ function memtableOf(
     bytesMax: arena.length + 4096,
     full: false,
   });
-  memtable.fits(arena.length);
+  memtable.ensureCapacity(arena.length);
   const at = memtable.beginRecord();
   for (const place of places) {
-    memtable.indexAnew(memtable.copyOperations(arena, place, place + sizeOf(arena, place)));
+    memtable.reindex(memtable.copyOperations(arena, place, place + sizeOf(arena, place)));
   }
-  sealRecord(memtable.arena, at, log.number, {
-    type: typeGroup,
+  writeRecordHeader(memtable.arena, at, log.number, {
+    type: recordTypeGroup,
     payloadBytes: memtable.endRecord(at),
     operations: places.length,
     durableSequence: 0,

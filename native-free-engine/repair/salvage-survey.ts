@@ -14,7 +14,7 @@ import type { ManifestState } from "../manifest/version.ts";
 import type { Identity } from "../recovery/recovery.ts";
 import { describeTable } from "../sstable/metadata.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
-import { fileHeaderBytes, readRecord, typeEdit } from "../wal/record.ts";
+import { fileHeaderBytes, readRecord, recordTypeEdit } from "../wal/record.ts";
 
 /** Where damaged files are kept. */
 export const lostDirectory = "lost";
@@ -127,7 +127,7 @@ function identityIn(
     if (!disk.existsSync(path)) continue;
     const bytes = readWholeFile(disk, path);
     const record = readRecord(bytes, fileHeaderBytes, bytes.length, number);
-    if (record.kind !== "record" || record.type !== typeEdit) continue;
+    if (record.kind !== "record" || record.type !== recordTypeEdit) continue;
     const text = Buffer.from(bytes.buffer, record.payloadAt, record.payloadBytes).toString();
     const payload = parsePayload(text);
     if (payload.kind !== "fields") continue;

@@ -9,13 +9,13 @@ import { loadHash } from "../base/hash.ts";
 import { type Disk, readWholeFile } from "../env/disk.ts";
 import { corruptionError, EngineError, isEngineError } from "../errors.ts";
 import type { ManifestState } from "../manifest/version.ts";
-import { settingsOf } from "../options.ts";
+import { resolveEngineSettings } from "../options.ts";
 import { type Found, findDatabase, replayNeeded } from "../recovery/recovery.ts";
 import { BlockCache } from "../sstable/block-cache.ts";
 import { describeTable } from "../sstable/metadata.ts";
 import { Table } from "../sstable/table.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
-import type { Replay } from "../wal/replay.ts";
+import type { ReplayResult } from "../wal/replay.ts";
 import { describeTableFile } from "./inspect-table.ts";
 
 export interface VerifyProblem {
@@ -41,7 +41,7 @@ export interface VerifyReport {
  * but for the tables that were found whole, which never change. So each further look is short.
  */
 const triesMax = 20;
-const settings = settingsOf({ readOnly: true }, { memoryBytes: 0 });
+const settings = resolveEngineSettings({ readOnly: true }, { memoryBytes: 0 });
 
 export async function verifyOn(disk: Disk, directory: string): Promise<VerifyReport> {
   await loadHash();
@@ -157,7 +157,7 @@ function reportOf(
   problems: readonly VerifyProblem[],
   tables: number,
   tableEntries: number,
-  replay: Replay | undefined,
+  replay: ReplayResult | undefined,
 ): VerifyReport {
   return {
     ok: problems.length === 0,

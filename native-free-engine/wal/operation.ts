@@ -13,29 +13,30 @@
 import { readU32 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
 import { keyBytesMax, valueBytesMax } from "../base/limits.ts";
-import { fileHeaderBytes, recordHeaderBytes, typeGroup } from "./record.ts";
+import { fileHeaderBytes, recordHeaderBytes, recordTypeGroup } from "./record.ts";
 
 export const operationHeaderBytes = 12;
 export const expiryBytes = 8;
 
 /** Returns the encoded size of an operation, including padding. */
 export function operationBytes(kind: number, keyLength: number, valueLength: number): number {
-  const head = kind === kindExpiring ? operationHeaderBytes + expiryBytes : operationHeaderBytes;
-  return (head + keyLength + valueLength + 3) & ~3;
+  const headerBytes =
+    kind === kindExpiring ? operationHeaderBytes + expiryBytes : operationHeaderBytes;
+  return (headerBytes + keyLength + valueLength + 3) & ~3;
 }
 
 /** Extracts the key length from `kindAndKey`. */
 export const keyLengthMask = 0xffffff;
 
 export function keyOffset(operation: number, kind: number): number {
-  const head = operation + operationHeaderBytes;
-  return kind === kindExpiring ? head + expiryBytes : head;
+  const headerEnd = operation + operationHeaderBytes;
+  return kind === kindExpiring ? headerEnd + expiryBytes : headerEnd;
 }
 
 /**
  * Checks that `[at, end)` holds exactly `count` well-formed operations, which a checksum cannot.
  */
-export function areOperations(arena: Uint8Array, at: number, end: number, count: number): boolean {
+export function isValidPayload(arena: Uint8Array, at: number, end: number, count: number): boolean {
   let next = at;
   for (let i = 0; i < count; i++) {
     if (next + operationHeaderBytes > end) return false;
@@ -50,7 +51,7 @@ export function areOperations(arena: Uint8Array, at: number, end: number, count:
 }
 
 /** The record at offset `record` must already be verified. */
-export function behindRecord(arena: Uint8Array, record: number): number {
+export function nextRecordOffset(arena: Uint8Array, record: number): number {
   return record + recordHeaderBytes + readU32(arena, record + 4);
 }
 
@@ -63,8 +64,8 @@ export function forEachOperation(
 ): void {
   for (let record = from; record < end; ) {
     const payloadAt = record + recordHeaderBytes;
-    const next = behindRecord(arena, record);
-    if (arena[record + 8] === typeGroup) {
+    const next = nextRecordOffset(arena, record);
+    if (arena[record + 8] === recordTypeGroup) {
       // Record padding is at most 4 bytes, so it cannot be mistaken for an operation header.
       for (let at = payloadAt; at + operationHeaderBytes <= next; ) {
         const kindAndKey = readU32(arena, at + 4);

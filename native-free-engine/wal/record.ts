@@ -13,9 +13,9 @@ export const fileHeaderBytes = 64;
 export const recordHeaderBytes = 24;
 
 /** Record types. */
-export const typeGroup = 1;
-export const typeSeal = 2;
-export const typeEdit = 16;
+export const recordTypeGroup = 1;
+export const recordTypeSeal = 2;
+export const recordTypeEdit = 16;
 
 export const logMagic = "EVRWTLOG";
 export const manifestMagic = "EVRWTMAN";
@@ -39,12 +39,12 @@ export interface RecordFields {
   readonly durableSequence: number;
 }
 
-export type HeaderFound =
+export type HeaderReadResult =
   | { readonly kind: "header"; readonly header: FileHeader }
   | { readonly kind: "tooNew"; readonly version: number }
   | { readonly kind: "damaged"; readonly what: string };
 
-export type RecordFound =
+export type RecordReadResult =
   | ({ readonly kind: "record"; readonly payloadAt: number; readonly next: number } & RecordFields)
   /** The end of the file, or the start of its zero padding. */
   | { readonly kind: "end" }
@@ -66,7 +66,7 @@ export function readFileHeader(
   bytes: Uint8Array,
   length: number,
   expected: { readonly magic: string; readonly number: number },
-): HeaderFound {
+): HeaderReadResult {
   if (length < fileHeaderBytes) {
     return { kind: "damaged", what: `header is truncated: ${length} of ${fileHeaderBytes} bytes` };
   }
@@ -97,7 +97,7 @@ export function readFileHeader(
  * Writes the header and checksum of the record at `at`, once its payload is in place. `offset` is
  * the record's position in the file, if that differs from `at`.
  */
-export function sealRecord(
+export function writeRecordHeader(
   bytes: Uint8Array,
   at: number,
   fileNumber: number,
@@ -110,8 +110,8 @@ export function sealRecord(
   writeU16(bytes, at + 10, 0);
   writeU32(bytes, at + 12, fields.operations);
   writeU64(bytes, at + 16, fields.durableSequence);
-  const covered = recordHeaderBytes - 4 + fields.payloadBytes;
-  writeU32(bytes, at, checksum(bytes, at + 4, covered, locationSeed(fileNumber, offset)));
+  const checksummedBytes = recordHeaderBytes - 4 + fields.payloadBytes;
+  writeU32(bytes, at, checksum(bytes, at + 4, checksummedBytes, locationSeed(fileNumber, offset)));
 }
 
 /** Reads the record at offset `at`. `bytes[0, length)` holds the whole file. */
@@ -120,7 +120,7 @@ export function readRecord(
   at: number,
   length: number,
   fileNumber: number,
-): RecordFound {
+): RecordReadResult {
   if (at >= length) return { kind: "end" };
   if (at + recordHeaderBytes > length) {
     return isZero(bytes, at, length)
@@ -138,8 +138,10 @@ export function readRecord(
       what: `record has an invalid payload length of ${payloadBytes} bytes`,
     };
   }
-  const covered = recordHeaderBytes - 4 + payloadBytes;
-  if (readU32(bytes, at) !== checksum(bytes, at + 4, covered, locationSeed(fileNumber, at))) {
+  const checksummedBytes = recordHeaderBytes - 4 + payloadBytes;
+  if (
+    readU32(bytes, at) !== checksum(bytes, at + 4, checksummedBytes, locationSeed(fileNumber, at))
+  ) {
     return { kind: "unreadable", what: "record checksum does not match" };
   }
   if (bytes[at + 9] !== 0 || readU16(bytes, at + 10) !== 0) {

@@ -7,14 +7,14 @@ import { assert } from "../base/assert.ts";
 import { logName } from "../base/file-names.ts";
 import { type Disk, readFullySync } from "../env/disk.ts";
 import { corruptionError, EngineError } from "../errors.ts";
-import { areOperations } from "./operation.ts";
+import { isValidPayload } from "./operation.ts";
 import {
   fileHeaderBytes,
   logMagic,
   readFileHeader,
   readRecord,
-  typeGroup,
-  typeSeal,
+  recordTypeGroup,
+  recordTypeSeal,
 } from "./record.ts";
 
 /** A WAL that was closed cleanly or rewritten by recovery. It must be readable up to `end`. */
@@ -34,7 +34,7 @@ export interface ReplayedLog {
   readonly operations: number;
 }
 
-export interface Replay {
+export interface ReplayResult {
   readonly logs: readonly ReplayedLog[];
   /** The first unused sequence number. */
   readonly nextSequence: number;
@@ -51,7 +51,7 @@ interface LoadedLog {
 }
 
 /** Describes the valid prefix of one WAL file. */
-interface Extent {
+interface ParsedLog {
   readonly firstSequence: number;
   readonly previousNumber: number;
   readonly previousEnd: number;
@@ -60,7 +60,7 @@ interface Extent {
   readonly operations: number;
   readonly sealed: boolean;
   /** Why parsing stopped early, or undefined if the whole file was valid. */
-  readonly trouble: string | undefined;
+  readonly problem: string | undefined;
 }
 
 /**
@@ -75,31 +75,37 @@ export function replayLogs(options: {
   readonly oldestNeeded: number;
   readonly sealed: readonly SealedLog[];
   readonly nextSequence: number;
-}): Replay {
+}): ReplayResult {
   const loaded = options.numbers.map((number) => loadLog(options.disk, options.directory, number));
-  refuseMissing(options.oldestNeeded, options.sealed, loaded);
-  const lost = missingBefore(options.oldestNeeded, loaded[0]);
+  checkSealedLogsExist(options.oldestNeeded, options.sealed, loaded);
+  const missingPredecessor = describeMissingPredecessor(options.oldestNeeded, loaded[0]);
   const logs: ReplayedLog[] = [];
   let nextSequence = options.nextSequence;
   let previous: { number: number; end: number } | undefined;
   for (const [position, log] of loaded.entries()) {
-    const extent = readExtent(log, nextSequence);
-    const rest = loaded.slice(position + 1);
+    const parsed = parseLog(log, nextSequence);
+    const laterLogs = loaded.slice(position + 1);
     const sealedEnd = options.sealed.find((other) => other.number === log.number)?.end;
-    const gap = position === 0 ? lost : gapBefore(extent, previous);
+    const gap = position === 0 ? missingPredecessor : describeGap(parsed, previous);
     if (gap !== undefined) {
-      return stop(logs, log, { at: 0, sequence: nextSequence, what: gap, sealedEnd, rest });
+      return stopReplay(logs, log, {
+        at: 0,
+        sequence: nextSequence,
+        what: gap,
+        sealedEnd,
+        laterLogs,
+      });
     }
-    if (extent.records > 0) logs.push({ ...log, ...extent });
-    const shortOfSeal = sealedEnd !== undefined && extent.end < sealedEnd;
-    const ended = rest.length === 0 || endsBefore(extent, log, rest[0]!);
-    if (extent.trouble !== undefined || shortOfSeal || !ended) {
-      const what = extent.trouble ?? `log ends before byte ${sealedEnd ?? log.bytes}`;
-      const sequence = extent.firstSequence + extent.end;
-      return stop(logs, log, { at: extent.end, sequence, what, sealedEnd, rest });
+    if (parsed.records > 0) logs.push({ ...log, ...parsed });
+    const isTruncated = sealedEnd !== undefined && parsed.end < sealedEnd;
+    const isComplete = laterLogs.length === 0 || hasExpectedLength(parsed, log, laterLogs[0]!);
+    if (parsed.problem !== undefined || isTruncated || !isComplete) {
+      const what = parsed.problem ?? `log ends before byte ${sealedEnd ?? log.bytes}`;
+      const sequence = parsed.firstSequence + parsed.end;
+      return stopReplay(logs, log, { at: parsed.end, sequence, what, sealedEnd, laterLogs });
     }
-    nextSequence = extent.firstSequence + extent.end;
-    previous = { number: log.number, end: extent.end };
+    nextSequence = parsed.firstSequence + parsed.end;
+    previous = { number: log.number, end: parsed.end };
   }
   return { logs, nextSequence, droppedBytes: 0, stoppedAt: undefined };
 }
@@ -117,25 +123,25 @@ export function loadLog(disk: Disk, directory: string, number: number): LoadedLo
   }
 }
 
-function readExtent(log: LoadedLog, nextSequence: number): Extent {
-  const found = readFileHeader(log.arena, log.bytes, { magic: logMagic, number: log.number });
-  const nothing = { previousNumber: 0, previousEnd: 0, records: 0, operations: 0, sealed: false };
-  switch (found.kind) {
+function parseLog(log: LoadedLog, nextSequence: number): ParsedLog {
+  const result = readFileHeader(log.arena, log.bytes, { magic: logMagic, number: log.number });
+  const empty = { previousNumber: 0, previousEnd: 0, records: 0, operations: 0, sealed: false };
+  switch (result.kind) {
     case "tooNew":
       throw new EngineError(
         "FORMAT_TOO_NEW",
-        `${log.file} has format version ${found.version}; upgrade Everwrite to read it`,
+        `${log.file} has format version ${result.version}; upgrade Everwrite to read it`,
         { place: { file: log.file, offset: 8 } },
       );
     case "damaged":
-      return { ...nothing, firstSequence: nextSequence, end: 0, trouble: found.what };
+      return { ...empty, firstSequence: nextSequence, end: 0, problem: result.what };
     case "header":
       break;
   }
-  const { firstSequence, previousNumber, previousEnd } = found.header;
+  const { firstSequence, previousNumber, previousEnd } = result.header;
   if (firstSequence < nextSequence) {
-    const trouble = `log begins at sequence ${firstSequence}, before ${nextSequence}`;
-    return { ...nothing, firstSequence: nextSequence, end: 0, trouble };
+    const problem = `log begins at sequence ${firstSequence}, before ${nextSequence}`;
+    return { ...empty, firstSequence: nextSequence, end: 0, problem };
   }
   let at = fileHeaderBytes;
   let records = 0;
@@ -144,20 +150,23 @@ function readExtent(log: LoadedLog, nextSequence: number): Extent {
   for (;;) {
     const record = readRecord(log.arena, at, log.bytes, log.number);
     const base = { firstSequence, previousNumber, previousEnd, records, operations, sealed };
-    if (record.kind === "end") return { ...base, end: at, trouble: undefined };
+    if (record.kind === "end") return { ...base, end: at, problem: undefined };
     if (record.kind === "unreadable") {
       // Only preallocated space follows a seal, so garbage there is harmless.
-      return { ...base, end: at, trouble: sealed ? undefined : record.what };
+      return { ...base, end: at, problem: sealed ? undefined : record.what };
     }
-    if (record.type !== typeGroup && record.type !== typeSeal) {
-      return { ...base, end: at, trouble: `record of unknown type ${record.type}` };
+    if (record.type !== recordTypeGroup && record.type !== recordTypeSeal) {
+      return { ...base, end: at, problem: `record of unknown type ${record.type}` };
     }
-    if (sealed) return { ...base, end: at, trouble: "unexpected record after the log's seal" };
+    if (sealed) return { ...base, end: at, problem: "unexpected record after the log's seal" };
     const { payloadAt, next, operations: count, type } = record;
-    if ((type === typeSeal && count > 0) || !areOperations(log.arena, payloadAt, next, count)) {
-      return { ...base, end: at, trouble: `record does not hold ${count} valid operations` };
+    if (
+      (type === recordTypeSeal && count > 0) ||
+      !isValidPayload(log.arena, payloadAt, next, count)
+    ) {
+      return { ...base, end: at, problem: `record does not hold ${count} valid operations` };
     }
-    sealed = record.type === typeSeal;
+    sealed = record.type === recordTypeSeal;
     records += 1;
     operations += record.operations;
     at = record.next;
@@ -165,17 +174,17 @@ function readExtent(log: LoadedLog, nextSequence: number): Extent {
 }
 
 /** Throws CORRUPTION if an unflushed WAL that the manifest lists as sealed is missing. */
-function refuseMissing(
+function checkSealedLogsExist(
   oldestNeeded: number,
   sealed: readonly SealedLog[],
   loaded: readonly LoadedLog[],
 ): void {
-  const gone = sealed.find(
+  const missing = sealed.find(
     ({ number }) => number >= oldestNeeded && !loaded.some((log) => log.number === number),
   );
-  if (gone !== undefined) {
+  if (missing !== undefined) {
     throw corruptionError(
-      { file: logName(gone.number) },
+      { file: logName(missing.number) },
       "the file is listed in the manifest but is missing",
     );
   }
@@ -185,49 +194,55 @@ function refuseMissing(
  * Returns a message if the first WAL's predecessor is needed but missing. A crash can lose an
  * unsynced WAL file and keep a later one, which must then be dropped too.
  */
-function missingBefore(oldestNeeded: number, first: LoadedLog | undefined): string | undefined {
+function describeMissingPredecessor(
+  oldestNeeded: number,
+  first: LoadedLog | undefined,
+): string | undefined {
   if (first === undefined) return undefined;
-  const found = readFileHeader(first.arena, first.bytes, { magic: logMagic, number: first.number });
-  if (found.kind !== "header" || found.header.previousNumber < oldestNeeded) return undefined;
-  return `log continues ${logName(found.header.previousNumber)}, which is missing`;
+  const result = readFileHeader(first.arena, first.bytes, {
+    magic: logMagic,
+    number: first.number,
+  });
+  if (result.kind !== "header" || result.header.previousNumber < oldestNeeded) return undefined;
+  return `log continues ${logName(result.header.previousNumber)}, which is missing`;
 }
 
 /** Returns a message if this WAL does not start where the previous one ends. */
-function gapBefore(
-  extent: Extent,
+function describeGap(
+  parsed: ParsedLog,
   previous: { readonly number: number; readonly end: number } | undefined,
 ): string | undefined {
-  if (previous === undefined || extent.end === 0) return undefined;
-  if (extent.previousNumber === previous.number && extent.previousEnd === previous.end) {
+  if (previous === undefined || parsed.end === 0) return undefined;
+  if (parsed.previousNumber === previous.number && parsed.previousEnd === previous.end) {
     return undefined;
   }
-  const said = `log continues ${logName(extent.previousNumber)} at byte ${extent.previousEnd}`;
-  return `${said}, but ${logName(previous.number)} ends at byte ${previous.end}`;
+  const expected = `log continues ${logName(parsed.previousNumber)} at byte ${parsed.previousEnd}`;
+  return `${expected}, but ${logName(previous.number)} ends at byte ${previous.end}`;
 }
 
 /** Checks that the WAL is at least as long as its successor's header states. */
-function endsBefore(extent: Extent, log: LoadedLog, successor: LoadedLog): boolean {
-  const found = readFileHeader(successor.arena, successor.bytes, {
+function hasExpectedLength(parsed: ParsedLog, log: LoadedLog, successor: LoadedLog): boolean {
+  const result = readFileHeader(successor.arena, successor.bytes, {
     magic: logMagic,
     number: successor.number,
   });
-  if (found.kind !== "header" || found.header.previousNumber !== log.number) return true;
-  return extent.end >= found.header.previousEnd;
+  if (result.kind !== "header" || result.header.previousNumber !== log.number) return true;
+  return parsed.end >= result.header.previousEnd;
 }
 
 /** Ends the replay at a torn tail. Throws CORRUPTION if the position was once durable. */
-function stop(
+function stopReplay(
   logs: readonly ReplayedLog[],
   log: LoadedLog,
-  found: {
+  failure: {
     readonly at: number;
     readonly sequence: number;
     readonly what: string;
     readonly sealedEnd: number | undefined;
-    readonly rest: readonly LoadedLog[];
+    readonly laterLogs: readonly LoadedLog[];
   },
-): Replay {
-  const { at, sequence, what, sealedEnd, rest } = found;
+): ReplayResult {
+  const { at, sequence, what, sealedEnd, laterLogs } = failure;
   if (sealedEnd !== undefined && at < sealedEnd) {
     throw corruptionError(
       { file: log.file, offset: at },
@@ -235,7 +250,7 @@ function stop(
     );
   }
   let end = sequence;
-  for (const [position, other] of [log, ...rest].entries()) {
+  for (const [position, other] of [log, ...laterLogs].entries()) {
     const from = position === 0 ? at : fileHeaderBytes;
     for (const record of readableRecords(other, from)) {
       if (record.durableSequence > sequence) {
@@ -245,7 +260,7 @@ function stop(
       end = Math.max(end, record.endSequence);
     }
   }
-  const dropped = rest.reduce((sum, other) => sum + other.bytes, lastByte(log) - at);
+  const dropped = laterLogs.reduce((sum, other) => sum + other.bytes, dataLength(log) - at);
   return {
     logs,
     nextSequence: Math.max(end, sequence + log.bytes),
@@ -259,12 +274,12 @@ function* readableRecords(
   log: LoadedLog,
   from: number,
 ): Generator<{ at: number; durableSequence: number; endSequence: number }> {
-  const found = readFileHeader(log.arena, log.bytes, { magic: logMagic, number: log.number });
-  const base = found.kind === "header" ? found.header.firstSequence : 0;
+  const result = readFileHeader(log.arena, log.bytes, { magic: logMagic, number: log.number });
+  const base = result.kind === "header" ? result.header.firstSequence : 0;
   assert(from % 8 === 0, "a record offset must be a multiple of 8");
   for (let at = Math.max(from, fileHeaderBytes); at < log.bytes; ) {
     const type = log.arena[at + 8];
-    if (type !== typeGroup && type !== typeSeal) {
+    if (type !== recordTypeGroup && type !== recordTypeSeal) {
       at += 8;
       continue;
     }
@@ -279,7 +294,7 @@ function* readableRecords(
 }
 
 /** Excludes trailing zeros, which are preallocated space and not lost data. */
-function lastByte(log: LoadedLog): number {
+function dataLength(log: LoadedLog): number {
   let end = log.bytes;
   while (end > 0 && log.arena[end - 1] === 0) end -= 1;
   return end;

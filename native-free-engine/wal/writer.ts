@@ -7,42 +7,42 @@ import { type Disk, type DiskFile, writeFullySync } from "../env/disk.ts";
 import { EngineError, isShortage } from "../errors.ts";
 
 /** Zeros written ahead of synced writes, so that most fdatasync calls update no metadata. */
-const prewriteBytes = 256 << 10;
+const preallocateBytes = 256 << 10;
 const zeros = new Uint8Array(64 << 10);
 
-export interface LogOptions {
+export interface WalWriterOptions {
   readonly disk: Disk;
   readonly directory: string;
   readonly name: string;
 }
 
-export class Log {
+export class WalWriter {
   readonly name: string;
   readonly #disk: Disk;
   readonly #directory: string;
   #file: DiskFile | undefined;
-  #written = 0;
-  #synced = 0;
-  #allocated = 0;
-  #named = false;
+  #writtenBytes = 0;
+  #syncedBytes = 0;
+  #allocatedBytes = 0;
+  #isDirectorySynced = false;
   #failure: EngineError | undefined;
-  #running = 0;
+  #pendingCalls = 0;
   #closed = false;
 
-  constructor(options: LogOptions) {
+  constructor(options: WalWriterOptions) {
     this.#disk = options.disk;
     this.#directory = options.directory;
     this.name = options.name;
   }
 
   /** Bytes written to the file, including those not yet synced. */
-  get written(): number {
-    return this.#written;
+  get writtenBytes(): number {
+    return this.#writtenBytes;
   }
 
   /** Bytes that survive a power cut. */
-  get synced(): number {
-    return this.#synced;
+  get syncedBytes(): number {
+    return this.#syncedBytes;
   }
 
   get exists(): boolean {
@@ -68,12 +68,12 @@ export class Log {
   }
 
   /** Appends the unwritten part of `arena[0, end)` to the file. */
-  writeSync(arena: Uint8Array, end: number, prewrite: boolean): void {
+  writeSync(arena: Uint8Array, end: number, preallocate: boolean): void {
     this.#guard("write", () => {
       const file = this.#open();
-      writeFullySync(file, arena, this.#written, end - this.#written, this.#written);
-      this.#written = end;
-      if (prewrite && end > this.#allocated) this.#prewrite(file, end);
+      writeFullySync(file, arena, this.#writtenBytes, end - this.#writtenBytes, this.#writtenBytes);
+      this.#writtenBytes = end;
+      if (preallocate && end > this.#allocatedBytes) this.#preallocate(file, end);
     });
   }
 
@@ -81,37 +81,37 @@ export class Log {
   async write(arena: Uint8Array, end: number): Promise<void> {
     await this.#guardAsync("write", async () => {
       const file = this.#open();
-      let at = this.#written;
+      let at = this.#writtenBytes;
       while (at < end) at += await file.write(arena, at, Math.min(end - at, 1 << 20), at);
-      this.#written = end;
+      this.#writtenBytes = end;
     });
   }
 
   /** Makes all written bytes durable. The first call also syncs the directory entry. */
   syncSync(): void {
     this.#guard("sync", () => {
-      const upTo = this.#written;
+      const upTo = this.#writtenBytes;
       this.#open().syncSync();
-      if (!this.#named) this.#disk.syncDirectorySync(this.#directory);
-      this.#named = true;
-      this.#synced = upTo;
+      if (!this.#isDirectorySynced) this.#disk.syncDirectorySync(this.#directory);
+      this.#isDirectorySynced = true;
+      this.#syncedBytes = upTo;
     });
   }
 
   async sync(): Promise<void> {
     await this.#guardAsync("sync", async () => {
-      const upTo = this.#written;
+      const upTo = this.#writtenBytes;
       await this.#open().sync();
-      if (!this.#named) await this.#disk.syncDirectory(this.#directory);
-      this.#named = true;
-      this.#synced = Math.max(this.#synced, upTo);
+      if (!this.#isDirectorySynced) await this.#disk.syncDirectory(this.#directory);
+      this.#isDirectorySynced = true;
+      this.#syncedBytes = Math.max(this.#syncedBytes, upTo);
     });
   }
 
   /** Closes the file after pending calls finish, so that they cannot hit a reused descriptor. */
   close(): void {
     this.#closed = true;
-    if (this.#running > 0) return;
+    if (this.#pendingCalls > 0) return;
     this.#file?.closeSync();
     this.#file = undefined;
   }
@@ -122,42 +122,42 @@ export class Log {
     return this.#file;
   }
 
-  #prewrite(file: DiskFile, from: number): void {
-    for (let done = 0; done < prewriteBytes; done += zeros.length) {
+  #preallocate(file: DiskFile, from: number): void {
+    for (let done = 0; done < preallocateBytes; done += zeros.length) {
       writeFullySync(file, zeros, 0, zeros.length, from + done);
     }
-    this.#allocated = from + prewriteBytes;
+    this.#allocatedBytes = from + preallocateBytes;
   }
 
-  #guard(what: string, action: () => void): void {
+  #guard(operation: string, action: () => void): void {
     if (this.#failure !== undefined) throw this.#failure;
     try {
       action();
     } catch (cause) {
-      throw this.#poison(what, cause);
+      throw this.#poison(operation, cause);
     }
   }
 
-  async #guardAsync(what: string, action: () => Promise<void>): Promise<void> {
+  async #guardAsync(operation: string, action: () => Promise<void>): Promise<void> {
     if (this.#failure !== undefined) throw this.#failure;
-    this.#running += 1;
+    this.#pendingCalls += 1;
     try {
       await action();
     } catch (cause) {
-      throw this.#poison(what, cause);
+      throw this.#poison(operation, cause);
     } finally {
-      this.#running -= 1;
+      this.#pendingCalls -= 1;
       if (this.#closed) this.close();
     }
   }
 
-  #poison(what: string, cause: unknown): EngineError {
-    const said = cause instanceof Error ? cause.message : String(cause);
+  #poison(operation: string, cause: unknown): EngineError {
+    const reason = cause instanceof Error ? cause.message : String(cause);
     this.#failure ??= new EngineError(
       "LOG_FAILED",
-      `${what} of WAL file ${this.name} failed: ${said}; ` +
+      `${operation} of WAL file ${this.name} failed: ${reason}; ` +
         "writes are rejected until the database is reopened",
-      { cause, place: { file: this.name, offset: this.#written } },
+      { cause, place: { file: this.name, offset: this.#writtenBytes } },
     );
     return this.#failure;
   }

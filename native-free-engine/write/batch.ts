@@ -9,7 +9,7 @@ import { describeType, utf8Bytes } from "../base/text.ts";
 import { EngineError } from "../errors.ts";
 import { operationBytes } from "../wal/operation.ts";
 
-export interface Write {
+export interface WriteEntry {
   readonly kind: number;
   readonly key: string | Uint8Array;
   readonly value: string | Uint8Array;
@@ -17,12 +17,12 @@ export interface Write {
   readonly expiry: number;
 }
 
-const nothing = new Uint8Array(0);
+const emptyValue = new Uint8Array(0);
 
 /** Validates a batch operation and converts its TTL to an expiry time, counted from `now`. */
-export function writeOf(operation: BatchOperation, now: number): Write {
+export function toWriteEntry(operation: BatchOperation, now: number): WriteEntry {
   if (operation?.type === "del") {
-    return { kind: kindTombstone, key: operation.key, value: nothing, expiry: 0 };
+    return { kind: kindTombstone, key: operation.key, value: emptyValue, expiry: 0 };
   }
   if (operation?.type !== "put") {
     throw new TypeError('a batch operation must have type "put" or "del"');
@@ -32,30 +32,30 @@ export function writeOf(operation: BatchOperation, now: number): Write {
     if (ttlMs !== undefined) {
       throw new EngineError("TTL_INVALID", "set either ttlMs or expiresAtMs, not both");
     }
-    return { kind: kindExpiring, key, value, expiry: absoluteExpiryOf(expiresAtMs) };
+    return { kind: kindExpiring, key, value, expiry: validateExpiry(expiresAtMs) };
   }
   if (ttlMs === undefined) return { kind: kindValue, key, value, expiry: 0 };
-  return { kind: kindExpiring, key, value, expiry: expiryOf(ttlMs, now) };
+  return { kind: kindExpiring, key, value, expiry: ttlToExpiry(ttlMs, now) };
 }
 
 /** Copies the key and value, because the caller may reuse its buffers after the call returns. */
-export function copyOf(write: Write): Write {
-  return { ...write, key: ownBytes(write.key), value: ownBytes(write.value) };
+export function copyWriteEntry(write: WriteEntry): WriteEntry {
+  return { ...write, key: copyBytes(write.key), value: copyBytes(write.value) };
 }
 
-function ownBytes(input: string | Uint8Array): string | Uint8Array {
+function copyBytes(input: string | Uint8Array): string | Uint8Array {
   return typeof input === "string" ? input : new Uint8Array(input);
 }
 
 /** Checks the types and sizes of the key and value, and returns the operation's encoded size. */
-export function boundOf(
+export function checkedOperationBytes(
   kind: number,
   key: string | Uint8Array,
   value: string | Uint8Array,
 ): number {
-  const keyBytes = bytesOf(key, "key");
+  const keyBytes = byteLength(key, "key");
   if (keyBytes > keyBytesMax) throw keyTooLargeError(keyBytes);
-  const valueBytes = bytesOf(value, "value");
+  const valueBytes = byteLength(value, "value");
   if (valueBytes > valueBytesMax) {
     throw new EngineError(
       "VALUE_TOO_LARGE",
@@ -65,7 +65,7 @@ export function boundOf(
   return operationBytes(kind, keyBytes, valueBytes);
 }
 
-export function checkBatch(bytes: number): void {
+export function checkBatchSize(bytes: number): void {
   if (bytes <= batchBytesMax) return;
   throw new EngineError(
     "BATCH_TOO_LARGE",
@@ -73,16 +73,16 @@ export function checkBatch(bytes: number): void {
   );
 }
 
-function bytesOf(input: string | Uint8Array, what: string): number {
+function byteLength(input: string | Uint8Array, name: string): number {
   if (typeof input === "string") return utf8Bytes(input);
   if (input instanceof Uint8Array || types.isUint8Array(input)) return input.length;
-  throw new TypeError(`${what} must be a string or a Uint8Array, got ${describeType(input)}`);
+  throw new TypeError(`${name} must be a string or a Uint8Array, got ${describeType(input)}`);
 }
 
 /** Ten years. A longer TTL almost certainly uses the wrong unit. */
 export const ttlMsMax = 10 * 365 * 24 * 3600 * 1000;
 
-export function expiryOf(ttlMs: number, now: number): number {
+export function ttlToExpiry(ttlMs: number, now: number): number {
   if (typeof ttlMs !== "number") {
     throw new TypeError(`ttlMs must be a number of milliseconds, got ${describeType(ttlMs)}`);
   }
@@ -98,7 +98,7 @@ export function expiryOf(ttlMs: number, now: number): number {
 /** SSTables store expiry times in 48 bits. */
 const expiryMax = 2 ** 48 - 1;
 
-function absoluteExpiryOf(expiresAtMs: number): number {
+function validateExpiry(expiresAtMs: number): number {
   if (Number.isInteger(expiresAtMs) && expiresAtMs > 0 && expiresAtMs <= expiryMax) {
     return expiresAtMs;
   }

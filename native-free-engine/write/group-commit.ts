@@ -13,18 +13,30 @@ import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { ShortageRetries } from "../env/shortage-retries.ts";
 import { type EngineError, shortageError } from "../errors.ts";
 import type { Segment } from "../memtable/memtable.ts";
-import { sealRecord, typeGroup, typeSeal } from "../wal/record.ts";
-import { boundOf, checkBatch, copyOf, type Write, writeOf } from "./batch.ts";
-import { type Deferred, defer, LogSyncs, SyncPace, type SyncSteps } from "./wal-syncer.ts";
+import { recordTypeGroup, recordTypeSeal, writeRecordHeader } from "../wal/record.ts";
+import {
+  checkBatchSize,
+  checkedOperationBytes,
+  copyWriteEntry,
+  toWriteEntry,
+  type WriteEntry,
+} from "./batch.ts";
+import {
+  type Deferred,
+  defer,
+  SyncLatencyMonitor,
+  WalSyncer,
+  type WalSyncerHost,
+} from "./wal-syncer.ts";
 
 /** Larger groups are written asynchronously. */
-const blockingWriteMax = 1 << 20;
+const blockingWriteBytesMax = 1 << 20;
 /** Bounds of one stall delay. Shorter delays accumulate, as timers have 1 ms resolution. */
 const delayMsMin = 1;
 const delayMsMax = 100;
 
 /** The engine operations that group commit depends on. */
-export interface CommitSteps extends SyncSteps {
+export interface GroupCommitHost extends WalSyncerHost {
   active(): Segment;
   /** Starts a new segment with space for `bytes`. Returns false if the write must stall. */
   rotate(bytes: number): boolean;
@@ -33,58 +45,58 @@ export interface CommitSteps extends SyncSteps {
   /** Makes the operations below `sequence` visible to reads. */
   publish(sequence: number): void;
   /** Write delay per byte. 0 while flushes and compactions keep up. */
-  holdMsPerByte(): number;
-  stalled(ms: number): void;
+  stallMsPerByte(): number;
+  recordStall(ms: number): void;
 }
 
 /** A queued write or batch, with copies of its keys and values. */
-interface Held {
-  readonly writes: readonly Write[];
+interface StalledWrite {
+  readonly writes: readonly WriteEntry[];
   readonly bytes: number;
   readonly sync: boolean;
   readonly deferred: Deferred;
 }
 
 /** The WAL record that is being built. */
-interface Group {
+interface WriteGroup {
   readonly segment: Segment;
   readonly at: number;
   operations: number;
   /** Resolved when the record is written. `syncAck` is resolved when it is durable. */
-  plain: Deferred | undefined;
-  synced: Deferred | undefined;
+  writeAck: Deferred | undefined;
+  syncAck: Deferred | undefined;
 }
 
-export class Commit {
-  readonly #steps: CommitSteps;
+export class GroupCommit {
+  readonly #host: GroupCommitHost;
   readonly #clock: Clock;
-  readonly #turn: EventLoopBudget;
-  readonly #syncs: LogSyncs;
+  readonly #budget: EventLoopBudget;
+  readonly #syncer: WalSyncer;
   readonly #retries: ShortageRetries;
   #logRetry: Promise<void> | undefined;
-  #group: Group | undefined;
+  #group: WriteGroup | undefined;
   #scheduled = false;
   #writing: Promise<void> | undefined;
-  #syncedWrites = false;
-  readonly #held: Held[] = [];
-  #heldSince = 0;
-  #releasing = false;
+  #hasSyncWrites = false;
+  readonly #stalledWrites: StalledWrite[] = [];
+  #stalledSince = 0;
+  #isResuming = false;
   #delayMs = 0;
   #failure: EngineError | undefined;
   /** The sync that runs after a failure, to persist the writes already acknowledged. */
-  #lastSync: Promise<void> | undefined;
+  #finalSync: Promise<void> | undefined;
   /** Encoded size of all operations accepted since opening. */
   #userBytes = 0;
 
-  constructor(parts: { steps: CommitSteps; clock: Clock; turn: EventLoopBudget }) {
-    this.#steps = parts.steps;
-    this.#clock = parts.clock;
-    this.#turn = parts.turn;
-    this.#retries = new ShortageRetries(parts.clock);
-    this.#syncs = new LogSyncs({
-      pace: new SyncPace(),
+  constructor(deps: { host: GroupCommitHost; clock: Clock; turn: EventLoopBudget }) {
+    this.#host = deps.host;
+    this.#clock = deps.clock;
+    this.#budget = deps.turn;
+    this.#retries = new ShortageRetries(deps.clock);
+    this.#syncer = new WalSyncer({
+      syncLatency: new SyncLatencyMonitor(),
       onFailure: (error) => this.fail(error),
-      ...parts,
+      ...deps,
     });
   }
 
@@ -102,8 +114,8 @@ export class Commit {
     return this.#logRetry;
   }
 
-  get hasHeldWrites(): boolean {
-    return this.#held.length > 0;
+  get hasStalledWrites(): boolean {
+    return this.#stalledWrites.length > 0;
   }
 
   /** Adds a put or delete to the current group. Throws synchronously on invalid input. */
@@ -115,51 +127,53 @@ export class Commit {
     sync: boolean,
   ): Promise<void> {
     if (this.#failure !== undefined) throw this.#failure;
-    const bytes = boundOf(kind, key, value);
+    const bytes = checkedOperationBytes(kind, key, value);
     this.#userBytes += bytes;
-    if (this.#held.length > 0 || !this.#hasRoom(bytes)) {
-      return this.#hold([{ kind, key, value, expiry }], bytes, sync);
+    if (this.#stalledWrites.length > 0 || !this.#makeRoom(bytes)) {
+      return this.#stall([{ kind, key, value, expiry }], bytes, sync);
     }
-    const group = this.#join();
+    const group = this.#openGroup();
     const memtable = group.segment.memtable;
     memtable.index(memtable.encode(kind, key, value, expiry));
     group.operations += 1;
-    return promiseOf(group, sync);
+    return ackPromise(group, sync);
   }
 
   /** Adds a batch atomically. TTLs are counted from `now`. */
   writeBatch(batch: readonly BatchOperation[], now: number, sync: boolean): Promise<void> {
     if (this.#failure !== undefined) throw this.#failure;
-    const writes: Write[] = [];
+    const writes: WriteEntry[] = [];
     let bytes = 0;
     for (const operation of batch) {
-      const write = writeOf(operation, now);
-      bytes += boundOf(write.kind, write.key, write.value);
+      const write = toWriteEntry(operation, now);
+      bytes += checkedOperationBytes(write.kind, write.key, write.value);
       writes.push(write);
     }
-    checkBatch(bytes);
+    checkBatchSize(bytes);
     this.#userBytes += bytes;
     if (writes.length === 0) return Promise.resolve();
-    if (this.#held.length > 0 || !this.#hasRoom(bytes)) return this.#hold(writes, bytes, sync);
+    if (this.#stalledWrites.length > 0 || !this.#makeRoom(bytes))
+      return this.#stall(writes, bytes, sync);
     return this.#append(writes, sync);
   }
 
   /** Retries the stalled writes in order. Call this when memtable space may be available. */
-  roomMade(): void {
+  resumeStalledWrites(): void {
     // Guard against reentry: `#makeRoom` can commit a group, which calls this method.
-    if (this.#releasing || this.#held.length === 0) return;
-    this.#releasing = true;
-    for (let first = this.#held[0]; first !== undefined; first = this.#held[0]) {
+    if (this.#isResuming || this.#stalledWrites.length === 0) return;
+    this.#isResuming = true;
+    for (let first = this.#stalledWrites[0]; first !== undefined; first = this.#stalledWrites[0]) {
       const { writes, bytes, sync, deferred } = first;
-      const hasRoom = this.#failure === undefined && this.#hasRoom(bytes);
+      const hasRoom = this.#failure === undefined && this.#makeRoom(bytes);
       // If that commit failed, continue the loop to reject every stalled write.
       if (!hasRoom && this.#failure === undefined) break;
-      this.#held.shift();
+      this.#stalledWrites.shift();
       if (this.#failure !== undefined) deferred.reject(this.#failure);
       else this.#append(writes, sync).then(deferred.resolve, deferred.reject);
     }
-    this.#releasing = false;
-    if (this.#held.length === 0) this.#steps.stalled(this.#clock.elapsed() - this.#heldSince);
+    this.#isResuming = false;
+    if (this.#stalledWrites.length === 0)
+      this.#host.recordStall(this.#clock.elapsed() - this.#stalledSince);
   }
 
   /**
@@ -173,7 +187,7 @@ export class Commit {
   }
 
   /** Resolves when every accepted write is in the WAL. Never rejects. */
-  async settled(): Promise<void> {
+  async waitForWrites(): Promise<void> {
     while (this.#group !== undefined || this.#writing !== undefined) {
       if (!this.flushGroup()) await this.#writing;
     }
@@ -181,22 +195,22 @@ export class Commit {
 
   /** Resolves when no log is being written or synced. Never rejects. */
   async idle(): Promise<void> {
-    await this.settled();
-    await this.#lastSync;
-    await this.#syncs.idle();
+    await this.waitForWrites();
+    await this.#finalSync;
+    await this.#syncer.idle();
   }
 
-  get isBehind(): boolean {
-    return this.#syncs.isBehind;
+  get hasUnsyncedWrites(): boolean {
+    return this.#syncer.hasUnsyncedWrites;
   }
 
   /** Makes everything written so far durable. */
   async syncAll(): Promise<void> {
-    await this.settled();
+    await this.waitForWrites();
     if (this.#failure !== undefined) throw this.#failure;
-    if (!this.isBehind) return;
+    if (!this.hasUnsyncedWrites) return;
     const deferred = defer();
-    this.#syncs.wait(this.#syncs.lastWritten, deferred);
+    this.#syncer.requestSync(this.#syncer.writtenSequence, deferred);
     await deferred.promise;
   }
 
@@ -204,28 +218,28 @@ export class Commit {
   seal(segment: Segment): void {
     const { memtable, log } = segment;
     const at = memtable.beginRecord();
-    sealRecord(memtable.arena, at, memtable.logNumber, {
-      type: typeSeal,
+    writeRecordHeader(memtable.arena, at, memtable.logNumber, {
+      type: recordTypeSeal,
       payloadBytes: memtable.endRecord(at),
       operations: 0,
-      durableSequence: this.#steps.durableSequence(),
+      durableSequence: this.#host.durableSequence(),
     });
     try {
       log.writeSync(memtable.arena, memtable.end, false);
       // Sync the seal too: recovery drops the next WAL unless this one has its full length.
-      this.#syncs.written(segment);
+      this.#syncer.markUnsynced(segment);
     } catch (error) {
       this.fail(error as EngineError);
     }
   }
 
   /** Stops syncing the WAL of a segment that has been flushed to a table. */
-  forget(segment: Segment): void {
-    this.#syncs.forget(segment);
+  onSegmentFlushed(segment: Segment): void {
+    this.#syncer.onSegmentFlushed(segment);
   }
 
-  refuseHeld(error: EngineError): void {
-    for (const { deferred } of this.#held.splice(0)) deferred.reject(error);
+  rejectStalledWrites(error: EngineError): void {
+    for (const { deferred } of this.#stalledWrites.splice(0)) deferred.reject(error);
   }
 
   /** Rejects all pending and future writes. */
@@ -234,69 +248,71 @@ export class Commit {
     const group = this.#group;
     this.#group = undefined;
     if (group !== undefined) rejectGroup(group, this.#failure);
-    this.#syncs.fail(this.#failure);
-    this.roomMade();
-    this.#lastSync ??= this.#syncRest();
+    this.#syncer.fail(this.#failure);
+    this.resumeStalledWrites();
+    this.#finalSync ??= this.#syncAfterFailure();
   }
 
   /** The WALs may still be healthy, for example after a failed flush. Never rejects. */
-  async #syncRest(): Promise<void> {
-    await this.settled();
-    await this.#syncs.finish();
+  async #syncAfterFailure(): Promise<void> {
+    await this.waitForWrites();
+    await this.#syncer.syncRemaining();
   }
 
-  #append(writes: readonly Write[], sync: boolean): Promise<void> {
-    const group = this.#join();
+  #append(writes: readonly WriteEntry[], sync: boolean): Promise<void> {
+    const group = this.#openGroup();
     const memtable = group.segment.memtable;
     const first = memtable.end;
     for (const { kind, key, value, expiry } of writes) memtable.encode(kind, key, value, expiry);
     for (let at = first; at < memtable.end; ) at = memtable.index(at);
     group.operations += writes.length;
-    return promiseOf(group, sync);
+    return ackPromise(group, sync);
   }
 
-  #hold(writes: readonly Write[], bytes: number, sync: boolean): Promise<void> {
+  #stall(writes: readonly WriteEntry[], bytes: number, sync: boolean): Promise<void> {
     // If `#makeRoom` just failed the WAL, a queued write would never be resumed.
     if (this.#failure !== undefined) return Promise.reject(this.#failure);
-    if (this.#held.length === 0) this.#heldSince = this.#clock.elapsed();
+    if (this.#stalledWrites.length === 0) this.#stalledSince = this.#clock.elapsed();
     const deferred = defer();
-    this.#held.push({ writes: writes.map(copyOf), bytes, sync, deferred });
+    this.#stalledWrites.push({ writes: writes.map(copyWriteEntry), bytes, sync, deferred });
     return deferred.promise;
   }
 
-  #hasRoom(bytes: number): boolean {
-    return this.#fitsMemtable(bytes) && (this.#steps.active().log.exists || this.#createLog());
+  #makeRoom(bytes: number): boolean {
+    return (
+      this.#ensureMemtableSpace(bytes) && (this.#host.active().log.exists || this.#createLog())
+    );
   }
 
   /** A write cannot be removed from the memtable, so its log must be open before it is added. */
   #createLog(): boolean {
     try {
-      this.#steps.active().log.create();
+      this.#host.active().log.create();
       this.#retries.reset();
       return true;
     } catch (shortage) {
-      this.#steps.releaseDescriptors();
+      this.#host.releaseDescriptors();
       this.#logRetry ??= this.#retries.wait().then((mayRetry) => {
         this.#logRetry = undefined;
-        if (mayRetry) this.roomMade();
-        else this.refuseHeld(shortageError(shortage));
+        if (mayRetry) this.resumeStalledWrites();
+        else this.rejectStalledWrites(shortageError(shortage));
       });
       return false;
     }
   }
 
-  #fitsMemtable(bytes: number): boolean {
-    if (this.#steps.active().memtable.fits(bytes)) return true;
+  #ensureMemtableSpace(bytes: number): boolean {
+    if (this.#host.active().memtable.ensureCapacity(bytes)) return true;
     if (!this.flushGroup() || this.#failure !== undefined) return false;
     // A new memtable may start small, so grow it to fit.
-    return this.#steps.rotate(bytes) && this.#steps.active().memtable.fits(bytes);
+    return this.#host.rotate(bytes) && this.#host.active().memtable.ensureCapacity(bytes);
   }
 
-  #join(): Group {
+  #openGroup(): WriteGroup {
     if (this.#group === undefined) {
-      const segment = this.#steps.active();
+      const segment = this.#host.active();
       const at = segment.memtable.beginRecord();
-      this.#group = { segment, at, operations: 0, plain: undefined, synced: undefined };
+      this.#group = { segment, at, operations: 0, writeAck: undefined, syncAck: undefined };
     }
     if (!this.#scheduled && this.#writing === undefined) {
       this.#scheduled = true;
@@ -316,78 +332,79 @@ export class Commit {
     this.#group = undefined;
     const { memtable, log } = group.segment;
     const payloadBytes = memtable.endRecord(group.at);
-    sealRecord(memtable.arena, group.at, memtable.logNumber, {
-      type: typeGroup,
+    writeRecordHeader(memtable.arena, group.at, memtable.logNumber, {
+      type: recordTypeGroup,
       payloadBytes,
       operations: group.operations,
-      durableSequence: this.#steps.durableSequence(),
+      durableSequence: this.#host.durableSequence(),
     });
     const end = memtable.end;
-    if (payloadBytes > blockingWriteMax) {
+    if (payloadBytes > blockingWriteBytesMax) {
       this.#writing = log.write(memtable.arena, end).then(
-        () => this.#written(group, end),
-        (error: EngineError) => this.#writeFailed(group, error),
+        () => this.#onWritten(group, end),
+        (error: EngineError) => this.#onWriteFailed(group, error),
       );
       return;
     }
     try {
-      log.writeSync(memtable.arena, end, this.#syncedWrites);
+      log.writeSync(memtable.arena, end, this.#hasSyncWrites);
     } catch (error) {
-      this.#writeFailed(group, error as EngineError);
+      this.#onWriteFailed(group, error as EngineError);
       return;
     }
-    this.#written(group, end);
+    this.#onWritten(group, end);
   }
 
-  #written(group: Group, end: number): void {
+  #onWritten(group: WriteGroup, end: number): void {
     this.#writing = undefined;
     const sequence = group.segment.memtable.firstSequence + end;
-    this.#steps.publish(sequence);
-    this.#syncs.written(group.segment);
-    if (group.synced !== undefined) {
-      this.#syncedWrites = true;
-      this.#syncs.wait(sequence, group.synced);
+    this.#host.publish(sequence);
+    this.#syncer.markUnsynced(group.segment);
+    if (group.syncAck !== undefined) {
+      this.#hasSyncWrites = true;
+      this.#syncer.requestSync(sequence, group.syncAck);
     }
-    if (group.plain !== undefined) this.#settle(group.plain, end - group.at, group.operations);
-    if (this.#group !== undefined) this.#join();
-    this.roomMade();
+    if (group.writeAck !== undefined)
+      this.#acknowledge(group.writeAck, end - group.at, group.operations);
+    if (this.#group !== undefined) this.#openGroup();
+    this.resumeStalledWrites();
   }
 
-  #writeFailed(group: Group, error: EngineError): void {
+  #onWriteFailed(group: WriteGroup, error: EngineError): void {
     this.#writing = undefined;
     this.fail(error);
     rejectGroup(group, error);
   }
 
   /** Acknowledges a group, with a delay during a write stall or if the turn's budget is spent. */
-  #settle(deferred: Deferred, bytes: number, operations: number): void {
+  #acknowledge(deferred: Deferred, bytes: number, operations: number): void {
     // Charge the budget even when stalling: free-space checks rely on its turn start time.
-    const isOver = this.#turn.shouldYield(operations);
-    const hold = this.#steps.holdMsPerByte();
-    this.#delayMs = hold === 0 ? 0 : this.#delayMs + bytes * hold;
+    const shouldYield = this.#budget.shouldYield(operations);
+    const stallMsPerByte = this.#host.stallMsPerByte();
+    this.#delayMs = stallMsPerByte === 0 ? 0 : this.#delayMs + bytes * stallMsPerByte;
     if (this.#delayMs >= delayMsMin) {
       const ms = Math.min(this.#delayMs, delayMsMax);
       this.#delayMs = 0;
-      this.#steps.stalled(ms);
+      this.#host.recordStall(ms);
       // The clock never rejects.
       void this.#clock.sleep(ms).then(deferred.resolve);
       return;
     }
-    if (isOver) this.#turn.onNextTurn(deferred.resolve);
+    if (shouldYield) this.#budget.onNextTurn(deferred.resolve);
     else deferred.resolve();
   }
 }
 
-function promiseOf(group: Group, sync: boolean): Promise<void> {
+function ackPromise(group: WriteGroup, sync: boolean): Promise<void> {
   if (sync) {
-    group.synced ??= defer();
-    return group.synced.promise;
+    group.syncAck ??= defer();
+    return group.syncAck.promise;
   }
-  group.plain ??= defer();
-  return group.plain.promise;
+  group.writeAck ??= defer();
+  return group.writeAck.promise;
 }
 
-function rejectGroup(group: Group, error: EngineError): void {
-  group.plain?.reject(error);
-  group.synced?.reject(error);
+function rejectGroup(group: WriteGroup, error: EngineError): void {
+  group.writeAck?.reject(error);
+  group.syncAck?.reject(error);
 }

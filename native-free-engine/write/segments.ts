@@ -5,25 +5,25 @@ import type { DescriptorCache } from "../env/descriptor-cache.ts";
 import type { Disk } from "../env/disk.ts";
 import type { OpenTables } from "../manifest/table-set.ts";
 import { arenaBytesFor, type SpareBuffers } from "../memtable/buffers.ts";
-import { Memtable, overheadBytes, type Segment } from "../memtable/memtable.ts";
-import type { Settings } from "../options.ts";
-import type { Tree } from "../read/tree.ts";
+import { Memtable, memtableOverheadBytes, type Segment } from "../memtable/memtable.ts";
+import type { EngineSettings } from "../options.ts";
+import type { LsmTree } from "../read/tree.ts";
 import { fileHeaderBytes } from "../wal/record.ts";
-import { Log } from "../wal/writer.ts";
-import type { Commit, CommitSteps } from "./group-commit.ts";
+import { WalWriter } from "../wal/writer.ts";
+import type { GroupCommit, GroupCommitHost } from "./group-commit.ts";
 
-export interface SegmentParts {
+export interface SegmentManagerDeps {
   readonly spare: SpareBuffers;
   readonly disk: Disk;
   readonly directory: string;
-  readonly settings: Settings;
+  readonly settings: EngineSettings;
   readonly hashSeed: number;
-  readonly tree: Tree;
+  readonly tree: LsmTree;
   readonly files: OpenTables;
   readonly descriptors: DescriptorCache;
   readonly takeNumber: () => number;
   readonly background: () => { flushSoon(): void; readonly holdMsPerByte: number };
-  readonly commit: () => Commit;
+  readonly commit: () => GroupCommit;
   /** Called after each group is written to the WAL. */
   readonly onWritten: () => void;
   /** Called once, ahead of the first flush, so that a worker thread can start early. */
@@ -31,16 +31,17 @@ export interface SegmentParts {
   readonly onSealed: () => void;
 }
 
-export class Segments implements CommitSteps {
-  readonly #parts: SegmentParts;
-  #durable: number;
+export class SegmentManager implements GroupCommitHost {
+  readonly #deps: SegmentManagerDeps;
+  #durableSequence: number;
   #stallMs = 0;
   #logBytes = 0;
   #flushPrepared = false;
 
-  constructor(parts: SegmentParts) {
-    this.#parts = parts;
-    this.#durable = parts.tree.active.memtable.firstSequence + parts.tree.active.log.synced;
+  constructor(deps: SegmentManagerDeps) {
+    this.#deps = deps;
+    this.#durableSequence =
+      deps.tree.active.memtable.firstSequence + deps.tree.active.log.syncedBytes;
   }
 
   get stallMs(): number {
@@ -49,48 +50,48 @@ export class Segments implements CommitSteps {
 
   /** Bytes written to logs since opening. */
   get logBytes(): number {
-    const { tree } = this.#parts;
-    return this.#logBytes + tree.active.log.written;
+    const { tree } = this.#deps;
+    return this.#logBytes + tree.active.log.writtenBytes;
   }
 
   active(): Segment {
-    return this.#parts.tree.active;
+    return this.#deps.tree.active;
   }
 
   rotate(bytes: number): boolean {
-    const { tree, settings } = this.#parts;
+    const { tree, settings } = this.#deps;
     const full = tree.active;
     if (full.memtable.end === fileHeaderBytes) {
-      tree.active = this.#next(full, bytes);
+      tree.active = this.#createSegment(full, bytes);
       return true;
     }
     if (tree.sealed.length < settings.tuning.sealedMax) return this.sealActive(bytes);
     // Flushing may have been paused by a shortage of descriptors or threads.
-    this.#parts.background().flushSoon();
+    this.#deps.background().flushSoon();
     return false;
   }
 
   /** Seals the active segment even if the flush queue is full. Returns false if the WAL failed. */
   sealActive(bytes: number): boolean {
-    const { tree, commit, background } = this.#parts;
+    const { tree, commit, background } = this.#deps;
     const full = tree.active;
     commit().seal(full);
     if (commit().failure !== undefined) return false;
-    this.#logBytes += full.log.written;
-    tree.active = this.#next(full, bytes);
+    this.#logBytes += full.log.writtenBytes;
+    tree.active = this.#createSegment(full, bytes);
     tree.sealed = [full, ...tree.sealed];
     tree.sequence = tree.active.memtable.firstSequence + fileHeaderBytes;
     background().flushSoon();
-    this.#parts.onSealed();
+    this.#deps.onSealed();
     return true;
   }
 
   releaseDescriptors(): void {
-    this.#parts.descriptors.shrink();
+    this.#deps.descriptors.shrink();
   }
 
   publish(sequence: number): void {
-    const { tree, settings, prepareFlush, onWritten } = this.#parts;
+    const { tree, settings, prepareFlush, onWritten } = this.#deps;
     tree.sequence = sequence;
     onWritten();
     if (this.#flushPrepared || 4 * tree.active.memtable.end < settings.memtableBytes) return;
@@ -99,54 +100,54 @@ export class Segments implements CommitSteps {
   }
 
   markDurable(sequence: number): void {
-    this.#durable = Math.max(this.#durable, sequence);
+    this.#durableSequence = Math.max(this.#durableSequence, sequence);
   }
 
   durableSequence(): number {
-    return this.#durable;
+    return this.#durableSequence;
   }
 
-  holdMsPerByte(): number {
-    return this.#parts.background().holdMsPerByte;
+  stallMsPerByte(): number {
+    return this.#deps.background().holdMsPerByte;
   }
 
-  stalled(ms: number): void {
+  recordStall(ms: number): void {
     this.#stallMs += ms;
   }
 
   /** Releases the oldest sealed segment and deletes its WAL, once its table is in the manifest. */
-  flushed(segment: Segment): void {
-    const { files, tree } = this.#parts;
+  onFlushed(segment: Segment): void {
+    const { files, tree } = this.#deps;
     const newer = tree.sealed.at(-1) ?? tree.active;
     this.markDurable(newer.memtable.firstSequence);
     segment.log.close();
-    this.#keepBuffers(segment.memtable);
+    this.#recycleBuffers(segment.memtable);
     files.removeSoon(segment.log.name);
   }
 
-  #keepBuffers(memtable: Memtable): void {
-    const { settings, spare } = this.#parts;
-    const isUsual = memtable.arena.length === arenaBytesFor(settings.memtableBytes);
-    if (!isUsual || !spare.isEmpty) return;
-    const buffers = memtable.giveBuffers();
+  #recycleBuffers(memtable: Memtable): void {
+    const { settings, spare } = this.#deps;
+    const isStandardSize = memtable.arena.length === arenaBytesFor(settings.memtableBytes);
+    if (!isStandardSize || !spare.isEmpty) return;
+    const buffers = memtable.takeBuffers();
     if (buffers !== undefined) spare.keep(buffers);
   }
 
-  #next(before: Segment, bytes: number): Segment {
-    const { disk, directory, settings, hashSeed, spare, takeNumber } = this.#parts;
-    const { memtable } = before;
+  #createSegment(previous: Segment, bytes: number): Segment {
+    const { disk, directory, settings, hashSeed, spare, takeNumber } = this.#deps;
+    const { memtable } = previous;
     const isEmpty = memtable.end === fileHeaderBytes;
     const logNumber = isEmpty ? memtable.logNumber : takeNumber();
-    const full = !isEmpty && bytes + overheadBytes <= settings.memtableBytes;
+    const full = !isEmpty && bytes + memtableOverheadBytes <= settings.memtableBytes;
     const next = new Memtable({
       logNumber,
       firstSequence: isEmpty ? memtable.firstSequence : memtable.firstSequence + memtable.end,
       previous: isEmpty ? memtable.previous : { number: memtable.logNumber, end: memtable.end },
       hashSeed,
-      bytesMax: Math.max(settings.memtableBytes, bytes + overheadBytes),
+      bytesMax: Math.max(settings.memtableBytes, bytes + memtableOverheadBytes),
       full,
       buffers: full ? spare.take() : undefined,
     });
-    return { memtable: next, log: new Log({ disk, directory, name: logName(logNumber) }) };
+    return { memtable: next, log: new WalWriter({ disk, directory, name: logName(logNumber) }) };
   }
 }

@@ -8,17 +8,17 @@ import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { EngineError } from "../errors.ts";
 import type { Segment } from "../memtable/memtable.ts";
 
-export interface SyncSteps {
+export interface WalSyncerHost {
   /** Records that all operations below `sequence` are durable. */
   markDurable(sequence: number): void;
   durableSequence(): number;
 }
 
-export class LogSyncs {
-  readonly #steps: SyncSteps;
+export class WalSyncer {
+  readonly #host: WalSyncerHost;
   readonly #clock: Clock;
-  readonly #turn: EventLoopBudget;
-  readonly #pace: SyncPace;
+  readonly #budget: EventLoopBudget;
+  readonly #syncLatency: SyncLatencyMonitor;
   readonly #onFailure: (error: EngineError) => void;
   /** Oldest first. */
   #unsynced: Segment[] = [];
@@ -26,44 +26,44 @@ export class LogSyncs {
   #syncing: Promise<void> | undefined;
   #failure: EngineError | undefined;
 
-  constructor(parts: {
-    readonly steps: SyncSteps;
+  constructor(deps: {
+    readonly host: WalSyncerHost;
     readonly clock: Clock;
     readonly turn: EventLoopBudget;
-    readonly pace: SyncPace;
+    readonly syncLatency: SyncLatencyMonitor;
     readonly onFailure: (error: EngineError) => void;
   }) {
-    this.#steps = parts.steps;
-    this.#clock = parts.clock;
-    this.#turn = parts.turn;
-    this.#pace = parts.pace;
-    this.#onFailure = parts.onFailure;
+    this.#host = deps.host;
+    this.#clock = deps.clock;
+    this.#budget = deps.turn;
+    this.#syncLatency = deps.syncLatency;
+    this.#onFailure = deps.onFailure;
   }
 
-  written(segment: Segment): void {
+  markUnsynced(segment: Segment): void {
     if (this.#unsynced.at(-1) !== segment) this.#unsynced.push(segment);
   }
 
   /** Resolves `deferred` once all operations below `sequence` are durable. */
-  wait(sequence: number, deferred: Deferred): void {
+  requestSync(sequence: number, deferred: Deferred): void {
     // An asynchronous write can complete after a sync has failed.
     if (this.#failure !== undefined) {
       deferred.reject(this.#failure);
       return;
     }
     this.#waiters.push({ sequence, deferred });
-    this.#start();
+    this.#startSync();
   }
 
-  get isBehind(): boolean {
+  get hasUnsyncedWrites(): boolean {
     return this.#unsynced.length > 0;
   }
 
   /** The sequence number at the end of the written WAL data. */
-  get lastWritten(): number {
+  get writtenSequence(): number {
     const segment = this.#unsynced.at(-1);
-    if (segment === undefined) return this.#steps.durableSequence();
-    return segment.memtable.firstSequence + segment.log.written;
+    if (segment === undefined) return this.#host.durableSequence();
+    return segment.memtable.firstSequence + segment.log.writtenBytes;
   }
 
   /** Resolves when no sync is running. Never rejects. */
@@ -72,7 +72,7 @@ export class LogSyncs {
   }
 
   /** Stops syncing the WAL of a segment that has been flushed to a table. */
-  forget(segment: Segment): void {
+  onSegmentFlushed(segment: Segment): void {
     this.#unsynced = this.#unsynced.filter((other) => other !== segment);
     this.#resolveDurable();
   }
@@ -81,52 +81,52 @@ export class LogSyncs {
    * Syncs the remaining healthy WALs after a failure. Writes that were acknowledged under
    * durability "interval" must still become durable. Never rejects.
    */
-  async finish(): Promise<void> {
+  async syncRemaining(): Promise<void> {
     await this.idle();
-    await this.#syncLater();
+    await this.#syncInThreadPool();
   }
 
   /** Rejects all current and future waiters. */
   fail(error: EngineError): void {
-    this.#failure ??= error.applied === "no" ? unsure(error) : error;
+    this.#failure ??= error.applied === "no" ? asMaybeApplied(error) : error;
     for (const waiter of this.#waiters.splice(0)) waiter.deferred.reject(this.#failure);
   }
 
-  #start(): void {
+  #startSync(): void {
     if (this.#syncing !== undefined || this.#failure !== undefined) return;
-    if (this.#pace.isQuick() && this.#unsynced.length === 1) {
-      this.#syncNow(this.#unsynced[0]!);
+    if (this.#syncLatency.isFast() && this.#unsynced.length === 1) {
+      this.#syncBlocking(this.#unsynced[0]!);
       return;
     }
-    this.#syncing = this.#syncLater().finally(() => {
+    this.#syncing = this.#syncInThreadPool().finally(() => {
       this.#syncing = undefined;
-      if (this.#waiters.length > 0) this.#start();
+      if (this.#waiters.length > 0) this.#startSync();
     });
   }
 
-  #syncNow(segment: Segment): void {
-    const upTo = this.lastWritten;
-    const from = this.#clock.elapsed();
+  #syncBlocking(segment: Segment): void {
+    const upTo = this.writtenSequence;
+    const startedAt = this.#clock.elapsed();
     try {
       segment.log.syncSync();
     } catch (error) {
       this.#onFailure(error as EngineError);
       return;
     }
-    this.#pace.note(this.#clock.elapsed() - from);
+    this.#syncLatency.record(this.#clock.elapsed() - startedAt);
     this.#unsynced = [];
-    this.#steps.markDurable(upTo);
+    this.#host.markDurable(upTo);
     this.#resolveDurable();
   }
 
   /** Never rejects: a failed sync fails the whole write path. */
-  async #syncLater(): Promise<void> {
+  async #syncInThreadPool(): Promise<void> {
     for (const segment of [...this.#unsynced]) {
       if (!this.#unsynced.includes(segment)) continue;
-      const from = this.#clock.elapsed();
+      const startedAt = this.#clock.elapsed();
       // Read the size just before the sync, so that it includes writes made while older WALs were
       // syncing. The segment may leave `#unsynced` afterwards, so they must be marked now.
-      const size = segment.log.written;
+      const size = segment.log.writtenBytes;
       try {
         await segment.log.sync();
       } catch (error) {
@@ -135,30 +135,30 @@ export class LogSyncs {
         this.#onFailure(error as EngineError);
         return;
       }
-      this.#pace.note(this.#clock.elapsed() - from);
-      if (segment.log.written === size) {
+      this.#syncLatency.record(this.#clock.elapsed() - startedAt);
+      if (segment.log.writtenBytes === size) {
         this.#unsynced = this.#unsynced.filter((other) => other !== segment);
       }
       // All older WALs are sealed and already synced.
-      this.#steps.markDurable(segment.memtable.firstSequence + size);
+      this.#host.markDurable(segment.memtable.firstSequence + size);
       this.#resolveDurable();
     }
   }
 
   #resolveDurable(): void {
-    const durable = this.#steps.durableSequence();
+    const durable = this.#host.durableSequence();
     const waiting = this.#waiters;
     this.#waiters = waiting.filter((waiter) => waiter.sequence > durable);
     for (const { sequence, deferred } of waiting) {
       if (sequence > durable) continue;
-      if (this.#turn.shouldYield(4)) this.#turn.onNextTurn(deferred.resolve);
+      if (this.#budget.shouldYield(4)) this.#budget.onNextTurn(deferred.resolve);
       else deferred.resolve();
     }
   }
 }
 
 /** A write waiting for a sync is already in the WAL, so its error must not say `applied: "no"`. */
-function unsure(cause: EngineError): EngineError {
+function asMaybeApplied(cause: EngineError): EngineError {
   return new EngineError(cause.code, cause.message, { cause, applied: "maybe" });
 }
 
@@ -166,21 +166,21 @@ function unsure(cause: EngineError): EngineError {
  * Syncs may block the event loop while their average latency is below this. The thread pool adds 25
  * % to a 150 µs fdatasync, but blocking for milliseconds would delay other requests.
  */
-const quickMs = 1;
+const fastSyncMs = 1;
 /** Weight of the newest sample in the moving average. */
-const weight = 0.2;
+const sampleWeight = 0.2;
 
-export class SyncPace {
+export class SyncLatencyMonitor {
   /** Assume a slow disk until measurements show otherwise. */
-  #averageMs = 2 * quickMs;
+  #averageMs = 2 * fastSyncMs;
 
-  isQuick(): boolean {
-    return this.#averageMs < quickMs;
+  isFast(): boolean {
+    return this.#averageMs < fastSyncMs;
   }
 
-  note(ms: number): void {
+  record(ms: number): void {
     // A single 20 ms outlier is enough to move the following syncs to the thread pool.
-    this.#averageMs += (ms - this.#averageMs) * weight;
+    this.#averageMs += (ms - this.#averageMs) * sampleWeight;
   }
 }
 
@@ -194,9 +194,9 @@ export interface Deferred {
 export function defer(): Deferred {
   let resolve: () => void = () => {};
   let reject: (error: unknown) => void = () => {};
-  const promise = new Promise<void>((yes, no) => {
-    resolve = yes;
-    reject = no;
+  const promise = new Promise<void>((onResolve, onReject) => {
+    resolve = onResolve;
+    reject = onReject;
   });
   return { promise, resolve, reject };
 }

@@ -3,7 +3,7 @@ import { runInNewContext } from "node:vm";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { Engine } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
-import { openOn } from "../../native-free-engine/open.ts";
+import { openWithEnv } from "../../native-free-engine/open.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
 
@@ -14,7 +14,7 @@ beforeEach(async () => {
   const clock = new ModelClock();
   const world = { disk, clock, workers: inlineWorkers(disk, clock) };
   const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
-  engine = await openOn(world, "/db", {}, { memoryBytes: 1 << 26, newIdentity });
+  engine = await openWithEnv(world, "/db", {}, { memoryBytes: 1 << 26, newIdentity });
 });
 
 afterEach(() => engine.close());

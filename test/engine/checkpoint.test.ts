@@ -1,7 +1,7 @@
 /** A checkpoint that fails leaves nothing behind, wherever it fails, and can be tried again. */
 import { expect, test } from "vitest";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
-import { openOn } from "../../native-free-engine/open.ts";
+import { openWithEnv } from "../../native-free-engine/open.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
 
@@ -14,7 +14,7 @@ async function openWithData({ isThere }: { readonly isThere: boolean }) {
     newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
   };
   const open = (directory: string) =>
-    openOn({ disk, clock, workers: inlineWorkers(disk, clock) }, directory, {}, context);
+    openWithEnv({ disk, clock, workers: inlineWorkers(disk, clock) }, directory, {}, context);
   const engine = await open("/db");
   await engine.put("flushed", "1", { sync: true });
   await engine.flush();

@@ -4,15 +4,19 @@
  */
 import { beforeEach, expect, test } from "vitest";
 import { inlineWorkers, type Workers } from "../../native-free-engine/compaction/workers.ts";
-import { openOn } from "../../native-free-engine/open.ts";
-import type { Tuning } from "../../native-free-engine/options.ts";
+import { openWithEnv } from "../../native-free-engine/open.ts";
+import type { EngineTuning } from "../../native-free-engine/options.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
 
 const value = new Uint8Array(300);
 let disk: MemoryDisk;
 
-function open(directory = "/db", tuning: Partial<Tuning> = {}, change: Partial<Workers> = {}) {
+function open(
+  directory = "/db",
+  tuning: Partial<EngineTuning> = {},
+  change: Partial<Workers> = {},
+) {
   const clock = new ModelClock();
   const world = { disk, clock, workers: { ...inlineWorkers(disk, clock), ...change } };
   const context = {
@@ -20,7 +24,7 @@ function open(directory = "/db", tuning: Partial<Tuning> = {}, change: Partial<W
     newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
     tuning: { sealedMax: 1, reserveBytes: 0, ...tuning },
   };
-  return openOn(world, directory, { memtableBytes: 1 << 10 }, context);
+  return openWithEnv(world, directory, { memtableBytes: 1 << 10 }, context);
 }
 
 const turn = () => new Promise((resolve) => setImmediate(resolve));

@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import type { Engine } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import type { Disk, DiskFile } from "../../native-free-engine/env/disk.ts";
-import { openOn } from "../../native-free-engine/open.ts";
+import { openWithEnv } from "../../native-free-engine/open.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
 
@@ -65,7 +65,7 @@ async function reopened() {
     const slow = slowed(disk, clock, counted);
     const world = { disk: slow, clock, workers: inlineWorkers(slow, clock) };
     const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
-    return openOn(world, "/db", {}, { memoryBytes: 1 << 26, newIdentity });
+    return openWithEnv(world, "/db", {}, { memoryBytes: 1 << 26, newIdentity });
   };
   const first = await open();
   for (let i = 0; i < 10 * tables; i++) {

@@ -20,7 +20,7 @@ import { Memtable } from "../../native-free-engine/memtable/memtable.ts";
 import { BlockCache } from "../../native-free-engine/sstable/block-cache.ts";
 import { Table } from "../../native-free-engine/sstable/table.ts";
 import type { TableMeta } from "../../native-free-engine/sstable/table-info.ts";
-import { sealRecord, typeGroup } from "../../native-free-engine/wal/record.ts";
+import { recordTypeGroup, writeRecordHeader } from "../../native-free-engine/wal/record.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { keyAt, valueAt } from "./array-cursor.ts";
 import { type Entry, shape, text } from "./table-fixture.ts";
@@ -58,8 +58,8 @@ export function filled(
       offsets.push(memtable.encode(kind, key, value, expiry));
       memtable.index(offsets.at(-1)!);
     }
-    sealRecord(memtable.arena, record, 1, {
-      type: typeGroup,
+    writeRecordHeader(memtable.arena, record, 1, {
+      type: recordTypeGroup,
       payloadBytes: memtable.endRecord(record),
       operations: group.length,
       durableSequence: 0,

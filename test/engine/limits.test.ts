@@ -6,8 +6,8 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Engine, EngineOptions } from "../../native-free-engine/api.ts";
 import { batchBytesMax, keyBytesMax, valueBytesMax } from "../../native-free-engine/base/limits.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
-import { openOn } from "../../native-free-engine/open.ts";
-import type { Tuning } from "../../native-free-engine/options.ts";
+import { openWithEnv } from "../../native-free-engine/open.ts";
+import type { EngineTuning } from "../../native-free-engine/options.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { ModelClock } from "../support/model-clock.ts";
 
@@ -17,9 +17,9 @@ let engine: Engine;
 
 function open(
   options: EngineOptions = {},
-  where: { readonly directory?: string; readonly tuning?: Partial<Tuning> } = {},
+  where: { readonly directory?: string; readonly tuning?: Partial<EngineTuning> } = {},
 ): Promise<Engine> {
-  return openOn(
+  return openWithEnv(
     { disk, clock, workers: inlineWorkers(disk, clock) },
     where.directory ?? "/db",
     options,

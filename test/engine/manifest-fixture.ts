@@ -12,10 +12,10 @@ import {
   fileHeaderBytes,
   manifestMagic,
   recordHeaderBytes,
-  sealRecord,
-  typeEdit,
-  typeSeal,
+  recordTypeEdit,
+  recordTypeSeal,
   writeFileHeader,
+  writeRecordHeader,
 } from "../../native-free-engine/wal/record.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { paperTable, versionOf } from "./version-fixture.ts";
@@ -79,12 +79,12 @@ export function manifestOf(payloads: readonly string[]): Uint8Array {
     const edit = new Uint8Array(recordHeaderBytes + text.length);
     edit.set(text, recordHeaderBytes);
     const counts = { payloadBytes: text.length, operations: 0, durableSequence };
-    sealRecord(edit, 0, number, { type: typeEdit, ...counts }, file.length);
+    writeRecordHeader(edit, 0, number, { type: recordTypeEdit, ...counts }, file.length);
     file.push(...edit);
     durableSequence = file.length;
     const seal = new Uint8Array(recordHeaderBytes);
     const none = { payloadBytes: 0, operations: 0, durableSequence };
-    sealRecord(seal, 0, number, { type: typeSeal, ...none }, file.length);
+    writeRecordHeader(seal, 0, number, { type: recordTypeSeal, ...none }, file.length);
     file.push(...seal);
   }
   return Uint8Array.from(file);

@@ -109,7 +109,7 @@ function checkLog(bytes: Uint8Array, { number }: SampleFile): void {
     const replay = replayLogs({ disk, directory, ...options });
     for (const log of replay.logs) {
       const shape = { logNumber: number, firstSequence: log.firstSequence, hashSeed };
-      const memtable = Memtable.adopt(shape, log);
+      const memtable = Memtable.fromLog(shape, log);
       let operations = 0;
       forEachOperation(log.arena, log.end, () => {
         operations += 1;

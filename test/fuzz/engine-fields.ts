@@ -9,7 +9,7 @@ import {
 import {
   fileHeaderBytes,
   recordHeaderBytes,
-  typeGroup,
+  recordTypeGroup,
 } from "../../native-free-engine/wal/record.ts";
 import type { NumericField } from "./bytes-mutator.ts";
 
@@ -20,7 +20,7 @@ export function fieldsOfRecords(bytes: Uint8Array): readonly NumericField[] {
   for (let at = fileHeaderBytes; at + recordHeaderBytes <= bytes.length; ) {
     const next = at + recordHeaderBytes + readU32(bytes, at + 4);
     fields.push(u32(at + 4), u32(at + 8), u32(at + 12), u64(at + 16));
-    if (bytes[at + 8] === typeGroup) fields.push(...fieldsOfOperations(bytes, at, next));
+    if (bytes[at + 8] === recordTypeGroup) fields.push(...fieldsOfOperations(bytes, at, next));
     if (next > bytes.length || next === at + recordHeaderBytes) break;
     at = next;
   }

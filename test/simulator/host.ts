@@ -7,7 +7,7 @@
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import type { Clock } from "../../native-free-engine/env/clock.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
-import { openOn } from "../../native-free-engine/open.ts";
+import { openWithEnv } from "../../native-free-engine/open.ts";
 import type { NodeId, Partition } from "../../src/core/base/ids.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
 import type { Result } from "../../src/core/commands.ts";
@@ -119,7 +119,7 @@ export function openDatabase(
   clock: Clock,
   memtableBytes = 256 << 10,
 ): Promise<Engine> {
-  return openOn(
+  return openWithEnv(
     { disk, clock, workers: inlineWorkers(disk, clock) },
     databaseDirectory,
     { durability: "sync", memtableBytes, cacheBytes: 1 << 20 },

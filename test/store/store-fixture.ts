@@ -2,7 +2,7 @@
 import type { Durability } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
-import { openOn } from "../../native-free-engine/open.ts";
+import { openWithEnv } from "../../native-free-engine/open.ts";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../src/core/base/key.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
@@ -45,7 +45,7 @@ export async function openStore(
 export function openEngineOn(disk: MemoryDisk, durability: Durability = "sync"): Promise<Engine> {
   const clock = new ModelClock();
   const world = { disk, clock, workers: inlineWorkers(disk, clock) };
-  return openOn(
+  return openWithEnv(
     world,
     "/db",
     { durability, memtableBytes: 256 << 10, cacheBytes: 1 << 20 },

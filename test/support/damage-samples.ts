@@ -10,7 +10,7 @@ import {
   logMagic,
   readFileHeader,
   readRecord,
-  typeSeal,
+  recordTypeSeal,
 } from "../../native-free-engine/wal/record.ts";
 import { MemoryDisk } from "./memory-disk/disk.ts";
 import { directory, GatedWorkers, openStill } from "./still-world.ts";
@@ -159,7 +159,7 @@ export function recordsOf(disk: MemoryDisk): readonly LogRecord[] {
       const record = readRecord(bytes, start, bytes.length, number);
       if (record.kind !== "record") break;
       const { durableSequence, next, type } = record;
-      const isSeal = type === typeSeal;
+      const isSeal = type === recordTypeSeal;
       records.push({ file, start, next, firstSequence, durableSequence, writesFrom: 0, isSeal });
       start = next;
     }

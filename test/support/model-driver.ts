@@ -4,7 +4,7 @@
  */
 import type { Engine, Pair, Scan, Snapshot } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
-import { openOn } from "../../native-free-engine/open.ts";
+import { openWithEnv } from "../../native-free-engine/open.ts";
 import { verifyOn } from "../../native-free-engine/repair/verify.ts";
 import { MemoryDisk } from "./memory-disk/disk.ts";
 import { ModelClock } from "./model-clock.ts";
@@ -79,7 +79,12 @@ export class ModelDriver {
       newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
       ...(preset.tuning === undefined ? {} : { tuning: preset.tuning }),
     };
-    return openOn({ disk, clock, workers }, directory, { ...preset.options, ...extra }, context);
+    return openWithEnv(
+      { disk, clock, workers },
+      directory,
+      { ...preset.options, ...extra },
+      context,
+    );
   }
 
   /** What a read without a snapshot sees now. */

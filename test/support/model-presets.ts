@@ -3,13 +3,13 @@
  * rarely, or takes a limit to where an off-by-one shows.
  */
 import type { EngineOptions } from "../../native-free-engine/api.ts";
-import type { Tuning } from "../../native-free-engine/options.ts";
+import type { EngineTuning } from "../../native-free-engine/options.ts";
 import { pick } from "./random.ts";
 
 export interface Preset {
   readonly name: string;
   readonly options: EngineOptions;
-  readonly tuning?: Partial<Tuning>;
+  readonly tuning?: Partial<EngineTuning>;
   /** One of the keys in play, as one char code per byte. */
   readonly key: (random: () => number) => string;
   readonly valueBytes: (random: () => number) => number;
@@ -31,7 +31,7 @@ const tiny = {
   growth: 3,
   tableBytes: 1 << 10,
 };
-const small: Partial<Tuning> = { blockBytes: 512, limits: tiny, idleMs: 40, reserveBytes: 0 };
+const small: Partial<EngineTuning> = { blockBytes: 512, limits: tiny, idleMs: 40, reserveBytes: 0 };
 const plain: EngineOptions = { memtableBytes: 4 << 10, cacheBytes: 64 << 10 };
 
 const numbered = (count: number) => (random: () => number) =>

@@ -6,8 +6,8 @@ import type { EngineOptions, Snapshot } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import type { LsmEngine } from "../../native-free-engine/engine.ts";
 import { EngineError } from "../../native-free-engine/errors.ts";
-import { openOn } from "../../native-free-engine/open.ts";
-import type { Tuning } from "../../native-free-engine/options.ts";
+import { openWithEnv } from "../../native-free-engine/open.ts";
+import type { EngineTuning } from "../../native-free-engine/options.ts";
 import { type Change, contentsOf, History, type Mark } from "./history.ts";
 import type { MemoryDisk } from "./memory-disk/disk.ts";
 import { pick, randomFrom } from "./random.ts";
@@ -18,7 +18,7 @@ export const directory = "/db";
 /** How an engine is opened: the same before and after a crash. */
 export interface Setup {
   readonly options: EngineOptions;
-  readonly tuning: Partial<Tuning>;
+  readonly tuning: Partial<EngineTuning>;
 }
 
 export function openEngine(disk: MemoryDisk, setup: Setup, at = directory): Promise<LsmEngine> {
@@ -28,7 +28,7 @@ export function openEngine(disk: MemoryDisk, setup: Setup, at = directory): Prom
   const world = { disk, clock, workers };
   const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
   const context = { memoryBytes: 1 << 30, newIdentity, tuning: setup.tuning };
-  return openOn(world, at, setup.options, context);
+  return openWithEnv(world, at, setup.options, context);
 }
 
 /** All pairs of one instant, in order; throws when point reads say anything else. */

@@ -6,8 +6,8 @@ import type { EngineOptions } from "../../native-free-engine/api.ts";
 import { inlineWorkers, type Workers } from "../../native-free-engine/compaction/workers.ts";
 import type { LsmEngine } from "../../native-free-engine/engine.ts";
 import type { Clock } from "../../native-free-engine/env/clock.ts";
-import { openOn } from "../../native-free-engine/open.ts";
-import type { Tuning } from "../../native-free-engine/options.ts";
+import { openWithEnv } from "../../native-free-engine/open.ts";
+import type { EngineTuning } from "../../native-free-engine/options.ts";
 import type { MemoryDisk } from "./memory-disk/disk.ts";
 
 export const directory = "/db";
@@ -22,7 +22,7 @@ export const stillClock: Clock = {
 };
 
 /** Small blocks and tables, and no compaction but what is asked for. */
-export const smallTuning: Partial<Tuning> = {
+export const smallTuning: Partial<EngineTuning> = {
   blockBytes: 256,
   sealedMax: 8,
   idleMs: 1e9,
@@ -73,5 +73,10 @@ export function openStill(
 ): Promise<LsmEngine> {
   const world = { disk, clock: stillClock, workers };
   const context = { memoryBytes: 1 << 30, newIdentity, tuning: smallTuning };
-  return openOn(world, directory, { memtableBytes: 1024, cacheBytes: 4096, ...options }, context);
+  return openWithEnv(
+    world,
+    directory,
+    { memtableBytes: 1024, cacheBytes: 4096, ...options },
+    context,
+  );
 }

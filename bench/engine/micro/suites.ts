@@ -17,7 +17,7 @@ import {
 import {
   readRecord,
   recordHeaderBytes,
-  sealRecord,
+  writeRecordHeader,
 } from "../../../native-free-engine/wal/record.ts";
 import { hashToRange, keyAt, missingKeyAt, ValuePool } from "../../lib/keys.ts";
 import type { MicroCase, MicroSuite } from "./harness.ts";
@@ -154,7 +154,7 @@ function memtable(): MicroCase[] {
       name: "insert",
       operationsPerCall: entries,
       run: () => {
-        spare = fill(new Memtable({ ...options, buffers: spare.giveBuffers() }));
+        spare = fill(new Memtable({ ...options, buffers: spare.takeBuffers() }));
         sink[0]! += spare.keyCount;
       },
     },
@@ -172,10 +172,10 @@ async function recordCodec(): Promise<MicroCase[]> {
   return sizes.flatMap(({ name, payloadBytes }) => {
     const bytes = new Uint8Array(recordHeaderBytes + payloadBytes).fill(7);
     const fields = { type: 1, payloadBytes, operations: 1, durableSequence: 0 };
-    sealRecord(bytes, 0, 1, fields);
+    writeRecordHeader(bytes, 0, 1, fields);
     return [
       repeatedCase(`seal a record ${name}`, () => {
-        sealRecord(bytes, 0, 1, fields);
+        writeRecordHeader(bytes, 0, 1, fields);
         return bytes[0]!;
       }),
       repeatedCase(

@@ -6,7 +6,7 @@ import { threadWorkers } from "../../../native-free-engine/compaction/thread-wor
 import type { Disk, DiskFile } from "../../../native-free-engine/env/disk.ts";
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { systemClock } from "../../../native-free-engine/env/system-clock.ts";
-import { openOn } from "../../../native-free-engine/open.ts";
+import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { hashToRange, keyAt, ValuePool } from "../../lib/keys.ts";
 import { LatencyRecorder } from "../../lib/latency.ts";
 import type { BenchMetric, ScenarioInput } from "../../lib/scenario.ts";
@@ -38,7 +38,7 @@ export async function cold(request: ScenarioInput): Promise<BenchMetric[]> {
   await target.close();
   const slow = slowDisk();
   const world = { disk: slow.disk, clock: systemClock };
-  const opened = await openOn(
+  const opened = await openWithEnv(
     // As in production, compactions read their input on worker threads.
     { ...world, workers: threadWorkers() },
     directory,

@@ -4,8 +4,8 @@ import type { EngineOptions } from "../../../native-free-engine/api.ts";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { openTablesMax } from "../../../native-free-engine/base/limits.ts";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
-import { openOn } from "../../../native-free-engine/open.ts";
-import type { Tuning } from "../../../native-free-engine/options.ts";
+import { openWithEnv } from "../../../native-free-engine/open.ts";
+import type { EngineTuning } from "../../../native-free-engine/options.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 import { seeded } from "../table-fixture.ts";
@@ -13,12 +13,12 @@ import { seeded } from "../table-fixture.ts";
 function open(
   disk: MemoryDisk,
   clock: ModelClock,
-  tuning: Partial<Tuning> = {},
+  tuning: Partial<EngineTuning> = {},
   options: EngineOptions = {},
 ) {
   const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
   const world = { disk, clock, workers: inlineWorkers(disk, clock) };
-  return openOn(world, "/db", options, { memoryBytes: 1 << 26, newIdentity, tuning });
+  return openWithEnv(world, "/db", options, { memoryBytes: 1 << 26, newIdentity, tuning });
 }
 
 test("versions that snapshots held are gone once these are closed", async () => {

@@ -1,8 +1,8 @@
 /** Level 0 is emptied when nobody writes, and left alone while somebody does. */
 import { expect, test } from "vitest";
 import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
-import { openOn } from "../../../native-free-engine/open.ts";
-import type { Tuning } from "../../../native-free-engine/options.ts";
+import { openWithEnv } from "../../../native-free-engine/open.ts";
+import type { EngineTuning } from "../../../native-free-engine/options.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 
@@ -12,7 +12,7 @@ const value = new Uint8Array(1000);
 function open(
   disk: MemoryDisk,
   clock: ModelClock,
-  tuning: Partial<Tuning> = {},
+  tuning: Partial<EngineTuning> = {},
   change: Partial<Workers> = {},
 ) {
   const workers = { ...inlineWorkers(disk, clock), ...change };
@@ -21,7 +21,7 @@ function open(
     newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
     tuning: { idleMs, reserveBytes: 0, ...tuning },
   };
-  return openOn({ disk, clock, workers }, "/db", { memtableBytes: 64 << 10 }, context);
+  return openWithEnv({ disk, clock, workers }, "/db", { memtableBytes: 64 << 10 }, context);
 }
 
 test("tables of level 0 are merged in a quiet time, not between two full memtables", async () => {

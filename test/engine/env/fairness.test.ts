@@ -10,7 +10,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { Engine } from "../../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
 import { openEngine } from "../../../native-free-engine/index.ts";
-import { openOn } from "../../../native-free-engine/open.ts";
+import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { bestLateness } from "../../support/loop-probe.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
@@ -229,7 +229,7 @@ describe("on a disk whose reads take 5 ms", () => {
 async function filledEngine() {
   const disk = new MemoryDisk();
   const clock = new ModelClock();
-  const fresh = await openOn(
+  const fresh = await openWithEnv(
     { disk, clock, workers: inlineWorkers(disk, clock) },
     "/db",
     { memtableBytes: 64 << 20 },
@@ -255,7 +255,7 @@ async function slowEngine() {
     blocked += ms;
     advance(ms);
   };
-  const slow = await openOn(
+  const slow = await openWithEnv(
     { disk, clock, workers: inlineWorkers(disk, clock) },
     "/db",
     { cacheBytes: 0 },

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import type { Engine, Scan } from "../../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
-import { openOn } from "../../../native-free-engine/open.ts";
+import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 
@@ -17,7 +17,7 @@ function open(disk: MemoryDisk): Promise<Engine> {
     tuning: { blockBytes: 256 },
   };
   const world = { disk, clock, workers: inlineWorkers(disk, clock) };
-  return openOn(world, "/db", { cacheBytes: 0 }, context);
+  return openWithEnv(world, "/db", { cacheBytes: 0 }, context);
 }
 
 /** Four tables, each with blocks of a few entries. */

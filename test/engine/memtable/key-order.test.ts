@@ -7,7 +7,7 @@ import { atEntry, kindValue } from "../../../native-free-engine/base/cursor.ts";
 import { loadHash } from "../../../native-free-engine/base/hash.ts";
 import { MemtableCursor } from "../../../native-free-engine/memtable/cursor.ts";
 import { Memtable } from "../../../native-free-engine/memtable/memtable.ts";
-import { boundOf } from "../../../native-free-engine/write/batch.ts";
+import { checkedOperationBytes } from "../../../native-free-engine/write/batch.ts";
 import { pick, randomBytes, randomFrom, seed } from "../../support/random.ts";
 
 beforeAll(loadHash);
@@ -40,7 +40,8 @@ class Written {
 
   put(key: Uint8Array): void {
     const { memtable } = this;
-    if (!memtable.fits(boundOf(kindValue, key, "v"))) throw new Error("the memtable is full");
+    if (!memtable.ensureCapacity(checkedOperationBytes(kindValue, key, "v")))
+      throw new Error("the memtable is full");
     const record = memtable.beginRecord();
     const at = memtable.encode(kindValue, key, "v", 0);
     memtable.index(at);
@@ -121,7 +122,7 @@ describe("the order of a memtable", () => {
           written.put(key);
         }
         // Somebody else may be half-way through putting it in order.
-        if (pick(random, 4) === 0) written.memtable.orderMore(written.memtable.end);
+        if (pick(random, 4) === 0) written.memtable.advanceOrder(written.memtable.end);
         if (pick(random, 4) === 0) cursors.push(new Watched(written));
         if (cursors.length > 6) cursors.splice(pick(random, cursors.length), 1);
         for (const cursor of cursors) cursor.move(random, keyOf(random, pick(random, 5000)));
@@ -152,7 +153,7 @@ describe("the order of a memtable", () => {
       const limit = written.memtable.end;
       const expected = written.now();
       let slices = 1;
-      for (; !written.memtable.orderMore(limit); slices++) {
+      for (; !written.memtable.advanceOrder(limit); slices++) {
         for (let i = 0; i < 100; i++) written.put(keyOf(random, 12_000 + 100 * slices + i));
       }
       const distinct = written.memtable.keyCount;

@@ -11,8 +11,8 @@ import { newLookupResult } from "../../../native-free-engine/base/lookup-result.
 import { MemtableCursor } from "../../../native-free-engine/memtable/cursor.ts";
 import { Memtable } from "../../../native-free-engine/memtable/memtable.ts";
 import { forEachOperation } from "../../../native-free-engine/wal/operation.ts";
-import { sealRecord, typeGroup } from "../../../native-free-engine/wal/record.ts";
-import { boundOf } from "../../../native-free-engine/write/batch.ts";
+import { recordTypeGroup, writeRecordHeader } from "../../../native-free-engine/wal/record.ts";
+import { checkedOperationBytes } from "../../../native-free-engine/write/batch.ts";
 import { pick, randomBytes, randomFrom, seed } from "../../support/random.ts";
 
 beforeAll(loadHash);
@@ -38,12 +38,12 @@ function write(
   value: string | Uint8Array,
   expiry = 0,
 ): number {
-  expect(memtable.fits(boundOf(kind, key, value))).toBe(true);
+  expect(memtable.ensureCapacity(checkedOperationBytes(kind, key, value))).toBe(true);
   const at = memtable.beginRecord();
   memtable.index(memtable.encode(kind, key, value, expiry));
   const payloadBytes = memtable.endRecord(at);
-  const fields = { type: typeGroup, payloadBytes, operations: 1, durableSequence: 0 };
-  sealRecord(memtable.arena, at, memtable.logNumber, fields);
+  const fields = { type: recordTypeGroup, payloadBytes, operations: 1, durableSequence: 0 };
+  writeRecordHeader(memtable.arena, at, memtable.logNumber, fields);
   return memtable.end;
 }
 
@@ -89,7 +89,9 @@ describe("a memtable", () => {
   test("grows to its ceiling and then says that it is full", () => {
     const memtable = memtableOf(256 << 10);
     let count = 0;
-    while (memtable.fits(boundOf(kindValue, `key-${count}`, "v".repeat(100)))) {
+    while (
+      memtable.ensureCapacity(checkedOperationBytes(kindValue, `key-${count}`, "v".repeat(100)))
+    ) {
       write(memtable, kindValue, `key-${count++}`, "v".repeat(100));
     }
     expect(memtable.end).toBeGreaterThan(255 << 10);
@@ -126,7 +128,7 @@ describe("a memtable", () => {
       model.clear();
       forEachOperation(memtable.arena, memtable.end, (at) => {
         const found = newLookupResult();
-        memtable.describe(at, found);
+        memtable.readEntry(at, found);
         const value = hex(found.bytes.slice(found.at, found.at + found.length));
         const keyAt = at + 12;
         model.set(hex(memtable.arena.slice(keyAt, found.at)), value);
@@ -135,11 +137,19 @@ describe("a memtable", () => {
   });
 
   test("refuses what is over a limit or no bytes, naming value and bound", () => {
-    expect(() => boundOf(kindValue, "k".repeat(65537), "")).toThrow(/65537 bytes.*65536/);
-    expect(() => boundOf(kindValue, "k", new Uint8Array((16 << 20) + 1))).toThrow(/16777217/);
-    expect(() => boundOf(kindValue, 5 as unknown as string, "")).toThrow(TypeError);
-    expect(() => boundOf(kindValue, "k", null as unknown as string)).toThrow(/got null/);
-    expect(() => boundOf(kindValue, "a\ud800b", "")).toThrow(/lone surrogate at index 1/);
+    expect(() => checkedOperationBytes(kindValue, "k".repeat(65537), "")).toThrow(
+      /65537 bytes.*65536/,
+    );
+    expect(() => checkedOperationBytes(kindValue, "k", new Uint8Array((16 << 20) + 1))).toThrow(
+      /16777217/,
+    );
+    expect(() => checkedOperationBytes(kindValue, 5 as unknown as string, "")).toThrow(TypeError);
+    expect(() => checkedOperationBytes(kindValue, "k", null as unknown as string)).toThrow(
+      /got null/,
+    );
+    expect(() => checkedOperationBytes(kindValue, "a\ud800b", "")).toThrow(
+      /lone surrogate at index 1/,
+    );
   });
 
   test("indexes the image of a log like the writes that made it", () => {
@@ -148,7 +158,7 @@ describe("a memtable", () => {
     const arena = new Uint8Array(new SharedArrayBuffer(memtable.arena.length));
     arena.set(memtable.arena);
     const identity = { logNumber: 3, firstSequence: 1024, hashSeed };
-    const adopted = Memtable.adopt(identity, { arena, end: memtable.end });
+    const adopted = Memtable.fromLog(identity, { arena, end: memtable.end });
     expect(adopted.keyCount).toBe(100);
     for (let i = 0; i < 100; i++) {
       const key = Buffer.from(`key-${i}`);

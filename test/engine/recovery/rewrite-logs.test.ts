@@ -1,7 +1,7 @@
 /** What a killed process leaves in its logs: a memtable again if it fits one, else tables. */
 import { expect, test } from "vitest";
 import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
-import { openOn } from "../../../native-free-engine/open.ts";
+import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 
@@ -16,7 +16,7 @@ function open(disk: MemoryDisk, memtableBytes: number, change: Partial<Workers> 
     newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
     tuning: { reserveBytes: 0 },
   };
-  return openOn({ disk, clock, workers }, "/db", { memtableBytes }, context);
+  return openWithEnv({ disk, clock, workers }, "/db", { memtableBytes }, context);
 }
 
 const isLog = (path: string): boolean => path.endsWith(".log");

@@ -5,9 +5,13 @@ import { hash32, loadHash } from "../../../native-free-engine/base/hash.ts";
 import { newLookupResult } from "../../../native-free-engine/base/lookup-result.ts";
 import { Memtable } from "../../../native-free-engine/memtable/memtable.ts";
 import { forEachOperation } from "../../../native-free-engine/wal/operation.ts";
-import { sealRecord, typeGroup, typeSeal } from "../../../native-free-engine/wal/record.ts";
+import {
+  recordTypeGroup,
+  recordTypeSeal,
+  writeRecordHeader,
+} from "../../../native-free-engine/wal/record.ts";
 import { replayLogs } from "../../../native-free-engine/wal/replay.ts";
-import { Log } from "../../../native-free-engine/wal/writer.ts";
+import { WalWriter } from "../../../native-free-engine/wal/writer.ts";
 import { bytesInPage, hex } from "../../support/format-page.ts";
 import { newDisk, text } from "../table-fixture.ts";
 
@@ -34,8 +38,12 @@ test("the code writes the log of the page", () => {
   const memtable = new Memtable({ ...shape, previous, bytesMax: 4096, full: false });
   group(memtable, first, 4096);
   group(memtable, second, 4096 + 0x80);
-  record(memtable, memtable.beginRecord(), { type: typeSeal, operations: 0, durable: 4096 + 0x80 });
-  const log = new Log({ disk, directory: "/db", name: "000034.log" });
+  record(memtable, memtable.beginRecord(), {
+    type: recordTypeSeal,
+    operations: 0,
+    durable: 4096 + 0x80,
+  });
+  const log = new WalWriter({ disk, directory: "/db", name: "000034.log" });
   log.writeSync(memtable.arena, memtable.end, false);
   expect(hex(bytesInPage("log-34"))).toBe(hex(disk.bytesOf(path)));
 });
@@ -58,7 +66,7 @@ test("the code reads the log of the page", () => {
   const places: number[] = [];
   forEachOperation(log.arena, log.end, (at) => places.push(at));
   expect(places).toEqual([0x58, 0x6c, 0x98, 0xb4]);
-  const memtable = Memtable.adopt(shape, log);
+  const memtable = Memtable.fromLog(shape, log);
   const found = newLookupResult();
   const valueAt = (key: string, limit: number) => {
     const hash = hash32(text(key), 0, key.length, shape.hashSeed);
@@ -76,7 +84,7 @@ function group(memtable: Memtable, writes: readonly Write[], durable: number): v
   for (const [kind, key, value, expiry] of writes) {
     memtable.index(memtable.encode(kind, key, value, expiry));
   }
-  record(memtable, at, { type: typeGroup, operations: writes.length, durable });
+  record(memtable, at, { type: recordTypeGroup, operations: writes.length, durable });
 }
 
 function record(
@@ -86,5 +94,10 @@ function record(
 ): void {
   const { type, operations, durable: durableSequence } = fields;
   const payloadBytes = memtable.endRecord(at);
-  sealRecord(memtable.arena, at, number, { type, operations, payloadBytes, durableSequence });
+  writeRecordHeader(memtable.arena, at, number, {
+    type,
+    operations,
+    payloadBytes,
+    durableSequence,
+  });
 }

@@ -1,7 +1,7 @@
 /** The disk's free space is looked after however fast or slowly writes go. */
 import { expect, test } from "vitest";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
-import { openOn } from "../../../native-free-engine/open.ts";
+import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 
@@ -24,7 +24,7 @@ test("a disk that others fill is noticed also while writes are slowed", async ()
     tuning: { limits, reserveBytes: 4 << 20 },
   };
   const world = { disk, clock, workers: inlineWorkers(disk, clock) };
-  const engine = await openOn(world, "/db", {}, context);
+  const engine = await openWithEnv(world, "/db", {}, context);
   await engine.put("key", "value");
   await engine.flush();
   // Large enough for each write to be delayed by itself.
@@ -59,7 +59,7 @@ async function openFull() {
     newIdentity: () => ({ databaseId: "00".repeat(16), hashSeed: 7 }),
   };
   const world = { disk, clock, workers: inlineWorkers(disk, clock) };
-  const engine = await openOn(world, "/db", { memtableBytes: 16 << 10 }, context);
+  const engine = await openWithEnv(world, "/db", { memtableBytes: 16 << 10 }, context);
   let keys = 0;
   const fill = async () => {
     for (;;) {
@@ -109,7 +109,7 @@ test("on a full disk small writes that free space are taken, and so is an openin
   const world = { disk, clock, workers: inlineWorkers(disk, clock) };
   const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
   const tuning = { reserveBytes: 1 << 20 };
-  const open = () => openOn(world, "/db", {}, { memoryBytes: 1 << 26, newIdentity, tuning });
+  const open = () => openWithEnv(world, "/db", {}, { memoryBytes: 1 << 26, newIdentity, tuning });
   const leave = (bytes: number) => {
     const used = disk.files().reduce((sum, path) => sum + disk.bytesOf(path).length, 0);
     disk.capacityBytes = used + bytes;

@@ -1,7 +1,7 @@
 /** Durability "interval": a power cut takes no more than the last 100 ms, whatever else fails. */
 import { expect, test } from "vitest";
 import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
-import { openOn } from "../../../native-free-engine/open.ts";
+import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 
@@ -11,7 +11,7 @@ function open(disk: MemoryDisk, clock: ModelClock, change: Partial<Workers> = {}
   const workers = { ...inlineWorkers(disk, clock), ...change };
   const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
   const context = { memoryBytes: 1 << 26, newIdentity };
-  return openOn({ disk, clock, workers }, "/db", { durability: "interval" }, context);
+  return openWithEnv({ disk, clock, workers }, "/db", { durability: "interval" }, context);
 }
 
 test("what was acknowledged before a flush failed is durable all the same", async () => {

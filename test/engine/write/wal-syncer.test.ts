@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { EngineError } from "../../../native-free-engine/errors.ts";
 import type { Segment } from "../../../native-free-engine/memtable/memtable.ts";
-import { type Deferred, defer, LogSyncs } from "../../../native-free-engine/write/wal-syncer.ts";
+import { type Deferred, defer, WalSyncer } from "../../../native-free-engine/write/wal-syncer.ts";
 
 /** A log whose syncs end when the test says so. */
 function slowSegment(firstSequence: number) {
@@ -21,8 +21,8 @@ function slowSegment(firstSequence: number) {
 
 function world() {
   let durable = 0;
-  const syncs = new LogSyncs({
-    steps: {
+  const syncs = new WalSyncer({
+    host: {
       markDurable: (sequence) => {
         durable = Math.max(durable, sequence);
       },
@@ -30,16 +30,16 @@ function world() {
     },
     clock: { elapsed: () => 0 } as never,
     turn: { isOver: () => false } as never,
-    pace: { isQuick: () => false, note: () => {} } as never,
+    syncLatency: { isQuick: () => false, note: () => {} } as never,
     onFailure: (error) => {
       throw error;
     },
   });
   const write = (of: ReturnType<typeof slowSegment>, bytes: number): Promise<void> => {
     of.log.written += bytes;
-    syncs.written(of.segment);
+    syncs.markUnsynced(of.segment);
     const deferred = defer();
-    syncs.wait(of.segment.memtable.firstSequence + of.log.written, deferred);
+    syncs.requestSync(of.segment.memtable.firstSequence + of.log.written, deferred);
     return deferred.promise;
   };
   return { syncs, write, durable: () => durable };

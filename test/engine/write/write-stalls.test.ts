@@ -4,7 +4,7 @@
  */
 import { expect, test } from "vitest";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
-import { openOn } from "../../../native-free-engine/open.ts";
+import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 
@@ -21,7 +21,7 @@ async function openSmall(disk: MemoryDisk, memtableBytes = 1 << 10) {
     tuning: { sealedMax: 1, reserveBytes: 0 },
   };
   const world = { disk, clock, workers: inlineWorkers(disk, clock) };
-  return openOn(world, "/db", { memtableBytes }, context);
+  return openWithEnv(world, "/db", { memtableBytes }, context);
 }
 
 /** Puts without waiting, then waits for all and closes. Returns the disk's operations. */
