@@ -60,7 +60,7 @@ describe("the tarball", () => {
 
   test("holds what was built, declarations that have a source, and documents", () => {
     const strays = packed.filter((path) => {
-      if (path === "bench/package.json") return false;
+      if (path === "bench/package.json" || path.startsWith("docs/")) return false;
       if (!path.startsWith("dist/")) return !/^(package\.json|LICENSE|[A-Z]+\.md)$/.test(path);
       // The build removes what an earlier one left.
       if (path.endsWith(".js")) return false;

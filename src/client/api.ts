@@ -49,7 +49,7 @@ export interface CallOptions {
   /**
    * Count only owners towards the quorum, not fallback nodes. With r + w > n, a strict read sees
    * every strict write acknowledged in its data centre. For the conditions during membership
-   * changes, see "Strict quorums" in src/README.md.
+   * changes, see "Strict quorums" in docs/guarantees.md.
    */
   readonly strict?: boolean | undefined;
   /** Ask for the time line of the request; see `Found.trace`. */

@@ -20,6 +20,9 @@ export const supportedNodeMajors = ["20", "22", "24", "26"];
 /** The major versions that the lock tests run against each other. */
 export const lockTestVersions = ["20", "22", "24"];
 
+/** The version that runs the examples in the manual. */
+export const oldestSupportedVersion = "20.19.0";
+
 const platform = `${process.platform === "win32" ? "win" : process.platform}-${process.arch}`;
 const programTimeoutMs = 240_000;
 
@@ -72,7 +75,7 @@ export function cachedNode(version) {
 
 async function installNodes() {
   const nodes = new NodeDownloader();
-  for (const version of lockTestVersions) {
+  for (const version of [...lockTestVersions, oldestSupportedVersion]) {
     const target = cachedNode(version);
     if (existsSync(target)) continue;
     const { node, reason } = await nodes.fetch(version);

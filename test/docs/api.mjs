@@ -1,0 +1,210 @@
+/** Builds the API references from the declarations and doc comments of the entry points. */
+import { join } from "node:path";
+import ts from "typescript";
+import { code, codeBlock, linksTo, page, table } from "./markdown.mjs";
+
+const root = join(import.meta.dirname, "../..");
+const entryPoints = {
+  engine: join(root, "native-free-engine/index.ts"),
+  client: join(root, "src/index.ts"),
+  level: join(root, "native-free-engine/level.ts"),
+};
+
+// Dependencies have their own documentation, so the compiler does not load their declarations.
+const options = { lib: ["lib.es5.d.ts"], types: [], target: ts.ScriptTarget.ESNext };
+const program = ts.createProgram(Object.values(entryPoints), options, {
+  ...ts.createCompilerHost(options),
+  fileExists: (path) => !path.includes("node_modules") && ts.sys.fileExists(path),
+});
+const checker = program.getTypeChecker();
+const printer = ts.createPrinter({ removeComments: true });
+
+export function apiPages() {
+  const engine = exportsOf("engine");
+  const client = exportsOf("client");
+  const reexported = [...client.keys()].filter((name) => isEngineExport(name, engine, client));
+  for (const name of reexported) client.delete(name);
+  return {
+    "api-engine.md": page(
+      "Engine API",
+      "The exports of `everwrite/engine`. See the [guide](engine.md) and the [error codes](errors.md).",
+      reference(engine),
+    ),
+    "api-client.md": page(
+      "Client and node API",
+      "The exports of `everwrite`. See the [guide](client.md) and the [error codes](errors.md).",
+      `It also exports part of the [engine API](api-engine.md): ${reexported.map(code).join(", ")}.`,
+      reference(client),
+    ),
+    "api-level.md": page(
+      "Level API",
+      "The exports of `everwrite/level`. The abstract-level package documents the inherited methods\n" +
+        "and the `Abstract*` types. See the [guide](engine.md#level-adapter) and the\n" +
+        "[differences from classic-level](comparison.md#differences-from-classic-level).",
+      reference(exportsOf("level")),
+    ),
+  };
+}
+
+/** Returns the name, type and doc comment of each field of an interface that `everwrite` exports. */
+export function fieldsOf(name) {
+  return exportsOf("client").get(name).declarations[0].members.map(describeField);
+}
+
+function isEngineExport(name, engine, client) {
+  const symbol = client.get(name);
+  // The main entry point wraps the engine's functions to load them lazily.
+  const isWrapper = engine.has(name) && symbol.flags & ts.SymbolFlags.Function;
+  return isWrapper || engine.get(name) === symbol;
+}
+
+function exportsOf(entryPoint) {
+  const module = checker.getSymbolAtLocation(program.getSourceFile(entryPoints[entryPoint]));
+  const values = checker.getTypeOfSymbol(module);
+  // `export type *` also lists functions, which callers cannot use.
+  const isUsable = ({ name, flags }) =>
+    !(flags & ts.SymbolFlags.Value) || checker.getPropertyOfType(values, name);
+  const symbols = checker.getExportsOfModule(module).filter(isUsable);
+  return new Map(symbols.map((symbol) => [symbol.name, resolve(symbol)]));
+}
+
+function resolve(symbol) {
+  if (!(symbol.flags & ts.SymbolFlags.Alias)) return symbol;
+  const target = checker.getAliasedSymbol(symbol);
+  return target.declarations ? target : symbol;
+}
+
+function reference(exported) {
+  const named = [...exported].sort(([a], [b]) => (a < b ? -1 : 1));
+  const withFlag = (flag) => named.filter(([, { flags }]) => flags & flag);
+  const groups = [
+    ["Functions", withFlag(ts.SymbolFlags.Function)],
+    ["Classes", withFlag(ts.SymbolFlags.Class)],
+    ["Constants", withFlag(ts.SymbolFlags.Variable)],
+    ["Types", named.filter(([, { flags }]) => !(flags & ts.SymbolFlags.Value))],
+    ["Referenced types", referencedTypes(exported)],
+  ].filter(([, entries]) => entries.length > 0);
+  const index = groups.map(([title, entries]) => [title, linksTo(entries.map(([name]) => name))]);
+  return [
+    table(["Kind", "Names"], index),
+    groups.map(([title, entries]) => [`## ${title}`, entries.map(section)]),
+  ];
+}
+
+/** Finds the types that public declarations use but the entry point does not export. */
+function referencedTypes(exported) {
+  const symbols = new Set(exported.values());
+  const exportCount = symbols.size;
+  const visit = (node) => {
+    if (ts.isBlock(node) || !isPublic(node)) return;
+    if (ts.isTypeReferenceNode(node) || ts.isExpressionWithTypeArguments(node)) {
+      const found = checker.getSymbolAtLocation(node.typeName ?? node.expression);
+      const symbol = found && resolve(found);
+      const isType = symbol?.flags & (ts.SymbolFlags.Interface | ts.SymbolFlags.TypeAlias);
+      const file = symbol?.declarations?.[0]?.getSourceFile();
+      if (isType && file && !file.isDeclarationFile) symbols.add(symbol);
+    }
+    ts.forEachChild(node, (child) => {
+      if (child !== node.initializer) visit(child);
+    });
+  };
+  // Iterating a Set also visits the elements that are added during the loop.
+  for (const symbol of symbols) symbol.declarations.forEach(visit);
+  return [...symbols].slice(exportCount).map((symbol) => [symbol.name, symbol]);
+}
+
+function isPublic(node) {
+  const isHidden =
+    ts.getCombinedModifierFlags(node) & ts.ModifierFlags.NonPublicAccessibilityModifier;
+  return !(isHidden || /^[#_]/.test(node.name?.getText() ?? ""));
+}
+
+function section([name, symbol]) {
+  const declaration = symbol.valueDeclaration ?? symbol.declarations[0];
+  const members = symbol.declarations.flatMap((node) => node.members ?? []).filter(isPublic);
+  const isField = (node) => node.parameters === undefined || ts.isGetAccessor(node);
+  const rows = members
+    .filter(isField)
+    .map(describeField)
+    .map((field) => [
+      code(field.name + (field.optional ? "?" : "")),
+      code(field.type),
+      field.comment,
+    ]);
+  const methods = members.filter((member) => !isField(member));
+  const hasHeader =
+    !ts.isInterfaceDeclaration(declaration) ||
+    declaration.heritageClauses ||
+    declaration.typeParameters;
+  return [
+    `### ${name}`,
+    hasHeader && codeBlock("ts", signatureOf(declaration)),
+    commentOf(declaration),
+    rows.length > 0 && table(["Field", "Type", "Description"], rows),
+    methodSections(name, methods),
+  ];
+}
+
+function methodSections(owner, methods) {
+  const nameOf = (method) => method.name?.getText() ?? "constructor";
+  return [...new Set(methods.map(nameOf))].map((name) => {
+    const overloads = methods.filter((method) => nameOf(method) === name);
+    return [
+      `#### ${owner}.${name}`,
+      codeBlock("ts", overloads.map(signatureOf).join("\n")),
+      overloads.map(commentOf),
+    ];
+  });
+}
+
+function describeField(node) {
+  const optional = node.questionToken !== undefined;
+  const type = print(node.type ?? node.initializer);
+  return {
+    name: node.name.getText(),
+    optional,
+    type: optional ? type.replace(/ \| undefined$/, "") : type,
+    comment: commentOf(node),
+  };
+}
+
+function signatureOf(node) {
+  if (ts.isVariableDeclaration(node)) return constantSignature(node);
+  if (ts.isExportSpecifier(node)) return node.parent.parent.getText();
+  if (ts.isTypeAliasDeclaration(node) && node.type.getText().includes("(typeof ")) {
+    // The source text would refer to a private table, so print the resulting type.
+    return `type ${node.name.text} = ${expandedType(node.type)}`;
+  }
+  const file = node.getSourceFile();
+  const end = node.members ? node.members.pos - 1 : (node.body?.pos ?? node.end);
+  const indent = " ".repeat(file.getLineAndCharacterOfPosition(node.getStart()).character);
+  const text = file.text.slice(node.getStart(), end).replaceAll(`\n${indent}`, "\n");
+  return text.replace(/^export |;$/g, "");
+}
+
+function expandedType(node) {
+  const flags = ts.TypeFormatFlags.NoTruncation | ts.TypeFormatFlags.InTypeAlias;
+  return checker.typeToString(checker.getTypeFromTypeNode(node), undefined, flags);
+}
+
+function constantSignature({ name, type, initializer }) {
+  if (type) return `const ${name.text}: ${print(type)}`;
+  // The error registries have their own page.
+  const value = initializer.getText().includes("\n") ? "{ /* … */ }" : print(initializer);
+  return `const ${name.text} = ${value}`;
+}
+
+function print(node) {
+  return printer.printNode(ts.EmitHint.Unspecified, node, node.getSourceFile());
+}
+
+function commentOf(node) {
+  const owner = ts.isVariableDeclaration(node) ? node.parent.parent : node;
+  return (owner.jsDoc?.at(-1)?.getText() ?? "")
+    .replace(/^\/\*\*|\*\/$/g, "")
+    .replace(/^ *\* ?/gm, "")
+    .replace(/\{@link (.+?)\}/g, "`$1`")
+    .replace(/^@param (\w+)(?: -)?/gm, "- `$1`:")
+    .replace(/^ ?@(\w)(\w+)/gm, (_, first, rest) => `- ${first.toUpperCase()}${rest}:`)
+    .trim();
+}

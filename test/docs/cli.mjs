@@ -1,0 +1,68 @@
+/** Builds the command and error references from the output of the built kvctl. */
+import { execFileSync } from "node:child_process";
+import { join } from "node:path";
+import { code, codeBlock, linksTo, page, table } from "./markdown.mjs";
+
+const exitCodes = {
+  0: "Success",
+  1: "Internal error, corruption or storage failure",
+  2: "Invalid usage or configuration",
+  3: "Not found",
+  4: "Conflict",
+  5: "No node is reachable",
+  6: "Too few replicas, overload or full disk",
+  7: "Timeout or lost connection",
+  8: "Authentication or authorization failed",
+  9: "Degraded cluster, or partial success",
+  130: "Interrupted",
+};
+
+export function kvctl(...args) {
+  const script = join(import.meta.dirname, "../../dist/bin/kvctl.js");
+  return execFileSync(process.execPath, [script, ...args], { encoding: "utf8", env: {} });
+}
+
+export function cliPage() {
+  const help = kvctl("--help");
+  const commands = [...new Set(help.match(/(?<=^ {2})(?!kvctl|help)[a-z][\w-]*/gm))];
+  return page(
+    "kvctl reference",
+    "Options marked `--db` apply to a database directory, and those marked `-e` to a cluster.\n" +
+      "See also [Scripting with kvctl](scripting.md).",
+    linksTo(commands),
+    "## Global options",
+    codeBlock("text", help),
+    commands.map((name) => [`## ${name}`, codeBlock("text", kvctl(name, "--help"))]),
+  );
+}
+
+export function errorsPage({ clusterCodes, engineCodes }) {
+  const errors = JSON.parse(kvctl("explain", "--json"));
+  const undocumented = errors.find(({ exit }) => !(exit in exitCodes));
+  if (undocumented) throw new Error(`add exit code ${undocumented.exit} to test/docs/cli.mjs`);
+  const errorTable = (rows) =>
+    table(
+      ["Code", "Exit code", "Applied", "Meaning", "Remedy"],
+      rows.map((row) => [code(row.code), row.exit, row.applied, row.meaning, row.advice ?? ""]),
+    );
+  const errorsIn = (registry) =>
+    errors
+      .filter((error) => error.code in registry)
+      .map((error) => ({ ...error, ...registry[error.code] }));
+  return page(
+    "Errors",
+    "A `ClusterError` or `EngineError` has a stable `code`, and an `applied` field that says whether\n" +
+      "the write took effect: `no`, `maybe` or `yes`. The tables give the usual value; rely on the\n" +
+      "error's own field. `kvctl explain CODE` prints one entry.",
+    "## Cluster errors",
+    errorTable(errorsIn(clusterCodes)),
+    "## Engine errors",
+    errorTable(errorsIn(engineCodes)),
+    "## kvctl errors",
+    errorTable(
+      errors.filter((error) => !(error.code in clusterCodes || error.code in engineCodes)),
+    ),
+    "## Exit codes",
+    table(["Exit code", "Meaning"], Object.entries(exitCodes)),
+  );
+}
