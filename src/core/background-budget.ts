@@ -1,17 +1,15 @@
 /**
- * What background work (hints, comparing trees, moving partitions) may take of the node: much
- * while requests are answered promptly, little as soon as they are not (Dynamo, section 6.5). The
- * signs are the node's own: ticks that come late, and answers that take longer than usual.
+ * Throttles hinted handoff, anti-entropy and transfers when the node is busy (Dynamo, section 6.5).
+ * Their share of time grows linearly and is halved when a tick arrives late.
  */
 import type { Millis } from "./base/ids.ts";
 
 const tuning = {
   shareMin: 0.02,
-  /** A tick that comes so much too late means that the loop is busy. */
+  /** A tick delayed by more than this indicates a busy event loop. */
   lateMs: 20,
-  /** Grows by this a second while all is well; is halved at each sign of trouble. */
   growth: 0.25,
-  /** At most one cut in this time: one stall is one sign. */
+  /** Minimum interval between decreases, so that one stall halves the share only once. */
   cutMs: 250,
 } as const;
 
@@ -21,7 +19,7 @@ export class Budget {
   #dueAt: Millis = 0;
   #cutAt: Millis = 0;
 
-  /** Above 0, at most 1. */
+  /** Returns the fraction of time available to background work, in (0, 1]. */
   share(): number {
     return this.#share;
   }

@@ -5,7 +5,7 @@ import type { Key } from "./base/key.ts";
 import type { Operation } from "./versions/operations.ts";
 import type { CausalContext, Entry } from "./versions/versions.ts";
 
-/** A client's wish. Contexts are opened before, and sealed after, by the edge. */
+/** A client request. The server verifies the context's signature before the core sees it. */
 export type Command =
   | {
       readonly kind: "get";
@@ -18,13 +18,13 @@ export type Command =
   | {
       readonly kind: "put";
       readonly key: Key;
-      /** Absent: a blind write. */
+      /** Undefined for a blind write. */
       readonly context: CausalContext | undefined;
-      /** Who answered the read fastest, from the context: for the edge's own node, never sent. */
+      /** Preferred coordinator, taken from the signed context. Not sent between nodes. */
       readonly fastest?: NodeId;
-      /** Absent: a delete. */
+      /** Undefined for a delete. */
       readonly value: Uint8Array | undefined;
-      /** 0: never expires. Absent: as its bucket says. */
+      /** 0 means no expiry. Undefined selects the bucket's TTL. */
       readonly ttlMs: number | undefined;
       /** Absolute expiry time, 0 for never. Overrides `ttlMs`. Needs protocol 2. */
       readonly expiresAt?: Millis | undefined;
@@ -45,7 +45,7 @@ export type Command =
       readonly prefix: Uint8Array;
       readonly deadlineMs: number;
     }
-  /** status, ring, locate, hints, repair, versions, join …: arguments and answer are JSON. */
+  /** An admin command such as `status` or `repair`. Its arguments and result are JSON. */
   | {
       readonly kind: "admin";
       readonly name: string;
@@ -64,11 +64,11 @@ export type Result =
       readonly kind: "found";
       readonly values: readonly Uint8Array[];
       readonly context: CausalContext;
-      /** The node that answered fastest, which the next put should be coordinated by. */
+      /** The owner that replied first: the preferred coordinator for the next put. */
       readonly fastest: NodeId;
-      /** Too few fully informed replicas were reachable: "absent" may be wrong. */
+      /** Too few up-to-date replicas replied, so an empty result may be wrong. */
       readonly degraded: boolean;
-      /** For each value when it was written, by its coordinator's clock, and by which actor. */
+      /** The write time (by the coordinator's clock) and actor of each value. */
       readonly written: readonly { readonly time: Millis; readonly actor: Actor }[];
       /** The expiry time of each value, 0 for never. Absent in protocol 1. */
       readonly expiries?: readonly Millis[] | undefined;

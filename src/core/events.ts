@@ -1,6 +1,6 @@
 /**
- * The contract between a node and the world it runs in. Events come in, effects go out; the same
- * node runs under sockets and inside the simulator. Time travels in events; the core has no clock.
+ * The core's interface: a node consumes events and returns effects. It has no I/O or clock of its
+ * own, so the same code runs in the server and in the simulator.
  */
 
 import type { Hash, Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
@@ -11,9 +11,9 @@ import type { RingState } from "./ring/ring-state.ts";
 import type { FloorNews } from "./versions/gc-watermark.ts";
 import type { CausalContext, Change, Dot, Entry, Versions } from "./versions/versions.ts";
 
-/** Everything that can happen to a node. `now` never goes back. */
+/** An input to a node. `now` is monotonic. */
 export type Event =
-  /** The next one is due after `everyMs`. */
+  /** `everyMs` is the delay until the next tick. */
   | { readonly kind: "tick"; readonly now: Millis; readonly everyMs: Millis }
   | {
       readonly kind: "message";
@@ -28,7 +28,7 @@ export type Event =
       readonly now: Millis;
       readonly id: RequestId;
       readonly command: Command;
-      /** Who asks, as the edge has made sure of; absent where everybody may do everything. */
+      /** Name of the authenticated principal. Undefined if authentication is disabled. */
       readonly by?: string | undefined;
     }
   | {
@@ -37,19 +37,19 @@ export type Event =
       readonly ticket: Ticket;
       readonly outcome: StoreOutcome;
     }
-  /** Some of what is held of a partition turned out to be unreadable. */
+  /** The store found unreadable data in the partition. */
   | { readonly kind: "damage"; readonly now: Millis; readonly partition: Partition }
-  /** The transport's connection to a peer was made, or broke (reset, refused, closed). */
+  /** The connection to a peer was established, or was reset, refused or closed. */
   | { readonly kind: "link"; readonly now: Millis; readonly peer: NodeId; readonly up: boolean };
 
-/** Everything a node can ask of the world, performed first to last. */
+/** An output of a node. The caller must perform effects in order. */
 export type Effect =
   | { readonly kind: "send"; readonly to: NodeId; readonly message: Message }
   | { readonly kind: "store"; readonly ticket: Ticket; readonly work: StoreWork }
   | { readonly kind: "reply"; readonly id: RequestId; readonly result: Result }
-  /** A new epoch is in force: the transport learns addresses, clients are told. */
+  /** A new epoch is installed: update peer addresses and notify clients. */
   | { readonly kind: "ring"; readonly state: RingState }
-  /** Who is unreachable now, and who is being filled: clients that route ask them last. */
+  /** Unreachable (`nodes`) and rebuilding (`filling`) members. Clients query them last. */
   | {
       readonly kind: "down";
       readonly nodes: readonly NodeId[];
@@ -57,24 +57,20 @@ export type Effect =
     }
   | { readonly kind: "notice"; readonly notice: Notice };
 
-/**
- * What a machine may do: appended to the effects of the event in hand. `then` is called for each
- * outcome of the work, never within the call of `store`.
- */
+/** Collects the effects of the current event. `store` never invokes its callback synchronously. */
 export interface Out {
   send(to: NodeId, message: Message): void;
   store(work: StoreWork, then: (outcome: StoreOutcome, now: Millis) => void): void;
   notice(notice: Notice): void;
 }
 
-/** Work on the node's own data. Each is answered by one outcome, `write` by two. */
+/** An operation on the local store. `write` has two outcomes; all others have one. */
 export type StoreWork =
-  /** What is held of a key; with targets, what is held as hints for them. */
+  /** Reads a key's versions. With `targets`, reads the hints stored for those nodes instead. */
   | { readonly kind: "read"; readonly key: Key; readonly targets: readonly NodeId[] }
   /**
-   * Coordinates a write: reads, applies the change over the context under a new dot, writes.
-   * Answered by `written` when the versions are known (send them on) and by `durable` later.
-   * With targets this node is a stand-in, and keeps the outcome as hints for them.
+   * Applies a client write under a new dot. Outcomes: `written` once the new versions can be
+   * replicated, then `durable`. With `targets`, stores the result as hints for those nodes.
    */
   | {
       readonly kind: "write";
@@ -84,97 +80,91 @@ export type StoreWork =
       /** Applied before `change`, with the same context and in the same record. */
       readonly olderChanges?: readonly Change[] | undefined;
       readonly targets: readonly NodeId[];
-      /** The write is refused if it would make more siblings than this, or more bytes of them. */
+      /** The write is rejected if the key would exceed either limit. */
       readonly siblingsMax: number;
       readonly siblingBytesMax: number;
     }
-  /** Joins what came from a peer into what is held. Answered by `merged` once durable. */
+  /** Merges a peer's entries into local data. Outcome: `merged`, once durable. */
   | { readonly kind: "merge"; readonly entries: readonly Entry[]; readonly round: number }
-  /** Keeps hints, merged per key. Answered by `durable`. */
+  /** Stores a hint for each target, merged per key. Outcome: `durable`. */
   | { readonly kind: "keep-hints"; readonly targets: readonly NodeId[]; readonly entry: Entry }
-  /** The next hints for a target, about `bytes` of them. Answered by `hints`. */
+  /** Reads about `bytes` bytes of hints for a target. Outcome: `hints`. */
   | { readonly kind: "read-hints"; readonly target: NodeId; readonly bytes: number }
-  /** Forgets hints that the target has made durable, unless they changed since. */
+  /** Deletes delivered hints, unless their digest has changed since they were read. */
   | {
       readonly kind: "drop-hints";
       readonly target: NodeId;
       readonly entries: readonly { readonly key: Key; readonly digest: Hash }[];
     }
-  /** Answered by `counts`. */
+  /** Outcome: `counts`. */
   | { readonly kind: "count-hints" }
-  /** What all copies take on the disk, about, and whether it is full. Answered by `measured`. */
+  /** Estimates disk usage and checks for a full disk. Outcome: `measured`. */
   | { readonly kind: "measure" }
-  /** Answered by `tree`: the root, the children of the root, or the leaves below parents. */
+  /** Reads Merkle hashes: the root, its children, or the leaves of `parents`. Outcome: `tree`. */
   | {
       readonly kind: "tree";
       readonly partition: Partition;
       readonly level: "root" | "children" | "leaves";
       readonly parents: readonly number[];
     }
-  /** Answered by `occupied`: in which leaves of the tree there is something. */
+  /** Finds the non-empty Merkle leaves. Outcome: `occupied`. */
   | { readonly kind: "occupied"; readonly partition: Partition }
-  /** Answered by `leaf`: every key of these leaves. */
+  /** Reads the digest of every key in the given Merkle leaves. Outcome: `leaf`. */
   | { readonly kind: "leaf"; readonly partition: Partition; readonly leaves: readonly number[] }
-  /** Entries by the heads of their tokens. Answered by `entries`. */
+  /** Looks up entries by token. Outcome: `entries`. */
   | {
       readonly kind: "by-token";
       readonly partition: Partition;
       readonly tokens: readonly Hash[];
       readonly bytes: number;
     }
-  /** A page of a partition in the order of tokens. Answered by `entries`. */
+  /** Reads one page of a partition in token order. Outcome: `entries`. */
   | {
       readonly kind: "list";
       readonly partition: Partition;
       readonly after: Key | undefined;
       readonly limit: number;
       readonly bytes: number;
-      /** By a client: moving partitions can wait. */
+      /** Set when a client is waiting. Such reads have priority over partition transfers. */
       readonly isAwaited?: boolean;
     }
-  /** Durable facts of the node itself: epochs, votes, standing. Answered by `meta` or `durable`. */
+  /** Node metadata such as the ring, votes and replica states. Outcome: `meta` or `durable`. */
   | { readonly kind: "load-meta"; readonly name: string }
   | { readonly kind: "save-meta"; readonly name: string; readonly bytes: Uint8Array }
-  /**
-   * The partition was not held without a break: its next dots come from a fresh actor. Answered by
-   * `durable`.
-   */
+  /** Assigns a new actor ID to future writes in the partition. Outcome: `durable`. */
   | { readonly kind: "renew-actor"; readonly partition: Partition }
-  /** How far clean-up is, of all partitions that have something to tell. Answered by `rounds`. */
+  /** Reports tombstone GC progress of partitions that have any GC state. Outcome: `rounds`. */
   | { readonly kind: "survey-rounds" }
-  /** The newest event of each actor that was seen in the partition. Answered by `cut`. */
+  /** Reads the newest counter of each actor in the partition. Outcome: `cut`. */
   | { readonly kind: "cut"; readonly partition: Partition }
-  /**
-   * Whether there are hints for keys of the partition, or data of it that a node which does not
-   * hold it has left over. Answered by `loose`.
-   */
+  /** Checks for hints in the partition, or data left on a former owner. Outcome: `loose`. */
   | { readonly kind: "loose"; readonly partition: Partition; readonly isHolder: boolean }
-  /** All that the floor of this round will be proven by is here. Answered by `durable`. */
+  /** Records that this store has all data up to the round's GC watermark. Outcome: `durable`. */
   | { readonly kind: "promise"; readonly partition: Partition; readonly round: number }
-  /** Takes over a proven floor, and cleans up in the background. Answered by `durable`. */
+  /** Installs a GC watermark and starts a background sweep. Outcome: `durable`. */
   | { readonly kind: "raise-floor"; readonly partition: Partition; readonly floor: FloorNews }
-  /** Answered by `floor`. */
+  /** Reads the partition's GC watermark. Outcome: `floor`. */
   | { readonly kind: "read-floor"; readonly partition: Partition }
-  /** Copies the node's whole directory, as it is now. Answered by `checkpointed`. */
+  /** Makes a consistent copy of the data directory. Outcome: `checkpointed`. */
   | { readonly kind: "checkpoint"; readonly name: string }
-  /** Removes a partition that this node no longer owns. Answered by `durable`. */
+  /** Deletes a partition that this node no longer owns. Outcome: `durable`. */
   | { readonly kind: "drop-partition"; readonly partition: Partition };
 
 export type Work<K extends StoreWork["kind"]> = Extract<StoreWork, { kind: K }>;
 
-/** Clean-up of one partition, as a store sees it. */
+/** The local tombstone GC state of one partition. */
 export interface RoundState {
   readonly partition: Partition;
-  /** Of the floor; 0 before the first. */
+  /** The round of the installed GC watermark, or 0 if there is none. */
   readonly round: number;
-  /** The last round that was promised. Below `round`, the store cannot vouch for what it holds. */
+  /** The last round that this store confirmed. If below `round`, its data may be stale. */
   readonly promised: number;
-  /** Keys that a clean-up would make smaller: tombstones, and whatever has a causal past. */
+  /** Number of keys that GC would shrink: tombstones and keys with causal metadata. */
   readonly reapable: number;
   readonly tombstones: number;
-  /** Before that clean-up takes no sibling for having expired; 0 when it never will. */
+  /** Earliest time at which GC could remove an expired sibling, or 0 for never. */
   readonly expiresFrom: Millis;
-  /** Keys are being brought into the form that the floor asks for. */
+  /** True while the background sweep applies the watermark to stored keys. */
   readonly isSweeping: boolean;
 }
 
@@ -188,7 +178,7 @@ export type StoreOutcome =
       readonly round: number;
     }
   | { readonly kind: "durable" }
-  /** How many of the entries told something new; the stale ones came from an older round. */
+  /** Counts the entries that changed local data, and the stale ones from an older GC round. */
   | { readonly kind: "merged"; readonly changed: number; readonly stale: number }
   | { readonly kind: "hints"; readonly entries: readonly Entry[]; readonly isLast: boolean }
   | {
@@ -200,17 +190,17 @@ export type StoreOutcome =
       readonly kind: "checkpointed";
       readonly path: string;
       readonly bytes: number;
-      /** Keys that the node held, deleted ones of which it still knows among them. */
+      /** Number of keys in the checkpoint, including tombstones. */
       readonly keys: number;
     }
-  /** `ready` is false while the tree is still being made after a start. */
+  /** `ready` is false while the Merkle tree is being built after startup. */
   | {
       readonly kind: "tree";
       readonly ready: boolean;
       readonly round: number;
       readonly hashes: readonly Hash[];
     }
-  /** `leaves` has one bit a leaf, the lowest first. */
+  /** `leaves` is a bitmap with one bit per leaf, least significant bit first. */
   | {
       readonly kind: "occupied";
       readonly ready: boolean;
@@ -225,7 +215,7 @@ export type StoreOutcome =
       readonly round: number;
     }
   | { readonly kind: "rounds"; readonly rounds: readonly RoundState[] }
-  /** `ready` is false while what was seen is still being gathered after a start. */
+  /** `ready` is false while the actors' counters are being collected after startup. */
   | {
       readonly kind: "cut";
       readonly ready: boolean;
@@ -236,13 +226,13 @@ export type StoreOutcome =
   | { readonly kind: "loose"; readonly isFree: boolean }
   | { readonly kind: "floor"; readonly floor: FloorNews; readonly promised: number }
   | { readonly kind: "meta"; readonly bytes: Uint8Array | undefined }
-  /** More siblings than allowed: nothing was written. */
+  /** The write would exceed a sibling limit and was not applied. */
   | {
       readonly kind: "too-many-siblings";
       readonly siblings: number;
       readonly bytes: number;
     }
-  /** The engine refused or failed; `applied` tells whether it may still come to be. */
+  /** A storage engine error. `applied` says whether the write may have taken effect. */
   | {
       readonly kind: "failed";
       readonly code: string;
@@ -250,7 +240,7 @@ export type StoreOutcome =
       readonly applied: "no" | "maybe" | "yes";
     };
 
-/** What happened, for logs, metrics and the checkers of the simulator. */
+/** A notification for logs, metrics and the simulator's checkers. */
 export type Notice =
   | { readonly kind: "down"; readonly node: NodeId; readonly why: string }
   | { readonly kind: "up"; readonly node: NodeId }
@@ -260,7 +250,7 @@ export type Notice =
       readonly partition: Partition;
       readonly standing: Standing;
     }
-  /** This node's disk is older than what it did: a member knows of a process it does not. */
+  /** Rollback detected: peer `teller` saw an incarnation that the data directory does not list. */
   | { readonly kind: "forgotten"; readonly teller: NodeId; readonly started: Millis }
   | { readonly kind: "read-repair"; readonly key: Key; readonly node: NodeId }
   | { readonly kind: "hint-kept"; readonly target: NodeId }
@@ -272,7 +262,7 @@ export type Notice =
       readonly sent: number;
       readonly received: number;
     }
-  /** A partition has come to this node, but for the comparison. */
+  /** An inbound partition transfer finished. Anti-entropy has yet to verify it. */
   | {
       readonly kind: "streamed";
       readonly partition: Partition;
@@ -280,18 +270,18 @@ export type Notice =
       readonly keys: number;
       readonly bytes: number;
     }
-  /** Moves wait so long that somebody should look: for what these nodes have not got yet. */
+  /** Moves are stalled because `nodes` still lack data. Needs operator attention. */
   | {
       readonly kind: "moves-stuck";
       readonly moves: number;
       readonly nodes: readonly NodeId[];
     }
-  /** All owners have forgotten what is below a new floor. */
+  /** A tombstone GC round completed and advanced the partition's watermark. */
   | { readonly kind: "cleaned"; readonly partition: Partition; readonly round: number }
-  /** The data is older than the node's own word for it: an old copy of the disk came back. */
+  /** Rollback detected: the data is older than a GC round that this node confirmed. */
   | { readonly kind: "rolled-back"; readonly partition: Partition; readonly round: number }
   | { readonly kind: "hedged"; readonly node: NodeId }
-  /** An operator's command that changes something has ended: `ok`, or the code of its failure. */
+  /** A mutating admin command finished. `outcome` is `ok` or an error code. */
   | {
       readonly kind: "audit";
       readonly act: string;

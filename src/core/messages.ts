@@ -1,7 +1,4 @@
-/**
- * Everything that crosses the wire: one closed union, of peers and of clients. How each looks in
- * bytes is in ../WIRE.md; wire/codec.ts is the one place that turns one into the other.
- */
+/** All peer and client messages. docs/formats/protocol.md specifies their encoding. */
 
 import type { Hash, Millis, NodeId, Partition, RequestId } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
@@ -11,18 +8,18 @@ import type { FloorNews } from "./versions/gc-watermark.ts";
 import type { Dot, Entry, Versions } from "./versions/versions.ts";
 
 /**
- * How far a replica may be believed when it has nothing. `catching-up`: its disk is intact but it
- * was away. `rebuilding`: it has lost, or not yet received, what it should hold.
+ * Determines whether a replica's "not found" can be trusted. `catching-up`: its data is intact, but
+ * it may have missed writes during downtime. `rebuilding`: data is lost or not yet received.
  */
 export type Standing = "current" | "catching-up" | "rebuilding";
 
-/** Reading and writing one key at one replica. */
+/** Messages between a coordinator and a replica. */
 export type ReplicaMessage =
   | {
       readonly kind: "read";
       readonly request: RequestId;
       readonly key: Key;
-      /** A digest suffices where another replica sends the whole. */
+      /** True requests the versions; false requests only their digest. */
       readonly full: boolean;
       readonly deadlineMs: number;
     }
@@ -30,12 +27,12 @@ export type ReplicaMessage =
       readonly kind: "read-reply";
       readonly request: RequestId;
       readonly standing: Standing;
-      /** The clean-up round of the partition at the replica (tombstone removal). */
+      /** The replica's tombstone GC round for the partition. */
       readonly round: number;
       readonly digest: Hash;
       /** Absent when only a digest was asked for. */
       readonly versions: Versions | undefined;
-      /** The replica's damage or refusal: it has no say. */
+      /** Error code. If set, the reply does not count towards the quorum. */
       readonly failure: string | undefined;
     }
   | {
@@ -44,36 +41,33 @@ export type ReplicaMessage =
       readonly key: Key;
       readonly versions: Versions;
       readonly round: number;
-      /** Owners in whose place the receiver keeps a hint; empty when it is an owner itself. */
+      /** Owners for which the receiver must store a hint. Empty for a plain write to an owner. */
       readonly hintFor: readonly NodeId[];
-      /**
-       * Owners in the receiver's data centre, which is not the sender's: the receiver passes it on
-       * to them, and acknowledges once for all.
-       */
+      /** Across data centres: the receiver relays the write to these owners, then acks once. */
       readonly relay: readonly NodeId[];
-      /** A repair is not acknowledged to any client and gives way under load. */
+      /** Marks a read repair, which is not acknowledged and may be dropped under load. */
       readonly repair: boolean;
       readonly deadlineMs: number;
     }
   | {
       readonly kind: "write-reply";
       readonly request: RequestId;
-      /** `stored`: durable as the node's setting says. */
+      /** `stored` means durable according to the replica's durability setting. */
       readonly outcome: "stored" | "stale-round" | "not-owner" | "refused";
       readonly failure: string | undefined;
     }
-  /** A client's command, passed on once to a node that can coordinate it. */
+  /** A client command forwarded to an owner for coordination. Never forwarded a second time. */
   | {
       readonly kind: "forward";
       readonly request: RequestId;
-      /** When the process that sends it started: what an earlier one sent is not done any more. */
+      /** The sender's start time. Messages from its earlier incarnations are ignored. */
       readonly started: Millis;
-      /** When the process that is to do it started, as last heard: no later one does. */
+      /** The receiver's last known start time. Any other incarnation rejects the command. */
       readonly receiver: Millis;
       readonly command: Command;
     }
   | { readonly kind: "forward-reply"; readonly request: RequestId; readonly result: Result }
-  /** One page of a partition in the order of tokens, from what the replica holds. */
+  /** Requests one page of a partition in token order. */
   | {
       readonly kind: "list";
       readonly request: RequestId;
@@ -90,7 +84,7 @@ export type ReplicaMessage =
       readonly failure: string | undefined;
     };
 
-/** Hints on their way to the owner they were kept for, or to who shall `keepFor` that one now. */
+/** Hinted handoff. If `keepFor` is set, the receiver stores the entries as hints for that node. */
 export type HintMessage =
   | {
       readonly kind: "hints";
@@ -98,12 +92,12 @@ export type HintMessage =
       readonly entries: readonly Entry[];
       readonly keepFor: NodeId | undefined;
     }
-  /** All of them are durable at the receiver. */
+  /** `stored` is true if the entire batch is durable. */
   | { readonly kind: "hints-reply"; readonly request: RequestId; readonly stored: boolean }
-  /** The sender keeps nothing (any more) for the receiver's incarnation `since`. */
+  /** The sender has no hints for the receiver's incarnation that started at `since`. */
   | { readonly kind: "no-hints"; readonly since: Millis };
 
-/** Comparing one partition between two replicas (Merkle trees), and trading what differs. */
+/** Anti-entropy: two replicas compare a partition's Merkle trees and exchange differing keys. */
 export type TreeMessage =
   | {
       readonly kind: "tree-open";
@@ -116,7 +110,7 @@ export type TreeMessage =
       readonly kind: "tree-nodes";
       readonly exchange: number;
       readonly partition: Partition;
-      /** 0 asks for or gives children of the root; 1 the leaves below the named children. */
+      /** 0 for the children of the root, 1 for the leaves under `parents`. */
       readonly level: number;
       readonly parents: readonly number[];
       readonly hashes: readonly Hash[];
@@ -148,21 +142,18 @@ export type TreeMessage =
       readonly outcome: "equal" | "repaired" | "busy" | "refused";
     };
 
-/**
- * A partition on its way to a node that is to hold it. The target asks for a few chunks at a time,
- * from where it has got to; the source keeps nothing in mind between two questions.
- */
+/** Partition transfer. The target pulls a few chunks at a time; the source keeps no cursor. */
 export type TransferMessage =
   | {
       readonly kind: "transfer-ask";
-      /** A number of its own for each question. */
+      /** Unique per request. */
       readonly transfer: number;
       readonly partition: Partition;
-      /** Of the target's tree: when it is the source's too there is nothing to send. */
+      /** The target's Merkle root. If it equals the source's root, no data is sent. */
       readonly root: Hash;
-      /** One bit a leaf, the lowest first: what the target has something of already. Or nothing. */
+      /** Bitmap of the target's non-empty leaves, least significant bit first. May be empty. */
       readonly skip: Uint8Array;
-      /** None asks only whether both hold the same. */
+      /** Number of chunks to send. 0 only compares the roots. */
       readonly chunks: number;
       readonly after: Key | undefined;
     }
@@ -170,11 +161,11 @@ export type TransferMessage =
       readonly kind: "transfer-chunk";
       readonly transfer: number;
       readonly partition: Partition;
-      /** From 0, among the chunks that were asked for. */
+      /** Zero-based position among the requested chunks. */
       readonly index: number;
       readonly round: number;
       readonly entries: readonly Entry[];
-      /** How far this goes; absent at the end of the partition. */
+      /** The key to resume after. Undefined at the end of the partition. */
       readonly next: Key | undefined;
     }
   | {
@@ -183,22 +174,22 @@ export type TransferMessage =
       readonly partition: Partition;
       readonly outcome: "equal" | "differs" | "busy" | "refused";
     }
-  /** Which of these partitions does the receiver hold all of? */
+  /** Asks which of these partitions are complete on the receiver. */
   | {
       readonly kind: "filled-ask";
       readonly epoch: number;
       readonly partitions: readonly Partition[];
     }
-  /** These, in the sender's epoch. */
+  /** Lists partitions that are complete on the sender as of `epoch`. */
   | { readonly kind: "filled"; readonly epoch: number; readonly partitions: readonly Partition[] };
 
-/** One key of a leaf: the first 64 bits of its token, and the hash of its versions. */
+/** The token of a key and the hash of its versions. */
 export interface KeyDigest {
   readonly token: Hash;
   readonly digest: Hash;
 }
 
-/** Agreeing on the next epoch: single-decree consensus, one instance per epoch. */
+/** Single-decree Paxos, with one instance per epoch. */
 export type EpochMessage =
   | { readonly kind: "prepare"; readonly epoch: number; readonly ballot: Ballot }
   | {
@@ -214,57 +205,56 @@ export type EpochMessage =
       readonly state: RingState;
     }
   | { readonly kind: "accepted"; readonly epoch: number; readonly ballot: Ballot }
-  /** Someone has promised a higher ballot, or knows the epoch as decided. */
+  /** The sender has promised a higher ballot, or knows that the epoch is decided. */
   | { readonly kind: "rejected"; readonly epoch: number; readonly ballot: Ballot }
   | { readonly kind: "ring-ask" }
   /** A decided epoch, pushed or in answer to `ring-ask`. */
   | { readonly kind: "ring"; readonly state: RingState };
 
-/** Orders attempts: by round, then by who made them. */
+/** A Paxos proposal number, ordered by round and then by node ID. */
 export interface Ballot {
   readonly round: number;
   readonly node: NodeId;
 }
 
-/** What gossip carries of one member; the newest (started, heartbeat) wins. */
+/** The gossiped state of one member. The highest (started, heartbeat) pair wins. */
 export interface Heartbeat {
   readonly node: NodeId;
-  /** Start of the process in milliseconds; grows at each start. */
+  /** Process start time. Increases with each restart. */
   readonly started: Millis;
   readonly heartbeat: number;
   readonly epoch: number;
-  /** Keys it holds hints for, and partitions it is still filling. */
+  /** The member's number of stored hints, and (`filling`) of rebuilding partitions. */
   readonly hints: number;
   readonly filling: number;
-  /** Nodes that it has found unreachable itself. */
+  /** Peers that the member cannot reach. */
   readonly suspects: readonly NodeId[];
 }
 
 export type GossipMessage =
-  /** What the sender knows; the receiver answers with what the sender lacks (push-pull). */
+  /** Push-pull gossip: the receiver replies with the heartbeats that the sender lacks. */
   | { readonly kind: "gossip"; readonly heartbeats: readonly Heartbeat[] }
   | { readonly kind: "gossip-reply"; readonly heartbeats: readonly Heartbeat[] }
   | { readonly kind: "ping"; readonly sequence: number }
   | { readonly kind: "pong"; readonly sequence: number }
-  /** Asks the receiver to ping `target`, because the sender has no answer from it. */
+  /** Indirect probe: asks the receiver to ping `target`, which has not replied to the sender. */
   | { readonly kind: "ping-for"; readonly sequence: number; readonly target: NodeId }
   | { readonly kind: "pong-for"; readonly sequence: number; readonly target: NodeId };
 
-/** What an administrator's command asks of every live node. */
+/** A query that an admin command sends to every live node. */
 export type SurveyMessage =
   | { readonly kind: "survey"; readonly request: RequestId; readonly question: string }
   | { readonly kind: "survey-reply"; readonly request: RequestId; readonly answer: string };
 
-/** What seals contexts: told to peers that have proved to be nodes, and to nobody else. */
+/** The MAC keys that sign causal contexts. Sent only to authenticated peers. */
 export interface KeysMessage {
   readonly kind: "context-keys";
   readonly keys: readonly { readonly number: number; readonly bytes: Uint8Array }[];
 }
 
 /**
- * Between a client and a node. To a client a context is an opaque, sealed token (context-token.ts)
- * that travels beside the command or result, whose own context is empty on this part of the way:
- * the edge of the node opens and seals it.
+ * Messages between a client and a node. The causal context travels signed in `token`
+ * (protocol/context-token.ts), and the context inside the command or result is empty.
  */
 export type ClientMessage =
   | {
@@ -279,10 +269,10 @@ export type ClientMessage =
       readonly result: Result;
       readonly token: Uint8Array | undefined;
     }
-  /** From now on tell me of every new epoch, and of who is live. */
+  /** Subscribes the client to ring and liveness changes. */
   | { readonly kind: "watch-ring" }
   | { readonly kind: "ring-news"; readonly state: RingState; readonly down: readonly NodeId[] }
-  /** The node is about to stop: send nothing more here. */
+  /** The node is shutting down, so the client must stop sending it requests. */
   | { readonly kind: "go-away" };
 
 export type Message =
@@ -298,27 +288,24 @@ export type Message =
   | KeysMessage
   | ClientMessage;
 
-/** Three connections a pair of peers, so that bulk never delays a request, nor either a probe. */
+/** Each lane is a separate connection, so bulk data cannot delay requests or probes. */
 export type Lane = "control" | "data" | "bulk";
 
-/** How far the clean-up of a partition is, at one node. */
+/** A node's tombstone GC round for one partition. */
 export interface PartitionRound {
   readonly partition: Partition;
   readonly round: number;
 }
 
-/**
- * A clean-up round (cleanup/attempt.ts). The attempt is a number of the asking node, in which its
- * answers come back.
- */
+/** Messages of a tombstone GC round (tombstone-gc/round.ts). Replies echo `attempt`. */
 export type CleanupMessage =
-  /** To an owner: what has been seen? */
+  /** Asks an owner for the newest counter of each actor. */
   | {
       readonly kind: "cut-ask";
       readonly partition: Partition;
       readonly attempt: number;
       readonly epoch: number;
-      /** Siblings that expired before are to go; no owner whose clock is behind agrees. */
+      /** Cutoff for removing expired siblings. An owner declines if its clock is earlier. */
       readonly expiredBefore: Millis;
     }
   | {
@@ -331,7 +318,7 @@ export type CleanupMessage =
       /** The newest event of each actor, sorted by actor. */
       readonly events: readonly Dot[];
     }
-  /** To every member: does it keep something of the partition that an owner may not have? */
+  /** Asks a member whether it has hints or leftover data that an owner may lack. */
   | {
       readonly kind: "loose-ask";
       readonly partition: Partition;
@@ -344,7 +331,7 @@ export type CleanupMessage =
       readonly attempt: number;
       readonly isFree: boolean;
     }
-  /** To an owner that has been compared: is all that it holds durable, and the epoch the same? */
+  /** After anti-entropy, asks an owner to confirm the epoch and make its data durable. */
   | {
       readonly kind: "seal";
       readonly partition: Partition;
@@ -358,26 +345,26 @@ export type CleanupMessage =
       readonly attempt: number;
       readonly isSealed: boolean;
     }
-  /** A proven floor. */
+  /** Announces a GC watermark that all owners have confirmed. */
   | { readonly kind: "floor"; readonly partition: Partition; readonly floor: FloorNews }
-  /** How far the sender is; whoever is further sends the floor. */
+  /** The sender's GC rounds. A receiver in a later round replies with its watermark. */
   | { readonly kind: "rounds"; readonly rounds: readonly PartitionRound[] };
 
-/** One process, and a heartbeat: the last that was heard, or one that it never passed. */
+/** One run of a node's process. `heartbeat` is the last value observed, or an upper bound. */
 export interface Life {
   readonly started: Millis;
   readonly heartbeat: number;
 }
 
-/** Telling a node what it did and forgot, because its disk is older than that. */
+/** Rollback detection: peers report incarnations that a node's data directory does not list. */
 export type LivesMessage =
-  /** The lives that the sender's directory knows of, each with a bound of its heartbeats. */
+  /** The incarnations in the sender's data directory, each with its heartbeat upper bound. */
   | {
       readonly kind: "lives-ask";
       readonly started: Millis;
       readonly lives: readonly Life[];
     }
-  /** To the process that began at `started`: lives that were heard of, and are not among those. */
+  /** Reply to incarnation `started`: the observed incarnations that its list does not cover. */
   | {
       readonly kind: "lives";
       readonly started: Millis;

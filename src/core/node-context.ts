@@ -35,38 +35,35 @@ export type Propose = (
   timeoutMs: Millis,
 ) => void;
 
-/** Who answers, in this node's own judgement. The node itself is always live. */
+/** The local failure detector. A node always considers itself live. */
 export interface LivenessView {
   isLive(node: NodeId): boolean;
-  /**
-   * A running mean of how long answers take, in milliseconds; 1 when nothing is known. Of a node
-   * that is being filled more than of any other.
-   */
+  /** Moving average of reply latency, or 1 if unknown. Inflated for rebuilding nodes. */
   latencyMs(node: NodeId): number;
-  /** What one answer more took, or that none came within its time. Also evidence of life. */
+  /** Records a latency sample, which also shows that the node is live. */
   answered(node: NodeId, now: number, tookMs: number): void;
   /**
-   * What was asked of it then takes unusually long. True when it has said nothing to anybody since:
-   * until it speaks again, it counts as the slowest of all.
+   * Reports a slow request. Returns true if the node has sent nothing since `askedAt`; it then
+   * ranks as the slowest node until its next message.
    */
   late(node: NodeId, askedAt: number): boolean;
   missed(node: NodeId, now: number): void;
 }
 
-/** How far this node's own copies may be believed. */
+/** The replica state of each local partition. */
 export interface StandingView {
   of(partition: Partition): Standing;
 }
 
-/** A partition that is being filled, and the owners it has yet to be compared with. */
+/** A rebuilding partition, and the owners that it still needs an anti-entropy exchange with. */
 export interface Filling {
   readonly partition: Partition;
-  /** Comparisons count that began then or later. */
+  /** Only exchanges that began at or after this time count. */
   readonly since: Millis;
   readonly peers: readonly NodeId[];
 }
 
-/** What filling needs of the exchange, and tells it. */
+/** Lets anti-entropy list rebuilding partitions and report completed exchanges. */
 export interface FillingView extends StandingView {
   fillings(): Iterable<Filling>;
   visited(partition: Partition, peer: NodeId, begunAt: Millis): void;

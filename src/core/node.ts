@@ -1,6 +1,6 @@
 /**
- * A node: takes one event, lets the machine concerned act, and gives back what is to be done. It
- * knows all machines, and they do not know each other. Sockets run it, and so does the simulator.
+ * The core's entry point: routes each event to a state machine and returns the resulting effects.
+ * The state machines are wired together here and do not depend on each other directly.
  */
 
 import { unreachable } from "../../native-free-engine/base/assert.ts";
@@ -37,15 +37,15 @@ import {
 
 export interface NodeOptions {
   readonly self: NodeId;
-  /** Start of the process in milliseconds; grows at each start. */
+  /** Process start time. Increases with each restart. */
   readonly started: Millis;
   /** The newest epoch that the node has saved. */
   readonly ring: RingState;
   readonly random: Random;
-  /** Quorums of requests that name none. */
+  /** Default read and write quorums. */
   readonly r: number;
   readonly w: number;
-  /** Where a test has no ten minutes to wait for a clean-up. */
+  /** Overrides tombstone GC timing, so that tests need not wait ten minutes for a round. */
   readonly cleanup?: Partial<CleanupTuning> | undefined;
 }
 
@@ -159,7 +159,7 @@ export class Node implements Out {
     return this.#ring;
   }
 
-  /** Reads what the node has to remember; to be called once, before the first event. */
+  /** Loads persistent state. Call once, before the first event. */
   start(now: Millis): readonly Effect[] {
     this.#effects.push({ kind: "ring", state: this.#ring.state });
     this.#gossip.expectPeers(now);
@@ -225,9 +225,9 @@ export class Node implements Out {
     };
     const state = this.#ring.selfState;
     if (state === undefined || state === "left") {
-      answer(failed("NOT_READY", `node ${this.#self} is not a member of the cluster any more`));
+      answer(failed("NOT_READY", `node ${this.#self} is no longer a member of the cluster`));
     } else if (state === "joining") {
-      const message = `node ${this.#self} waits to be let in: ask a member to commit its plan`;
+      const message = `node ${this.#self} is waiting to join; commit the staged plan on a member`;
       answer(failed("NOT_READY", message));
     } else if (versionRequiredByCommand(command) > clusterProtocolOf(this.#ring.state)) {
       const problem = `node ${this.#self} has not switched to the protocol that the request needs`;
@@ -239,8 +239,8 @@ export class Node implements Out {
   #receive(now: Millis, from: NodeId, message: Message, epoch: number): void {
     const isEpoch = message.kind === "ring" || message.kind === "ring-ask";
     if (!this.#ring.isMember(from) && !isEpoch) {
-      this.notice({ kind: "refused", what: message.kind, why: `node ${from} is no member` });
-      // It may not have heard that it was removed.
+      this.notice({ kind: "refused", what: message.kind, why: `node ${from} is not a member` });
+      // Send the ring, because the sender may not know that it was removed.
       this.#epochs.seen(now, from, 0);
       return;
     }
@@ -311,23 +311,23 @@ export class Node implements Out {
         this.#admin.receive(now, from, message);
         return;
       case "context-keys":
-        // Taken by the edge of the node already, where contexts are sealed and opened.
+        // The server consumes this message, because it signs and verifies contexts.
         return;
       case "request":
       case "result":
       case "watch-ring":
       case "ring-news":
       case "go-away":
-        this.notice({ kind: "refused", what: message.kind, why: "peers do not send it" });
+        this.notice({ kind: "refused", what: message.kind, why: "client message from a peer" });
         return;
       default:
         unreachable(message);
     }
   }
 
-  /** Unknown tickets are of an earlier life of whoever asked. */
+  /** Ignores unknown tickets, which belong to a previous incarnation. */
   #stored(now: Millis, ticket: Ticket, outcome: StoreOutcome): void {
-    // A write is answered twice: once it is known, and once it is durable.
+    // Keep the callback after `written`, because `durable` follows.
     const isLast = outcome.kind !== "written";
     const then = isLast ? this.#waiting.take(ticket) : this.#waiting.get(ticket);
     then?.(outcome, now);
@@ -348,7 +348,7 @@ export class Node implements Out {
     this.#admin.tick(now);
   }
 
-  /** Tells peers and clients at once whom requests should not go to. */
+  /** Notifies peers and clients immediately, so that they can reroute requests. */
   #livenessChanged(): void {
     this.#gossip.spread();
     this.#tellWhomToAskLast();
@@ -370,10 +370,7 @@ export class Node implements Out {
     return this.#liveness.fills(node, lacking, () => this.#ring.heldBy(node));
   }
 
-  /**
-   * The disk is older than what this node did: whatever it should hold may be missing some of it,
-   * and what it voted is not known.
-   */
+  /** After a rollback of the data directory, any partition may lack data and votes may be lost. */
   #forgot(now: Millis): void {
     for (const partition of this.#ring.held()) {
       this.#standing.lost(now, partition);
@@ -392,7 +389,7 @@ export class Node implements Out {
   #install(state: RingState, now: Millis): void {
     const before = new Set(this.#ring.held());
     this.#ring = new Ring(state, this.#self);
-    // The very next write may need a newcomer's copy.
+    // The next write may need a new member as a replica, so treat new members as live.
     this.#gossip.expectPeers(now);
     for (const partition of this.#ring.held()) {
       if (!before.has(partition)) this.#renewActor(partition);
@@ -403,7 +400,7 @@ export class Node implements Out {
     this.#coordinator.deliverDeferred(now);
   }
 
-  /** An actor vouches for an unbroken hold. */
+  /** An actor ID is valid only while the node has held the partition without interruption. */
   #renewActor(partition: Partition): void {
     this.store({ kind: "renew-actor", partition }, () => {});
   }

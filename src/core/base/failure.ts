@@ -1,4 +1,4 @@
-/** Refusals and failures as results. src/errors.ts explains the codes. */
+/** Errors as result values. src/errors.ts documents the codes. */
 
 export function failed(
   code: string,
@@ -9,12 +9,12 @@ export function failed(
   return { kind: "failed", code, message, applied, retryAfterMs };
 }
 
-/** An error on the wire: the code is API (src/errors.ts), the message is prose. */
+/** An error on the wire. The code is a stable API; the message may change. */
 export interface Failed {
   readonly kind: "failed";
   readonly code: string;
   readonly message: string;
   readonly applied: "no" | "maybe" | "yes";
-  /** When to try again; 0 says nothing. */
+  /** Suggested delay before a retry, or 0 for no suggestion. */
   readonly retryAfterMs: number;
 }

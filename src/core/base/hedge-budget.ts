@@ -1,14 +1,14 @@
 /**
- * The budget of hedged reads: one in `oneIn` reads may ask one replica more than it needs. When
- * everything is slow, hedging every read would only add load (scylladb#7979).
+ * A token bucket that allows one hedged read per `oneIn` reads. When all replicas are slow, hedging
+ * every read would only add load (scylladb#7979).
  */
 
-/** Saved up while all is well, so that a short hiccup is covered whole. */
+/** Bucket capacity in hedged reads, which lets a short latency spike be hedged in full. */
 const savedMax = 16;
 
 export class Hedges {
   readonly #oneIn: number;
-  /** In parts of a hedge: `oneIn` of them pay for one. */
+  /** Each read adds one token. A hedged read costs `oneIn` tokens. */
   #saved: number;
 
   constructor(oneIn: number) {
@@ -16,7 +16,6 @@ export class Hedges {
     this.#saved = oneIn;
   }
 
-  /** Each read earns its share. */
   earn(): void {
     if (this.#saved < savedMax * this.#oneIn) this.#saved += 1;
   }

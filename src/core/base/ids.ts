@@ -1,27 +1,27 @@
-/** The names of things in the protocol, and what each is unique within. */
+/** Identifiers and scalar types of the replication protocol. */
 
-/** A member of one cluster: handed out by the epochs, from 1, and never used again. */
+/** Identifies a cluster member. Assigned by consensus, starting at 1, and never reused. */
 export type NodeId = number;
 
 /**
- * One uninterrupted life of a node's data: 64 bits of time and chance, drawn at each start and
- * whenever a partition was not held without a break. 16 lower-case hex digits. The actor of dots.
+ * The writer ID in a dot: 64 bits of timestamp and randomness, as 16 lower-case hex digits. A node
+ * generates a new one at each start and whenever it loses or acquires a partition's data.
  */
 export type Actor = string;
 
-/** Milliseconds since 1970 where a value is kept; from any start where time is only measured. */
+/** Milliseconds. Stored timestamps count from the Unix epoch; timers may use any origin. */
 export type Millis = number;
 
-/** One request in flight, unique within the node or connection that numbered it. */
+/** Identifies a pending request within the node or connection that issued it. */
 export type RequestId = number;
 
-/** One piece of store work in flight, unique within the running node. */
+/** Matches a store operation to its outcome. Unique within one process. */
 export type Ticket = number;
 
-/** One of Q equal parts of the ring: the virtual node. From 0. */
+/** Zero-based index of one of the ring's equal token ranges. */
 export type Partition = number;
 
-/** Four bytes and four bytes: a hash of versions, of a tree node. */
+/** A 64-bit hash as two unsigned 32-bit halves. */
 export interface Hash {
   readonly high: number;
   readonly low: number;

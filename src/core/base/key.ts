@@ -1,17 +1,16 @@
 /**
- * A key with its place on the ring. The token is the MD5 of the key (of the bucket's name, a zero
- * byte and the key in a named bucket); its first bits are the partition, so a partition is one
- * contiguous range of tokens.
+ * Keys and their ring positions. The token is the first 64 bits of MD5(key), or of MD5(bucket, zero
+ * byte, key) in a named bucket. Its top bits select the partition.
  */
 
 import type { Partition } from "./ids.ts";
 import { md5Head } from "./md5.ts";
 
 export interface Key {
-  /** "" is the bucket without a name. */
+  /** "" is the default bucket. */
   readonly bucket: string;
   readonly bytes: Uint8Array;
-  /** The first 64 bits of the token, as two unsigned 32-bit integers. */
+  /** The token, as two unsigned 32-bit halves. */
   readonly high: number;
   readonly low: number;
 }
@@ -30,7 +29,7 @@ export function partitionOf(key: Pick<Key, "high">, partitions: number): Partiti
   return Math.floor(key.high / (4294967296 / partitions));
 }
 
-/** Names a key in a map, exactly: latin-1 keeps bytes apart. Spreading them takes twice as long. */
+/** Returns a unique string for use as a Map key. `Reflect.apply` is twice as fast as a spread. */
 export function nameOf({ bucket, bytes }: Key): string {
   const text: string = Reflect.apply(String.fromCharCode, undefined, bytes);
   return `${bucket}\0${text}`;

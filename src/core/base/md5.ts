@@ -1,7 +1,6 @@
 /**
- * MD5 (RFC 1321), which the seeds ask for: 128 bits that say where a key lies on the ring. It
- * spreads keys and protects nothing. Written out here because the core imports no package, and
- * because for a short key it costs less than a call into the platform's.
+ * MD5 (RFC 1321), used to place keys on the ring, not for security. Implemented here because the
+ * core imports no packages, and because for short keys it is cheaper than calling node:crypto.
  */
 
 const sines = new Int32Array(64);
@@ -31,7 +30,7 @@ function digest(prefix: Uint8Array, bytes: Uint8Array): void {
   state[2] = 0x98badcfe | 0;
   state[3] = 0x10325476;
   const length = prefix.length + bytes.length;
-  // The message, one bit, zeros, and the length in bits fill whole blocks of 64 bytes.
+  // Pad to a multiple of 64 bytes: a 1 bit, zeros, then the message length in bits.
   const padded = ((length + 8) >>> 6) * 64 + 64;
   for (let at = 0; at < padded; at += 64) {
     for (let i = 0; i < 16; i++) block[i] = 0;
@@ -46,7 +45,7 @@ function digest(prefix: Uint8Array, bytes: Uint8Array): void {
   }
 }
 
-/** What of the bytes is in the block at this offset, where they begin at `from`. */
+/** Copies the overlap of `bytes` (message offset `from`) into the block at message offset `at`. */
 function take(bytes: Uint8Array, at: number, from: number): void {
   const end = Math.min(bytes.length, at + 64 - from);
   for (let i = Math.max(0, at - from); i < end; i++) put(from + i - at, bytes[i]!);
@@ -56,10 +55,7 @@ function put(at: number, byte: number): void {
   block[at >>> 2]! |= byte << ((at & 3) * 8);
 }
 
-/**
- * One block into the state: four rounds of sixteen steps. The words take turns, four steps to a
- * loop, since a loop over all steps that asks for the round in each takes a third longer.
- */
+/** Runs four rounds of 16 steps. Unrolled because a single 64-step loop takes a third longer. */
 function mixBlock(): void {
   let a = state[0]!;
   let b = state[1]!;
@@ -112,7 +108,7 @@ function mixBlock(): void {
   state[3] = (state[3]! + d) | 0;
 }
 
-/** MD5 keeps its words least significant byte first; a token is read the other way. */
+/** MD5 words are little-endian, but tokens are big-endian. */
 function swapped(word: number): number {
   const outer = (word << 24) | ((word >>> 24) & 0xff);
   return (outer | ((word & 0xff00) << 8) | ((word >>> 8) & 0xff00)) >>> 0;

@@ -8,7 +8,7 @@
  */
 
 const slotsMin = 64;
-/** No number in use: those are whole, from 0. */
+/** Keys are non-negative, so -1 can mark an empty slot. */
 const free = -1;
 
 export class NumberTable<T> {
@@ -30,7 +30,7 @@ export class NumberTable<T> {
     }
   }
 
-  /** Adds an item under a number that has none. */
+  /** The key must not be in the table yet. */
   add(number: number, item: T): void {
     if (2 * this.#size >= this.#numbers.length) this.#grow();
     const mask = this.#numbers.length - 1;
@@ -41,7 +41,7 @@ export class NumberTable<T> {
     this.#size += 1;
   }
 
-  /** Removes what is there under the number, and returns it. */
+  /** Removes and returns the item with this key. */
   take(number: number): T | undefined {
     const numbers = this.#numbers;
     const mask = numbers.length - 1;
@@ -55,7 +55,7 @@ export class NumberTable<T> {
     return item;
   }
 
-  /** Those in use, the lowest first. */
+  /** Returns the keys in ascending order. */
   numbers(): readonly number[] {
     return [...this.#numbers.filter((number) => number !== free).sort()];
   }
@@ -66,7 +66,7 @@ export class NumberTable<T> {
     this.#size = 0;
   }
 
-  /** Moves up what stands behind a gap only because its own place was taken. */
+  /** Backward-shift deletion: moves displaced entries into the gap to keep probe chains intact. */
   #close(from: number, mask: number): void {
     const numbers = this.#numbers;
     const items = this.#items;

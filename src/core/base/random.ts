@@ -1,11 +1,11 @@
-/** Chance as a port: the core draws from a seeded generator, so that a run can be repeated. */
+/** Seeded random numbers, which make runs of the core reproducible. */
 
 export interface Random {
-  /** An integer from 0 up to `bound`, without it. `bound` is at most 2^32. */
+  /** Returns an integer in [0, bound). `bound` is at most 2^32. */
   below(bound: number): number;
 }
 
-/** The generator mulberry32: small, seeded, and good enough to choose peers and jitter. */
+/** Mulberry32. Adequate for peer selection and jitter, but not cryptographically secure. */
 export function seededRandom(seed: number): Random {
   let state = seed >>> 0;
   return {

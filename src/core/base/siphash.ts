@@ -1,14 +1,13 @@
 /**
- * SipHash-2-4 (Aumasson, Bernstein 2012): a 64-bit mark that only those can make who hold the
- * 128-bit key. It seals the contexts that clients carry. Written out because the core imports no
- * package; in 32-bit halves, since a BigInt costs more than the whole hash.
+ * SipHash-2-4 (Aumasson and Bernstein, 2012), the 64-bit MAC that signs causal contexts.
+ * Implemented here because the core imports no packages. Uses 32-bit halves because BigInt is slow.
  */
 import { readU32 } from "../../../native-free-engine/base/bytes.ts";
 import type { Hash } from "./ids.ts";
 
-/** Of the first `length` bytes. The whole state stays in locals, which is several times faster. */
+/** Hashes the first `length` bytes with a 128-bit key. State in locals is several times faster. */
 export function sipHash(key: Uint8Array, bytes: Uint8Array, length = bytes.length): Hash {
-  // Four words of 64 bits, each as high and low.
+  // The state: four 64-bit words, each split into a high (1) and a low (0) half.
   let a1 = readU32(key, 4) ^ 0x736f6d65;
   let a0 = readU32(key, 0) ^ 0x70736575;
   let b1 = readU32(key, 12) ^ 0x646f7261;
@@ -18,7 +17,7 @@ export function sipHash(key: Uint8Array, bytes: Uint8Array, length = bytes.lengt
   let d1 = readU32(key, 12) ^ 0x74656462;
   let d0 = readU32(key, 8) ^ 0x79746573;
   const whole = length & ~7;
-  // Behind the whole words come the last one, and a step without input that ends it all.
+  // Two extra iterations handle the final partial word and the finalization rounds.
   for (let at = 0; at <= whole + 8; at += 8) {
     let high = 0;
     let low = 0;
@@ -68,7 +67,7 @@ export function sipHash(key: Uint8Array, bytes: Uint8Array, length = bytes.lengt
   return { high: (a1 ^ b1 ^ c1 ^ d1) >>> 0, low: (a0 ^ b0 ^ c0 ^ d0) >>> 0 };
 }
 
-/** Up to four bytes of a word, little-endian; none where the end is before the beginning. */
+/** Reads up to four bytes as a little-endian word. Returns 0 if `end <= at`. */
 function bytesAt(bytes: Uint8Array, at: number, end: number): number {
   let word = 0;
   for (let i = at; i < end; i++) word |= bytes[i]! << (8 * (i - at));

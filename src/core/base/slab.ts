@@ -1,19 +1,19 @@
 /**
- * Copies of few bytes, side by side in one buffer. Beyond 64 bytes V8 gives each array memory of
- * its own outside of its heap: 210 to 420 ns at 100 bytes, where a place in here takes 70, and a
- * collection has to look at each. Who keeps one copy for long keeps its neighbours alive.
+ * A slab allocator for small byte arrays. V8 allocates each array over 64 bytes off-heap, which
+ * adds GC work and takes 210 to 420 ns for 100 bytes, against 70 ns here. Retaining one array
+ * retains its entire slab.
  */
 
 const slabBytes = 16 << 10;
-/** From here on a copy gets memory of its own. */
+/** Larger arrays are allocated individually. */
 const sharedBytesMax = 2 << 10;
 
 let slab = new Uint8Array(slabBytes);
 let used = 0;
 
-/** A copy of the first bytes, which belongs to the caller. */
+/** Copies the first `length` bytes. The caller owns the copy. */
 export function copyOf(bytes: Uint8Array, length = bytes.length): Uint8Array {
-  // A Buffer's slice would be a view.
+  // Avoid `slice`, which returns a view when `bytes` is a Buffer.
   const source = new Uint8Array(bytes.buffer, bytes.byteOffset, length);
   if (length > sharedBytesMax) return new Uint8Array(source);
   const copy = placeFor(length);
@@ -21,7 +21,7 @@ export function copyOf(bytes: Uint8Array, length = bytes.length): Uint8Array {
   return copy;
 }
 
-/** The bytes of a text of ASCII; undefined for any other, and for a long one. */
+/** Returns undefined if the text is not ASCII or is longer than `sharedBytesMax`. */
 export function asciiOf(text: string): Uint8Array | undefined {
   const { length } = text;
   if (length > sharedBytesMax) return undefined;

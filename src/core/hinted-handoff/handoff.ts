@@ -1,15 +1,10 @@
 /**
- * Hinted handoff (Dynamo, section 4.6): brings the hints that this node keeps to the nodes they are
- * for, once those answer again. A hint is forgotten only after its target has made it durable, and
- * only if it did not change meanwhile; it never expires. Hints of a node that is no member any
- * more, or no holder of the key, go to those who are.
+ * Hinted handoff (Dynamo, section 4.6): delivers stored hints once their target is reachable.
+ * hint-routing.ts chooses the recipients.
  *
- * What was kept for another data centre goes to any owner there, which stores it, keeps hints for
- * the others there in the same step, and so brings it to them itself.
- *
- * A node that is leaving waits for no target: another one keeps its hints on.
- *
- * A target with nothing kept for it is told so: it then knows that it missed nothing here.
+ * Hints never expire. A hint is deleted only after the recipient has made it durable, and only if
+ * it has not changed in the meantime. A leaving node transfers undeliverable hints to another node.
+ * Peers with no pending hints get `no-hints`, so they can tell when they have caught up.
  */
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
@@ -29,28 +24,27 @@ import {
 } from "./hint-routing.ts";
 
 const tuning = {
-  /** How often the hints kept are counted again. */
   countMs: 500,
-  /** A target that comes back is left alone for a random part of this: others wait for it too. */
+  /** Maximum random delay before delivery to a recovered target, to stagger the senders. */
   jitterMs: 2_000,
   timeoutMs: 5_000,
-  /** After a failure; doubled with each further one, up to the maximum. */
+  /** Exponential backoff after a failed delivery. */
   retryMs: 500,
   retryMsMax: 30_000,
-  /** Batches that this node takes in at a time: many nodes may keep hints for one. */
+  /** Limits concurrent inbound batches, since many peers may hold hints for this node. */
   batchesInMax: 4,
 } as const;
 
-/** `no-hints` is not acknowledged, so it is said a few times. */
+/** `no-hints` is not acknowledged, so it is sent several times. */
 const sayTimes = 3;
 const sayAgainMs = 1_000;
 const pauseMsMax = 2_000;
-/** Over a long way a batch is so many pages: one is under way at a time. */
+/** Only one batch per target is in flight, so batches to remote data centres are larger. */
 const farPages = 4;
 const shareMin = 0.02;
 
 export interface HandoffParts extends NodeContext {
-  /** A peer keeps nothing for the process of this node that started at `since`. */
+  /** Called when a peer has no hints for the incarnation of this node that started at `since`. */
   onNoHints(now: Millis, from: NodeId, since: Millis): void;
 }
 
@@ -58,15 +52,13 @@ class Target {
   keys = 0;
   isLive = false;
   started: Millis | undefined;
-  /** When it was last seen to come up or to have started anew. */
+  /** When the target last became reachable or restarted. */
   changedAt: Millis = 0;
-  /** Nothing is sent before. */
   notBefore: Millis = 0;
   failures = 0;
-  /** A batch is being read, sent, moved or dropped. */
+  /** True while a batch is being read, sent, reassigned or deleted. */
   isBusy = false;
   sent: Batch | undefined;
-  /** How often it was told that nothing is kept; and when that is due again. */
   said = 0;
   sayAt: Millis = 0;
 }
@@ -84,22 +76,22 @@ export class Handoff {
   #lastRequest: RequestId;
   #countAt: Millis = 0;
   #isCounting = false;
-  /** The ring in which they were counted last; none before the first count since the start. */
+  /** The ring at the time of the last hint count. Undefined before the first count. */
   #countedIn: RingView | undefined;
   #batchesIn = 0;
 
   constructor(parts: HandoffParts) {
     this.#parts = parts;
-    // Not from 0: what an earlier process of this node sent is no batch of this one.
+    // Start at a random ID so that replies to a previous incarnation match no batch.
     this.#lastRequest = parts.random.below(2 ** 30);
   }
 
-  /** No hints are kept for anybody, as last counted in the present ring. */
+  /** True if the last count found no hints and was made under the current ring. */
   get keepsNone(): boolean {
     return this.#countedIn === this.#parts.ring() && this.pending() === 0;
   }
 
-  /** Keys that hints are kept for, over all targets, as last counted. */
+  /** Returns the number of hints for all targets, as of the last count. */
   pending(): number {
     let keys = 0;
     for (const target of this.#targets.values()) keys += target.keys;
@@ -138,7 +130,7 @@ export class Handoff {
     }
   }
 
-  /** Sees a member come up, go down, or start anew. */
+  /** Resets a member's delivery state when it becomes reachable or restarts. */
   #watch(now: Millis, node: NodeId): void {
     const target = this.#target(node);
     const isLive = this.#parts.liveness.isLive(node);
@@ -179,7 +171,7 @@ export class Handoff {
         target.keys = keys.get(node) ?? 0;
         if (target.keys > 0) target.said = 0;
         else if (!this.#parts.ring().isMember(node)) this.#targets.delete(node);
-        // A count from before it came up says nothing of what was kept until then.
+        // A count that began before the target came up may have missed hints.
         else if (now >= target.changedAt) this.#sayNone(later, node, target);
       }
     });
@@ -216,7 +208,7 @@ export class Handoff {
     });
   }
 
-  /** Together goes what the first addressee who lives may take. */
+  /** Picks a live recipient and sends it the entries of the batch that it can accept. */
   #send(now: Millis, node: NodeId, target: Target, batch: readonly Entry[]): void {
     const { liveness } = this.#parts;
     const ring = this.#parts.ring();
@@ -224,7 +216,7 @@ export class Handoff {
       batch.flatMap(({ key }) => find(ring, node, key)).filter((taker) => liveness.isLive(taker));
     const [addressee] = liveOf(addresseesOf);
     const keepers = addressee === undefined ? [...new Set(liveOf(keepersOf))] : [];
-    // Where one has no room, the next is asked.
+    // Rotate on failure, because a fallback node may be out of hint space.
     const to = addressee ?? keepers[target.failures % keepers.length];
     if (to === undefined) {
       this.#fail(now, target);
@@ -253,7 +245,7 @@ export class Handoff {
     this.#drop(sent.at, node, target, sent.entries);
   }
 
-  /** To the present holders: as hints of theirs, or into this node's own data. */
+  /** Stores the hints for the keys' current owners, merging locally if this node is an owner. */
   #moveOn(now: Millis, node: NodeId, target: Target, entries: readonly Entry[]): void {
     const { out, self } = this.#parts;
     const ring = this.#parts.ring();
@@ -287,7 +279,7 @@ export class Handoff {
           step(later, kind === "merged"),
         );
       }
-      // Nobody to move it to is a ring without owners, which no epoch allows: it stays.
+      // A valid ring always has an owner. If there is none, keep the hint.
       if (steps === 0) settle(now, entry, false);
     }
   }
@@ -318,13 +310,16 @@ export class Handoff {
     target.notBefore = now + pause / 2 + this.#parts.random.below(Math.ceil(pause / 2) + 1);
   }
 
-  /** The receiving side: what was kept for this node becomes its own data. */
+  /**
+   * Merges an inbound batch, or stores it as hints if `keepFor` is set. A batch from another data
+   * centre is also stored as hints for the other local owners before it is acknowledged.
+   */
   #takeIn(from: NodeId, message: HintMessage & { readonly kind: "hints" }): void {
     const { liveness, out } = this.#parts;
     const { request, entries, keepFor } = message;
     const ring = this.#parts.ring();
     const held = new Set(ring.held());
-    // Refused are keys that this node does not hold: one of the two has yet to learn of an epoch.
+    // Reject keys that this node does not replicate: one of the two nodes has an outdated ring.
     const isOurs =
       keepFor === undefined
         ? entries.every(({ key }) => held.has(ring.partitionOf(key)))
@@ -349,7 +344,7 @@ export class Handoff {
       if (targets.length === 0) continue;
       left += 1;
       out.store({ kind: "keep-hints", targets, entry }, (outcome) => {
-        // No room for one that has been away for long: comparing the copies brings it to that one.
+        // If a local peer's hint quota is full, anti-entropy delivers the write to it instead.
         const isFull = outcome.kind === "failed" && outcome.code === "HINTS_FULL";
         step(outcome.kind === "durable" || (isFull && keepFor === undefined));
       });
@@ -358,7 +353,7 @@ export class Handoff {
       step(true);
       return;
     }
-    // What of them is stale was superseded since, and need not come again.
+    // Stale entries are already superseded, so they count as delivered.
     out.store({ kind: "merge", entries, round: 0 }, ({ kind }) => step(kind === "merged"));
   }
 

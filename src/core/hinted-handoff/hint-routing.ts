@@ -1,7 +1,7 @@
 /**
- * To whom a hint goes: pure decisions from the ring. Within a data centre it goes to the node that
- * it was kept for. To another one a single hint was kept for all owners there, so any of them takes
- * it, and passes it on. Where the ring has changed meanwhile it goes to those who hold the key now.
+ * Chooses the recipients of hints. Within a data centre, a hint goes to its target. A remote data
+ * centre has one hint for all its owners, and any of them can accept and relay it. If the target no
+ * longer replicates the key, the hint goes to the current owners.
  */
 import type { NodeId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
@@ -13,9 +13,8 @@ export function isFar(ring: RingView, node: NodeId): boolean {
 }
 
 /**
- * Whether this node may keep anything for others. Once it is leaving and holds nothing it has said,
- * or is about to say, that nothing is lost with it; it may be struck out without hearing of it. And
- * when it has left, nobody comes for what it keeps.
+ * False once a leaving node has no partitions left. From then on it can be removed from the ring
+ * without notice, and any new hint would be lost.
  */
 export function mayKeepHints(ring: RingView): boolean {
   const { state, self } = ring;
@@ -24,7 +23,7 @@ export function mayKeepHints(ring: RingView): boolean {
   return own !== "leaving" && own !== "left";
 }
 
-/** Whom a hint for `target` may be delivered to, the target itself first; nobody: see `heirsOf`. */
+/** Nodes that can accept a hint for `target`, the target first. If empty, use `newOwnersOf`. */
 export function addresseesOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
   const holders = ring.holders(ring.partitionOf(key));
   const isThere = ring.isMember(target) && holders.includes(target);
@@ -35,8 +34,8 @@ export function addresseesOf(ring: RingView, target: NodeId, key: Key): readonly
 }
 
 /**
- * Who keeps on what this node has for a target that is away, when this node is going. Where the
- * target is near its hint counts as a copy: it must not go where there is one already.
+ * Nodes that can take over a leaving node's hint for an unreachable target. A hint for a local
+ * target counts as a replica, so nodes that already replicate the key are excluded.
  */
 export function keepersOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
   if (mayKeepHints(ring)) return [];
@@ -47,8 +46,8 @@ export function keepersOf(ring: RingView, target: NodeId, key: Key): readonly No
 }
 
 /**
- * Who takes over what was kept for a target that holds the key no longer: the owners in its data
- * centre; when it owns nothing any more, those here, and one in each other data centre.
+ * New targets for a hint when `target` no longer replicates the key: the owners in its data centre,
+ * or in all data centres if it has none. One owner represents each remote data centre.
  */
 export function heirsOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
   const partition = ring.partitionOf(key);
@@ -60,7 +59,7 @@ export function heirsOf(ring: RingView, target: NodeId, key: Key): readonly Node
   return unionOf(here, far);
 }
 
-/** To whom a copy from another data centre is passed on by this one, which holds the key. */
+/** The other replicas of the key in this data centre. */
 export function neighboursOf(ring: RingView, key: Key): readonly NodeId[] {
   const holders = ring.holders(ring.partitionOf(key));
   return holders.filter((node) => node !== ring.self && !isFar(ring, node));

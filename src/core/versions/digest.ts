@@ -1,21 +1,20 @@
 /**
- * A hash of versions: 64 bits from the vector, the extra dots and the dots of the siblings, all of
- * them sorted already. Dots are unique, so values need not be read; remembered operations, times
- * and expiry are left out, because replicas that differ only in those need no repair. Two keys
- * whose versions are equal (isEqual) have equal digests. Reads and the exchange compare by it.
+ * A 64-bit hash of a key's versions, compared by reads and anti-entropy. It covers the vector, the
+ * extra dots and the siblings' dots. Values are skipped because a dot identifies its value.
+ * Operation IDs and times are skipped because differences in them need no repair.
  */
 import type { Hash } from "../base/ids.ts";
 import type { Dot, Versions } from "./versions.ts";
 
-// Two lanes of murmur3's mixing with different constants; module state saves an object a word.
+// Two murmur3 lanes with different constants. Module state avoids one allocation per word.
 let first = 0;
 let second = 0;
 
-/** About 0.2 µs for one sibling over a vector of three. */
+/** Takes about 0.2 µs for one sibling and three vector entries. */
 export function digestOf({ vector, dots, siblings }: Versions): Hash {
   first = 0x2f1a7c3b;
   second = 0x6b8e4d15;
-  // The counts come first, so that a dot in one place never looks like a dot in another.
+  // Hash the list lengths, so that moving a dot between lists changes the digest.
   take((vector.length << 16) ^ dots.length);
   take(siblings.length);
   for (const entry of vector) takeDot(entry);
@@ -29,7 +28,7 @@ export function isSameHash(a: Hash, b: Hash): boolean {
   return a.high === b.high && a.low === b.low;
 }
 
-/** The sixteen hex digits of an actor as two words, and the counter as two. */
+/** Mixes in the actor and the counter as two 32-bit words each. */
 function takeDot({ actor, counter }: Dot): void {
   let word = actor.length;
   for (let at = 0; at < actor.length; at++) {

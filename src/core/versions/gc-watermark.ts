@@ -1,12 +1,10 @@
 /**
- * What may be forgotten of the causal past of a partition. A floor says, for each actor, up to
- * which of its events all owners of the partition once had everything: stored or superseded, at
- * every one of them, proven by a clean-up round (cleanup/cleanup.ts).
+ * Tombstone GC watermark: per actor, the newest counter up to which every owner of a partition has
+ * stored or superseded all writes. A GC round (tombstone-gc/round.ts) establishes it.
  *
- * Below the floor a past explains nothing any more, so it is stripped, and of a tombstone nothing
- * is left. What then keeps the deleted from coming back is the floor itself: whatever comes from an
- * older round and is below it, but is not here, was superseded. The floor never removes a sibling
- * that is stored, and never makes anything known: it only keeps the old out, and empties out.
+ * Causal metadata and tombstones below the watermark can be removed. The watermark then prevents
+ * resurrection: a sibling from an older round that is below it and not stored locally must have
+ * been superseded. The watermark never supersedes a live stored sibling or extends a context.
  */
 import type { Actor, Millis } from "../base/ids.ts";
 import { endOf } from "./last-write-wins.ts";
@@ -23,14 +21,14 @@ import {
 } from "./versions.ts";
 
 export interface Floor {
-  /** Grows with each round; 0 before the first. */
+  /** The GC round that produced this watermark, or 0 before the first round. */
   readonly round: number;
   readonly events: ReadonlyMap<Actor, number>;
-  /** Siblings below the floor that had expired by then, with all older ones, are superseded. */
+  /** GC removes a sibling below the watermark if it and all older ones expired by this time. */
   readonly expiredBefore: Millis;
 }
 
-/** A floor as it travels: the newest event of each actor, sorted by actor. */
+/** The wire form of a watermark. `events` is sorted by actor. */
 export interface FloorNews {
   readonly round: number;
   readonly events: readonly Dot[];
@@ -43,7 +41,7 @@ export function isBelow(floor: Floor, { actor, counter }: Dot): boolean {
   return (floor.events.get(actor) ?? 0) >= counter;
 }
 
-/** The floor of a newer round. What was proven once stays so. */
+/** Merges in the watermark of a newer round. Counters never decrease. */
 export function raised(floor: Floor, { round, events, expiredBefore }: FloorNews): Floor {
   const all = new Map(floor.events);
   for (const { actor, counter } of events) {
@@ -62,7 +60,7 @@ export function sortedEvents(events: ReadonlyMap<Actor, number>): readonly Dot[]
     .sort((a, b) => (a.actor < b.actor ? -1 : 1));
 }
 
-/** Whether there is more than a clean-up leaves of a key: siblings with their dots. */
+/** Whether GC could shrink the key: it has no siblings, or has metadata besides their dots. */
 export function hasPast({ vector, dots, operations, siblings }: Versions): boolean {
   if (vector.length > 0 || dots.length > 0 || operations.length > 0) return true;
   for (const { operation } of siblings) if (operation !== undefined) return true;
@@ -70,9 +68,8 @@ export function hasPast({ vector, dots, operations, siblings }: Versions): boole
 }
 
 /**
- * The form that all owners with this floor come to. All of the past goes or none of it: an entry
- * below the floor may still be what an event above it was known by (the mutant `entrystrip` of the
- * model brings the deleted back).
+ * Removes causal metadata and expired siblings if the entire key is below the watermark. Removing
+ * single vector entries is unsafe: the model's `entrystrip` mutant resurrects deleted values.
  */
 export function stripped(versions: Versions, floor: Floor): Versions {
   if (floor.round === 0 || isEmpty(versions)) return versions;
@@ -97,15 +94,14 @@ export function stripped(versions: Versions, floor: Floor): Versions {
   return { vector: none, dots: noDots, operations, siblings: left };
 }
 
-/** Field by field, as all siblings are made: every read after a clean-up goes through them. */
+/** Copies field by field so that all siblings share one V8 hidden class, which keeps reads fast. */
 function withoutOperation({ dot, time, expiresAt, value }: Sibling): Sibling {
   return { dot, operation: undefined, time, expiresAt, value };
 }
 
 /**
- * What came from an older round, without the siblings that were superseded since: they are below
- * the floor and neither stored nor known here. They are not claimed to be superseded either, lest
- * a store that has lost them makes others lose them.
+ * Filters versions from an older GC round: drops siblings that are below the watermark and unknown
+ * locally. They are not marked as superseded, so a store that lost them cannot spread the loss.
  */
 export function withoutStale(incoming: Versions, held: Versions, floor: Floor): Versions {
   return without(
@@ -115,8 +111,8 @@ export function withoutStale(incoming: Versions, held: Versions, floor: Floor): 
 }
 
 /**
- * What may stay of a store that was not there when the floor was proven: nothing below it. Siblings
- * that are well come again from the other owners, all of which have them.
+ * Drops all siblings below the watermark, for a store that did not take part in its GC round.
+ * Anti-entropy restores the live ones, which all other owners have.
  */
 export function withoutUnproven(versions: Versions, floor: Floor): Versions {
   return without(versions, ({ dot }) => isBelow(floor, dot));

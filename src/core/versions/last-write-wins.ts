@@ -1,14 +1,12 @@
 /**
- * Which of several writes is the last, where the last one wins. All that have to do with it go by
- * this order: clients that resolve, reads that hide what a later write had replaced before it
- * expired, and clean-up, which keeps the later one for as long as an older one lasts.
+ * The last-write-wins order. Client resolvers, read filtering and tombstone GC must agree on it.
  */
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Actor, Millis } from "../base/ids.ts";
 import type { Sibling } from "./versions.ts";
 
 export interface Write {
-  /** By the clock of its coordinator. */
+  /** Write time by the coordinator's clock. */
   readonly time: Millis;
   readonly actor: Actor;
   readonly value: Uint8Array;
@@ -30,9 +28,8 @@ export function oldestFirst(siblings: readonly Sibling[]): Sibling[] {
 }
 
 /**
- * From then on a sibling hides nothing: it has expired, and so have all that are older. 0 means
- * never. Whether the older are hidden is for the bucket to say, and may change; so it is kept in
- * any bucket, and what replicas hold does not depend on that.
+ * Returns when the sibling and all older ones have expired, or 0 for never. Until then it hides the
+ * older ones under last-write-wins. This applies to all buckets, since a resolver can change.
  */
 export function endOf(sibling: Sibling, siblings: readonly Sibling[]): Millis {
   let end = sibling.expiresAt;

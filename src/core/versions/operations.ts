@@ -1,18 +1,17 @@
 /**
- * The identities of client operations that were superseded, kept beside a vector. A retried
- * write may have been coordinated twice, under two dots: its identity tells that both are one,
- * also when the second copy arrives after the first was overwritten.
+ * Operation IDs, which deduplicate retries that were coordinated twice under different dots. Each
+ * key keeps the IDs of superseded writes, to detect a duplicate that arrives after an overwrite.
  */
 
 import type { Millis } from "../base/ids.ts";
 import { recentOperationsMax, retriedOperationsMax } from "../base/limits.ts";
 
 export interface Operation {
-  /** When the client began it, by the client's clock; 48 bits. */
+  /** Start time by the client's clock; 48 bits. */
   readonly at: Millis;
-  /** 32 random bits of the client. */
+  /** 32 random bits chosen by the client. */
   readonly nonce: number;
-  /** Some attempt was not the first, or may not have been. Those are remembered longest. */
+  /** The operation may have been attempted more than once, so its ID is kept longer. */
   readonly retried: boolean;
 }
 
@@ -30,7 +29,7 @@ export function holds(operations: Operations, operation: Operation): boolean {
   return false;
 }
 
-/** Whether all that `others` has as retried is known here as such. Both are in order. */
+/** Whether every retried ID in `others` is also retried in `operations`. Both must be sorted. */
 export function holdsRetried(operations: Operations, others: Operations): boolean {
   let i = 0;
   return others.every((other) => {
@@ -41,10 +40,7 @@ export function holdsRetried(operations: Operations, others: Operations): boolea
   });
 }
 
-/**
- * The union, bounded: a join, whatever was dropped on either side before. `a` is in order; `b` may
- * be in any, with repetitions.
- */
+/** Returns the bounded union, which is a lattice join. Only `a` must be sorted and unique. */
 export function joinOperations(a: Operations, b: readonly Operation[]): Operations {
   if (a === b || b.length === 0) return a;
   const others = isSorted(b) ? b : [...b].sort(newestFirst);
@@ -66,7 +62,7 @@ export function joinOperations(a: Operations, b: readonly Operation[]): Operatio
   return union.length <= recentOperationsMax ? union : bounded(union);
 }
 
-/** The same, each remembered as long as if it was known to be retried. */
+/** Marks all operations as retried, so that their IDs are kept longer. */
 export function asRetried(operations: Operations): Operations {
   if (operations.every(({ retried }) => retried)) return operations;
   const marked = operations.map((known) => {
@@ -85,9 +81,8 @@ function isSorted(operations: readonly Operation[]): boolean {
 }
 
 /**
- * The newest of all, and far more of the retried ones. The first rule looks at all alike: if it
- * looked at the others only, one that turns out as retried would have pushed another out for
- * nothing, and the order in which replicas meet would matter.
+ * Keeps the newest `recentOperationsMax` IDs and the newest `retriedOperationsMax` retried IDs. The
+ * first limit counts retried IDs too; otherwise the result would depend on merge order.
  */
 function bounded(sorted: readonly Operation[]): Operations {
   let retried = 0;
@@ -97,7 +92,7 @@ function bounded(sorted: readonly Operation[]): Operations {
   });
 }
 
-/** A retried mention comes before one that is not, so that it is the one that stays. */
+/** For equal IDs, the retried entry sorts first so that deduplication keeps it. */
 function newestFirst(a: Operation, b: Operation): number {
   return b.at - a.at || b.nonce - a.nonce || Number(b.retried) - Number(a.retried);
 }

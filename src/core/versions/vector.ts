@@ -1,31 +1,30 @@
 /**
- * Version vectors: for each actor the newest of its events that is known, and with it every
- * earlier one on the same key. Entries are sorted by actor. (Dynamo, section 4.4, calls them
- * vector clocks.)
+ * Version vectors, the vector clocks of Dynamo section 4.4. Entries are sorted by actor. An entry
+ * covers all of that actor's writes to the key up to its counter.
  */
 import type { Actor, Millis } from "../base/ids.ts";
 
 export interface VectorEntry {
   readonly actor: Actor;
   readonly counter: number;
-  /** When the entry last grew; 0 unless vectors are truncated by age (see truncate). */
+  /** When the counter last increased, or 0 if unknown. Used by `truncate`. */
   readonly time: Millis;
 }
 
 export type Vector = readonly VectorEntry[];
 
-/** How one vector stands to another. `before`: all of its events are among the other's. */
+/** Causal order of two vectors. `before` means that the first is an ancestor of the second. */
 export type Order = "equal" | "before" | "after" | "concurrent";
 
 export const emptyVector: Vector = [];
 
-/** The counter of an actor; 0 when the vector does not know it. */
+/** Returns 0 if the vector has no entry for the actor. */
 export function counterOf(vector: Vector, actor: Actor): number {
   for (const entry of vector) if (entry.actor === actor) return entry.counter;
   return 0;
 }
 
-/** The vector with this event, and so all earlier ones of the actor. */
+/** Returns a copy of the vector that also covers `event`. */
 export function withEvent(vector: Vector, event: VectorEntry): Vector {
   const next: VectorEntry[] = [];
   let isPlaced = false;
@@ -44,7 +43,7 @@ export function withEvent(vector: Vector, event: VectorEntry): Vector {
   return next;
 }
 
-/** The events of both: the least vector that is after or equal to each. */
+/** Returns the pointwise maximum of two vectors. */
 export function join(a: Vector, b: Vector): Vector {
   if (a === b || b.length === 0) return a;
   if (a.length === 0) return b;
@@ -76,16 +75,13 @@ export function compareVectors(a: Vector, b: Vector): Order {
   return holds ? "after" : "concurrent";
 }
 
-/** Every event of `part` is an event of `whole`: part is an ancestor of whole, or equal. */
+/** Whether `part` is an ancestor of `whole` or equal to it. */
 export function includes(whole: Vector, part: Vector): boolean {
   for (const { actor, counter } of part) if (counterOf(whole, actor) < counter) return false;
   return true;
 }
 
-/**
- * The mitigation of the paper (section 4.4): beyond the threshold the oldest entries are dropped.
- * It can forge conflicts, because an ancestor may no longer be known as one; off by default.
- */
+/** Drops the oldest entries (Dynamo, section 4.4). Can cause false conflicts; off by default. */
 export function truncate(vector: Vector, threshold: number): Vector {
   if (vector.length <= threshold) return vector;
   const byAge = [...vector].sort((a, b) => b.time - a.time || (a.actor < b.actor ? -1 : 1));

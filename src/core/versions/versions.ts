@@ -1,10 +1,8 @@
 /**
- * All that a node keeps of one key: the siblings, each with the dot of the write that made it, and
- * what is known to be superseded. Dotted version vectors: a sibling goes exactly when a write that
- * saw it is known, so concurrent writes are never lost and never multiply.
+ * Dotted version vectors: the siblings of a key and the record of superseded writes. A sibling is
+ * removed only by a write that saw it, so concurrent writes are neither lost nor duplicated.
  *
- * An event is known when the vector reaches it, when it is among the extra dots, or when it is the
- * dot of a sibling. `merge` is a join: commutative, associative, idempotent.
+ * A write is known if its dot is covered by the vector, listed in `dots`, or held by a sibling.
  */
 
 import type { Actor, Millis } from "../base/ids.ts";
@@ -29,7 +27,7 @@ import {
   withEvent,
 } from "./vector.ts";
 
-/** One write: the counter runs per (actor, partition), never per key. */
+/** Identifies one write. The counter is per actor and partition, not per key. */
 export interface Dot {
   readonly actor: Actor;
   readonly counter: number;
@@ -37,38 +35,38 @@ export interface Dot {
 
 export interface Sibling {
   readonly dot: Dot;
-  /** Absent once stripped, when no late duplicate can come any more. */
+  /** Removed by tombstone GC once no late duplicate can arrive. */
   readonly operation: Operation | undefined;
-  /** The coordinator's clock at the write: what `lww` goes by, and people read. */
+  /** Write time by the coordinator's clock. Used for last-write-wins and for display. */
   readonly time: Millis;
-  /** From then on the value is hidden; 0 means never. Changes neither version nor hash. */
+  /** Reads hide the value from this time on; 0 means never. Not part of the digest. */
   readonly expiresAt: Millis;
   readonly value: Uint8Array;
 }
 
-/** What a reader saw, and so what a write that carries it supersedes. Opaque to clients. */
+/** The writes that a read saw. A write with this context supersedes them. Opaque to clients. */
 export interface CausalContext {
   readonly vector: Vector;
-  /** Events beyond the vector, sorted by actor, then counter. */
+  /** Dots that the vector does not cover, sorted by actor, then counter. */
   readonly dots: readonly Dot[];
   readonly operations: Operations;
 }
 
-/** A key without siblings but with a context is deleted: a tombstone. */
+/** The stored state of a key. A non-empty context without siblings is a tombstone. */
 export interface Versions extends CausalContext {
   /** Sorted by actor, then counter. */
   readonly siblings: readonly Sibling[];
 }
 
-/** A write as its coordinator makes it. Without a value it is a delete. */
+/** A write for the coordinator to apply. An undefined value means a delete. */
 export interface Change {
   readonly operation: Operation;
   readonly time: Millis;
   readonly expiresAt: Millis;
   readonly value: Uint8Array | undefined;
-  /** An owner is away, and may keep a second copy of anything that the key remembers. */
+  /** An owner is down and may hold duplicates, so keep the key's operation IDs longer. */
   readonly isOwnerAway?: boolean;
-  /** The last write wins: all that its coordinator holds counts as seen. */
+  /** Supersede all siblings on the coordinator, for a blind last-write-wins write. */
   readonly replacesAll?: boolean;
 }
 
@@ -78,7 +76,7 @@ export const emptyContext: CausalContext = {
   operations: noOperations,
 };
 
-/** Made like all others, so that it shares their hidden class. */
+/** Uses the same field order as other `Versions`, to share their V8 hidden class. */
 export const noVersions: Versions = {
   vector: emptyVector,
   dots: emptyContext.dots,
@@ -86,12 +84,11 @@ export const noVersions: Versions = {
   siblings: [],
 };
 
-/** Whether the event is known to the context. */
 export function knows(context: CausalContext, dot: Dot): boolean {
   return reaches(context.vector, dot) || hasDot(context.dots, dot);
 }
 
-/** Everything that both know: what every replica comes to, in whatever order news arrives. */
+/** Merges the versions of two replicas. Commutative, associative and idempotent. */
 export function merge(a: Versions, b: Versions): Versions {
   if (a === b || isEmpty(b)) return a;
   if (isEmpty(a)) return b;
@@ -108,18 +105,18 @@ export function merge(a: Versions, b: Versions): Versions {
   return settled(join(a.vector, b.vector), [...a.dots, ...b.dots], operations, kept);
 }
 
-/** The outcome of a write: a duplicate is an operation that is already there, or was. */
+/** `isDuplicate` is true if the operation had already been applied. */
 export interface Written {
   readonly versions: Versions;
   readonly isDuplicate: boolean;
-  /** What the writer knows afterwards: what it named, and its own write. */
+  /** The context to return to the client: the one it sent, plus this write. */
   readonly context: CausalContext;
 }
 
 /**
- * One write over what the coordinator holds: what the context names goes, and what has expired,
- * which nobody can miss; all else stays beside the new sibling. The actor must hold all that it
- * ever wrote of this key, which is why its new event may enter the vector.
+ * Adds a write to `current`, superseding expired siblings and those that the context covers. The
+ * new dot enters the vector, so `current` must include all of the actor's earlier writes to the
+ * key.
  */
 export function write(current: Versions, given: CausalContext, dot: Dot, change: Change): Written {
   const { operation, time, expiresAt, value, isOwnerAway = false, replacesAll = false } = change;
@@ -166,7 +163,7 @@ export function isExpired({ expiresAt }: Sibling, now: Millis): boolean {
   return expiresAt !== 0 && expiresAt <= now;
 }
 
-/** What a reader of these versions has seen. */
+/** Returns the causal context for a read of these versions. */
 export function contextOf(versions: Versions): CausalContext {
   const { vector, siblings } = versions;
   const dots = siblings.map(({ dot }) => dot).filter((dot) => !reaches(vector, dot));
@@ -178,7 +175,6 @@ export function contextOf(versions: Versions): CausalContext {
   };
 }
 
-/** As if the writer had read these siblings, too. */
 function withSeen(context: CausalContext, siblings: readonly Sibling[]): CausalContext {
   if (siblings.length === 0) return context;
   const { vector, dots, operations } = context;
@@ -190,17 +186,17 @@ function withSeen(context: CausalContext, siblings: readonly Sibling[]): CausalC
   };
 }
 
-/** Whether every event that `part` knows is known to `whole` too. */
+/** Whether `whole` covers every write that `part` covers. */
 export function includesContext(whole: CausalContext, part: CausalContext): boolean {
   return includes(whole.vector, part.vector) && part.dots.every((dot) => knows(whole, dot));
 }
 
-/** Whether `versions` lacks something that `other` knows, so that a merge would change it. */
+/** Whether merging `other` into `versions` would change it. */
 export function lacks(versions: Versions, other: Versions): boolean {
   return !isEqual(merge(versions, other), versions);
 }
 
-/** Same vector, same dots, same siblings. Remembered operations may differ. */
+/** Compares vectors, dots and sibling dots. Ignores operation IDs. */
 export function isEqual(a: Versions, b: Versions): boolean {
   if (a === b) return true;
   const { vector, dots, siblings } = a;
@@ -216,10 +212,7 @@ export function isEqual(a: Versions, b: Versions): boolean {
   );
 }
 
-/**
- * Whether whoever holds `versions` learns nothing from `merged`: not even that an operation was
- * retried, for which it would be remembered longer.
- */
+/** Whether `merged` adds nothing to `versions`, not even an operation's `retried` flag. */
 export function isOldNews(versions: Versions, merged: Versions): boolean {
   if (merged === versions) return true;
   if (!isEqual(merged, versions)) return false;
@@ -243,7 +236,7 @@ export function compareDots(a: Dot, b: Dot): number {
   return a.counter - b.counter;
 }
 
-/** One form for one content: dots below the vector are implied, duplicates of an operation go. */
+/** Builds the canonical form: sorted, without redundant dots or duplicate operations. */
 function settled(
   vector: Vector,
   dots: readonly Dot[],
@@ -256,7 +249,7 @@ function settled(
   for (const sibling of sorted) {
     const { operation } = sibling;
     const isGone = operation !== undefined && holds(operations, operation);
-    // Of two copies of one operation the smaller dot stays, on every replica.
+    // If two siblings share an operation ID, every replica keeps the one with the smaller dot.
     const twin = operation ? siblings.findIndex((s) => isOperationOf(s, operation)) : -1;
     if (isGone || twin >= 0) gone.push(sibling.dot);
     else siblings.push(sibling);
@@ -272,8 +265,8 @@ function settled(
 }
 
 /**
- * One side may know that an operation was retried, and the other that it is superseded. Both join
- * in one step: what is forgotten for its age could not be marked any more.
+ * Joins the operation IDs and the siblings' `retried` flags in one step. In two steps, an ID could
+ * be evicted before its flag extends its retention.
  */
 function operationsOf(a: Versions, b: Versions): Operations {
   const retried: Operation[] = [];
@@ -287,7 +280,7 @@ function operationsOf(a: Versions, b: Versions): Operations {
   return joinOperations(a.operations, others);
 }
 
-/** What is held already, of an operation that turns out to have been tried elsewhere too. */
+/** Sets the `retried` flag of an operation that was already applied. */
 function withRetried(versions: Versions, operation: Operation): Versions {
   const { vector, dots, operations, siblings } = versions;
   const place = siblings.findIndex((sibling) => isOperationOf(sibling, operation));
@@ -299,22 +292,22 @@ function withRetried(versions: Versions, operation: Operation): Versions {
   return { vector, dots, operations, siblings: siblings.with(place, { ...sibling, operation }) };
 }
 
-/** Mostly a context names what was seen with it; that it was retried may be known here alone. */
+/** Whether the context lacks this operation ID or may lack its `retried` flag. */
 function isNews(context: CausalContext, operation: Operation | undefined): operation is Operation {
   if (operation === undefined) return false;
   return operation.retried || !holds(context.operations, operation);
 }
 
-/** Mostly it is not there: a client's context names no operation that is to come. */
+/** Avoids copying in the common case, where the list does not contain the operation. */
 function without(operations: Operations, operation: Operation): Operations {
   if (!holds(operations, operation)) return operations;
   return operations.filter((known) => !isSame(known, operation));
 }
 
 /**
- * What a writer knows after its write: what it named, its write as one more dot, and what is
- * superseded here, but no sibling that it has not seen. Without the superseded the context would
- * grow by a dot with every write.
+ * Returns the client's context plus its new write and the locally superseded writes, excluding
+ * siblings that it has not seen. Covering superseded writes stops the context from growing by one
+ * dot per write.
  */
 function contextAfter(
   context: CausalContext,
@@ -325,7 +318,7 @@ function contextAfter(
   const unseen = versions.siblings.filter(
     ({ dot }) => !isSameDot(dot, own.dot) && !knows(context, dot),
   );
-  // Another copy of a retried write is known here as superseded, but elsewhere it is the write.
+  // A locally superseded duplicate of a retried write may be another replica's only copy.
   const mayHaveCopy = unseen.some(({ operation }) => operation?.retried);
   const beyond = [...mine, ...unseen.map(({ dot }) => dot)];
   const vector = mayHaveCopy
@@ -337,9 +330,8 @@ function contextAfter(
 }
 
 /**
- * As much of the vector as does not reach any of the dots. An entry is made field by field: a copy
- * that begins with a spread gets a hidden class of its own, and made every loop over a vector slow
- * from then on (measured: writes over a read took twice as long).
+ * Lowers the vector's counters until it covers none of the dots. Entries are built field by field:
+ * a spread creates another V8 hidden class, which made writes with a context take twice as long.
  */
 export function vectorBelow(vector: Vector, dots: readonly Dot[]): Vector {
   const below: VectorEntry[] = [];
@@ -358,9 +350,9 @@ function reaches(vector: Vector, dot: Dot): boolean {
   return counterOf(vector, dot.actor) >= dot.counter;
 }
 
-/** Two replicas hold the same write; one of them may know that it was retried. */
+/** Merges the metadata of two siblings that have the same dot. */
 function settleTwin(kept: Sibling[], twin: Sibling, other: Sibling): void {
-  // Stripped on one side: stripped on both, or replicas would not come to the same form.
+  // If GC removed the operation ID on either side, drop it so that the replicas converge.
   const isOther =
     twin.operation !== undefined &&
     (other.operation === undefined || (other.operation.retried && !twin.operation.retried));
@@ -368,10 +360,7 @@ function settleTwin(kept: Sibling[], twin: Sibling, other: Sibling): void {
   if (one !== twin) kept[kept.indexOf(twin)] = one;
 }
 
-/**
- * The same write, hidden as soon as its twin is: a copy that was made later, by a node that had
- * stood still, would show again what has expired.
- */
+/** Duplicates take the earlier expiry, so a delayed duplicate cannot revive an expired value. */
 function endingWith(sibling: Sibling, { expiresAt }: Sibling): Sibling {
   const isSooner = expiresAt !== 0 && (sibling.expiresAt === 0 || expiresAt < sibling.expiresAt);
   return isSooner ? { ...sibling, expiresAt } : sibling;
