@@ -92,7 +92,7 @@ export class Calls {
       this.#calls.push(call);
       if (signal !== undefined) this.#aborts.add(signal, call);
       this.#watch(now);
-      this.#hedging.budget.earn();
+      this.#hedging.budget.recordRead();
       // Whoever waits already goes first.
       if (this.#waiting.size > 0) this.#waiting.add(call);
       else this.#start(call, now);
@@ -223,7 +223,7 @@ export class Calls {
     const now = performance.now();
     // Never twice in a row: a process may always be slow.
     this.#isForgiven = !this.#isForgiven && now - this.#sweptAt > stallMs;
-    this.#hedging.budget.earn();
+    this.#hedging.budget.recordRead();
     this.#sweptAt = now;
     if (this.#isForgiven) return;
     const isFull = this.#waiting.size > 0 && this.#lines.describeFailures() === undefined;

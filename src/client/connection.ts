@@ -220,7 +220,7 @@ export class Connection {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#parts.keepAlive.delete(this.#socket);
-    const waiters = this.#waiters.numbers().map((request) => this.#waiters.take(request));
+    const waiters = this.#waiters.keys().map((request) => this.#waiters.take(request));
     this.#parts.closed(why, code);
     for (const waiter of waiters) waiter?.lost(why);
   }

@@ -5,7 +5,7 @@
  * which the coordinator's own read hedging cannot cover. A call then loses one hedge delay instead
  * of its whole timeout. Writes are safe to hedge because all attempts share one operation ID.
  */
-import { Hedges } from "../core/base/hedge-budget.ts";
+import { HedgeBudget } from "../core/base/hedge-budget.ts";
 import { hedgeOneIn } from "../core/base/limits.ts";
 import type { Call, Line, Lines } from "./call.ts";
 
@@ -23,7 +23,7 @@ const concurrentAttemptsMax = 3;
 
 export class Hedging {
   /** Refilled by each call and each timer tick, so a client with no new calls can still hedge. */
-  readonly budget = new Hedges(hedgeOneIn);
+  readonly budget = new HedgeBudget(hedgeOneIn);
   readonly #lines: Lines;
   readonly #isEnabled: boolean;
 
@@ -55,7 +55,7 @@ export class Hedging {
     // Failover from a silent node to a responsive one is free. Any other delay may be caused by
     // overload, which unlimited hedges would make worse.
     const isFailover = isSilent && now - target.heardAt <= responsiveMs;
-    if (!isFailover && !this.budget.take()) return undefined;
+    if (!isFailover && !this.budget.tryAcquire()) return undefined;
     line.avoidUntil = now + Math.max(avoidMsMin, 2 * delayMs);
     return target;
   }

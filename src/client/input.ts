@@ -17,7 +17,7 @@ import {
   ttlMsMax,
   valueBytesMax,
 } from "../core/base/limits.ts";
-import { asciiOf, copyOf } from "../core/base/slab.ts";
+import { copyToSlab, tryEncodeAscii } from "../core/base/slab.ts";
 import type { ExpiringValue } from "../core/commands.ts";
 import { faultOfBucketName } from "../core/ring/buckets.ts";
 import { ClusterError } from "../errors.ts";
@@ -77,11 +77,11 @@ const encoder = new TextEncoder();
 /** A copy, so that the caller may reuse the buffer: `slice` of a Buffer would be a view of it. */
 export function bytesOf(input: BytesInput, what: string): Uint8Array {
   // Another realm, as that of a test runner, has a class of its own.
-  if (input instanceof Uint8Array || types.isUint8Array(input)) return copyOf(input);
+  if (input instanceof Uint8Array || types.isUint8Array(input)) return copyToSlab(input);
   if (typeof input !== "string") {
     throw new TypeError(`a ${what} is a string or a Uint8Array, not ${describeType(input)}`);
   }
-  const ascii = asciiOf(input);
+  const ascii = tryEncodeAscii(input);
   if (ascii !== undefined) return ascii;
   if (findLoneSurrogate(input) >= 0) {
     throw new ClusterError(

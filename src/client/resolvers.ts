@@ -1,6 +1,6 @@
 /** Built-in sibling resolvers. They are pure, so all clients compute the same bytes. */
 
-import { isLater } from "../core/versions/last-write-wins.ts";
+import { isLaterWrite } from "../core/versions/last-write-wins.ts";
 import { decodeJson, fromSiblings } from "./crdt/crdt.ts";
 import { pnCounter } from "./crdt/pn-counter.ts";
 
@@ -24,7 +24,8 @@ export type Resolver = (siblings: readonly WrittenValue[]) => Uint8Array | undef
  */
 export const lww: Resolver = (siblings) => {
   let last: WrittenValue | undefined;
-  for (const sibling of siblings) if (last === undefined || isLater(sibling, last)) last = sibling;
+  for (const sibling of siblings)
+    if (last === undefined || isLaterWrite(sibling, last)) last = sibling;
   return last?.value;
 };
 

@@ -3,7 +3,7 @@
 import type { Key } from "../core/base/key.ts";
 import { deadlineMsMin, ttlMsMax } from "../core/base/limits.ts";
 import { clusterProtocolOf } from "../core/ring/ring-state.ts";
-import { isLater } from "../core/versions/last-write-wins.ts";
+import { isLaterWrite } from "../core/versions/last-write-wins.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { Bucket, BytesInput, Found, GetOptions, PutOptions, Stored } from "./api.ts";
 import { type Crdt, fromSiblings } from "./crdt/crdt.ts";
@@ -191,7 +191,8 @@ function isContended(error: unknown): boolean {
 /** The winner's expiry under last-write-wins; otherwise the latest, so no data expires early. */
 function expiryOf(found: Found, isLww: boolean): number {
   const values = writtenValues(found);
-  const counts = (i: number): boolean => !isLww || !values.some((one) => isLater(one, values[i]!));
+  const counts = (i: number): boolean =>
+    !isLww || !values.some((one) => isLaterWrite(one, values[i]!));
   return Math.max(...(found.expiries ?? []).filter((_, i) => counts(i)));
 }
 

@@ -8,16 +8,16 @@ const tuning = {
   shareMin: 0.02,
   /** A tick delayed by more than this indicates a busy event loop. */
   lateMs: 20,
-  growth: 0.25,
+  growthPerSecond: 0.25,
   /** Minimum interval between decreases, so that one stall halves the share only once. */
-  cutMs: 250,
+  decreaseIntervalMs: 250,
 } as const;
 
-export class Budget {
+export class BackgroundBudget {
   #share = 1;
-  #tickAt: Millis | undefined;
-  #dueAt: Millis = 0;
-  #cutAt: Millis = 0;
+  #lastTickAt: Millis | undefined;
+  #nextTickAt: Millis = 0;
+  #lastDecreaseAt: Millis = 0;
 
   /** Returns the fraction of time available to background work, in (0, 1]. */
   share(): number {
@@ -25,17 +25,17 @@ export class Budget {
   }
 
   tick(now: Millis, everyMs: Millis): void {
-    const gap = this.#tickAt === undefined ? 0 : now - this.#tickAt;
-    const isLate = gap > 0 && now - this.#dueAt > tuning.lateMs;
-    this.#tickAt = now;
-    this.#dueAt = now + everyMs;
-    if (isLate) this.#cut(now);
-    else this.#share = Math.min(1, this.#share + (tuning.growth * gap) / 1_000);
+    const elapsedMs = this.#lastTickAt === undefined ? 0 : now - this.#lastTickAt;
+    const isLate = elapsedMs > 0 && now - this.#nextTickAt > tuning.lateMs;
+    this.#lastTickAt = now;
+    this.#nextTickAt = now + everyMs;
+    if (isLate) this.#decrease(now);
+    else this.#share = Math.min(1, this.#share + (tuning.growthPerSecond * elapsedMs) / 1_000);
   }
 
-  #cut(now: Millis): void {
-    if (now - this.#cutAt < tuning.cutMs) return;
-    this.#cutAt = now;
+  #decrease(now: Millis): void {
+    if (now - this.#lastDecreaseAt < tuning.decreaseIntervalMs) return;
+    this.#lastDecreaseAt = now;
     this.#share = Math.max(tuning.shareMin, this.#share / 2);
   }
 }

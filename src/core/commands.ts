@@ -91,4 +91,4 @@ export type Result =
   | Failed;
 
 export type PutCommand = Command & { readonly kind: "put" };
-export type Answer = (result: Result) => void;
+export type ResultCallback = (result: Result) => void;

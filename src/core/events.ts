@@ -6,9 +6,9 @@
 import type { Hash, Millis, NodeId, Partition, RequestId, Ticket } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { Command, Result } from "./commands.ts";
-import type { KeyDigest, Message, Standing } from "./messages.ts";
+import type { KeyDigest, Message, ReplicaStatus } from "./messages.ts";
 import type { RingState } from "./ring/ring-state.ts";
-import type { FloorNews } from "./versions/gc-watermark.ts";
+import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
 import type { CausalContext, Change, Dot, Entry, Versions } from "./versions/versions.ts";
 
 /** An input to a node. `now` is monotonic. */
@@ -58,9 +58,9 @@ export type Effect =
   | { readonly kind: "notice"; readonly notice: Notice };
 
 /** Collects the effects of the current event. `store` never invokes its callback synchronously. */
-export interface Out {
+export interface EffectSink {
   send(to: NodeId, message: Message): void;
-  store(work: StoreWork, then: (outcome: StoreOutcome, now: Millis) => void): void;
+  store(work: StoreWork, callback: (outcome: StoreOutcome, now: Millis) => void): void;
   notice(notice: Notice): void;
 }
 
@@ -142,7 +142,7 @@ export type StoreWork =
   /** Records that this store has all data up to the round's GC watermark. Outcome: `durable`. */
   | { readonly kind: "promise"; readonly partition: Partition; readonly round: number }
   /** Installs a GC watermark and starts a background sweep. Outcome: `durable`. */
-  | { readonly kind: "raise-floor"; readonly partition: Partition; readonly floor: FloorNews }
+  | { readonly kind: "raise-floor"; readonly partition: Partition; readonly floor: WatermarkUpdate }
   /** Reads the partition's GC watermark. Outcome: `floor`. */
   | { readonly kind: "read-floor"; readonly partition: Partition }
   /** Makes a consistent copy of the data directory. Outcome: `checkpointed`. */
@@ -150,10 +150,10 @@ export type StoreWork =
   /** Deletes a partition that this node no longer owns. Outcome: `durable`. */
   | { readonly kind: "drop-partition"; readonly partition: Partition };
 
-export type Work<K extends StoreWork["kind"]> = Extract<StoreWork, { kind: K }>;
+export type StoreWorkOf<K extends StoreWork["kind"]> = Extract<StoreWork, { kind: K }>;
 
 /** The local tombstone GC state of one partition. */
-export interface RoundState {
+export interface PartitionGcState {
   readonly partition: Partition;
   /** The round of the installed GC watermark, or 0 if there is none. */
   readonly round: number;
@@ -214,7 +214,7 @@ export type StoreOutcome =
       readonly isEnd: boolean;
       readonly round: number;
     }
-  | { readonly kind: "rounds"; readonly rounds: readonly RoundState[] }
+  | { readonly kind: "rounds"; readonly rounds: readonly PartitionGcState[] }
   /** `ready` is false while the actors' counters are being collected after startup. */
   | {
       readonly kind: "cut";
@@ -224,7 +224,7 @@ export type StoreOutcome =
       readonly events: readonly Dot[];
     }
   | { readonly kind: "loose"; readonly isFree: boolean }
-  | { readonly kind: "floor"; readonly floor: FloorNews; readonly promised: number }
+  | { readonly kind: "floor"; readonly floor: WatermarkUpdate; readonly promised: number }
   | { readonly kind: "meta"; readonly bytes: Uint8Array | undefined }
   /** The write would exceed a sibling limit and was not applied. */
   | {
@@ -248,7 +248,7 @@ export type Notice =
   | {
       readonly kind: "standing";
       readonly partition: Partition;
-      readonly standing: Standing;
+      readonly standing: ReplicaStatus;
     }
   /** Rollback detected: peer `teller` saw an incarnation that the data directory does not list. */
   | { readonly kind: "forgotten"; readonly teller: NodeId; readonly started: Millis }

@@ -4,14 +4,14 @@ import type { Hash, Millis, NodeId, Partition, RequestId } from "./base/ids.ts";
 import type { Key } from "./base/key.ts";
 import type { Command, Result } from "./commands.ts";
 import type { RingState } from "./ring/ring-state.ts";
-import type { FloorNews } from "./versions/gc-watermark.ts";
+import type { WatermarkUpdate } from "./versions/gc-watermark.ts";
 import type { Dot, Entry, Versions } from "./versions/versions.ts";
 
 /**
  * Determines whether a replica's "not found" can be trusted. `catching-up`: its data is intact, but
  * it may have missed writes during downtime. `rebuilding`: data is lost or not yet received.
  */
-export type Standing = "current" | "catching-up" | "rebuilding";
+export type ReplicaStatus = "current" | "catching-up" | "rebuilding";
 
 /** Messages between a coordinator and a replica. */
 export type ReplicaMessage =
@@ -26,7 +26,7 @@ export type ReplicaMessage =
   | {
       readonly kind: "read-reply";
       readonly request: RequestId;
-      readonly standing: Standing;
+      readonly standing: ReplicaStatus;
       /** The replica's tombstone GC round for the partition. */
       readonly round: number;
       readonly digest: Hash;
@@ -78,7 +78,7 @@ export type ReplicaMessage =
   | {
       readonly kind: "list-reply";
       readonly request: RequestId;
-      readonly standing: Standing;
+      readonly standing: ReplicaStatus;
       readonly entries: readonly Entry[];
       readonly isEnd: boolean;
       readonly failure: string | undefined;
@@ -247,7 +247,7 @@ export type SurveyMessage =
   | { readonly kind: "survey-reply"; readonly request: RequestId; readonly answer: string };
 
 /** The MAC keys that sign causal contexts. Sent only to authenticated peers. */
-export interface KeysMessage {
+export interface ContextKeysMessage {
   readonly kind: "context-keys";
   readonly keys: readonly { readonly number: number; readonly bytes: Uint8Array }[];
 }
@@ -279,13 +279,13 @@ export type Message =
   | ReplicaMessage
   | HintMessage
   | TreeMessage
-  | CleanupMessage
+  | GcMessage
   | TransferMessage
   | EpochMessage
   | GossipMessage
-  | LivesMessage
+  | IncarnationMessage
   | SurveyMessage
-  | KeysMessage
+  | ContextKeysMessage
   | ClientMessage;
 
 /** Each lane is a separate connection, so bulk data cannot delay requests or probes. */
@@ -298,7 +298,7 @@ export interface PartitionRound {
 }
 
 /** Messages of a tombstone GC round (tombstone-gc/round.ts). Replies echo `attempt`. */
-export type CleanupMessage =
+export type GcMessage =
   /** Asks an owner for the newest counter of each actor. */
   | {
       readonly kind: "cut-ask";
@@ -346,27 +346,27 @@ export type CleanupMessage =
       readonly isSealed: boolean;
     }
   /** Announces a GC watermark that all owners have confirmed. */
-  | { readonly kind: "floor"; readonly partition: Partition; readonly floor: FloorNews }
+  | { readonly kind: "floor"; readonly partition: Partition; readonly floor: WatermarkUpdate }
   /** The sender's GC rounds. A receiver in a later round replies with its watermark. */
   | { readonly kind: "rounds"; readonly rounds: readonly PartitionRound[] };
 
 /** One run of a node's process. `heartbeat` is the last value observed, or an upper bound. */
-export interface Life {
+export interface Incarnation {
   readonly started: Millis;
   readonly heartbeat: number;
 }
 
 /** Rollback detection: peers report incarnations that a node's data directory does not list. */
-export type LivesMessage =
+export type IncarnationMessage =
   /** The incarnations in the sender's data directory, each with its heartbeat upper bound. */
   | {
       readonly kind: "lives-ask";
       readonly started: Millis;
-      readonly lives: readonly Life[];
+      readonly lives: readonly Incarnation[];
     }
   /** Reply to incarnation `started`: the observed incarnations that its list does not cover. */
   | {
       readonly kind: "lives";
       readonly started: Millis;
-      readonly forgotten: readonly Life[];
+      readonly forgotten: readonly Incarnation[];
     };

@@ -3,8 +3,8 @@
 import type { Failed } from "./base/failure.ts";
 import type { Millis, NodeId, Partition } from "./base/ids.ts";
 import type { Random } from "./base/random.ts";
-import type { Out } from "./events.ts";
-import type { Standing } from "./messages.ts";
+import type { EffectSink } from "./events.ts";
+import type { ReplicaStatus } from "./messages.ts";
 import type { RingView } from "./ring/ring.ts";
 import type { RingState } from "./ring/ring-state.ts";
 
@@ -13,7 +13,7 @@ export interface NodeContext {
   readonly self: NodeId;
   /** Start time of this process. Increases with each restart. */
   readonly started: Millis;
-  readonly out: Out;
+  readonly out: EffectSink;
   readonly random: Random;
   readonly liveness: LivenessView;
   /** Returns the ring of the installed epoch. */
@@ -41,22 +41,22 @@ export interface LivenessView {
   /** Moving average of reply latency, or 1 if unknown. Inflated for rebuilding nodes. */
   latencyMs(node: NodeId): number;
   /** Records a latency sample, which also shows that the node is live. */
-  answered(node: NodeId, now: number, tookMs: number): void;
+  recordReply(node: NodeId, now: number, latencyMs: number): void;
   /**
    * Reports a slow request. Returns true if the node has sent nothing since `askedAt`; it then
    * ranks as the slowest node until its next message.
    */
-  late(node: NodeId, askedAt: number): boolean;
-  missed(node: NodeId, now: number): void;
+  recordSlowRequest(node: NodeId, askedAt: number): boolean;
+  recordTimeout(node: NodeId, now: number): void;
 }
 
 /** The replica state of each local partition. */
-export interface StandingView {
-  of(partition: Partition): Standing;
+export interface ReplicaStateView {
+  of(partition: Partition): ReplicaStatus;
 }
 
 /** A rebuilding partition, and the owners that it still needs an anti-entropy exchange with. */
-export interface Filling {
+export interface PendingRebuild {
   readonly partition: Partition;
   /** Only exchanges that began at or after this time count. */
   readonly since: Millis;
@@ -64,7 +64,7 @@ export interface Filling {
 }
 
 /** Lets anti-entropy list rebuilding partitions and report completed exchanges. */
-export interface FillingView extends StandingView {
-  fillings(): Iterable<Filling>;
-  visited(partition: Partition, peer: NodeId, begunAt: Millis): void;
+export interface RebuildView extends ReplicaStateView {
+  pendingRebuilds(): Iterable<PendingRebuild>;
+  recordExchange(partition: Partition, peer: NodeId, begunAt: Millis): void;
 }

@@ -6,7 +6,7 @@
 import { unreachable } from "../../native-free-engine/base/assert.ts";
 import { Admin } from "./admin/admin.ts";
 import { Exchanges } from "./anti-entropy/exchange.ts";
-import { Budget } from "./background-budget.ts";
+import { BackgroundBudget } from "./background-budget.ts";
 import { failed } from "./base/failure.ts";
 import type { Millis, NodeId, Partition, Ticket } from "./base/ids.ts";
 import { NumberTable } from "./base/number-table.ts";
@@ -14,12 +14,12 @@ import type { Random } from "./base/random.ts";
 import type { Result } from "./commands.ts";
 import { Epochs } from "./consensus/epochs.ts";
 import { votersOf } from "./consensus/proposer.ts";
-import type { Effect, Event, Notice, Out, StoreOutcome, StoreWork } from "./events.ts";
+import type { Effect, EffectSink, Event, Notice, StoreOutcome, StoreWork } from "./events.ts";
 import { Gossip } from "./failure-detector/gossip.ts";
 import { Lives } from "./failure-detector/incarnations.ts";
 import { Liveness } from "./failure-detector/liveness.ts";
-import { Handoff } from "./hinted-handoff/handoff.ts";
-import type { CleanupMessage, Heartbeat, Message, TransferMessage } from "./messages.ts";
+import { HintedHandoff } from "./hinted-handoff/handoff.ts";
+import type { GcMessage, Heartbeat, Message, TransferMessage } from "./messages.ts";
 import type { NodeContext, Propose } from "./node-context.ts";
 import { versionRequiredByCommand } from "./protocol/extensions.ts";
 import { isTransfer, Relocation } from "./rebalance/rebalancer.ts";
@@ -49,28 +49,28 @@ export interface NodeOptions {
   readonly cleanup?: Partial<CleanupTuning> | undefined;
 }
 
-type OtherMessage = Exclude<Message, CleanupMessage | TransferMessage>;
-type Then = (outcome: StoreOutcome, now: Millis) => void;
+type OtherMessage = Exclude<Message, GcMessage | TransferMessage>;
+type StoreCallback = (outcome: StoreOutcome, now: Millis) => void;
 
-export class Node implements Out {
+export class Node implements EffectSink {
   readonly #self: NodeId;
   #ring: Ring;
   #effects: Effect[] = [];
-  readonly #waiting = new NumberTable<Then>();
+  readonly #storeCallbacks = new NumberTable<StoreCallback>();
   #lastTicket = 0;
   readonly #liveness: Liveness;
   readonly #gossip: Gossip;
-  readonly #lives: Lives;
+  readonly #incarnations: Lives;
   readonly #epochs: Epochs;
-  readonly #relocation: Relocation;
-  readonly #standing: Standing;
-  readonly #handoff: Handoff;
-  readonly #exchanges: Exchanges;
+  readonly #rebalancer: Relocation;
+  readonly #replicaState: Standing;
+  readonly #handoff: HintedHandoff;
+  readonly #antiEntropy: Exchanges;
   readonly #coordinator: Coordinator;
   readonly #replica: Replica;
   readonly #admin: Admin;
-  readonly #cleanup: Cleanup;
-  readonly #budget = new Budget();
+  readonly #tombstoneGc: Cleanup;
+  readonly #budget = new BackgroundBudget();
 
   constructor({ self, started, ring, random, r, w, cleanup }: NodeOptions) {
     this.#self = self;
@@ -91,54 +91,54 @@ export class Node implements Out {
     const standing = new Standing({
       members: {
         epochOf: (node) => this.#gossip.heartbeatOf(node)?.epoch,
-        isFilled: (now, node, partition) => this.#relocation.filled.isFilled(now, node, partition),
-        askFilled: (node, partitions) => this.#relocation.filled.ask(node, partitions),
+        isFilled: (now, node, partition) => this.#rebalancer.filled.isFilled(now, node, partition),
+        askFilled: (node, partitions) => this.#rebalancer.filled.ask(node, partitions),
       },
       ...context,
     });
-    this.#standing = standing;
+    this.#replicaState = standing;
     this.#gossip = new Gossip({
       report: () => ({ hints: this.#handoff.pending(), filling: standing.filling() }),
-      heartbeatMax: () => this.#lives.heartbeatMax,
-      onHeartbeat: (heartbeat, now) => this.#heard(heartbeat, now),
+      heartbeatMax: () => this.#incarnations.heartbeatMax,
+      onHeartbeat: (heartbeat, now) => this.#onHeartbeat(heartbeat, now),
       ...context,
     });
-    this.#lives = new Lives({
+    this.#incarnations = new Lives({
       heartbeat: () => this.#gossip.heartbeat,
       isFilled: () => standing.filling() === 0,
-      onForgotten: (now) => this.#forgot(now),
+      onForgotten: (now) => this.#onRollbackDetected(now),
       ...context,
     });
     this.#epochs = new Epochs({
-      knowsItself: () => this.#lives.isTold(votersOf(this.#ring.state)),
-      onDecided: (state, now) => this.#install(state, now),
+      knowsItself: () => this.#incarnations.isTold(votersOf(this.#ring.state)),
+      onDecided: (state, now) => this.#installRing(state, now),
       ...context,
     });
-    this.#relocation = new Relocation({
+    this.#rebalancer = new Relocation({
       propose,
-      give: (pair, done) => this.#exchanges.give(pair, done),
-      keepsNone: () => this.#handoff.keepsNone,
+      give: (pair, done) => this.#antiEntropy.give(pair, done),
+      keepsNone: () => this.#handoff.hasNoHints,
       standing,
       ...context,
     });
-    this.#handoff = new Handoff({
+    this.#handoff = new HintedHandoff({
       onNoHints: (now, from, since) => standing.noHints(now, from, since),
       ...context,
     });
-    this.#exchanges = new Exchanges({
-      standing: this.#relocation.filling,
-      onRound: (now, peer, theirs) => this.#cleanup.met(now, peer, theirs),
+    this.#antiEntropy = new Exchanges({
+      standing: this.#rebalancer.filling,
+      onRound: (now, peer, theirs) => this.#tombstoneGc.met(now, peer, theirs),
       ...context,
     });
-    this.#cleanup = new Cleanup({
-      departed: this.#relocation.departed,
-      exchanges: this.#exchanges,
+    this.#tombstoneGc = new Cleanup({
+      departed: this.#rebalancer.departed,
+      exchanges: this.#antiEntropy,
       tuning: { ...cleanupDefaults, ...cleanup },
       standing,
       ...context,
     });
     this.#coordinator = new Coordinator({ standing, r, w, ...context });
-    this.#replica = new Replica({ cleanup: this.#cleanup, standing, ...context });
+    this.#replica = new Replica({ cleanup: this.#tombstoneGc, standing, ...context });
     this.#admin = new Admin({
       r,
       w,
@@ -146,10 +146,10 @@ export class Node implements Out {
       force: (lost, done) => this.#epochs.force(lost, done),
       hasForgottenVotes: () => this.#epochs.hasForgottenVotes,
       expectForced: (generation) => this.#epochs.expectForced(generation),
-      transfers: () => this.#relocation.transfers.report(),
-      cleanup: () => this.#cleanup.report(),
+      transfers: () => this.#rebalancer.transfers.report(),
+      cleanup: () => this.#tombstoneGc.report(),
       scan: (now, command, answer) => this.#coordinator.request(now, command, answer),
-      repair: (done) => this.#exchanges.exchangeNow(done),
+      repair: (done) => this.#antiEntropy.exchangeNow(done),
       standing,
       ...context,
     });
@@ -164,9 +164,9 @@ export class Node implements Out {
     this.#effects.push({ kind: "ring", state: this.#ring.state });
     this.#gossip.expectPeers(now);
     this.#epochs.start();
-    this.#standing.start(now);
-    this.#lives.start();
-    return this.#take();
+    this.#replicaState.start(now);
+    this.#incarnations.start();
+    return this.#takeEffects();
   }
 
   step(event: Event): readonly Effect[] {
@@ -176,36 +176,36 @@ export class Node implements Out {
         this.#receive(now, event.from, event.message, event.epoch ?? 0);
         break;
       case "stored":
-        this.#stored(now, event.ticket, event.outcome);
+        this.#onStoreOutcome(now, event.ticket, event.outcome);
         break;
       case "request":
-        this.#request(event);
+        this.#onRequest(event);
         break;
       case "tick":
         this.#tick(now, event.everyMs);
         break;
       case "damage":
-        this.#standing.lost(now, event.partition);
+        this.#replicaState.lost(now, event.partition);
         this.#renewActor(event.partition);
         break;
       case "link":
         this.#liveness.linkChanged(event.peer, event.up, now);
-        if (event.up) this.#cleanup.linked(event.peer);
+        if (event.up) this.#tombstoneGc.linked(event.peer);
         break;
       default:
         unreachable(event);
     }
-    if (this.#liveness.takeChanged()) this.#livenessChanged();
-    return this.#take();
+    if (this.#liveness.takeChanged()) this.#onLivenessChange();
+    return this.#takeEffects();
   }
 
   send(to: NodeId, message: Message): void {
     this.#effects.push({ kind: "send", to, message });
   }
 
-  store(work: StoreWork, then: Then): void {
+  store(work: StoreWork, callback: StoreCallback): void {
     const ticket = ++this.#lastTicket;
-    this.#waiting.add(ticket, then);
+    this.#storeCallbacks.add(ticket, callback);
     this.#effects.push({ kind: "store", ticket, work });
   }
 
@@ -213,13 +213,13 @@ export class Node implements Out {
     this.#effects.push({ kind: "notice", notice });
   }
 
-  #take(): readonly Effect[] {
+  #takeEffects(): readonly Effect[] {
     const effects = this.#effects;
     this.#effects = [];
     return effects;
   }
 
-  #request({ now, id, command, by = "" }: Extract<Event, { kind: "request" }>): void {
+  #onRequest({ now, id, command, by = "" }: Extract<Event, { kind: "request" }>): void {
     const answer = (result: Result): void => {
       this.#effects.push({ kind: "reply", id, result });
     };
@@ -245,8 +245,8 @@ export class Node implements Out {
       return;
     }
     if (from !== this.#self) this.#liveness.heard(from, now);
-    if (isCleanup(message)) this.#cleanup.receive(now, from, message);
-    else if (isTransfer(message)) this.#relocation.receive(now, from, message);
+    if (isCleanup(message)) this.#tombstoneGc.receive(now, from, message);
+    else if (isTransfer(message)) this.#rebalancer.receive(now, from, message);
     else this.#dispatch(now, from, message, epoch);
   }
 
@@ -255,7 +255,7 @@ export class Node implements Out {
       case "write":
         if (message.relay.length > 0) this.#coordinator.receive(now, from, message);
         else this.#replica.receive(now, from, message);
-        this.#cleanup.heard(now, from, message);
+        this.#tombstoneGc.heard(now, from, message);
         return;
       case "read":
       case "list":
@@ -283,7 +283,7 @@ export class Node implements Out {
       case "tree-pull":
       case "tree-push":
       case "tree-close":
-        this.#exchanges.receive(now, from, message);
+        this.#antiEntropy.receive(now, from, message);
         return;
       case "prepare":
       case "promise":
@@ -304,7 +304,7 @@ export class Node implements Out {
         return;
       case "lives-ask":
       case "lives":
-        this.#lives.receive(now, from, message);
+        this.#incarnations.receive(now, from, message);
         return;
       case "survey":
       case "survey-reply":
@@ -326,35 +326,35 @@ export class Node implements Out {
   }
 
   /** Ignores unknown tickets, which belong to a previous incarnation. */
-  #stored(now: Millis, ticket: Ticket, outcome: StoreOutcome): void {
+  #onStoreOutcome(now: Millis, ticket: Ticket, outcome: StoreOutcome): void {
     // Keep the callback after `written`, because `durable` follows.
     const isLast = outcome.kind !== "written";
-    const then = isLast ? this.#waiting.take(ticket) : this.#waiting.get(ticket);
-    then?.(outcome, now);
+    const callback = isLast ? this.#storeCallbacks.take(ticket) : this.#storeCallbacks.get(ticket);
+    callback?.(outcome, now);
   }
 
   #tick(now: Millis, everyMs: Millis): void {
     this.#budget.tick(now, everyMs);
     this.#gossip.tick(now);
-    this.#lives.tick(now);
+    this.#incarnations.tick(now);
     this.#epochs.tick(now);
-    this.#standing.tick(now);
-    this.#noteFilling();
-    this.#relocation.tick(now);
+    this.#replicaState.tick(now);
+    this.#checkLocalRebuild();
+    this.#rebalancer.tick(now);
     this.#handoff.tick(now);
-    this.#exchanges.tick(now);
-    this.#cleanup.tick(now);
+    this.#antiEntropy.tick(now);
+    this.#tombstoneGc.tick(now);
     this.#coordinator.tick(now);
     this.#admin.tick(now);
   }
 
   /** Notifies peers and clients immediately, so that they can reroute requests. */
-  #livenessChanged(): void {
+  #onLivenessChange(): void {
     this.#gossip.spread();
-    this.#tellWhomToAskLast();
+    this.#publishDownNodes();
   }
 
-  #tellWhomToAskLast(): void {
+  #publishDownNodes(): void {
     const isMember = (node: NodeId): boolean => this.#ring.isMember(node);
     const nodes = this.#liveness.suspects().filter(isMember);
     const isUp = (node: NodeId): boolean => isMember(node) && !nodes.includes(node);
@@ -362,31 +362,32 @@ export class Node implements Out {
     this.#effects.push({ kind: "down", nodes, filling });
   }
 
-  #noteFilling(): void {
-    if (this.#isFillingNews(this.#self, this.#standing.filling())) this.#livenessChanged();
+  #checkLocalRebuild(): void {
+    if (this.#updateRebuildCount(this.#self, this.#replicaState.filling()))
+      this.#onLivenessChange();
   }
 
-  #isFillingNews(node: NodeId, lacking: number): boolean {
-    return this.#liveness.fills(node, lacking, () => this.#ring.heldBy(node));
+  #updateRebuildCount(node: NodeId, rebuildingPartitions: number): boolean {
+    return this.#liveness.fills(node, rebuildingPartitions, () => this.#ring.heldBy(node));
   }
 
   /** After a rollback of the data directory, any partition may lack data and votes may be lost. */
-  #forgot(now: Millis): void {
+  #onRollbackDetected(now: Millis): void {
     for (const partition of this.#ring.held()) {
-      this.#standing.lost(now, partition);
+      this.#replicaState.lost(now, partition);
       this.#renewActor(partition);
     }
     this.#epochs.forgetVotes();
   }
 
-  #heard(heartbeat: Heartbeat, now: Millis): void {
-    this.#lives.heard(heartbeat);
+  #onHeartbeat(heartbeat: Heartbeat, now: Millis): void {
+    this.#incarnations.heard(heartbeat);
     const { node, filling } = heartbeat;
-    if (this.#isFillingNews(node, filling)) this.#tellWhomToAskLast();
+    if (this.#updateRebuildCount(node, filling)) this.#publishDownNodes();
     this.#epochs.seen(now, heartbeat.node, heartbeat.epoch);
   }
 
-  #install(state: RingState, now: Millis): void {
+  #installRing(state: RingState, now: Millis): void {
     const before = new Set(this.#ring.held());
     this.#ring = new Ring(state, this.#self);
     // The next write may need a new member as a replica, so treat new members as live.
@@ -396,7 +397,7 @@ export class Node implements Out {
     }
     this.#effects.push({ kind: "ring", state });
     this.notice({ kind: "epoch", epoch: state.epoch, why: "decided" });
-    this.#standing.ringChanged(now);
+    this.#replicaState.ringChanged(now);
     this.#coordinator.deliverDeferred(now);
   }
 

@@ -7,8 +7,8 @@
 import { leavesPerTree, MerkleTree } from "../core/anti-entropy/merkle.ts";
 import type { Actor, Millis, Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
-import { hasPast } from "../core/versions/gc-watermark.ts";
-import { endOf } from "../core/versions/last-write-wins.ts";
+import { hasCausalMetadata } from "../core/versions/gc-watermark.ts";
+import { collectableAt } from "../core/versions/last-write-wins.ts";
 import { isTombstone, type Versions } from "../core/versions/versions.ts";
 
 export interface Tally {
@@ -58,7 +58,7 @@ export class Census {
     for (const { actor, counter } of after.vector) see(count, actor, counter);
     for (const { actor, counter } of after.dots) see(count, actor, counter);
     for (const { dot } of after.siblings) see(count, dot.actor, dot.counter);
-    if (hasPast(after) || expiryIn(after) > 0) {
+    if (hasCausalMetadata(after) || expiryIn(after) > 0) {
       this.#mark(count, this.#places.leafOf(key));
     }
   }
@@ -88,7 +88,7 @@ export class Census {
     const count = this.#counts[partitionOf(key, this.#counts.length)];
     if (count === undefined) return;
     const expiresFrom = expiryIn(versions);
-    if (hasPast(versions) || expiresFrom > 0) this.#mark(count, this.#places.leafOf(key));
+    if (hasCausalMetadata(versions) || expiresFrom > 0) this.#mark(count, this.#places.leafOf(key));
     soonest(count, expiresFrom);
   }
 
@@ -105,7 +105,7 @@ export class Census {
 
 function add(count: Count, versions: Versions, change: 1 | -1): void {
   count.keys += change;
-  if (hasPast(versions)) count.reapable += change;
+  if (hasCausalMetadata(versions)) count.reapable += change;
   if (isTombstone(versions)) count.tombstones += change;
   if (change === 1) soonest(count, expiryIn(versions));
 }
@@ -118,7 +118,7 @@ function see({ seen }: Count, actor: Actor, counter: number): void {
 function expiryIn({ siblings }: Versions): Millis {
   let first = 0;
   for (const sibling of siblings) {
-    const end = endOf(sibling, siblings);
+    const end = collectableAt(sibling, siblings);
     if (end > 0 && (first === 0 || end < first)) first = end;
   }
   return first;

@@ -10,23 +10,23 @@
  */
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
 import type { Actor, Partition } from "../core/base/ids.ts";
-import { type Floor, noFloor, sortedEvents } from "../core/versions/gc-watermark.ts";
+import { emptyWatermark, type GcWatermark, sortedEvents } from "../core/versions/gc-watermark.ts";
 import type { ActorTable } from "./actor-table.ts";
 import { metaKey } from "./keyspace.ts";
 import { RecordReader, RecordWriter } from "./record-io.ts";
 
 /** Made field by field: each write looks at one, and a copy by `...` would slow all of them. */
 interface Ground {
-  readonly floor: Floor;
+  readonly floor: GcWatermark;
   readonly promised: number;
   /** A floor that is being taken over: it keeps the old out already. */
-  readonly next: Floor | undefined;
+  readonly next: GcWatermark | undefined;
 }
 
 const writer = new RecordWriter();
 const reader = new RecordReader();
 const version = 1;
-const virgin: Ground = { floor: noFloor, promised: 0, next: undefined };
+const virgin: Ground = { floor: emptyWatermark, promised: 0, next: undefined };
 
 export class Floors {
   readonly #engine: Engine;
@@ -49,12 +49,12 @@ export class Floors {
     this.#actors = actors;
   }
 
-  of(partition: Partition): Floor {
+  of(partition: Partition): GcWatermark {
     return this.#ground(partition).floor;
   }
 
   /** What old messages are held against: the floor, or the next one before it is in force. */
-  guard(partition: Partition): Floor {
+  guard(partition: Partition): GcWatermark {
     const { floor, next } = this.#ground(partition);
     return next ?? floor;
   }
@@ -63,13 +63,13 @@ export class Floors {
     return this.#ground(partition).promised;
   }
 
-  expect(partition: Partition, next: Floor): void {
+  expect(partition: Partition, next: GcWatermark): void {
     const { floor, promised } = this.#ground(partition);
     this.#grounds.set(partition, { floor, promised, next });
   }
 
   /** In force at once; resolves when that is durable, and with it all that was written before. */
-  raise(partition: Partition, floor: Floor): Promise<void> {
+  raise(partition: Partition, floor: GcWatermark): Promise<void> {
     const { promised } = this.#ground(partition);
     return this.#save(partition, { floor, promised, next: undefined });
   }

@@ -5,9 +5,9 @@
  */
 
 import { MerkleTree } from "../core/anti-entropy/merkle.ts";
-import { type Hash, noHash, type Partition } from "../core/base/ids.ts";
+import { type Hash, type Partition, zeroHash } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
-import type { StoreOutcome, Work } from "../core/events.ts";
+import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
 
 const noLeaves = new Uint8Array(0);
 
@@ -62,11 +62,11 @@ export class Trees {
   occupied(partition: Partition): StoreOutcome {
     const tree = this.#trees[partition];
     const ready = tree !== undefined && this.#isReady(partition);
-    if (!ready) return { kind: "occupied", ready, root: noHash, leaves: noLeaves };
+    if (!ready) return { kind: "occupied", ready, root: zeroHash, leaves: noLeaves };
     return { kind: "occupied", ready, root: tree.root(), leaves: tree.occupied() };
   }
 
-  answer({ partition, level, parents }: Work<"tree">, round: number): StoreOutcome {
+  answer({ partition, level, parents }: StoreWorkOf<"tree">, round: number): StoreOutcome {
     const tree = this.#trees[partition];
     const isReady = this.#isReady(partition);
     if (tree === undefined || !isReady) return { kind: "tree", ready: false, round, hashes: [] };

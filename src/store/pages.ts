@@ -8,10 +8,10 @@ import type { Pair, Scan } from "../../native-free-engine/index.ts";
 import type { MerkleTree } from "../core/anti-entropy/merkle.ts";
 import type { Hash, Partition } from "../core/base/ids.ts";
 import { partitionOf } from "../core/base/key.ts";
-import type { StoreOutcome, Work } from "../core/events.ts";
+import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import type { KeyDigest } from "../core/messages.ts";
 import { digestOf } from "../core/versions/digest.ts";
-import { stripped } from "../core/versions/gc-watermark.ts";
+import { applyWatermark } from "../core/versions/gc-watermark.ts";
 import { type Entry, isEmpty } from "../core/versions/versions.ts";
 import {
   copyKey,
@@ -45,7 +45,13 @@ export class Pages {
     this.#parts = parts;
   }
 
-  async list({ partition, after, limit, bytes, isAwaited }: Work<"list">): Promise<StoreOutcome> {
+  async list({
+    partition,
+    after,
+    limit,
+    bytes,
+    isAwaited,
+  }: StoreWorkOf<"list">): Promise<StoreOutcome> {
     const { gte, lt } = rangeOfPartition(partition, this.#parts.partitions);
     const range = after === undefined ? { gte, lt } : { gt: copyKey(after, own).slice(), lt };
     const page: Page = { entries: [], bytes: 0 };
@@ -54,7 +60,7 @@ export class Pages {
     return { kind: "entries", entries: page.entries, isEnd, round };
   }
 
-  async byToken({ partition, tokens, bytes }: Work<"by-token">): Promise<StoreOutcome> {
+  async byToken({ partition, tokens, bytes }: StoreWorkOf<"by-token">): Promise<StoreOutcome> {
     const { round } = this.#parts.floors.of(partition);
     const page: Page = { entries: [], bytes: 0 };
     const ranges = tokens.map((token) => rangeOfTokens(token, token));
@@ -62,7 +68,7 @@ export class Pages {
     return { kind: "entries", entries: page.entries, isEnd, round };
   }
 
-  async leaf({ partition, leaves }: Work<"leaf">): Promise<StoreOutcome> {
+  async leaf({ partition, leaves }: StoreWorkOf<"leaf">): Promise<StoreOutcome> {
     const tree = this.#parts.trees.treeOf(partition);
     const digests: KeyDigest[] = [];
     if (tree === undefined) return { kind: "leaf", digests };
@@ -77,7 +83,7 @@ export class Pages {
     return { kind: "leaf", digests };
   }
 
-  async hints({ target, bytes }: Work<"read-hints">): Promise<StoreOutcome> {
+  async hints({ target, bytes }: StoreWorkOf<"read-hints">): Promise<StoreOutcome> {
     const { hints } = this.#parts;
     const range = rangeOfHints(target);
     const foundLowest = hints.lowestFinder(target);
@@ -150,7 +156,7 @@ export class Pages {
     }
     const versions = decode(record);
     if (engineKey[0] !== kindData) return { key, versions };
-    return { key, versions: stripped(versions, floors.of(partitionOf(key, partitions))) };
+    return { key, versions: applyWatermark(versions, floors.of(partitionOf(key, partitions))) };
   }
 }
 

@@ -11,8 +11,8 @@ import { assert, unreachable } from "../../native-free-engine/base/assert.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { Actor, NodeId, Partition } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
-import type { StoreOutcome, StoreWork, Work } from "../core/events.ts";
-import { stripped } from "../core/versions/gc-watermark.ts";
+import type { StoreOutcome, StoreWork, StoreWorkOf } from "../core/events.ts";
+import { applyWatermark } from "../core/versions/gc-watermark.ts";
 import { merge, noVersions, type Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { ActorTable } from "./actor-table.ts";
@@ -238,7 +238,7 @@ export class Store {
     const found = isOwn ? this.#copies.read(key, own) : this.#readHints(key, targets);
     found.then(
       (held) => {
-        const versions = isOwn ? stripped(held, floor) : held;
+        const versions = isOwn ? applyWatermark(held, floor) : held;
         this.#answers.give(done, { kind: "versions", versions, round });
       },
       (error: unknown) => this.#answers.give(done, failureOf(error)),
@@ -287,7 +287,7 @@ export class Store {
    * Votes and epochs must survive a power cut, however much of the data may not. They are few, and
    * taken on a full disk, too: a new member may be what ends that.
    */
-  async #saveMeta({ name, bytes }: Work<"save-meta">): Promise<StoreOutcome> {
+  async #saveMeta({ name, bytes }: StoreWorkOf<"save-meta">): Promise<StoreOutcome> {
     try {
       const options = { sync: true, frees: true };
       if (name === "ring") await this.#context.engine.batch(ringWrites(bytes), options);

@@ -5,14 +5,14 @@
  */
 
 import type { Actor, Partition } from "../core/base/ids.ts";
-import type { RoundState, StoreOutcome, Work } from "../core/events.ts";
+import type { PartitionGcState, StoreOutcome, StoreWorkOf } from "../core/events.ts";
 import {
-  type Floor,
-  newsOf,
-  raised,
+  advanceWatermark,
+  applyWatermark,
+  dropBelowWatermark,
+  type GcWatermark,
   sortedEvents,
-  stripped,
-  withoutUnproven,
+  toWatermarkUpdate,
 } from "../core/versions/gc-watermark.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { type KeyRange, keyIn, rangeOfPartition } from "./keyspace.ts";
@@ -61,7 +61,7 @@ export class Cleanups {
 
   survey(): StoreOutcome {
     const { partitions, floors, census, trees } = this.#parts;
-    const rounds: RoundState[] = [];
+    const rounds: PartitionGcState[] = [];
     for (let partition = 0; partition < partitions; partition++) {
       const { round } = floors.of(partition);
       const { reapable, tombstones, expiresFrom } = census.of(partition);
@@ -77,7 +77,7 @@ export class Cleanups {
    * Everything that has been seen, known to be durable here unless it is known to others: whatever
    * a cut names must be found by the comparison that follows it.
    */
-  async cut({ partition }: Work<"cut">): Promise<StoreOutcome> {
+  async cut({ partition }: StoreWorkOf<"cut">): Promise<StoreOutcome> {
     const { census, floors, trees } = this.#parts;
     const events = new Map<Actor, number>(floors.of(partition).events);
     for (const [actor, counter] of census.of(partition).seen) {
@@ -91,7 +91,7 @@ export class Cleanups {
     return { kind: "cut", ready, round, promised, events: sortedEvents(events) };
   }
 
-  async loose({ partition, isHolder }: Work<"loose">): Promise<StoreOutcome> {
+  async loose({ partition, isHolder }: StoreWorkOf<"loose">): Promise<StoreOutcome> {
     const { hints, hintsCounted, census, trees } = this.#parts;
     await hintsCounted;
     const isClear = isHolder || (trees.isWhole(partition) && census.of(partition).keys === 0);
@@ -99,7 +99,7 @@ export class Cleanups {
   }
 
   /** Once for a round: whoever has all owners' promises is the only one who has. */
-  async promise({ partition, round }: Work<"promise">): Promise<StoreOutcome> {
+  async promise({ partition, round }: StoreWorkOf<"promise">): Promise<StoreOutcome> {
     const { floors } = this.#parts;
     if (round <= floors.promised(partition)) {
       const message = `round ${round} of partition ${partition} was promised before`;
@@ -109,23 +109,23 @@ export class Cleanups {
     return { kind: "durable" };
   }
 
-  readFloor({ partition }: Work<"read-floor">): StoreOutcome {
+  readFloor({ partition }: StoreWorkOf<"read-floor">): StoreOutcome {
     const { floors } = this.#parts;
     const promised = floors.promised(partition);
-    return { kind: "floor", floor: newsOf(floors.of(partition)), promised };
+    return { kind: "floor", floor: toWatermarkUpdate(floors.of(partition)), promised };
   }
 
-  raise(work: Work<"raise-floor">): Promise<StoreOutcome> {
+  raise(work: StoreWorkOf<"raise-floor">): Promise<StoreOutcome> {
     const raising = this.#raising.then(() => this.#raise(work));
     this.#raising = raising.catch(() => {});
     return raising.then(() => ({ kind: "durable" }));
   }
 
-  async #raise({ partition, floor: news }: Work<"raise-floor">): Promise<void> {
+  async #raise({ partition, floor: news }: StoreWorkOf<"raise-floor">): Promise<void> {
     const { floors, trees, census } = this.#parts;
     const before = floors.of(partition);
     if (news.round <= before.round) return;
-    const floor = raised(before, news);
+    const floor = advanceWatermark(before, news);
     floors.expect(partition, floor);
     // Until all is counted nobody knows that there is nothing.
     const isEmpty = trees.isWhole(partition) && census.of(partition).keys === 0;
@@ -141,12 +141,12 @@ export class Cleanups {
   }
 
   /** This store was not there when the floor was proven: what is below it may be deleted. */
-  async #clear(partition: Partition, floor: Floor): Promise<void> {
+  async #clear(partition: Partition, floor: GcWatermark): Promise<void> {
     const { partitions, floors, incarnations } = this.#parts;
     // What is still on its way to the disk would be passed over.
     await floors.promise(partition, 0);
     await this.#rewrite([rangeOfPartition(partition, partitions)], (versions) =>
-      withoutUnproven(versions, floor),
+      dropBelowWatermark(versions, floor),
     );
     incarnations.renew(partition, []);
   }
@@ -167,7 +167,7 @@ export class Cleanups {
     const marked = census.takeMarked(partition);
     try {
       await this.#rewrite(rangesOf(tree, marked), (versions) =>
-        stripped(versions, floors.of(partition)),
+        applyWatermark(versions, floors.of(partition)),
       );
     } catch (error) {
       census.mark(partition, marked);

@@ -5,18 +5,22 @@
 
 import type { NodeId } from "../core/base/ids.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
-import type { Work } from "../core/events.ts";
+import type { StoreWorkOf } from "../core/events.ts";
 import { digestOf, isSameHash } from "../core/versions/digest.ts";
-import { type Floor, stripped, withoutStale } from "../core/versions/gc-watermark.ts";
+import {
+  applyWatermark,
+  dropStaleSiblings,
+  type GcWatermark,
+} from "../core/versions/gc-watermark.ts";
 import { truncate } from "../core/versions/vector.ts";
 import {
+  applyWrite,
   type Change,
   isEmpty,
-  isOldNews,
+  isNoOpMerge,
   merge,
   noVersions,
   type Versions,
-  write,
 } from "../core/versions/versions.ts";
 import type { Line } from "./key-queue.ts";
 import { own } from "./keyspace.ts";
@@ -44,7 +48,7 @@ export class Writes {
     this.#parts = parts;
   }
 
-  write(work: Work<"write">, done: Done): void {
+  write(work: StoreWorkOf<"write">, done: Done): void {
     const { key, targets } = work;
     this.#parts.copies.add({
       key,
@@ -54,7 +58,7 @@ export class Writes {
     });
   }
 
-  merge({ entries, round }: Work<"merge">, done: Done): void {
+  merge({ entries, round }: StoreWorkOf<"merge">, done: Done): void {
     let changed = 0;
     let stale = 0;
     const land = this.#landings(entries.length, done, () => ({ kind: "merged", changed, stale }));
@@ -73,7 +77,7 @@ export class Writes {
     }
   }
 
-  keepHints({ targets, entry }: Work<"keep-hints">, done: Done): void {
+  keepHints({ targets, entry }: StoreWorkOf<"keep-hints">, done: Done): void {
     const { copies } = this.#parts;
     const land = this.#landings(1, done, () => ({ kind: "durable" }));
     copies.add({
@@ -88,7 +92,7 @@ export class Writes {
     });
   }
 
-  dropHints({ target, entries }: Work<"drop-hints">, done: Done): void {
+  dropHints({ target, entries }: StoreWorkOf<"drop-hints">, done: Done): void {
     const land = this.#landings(entries.length, done, () => ({ kind: "durable" }));
     for (const { key, digest } of entries) {
       const isSent = (held: Versions): boolean => isSameHash(digestOf(held), digest);
@@ -120,7 +124,7 @@ export class Writes {
     for (const key of keys) this.#drop(key, own, isMeant, land);
   }
 
-  #coordinate(line: Line, work: Work<"write">, done: Done): void {
+  #coordinate(line: Line, work: StoreWorkOf<"write">, done: Done): void {
     const { answers, floors, incarnations, partitions, vectorEntriesMax } = this.#parts;
     const { key, context, change, olderChanges = noChanges, targets } = work;
     const copies = targets.length === 0 ? ownOnly : targets;
@@ -129,13 +133,13 @@ export class Writes {
     const floor = floors.of(partition);
     const held = currentOf(line, copies);
     // Others take what goes out under this round as free of what the round removes.
-    const current = targets.length === 0 ? stripped(held, floor) : held;
+    const current = targets.length === 0 ? applyWatermark(held, floor) : held;
     const round = targets.length === 0 ? floor.round : anyRound;
     let base = current;
     for (const older of olderChanges) {
-      base = write(base, context, incarnations.next(partition, targets), older).versions;
+      base = applyWrite(base, context, incarnations.next(partition, targets), older).versions;
     }
-    const written = write(base, context, incarnations.next(partition, targets), change);
+    const written = applyWrite(base, context, incarnations.next(partition, targets), change);
     let { versions } = written;
     const siblings = versions.siblings.length;
     // A write that leaves only its own values is exempt, so any exported set can be imported.
@@ -151,7 +155,7 @@ export class Writes {
     }
     for (const target of copies) {
       const cell = line.cellOf(target);
-      if (!isOldNews(cell.versions, versions)) this.#parts.copies.write(line, cell, versions);
+      if (!isNoOpMerge(cell.versions, versions)) this.#parts.copies.write(line, cell, versions);
     }
     const { isDuplicate, context: seen } = written;
     answers.give(done, { kind: "written", versions, context: seen, isDuplicate, round });
@@ -170,15 +174,15 @@ export class Writes {
   #fresh(line: Line, versions: Versions, round: number): Versions {
     const guard = this.#parts.floors.guard(partitionOf(line.key, this.#parts.partitions));
     if (round >= guard.round) return versions;
-    return withoutStale(versions, line.cellOf(own).versions, guard);
+    return dropStaleSiblings(versions, line.cellOf(own).versions, guard);
   }
 
   /** Whether there was something new. */
   #join(line: Line, target: NodeId, versions: Versions): boolean {
     const cell = line.cellOf(target);
     const joined = merge(cell.versions, versions);
-    const merged = target === own ? stripped(joined, this.#floorOf(line.key)) : joined;
-    if (isOldNews(cell.versions, merged)) return false;
+    const merged = target === own ? applyWatermark(joined, this.#floorOf(line.key)) : joined;
+    if (isNoOpMerge(cell.versions, merged)) return false;
     this.#parts.copies.write(line, cell, merged);
     return true;
   }
@@ -202,7 +206,7 @@ export class Writes {
     });
   }
 
-  #floorOf(key: Key): Floor {
+  #floorOf(key: Key): GcWatermark {
     return this.#parts.floors.of(partitionOf(key, this.#parts.partitions));
   }
 

@@ -3,7 +3,7 @@
  * the frame of their connection, and all frames go out when the turn ends, or when one is full. The
  * bytes that wait are bounded: beyond the bound a message is dropped and counted, never kept.
  */
-import { frameBytesAim } from "../core/base/limits.ts";
+import { frameBytesTarget } from "../core/base/limits.ts";
 import type { Message } from "../core/messages.ts";
 import type { FrameWriter } from "../core/protocol/codec.ts";
 import type { Socket } from "./sockets.ts";
@@ -62,7 +62,7 @@ export class Outbox {
       this.#dropped += 1;
       return false;
     }
-    if (frame.bytesHeld >= frameBytesAim) this.flush();
+    if (frame.bytesHeld >= frameBytesTarget) this.flush();
     else if (!this.#isDue) {
       this.#isDue = true;
       turn.add(this);

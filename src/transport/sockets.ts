@@ -10,8 +10,8 @@ import type { Duplex } from "node:stream";
 import type * as Ws from "ws";
 import {
   contextBytesMax,
-  frameBytesAim,
   frameBytesMax,
+  frameBytesTarget,
   siblingSetBytesMax,
   valueBytesMax,
 } from "../core/base/limits.ts";
@@ -91,7 +91,7 @@ export const subprotocols: readonly Subprotocol[] = (["peer", "client"] as const
 );
 
 /** A frame of requests is cut at about frameBytesAim, so one message more may be in it. */
-export const requestFrameBytesMax = frameBytesAim + valueBytesMax + contextBytesMax + 8192;
+export const requestFrameBytesMax = frameBytesTarget + valueBytesMax + contextBytesMax + 8192;
 
 export const handshakeMsMax = 5_000;
 const closeMsMax = 2_000;

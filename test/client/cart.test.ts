@@ -9,11 +9,11 @@ import { type OrSet, orSet } from "../../src/client/crdt/or-set.ts";
 import { resolvers } from "../../src/client/resolvers.ts";
 import type { Operation } from "../../src/core/versions/operations.ts";
 import {
+  applyWrite,
   contextOf,
   merge,
   noVersions,
   type Versions,
-  write,
 } from "../../src/core/versions/versions.ts";
 
 /** One replica of one key, with the loop that every careful client runs. */
@@ -38,7 +38,7 @@ class Replica {
     const value = change(read.siblings.map((sibling) => sibling.value));
     const dot = { actor: this.#actor, counter: this.#writes };
     const what = { operation, time: this.#writes, expiresAt: 0, value };
-    this.versions = write(read, contextOf(read), dot, what).versions;
+    this.versions = applyWrite(read, contextOf(read), dot, what).versions;
   }
 
   /** Both replicas hear of all that the other has. */

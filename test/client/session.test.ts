@@ -9,11 +9,11 @@ import { Turns } from "../../src/client/update-queue.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import { readContext, sealContext } from "../../src/core/protocol/context-token.ts";
 import {
+  applyWrite,
   contextOf,
   merge,
   noVersions,
   type Versions,
-  write,
 } from "../../src/core/versions/versions.ts";
 import { ClusterError } from "../../src/errors.ts";
 import { text } from "./fake-node.ts";
@@ -47,7 +47,7 @@ class Replicas {
     const at = this.#writes;
     const seen = readContext(context?.bytes ?? new Uint8Array(0));
     const dot = { actor: `000000000000000${replica}`, counter: at };
-    const written = write(this.held[replica] as Versions, seen, dot, {
+    const written = applyWrite(this.held[replica] as Versions, seen, dot, {
       operation: { at, nonce: at, retried: false },
       time: at,
       expiresAt: 0,

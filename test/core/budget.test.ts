@@ -1,9 +1,9 @@
 /** What background work may take: less where ticks come late, whatever their pace. */
 import { expect, test } from "vitest";
-import { Budget } from "../../src/core/background-budget.ts";
+import { BackgroundBudget } from "../../src/core/background-budget.ts";
 
 function shareAfter(ticks: readonly (readonly [now: number, everyMs: number])[]): number {
-  const budget = new Budget();
+  const budget = new BackgroundBudget();
   for (const [now, everyMs] of ticks) budget.tick(now, everyMs);
   return budget.share();
 }

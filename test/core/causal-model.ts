@@ -5,13 +5,13 @@
  */
 import type { Operation } from "../../src/core/versions/operations.ts";
 import {
+  applyWrite,
   type CausalContext,
   contextOf,
   emptyContext,
   merge,
   noVersions,
   type Versions,
-  write,
 } from "../../src/core/versions/versions.ts";
 
 /** Operations are numbered; the number is also the operation's time and the value. */
@@ -140,7 +140,7 @@ export class CausalWorld {
     const operation: Operation = { at: id, nonce: 7, retried: how.retried };
     const value = hasValue ? Uint8Array.of(id) : undefined;
     const change = { operation, time: id, expiresAt: 0, value };
-    const written = write(before.versions, context, dot, change);
+    const written = applyWrite(before.versions, context, dot, change);
     const known = new Set(before.known).add(id);
     const after = { versions: written.versions, known };
     this.replicas[replica] = after;

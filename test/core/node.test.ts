@@ -6,13 +6,13 @@ import type { Effect, StoreWork } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
 import { Node } from "../../src/core/node.ts";
 import type { Member } from "../../src/core/ring/ring-state.ts";
-import { emptyContext, noVersions, write } from "../../src/core/versions/versions.ts";
+import { applyWrite, emptyContext, noVersions } from "../../src/core/versions/versions.ts";
 import { memberOf } from "../support/replica-town.ts";
 
 const dot = { actor: "a".repeat(16), counter: 1 };
 const operation = { at: 1, nonce: 1, retried: false };
 const change = { operation, time: 1, expiresAt: 0, value: Uint8Array.of(2) };
-const { versions } = write(noVersions, emptyContext, dot, change);
+const { versions } = applyWrite(noVersions, emptyContext, dot, change);
 const copy: Message = {
   kind: "write",
   request: 5,

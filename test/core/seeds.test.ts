@@ -6,13 +6,13 @@ import { describe, expect, test } from "vitest";
 import type { Operation } from "../../src/core/versions/operations.ts";
 import { compareVectors, truncate, type Vector } from "../../src/core/versions/vector.ts";
 import {
+  applyWrite,
   type CausalContext,
   contextOf,
   emptyContext,
   merge,
   noVersions,
   type Versions,
-  write,
 } from "../../src/core/versions/versions.ts";
 
 let writes = 0;
@@ -28,7 +28,7 @@ function put(
   const operation: Operation = { at: writes, nonce: 0, retried: false };
   const value = new TextEncoder().encode(text);
   const change = { operation, time: writes, expiresAt: 0, value };
-  return write(held, context, { actor, counter }, change).versions;
+  return applyWrite(held, context, { actor, counter }, change).versions;
 }
 
 function printed({ vector }: Versions): string {

@@ -5,7 +5,7 @@
  */
 
 import type { NodeId } from "../../src/core/base/ids.ts";
-import { type Key, nameOf } from "../../src/core/base/key.ts";
+import { type Key, toMapKey } from "../../src/core/base/key.ts";
 import { requestsMax } from "../../src/core/base/limits.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
@@ -89,7 +89,9 @@ export class Answers {
     for (const value of result.values.map((bytes) => Buffer.from(bytes).toString())) {
       const dots = this.#durability.dotsOf(key, value);
       if (dots.length > 0 && !dots.some((dot) => reaches(context, dot))) {
-        this.wrongs.push(`${nameOf(key)}: the context of a read does not cover its value ${value}`);
+        this.wrongs.push(
+          `${toMapKey(key)}: the context of a read does not cover its value ${value}`,
+        );
       }
     }
     if (!this.checksStrictReads || before.length === 0) return;
@@ -108,11 +110,11 @@ export class Answers {
     if (result.kind === "failed" && result.applied === "no") attempts.refused += 1;
     if (result.kind !== "stored") return;
     if (attempts.appliedBy === undefined) {
-      this.wrongs.push(`${nameOf(command.key)}: a write was acknowledged that nobody made`);
+      this.wrongs.push(`${toMapKey(command.key)}: a write was acknowledged that nobody made`);
     }
     const { key, context = emptyContext, value } = command;
     if (!contains(result.context, context)) {
-      this.wrongs.push(`${nameOf(key)}: the context of a write lacks some of what it was given`);
+      this.wrongs.push(`${toMapKey(key)}: the context of a write lacks some of what it was given`);
     }
     if (value === undefined) return;
     const text = Buffer.from(value).toString();
@@ -121,10 +123,10 @@ export class Answers {
     const name = nameOfOperation(command.operation);
     const isNamed = result.context.operations.some((known) => nameOfOperation(known) === name);
     if (!isNamed && dots.length > 0 && !dots.some((dot) => reaches(result.context, dot))) {
-      this.wrongs.push(`${nameOf(key)}: the context of the write of ${text} does not cover it`);
+      this.wrongs.push(`${toMapKey(key)}: the context of the write of ${text} does not cover it`);
     }
     this.#durability.acknowledged(key, text, result.acks);
-    if (command.strict) this.#strict.set(`${nameOf(key)}=${text}`, node);
+    if (command.strict) this.#strict.set(`${toMapKey(key)}=${text}`, node);
   }
 
   /** Strict writes of the key that were already acknowledged in the data centre of `node`. */

@@ -5,11 +5,11 @@ import type { Command, Result } from "../../src/core/commands.ts";
 import type { StoreWork } from "../../src/core/events.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import {
+  applyWrite,
   contextOf,
   emptyContext,
   noVersions,
   type Versions,
-  write,
 } from "../../src/core/versions/versions.ts";
 import { findWrongs, type WriteSeen } from "./checks.ts";
 import { filledOptions, foundedRing } from "./founding.ts";
@@ -26,7 +26,7 @@ const actor = "0".repeat(15);
 function versionsOf(value: string, counter = 1, over: Versions = noVersions): Versions {
   const operation = { at: 1, nonce: counter, retried: false };
   const change = { operation, time: 1, expiresAt: 0, value: Buffer.from(value) };
-  return write(over, contextOf(over), { actor: `${actor}1`, counter }, change).versions;
+  return applyWrite(over, contextOf(over), { actor: `${actor}1`, counter }, change).versions;
 }
 
 function newWatch(): Watch {

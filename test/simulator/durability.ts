@@ -6,7 +6,7 @@
  */
 
 import type { Hash, NodeId, Partition } from "../../src/core/base/ids.ts";
-import { type Key, nameOf, partitionOf } from "../../src/core/base/key.ts";
+import { type Key, partitionOf, toMapKey } from "../../src/core/base/key.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import type { Dot, Versions } from "../../src/core/versions/versions.ts";
@@ -132,7 +132,7 @@ export class Durability {
 
   /** A client was told so. Deletes have no value, and are judged by what comes back. */
   acknowledged(key: Key, value: string, acks: number): void {
-    const twins = this.#byKey.get(nameOf(key))?.of(value) ?? [];
+    const twins = this.#byKey.get(toMapKey(key))?.of(value) ?? [];
     const [first] = twins;
     if (first === undefined) return;
     const nodes = new Set(twins.flatMap(({ at }) => [...at.keys()]));
@@ -170,11 +170,11 @@ export class Durability {
 
   /** The dots that stand for a value, of all attempts at writing it. */
   dotsOf(key: Key, value: string): readonly Dot[] {
-    return (this.#byKey.get(nameOf(key))?.of(value) ?? []).map(({ dot }) => dot);
+    return (this.#byKey.get(toMapKey(key))?.of(value) ?? []).map(({ dot }) => dot);
   }
 
   #begin(key: Key, versions: Versions): void {
-    const name = nameOf(key);
+    const name = toMapKey(key);
     const history = this.#byKey.get(name) ?? new History();
     this.#byKey.set(name, history);
     for (const { dot, value } of versions.siblings) {
@@ -195,7 +195,7 @@ export class Durability {
   }
 
   #reached(node: NodeId, slot: Slot, key: Key, versions: Versions): void {
-    this.#byKey.get(nameOf(key))?.reached(node, slot, versions);
+    this.#byKey.get(toMapKey(key))?.reached(node, slot, versions);
   }
 
   #dropped(node: NodeId, target: NodeId, entry: { key: Key; digest: Hash }): void {
@@ -240,7 +240,7 @@ export class Durability {
   }
 
   #of(key: Key): readonly Tracked[] {
-    return this.#byKey.get(nameOf(key))?.all ?? [];
+    return this.#byKey.get(toMapKey(key))?.all ?? [];
   }
 }
 
@@ -254,5 +254,5 @@ function ownersIn([node, slots]: readonly [NodeId, ReadonlySet<Slot>]): readonly
 }
 
 function handName(node: NodeId, target: NodeId, entry: { key: Key; digest: Hash }): string {
-  return `${node} ${target} ${entry.digest.high}.${entry.digest.low} ${nameOf(entry.key)}`;
+  return `${node} ${target} ${entry.digest.high}.${entry.digest.low} ${toMapKey(entry.key)}`;
 }

@@ -1,12 +1,12 @@
 /** What the store of a node in a world says of clean-up. */
 
 import type { NodeId } from "../../src/core/base/ids.ts";
-import type { RoundState } from "../../src/core/events.ts";
+import type { PartitionGcState } from "../../src/core/events.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { World } from "./world.ts";
 
-export async function roundsAt(world: World, node: NodeId): Promise<readonly RoundState[]> {
-  let rounds: readonly RoundState[] | undefined;
+export async function roundsAt(world: World, node: NodeId): Promise<readonly PartitionGcState[]> {
+  let rounds: readonly PartitionGcState[] | undefined;
   world.storeOf(node).run({ kind: "survey-rounds" }, (outcome) => {
     if (outcome.kind === "rounds") rounds = outcome.rounds;
   });

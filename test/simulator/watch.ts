@@ -5,7 +5,7 @@
  */
 
 import type { NodeId, Partition } from "../../src/core/base/ids.ts";
-import { type Key, nameOf, partitionOf } from "../../src/core/base/key.ts";
+import { type Key, partitionOf, toMapKey } from "../../src/core/base/key.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
 import type { Notice, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
@@ -151,7 +151,7 @@ export class Watch {
       // Counters run per actor and partition.
       const partition = partitionOf(key, this.#parts.partitions);
       const name = `${partition}/${dot.actor}/${dot.counter}`;
-      const text = `${nameOf(key)}=${Buffer.from(value).toString()} at ${time}`;
+      const text = `${toMapKey(key)}=${Buffer.from(value).toString()} at ${time}`;
       const known = this.#dots.get(name);
       if (known === undefined) this.#dots.set(name, text);
       else if (known !== text) {

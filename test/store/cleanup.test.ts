@@ -1,7 +1,7 @@
 /** Floors on a real store: what they forget, keep out, and survive. */
 import { describe, expect, test } from "vitest";
 import { type Key, partitionOf } from "../../src/core/base/key.ts";
-import type { RoundState, StoreOutcome, StoreWork } from "../../src/core/events.ts";
+import type { PartitionGcState, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import { contextOf } from "../../src/core/versions/versions.ts";
 import { copyKey, own } from "../../src/store/keyspace.ts";
@@ -46,7 +46,7 @@ async function raise(store: Store, floor: Floor, of = partition): Promise<void> 
   await ask(store, { kind: "raise-floor", partition: of, floor });
 }
 
-async function stateOf(store: Store, of = partition): Promise<RoundState | undefined> {
+async function stateOf(store: Store, of = partition): Promise<PartitionGcState | undefined> {
   const outcome = await ask(store, { kind: "survey-rounds" });
   if (outcome.kind !== "rounds") throw new Error(JSON.stringify(outcome));
   return outcome.rounds.find((state) => state.partition === of);

@@ -7,12 +7,12 @@ import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../src/core/base/key.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import {
+  applyWrite,
   type CausalContext,
   type Change,
   emptyContext,
   noVersions,
   type Versions,
-  write,
 } from "../../src/core/versions/versions.ts";
 import { Store, type StoreOptions } from "../../src/store/store.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
@@ -120,5 +120,5 @@ export function change(text: string | undefined, more: Partial<Change> = {}): Ch
 
 /** Versions as another node makes them. */
 export function foreign(text: string | undefined, seen: Versions = noVersions): Versions {
-  return write(seen, seen, { actor: newActor(), counter: 1 }, change(text)).versions;
+  return applyWrite(seen, seen, { actor: newActor(), counter: 1 }, change(text)).versions;
 }

@@ -12,17 +12,17 @@ import { type Key, partitionOf } from "../../src/core/base/key.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import {
+  applyWrite,
   type CausalContext,
   contextOf,
+  coversDot,
   type Dot,
   emptyContext,
   isEmpty,
   isEqual,
-  knows,
   merge,
   noVersions,
   type Versions,
-  write,
 } from "../../src/core/versions/versions.ts";
 import { Store } from "../../src/store/store.ts";
 import type { MemoryDisk } from "../support/memory-disk/disk.ts";
@@ -97,7 +97,7 @@ export class StoreModel {
           const others = before
             .filter(({ one }) => one !== copy)
             .map(({ one, at }) => fold(one, one.steps.slice(0, at)));
-          return write([held, ...others].reduce(merge), seen, dot, made).versions;
+          return applyWrite([held, ...others].reduce(merge), seen, dot, made).versions;
         },
         answer: "none",
       };
@@ -296,7 +296,7 @@ export class StoreModel {
     this.#dots.add(place);
     const peer = this.#peer(key);
     peer.versions = merge(peer.versions, versions);
-    for (const [other, one] of peer.alive) if (knows(seen, one)) peer.alive.delete(other);
+    for (const [other, one] of peer.alive) if (coversDot(seen, one)) peer.alive.delete(other);
     if (hasValue) peer.alive.set(name, dot);
   }
 
@@ -379,7 +379,7 @@ export class StoreModel {
 }
 
 function newDot(context: CausalContext, seen: CausalContext): Dot {
-  const added = context.dots.filter((dot) => !knows(seen, dot));
+  const added = context.dots.filter((dot) => !coversDot(seen, dot));
   if (added.length !== 1) throw new Error("a write adds one dot to what was seen");
   return added[0]!;
 }

@@ -4,8 +4,8 @@ import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";
 import {
   type CausalContext,
+  coversDot,
   type Dot,
-  knows,
   siblingAt,
 } from "../../src/core/versions/versions.ts";
 
@@ -55,7 +55,7 @@ export class History {
     for (const operation of operations) {
       const isThere = siblingAt(final, operation.dot) !== undefined;
       const over = operations.filter(
-        (other) => other !== operation && knows(other.context, operation.dot),
+        (other) => other !== operation && coversDot(other.context, operation.dot),
       );
       if (operation.isLasting && operation.isAcked && !isThere && over.length === 0) lost += 1;
       if (isThere && over.some(({ isAcked }) => isAcked)) resurrected += 1;

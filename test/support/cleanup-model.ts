@@ -11,7 +11,7 @@
 
 import type { Millis, NodeId } from "../../src/core/base/ids.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
-import { endOf } from "../../src/core/versions/last-write-wins.ts";
+import { collectableAt } from "../../src/core/versions/last-write-wins.ts";
 import {
   type CausalContext,
   contextOf,
@@ -295,7 +295,9 @@ export class CleanupModel {
   #countExpired(): number {
     const now = this.#town.now + shortLifeMsMax;
     const copies = this.#ring.owners.flatMap((id) => [...this.#town.node(id).data.values()]);
-    const ends = copies.flatMap(({ siblings }) => siblings.map((one) => endOf(one, siblings)));
+    const ends = copies.flatMap(({ siblings }) =>
+      siblings.map((one) => collectableAt(one, siblings)),
+    );
     return ends.filter((end) => end > 0 && end <= now).length;
   }
 

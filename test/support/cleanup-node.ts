@@ -7,38 +7,42 @@
 import type { Actor, NodeId } from "../../src/core/base/ids.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import {
-  type Floor,
-  type FloorNews,
-  hasPast,
-  newsOf,
-  noFloor,
-  raised,
+  advanceWatermark,
+  applyWatermark,
+  dropBelowWatermark,
+  dropStaleSiblings,
+  emptyWatermark,
+  type GcWatermark,
+  hasCausalMetadata,
   sortedEvents,
-  stripped,
-  withoutStale,
-  withoutUnproven,
+  toWatermarkUpdate,
+  type WatermarkUpdate,
 } from "../../src/core/versions/gc-watermark.ts";
-import { endOf } from "../../src/core/versions/last-write-wins.ts";
+import { collectableAt } from "../../src/core/versions/last-write-wins.ts";
 import {
+  applyWrite,
   type CausalContext,
+  coversDot,
   isEmpty,
   isTombstone,
-  knows,
   merge,
   noVersions,
   siblingAt,
   type Versions,
-  write,
 } from "../../src/core/versions/versions.ts";
 
 /** What a store does with versions; a mutant replaces some of it. */
 export interface Rules {
-  stripped(versions: Versions, floor: Floor): Versions;
-  withoutStale(incoming: Versions, held: Versions, floor: Floor): Versions;
-  withoutUnproven(versions: Versions, floor: Floor): Versions;
+  stripped(versions: Versions, floor: GcWatermark): Versions;
+  withoutStale(incoming: Versions, held: Versions, floor: GcWatermark): Versions;
+  withoutUnproven(versions: Versions, floor: GcWatermark): Versions;
 }
 
-export const realRules: Rules = { stripped, withoutStale, withoutUnproven };
+export const realRules: Rules = {
+  stripped: applyWatermark,
+  withoutStale: dropStaleSiblings,
+  withoutUnproven: dropBelowWatermark,
+};
 
 export interface Hint {
   readonly key: string;
@@ -50,7 +54,7 @@ export interface Hint {
 export interface Disk {
   readonly data: Map<string, Versions>;
   readonly hints: readonly Hint[];
-  readonly floor: Floor;
+  readonly floor: GcWatermark;
   readonly promised: number;
 }
 
@@ -72,13 +76,13 @@ export class ModelNode {
   readonly ways: NodeWays;
   data = new Map<string, Versions>();
   hints: Hint[] = [];
-  floor: Floor = noFloor;
-  guard: Floor = noFloor;
+  floor: GcWatermark = emptyWatermark;
+  guard: GcWatermark = emptyWatermark;
   promised = 0;
   isUp = true;
   /** Grows with each start: answers to an earlier life are for nobody. */
   life = 0;
-  #disk: Disk = { data: new Map(), hints: [], floor: noFloor, promised: 0 };
+  #disk: Disk = { data: new Map(), hints: [], floor: emptyWatermark, promised: 0 };
   #seen = new Map<Actor, number>();
   #actor: Actor;
   #standIn: Actor;
@@ -109,10 +113,10 @@ export class ModelNode {
     return fresh === versions;
   }
 
-  coordinate(key: string, context: CausalContext, change: Parameters<typeof write>[3]) {
+  coordinate(key: string, context: CausalContext, change: Parameters<typeof applyWrite>[3]) {
     const base = this.ways.rules.stripped(this.get(key), this.floor);
     const dot = { actor: this.#actor, counter: this.#next(key, this.#actor, base) };
-    const written = write(base, context, dot, change);
+    const written = applyWrite(base, context, dot, change);
     this.put(key, written.versions);
     return { ...written, dot, round: this.floor.round };
   }
@@ -121,13 +125,13 @@ export class ModelNode {
   standIn(
     key: string,
     context: CausalContext,
-    change: Parameters<typeof write>[3],
+    change: Parameters<typeof applyWrite>[3],
     targets: readonly NodeId[],
   ) {
     const mine = this.hints.filter((hint) => hint.key === key && targets.includes(hint.target));
     const base = mine.map(({ versions }) => versions).reduce(merge, noVersions);
     const dot = { actor: this.#standIn, counter: this.#next(key, this.#standIn, base) };
-    const written = write(base, context, dot, change);
+    const written = applyWrite(base, context, dot, change);
     for (const target of targets) this.keep(key, target, written.versions);
     return { ...written, dot, round: 0 };
   }
@@ -221,7 +225,7 @@ export class ModelNode {
         this.sync();
         return { kind: "durable" };
       case "read-floor":
-        return { kind: "floor", floor: newsOf(this.floor), promised: this.promised };
+        return { kind: "floor", floor: toWatermarkUpdate(this.floor), promised: this.promised };
       case "raise-floor":
         this.#raise(work.floor);
         return { kind: "durable" };
@@ -230,11 +234,11 @@ export class ModelNode {
     }
   }
 
-  #raise(news: FloorNews): void {
+  #raise(news: WatermarkUpdate): void {
     if (news.round <= this.floor.round) return;
     const late = this.ways.lateCut?.();
     const events = late === undefined ? news.events : sortedEvents(late);
-    const floor = raised(this.floor, { ...news, events });
+    const floor = advanceWatermark(this.floor, { ...news, events });
     const isProven = this.ways.trustsOldDisk || this.promised >= floor.round;
     if (!isProven && this.data.size > 0) {
       for (const [key, versions] of [...this.data]) {
@@ -250,7 +254,9 @@ export class ModelNode {
 
   #state() {
     const held = [...this.data.values()];
-    const ends = held.flatMap(({ siblings }) => siblings.map((one) => endOf(one, siblings)));
+    const ends = held.flatMap(({ siblings }) =>
+      siblings.map((one) => collectableAt(one, siblings)),
+    );
     const expiring = ends.filter((end) => end > 0);
     const promised = this.ways.trustsOldDisk ? this.floor.round : this.promised;
     return {
@@ -259,7 +265,7 @@ export class ModelNode {
       promised,
       isSweeping: false,
       expiresFrom: expiring.length === 0 ? 0 : Math.min(...expiring),
-      reapable: held.filter(hasPast).length,
+      reapable: held.filter(hasCausalMetadata).length,
       tombstones: held.filter(isTombstone).length,
     };
   }
@@ -280,5 +286,5 @@ export class ModelNode {
 }
 
 function isTaken(base: Versions, dot: { actor: Actor; counter: number }): boolean {
-  return knows(base, dot) || siblingAt(base, dot) !== undefined;
+  return coversDot(base, dot) || siblingAt(base, dot) !== undefined;
 }

@@ -7,7 +7,7 @@ import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Random } from "../../src/core/base/random.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
-import { noFloor } from "../../src/core/versions/gc-watermark.ts";
+import { emptyWatermark } from "../../src/core/versions/gc-watermark.ts";
 import { type CleanupTown, keys } from "./cleanup-town.ts";
 
 export class ModelRing {
@@ -159,8 +159,8 @@ export class ModelRing {
     if (given.has(id)) {
       if (!this.#chance(20)) return;
       node.data.clear();
-      node.floor = noFloor;
-      node.guard = noFloor;
+      node.floor = emptyWatermark;
+      node.guard = emptyWatermark;
       node.promised = 0;
       node.sync();
     } else if (owner !== undefined && this.#town.meet(id, owner)) {

@@ -6,7 +6,7 @@
 
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Random } from "../../src/core/base/random.ts";
-import type { CleanupMessage } from "../../src/core/messages.ts";
+import type { GcMessage } from "../../src/core/messages.ts";
 import type { Ring } from "../../src/core/ring/ring.ts";
 import {
   Cleanup,
@@ -35,7 +35,7 @@ type Parcel =
       readonly kind: "cleanup";
       readonly from: NodeId;
       readonly to: NodeId;
-      readonly message: CleanupMessage;
+      readonly message: GcMessage;
     };
 
 export interface TownParts {
@@ -101,9 +101,9 @@ export class CleanupTown {
       liveness: {
         isLive,
         latencyMs: () => 1,
-        late: () => false,
-        answered: nothing,
-        missed: nothing,
+        recordSlowRequest: () => false,
+        recordReply: nothing,
+        recordTimeout: nothing,
       },
       standing: {
         of: () => (this.filling.has(id) ? "rebuilding" : "current"),
@@ -118,7 +118,7 @@ export class CleanupTown {
       },
       out: {
         send: (to, message) =>
-          this.#net.push({ kind: "cleanup", from: id, to, message: message as CleanupMessage }),
+          this.#net.push({ kind: "cleanup", from: id, to, message: message as GcMessage }),
         notice: ({ kind }) => {
           this.rounds += Number(kind === "cleaned");
         },

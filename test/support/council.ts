@@ -9,7 +9,7 @@ import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import { Epochs } from "../../src/core/consensus/epochs.ts";
 import { type Change, votersOf } from "../../src/core/consensus/proposer.ts";
 import { compareBallots, decodeVote } from "../../src/core/consensus/vote.ts";
-import type { Out, StoreOutcome, StoreWork } from "../../src/core/events.ts";
+import type { EffectSink, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import type { EpochMessage, Message } from "../../src/core/messages.ts";
 import { decodeRing, encodeRing } from "../../src/core/protocol/ring.ts";
 import { checkRing } from "../../src/core/ring/check-ring.ts";
@@ -172,7 +172,7 @@ export class Council {
     }
   }
 
-  #outOf(seat: Seat): Out {
+  #outOf(seat: Seat): EffectSink {
     const { life } = seat;
     return {
       send: (to, message) => {

@@ -5,7 +5,7 @@
 
 import { MerkleTree } from "../../src/core/anti-entropy/merkle.ts";
 import type { Hash, NodeId, Partition } from "../../src/core/base/ids.ts";
-import { type Key, nameOf, partitionOf } from "../../src/core/base/key.ts";
+import { type Key, partitionOf, toMapKey } from "../../src/core/base/key.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { digestOf, isSameHash } from "../../src/core/versions/digest.ts";
 import {
@@ -64,16 +64,16 @@ export class MemoryStore {
   }
 
   versionsOf(key: Key): Versions {
-    return this.data.get(nameOf(key))?.versions ?? noVersions;
+    return this.data.get(toMapKey(key))?.versions ?? noVersions;
   }
 
   /** True when the entry told something new. */
   join({ key, versions }: Entry): boolean {
-    const before = this.data.get(nameOf(key))?.versions;
+    const before = this.data.get(toMapKey(key))?.versions;
     const after = before === undefined ? versions : merge(before, versions);
     if (before !== undefined && isEqual(before, after)) return false;
     this.merged += 1;
-    this.data.set(nameOf(key), { key, versions: after });
+    this.data.set(toMapKey(key), { key, versions: after });
     const tree = this.#treeOf(partitionOf(key, this.#partitions));
     tree.replace(key, before && digestOf(before), digestOf(after));
     return true;
@@ -81,8 +81,8 @@ export class MemoryStore {
 
   keep(target: NodeId, { key, versions }: Entry): void {
     const kept = this.hints.get(target) ?? new Map<string, Entry>();
-    const before = kept.get(nameOf(key))?.versions ?? noVersions;
-    kept.set(nameOf(key), { key, versions: merge(before, versions) });
+    const before = kept.get(toMapKey(key))?.versions ?? noVersions;
+    kept.set(toMapKey(key), { key, versions: merge(before, versions) });
     this.hints.set(target, kept);
   }
 
@@ -106,9 +106,9 @@ export class MemoryStore {
       }
       case "drop-hints":
         for (const { key, digest } of work.entries) {
-          const held = this.hints.get(work.target)?.get(nameOf(key));
+          const held = this.hints.get(work.target)?.get(toMapKey(key));
           const isAsSent = held !== undefined && isSameHash(digestOf(held.versions), digest);
-          if (isAsSent) this.hints.get(work.target)?.delete(nameOf(key));
+          if (isAsSent) this.hints.get(work.target)?.delete(toMapKey(key));
         }
         return { kind: "durable" };
       default:
@@ -163,7 +163,7 @@ export class MemoryStore {
 
   #drop(partition: Partition): StoreOutcome {
     for (const { key, versions } of this.#of(partition)) {
-      this.data.delete(nameOf(key));
+      this.data.delete(toMapKey(key));
       this.#treeOf(partition).replace(key, digestOf(versions), undefined);
     }
     return { kind: "durable" };
@@ -188,7 +188,7 @@ export class MemoryStore {
 /** In the order of tokens, as the engine lists them. */
 function compareKeys(a: Key, b: Key): number {
   if (a.high !== b.high) return a.high - b.high;
-  return a.low - b.low || (nameOf(a) < nameOf(b) ? -1 : Number(nameOf(a) > nameOf(b)));
+  return a.low - b.low || (toMapKey(a) < toMapKey(b) ? -1 : Number(toMapKey(a) > toMapKey(b)));
 }
 
 function pageOf(entries: readonly Entry[], bytes: number): readonly Entry[] {

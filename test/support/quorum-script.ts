@@ -3,7 +3,7 @@
  * lower half says everything that happens, line by line. The words are listed in `actions`.
  */
 
-import type { Standing } from "../../src/core/messages.ts";
+import type { ReplicaStatus } from "../../src/core/messages.ts";
 import { emptyContext } from "../../src/core/versions/versions.ts";
 import { keyNamed, QuorumWorld, type WorldOptions } from "./quorum-world.ts";
 
@@ -67,7 +67,7 @@ const actions: Readonly<Record<string, (world: QuorumWorld, words: Words) => voi
     else store.failure = what === "fails" ? code : undefined;
   },
   standing(world, [node, standing]) {
-    world.node(id(node)).standing = standing as Standing;
+    world.node(id(node)).standing = standing as ReplicaStatus;
   },
   latency(world, [node, other, ms]) {
     world.node(id(node)).latencies.set(id(other), Number(ms));

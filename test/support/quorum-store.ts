@@ -4,15 +4,15 @@
  */
 
 import type { NodeId } from "../../src/core/base/ids.ts";
-import { type Key, nameOf } from "../../src/core/base/key.ts";
+import { type Key, toMapKey } from "../../src/core/base/key.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { compareKeys } from "../../src/core/requests/scan.ts";
 import {
+  applyWrite,
   type Entry,
   merge,
   noVersions,
   type Versions,
-  write,
 } from "../../src/core/versions/versions.ts";
 
 type Done = (outcome: StoreOutcome) => void;
@@ -37,19 +37,19 @@ export class QuorumStore {
   }
 
   versionsOf(key: Key): Versions {
-    return this.entries.get(nameOf(key))?.versions ?? noVersions;
+    return this.entries.get(toMapKey(key))?.versions ?? noVersions;
   }
 
   put(entry: Entry): void {
     const versions = merge(this.versionsOf(entry.key), entry.versions);
-    this.entries.set(nameOf(entry.key), { key: entry.key, versions });
+    this.entries.set(toMapKey(entry.key), { key: entry.key, versions });
   }
 
   keep(targets: readonly NodeId[], { key, versions }: Entry): void {
     for (const target of targets) {
       const held = this.hints.get(target) ?? new Map<string, Entry>();
-      const before = held.get(nameOf(key))?.versions ?? noVersions;
-      held.set(nameOf(key), { key, versions: merge(before, versions) });
+      const before = held.get(toMapKey(key))?.versions ?? noVersions;
+      held.set(toMapKey(key), { key, versions: merge(before, versions) });
       this.hints.set(target, held);
     }
   }
@@ -99,7 +99,7 @@ export class QuorumStore {
   #write(work: StoreWork & { readonly kind: "write" }, done: Done): void {
     const { key, context, change, targets, siblingsMax } = work;
     const dot = { actor: this.#actor, counter: this.#counter + 1 };
-    const written = write(this.#find(key, targets), context, dot, change);
+    const written = applyWrite(this.#find(key, targets), context, dot, change);
     const { length } = written.versions.siblings;
     if (length > siblingsMax) {
       done({ kind: "too-many-siblings", siblings: length, bytes: 0 });
@@ -108,7 +108,7 @@ export class QuorumStore {
     if (!written.isDuplicate) this.#counter += 1;
     const entry = { key, versions: written.versions };
     if (targets.length > 0) this.keep(targets, entry);
-    else this.entries.set(nameOf(key), entry);
+    else this.entries.set(toMapKey(key), entry);
     done({ kind: "written", round: 0, ...written });
     this.#whenDurable(() => done({ kind: "durable" }));
   }
@@ -116,7 +116,7 @@ export class QuorumStore {
   #find(key: Key, targets: readonly NodeId[]): Versions {
     if (targets.length === 0) return this.versionsOf(key);
     return targets
-      .map((target) => this.hints.get(target)?.get(nameOf(key))?.versions ?? noVersions)
+      .map((target) => this.hints.get(target)?.get(toMapKey(key))?.versions ?? noVersions)
       .reduce(merge);
   }
 

@@ -8,8 +8,8 @@ import type { NodeId, Partition } from "../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../src/core/base/key.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
 import type { Result } from "../../src/core/commands.ts";
-import type { Notice, Out } from "../../src/core/events.ts";
-import type { Message, ReplicaMessage, Standing } from "../../src/core/messages.ts";
+import type { EffectSink, Notice } from "../../src/core/events.ts";
+import type { Message, ReplicaMessage, ReplicaStatus } from "../../src/core/messages.ts";
 import type { LivenessView } from "../../src/core/node-context.ts";
 import { Coordinator } from "../../src/core/requests/coordinator.ts";
 import { type QuorumTuning, quorumDefaults } from "../../src/core/requests/pending-request.ts";
@@ -49,7 +49,7 @@ export class QuorumNode {
   readonly mute = new Set<NodeId>();
   /** Of whose present life it has not heard. */
   readonly strangers = new Set<NodeId>();
-  standing: Standing = "current";
+  standing: ReplicaStatus = "current";
   /** It has not met its peers yet: it says nothing of what it holds. */
   isStarting = false;
   readonly coordinator: Coordinator;
@@ -61,9 +61,9 @@ export class QuorumNode {
     const liveness: LivenessView = {
       isLive: (node) => node === id || !this.dead.has(node),
       latencyMs: (node) => this.latencies.get(node) ?? (node === id ? 0 : 1),
-      answered: (node, _now, tookMs) => this.answers.push({ node, tookMs }),
-      late: (node) => this.mute.has(node),
-      missed: (node) => this.missed.push(node),
+      recordReply: (node, _now, tookMs) => this.answers.push({ node, tookMs }),
+      recordSlowRequest: (node) => this.mute.has(node),
+      recordTimeout: (node) => this.missed.push(node),
     };
     const parts = {
       self: id,
@@ -233,7 +233,7 @@ export class QuorumWorld {
     );
   }
 
-  outOf(self: NodeId, node: QuorumNode): Out {
+  outOf(self: NodeId, node: QuorumNode): EffectSink {
     return {
       send: (to, message) => this.#send({ from: self, to, message }),
       store: (work, then) => {

@@ -8,8 +8,8 @@ import { Exchanges } from "../../src/core/anti-entropy/exchange.ts";
 import type { NodeId, Partition } from "../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../src/core/base/key.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
-import type { Notice, Out, StoreOutcome } from "../../src/core/events.ts";
-import { Handoff } from "../../src/core/hinted-handoff/handoff.ts";
+import type { EffectSink, Notice, StoreOutcome } from "../../src/core/events.ts";
+import { HintedHandoff } from "../../src/core/hinted-handoff/handoff.ts";
 import type { Message } from "../../src/core/messages.ts";
 import type { LivenessView } from "../../src/core/node-context.ts";
 import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
@@ -24,11 +24,11 @@ import {
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
 import {
+  applyWrite,
   type Change,
   contextOf,
   type Entry,
   emptyContext,
-  write,
 } from "../../src/core/versions/versions.ts";
 import { MemoryStore } from "./memory-store.ts";
 import { stubContext } from "./node-context.ts";
@@ -47,7 +47,7 @@ export interface TownOptions {
 
 interface Life {
   readonly exchanges: Exchanges;
-  readonly handoff: Handoff;
+  readonly handoff: HintedHandoff;
   readonly standing: Standing;
   readonly transfers: Transfers;
   readonly filled: Filled;
@@ -173,7 +173,7 @@ export class Town {
     const actor = (this.#wipes * 256 + at).toString(16).padStart(16, "0");
     const dot = { actor, counter: this.#counter };
     const context = isBlind ? emptyContext : contextOf(held);
-    const entry = { key, versions: write(held, context, dot, change).versions };
+    const entry = { key, versions: applyWrite(held, context, dot, change).versions };
     for (const node of nodes) this.store(node).join(entry);
     return entry;
   }
@@ -203,7 +203,7 @@ export class Town {
 
   #live(house: House): Life {
     const { id } = house;
-    const out: Out = {
+    const out: EffectSink = {
       send: (to, message) => this.#send(house, to, message),
       store: (work, then) => this.#store(house, () => house.store.run(work), then),
       notice: (notice) => this.notices.push({ node: id, notice }),
@@ -211,9 +211,9 @@ export class Town {
     const liveness: LivenessView = {
       isLive: (node) => node === id || this.#isReachable(id, node),
       latencyMs: () => 1,
-      late: () => false,
-      answered: () => {},
-      missed: () => {},
+      recordSlowRequest: () => false,
+      recordReply: () => {},
+      recordTimeout: () => {},
     };
     const random = seededRandom(this.#options.seed * 100 + id + this.now);
     const common = { ...stubContext(), self: id, out, random, liveness, ring: () => house.ring };
@@ -249,7 +249,7 @@ export class Town {
       askFilled: (node, partitions) => filled.ask(node, partitions),
       give: (pair, done) => exchanges.give(pair, done),
     });
-    const handoff = new Handoff({
+    const handoff = new HintedHandoff({
       ...common,
       share,
       startedOf: (node) => this.#houses.get(node)?.started,

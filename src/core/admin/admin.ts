@@ -5,9 +5,9 @@
 
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
-import type { Answer, Command, Result } from "../commands.ts";
+import type { Command, Result, ResultCallback } from "../commands.ts";
 import type { SurveyMessage } from "../messages.ts";
-import type { Propose, StandingView } from "../node-context.ts";
+import type { Propose, ReplicaStateView } from "../node-context.ts";
 import type { TransferReport } from "../rebalance/transfers.ts";
 import type { ScanCommand } from "../requests/scan.ts";
 import type { RingState } from "../ring/ring-state.ts";
@@ -60,14 +60,14 @@ const explainPart = 0.2;
 export interface AdminParts extends Omit<MembershipParts, "reports" | "announce"> {
   readonly r: number;
   readonly w: number;
-  readonly standing: StandingView;
+  readonly standing: ReplicaStateView;
   /** It was put back from an old copy, and waits for others to tell it its votes. */
   hasForgottenVotes(): boolean;
   /** A ring of this generation will be forced: in it this node may vote, whatever it forgot. */
   expectForced(generation: number): void;
   transfers(): readonly TransferReport[];
   cleanup(): CleanupReport;
-  scan(now: Millis, command: ScanCommand, answer: Answer): void;
+  scan(now: Millis, command: ScanCommand, answer: ResultCallback): void;
   /** Compares every partition that this node holds with its other holders, now. */
   repair(done: (outcome: Repaired) => void): void;
 }
@@ -128,7 +128,7 @@ export class Admin {
   }
 
   /** `by` is whoever the edge has let in, for the record of what was changed. */
-  request(now: Millis, command: AdminCommand, by: string, reply: Answer): void {
+  request(now: Millis, command: AdminCommand, by: string, reply: ResultCallback): void {
     this.#now = now;
     const answer = this.#recorded(command, by, reply);
     const given = tryParseJson(command.arguments || "{}");
@@ -144,7 +144,11 @@ export class Admin {
   }
 
   /** What changes something is told when it has ended, however it did. */
-  #recorded({ name, arguments: detail }: AdminCommand, by: string, reply: Answer): Answer {
+  #recorded(
+    { name, arguments: detail }: AdminCommand,
+    by: string,
+    reply: ResultCallback,
+  ): ResultCallback {
     if (!changing.has(name)) return reply;
     return (result) => {
       const outcome = result.kind === "failed" ? result.code : "ok";

@@ -7,7 +7,7 @@
 import { failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Result } from "../commands.ts";
-import type { Out, StoreOutcome } from "../events.ts";
+import type { EffectSink, StoreOutcome } from "../events.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { Run } from "./handler.ts";
 
@@ -61,7 +61,7 @@ export function faultOfCheckpointName(name: string): string | undefined {
 }
 
 export function answerCheckpoint(
-  { self, out }: { readonly self: NodeId; readonly out: Out },
+  { self, out }: { readonly self: NodeId; readonly out: EffectSink },
   { name, node }: CheckpointQuestion,
   answer: (report: CheckpointReport) => void,
 ): void {

@@ -1,6 +1,6 @@
 /** The signature of admin command handlers, and their JSON input and output. */
 import type { Millis } from "../base/ids.ts";
-import type { Answer, Result } from "../commands.ts";
+import type { Result, ResultCallback } from "../commands.ts";
 
 export type Given = Readonly<Record<string, unknown>>;
 
@@ -8,7 +8,7 @@ export interface AdminRequest {
   readonly now: Millis;
   readonly deadlineMs: Millis;
   readonly given: Given;
-  readonly answer: Answer;
+  readonly answer: ResultCallback;
 }
 
 export type Run = (request: AdminRequest) => void;

@@ -6,7 +6,7 @@
 
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
-import { stagedMax } from "../base/limits.ts";
+import { stagedChangesMax } from "../base/limits.ts";
 import type { Result } from "../commands.ts";
 import type { Propose, RingChange } from "../node-context.ts";
 import { admit, applied } from "../ring/membership-changes.ts";
@@ -111,7 +111,7 @@ function plan(parts: MembershipParts, { deadlineMs, given, answer }: AdminReques
   const named = given["changes"];
   const { state } = parts.ring();
   const changes = Array.isArray(named)
-    ? named.slice(0, stagedMax).map((one: unknown) => changeIn((one ?? {}) as Given, state))
+    ? named.slice(0, stagedChangesMax).map((one: unknown) => changeIn((one ?? {}) as Given, state))
     : state.staged;
   const wrong = changes.find((change) => change.kind === "failed");
   if (wrong?.kind === "failed") {

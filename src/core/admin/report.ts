@@ -7,8 +7,8 @@ import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
 import { type Key, keyOf } from "../base/key.ts";
 import { protocolVersionMax, releaseVersion } from "../base/protocol-version.ts";
 import type { StoreOutcome } from "../events.ts";
-import type { Standing } from "../messages.ts";
-import type { NodeContext, StandingView } from "../node-context.ts";
+import type { ReplicaStatus } from "../messages.ts";
+import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import type { TransferReport } from "../rebalance/transfers.ts";
 import { movesUnderWay } from "../ring/active-moves.ts";
 import type { RingState } from "../ring/ring-state.ts";
@@ -43,7 +43,7 @@ export interface StateReport {
 }
 
 export interface VersionsReport {
-  readonly standing: Standing;
+  readonly standing: ReplicaStatus;
   readonly versions: DescribedVersions;
 }
 
@@ -52,7 +52,7 @@ export interface TransfersReport {
 }
 
 export interface ReportParts extends NodeContext {
-  readonly standing: StandingView;
+  readonly standing: ReplicaStateView;
   hasForgottenVotes(): boolean;
   transfers(): readonly TransferReport[];
 }

@@ -6,7 +6,7 @@
 
 import { failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
-import type { Answer } from "../commands.ts";
+import type { ResultCallback } from "../commands.ts";
 import type { ScanCommand } from "../requests/scan.ts";
 import { type Entry, noVersions } from "../versions/versions.ts";
 import type { Given } from "./handler.ts";
@@ -17,8 +17,8 @@ import { isBucket, isHexKey, isObject } from "./survey-schema.ts";
 export function scanBuckets(
   { partition, limit, after, prefix = "", namesOnly }: Given,
   deadlineMs: Millis,
-  scan: (command: ScanCommand, answer: Answer) => void,
-  answer: Answer,
+  scan: (command: ScanCommand, answer: ResultCallback) => void,
+  answer: ResultCallback,
 ): void {
   if (
     typeof partition !== "number" ||

@@ -5,7 +5,7 @@
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import type { Out, StoreOutcome, StoreWork } from "../events.ts";
+import type { EffectSink, StoreOutcome, StoreWork } from "../events.ts";
 import type { TreeMessage } from "../messages.ts";
 
 export type WalkEnd =
@@ -19,7 +19,7 @@ export type WalkEnd =
 export interface DialogueParts {
   readonly peer: NodeId;
   readonly partition: Partition;
-  readonly out: Out;
+  readonly out: EffectSink;
   readonly timeoutMs: Millis;
   /** The number of the next question. */
   nextExchange(): number;

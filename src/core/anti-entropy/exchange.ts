@@ -11,7 +11,7 @@
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { NumberTable } from "../base/number-table.ts";
 import type { PartitionRound, TreeMessage } from "../messages.ts";
-import type { FillingView, NodeContext } from "../node-context.ts";
+import type { NodeContext, RebuildView } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { WalkEnd } from "./channel.ts";
 import { Responder } from "./responder.ts";
@@ -44,7 +44,7 @@ const shareMin = 0.02;
 const howToFill = { isThorough: true, isFilling: true } as const;
 
 export interface ExchangeParts extends NodeContext {
-  readonly standing: FillingView;
+  readonly standing: RebuildView;
   /** The peer is in another clean-up round. */
   onRound(now: Millis, peer: NodeId, theirs: PartitionRound): void;
 }
@@ -182,7 +182,7 @@ export class Exchanges {
 
   #beginFillings(now: Millis): void {
     let left = fillingsAtOnce;
-    for (const { partition, peers } of this.#parts.standing.fillings()) {
+    for (const { partition, peers } of this.#parts.standing.pendingRebuilds()) {
       if (left === 0) return;
       // One peer after the other: what the first has brought, the next need not. Partitions begin
       // with different peers, which share the work.
@@ -273,9 +273,9 @@ export class Exchanges {
     if (end.kind === "failed") {
       const { retryMs } = tuning;
       this.#restUntil.set(name, now + retryMs / 2 + this.#parts.random.below(retryMs));
-      if (end.why === "silent") this.#parts.liveness.missed(peer, now);
+      if (end.why === "silent") this.#parts.liveness.recordTimeout(peer, now);
     } else if (end.kind === "equal" || how.isThorough) {
-      this.#parts.standing.visited(partition, peer, walk.begunAt);
+      this.#parts.standing.recordExchange(partition, peer, walk.begunAt);
     }
     if (end.kind === "repaired" && end.sent + end.received > 0) {
       const { sent, received } = end;

@@ -5,8 +5,8 @@
  */
 
 import type { Hash, Millis, Partition } from "../base/ids.ts";
-import { nameOf } from "../base/key.ts";
-import { pageBytesAim } from "../base/limits.ts";
+import { toMapKey } from "../base/key.ts";
+import { pageBytesTarget } from "../base/limits.ts";
 import type { KeyDigest } from "../messages.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
 import type { Entry } from "../versions/versions.ts";
@@ -117,7 +117,7 @@ export class Trade {
       this.#received += changed;
       // Where this side had the key too, what it holds now may be news to the peer.
       const shared = entries.filter(({ key }) => this.#shared.has(tokenName(key)));
-      for (const { key, versions } of shared) this.#theirs.set(nameOf(key), digestOf(versions));
+      for (const { key, versions } of shared) this.#theirs.set(toMapKey(key), digestOf(versions));
       this.#push = [...this.#push, ...shared.map(({ key: { high, low } }) => ({ high, low }))];
       this.#dialogue.turnPage(now, (later) => this.#pullNext(later));
     });
@@ -130,11 +130,11 @@ export class Trade {
       return;
     }
     const { partition } = this.#dialogue;
-    const work = { kind: "by-token", partition, tokens, bytes: pageBytesAim } as const;
+    const work = { kind: "by-token", partition, tokens, bytes: pageBytesTarget } as const;
     this.#dialogue.store(work, "entries", ({ entries, round }, later) => {
       this.#push = withoutPage(this.#push, tokens.length, entries);
       const news = entries.filter(({ key, versions }) => {
-        const theirs = this.#theirs.get(nameOf(key));
+        const theirs = this.#theirs.get(toMapKey(key));
         return theirs === undefined || !isSameHash(theirs, digestOf(versions));
       });
       if (news.length === 0) this.#dialogue.turnPage(later, (at) => this.#pushNext(at));

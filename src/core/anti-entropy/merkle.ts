@@ -7,7 +7,7 @@
  * Two trees over the same keys with the same versions are equal; a difference goes unseen with
  * a chance of 2^-64. Hashes are two 32-bit lanes side by side, because V8 has no cheap 64 bits.
  */
-import { type Hash, noHash, type Partition } from "../base/ids.ts";
+import { type Hash, type Partition, zeroHash } from "../base/ids.ts";
 
 /** Children of a node, on both levels. */
 export const fanOut = 32;
@@ -103,7 +103,7 @@ export class MerkleTree {
 
   #at(at: number): Hash {
     const lanes = this.#lanes;
-    if (lanes === undefined) return noHash;
+    if (lanes === undefined) return zeroHash;
     return { high: (lanes[at] ?? 0) >>> 0, low: (lanes[at + 1] ?? 0) >>> 0 };
   }
 }

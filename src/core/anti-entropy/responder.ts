@@ -5,7 +5,7 @@
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
-import { pageBytesAim } from "../base/limits.ts";
+import { pageBytesTarget } from "../base/limits.ts";
 import type { StoreOutcome, StoreWork } from "../events.ts";
 import type { PartitionRound, TreeMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
@@ -69,7 +69,7 @@ export class Responder {
           this.#close(from, message, "refused");
           return;
         }
-        const work = { kind: "by-token", partition, tokens, bytes: pageBytesAim } as const;
+        const work = { kind: "by-token", partition, tokens, bytes: pageBytesTarget } as const;
         this.#work(from, message, work, (outcome) => {
           if (outcome.kind !== "entries") return "busy";
           const { entries, round } = outcome;

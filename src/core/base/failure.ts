@@ -3,9 +3,9 @@
 export function failed(
   code: string,
   message: string,
-  more: { readonly applied?: Failed["applied"]; readonly retryAfterMs?: number } = {},
+  options: { readonly applied?: Failed["applied"]; readonly retryAfterMs?: number } = {},
 ): Failed {
-  const { applied = "no", retryAfterMs = 0 } = more;
+  const { applied = "no", retryAfterMs = 0 } = options;
   return { kind: "failed", code, message, applied, retryAfterMs };
 }
 

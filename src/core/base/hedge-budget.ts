@@ -4,25 +4,25 @@
  */
 
 /** Bucket capacity in hedged reads, which lets a short latency spike be hedged in full. */
-const savedMax = 16;
+const burstMax = 16;
 
-export class Hedges {
+export class HedgeBudget {
   readonly #oneIn: number;
   /** Each read adds one token. A hedged read costs `oneIn` tokens. */
-  #saved: number;
+  #tokens: number;
 
   constructor(oneIn: number) {
     this.#oneIn = oneIn;
-    this.#saved = oneIn;
+    this.#tokens = oneIn;
   }
 
-  earn(): void {
-    if (this.#saved < savedMax * this.#oneIn) this.#saved += 1;
+  recordRead(): void {
+    if (this.#tokens < burstMax * this.#oneIn) this.#tokens += 1;
   }
 
-  take(): boolean {
-    if (this.#saved < this.#oneIn) return false;
-    this.#saved -= this.#oneIn;
+  tryAcquire(): boolean {
+    if (this.#tokens < this.#oneIn) return false;
+    this.#tokens -= this.#oneIn;
     return true;
   }
 }

@@ -27,4 +27,4 @@ export interface Hash {
   readonly low: number;
 }
 
-export const noHash: Hash = { high: 0, low: 0 };
+export const zeroHash: Hash = { high: 0, low: 0 };

@@ -4,7 +4,7 @@
  */
 
 import type { Partition } from "./ids.ts";
-import { md5Head } from "./md5.ts";
+import { md5First64 } from "./md5.ts";
 
 export interface Key {
   /** "" is the default bucket. */
@@ -16,11 +16,11 @@ export interface Key {
 }
 
 const encoder = new TextEncoder();
-const none = new Uint8Array(0);
+const emptyBytes = new Uint8Array(0);
 
 export function keyOf(bucket: string, bytes: Uint8Array): Key {
-  const prefix = bucket === "" ? none : encoder.encode(`${bucket}\0`);
-  const { high, low } = md5Head(prefix, bytes);
+  const prefix = bucket === "" ? emptyBytes : encoder.encode(`${bucket}\0`);
+  const { high, low } = md5First64(prefix, bytes);
   return { bucket, bytes, high, low };
 }
 
@@ -30,7 +30,7 @@ export function partitionOf(key: Pick<Key, "high">, partitions: number): Partiti
 }
 
 /** Returns a unique string for use as a Map key. `Reflect.apply` is twice as fast as a spread. */
-export function nameOf({ bucket, bytes }: Key): string {
+export function toMapKey({ bucket, bytes }: Key): string {
   const text: string = Reflect.apply(String.fromCharCode, undefined, bytes);
   return `${bucket}\0${text}`;
 }

@@ -22,22 +22,22 @@ export const siblingSetBytesMax = 16 << 20;
 export const contextBytesMax = 8 << 10;
 export const frameBytesMax = 80 << 20;
 /** Messages are batched into one frame until it reaches this size. */
-export const frameBytesAim = 64 << 10;
+export const frameBytesTarget = 64 << 10;
 /** Target size of a hint batch, a scan page or an anti-entropy page. */
-export const pageBytesAim = 64 << 10;
+export const pageBytesTarget = 64 << 10;
 export const membersMax = 1000;
 /** Bounded because every node and client holds the settings of all buckets. */
 export const bucketsMax = 1000;
 /** Staged membership changes per plan. */
-export const stagedMax = 100;
+export const stagedChangesMax = 100;
 /**
  * Epoch numbers reserved per generation. `ring force` skips far enough ahead that fenced-off
  * members never catch up, so a higher epoch is always newer.
  */
-export const generationEpochs = 1_000_000;
+export const epochsPerGeneration = 1_000_000;
 /** Incarnations that a node records for itself and for each peer. */
-export const ownLivesMax = 64;
-export const seenLivesMax = 16;
+export const ownIncarnationsMax = 64;
+export const peerIncarnationsMax = 16;
 export const deadlineMsDefault = 5_000;
 export const deadlineMsMin = 10;
 export const deadlineMsMax = 60_000;

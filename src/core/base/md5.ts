@@ -10,18 +10,18 @@ const block = new Int32Array(16);
 const state = new Int32Array(4);
 
 /** The first 64 bits of MD5(prefix followed by bytes). */
-export function md5Head(
+export function md5First64(
   prefix: Uint8Array,
   bytes: Uint8Array,
 ): { readonly high: number; readonly low: number } {
   digest(prefix, bytes);
-  return { high: swapped(state[0]!), low: swapped(state[1]!) };
+  return { high: swapBytes(state[0]!), low: swapBytes(state[1]!) };
 }
 
 /** The whole digest as 32 lower-case hex digits. */
 export function md5Hex(bytes: Uint8Array): string {
   digest(new Uint8Array(0), bytes);
-  return [...state].map((word) => swapped(word).toString(16).padStart(8, "0")).join("");
+  return [...state].map((word) => swapBytes(word).toString(16).padStart(8, "0")).join("");
 }
 
 function digest(prefix: Uint8Array, bytes: Uint8Array): void {
@@ -34,9 +34,9 @@ function digest(prefix: Uint8Array, bytes: Uint8Array): void {
   const padded = ((length + 8) >>> 6) * 64 + 64;
   for (let at = 0; at < padded; at += 64) {
     for (let i = 0; i < 16; i++) block[i] = 0;
-    take(prefix, at, 0);
-    take(bytes, at, prefix.length);
-    if (length >= at && length < at + 64) put(length - at, 0x80);
+    copyIntoBlock(prefix, at, 0);
+    copyIntoBlock(bytes, at, prefix.length);
+    if (length >= at && length < at + 64) setBlockByte(length - at, 0x80);
     if (at + 64 === padded) {
       block[14] = length << 3;
       block[15] = Math.floor(length / 536870912);
@@ -46,12 +46,12 @@ function digest(prefix: Uint8Array, bytes: Uint8Array): void {
 }
 
 /** Copies the overlap of `bytes` (message offset `from`) into the block at message offset `at`. */
-function take(bytes: Uint8Array, at: number, from: number): void {
+function copyIntoBlock(bytes: Uint8Array, at: number, from: number): void {
   const end = Math.min(bytes.length, at + 64 - from);
-  for (let i = Math.max(0, at - from); i < end; i++) put(from + i - at, bytes[i]!);
+  for (let i = Math.max(0, at - from); i < end; i++) setBlockByte(from + i - at, bytes[i]!);
 }
 
-function put(at: number, byte: number): void {
+function setBlockByte(at: number, byte: number): void {
   block[at >>> 2]! |= byte << ((at & 3) * 8);
 }
 
@@ -109,7 +109,7 @@ function mixBlock(): void {
 }
 
 /** MD5 words are little-endian, but tokens are big-endian. */
-function swapped(word: number): number {
+function swapBytes(word: number): number {
   const outer = (word << 24) | ((word >>> 24) & 0xff);
   return (outer | ((word & 0xff00) << 8) | ((word >>> 8) & 0xff00)) >>> 0;
 }

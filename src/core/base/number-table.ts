@@ -9,10 +9,10 @@
 
 const slotsMin = 64;
 /** Keys are non-negative, so -1 can mark an empty slot. */
-const free = -1;
+const emptySlot = -1;
 
 export class NumberTable<T> {
-  #numbers = new Float64Array(slotsMin).fill(free);
+  #keys = new Float64Array(slotsMin).fill(emptySlot);
   #items: (T | undefined)[] = new Array(slotsMin).fill(undefined);
   #size = 0;
 
@@ -20,80 +20,80 @@ export class NumberTable<T> {
     return this.#size;
   }
 
-  get(number: number): T | undefined {
-    const numbers = this.#numbers;
-    const mask = numbers.length - 1;
-    for (let at = slotOf(number, mask); ; at = (at + 1) & mask) {
-      const found = numbers[at];
-      if (found === number) return this.#items[at];
-      if (found === free) return undefined;
+  get(key: number): T | undefined {
+    const keys = this.#keys;
+    const mask = keys.length - 1;
+    for (let at = slotOf(key, mask); ; at = (at + 1) & mask) {
+      const found = keys[at];
+      if (found === key) return this.#items[at];
+      if (found === emptySlot) return undefined;
     }
   }
 
   /** The key must not be in the table yet. */
-  add(number: number, item: T): void {
-    if (2 * this.#size >= this.#numbers.length) this.#grow();
-    const mask = this.#numbers.length - 1;
-    let at = slotOf(number, mask);
-    while (this.#numbers[at] !== free) at = (at + 1) & mask;
-    this.#numbers[at] = number;
+  add(key: number, item: T): void {
+    if (2 * this.#size >= this.#keys.length) this.#grow();
+    const mask = this.#keys.length - 1;
+    let at = slotOf(key, mask);
+    while (this.#keys[at] !== emptySlot) at = (at + 1) & mask;
+    this.#keys[at] = key;
     this.#items[at] = item;
     this.#size += 1;
   }
 
   /** Removes and returns the item with this key. */
-  take(number: number): T | undefined {
-    const numbers = this.#numbers;
-    const mask = numbers.length - 1;
-    let at = slotOf(number, mask);
-    for (; numbers[at] !== number; at = (at + 1) & mask) {
-      if (numbers[at] === free) return undefined;
+  take(key: number): T | undefined {
+    const keys = this.#keys;
+    const mask = keys.length - 1;
+    let at = slotOf(key, mask);
+    for (; keys[at] !== key; at = (at + 1) & mask) {
+      if (keys[at] === emptySlot) return undefined;
     }
     const item = this.#items[at];
     this.#size -= 1;
-    this.#close(at, mask);
+    this.#closeGap(at, mask);
     return item;
   }
 
   /** Returns the keys in ascending order. */
-  numbers(): readonly number[] {
-    return [...this.#numbers.filter((number) => number !== free).sort()];
+  keys(): readonly number[] {
+    return [...this.#keys.filter((key) => key !== emptySlot).sort()];
   }
 
   clear(): void {
-    this.#numbers.fill(free);
+    this.#keys.fill(emptySlot);
     this.#items.fill(undefined);
     this.#size = 0;
   }
 
   /** Backward-shift deletion: moves displaced entries into the gap to keep probe chains intact. */
-  #close(from: number, mask: number): void {
-    const numbers = this.#numbers;
+  #closeGap(from: number, mask: number): void {
+    const keys = this.#keys;
     const items = this.#items;
     let gap = from;
-    for (let at = (gap + 1) & mask; numbers[at] !== free; at = (at + 1) & mask) {
-      const home = slotOf(numbers[at]!, mask);
+    for (let at = (gap + 1) & mask; keys[at] !== emptySlot; at = (at + 1) & mask) {
+      const home = slotOf(keys[at]!, mask);
       if (((at - home) & mask) < ((at - gap) & mask)) continue;
-      numbers[gap] = numbers[at]!;
+      keys[gap] = keys[at]!;
       items[gap] = items[at];
       gap = at;
     }
-    numbers[gap] = free;
+    keys[gap] = emptySlot;
     items[gap] = undefined;
   }
 
   #grow(): void {
-    const numbers = this.#numbers;
+    const keys = this.#keys;
     const items = this.#items;
-    this.#numbers = new Float64Array(2 * numbers.length).fill(free);
-    this.#items = new Array(2 * numbers.length).fill(undefined);
+    this.#keys = new Float64Array(2 * keys.length).fill(emptySlot);
+    this.#items = new Array(2 * keys.length).fill(undefined);
     this.#size = 0;
-    for (let at = 0; at < numbers.length; at++) {
-      if (numbers[at] !== free) this.add(numbers[at]!, items[at] as T);
+    for (let at = 0; at < keys.length; at++) {
+      if (keys[at] !== emptySlot) this.add(keys[at]!, items[at] as T);
     }
   }
 }
 
-function slotOf(number: number, mask: number): number {
-  return Math.imul(number, 0x9e3779b1) & mask;
+function slotOf(key: number, mask: number): number {
+  return Math.imul(key, 0x9e3779b1) & mask;
 }

@@ -16,18 +16,18 @@ export function sipHash(key: Uint8Array, bytes: Uint8Array, length = bytes.lengt
   let c0 = readU32(key, 0) ^ 0x6e657261;
   let d1 = readU32(key, 12) ^ 0x74656462;
   let d0 = readU32(key, 8) ^ 0x79746573;
-  const whole = length & ~7;
+  const alignedLength = length & ~7;
   // Two extra iterations handle the final partial word and the finalization rounds.
-  for (let at = 0; at <= whole + 8; at += 8) {
+  for (let at = 0; at <= alignedLength + 8; at += 8) {
     let high = 0;
     let low = 0;
     let rounds = 2;
-    if (at < whole) {
+    if (at < alignedLength) {
       high = readU32(bytes, at + 4) | 0;
       low = readU32(bytes, at) | 0;
-    } else if (at === whole) {
-      high = (length << 24) | bytesAt(bytes, at + 4, length);
-      low = bytesAt(bytes, at, Math.min(length, at + 4));
+    } else if (at === alignedLength) {
+      high = (length << 24) | readPartialWord(bytes, at + 4, length);
+      low = readPartialWord(bytes, at, Math.min(length, at + 4));
     } else {
       c0 ^= 0xff;
       rounds = 4;
@@ -37,29 +37,29 @@ export function sipHash(key: Uint8Array, bytes: Uint8Array, length = bytes.lengt
     for (; rounds > 0; rounds--) {
       a0 = (a0 + b0) | 0;
       a1 = (a1 + b1 + (a0 >>> 0 < b0 >>> 0 ? 1 : 0)) | 0;
-      let turned = (b1 << 13) | (b0 >>> 19);
+      let temp = (b1 << 13) | (b0 >>> 19);
       b0 = ((b0 << 13) | (b1 >>> 19)) ^ a0;
-      b1 = turned ^ a1;
+      b1 = temp ^ a1;
       c0 = (c0 + d0) | 0;
       c1 = (c1 + d1 + (c0 >>> 0 < d0 >>> 0 ? 1 : 0)) | 0;
-      turned = (d1 << 16) | (d0 >>> 16);
+      temp = (d1 << 16) | (d0 >>> 16);
       d0 = ((d0 << 16) | (d1 >>> 16)) ^ c0;
-      d1 = turned ^ c1;
+      d1 = temp ^ c1;
       // A rotation by 32 bits swaps the halves.
-      turned = (a1 + d0) | 0;
-      a1 = (a0 + d1 + (turned >>> 0 < d0 >>> 0 ? 1 : 0)) | 0;
-      a0 = turned;
-      turned = (d1 << 21) | (d0 >>> 11);
+      temp = (a1 + d0) | 0;
+      a1 = (a0 + d1 + (temp >>> 0 < d0 >>> 0 ? 1 : 0)) | 0;
+      a0 = temp;
+      temp = (d1 << 21) | (d0 >>> 11);
       d0 = ((d0 << 21) | (d1 >>> 11)) ^ a0;
-      d1 = turned ^ a1;
+      d1 = temp ^ a1;
       c0 = (c0 + b0) | 0;
       c1 = (c1 + b1 + (c0 >>> 0 < b0 >>> 0 ? 1 : 0)) | 0;
-      turned = (b1 << 17) | (b0 >>> 15);
+      temp = (b1 << 17) | (b0 >>> 15);
       b0 = ((b0 << 17) | (b1 >>> 15)) ^ c0;
-      b1 = turned ^ c1;
-      turned = c0;
+      b1 = temp ^ c1;
+      temp = c0;
       c0 = c1;
-      c1 = turned;
+      c1 = temp;
     }
     a1 ^= high;
     a0 ^= low;
@@ -68,7 +68,7 @@ export function sipHash(key: Uint8Array, bytes: Uint8Array, length = bytes.lengt
 }
 
 /** Reads up to four bytes as a little-endian word. Returns 0 if `end <= at`. */
-function bytesAt(bytes: Uint8Array, at: number, end: number): number {
+function readPartialWord(bytes: Uint8Array, at: number, end: number): number {
   let word = 0;
   for (let i = at; i < end; i++) word |= bytes[i]! << (8 * (i - at));
   return word;

@@ -12,20 +12,20 @@ let slab = new Uint8Array(slabBytes);
 let used = 0;
 
 /** Copies the first `length` bytes. The caller owns the copy. */
-export function copyOf(bytes: Uint8Array, length = bytes.length): Uint8Array {
+export function copyToSlab(bytes: Uint8Array, length = bytes.length): Uint8Array {
   // Avoid `slice`, which returns a view when `bytes` is a Buffer.
   const source = new Uint8Array(bytes.buffer, bytes.byteOffset, length);
   if (length > sharedBytesMax) return new Uint8Array(source);
-  const copy = placeFor(length);
+  const copy = allocate(length);
   copy.set(source);
   return copy;
 }
 
 /** Returns undefined if the text is not ASCII or is longer than `sharedBytesMax`. */
-export function asciiOf(text: string): Uint8Array | undefined {
+export function tryEncodeAscii(text: string): Uint8Array | undefined {
   const { length } = text;
   if (length > sharedBytesMax) return undefined;
-  const copy = placeFor(length);
+  const copy = allocate(length);
   for (let i = 0; i < length; i++) {
     const code = text.charCodeAt(i);
     if (code >= 0x80) return undefined;
@@ -34,7 +34,7 @@ export function asciiOf(text: string): Uint8Array | undefined {
   return copy;
 }
 
-function placeFor(length: number): Uint8Array {
+function allocate(length: number): Uint8Array {
   if (used + length > slabBytes) {
     slab = new Uint8Array(slabBytes);
     used = 0;

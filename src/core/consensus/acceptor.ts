@@ -5,7 +5,7 @@
  */
 
 import type { Millis } from "../base/ids.ts";
-import type { Out } from "../events.ts";
+import type { EffectSink } from "../events.ts";
 import type { Ballot } from "../messages.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import {
@@ -19,7 +19,7 @@ import {
 } from "./vote.ts";
 
 export interface AcceptorParts {
-  readonly out: Out;
+  readonly out: EffectSink;
   /** The state in force; votes are for the epoch after it. */
   state(): RingState;
   /** The record cannot be read: it may hold a vote for this epoch. */

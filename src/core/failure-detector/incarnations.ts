@@ -16,8 +16,8 @@
  */
 
 import type { Millis, NodeId } from "../base/ids.ts";
-import { membersMax, ownLivesMax, seenLivesMax } from "../base/limits.ts";
-import type { Heartbeat, Life, LivesMessage } from "../messages.ts";
+import { membersMax, ownIncarnationsMax, peerIncarnationsMax } from "../base/limits.ts";
+import type { Heartbeat, Incarnation, IncarnationMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { readLives, writeLives } from "../protocol/incarnations.ts";
 import { Malformed, Reader } from "../protocol/reader.ts";
@@ -51,13 +51,13 @@ const asksMax = 32;
 export class Lives {
   readonly #parts: LivesParts;
   /** Of this directory; the last is the present one. Undefined until it was read. */
-  #own: readonly Life[] | undefined;
-  #seen: Map<NodeId, readonly Life[]> | undefined;
+  #own: readonly Incarnation[] | undefined;
+  #seen: Map<NodeId, readonly Incarnation[]> | undefined;
   /** Heartbeats up to this one may be told. */
   #ceiling = 0;
   readonly #answered = new Set<NodeId>();
   /** Lives that this directory does not know, until they are accounted for. */
-  #forgotten: readonly Life[] = [];
+  #forgotten: readonly Incarnation[] = [];
   /** Everything held is compared with others in this life, or was. */
   #isForgetful = false;
   #isSavingOwn = false;
@@ -103,12 +103,12 @@ export class Lives {
     const lives = this.#seen.get(node) ?? [];
     const known = lives.find((life) => life.started === started);
     if (known !== undefined && known.heartbeat >= heartbeat) return;
-    this.#seen.set(node, withLife(lives, { started, heartbeat }, seenLivesMax));
+    this.#seen.set(node, withLife(lives, { started, heartbeat }, peerIncarnationsMax));
     if (known === undefined) this.#hasNewLife = true;
     else this.#hasNewHeartbeat = true;
   }
 
-  receive(now: Millis, from: NodeId, message: LivesMessage): void {
+  receive(now: Millis, from: NodeId, message: IncarnationMessage): void {
     if (message.kind === "lives-ask") this.#answer(from, message);
     else if (message.started === this.#parts.started) this.#learn(now, from, message.forgotten);
   }
@@ -138,7 +138,10 @@ export class Lives {
   }
 
   /** Tells whoever asks of the lives that its record does not cover, and forgets the others. */
-  #answer(from: NodeId, { started, lives }: LivesMessage & { readonly kind: "lives-ask" }): void {
+  #answer(
+    from: NodeId,
+    { started, lives }: IncarnationMessage & { readonly kind: "lives-ask" },
+  ): void {
     if (this.#seen === undefined) return;
     this.heard({ node: from, started, heartbeat: 0 });
     const seen = this.#seen.get(from) ?? [];
@@ -151,7 +154,7 @@ export class Lives {
     this.#parts.out.send(from, { kind: "lives", started, forgotten });
   }
 
-  #learn(now: Millis, from: NodeId, forgotten: readonly Life[]): void {
+  #learn(now: Millis, from: NodeId, forgotten: readonly Incarnation[]): void {
     this.#answered.add(from);
     const own = this.#own ?? [];
     const news = forgotten.filter((life) => {
@@ -159,7 +162,7 @@ export class Lives {
     });
     const [first] = news;
     if (first === undefined) return;
-    for (const life of news) this.#forgotten = withLife(this.#forgotten, life, ownLivesMax);
+    for (const life of news) this.#forgotten = withLife(this.#forgotten, life, ownIncarnationsMax);
     this.#parts.out.notice({ kind: "forgotten", teller: from, started: first.started });
     // Whatever was forgotten was done before this start, so one comparison of all is enough.
     if (this.#isForgetful) return;
@@ -170,7 +173,7 @@ export class Lives {
   /** Whatever was forgotten, everything held has been compared since. */
   #account(): void {
     for (const life of this.#forgotten) {
-      this.#own = withLife(this.#own ?? [], life, ownLivesMax);
+      this.#own = withLife(this.#own ?? [], life, ownIncarnationsMax);
     }
     this.#forgotten = [];
     this.#saveOwn();
@@ -181,7 +184,7 @@ export class Lives {
     if (this.#own === undefined || this.#isSavingOwn) return;
     const { started, out } = this.#parts;
     const heartbeat = this.#parts.heartbeat() + tuning.block;
-    this.#own = withLife(this.#own, { started, heartbeat }, ownLivesMax);
+    this.#own = withLife(this.#own, { started, heartbeat }, ownIncarnationsMax);
     this.#isSavingOwn = true;
     const bytes = encodeLives(this.#own);
     out.store({ kind: "save-meta", name: ownName, bytes }, (outcome, later) => {
@@ -223,7 +226,7 @@ function isThere({ state }: RingView, node: NodeId): boolean {
 const recordVersion = 1;
 const nodeBytesMin = 2;
 
-export function encodeLives(lives: readonly Life[]): Uint8Array {
+export function encodeLives(lives: readonly Incarnation[]): Uint8Array {
   const writer = new Writer(64);
   writer.u8(recordVersion);
   writeLives(writer, lives);
@@ -231,11 +234,11 @@ export function encodeLives(lives: readonly Life[]): Uint8Array {
 }
 
 /** None where the bytes are no such record: a node without a past finds all that others know. */
-export function decodeLives(bytes: Uint8Array | undefined): readonly Life[] {
-  return decoded(bytes, (reader) => readLives(reader, ownLivesMax)) ?? [];
+export function decodeLives(bytes: Uint8Array | undefined): readonly Incarnation[] {
+  return decoded(bytes, (reader) => readLives(reader, ownIncarnationsMax)) ?? [];
 }
 
-export function encodeSeen(seen: ReadonlyMap<NodeId, readonly Life[]>): Uint8Array {
+export function encodeSeen(seen: ReadonlyMap<NodeId, readonly Incarnation[]>): Uint8Array {
   const writer = new Writer(256);
   writer.u8(recordVersion);
   writer.count(seen.size);
@@ -246,11 +249,11 @@ export function encodeSeen(seen: ReadonlyMap<NodeId, readonly Life[]>): Uint8Arr
   return writer.bytes.slice(0, writer.at);
 }
 
-export function decodeSeen(bytes: Uint8Array | undefined): Map<NodeId, readonly Life[]> {
+export function decodeSeen(bytes: Uint8Array | undefined): Map<NodeId, readonly Incarnation[]> {
   const seen = decoded(bytes, (reader) => {
-    const lives = new Map<NodeId, readonly Life[]>();
+    const lives = new Map<NodeId, readonly Incarnation[]>();
     for (let left = reader.count(nodeBytesMin, membersMax); left > 0; left--) {
-      lives.set(reader.varint(), readLives(reader, seenLivesMax));
+      lives.set(reader.varint(), readLives(reader, peerIncarnationsMax));
     }
     return lives;
   });
@@ -261,15 +264,22 @@ export function decodeSeen(bytes: Uint8Array | undefined): Map<NodeId, readonly 
  * Whether the directory with this past knows that life. What ran before all that it remembers
  * cannot be told any more, and is taken for known.
  */
-export function isKnown({ started, heartbeat }: Life, past: readonly Life[]): boolean {
+export function isKnown(
+  { started, heartbeat }: Incarnation,
+  past: readonly Incarnation[],
+): boolean {
   const own = past.find((life) => life.started === started);
   if (own !== undefined) return heartbeat <= own.heartbeat;
   const [oldest] = past;
-  return oldest !== undefined && past.length >= ownLivesMax && started < oldest.started;
+  return oldest !== undefined && past.length >= ownIncarnationsMax && started < oldest.started;
 }
 
 /** With one more, in the order of their starts; the oldest give way. */
-export function withLife(lives: readonly Life[], life: Life, max: number): readonly Life[] {
+export function withLife(
+  lives: readonly Incarnation[],
+  life: Incarnation,
+  max: number,
+): readonly Incarnation[] {
   const known = lives.find(({ started }) => started === life.started);
   const heartbeat = Math.max(life.heartbeat, known?.heartbeat ?? 0);
   const others = lives.filter((other) => other !== known);

@@ -112,13 +112,13 @@ export class Liveness implements LivenessView {
     return [...this.#filling].sort((a, b) => a - b);
   }
 
-  answered(node: NodeId, now: Millis, tookMs: number): void {
+  recordReply(node: NodeId, now: Millis, tookMs: number): void {
     const peer = this.#peer(node);
     peer.latencyMs += latencyShare * (tookMs - peer.latencyMs);
     if (node !== this.#self) this.heard(node, now);
   }
 
-  late(node: NodeId, askedAt: Millis): boolean {
+  recordSlowRequest(node: NodeId, askedAt: Millis): boolean {
     if (node === this.#self) return false;
     const peer = this.#peer(node);
     // It only stands still, or is frozen. Whoever speaks and is slow has its latency for that.
@@ -126,7 +126,7 @@ export class Liveness implements LivenessView {
     return peer.isMute;
   }
 
-  missed(node: NodeId, now: Millis): void {
+  recordTimeout(node: NodeId, now: Millis): void {
     if (node === this.#self) return;
     this.asked(node, now);
     this.#peer(node).misses += 1;
@@ -169,7 +169,7 @@ export class Liveness implements LivenessView {
   /** The answer to a probe: what regularity is learnt from. */
   probed(node: NodeId, now: Millis, tookMs: number): void {
     this.#peer(node).phi.arrived(now);
-    this.answered(node, now, tookMs);
+    this.recordReply(node, now, tookMs);
   }
 
   linkChanged(node: NodeId, up: boolean, now: Millis): void {

@@ -8,23 +8,23 @@
  */
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
-import { pageBytesAim } from "../base/limits.ts";
+import { pageBytesTarget } from "../base/limits.ts";
 import type { HintMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import { digestOf } from "../versions/digest.ts";
 import type { Entry } from "../versions/versions.ts";
 import {
-  addresseesOf,
-  heirsOf,
-  isFar,
-  keepersOf,
-  mayKeepHints,
-  neighboursOf,
+  canStoreHints,
+  hintFallbacksOf,
+  hintRecipientsOf,
+  isInRemoteDc,
+  localPeerReplicasOf,
+  newOwnersOf,
 } from "./hint-routing.ts";
 
 const tuning = {
-  countMs: 500,
+  countIntervalMs: 500,
   /** Maximum random delay before delivery to a recovered target, to stagger the senders. */
   jitterMs: 2_000,
   timeoutMs: 5_000,
@@ -32,35 +32,35 @@ const tuning = {
   retryMs: 500,
   retryMsMax: 30_000,
   /** Limits concurrent inbound batches, since many peers may hold hints for this node. */
-  batchesInMax: 4,
+  inboundBatchesMax: 4,
 } as const;
 
 /** `no-hints` is not acknowledged, so it is sent several times. */
-const sayTimes = 3;
-const sayAgainMs = 1_000;
+const noHintsSendsMax = 3;
+const noHintsIntervalMs = 1_000;
 const pauseMsMax = 2_000;
 /** Only one batch per target is in flight, so batches to remote data centres are larger. */
-const farPages = 4;
+const remoteBatchPages = 4;
 const shareMin = 0.02;
 
-export interface HandoffParts extends NodeContext {
+export interface HintedHandoffDeps extends NodeContext {
   /** Called when a peer has no hints for the incarnation of this node that started at `since`. */
   onNoHints(now: Millis, from: NodeId, since: Millis): void;
 }
 
-class Target {
+class TargetState {
   keys = 0;
   isLive = false;
   started: Millis | undefined;
   /** When the target last became reachable or restarted. */
   changedAt: Millis = 0;
-  notBefore: Millis = 0;
+  nextSendAt: Millis = 0;
   failures = 0;
   /** True while a batch is being read, sent, reassigned or deleted. */
   isBusy = false;
-  sent: Batch | undefined;
-  said = 0;
-  sayAt: Millis = 0;
+  inFlight: Batch | undefined;
+  noHintsSent = 0;
+  nextNoHintsAt: Millis = 0;
 }
 
 interface Batch {
@@ -70,25 +70,25 @@ interface Batch {
   readonly at: Millis;
 }
 
-export class Handoff {
-  readonly #parts: HandoffParts;
-  readonly #targets = new Map<NodeId, Target>();
+export class HintedHandoff {
+  readonly #deps: HintedHandoffDeps;
+  readonly #targets = new Map<NodeId, TargetState>();
   #lastRequest: RequestId;
-  #countAt: Millis = 0;
+  #nextCountAt: Millis = 0;
   #isCounting = false;
   /** The ring at the time of the last hint count. Undefined before the first count. */
-  #countedIn: RingView | undefined;
-  #batchesIn = 0;
+  #ringAtLastCount: RingView | undefined;
+  #inboundBatches = 0;
 
-  constructor(parts: HandoffParts) {
-    this.#parts = parts;
+  constructor(deps: HintedHandoffDeps) {
+    this.#deps = deps;
     // Start at a random ID so that replies to a previous incarnation match no batch.
-    this.#lastRequest = parts.random.below(2 ** 30);
+    this.#lastRequest = deps.random.below(2 ** 30);
   }
 
   /** True if the last count found no hints and was made under the current ring. */
-  get keepsNone(): boolean {
-    return this.#countedIn === this.#parts.ring() && this.pending() === 0;
+  get hasNoHints(): boolean {
+    return this.#ringAtLastCount === this.#deps.ring() && this.pending() === 0;
   }
 
   /** Returns the number of hints for all targets, as of the last count. */
@@ -101,248 +101,250 @@ export class Handoff {
   receive(now: Millis, from: NodeId, message: HintMessage): void {
     switch (message.kind) {
       case "hints":
-        this.#takeIn(from, message);
+        this.#receiveBatch(from, message);
         return;
       case "hints-reply":
-        this.#answered(now, from, message.request, message.stored);
+        this.#onBatchReply(now, from, message.request, message.stored);
         return;
       case "no-hints":
-        this.#parts.onNoHints(now, from, message.since);
+        this.#deps.onNoHints(now, from, message.since);
         return;
     }
   }
 
   tick(now: Millis): void {
-    const ring = this.#parts.ring();
+    const ring = this.#deps.ring();
     for (const { id } of ring.state.members) {
-      if (id !== this.#parts.self && ring.isMember(id)) this.#watch(now, id);
+      if (id !== this.#deps.self && ring.isMember(id)) this.#trackLiveness(now, id);
     }
-    if (now >= this.#countAt && !this.#isCounting) this.#count(now);
+    if (now >= this.#nextCountAt && !this.#isCounting) this.#countHints(now);
     for (const [node, target] of this.#targets) {
-      const { sent } = target;
-      if (sent !== undefined) {
-        const isLate = now - sent.at >= tuning.timeoutMs;
-        if (isLate) this.#parts.liveness.missed(sent.to, now);
-        if (isLate || !this.#parts.liveness.isLive(sent.to)) this.#fail(now, target);
+      const { inFlight } = target;
+      if (inFlight !== undefined) {
+        const isLate = now - inFlight.at >= tuning.timeoutMs;
+        if (isLate) this.#deps.liveness.recordTimeout(inFlight.to, now);
+        if (isLate || !this.#deps.liveness.isLive(inFlight.to)) this.#backOff(now, target);
       }
-      const isReady = target.keys > 0 && !target.isBusy && now >= target.notBefore;
+      const isReady = target.keys > 0 && !target.isBusy && now >= target.nextSendAt;
       if (isReady && this.#isReachable(node)) this.#readBatch(now, node, target);
     }
   }
 
   /** Resets a member's delivery state when it becomes reachable or restarts. */
-  #watch(now: Millis, node: NodeId): void {
+  #trackLiveness(now: Millis, node: NodeId): void {
     const target = this.#target(node);
-    const isLive = this.#parts.liveness.isLive(node);
-    const started = this.#parts.startedOf(node);
+    const isLive = this.#deps.liveness.isLive(node);
+    const started = this.#deps.startedOf(node);
     if (isLive === target.isLive && started === target.started) return;
     if (isLive) {
       target.changedAt = now;
       target.failures = 0;
-      target.said = 0;
-      target.sayAt = now;
-      target.notBefore = now + this.#parts.random.below(tuning.jitterMs + 1);
-      this.#countAt = now;
+      target.noHintsSent = 0;
+      target.nextNoHintsAt = now;
+      target.nextSendAt = now + this.#deps.random.below(tuning.jitterMs + 1);
+      this.#nextCountAt = now;
     }
     target.isLive = isLive;
     target.started = started;
   }
 
   #isReachable(node: NodeId): boolean {
-    const { liveness } = this.#parts;
-    const ring = this.#parts.ring();
-    if (!ring.isMember(node) || liveness.isLive(node) || !mayKeepHints(ring)) return true;
-    if (!isFar(ring, node)) return false;
+    const { liveness } = this.#deps;
+    const ring = this.#deps.ring();
+    if (!ring.isMember(node) || liveness.isLive(node) || !canStoreHints(ring)) return true;
+    if (!isInRemoteDc(ring, node)) return false;
     const dc = ring.dcOf(node);
     return ring.state.members.some(({ id }) => ring.dcOf(id) === dc && liveness.isLive(id));
   }
 
-  #count(now: Millis): void {
+  #countHints(now: Millis): void {
     this.#isCounting = true;
-    this.#countAt = now + tuning.countMs;
-    const ring = this.#parts.ring();
-    this.#parts.out.store({ kind: "count-hints" }, (outcome, later) => {
+    this.#nextCountAt = now + tuning.countIntervalMs;
+    const ring = this.#deps.ring();
+    this.#deps.out.store({ kind: "count-hints" }, (outcome, completedAt) => {
       this.#isCounting = false;
       if (outcome.kind !== "counts") return;
-      this.#countedIn = ring;
+      this.#ringAtLastCount = ring;
       const keys = new Map(outcome.hints.map((count) => [count.target, count.keys]));
       for (const node of keys.keys()) this.#target(node);
       for (const [node, target] of this.#targets) {
         target.keys = keys.get(node) ?? 0;
-        if (target.keys > 0) target.said = 0;
-        else if (!this.#parts.ring().isMember(node)) this.#targets.delete(node);
+        if (target.keys > 0) target.noHintsSent = 0;
+        else if (!this.#deps.ring().isMember(node)) this.#targets.delete(node);
         // A count that began before the target came up may have missed hints.
-        else if (now >= target.changedAt) this.#sayNone(later, node, target);
+        else if (now >= target.changedAt) this.#sendNoHints(completedAt, node, target);
       }
     });
   }
 
-  #sayNone(now: Millis, node: NodeId, target: Target): void {
-    const { isLive, started, said, sayAt } = target;
+  #sendNoHints(now: Millis, node: NodeId, target: TargetState): void {
+    const { isLive, started, noHintsSent, nextNoHintsAt } = target;
     if (!isLive || started === undefined) return;
-    if (said >= sayTimes || now < sayAt) return;
-    target.said += 1;
-    target.sayAt = now + sayAgainMs;
-    this.#parts.out.send(node, { kind: "no-hints", since: started });
+    if (noHintsSent >= noHintsSendsMax || now < nextNoHintsAt) return;
+    target.noHintsSent += 1;
+    target.nextNoHintsAt = now + noHintsIntervalMs;
+    this.#deps.out.send(node, { kind: "no-hints", since: started });
   }
 
-  #readBatch(now: Millis, node: NodeId, target: Target): void {
+  #readBatch(now: Millis, node: NodeId, target: TargetState): void {
     target.isBusy = true;
-    const pages = isFar(this.#parts.ring(), node) ? farPages : 1;
-    const bytes = pages * pageBytesAim;
+    const pages = isInRemoteDc(this.#deps.ring(), node) ? remoteBatchPages : 1;
+    const bytes = pages * pageBytesTarget;
     const work = { kind: "read-hints", target: node, bytes } as const;
-    this.#parts.out.store(work, (outcome, later) => {
+    this.#deps.out.store(work, (outcome, completedAt) => {
       if (outcome.kind !== "hints") {
-        this.#fail(later, target);
+        this.#backOff(completedAt, target);
       } else if (outcome.entries.length === 0) {
         target.keys = 0;
         target.isBusy = false;
       } else {
-        const ring = this.#parts.ring();
+        const ring = this.#deps.ring();
         const moved = outcome.entries.filter(
-          ({ key }) => addresseesOf(ring, node, key).length === 0,
+          ({ key }) => hintRecipientsOf(ring, node, key).length === 0,
         );
-        if (moved.length > 0) this.#moveOn(later, node, target, moved);
+        if (moved.length > 0) this.#reassignHints(completedAt, node, target, moved);
         else this.#send(now, node, target, outcome.entries);
       }
     });
   }
 
   /** Picks a live recipient and sends it the entries of the batch that it can accept. */
-  #send(now: Millis, node: NodeId, target: Target, batch: readonly Entry[]): void {
-    const { liveness } = this.#parts;
-    const ring = this.#parts.ring();
-    const liveOf = (find: typeof addresseesOf): readonly NodeId[] =>
-      batch.flatMap(({ key }) => find(ring, node, key)).filter((taker) => liveness.isLive(taker));
-    const [addressee] = liveOf(addresseesOf);
-    const keepers = addressee === undefined ? [...new Set(liveOf(keepersOf))] : [];
+  #send(now: Millis, node: NodeId, target: TargetState, batch: readonly Entry[]): void {
+    const { liveness } = this.#deps;
+    const ring = this.#deps.ring();
+    const liveCandidates = (find: typeof hintRecipientsOf): readonly NodeId[] =>
+      batch
+        .flatMap(({ key }) => find(ring, node, key))
+        .filter((candidate) => liveness.isLive(candidate));
+    const [recipient] = liveCandidates(hintRecipientsOf);
+    const fallbacks = recipient === undefined ? [...new Set(liveCandidates(hintFallbacksOf))] : [];
     // Rotate on failure, because a fallback node may be out of hint space.
-    const to = addressee ?? keepers[target.failures % keepers.length];
+    const to = recipient ?? fallbacks[target.failures % fallbacks.length];
     if (to === undefined) {
-      this.#fail(now, target);
+      this.#backOff(now, target);
       return;
     }
-    const takersOf = addressee === undefined ? keepersOf : addresseesOf;
-    const entries = batch.filter(({ key }) => takersOf(ring, node, key).includes(to));
-    const keepFor = addressee === undefined ? node : undefined;
+    const findRecipients = recipient === undefined ? hintFallbacksOf : hintRecipientsOf;
+    const entries = batch.filter(({ key }) => findRecipients(ring, node, key).includes(to));
+    const keepFor = recipient === undefined ? node : undefined;
     const request = ++this.#lastRequest;
-    target.sent = { to, request, entries, at: now };
-    this.#parts.out.send(to, { kind: "hints", request, entries, keepFor });
+    target.inFlight = { to, request, entries, at: now };
+    this.#deps.out.send(to, { kind: "hints", request, entries, keepFor });
   }
 
-  #answered(now: Millis, from: NodeId, request: RequestId, stored: boolean): void {
-    const found = [...this.#targets].find(([, { sent }]) => sent?.request === request);
+  #onBatchReply(now: Millis, from: NodeId, request: RequestId, stored: boolean): void {
+    const found = [...this.#targets].find(([, { inFlight }]) => inFlight?.request === request);
     const [node, target] = found ?? [];
-    const sent = target?.sent;
+    const sent = target?.inFlight;
     if (node === undefined || target === undefined || sent?.to !== from) return;
-    this.#parts.liveness.answered(from, now, now - sent.at);
-    target.sent = undefined;
+    this.#deps.liveness.recordReply(from, now, now - sent.at);
+    target.inFlight = undefined;
     if (!stored) {
-      this.#fail(now, target);
+      this.#backOff(now, target);
       return;
     }
-    this.#parts.out.notice({ kind: "hints-delivered", target: node, keys: sent.entries.length });
-    this.#drop(sent.at, node, target, sent.entries);
+    this.#deps.out.notice({ kind: "hints-delivered", target: node, keys: sent.entries.length });
+    this.#deleteHints(sent.at, node, target, sent.entries);
   }
 
   /** Stores the hints for the keys' current owners, merging locally if this node is an owner. */
-  #moveOn(now: Millis, node: NodeId, target: Target, entries: readonly Entry[]): void {
-    const { out, self } = this.#parts;
-    const ring = this.#parts.ring();
-    const safe: Entry[] = [];
+  #reassignHints(now: Millis, node: NodeId, target: TargetState, entries: readonly Entry[]): void {
+    const { out, self } = this.#deps;
+    const ring = this.#deps.ring();
+    const reassigned: Entry[] = [];
     let waiting = entries.length;
-    const settle = (later: Millis, entry: Entry, isKept: boolean): void => {
-      if (isKept) safe.push(entry);
+    const onEntryDone = (completedAt: Millis, entry: Entry, isKept: boolean): void => {
+      if (isKept) reassigned.push(entry);
       waiting -= 1;
       if (waiting > 0) return;
-      if (safe.length > 0) this.#drop(now, node, target, safe);
-      else this.#fail(later, target);
+      if (reassigned.length > 0) this.#deleteHints(now, node, target, reassigned);
+      else this.#backOff(completedAt, target);
     };
     for (const entry of entries) {
-      const holders = heirsOf(ring, node, entry.key);
+      const holders = newOwnersOf(ring, node, entry.key);
       const targets = holders.filter((holder) => holder !== self && holder !== node);
       let [steps, isKept] = [0, true];
-      const step = (later: Millis, isDone: boolean): void => {
+      const step = (completedAt: Millis, isDone: boolean): void => {
         isKept &&= isDone;
         steps -= 1;
-        if (steps === 0) settle(later, entry, isKept);
+        if (steps === 0) onEntryDone(completedAt, entry, isKept);
       };
       if (targets.length > 0) {
         steps += 1;
-        out.store({ kind: "keep-hints", targets, entry }, ({ kind }, later) =>
-          step(later, kind === "durable"),
+        out.store({ kind: "keep-hints", targets, entry }, ({ kind }, completedAt) =>
+          step(completedAt, kind === "durable"),
         );
       }
       if (holders.includes(self)) {
         steps += 1;
-        out.store({ kind: "merge", entries: [entry], round: 0 }, ({ kind }, later) =>
-          step(later, kind === "merged"),
+        out.store({ kind: "merge", entries: [entry], round: 0 }, ({ kind }, completedAt) =>
+          step(completedAt, kind === "merged"),
         );
       }
       // A valid ring always has an owner. If there is none, keep the hint.
-      if (steps === 0) settle(now, entry, false);
+      if (steps === 0) onEntryDone(now, entry, false);
     }
   }
 
-  #drop(since: Millis, node: NodeId, target: Target, entries: readonly Entry[]): void {
+  #deleteHints(since: Millis, node: NodeId, target: TargetState, entries: readonly Entry[]): void {
     const dropped = entries.map(({ key, versions }) => ({ key, digest: digestOf(versions) }));
     const work = { kind: "drop-hints", target: node, entries: dropped } as const;
-    this.#parts.out.store(work, (outcome, now) => {
+    this.#deps.out.store(work, (outcome, now) => {
       if (outcome.kind === "failed") {
-        this.#fail(now, target);
+        this.#backOff(now, target);
         return;
       }
-      const pause = (now - since) * (1 / Math.max(shareMin, this.#parts.share()) - 1);
+      const pause = (now - since) * (1 / Math.max(shareMin, this.#deps.share()) - 1);
       target.isBusy = false;
       target.failures = 0;
-      target.notBefore = now + Math.min(pause, pauseMsMax);
+      target.nextSendAt = now + Math.min(pause, pauseMsMax);
       target.keys = Math.max(1, target.keys - entries.length);
-      this.#countAt = Math.min(this.#countAt, now);
+      this.#nextCountAt = Math.min(this.#nextCountAt, now);
     });
   }
 
-  #fail(now: Millis, target: Target): void {
+  #backOff(now: Millis, target: TargetState): void {
     const { retryMs, retryMsMax } = tuning;
     const pause = Math.min(retryMsMax, retryMs * 2 ** Math.min(target.failures, 10));
     target.failures += 1;
     target.isBusy = false;
-    target.sent = undefined;
-    target.notBefore = now + pause / 2 + this.#parts.random.below(Math.ceil(pause / 2) + 1);
+    target.inFlight = undefined;
+    target.nextSendAt = now + pause / 2 + this.#deps.random.below(Math.ceil(pause / 2) + 1);
   }
 
   /**
    * Merges an inbound batch, or stores it as hints if `keepFor` is set. A batch from another data
    * centre is also stored as hints for the other local owners before it is acknowledged.
    */
-  #takeIn(from: NodeId, message: HintMessage & { readonly kind: "hints" }): void {
-    const { liveness, out } = this.#parts;
+  #receiveBatch(from: NodeId, message: HintMessage & { readonly kind: "hints" }): void {
+    const { liveness, out } = this.#deps;
     const { request, entries, keepFor } = message;
-    const ring = this.#parts.ring();
+    const ring = this.#deps.ring();
     const held = new Set(ring.held());
     // Reject keys that this node does not replicate: one of the two nodes has an outdated ring.
-    const isOurs =
+    const isValidRecipient =
       keepFor === undefined
         ? entries.every(({ key }) => held.has(ring.partitionOf(key)))
-        : mayKeepHints(ring) && ring.isMember(keepFor) && !liveness.isLive(keepFor);
-    const isWelcome = isOurs && this.#batchesIn < tuning.batchesInMax;
-    if (!isWelcome) {
+        : canStoreHints(ring) && ring.isMember(keepFor) && !liveness.isLive(keepFor);
+    const isAccepted = isValidRecipient && this.#inboundBatches < tuning.inboundBatchesMax;
+    if (!isAccepted) {
       out.send(from, { kind: "hints-reply", request, stored: false });
       return;
     }
-    this.#batchesIn += 1;
-    let [left, stored] = [1, true];
+    this.#inboundBatches += 1;
+    let [remaining, stored] = [1, true];
     const step = (isDone: boolean): void => {
-      left -= 1;
+      remaining -= 1;
       stored &&= isDone;
-      if (left > 0) return;
-      this.#batchesIn -= 1;
+      if (remaining > 0) return;
+      this.#inboundBatches -= 1;
       out.send(from, { kind: "hints-reply", request, stored });
     };
-    const isPassedOn = keepFor !== undefined || isFar(ring, from);
-    for (const entry of isPassedOn ? entries : []) {
-      const targets = keepFor === undefined ? neighboursOf(ring, entry.key) : [keepFor];
+    const isRelayed = keepFor !== undefined || isInRemoteDc(ring, from);
+    for (const entry of isRelayed ? entries : []) {
+      const targets = keepFor === undefined ? localPeerReplicasOf(ring, entry.key) : [keepFor];
       if (targets.length === 0) continue;
-      left += 1;
+      remaining += 1;
       out.store({ kind: "keep-hints", targets, entry }, (outcome) => {
         // If a local peer's hint quota is full, anti-entropy delivers the write to it instead.
         const isFull = outcome.kind === "failed" && outcome.code === "HINTS_FULL";
@@ -357,10 +359,10 @@ export class Handoff {
     out.store({ kind: "merge", entries, round: 0 }, ({ kind }) => step(kind === "merged"));
   }
 
-  #target(node: NodeId): Target {
+  #target(node: NodeId): TargetState {
     let target = this.#targets.get(node);
     if (target === undefined) {
-      target = new Target();
+      target = new TargetState();
       this.#targets.set(node, target);
     }
     return target;

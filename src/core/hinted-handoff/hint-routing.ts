@@ -8,7 +8,7 @@ import type { Key } from "../base/key.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import type { RingView } from "../ring/ring.ts";
 
-export function isFar(ring: RingView, node: NodeId): boolean {
+export function isInRemoteDc(ring: RingView, node: NodeId): boolean {
   return ring.dcOf(node) !== ring.dcOf(ring.self);
 }
 
@@ -16,31 +16,31 @@ export function isFar(ring: RingView, node: NodeId): boolean {
  * False once a leaving node has no partitions left. From then on it can be removed from the ring
  * without notice, and any new hint would be lost.
  */
-export function mayKeepHints(ring: RingView): boolean {
+export function canStoreHints(ring: RingView): boolean {
   const { state, self } = ring;
   if (ring.held().length > 0) return true;
-  const own = state.members.find(({ id }) => id === self)?.state;
-  return own !== "leaving" && own !== "left";
+  const selfState = state.members.find(({ id }) => id === self)?.state;
+  return selfState !== "leaving" && selfState !== "left";
 }
 
 /** Nodes that can accept a hint for `target`, the target first. If empty, use `newOwnersOf`. */
-export function addresseesOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
+export function hintRecipientsOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
   const holders = ring.holders(ring.partitionOf(key));
-  const isThere = ring.isMember(target) && holders.includes(target);
-  if (!isFar(ring, target)) return isThere ? [target] : [];
+  const isReplica = ring.isMember(target) && holders.includes(target);
+  if (!isInRemoteDc(ring, target)) return isReplica ? [target] : [];
   const dc = ring.dcOf(target);
   const others = holders.filter((node) => node !== target && ring.dcOf(node) === dc);
-  return isThere ? [target, ...others] : others;
+  return isReplica ? [target, ...others] : others;
 }
 
 /**
  * Nodes that can take over a leaving node's hint for an unreachable target. A hint for a local
  * target counts as a replica, so nodes that already replicate the key are excluded.
  */
-export function keepersOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
-  if (mayKeepHints(ring)) return [];
+export function hintFallbacksOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
+  if (canStoreHints(ring)) return [];
   const partition = ring.partitionOf(key);
-  const holders = isFar(ring, target) ? [] : ring.holders(partition);
+  const holders = isInRemoteDc(ring, target) ? [] : ring.holders(partition);
   const others = ring.preference(partition).filter((node) => node !== ring.self);
   return others.filter((node) => !holders.includes(node));
 }
@@ -49,18 +49,19 @@ export function keepersOf(ring: RingView, target: NodeId, key: Key): readonly No
  * New targets for a hint when `target` no longer replicates the key: the owners in its data centre,
  * or in all data centres if it has none. One owner represents each remote data centre.
  */
-export function heirsOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
+export function newOwnersOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
   const partition = ring.partitionOf(key);
   const dc = ring.dcOf(target);
-  const there = ring.holders(partition).filter((node) => ring.dcOf(node) === dc);
-  if (there.length > 0) return isFar(ring, target) ? there.slice(0, 1) : there;
-  const far = ring.far(partition).flatMap((holders) => holders.slice(0, 1));
-  const here = unionOf(ring.near(partition), ring.nearFuture(partition) ?? []);
-  return unionOf(here, far);
+  const inTargetDc = ring.holders(partition).filter((node) => ring.dcOf(node) === dc);
+  if (inTargetDc.length > 0)
+    return isInRemoteDc(ring, target) ? inTargetDc.slice(0, 1) : inTargetDc;
+  const remote = ring.far(partition).flatMap((holders) => holders.slice(0, 1));
+  const local = unionOf(ring.near(partition), ring.nearFuture(partition) ?? []);
+  return unionOf(local, remote);
 }
 
 /** The other replicas of the key in this data centre. */
-export function neighboursOf(ring: RingView, key: Key): readonly NodeId[] {
+export function localPeerReplicasOf(ring: RingView, key: Key): readonly NodeId[] {
   const holders = ring.holders(ring.partitionOf(key));
-  return holders.filter((node) => node !== ring.self && !isFar(ring, node));
+  return holders.filter((node) => node !== ring.self && !isInRemoteDc(ring, node));
 }

@@ -6,7 +6,7 @@
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { failed } from "../base/failure.ts";
-import { frameBytesAim, frameBytesMax } from "../base/limits.ts";
+import { frameBytesMax, frameBytesTarget } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
 import type { Message } from "../messages.ts";
 import { readTree, writeTree } from "./anti-entropy.ts";
@@ -107,7 +107,7 @@ export class FrameWriter {
     last.start = start;
     last.end = end;
     this.#messages += 1;
-    if (end >= frameBytesAim || this.#messages === messagesMax) this.#finish();
+    if (end >= frameBytesTarget || this.#messages === messagesMax) this.#finish();
     return true;
   }
 
@@ -145,7 +145,7 @@ export class FrameWriter {
     this.#messages = 0;
     writer.at = 0;
     // One long message must not keep its space for ever.
-    if (writer.bytes.length > 4 * frameBytesAim) writer.bytes = new Uint8Array(frameBytesAim);
+    if (writer.bytes.length > 4 * frameBytesTarget) writer.bytes = new Uint8Array(frameBytesTarget);
   }
 }
 

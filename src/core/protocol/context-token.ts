@@ -12,7 +12,7 @@ import type { Hash, NodeId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import { contextBytesMax } from "../base/limits.ts";
 import { sipHash } from "../base/siphash.ts";
-import { copyOf } from "../base/slab.ts";
+import { copyToSlab } from "../base/slab.ts";
 import { type CausalContext, emptyContext } from "../versions/versions.ts";
 import { Malformed, Reader } from "./reader.ts";
 import { readContext as readFields, writeContext } from "./versions.ts";
@@ -105,7 +105,7 @@ function sealed(
   const { high, low } = macOf(end, key, newest);
   writer.at = end;
   writer.words(high, low);
-  return copyOf(writer.bytes, writer.at);
+  return copyToSlab(writer.bytes, writer.at);
 }
 
 /** Accepts what any of the keys sealed: the cluster keeps the last two. */

@@ -1,7 +1,7 @@
 /** Heartbeats, probes, past lives, and what an administrator asks of everybody. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
-import { membersMax, ownLivesMax } from "../base/limits.ts";
-import type { GossipMessage, Heartbeat, LivesMessage, SurveyMessage } from "../messages.ts";
+import { membersMax, ownIncarnationsMax } from "../base/limits.ts";
+import type { GossipMessage, Heartbeat, IncarnationMessage, SurveyMessage } from "../messages.ts";
 import { readLives, writeLives } from "./incarnations.ts";
 import { kinds } from "./kinds.ts";
 import type { Reader } from "./reader.ts";
@@ -10,7 +10,7 @@ import type { Writer } from "./writer.ts";
 
 const heartbeatBytesMin = 7;
 
-export function writeGossip(writer: Writer, message: GossipMessage | LivesMessage): void {
+export function writeGossip(writer: Writer, message: GossipMessage | IncarnationMessage): void {
   switch (message.kind) {
     case "gossip":
     case "gossip-reply":
@@ -42,7 +42,7 @@ export function writeGossip(writer: Writer, message: GossipMessage | LivesMessag
   }
 }
 
-export function readGossip(reader: Reader, code: number): GossipMessage | LivesMessage {
+export function readGossip(reader: Reader, code: number): GossipMessage | IncarnationMessage {
   switch (code) {
     case kinds.gossip:
       return { kind: "gossip", heartbeats: readHeartbeats(reader) };
@@ -61,11 +61,11 @@ export function readGossip(reader: Reader, code: number): GossipMessage | LivesM
       return { kind: "pong-for", sequence: reader.varint(), target: reader.varint() };
     case kinds["lives-ask"]: {
       const started = reader.varint();
-      return { kind: "lives-ask", started, lives: readLives(reader, ownLivesMax) };
+      return { kind: "lives-ask", started, lives: readLives(reader, ownIncarnationsMax) };
     }
     case kinds.lives: {
       const started = reader.varint();
-      return { kind: "lives", started, forgotten: readLives(reader, ownLivesMax) };
+      return { kind: "lives", started, forgotten: readLives(reader, ownIncarnationsMax) };
     }
     default:
       return reader.fail(`${code} is no kind of message`);

@@ -1,11 +1,11 @@
 /** Lives of a node, in messages and in its records alike. */
-import type { Life } from "../messages.ts";
+import type { Incarnation } from "../messages.ts";
 import type { Reader } from "./reader.ts";
 import type { Writer } from "./writer.ts";
 
 const lifeBytesMin = 2;
 
-export function writeLives(writer: Writer, lives: readonly Life[]): void {
+export function writeLives(writer: Writer, lives: readonly Incarnation[]): void {
   writer.count(lives.length);
   for (const { started, heartbeat } of lives) {
     writer.varint(started);
@@ -13,8 +13,8 @@ export function writeLives(writer: Writer, lives: readonly Life[]): void {
   }
 }
 
-export function readLives(reader: Reader, max: number): readonly Life[] {
-  const lives: Life[] = [];
+export function readLives(reader: Reader, max: number): readonly Incarnation[] {
+  const lives: Incarnation[] = [];
   for (let left = reader.count(lifeBytesMin, max); left > 0; left--) {
     lives.push({ started: reader.varint(), heartbeat: reader.varint() });
   }

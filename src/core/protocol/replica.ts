@@ -2,7 +2,7 @@
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { NodeId } from "../base/ids.ts";
 import { membersMax } from "../base/limits.ts";
-import type { ReplicaMessage, Standing } from "../messages.ts";
+import type { ReplicaMessage, ReplicaStatus } from "../messages.ts";
 import { readCommand, writeCommand } from "./command.ts";
 import { readHash, readKey, writeHash, writeKey } from "./key.ts";
 import { kinds } from "./kinds.ts";
@@ -13,7 +13,7 @@ import type { Writer } from "./writer.ts";
 
 type Of<K extends ReplicaMessage["kind"]> = Extract<ReplicaMessage, { readonly kind: K }>;
 
-const standings: readonly Standing[] = ["current", "catching-up", "rebuilding"];
+const standings: readonly ReplicaStatus[] = ["current", "catching-up", "rebuilding"];
 const outcomes: readonly Of<"write-reply">["outcome"][] = [
   "stored",
   "stale-round",

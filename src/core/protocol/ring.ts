@@ -4,7 +4,7 @@
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
-import { bucketsMax, membersMax, stagedMax } from "../base/limits.ts";
+import { bucketsMax, membersMax, stagedChangesMax } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
 import type {
   BucketRecord,
@@ -139,7 +139,8 @@ function readState(reader: Reader): RingState {
     buckets.push(readBucket(reader));
   }
   const staged: StagedChange[] = [];
-  for (let left = reader.count(2, stagedMax); left > 0; left--) staged.push(readChange(reader));
+  for (let left = reader.count(2, stagedChangesMax); left > 0; left--)
+    staged.push(readChange(reader));
   return { clusterId, generation, epoch, n, members, owners, moves, buckets, staged };
 }
 

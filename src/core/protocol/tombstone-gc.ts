@@ -1,6 +1,6 @@
 /** Clean-up rounds: what was seen, what is in the way, and the floors that come of it. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
-import type { CleanupMessage, PartitionRound } from "../messages.ts";
+import type { GcMessage, PartitionRound } from "../messages.ts";
 import type { Dot } from "../versions/versions.ts";
 import { kinds } from "./kinds.ts";
 import type { Reader } from "./reader.ts";
@@ -8,7 +8,7 @@ import type { Writer } from "./writer.ts";
 
 const eventBytesMin = 9;
 
-export function writeCleanup(writer: Writer, message: CleanupMessage): void {
+export function writeCleanup(writer: Writer, message: GcMessage): void {
   if (message.kind === "rounds") {
     writer.count(message.rounds.length);
     for (const { partition, round } of message.rounds) {
@@ -54,7 +54,7 @@ export function writeCleanup(writer: Writer, message: CleanupMessage): void {
   }
 }
 
-export function readCleanup(reader: Reader, code: number): CleanupMessage {
+export function readCleanup(reader: Reader, code: number): GcMessage {
   if (code === kinds.rounds) return { kind: "rounds", rounds: readRounds(reader) };
   const partition = reader.varint();
   if (code === kinds.floor) {

@@ -7,10 +7,10 @@
 import { leafMapBytes, MerkleTree } from "../anti-entropy/merkle.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
-import { pageBytesAim } from "../base/limits.ts";
+import { pageBytesTarget } from "../base/limits.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { TransferMessage } from "../messages.ts";
-import type { NodeContext, StandingView } from "../node-context.ts";
+import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { isSameHash } from "../versions/digest.ts";
 import { isMarked } from "./leaves.ts";
 
@@ -24,7 +24,7 @@ export interface OutboundTuning {
 }
 
 export interface OutboundParts extends NodeContext {
-  readonly standing: StandingView;
+  readonly standing: ReplicaStateView;
   readonly tuning: OutboundTuning;
 }
 
@@ -108,7 +108,7 @@ export class Outbound {
     const { partition } = errand.ask;
     const { after } = errand;
     errand.isReading = true;
-    const bounds = { limit: tuning.chunkKeys, bytes: pageBytesAim };
+    const bounds = { limit: tuning.chunkKeys, bytes: pageBytesTarget };
     out.store({ kind: "list", partition, after, ...bounds }, (outcome, later) => {
       errand.isReading = false;
       const lease = this.#leases.get(name);

@@ -6,11 +6,11 @@
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { TransferMessage } from "../messages.ts";
-import type { NodeContext, StandingView } from "../node-context.ts";
+import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import type { RingState } from "../ring/ring-state.ts";
 
 export interface FilledParts extends NodeContext {
-  readonly standing: StandingView;
+  readonly standing: ReplicaStateView;
   /** Of a partition that this node does not hold: nothing that it has would be lost with it. */
   isGiven(partition: Partition): boolean;
 }

@@ -5,14 +5,14 @@
 
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Message, TransferMessage } from "../messages.ts";
-import type { FillingView, NodeContext, Propose } from "../node-context.ts";
+import type { NodeContext, Propose, RebuildView } from "../node-context.ts";
 import { Departed, type DepartedParts, departedDefaults } from "./former-owner-cleanup.ts";
 import { Moves, type MovesParts } from "./moves.ts";
 import { Filled } from "./peer-completeness.ts";
 import { Transfers, transferDefaults } from "./transfers.ts";
 
 export interface RelocationParts extends NodeContext {
-  readonly standing: FillingView;
+  readonly standing: RebuildView;
   readonly propose: Propose;
   readonly give: DepartedParts["give"];
   /** This node keeps hints for nobody. */
@@ -33,7 +33,7 @@ export class Relocation {
   readonly departed: Departed;
   readonly #moves: Moves;
   /** What comparing is to fill: partitions whose stream is over. */
-  readonly filling: FillingView;
+  readonly filling: RebuildView;
 
   constructor({ propose, give, keepsNone, standing, ...context }: RelocationParts) {
     this.transfers = new Transfers({ standing, tuning: transferDefaults, ...context });
@@ -50,8 +50,9 @@ export class Relocation {
     this.#moves = new Moves({ propose, ...context, ...asking });
     this.filling = {
       of: (partition) => standing.of(partition),
-      fillings: () => this.transfers.streamed(),
-      visited: (partition, peer, begunAt) => standing.visited(partition, peer, begunAt),
+      pendingRebuilds: () => this.transfers.streamed(),
+      recordExchange: (partition, peer, begunAt) =>
+        standing.recordExchange(partition, peer, begunAt),
     };
   }
 

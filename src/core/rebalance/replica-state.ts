@@ -16,9 +16,9 @@
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import { generationEpochs } from "../base/limits.ts";
-import type { Standing as Level } from "../messages.ts";
-import type { Filling, NodeContext, StandingView } from "../node-context.ts";
+import { epochsPerGeneration } from "../base/limits.ts";
+import type { ReplicaStatus as Level } from "../messages.ts";
+import type { NodeContext, PendingRebuild, ReplicaStateView } from "../node-context.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { CatchUp } from "./catch-up.ts";
 import { decodeFilled, encodeFilled } from "./replica-state-record.ts";
@@ -66,7 +66,7 @@ const saveFilledMs = 500;
 const lookMs = 100;
 const askMs = 1_000;
 
-export class Standing implements StandingView {
+export class Standing implements ReplicaStateView {
   readonly #parts: StandingParts;
   /** The ring that the facts below were brought in line with. */
   #state: RingState | undefined;
@@ -116,7 +116,7 @@ export class Standing implements StandingView {
   }
 
   /** What has to be compared with whom, so that filling can end; near owners come first. */
-  *fillings(): IterableIterator<Filling> {
+  *fillings(): IterableIterator<PendingRebuild> {
     for (const [partition, visits] of this.#visits) {
       const missing = (): readonly NodeId[] => this.#missing(partition, visits);
       // Of most of them nobody asks that, many times a second.
@@ -218,7 +218,7 @@ export class Standing implements StandingView {
     this.#state = ring.state;
     this.#isDirty = true;
     // A generation that was forced from the epoch before follows it as any other does.
-    const leap = (ring.state.epoch - epoch) % generationEpochs;
+    const leap = (ring.state.epoch - epoch) % epochsPerGeneration;
     const held = new Set(ring.held());
     for (let partition = 0; partition < ring.partitions; partition++) {
       // An epoch not seen may have taken the partition away, and a later one have given it back.

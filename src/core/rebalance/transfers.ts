@@ -8,7 +8,7 @@
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { TransferMessage } from "../messages.ts";
-import type { Filling, NodeContext, StandingView } from "../node-context.ts";
+import type { NodeContext, PendingRebuild, ReplicaStateView } from "../node-context.ts";
 import { Inbound, type InboundEnd, type InboundTuning } from "./inbound.ts";
 import { partBefore } from "./leaves.ts";
 import { Outbound, type OutboundTuning } from "./outbound.ts";
@@ -35,7 +35,7 @@ export const transferDefaults: TransferTuning = {
 };
 
 export interface TransferParts extends NodeContext {
-  readonly standing: StandingView & { fillings(): Iterable<Filling> };
+  readonly standing: ReplicaStateView & { fillings(): Iterable<PendingRebuild> };
   readonly tuning: TransferTuning;
 }
 
@@ -113,7 +113,7 @@ export class Transfers {
   }
 
   /** Partitions whose stream is over, and which have to be compared now. */
-  *streamed(): IterableIterator<Filling> {
+  *streamed(): IterableIterator<PendingRebuild> {
     for (const filling of this.#parts.standing.fillings()) {
       if (filling.since > this.#now) continue;
       if (this.#arrivals.get(filling.partition)?.isStreamed === true) yield filling;
@@ -238,7 +238,7 @@ export class Transfers {
         );
         break;
       case "silent":
-        this.#parts.liveness.missed(source, now);
+        this.#parts.liveness.recordTimeout(source, now);
         this.#avoidUntil.set(source, now + pause);
         break;
       case "busy":

@@ -5,10 +5,10 @@
  */
 
 import { failed } from "../base/failure.ts";
-import { Hedges } from "../base/hedge-budget.ts";
+import { HedgeBudget } from "../base/hedge-budget.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { NumberTable } from "../base/number-table.ts";
-import type { Answer, PutCommand } from "../commands.ts";
+import type { PutCommand, ResultCallback } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { Forward, Forwarded } from "./forward.ts";
 import { Get } from "./get.ts";
@@ -61,7 +61,7 @@ export class Coordinator {
     // Not from 0: an acknowledgement to an earlier process of this node must find no request.
     this.#lastId = parts.random.below(2 ** 30);
     this.#parts = {
-      hedges: new Hedges(tuning.hedgeOneIn),
+      hedges: new HedgeBudget(tuning.hedgeOneIn),
       ...parts,
       tuning,
       table: {
@@ -76,7 +76,7 @@ export class Coordinator {
   }
 
   /** `answer` is called once, perhaps before this returns. */
-  request(now: Millis, command: DataCommand, answer: Answer): void {
+  request(now: Millis, command: DataCommand, answer: ResultCallback): void {
     this.#begin(now, command, answer, true);
   }
 
@@ -135,7 +135,7 @@ export class Coordinator {
     return this.#flights.size;
   }
 
-  #begin(now: Millis, command: DataCommand, answer: Answer, mayForward: boolean): void {
+  #begin(now: Millis, command: DataCommand, answer: ResultCallback, mayForward: boolean): void {
     this.#advance(now);
     const { state, partitions } = this.#parts.ring();
     const refusal = refusalOf(command, { n: state.n, partitions });
@@ -146,7 +146,7 @@ export class Coordinator {
     } else this.#launch(now, this.#own(command, answer));
   }
 
-  #own(command: DataCommand, answer: Answer): PendingRequest {
+  #own(command: DataCommand, answer: ResultCallback): PendingRequest {
     const id = this.#nextId();
     switch (command.kind) {
       case "get":
@@ -215,7 +215,7 @@ export class Coordinator {
         if (flight?.isAnswered) return flight;
       }
       if (isNew) return undefined;
-      this.#line = this.#flights.numbers();
+      this.#line = this.#flights.keys();
       this.#looked = 0;
     }
   }
@@ -237,7 +237,7 @@ export class Coordinator {
     const isRemembered = request > this.#lastId - startsKept && request <= this.#lastId;
     const startedAt = this.#starts[request % startsKept];
     if (!isRemembered || startedAt === undefined || from === this.#parts.self) return;
-    this.#parts.liveness.answered(from, now, now - startedAt);
+    this.#parts.liveness.recordReply(from, now, now - startedAt);
   }
 
   #nextId(): RequestId {

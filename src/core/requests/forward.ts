@@ -7,7 +7,7 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { deadlineMsMin } from "../base/limits.ts";
-import type { Answer, PutCommand, Result } from "../commands.ts";
+import type { PutCommand, Result, ResultCallback } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { PendingCommand, timeoutCheckIntervalMs } from "./pending-request.ts";
@@ -67,7 +67,7 @@ export class Forward extends PendingCommand<PutCommand> {
     const patienceMs = Math.min(tuning.forwardAfterMs, deadlineMs * 0.4);
     if (now - this.startedAt >= deadlineMs) this.#expire(deadlineMs);
     else if (target !== undefined && (isDead || now - this.#sentAt >= patienceMs)) {
-      if (!isDead) liveness.missed(target, now);
+      if (!isDead) liveness.recordTimeout(target, now);
       this.#trace?.add(now, target, isDead ? "is dead" : "does not answer");
       this.#isInDoubt = true;
       this.#lastFailure = undefined;
@@ -109,7 +109,7 @@ export class Forward extends PendingCommand<PutCommand> {
   #takeOver(now: Millis, deadlineMs: Millis): void {
     this.#trace?.add(now, this.parts.self, "coordinates as a stand-in");
     const command = { ...this.#repeated(), deadlineMs };
-    const answer: Answer = (result) => {
+    const answer: ResultCallback = (result) => {
       this.#trace?.append("trace" in result ? result.trace : undefined, now);
       this.answer(this.#inDoubt(this.#traced(result)));
     };
@@ -156,7 +156,7 @@ export class Forward extends PendingCommand<PutCommand> {
  * will not be.
  */
 
-type Begin = (now: Millis, command: DataCommand, answer: Answer) => void;
+type Begin = (now: Millis, command: DataCommand, answer: ResultCallback) => void;
 type ForwardMessage = ReplicaMessage & { readonly kind: "forward" };
 
 /** Refusals that are remembered: as many as a busy node gives in some seconds. */
@@ -180,7 +180,7 @@ export class Forwarded {
     // for, and nobody waits for it.
     if (present !== undefined && started < present) return;
     const name = `${from} ${started} ${request}`;
-    const answer: Answer = (result) => {
+    const answer: ResultCallback = (result) => {
       if (result.kind === "failed" && result.applied === "no") this.#remember(name, result);
       this.#parts.out.send(from, { kind: "forward-reply", request, result });
     };

@@ -93,7 +93,7 @@ export class Get extends PendingCommand<GetCommand> {
       slowestMs = Math.max(slowestMs, liveness.latencyMs(node));
       this.#askNext(now, this.#next === 0);
     }
-    hedges.earn();
+    hedges.recordRead();
     this.#hedgeAt = now + Math.max(tuning.hedgeMsMin, slowestMs * tuning.hedgeFactor);
     return Math.min(this.#hedgeAt, now + Math.min(deadlineMs, timeoutCheckIntervalMs));
   }
@@ -172,7 +172,7 @@ export class Get extends PendingCommand<GetCommand> {
 
   #take(now: Millis, asked: Asked, message: ReadReply): void {
     const tookMs = now - asked.sentAt;
-    if (asked.node !== this.parts.self) this.parts.liveness.answered(asked.node, now, tookMs);
+    if (asked.node !== this.parts.self) this.parts.liveness.recordReply(asked.node, now, tookMs);
     asked.failure = message.failure;
     if (message.failure !== undefined) {
       asked.state = message.failure === "NOT_READY" ? "starting" : "failed";
@@ -210,7 +210,7 @@ export class Get extends PendingCommand<GetCommand> {
   #expire(now: Millis): void {
     const why = `answered within ${this.command.deadlineMs} ms`;
     for (const { state, node } of this.#asked) {
-      if (state === "waiting") this.parts.liveness.missed(node, now);
+      if (state === "waiting") this.parts.liveness.recordTimeout(node, now);
     }
     this.#conclude(now, this.#count(), "READ_TIMEOUT", why);
   }
@@ -288,7 +288,7 @@ export class Get extends PendingCommand<GetCommand> {
         asked.state = "failed";
         asked.failure = "down";
       } else if (!asked.isOverdue && now - asked.sentAt >= missAfterMs) {
-        liveness.missed(asked.node, now);
+        liveness.recordTimeout(asked.node, now);
         asked.isOverdue = true;
       } else continue;
       this.#trace?.add(now, asked.node, asked.failure ?? "is overdue");
@@ -316,7 +316,7 @@ export class Get extends PendingCommand<GetCommand> {
     this.#hedgeAt = 0;
     const node = this.#readers.nodes[this.#next];
     if (node === undefined || this.#next >= this.#readers.owners) return;
-    if (this.parts.hedges.take() || (wasMute && this.#isOneMute)) {
+    if (this.parts.hedges.tryAcquire() || (wasMute && this.#isOneMute)) {
       if (this.#askNext(now, true)) this.parts.out.notice({ kind: "hedged", node });
     } else if (this.#isOneMute) this.#hedgeAt = now + timeoutCheckIntervalMs;
   }
@@ -324,7 +324,7 @@ export class Get extends PendingCommand<GetCommand> {
   #isAnyMute(): boolean {
     let isAny = false;
     for (const { state, node, sentAt } of this.#asked) {
-      if (state === "waiting" && this.parts.liveness.late(node, sentAt)) isAny = true;
+      if (state === "waiting" && this.parts.liveness.recordSlowRequest(node, sentAt)) isAny = true;
     }
     return isAny;
   }

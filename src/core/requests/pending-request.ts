@@ -1,11 +1,11 @@
 /** What requests in flight have in common: what they may use, and what their table asks of them. */
 
-import type { Hedges } from "../base/hedge-budget.ts";
+import type { HedgeBudget } from "../base/hedge-budget.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { hedgeOneIn, requestsMax } from "../base/limits.ts";
-import type { Answer, Result } from "../commands.ts";
+import type { Result, ResultCallback } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
-import type { NodeContext, StandingView } from "../node-context.ts";
+import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { bucketIn } from "../ring/buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { Resolver } from "../ring/ring-state.ts";
@@ -36,7 +36,7 @@ export const quorumDefaults = {
 export type QuorumTuning = Readonly<typeof quorumDefaults>;
 
 export interface CoordinatorParts extends NodeContext {
-  readonly standing: StandingView;
+  readonly standing: ReplicaStateView;
   /** Quorums of requests that name none. */
   readonly r: number;
   readonly w: number;
@@ -46,7 +46,7 @@ export interface CoordinatorParts extends NodeContext {
 /** The coordinator's parts as each of its requests sees them. */
 export interface FlightParts extends CoordinatorParts {
   readonly tuning: QuorumTuning;
-  readonly hedges: Hedges;
+  readonly hedges: HedgeBudget;
   readonly table: Table;
 }
 
@@ -57,7 +57,7 @@ export interface Table {
   /** Nothing is waited for any more. */
   over(id: RequestId): void;
   /** Takes the command over, at this node and nowhere else. */
-  coordinate(now: Millis, command: DataCommand, answer: Answer): void;
+  coordinate(now: Millis, command: DataCommand, answer: ResultCallback): void;
 }
 
 /** Interval between timeout checks of a pending request. */
@@ -95,10 +95,10 @@ export abstract class PendingRequest {
 /** A pending request that owes a client exactly one result. */
 export abstract class PendingCommand<C extends DataCommand> extends PendingRequest {
   protected readonly command: C;
-  protected readonly answer: Answer;
+  protected readonly answer: ResultCallback;
   protected startedAt: Millis = 0;
 
-  constructor(parts: FlightParts, id: RequestId, command: C, answer: Answer) {
+  constructor(parts: FlightParts, id: RequestId, command: C, answer: ResultCallback) {
     super(parts, id);
     this.command = command;
     this.answer = answer;
@@ -111,7 +111,7 @@ export abstract class PendingCommand<C extends DataCommand> extends PendingReque
   }
 
   /** Ends this request and starts a new one on this node, which replies instead. */
-  protected replaceWith(now: Millis, command: C, answer: Answer): void {
+  protected replaceWith(now: Millis, command: C, answer: ResultCallback): void {
     this.isAnswered = true;
     this.parts.table.answered();
     this.end();

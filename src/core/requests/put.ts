@@ -8,9 +8,9 @@
 import { failed } from "../base/failure.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { siblingBytesMax, siblingsMax } from "../base/limits.ts";
-import type { Answer, ExpiringValue, PutCommand, Result } from "../commands.ts";
+import type { ExpiringValue, PutCommand, Result, ResultCallback } from "../commands.ts";
 import type { StoreOutcome } from "../events.ts";
-import { mayKeepHints } from "../hinted-handoff/hint-routing.ts";
+import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import { type CausalContext, type Change, emptyContext } from "../versions/versions.ts";
@@ -36,7 +36,7 @@ export class Put extends PendingCommand<PutCommand> {
   /** Who would not take a copy, and why: in words. */
   #refusals = "";
 
-  constructor(parts: FlightParts, id: RequestId, command: PutCommand, answer: Answer) {
+  constructor(parts: FlightParts, id: RequestId, command: PutCommand, answer: ResultCallback) {
     super(parts, id, command, answer);
     this.#defaults = defaultsOf(parts, command.key.bucket);
     this.#w = command.w ?? this.#defaults.w;
@@ -71,7 +71,7 @@ export class Put extends PendingCommand<PutCommand> {
     this.#trace?.add(now, self, `coordinates: ${described(placement, partition)} w=${this.#w}`);
     // Before anything is written: what cannot succeed must leave no trace (Jepsen on Riak's PW).
     if (this.#copies.verdict() === "impossible") this.#refuse(placement);
-    else if (!own.isHolder && !mayKeepHints(ring)) {
+    else if (!own.isHolder && !canStoreHints(ring)) {
       const message = `node ${self} is about to leave, and keeps nothing for others`;
       this.#fail(failed("QUORUM_UNAVAILABLE", `${message}; ask another node`));
     } else {

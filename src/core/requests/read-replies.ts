@@ -1,7 +1,7 @@
 /** What the answers to one read amount to: whose word counts, and who is behind. Pure. */
 
 import type { Hash, Millis, NodeId } from "../base/ids.ts";
-import type { Standing } from "../messages.ts";
+import type { ReplicaStatus } from "../messages.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
 import { merge, noVersions, type Versions } from "../versions/versions.ts";
 
@@ -18,7 +18,7 @@ export interface Asked {
   state: "waiting" | "answered" | "starting" | "failed";
   /** It takes so long that another was asked in its place; its answer still counts. */
   isOverdue: boolean;
-  standing: Standing;
+  standing: ReplicaStatus;
   digest: Hash;
   versions: Versions | undefined;
   failure: string | undefined;

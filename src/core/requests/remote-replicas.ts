@@ -59,7 +59,7 @@ export class FarCopies {
     this.#options.trace?.add(now, from, refusal ?? "durable in its data centre");
     if (refusal === undefined) {
       group.isSettled = true;
-      this.#parts.liveness.answered(from, now, now - group.sentAt);
+      this.#parts.liveness.recordReply(from, now, now - group.sentAt);
     } else if (from === group.tried.at(-1)) this.#next(now, group);
   }
 
@@ -72,7 +72,7 @@ export class FarCopies {
       if (group.isSettled || asked === undefined) continue;
       const isDead = !liveness.isLive(asked);
       if (!isDead && now - group.sentAt < tuning.relayAfterMs) continue;
-      if (!isDead) liveness.missed(asked, now);
+      if (!isDead) liveness.recordTimeout(asked, now);
       this.#options.trace?.add(now, asked, isDead ? "is dead" : "does not answer");
       this.#next(now, group);
     }

@@ -4,12 +4,12 @@
  * where that order is to be seen.
  */
 
-import { type Millis, type NodeId, noHash, type Partition } from "../base/ids.ts";
-import { pageBytesAim } from "../base/limits.ts";
+import { type Millis, type NodeId, type Partition, zeroHash } from "../base/ids.ts";
+import { pageBytesTarget } from "../base/limits.ts";
 import type { StoreOutcome } from "../events.ts";
-import { mayKeepHints } from "../hinted-handoff/hint-routing.ts";
+import { canStoreHints } from "../hinted-handoff/hint-routing.ts";
 import type { ReplicaMessage } from "../messages.ts";
-import type { NodeContext, StandingView } from "../node-context.ts";
+import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { digestOf } from "../versions/digest.ts";
 
 /** Store work in hand beyond which repairs are dropped: the exchange finds what they would. */
@@ -18,7 +18,7 @@ const listKeysMax = 1_000;
 
 /** From a node that does not know yet whether others have cleaned up while it was away. */
 const unsettled = {
-  ...({ kind: "read-reply", standing: "rebuilding", round: 0, digest: noHash } as const),
+  ...({ kind: "read-reply", standing: "rebuilding", round: 0, digest: zeroHash } as const),
   ...({ versions: undefined, failure: "NOT_READY" } as const),
 };
 
@@ -28,7 +28,7 @@ type List = ReplicaMessage & { readonly kind: "list" };
 type Refusal = (ReplicaMessage & { readonly kind: "write-reply" })["outcome"];
 
 export interface ReplicaParts extends NodeContext {
-  readonly standing: StandingView;
+  readonly standing: ReplicaStateView;
   readonly cleanup: { isSettled(partition: Partition): boolean };
 }
 
@@ -78,7 +78,7 @@ export class Replica {
         // Whoever holds nothing by right cannot know that there is nothing.
         standing: isHolder ? standing.of(partition) : "rebuilding",
         round: isFound ? outcome.round : 0,
-        digest: isFound ? digestOf(outcome.versions) : noHash,
+        digest: isFound ? digestOf(outcome.versions) : zeroHash,
         versions: isFound && full ? outcome.versions : undefined,
         failure: isFound ? undefined : failureOf(outcome),
       });
@@ -90,7 +90,7 @@ export class Replica {
     const { key, versions, round, repair } = message;
     const ring = this.#parts.ring();
     const isHolder = ring.holders(ring.partitionOf(key)).includes(self);
-    const mayKeep = message.hintFor.length > 0 && mayKeepHints(ring);
+    const mayKeep = message.hintFor.length > 0 && canStoreHints(ring);
     const targets = mayKeep ? message.hintFor.filter((node) => node !== self) : [];
     const entry = { key, versions };
     if (!isHolder && targets.length === 0) {
@@ -144,7 +144,7 @@ export class Replica {
     }
     const bounded = Math.min(Math.max(1, limit), listKeysMax);
     out.store(
-      { kind: "list", partition, after, limit: bounded, bytes: pageBytesAim, isAwaited: true },
+      { kind: "list", partition, after, limit: bounded, bytes: pageBytesTarget, isAwaited: true },
       (outcome) => {
         const isPage = outcome.kind === "entries";
         const failure = isPage ? undefined : failureOf(outcome);

@@ -68,7 +68,7 @@ export class Scan extends PendingCommand<ScanCommand> {
       if (lister.isStarting && now - lister.sentAt >= tuning.startingMs) this.#ask(now, lister);
       const isDead = !liveness.isLive(lister.node);
       if (!isDead && now - lister.sentAt < patienceMs) continue;
-      if (!isDead) liveness.missed(lister.node, now);
+      if (!isDead) liveness.recordTimeout(lister.node, now);
       lister.isGivenUp = true;
     }
     this.#settle(now);

@@ -126,7 +126,7 @@ export class Copies {
         this.#options.trace?.add(now, copy.node, "is dead");
         this.lose(copy);
       } else if (isSlow && !copy.isReplaced && !this.#isClosed) {
-        liveness.missed(copy.node, now);
+        liveness.recordTimeout(copy.node, now);
         const targets = targetsOf(copy);
         copy.isReplaced = targets.filter((owner) => this.#stepIn(owner)).length === targets.length;
       }
@@ -172,7 +172,7 @@ export class Copies {
     if (this.written === undefined) return;
     for (const copy of this.#options.placement.copies) {
       if (copy.state !== "waiting" || copy === this.own) continue;
-      this.#parts.liveness.missed(copy.node, now);
+      this.#parts.liveness.recordTimeout(copy.node, now);
       this.lose(copy);
     }
   }

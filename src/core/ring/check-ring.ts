@@ -9,7 +9,7 @@ import {
   bucketsMax,
   membersMax,
   nMax,
-  stagedMax,
+  stagedChangesMax,
   ttlMsMax,
 } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
@@ -146,7 +146,7 @@ function checkBuckets({ buckets, n }: RingState, faults: string[]): void {
 }
 
 function checkStaged({ members, staged }: RingState, faults: string[]): void {
-  if (staged.length > stagedMax) faults.push(`${staged.length} changes are staged`);
+  if (staged.length > stagedChangesMax) faults.push(`${staged.length} changes are staged`);
   const stateOf = new Map(members.map(({ id, state }) => [id, state]));
   const touched = new Set<NodeId>();
   for (const change of staged) {

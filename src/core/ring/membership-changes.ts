@@ -7,7 +7,7 @@
 
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
-import { generationEpochs, membersMax } from "../base/limits.ts";
+import { epochsPerGeneration, membersMax } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
 import { checkParameters, isSameSet, lastNumber } from "./check-ring.ts";
 import { asLeft, leavingIdle, reassigned, settled, substituted } from "./reassign.ts";
@@ -89,7 +89,7 @@ export function forced(state: RingState, lost: readonly NodeId[]): RingState | F
     [...new Set(lost)].map((node) => ({ kind: "remove", node })),
   );
   if ("kind" in next) return next;
-  const epoch = state.epoch + 1 + generationEpochs;
+  const epoch = state.epoch + 1 + epochsPerGeneration;
   return { ...next, epoch, generation: state.generation + 1 };
 }
 

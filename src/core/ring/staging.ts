@@ -5,7 +5,7 @@
  */
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
-import { stagedMax } from "../base/limits.ts";
+import { stagedChangesMax } from "../base/limits.ts";
 import { isSameSet, lastNumber } from "./check-ring.ts";
 import { applied, withCandidate } from "./membership-changes.ts";
 import { asLeft, completing, settled } from "./reassign.ts";
@@ -98,8 +98,11 @@ function staged(state: RingState, change: StagedChange): RingState | Failed {
     return failed("INVALID_ARGUMENT", `${message}; commit or abort that first`);
   }
   const others = state.staged.filter((other) => !touched(other));
-  if (others.length >= stagedMax) {
-    return failed("OVERLOADED", `${stagedMax} changes are staged; commit or abort them first`);
+  if (others.length >= stagedChangesMax) {
+    return failed(
+      "OVERLOADED",
+      `${stagedChangesMax} changes are staged; commit or abort them first`,
+    );
   }
   return { ...state, epoch: state.epoch + 1, staged: [...others, change] };
 }

@@ -9,10 +9,10 @@
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import type { RoundState } from "../events.ts";
-import type { CleanupMessage, Message, PartitionRound } from "../messages.ts";
+import type { PartitionGcState } from "../events.ts";
+import type { GcMessage, Message, PartitionRound } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import type { FloorNews } from "../versions/gc-watermark.ts";
+import type { WatermarkUpdate } from "../versions/gc-watermark.ts";
 import { Attempt, type AttemptEnd, type AttemptTuning, keepers } from "./round.ts";
 import { FloorNewsroom, type FloorStanding } from "./watermark-sync.ts";
 
@@ -73,11 +73,11 @@ export interface CleanupReport {
 
 type Write = Message & { readonly kind: "write" };
 
-const kinds: ReadonlySet<Message["kind"]> = new Set<CleanupMessage["kind"]>([
+const kinds: ReadonlySet<Message["kind"]> = new Set<GcMessage["kind"]>([
   ...(["cut-ask", "cut", "loose-ask", "loose", "seal", "sealed", "floor", "rounds"] as const),
 ]);
 
-export function isCleanup(message: Message): message is CleanupMessage {
+export function isCleanup(message: Message): message is GcMessage {
   return kinds.has(message.kind);
 }
 
@@ -94,7 +94,7 @@ export class Cleanup {
   readonly #cuts = new Map<Partition, { readonly leader: NodeId; readonly attempt: number }>();
   /** Rounds of a partition are led from here again at this time. */
   readonly #nextAt = new Map<Partition, Millis>();
-  #states: readonly RoundState[] = [];
+  #states: readonly PartitionGcState[] = [];
   #surveyAt: Millis = 0;
   #isSurveying = false;
   #lastAttempt: number;
@@ -107,7 +107,7 @@ export class Cleanup {
     this.#newsroom = new FloorNewsroom(parts);
   }
 
-  receive(now: Millis, from: NodeId, message: CleanupMessage): void {
+  receive(now: Millis, from: NodeId, message: GcMessage): void {
     switch (message.kind) {
       case "cut-ask":
         this.#answerCut(now, from, message);
@@ -195,7 +195,7 @@ export class Cleanup {
     });
   }
 
-  #isDue(now: Millis, state: RoundState): boolean {
+  #isDue(now: Millis, state: PartitionGcState): boolean {
     const { partition, reapable, expiresFrom, isSweeping } = state;
     const { intervalMs, skewMs } = this.#parts.tuning;
     const hasExpired = expiresFrom > 0 && expiresFrom <= now - skewMs;
@@ -262,18 +262,14 @@ export class Cleanup {
     this.#parts.exchanges.exchangeNow((counts) => done(counts.partitions === others), [partition]);
   }
 
-  #send(partition: Partition, floor: FloorNews): void {
+  #send(partition: Partition, floor: WatermarkUpdate): void {
     const { self, out } = this.#parts;
     for (const owner of this.#parts.ring().owners(partition)) {
       if (owner !== self) out.send(owner, { kind: "floor", partition, floor });
     }
   }
 
-  #answerCut(
-    now: Millis,
-    from: NodeId,
-    message: CleanupMessage & { readonly kind: "cut-ask" },
-  ): void {
+  #answerCut(now: Millis, from: NodeId, message: GcMessage & { readonly kind: "cut-ask" }): void {
     const { partition, attempt, epoch, expiredBefore } = message;
     const { out } = this.#parts;
     const isSame = epoch === this.#parts.ring().state.epoch;
@@ -293,7 +289,7 @@ export class Cleanup {
     });
   }
 
-  #answerLoose(from: NodeId, message: CleanupMessage & { readonly kind: "loose-ask" }): void {
+  #answerLoose(from: NodeId, message: GcMessage & { readonly kind: "loose-ask" }): void {
     const { partition, attempt, epoch } = message;
     const { out, self, departed } = this.#parts;
     const ring = this.#parts.ring();
@@ -305,7 +301,7 @@ export class Cleanup {
     });
   }
 
-  #answerSeal(from: NodeId, message: CleanupMessage & { readonly kind: "seal" }): void {
+  #answerSeal(from: NodeId, message: GcMessage & { readonly kind: "seal" }): void {
     const { partition, attempt, epoch, round } = message;
     const { out } = this.#parts;
     const answer = (isSealed: boolean): void =>

@@ -16,10 +16,10 @@
 
 import type { Actor, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
-import type { CleanupMessage } from "../messages.ts";
+import type { GcMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
-import { type FloorNews, sortedEvents } from "../versions/gc-watermark.ts";
+import { sortedEvents, type WatermarkUpdate } from "../versions/gc-watermark.ts";
 
 export interface AttemptTuning {
   /** Between the cut and the floor. */
@@ -47,12 +47,12 @@ export interface AttemptParts extends NodeContext {
 }
 
 export type AttemptEnd =
-  | { readonly kind: "proven"; readonly floor: FloorNews }
+  | { readonly kind: "proven"; readonly floor: WatermarkUpdate }
   | { readonly kind: "failed"; readonly why: string };
 
 type Step = "cut" | "rest" | "loose" | "compare" | "spread" | "seal" | "over";
 type Cut = StoreOutcome & { readonly kind: "cut" };
-type Answer = CleanupMessage & { readonly kind: "cut" | "loose" | "sealed" };
+type Answer = GcMessage & { readonly kind: "cut" | "loose" | "sealed" };
 
 /** More than one every ten minutes for a year. */
 const roundsPerEpoch = 1 << 16;

@@ -9,17 +9,17 @@
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
-import type { RoundState } from "../events.ts";
-import type { CleanupMessage, PartitionRound } from "../messages.ts";
-import type { NodeContext, StandingView } from "../node-context.ts";
+import type { PartitionGcState } from "../events.ts";
+import type { GcMessage, PartitionRound } from "../messages.ts";
+import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
-import type { FloorNews } from "../versions/gc-watermark.ts";
+import type { WatermarkUpdate } from "../versions/gc-watermark.ts";
 
 export interface NewsroomParts extends NodeContext {
   readonly standing: FloorStanding;
 }
 
-export interface FloorStanding extends StandingView {
+export interface FloorStanding extends ReplicaStateView {
   /** What is held of the partition is not to be believed: it has to be filled again. */
   lost(now: Millis, partition: Partition): void;
 }
@@ -70,7 +70,7 @@ export class FloorNewsroom {
   receive(
     now: Millis,
     from: NodeId,
-    message: CleanupMessage & { readonly kind: "floor" | "rounds" },
+    message: GcMessage & { readonly kind: "floor" | "rounds" },
   ): void {
     if (message.kind === "floor") this.takeOver(message.partition, message.floor);
     else {
@@ -113,7 +113,7 @@ export class FloorNewsroom {
     });
   }
 
-  takeOver(partition: Partition, floor: FloorNews): void {
+  takeOver(partition: Partition, floor: WatermarkUpdate): void {
     const { out } = this.#parts;
     const known = Math.max(this.roundOf(partition), this.#coming.get(partition) ?? 0);
     if (floor.round <= known || partition >= this.#parts.ring().partitions) return;
@@ -136,7 +136,7 @@ export class FloorNewsroom {
     });
   }
 
-  surveyed(now: Millis, states: readonly RoundState[]): void {
+  surveyed(now: Millis, states: readonly PartitionGcState[]): void {
     // What the store has dropped it has no floor of any more: it takes the same one over again.
     this.#rounds.clear();
     for (const { partition, round, promised } of states) {
@@ -228,7 +228,10 @@ export class FloorNewsroom {
   }
 
   /** Everything below the floor is here again. */
-  #vouch(partition: Partition, { round, promised }: Pick<RoundState, "round" | "promised">): void {
+  #vouch(
+    partition: Partition,
+    { round, promised }: Pick<PartitionGcState, "round" | "promised">,
+  ): void {
     const { standing, out } = this.#parts;
     const isHeld = this.#parts.ring().held().includes(partition);
     if (!isHeld || standing.of(partition) === "rebuilding" || this.#vouching.has(partition)) return;

@@ -7,21 +7,21 @@ import type { Hash } from "../base/ids.ts";
 import type { Dot, Versions } from "./versions.ts";
 
 // Two murmur3 lanes with different constants. Module state avoids one allocation per word.
-let first = 0;
-let second = 0;
+let laneA = 0;
+let laneB = 0;
 
 /** Takes about 0.2 µs for one sibling and three vector entries. */
 export function digestOf({ vector, dots, siblings }: Versions): Hash {
-  first = 0x2f1a7c3b;
-  second = 0x6b8e4d15;
+  laneA = 0x2f1a7c3b;
+  laneB = 0x6b8e4d15;
   // Hash the list lengths, so that moving a dot between lists changes the digest.
-  take((vector.length << 16) ^ dots.length);
-  take(siblings.length);
-  for (const entry of vector) takeDot(entry);
-  for (const dot of dots) takeDot(dot);
-  for (const { dot } of siblings) takeDot(dot);
-  const high = finish(first ^ second);
-  return { high, low: finish((second + Math.imul(high, 0x9e3779b1)) | 0) };
+  mixWord((vector.length << 16) ^ dots.length);
+  mixWord(siblings.length);
+  for (const entry of vector) mixDot(entry);
+  for (const dot of dots) mixDot(dot);
+  for (const { dot } of siblings) mixDot(dot);
+  const high = avalanche(laneA ^ laneB);
+  return { high, low: avalanche((laneB + Math.imul(high, 0x9e3779b1)) | 0) };
 }
 
 export function isSameHash(a: Hash, b: Hash): boolean {
@@ -29,30 +29,30 @@ export function isSameHash(a: Hash, b: Hash): boolean {
 }
 
 /** Mixes in the actor and the counter as two 32-bit words each. */
-function takeDot({ actor, counter }: Dot): void {
+function mixDot({ actor, counter }: Dot): void {
   let word = actor.length;
   for (let at = 0; at < actor.length; at++) {
     const code = actor.charCodeAt(at);
     word = (word << 4) ^ ((code & 15) + 9 * (code >>> 6));
-    if ((at & 7) === 7) take(word);
+    if ((at & 7) === 7) mixWord(word);
   }
-  if ((actor.length & 7) !== 0) take(word);
-  take(counter | 0);
-  take(Math.floor(counter / 4294967296) | 0);
+  if ((actor.length & 7) !== 0) mixWord(word);
+  mixWord(counter | 0);
+  mixWord(Math.floor(counter / 4294967296) | 0);
 }
 
-function take(word: number): void {
+function mixWord(word: number): void {
   let mixed = Math.imul(word, 0xcc9e2d51);
   mixed = Math.imul((mixed << 15) | (mixed >>> 17), 0x1b873593);
-  first ^= mixed;
-  first = (Math.imul((first << 13) | (first >>> 19), 5) + 0xe6546b64) | 0;
+  laneA ^= mixed;
+  laneA = (Math.imul((laneA << 13) | (laneA >>> 19), 5) + 0xe6546b64) | 0;
   mixed = Math.imul(word ^ 0x5bd1e995, 0x239b961b);
   mixed = Math.imul((mixed << 16) | (mixed >>> 16), 0xab0e9789);
-  second ^= mixed;
-  second = (Math.imul((second << 17) | (second >>> 15), 5) + 0x561ccd1b) | 0;
+  laneB ^= mixed;
+  laneB = (Math.imul((laneB << 17) | (laneB >>> 15), 5) + 0x561ccd1b) | 0;
 }
 
-function finish(word: number): number {
+function avalanche(word: number): number {
   let mixed = Math.imul(word ^ (word >>> 16), 0x85ebca6b);
   mixed = Math.imul(mixed ^ (mixed >>> 13), 0xc2b2ae35);
   return (mixed ^ (mixed >>> 16)) >>> 0;

@@ -7,12 +7,12 @@
  * been superseded. The watermark never supersedes a live stored sibling or extends a context.
  */
 import type { Actor, Millis } from "../base/ids.ts";
-import { endOf } from "./last-write-wins.ts";
+import { collectableAt } from "./last-write-wins.ts";
 import { counterOf } from "./vector.ts";
 import {
+  coversDot,
   type Dot,
   isEmpty,
-  knows,
   noVersions,
   type Sibling,
   siblingAt,
@@ -20,7 +20,7 @@ import {
   vectorBelow,
 } from "./versions.ts";
 
-export interface Floor {
+export interface GcWatermark {
   /** The GC round that produced this watermark, or 0 before the first round. */
   readonly round: number;
   readonly events: ReadonlyMap<Actor, number>;
@@ -29,28 +29,31 @@ export interface Floor {
 }
 
 /** The wire form of a watermark. `events` is sorted by actor. */
-export interface FloorNews {
+export interface WatermarkUpdate {
   readonly round: number;
   readonly events: readonly Dot[];
   readonly expiredBefore: Millis;
 }
 
-export const noFloor: Floor = { round: 0, events: new Map(), expiredBefore: 0 };
+export const emptyWatermark: GcWatermark = { round: 0, events: new Map(), expiredBefore: 0 };
 
-export function isBelow(floor: Floor, { actor, counter }: Dot): boolean {
-  return (floor.events.get(actor) ?? 0) >= counter;
+export function isBelowWatermark(watermark: GcWatermark, { actor, counter }: Dot): boolean {
+  return (watermark.events.get(actor) ?? 0) >= counter;
 }
 
 /** Merges in the watermark of a newer round. Counters never decrease. */
-export function raised(floor: Floor, { round, events, expiredBefore }: FloorNews): Floor {
-  const all = new Map(floor.events);
+export function advanceWatermark(
+  watermark: GcWatermark,
+  { round, events, expiredBefore }: WatermarkUpdate,
+): GcWatermark {
+  const all = new Map(watermark.events);
   for (const { actor, counter } of events) {
     if ((all.get(actor) ?? 0) < counter) all.set(actor, counter);
   }
-  return { round, events: all, expiredBefore: Math.max(floor.expiredBefore, expiredBefore) };
+  return { round, events: all, expiredBefore: Math.max(watermark.expiredBefore, expiredBefore) };
 }
 
-export function newsOf({ round, events, expiredBefore }: Floor): FloorNews {
+export function toWatermarkUpdate({ round, events, expiredBefore }: GcWatermark): WatermarkUpdate {
   return { round, events: sortedEvents(events), expiredBefore };
 }
 
@@ -61,7 +64,7 @@ export function sortedEvents(events: ReadonlyMap<Actor, number>): readonly Dot[]
 }
 
 /** Whether GC could shrink the key: it has no siblings, or has metadata besides their dots. */
-export function hasPast({ vector, dots, operations, siblings }: Versions): boolean {
+export function hasCausalMetadata({ vector, dots, operations, siblings }: Versions): boolean {
   if (vector.length > 0 || dots.length > 0 || operations.length > 0) return true;
   for (const { operation } of siblings) if (operation !== undefined) return true;
   return siblings.length === 0;
@@ -71,27 +74,27 @@ export function hasPast({ vector, dots, operations, siblings }: Versions): boole
  * Removes causal metadata and expired siblings if the entire key is below the watermark. Removing
  * single vector entries is unsafe: the model's `entrystrip` mutant resurrects deleted values.
  */
-export function stripped(versions: Versions, floor: Floor): Versions {
-  if (floor.round === 0 || isEmpty(versions)) return versions;
+export function applyWatermark(versions: Versions, watermark: GcWatermark): Versions {
+  if (watermark.round === 0 || isEmpty(versions)) return versions;
   const { vector, dots, siblings } = versions;
-  for (const entry of vector) if (!isBelow(floor, entry)) return versions;
-  for (const dot of dots) if (!isBelow(floor, dot)) return versions;
-  let isChanged = hasPast(versions);
-  const isOver = (sibling: Sibling): boolean => {
-    const end = endOf(sibling, siblings);
-    return end > 0 && end <= floor.expiredBefore;
+  for (const entry of vector) if (!isBelowWatermark(watermark, entry)) return versions;
+  for (const dot of dots) if (!isBelowWatermark(watermark, dot)) return versions;
+  let isChanged = hasCausalMetadata(versions);
+  const isCollectable = (sibling: Sibling): boolean => {
+    const end = collectableAt(sibling, siblings);
+    return end > 0 && end <= watermark.expiredBefore;
   };
   for (const sibling of siblings) {
-    if (!isBelow(floor, sibling.dot)) return versions;
-    if (isOver(sibling)) isChanged = true;
+    if (!isBelowWatermark(watermark, sibling.dot)) return versions;
+    if (isCollectable(sibling)) isChanged = true;
   }
   if (!isChanged) return versions;
-  const left = siblings
-    .filter((sibling) => !isOver(sibling))
+  const remaining = siblings
+    .filter((sibling) => !isCollectable(sibling))
     .map((sibling) => (sibling.operation === undefined ? sibling : withoutOperation(sibling)));
-  if (left.length === 0) return noVersions;
+  if (remaining.length === 0) return noVersions;
   const { vector: none, dots: noDots, operations } = noVersions;
-  return { vector: none, dots: noDots, operations, siblings: left };
+  return { vector: none, dots: noDots, operations, siblings: remaining };
 }
 
 /** Copies field by field so that all siblings share one V8 hidden class, which keeps reads fast. */
@@ -103,10 +106,17 @@ function withoutOperation({ dot, time, expiresAt, value }: Sibling): Sibling {
  * Filters versions from an older GC round: drops siblings that are below the watermark and unknown
  * locally. They are not marked as superseded, so a store that lost them cannot spread the loss.
  */
-export function withoutStale(incoming: Versions, held: Versions, floor: Floor): Versions {
-  return without(
+export function dropStaleSiblings(
+  incoming: Versions,
+  local: Versions,
+  watermark: GcWatermark,
+): Versions {
+  return dropSiblings(
     incoming,
-    ({ dot }) => isBelow(floor, dot) && siblingAt(held, dot) === undefined && !knows(held, dot),
+    ({ dot }) =>
+      isBelowWatermark(watermark, dot) &&
+      siblingAt(local, dot) === undefined &&
+      !coversDot(local, dot),
   );
 }
 
@@ -114,15 +124,15 @@ export function withoutStale(incoming: Versions, held: Versions, floor: Floor): 
  * Drops all siblings below the watermark, for a store that did not take part in its GC round.
  * Anti-entropy restores the live ones, which all other owners have.
  */
-export function withoutUnproven(versions: Versions, floor: Floor): Versions {
-  return without(versions, ({ dot }) => isBelow(floor, dot));
+export function dropBelowWatermark(versions: Versions, watermark: GcWatermark): Versions {
+  return dropSiblings(versions, ({ dot }) => isBelowWatermark(watermark, dot));
 }
 
-function without(versions: Versions, isGone: (sibling: Sibling) => boolean): Versions {
-  const gone = versions.siblings.filter(isGone);
-  if (gone.length === 0) return versions;
-  const removed = gone.map(({ dot }) => dot);
-  const siblings = versions.siblings.filter((sibling) => !gone.includes(sibling));
+function dropSiblings(versions: Versions, shouldDrop: (sibling: Sibling) => boolean): Versions {
+  const dropped = versions.siblings.filter(shouldDrop);
+  if (dropped.length === 0) return versions;
+  const removed = dropped.map(({ dot }) => dot);
+  const siblings = versions.siblings.filter((sibling) => !dropped.includes(sibling));
   const vector = vectorBelow(versions.vector, removed);
   const dots = versions.dots.filter(({ actor, counter }) => counterOf(vector, actor) < counter);
   return { vector, dots, operations: versions.operations, siblings };

@@ -5,21 +5,21 @@ import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type { Actor, Millis } from "../base/ids.ts";
 import type { Sibling } from "./versions.ts";
 
-export interface Write {
+export interface TimestampedWrite {
   /** Write time by the coordinator's clock. */
   readonly time: Millis;
   readonly actor: Actor;
   readonly value: Uint8Array;
 }
 
-export function isLater(a: Write, b: Write): boolean {
+export function isLaterWrite(a: TimestampedWrite, b: TimestampedWrite): boolean {
   if (a.time !== b.time) return a.time > b.time;
   if (a.actor !== b.actor) return a.actor > b.actor;
   return compare(a.value, b.value) > 0;
 }
 
 export function isLaterSibling(a: Sibling, b: Sibling): boolean {
-  return isLater(writeOf(a), writeOf(b));
+  return isLaterWrite(writeOf(a), writeOf(b));
 }
 
 /** Sorted so that the last-write-wins winner comes last. */
@@ -31,7 +31,7 @@ export function oldestFirst(siblings: readonly Sibling[]): Sibling[] {
  * Returns when the sibling and all older ones have expired, or 0 for never. Until then it hides the
  * older ones under last-write-wins. This applies to all buckets, since a resolver can change.
  */
-export function endOf(sibling: Sibling, siblings: readonly Sibling[]): Millis {
+export function collectableAt(sibling: Sibling, siblings: readonly Sibling[]): Millis {
   let end = sibling.expiresAt;
   for (const other of siblings) {
     if (end === 0) break;
@@ -41,6 +41,6 @@ export function endOf(sibling: Sibling, siblings: readonly Sibling[]): Millis {
   return end;
 }
 
-function writeOf({ time, dot, value }: Sibling): Write {
+function writeOf({ time, dot, value }: Sibling): TimestampedWrite {
   return { time, actor: dot.actor, value };
 }

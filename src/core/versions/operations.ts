@@ -20,17 +20,17 @@ export type Operations = readonly Operation[];
 
 export const noOperations: Operations = [];
 
-export function isSame(a: Operation, b: Operation): boolean {
+export function isSameOperation(a: Operation, b: Operation): boolean {
   return a.nonce === b.nonce && a.at === b.at;
 }
 
-export function holds(operations: Operations, operation: Operation): boolean {
-  for (const known of operations) if (isSame(known, operation)) return true;
+export function containsOperation(operations: Operations, operation: Operation): boolean {
+  for (const known of operations) if (isSameOperation(known, operation)) return true;
   return false;
 }
 
 /** Whether every retried ID in `others` is also retried in `operations`. Both must be sorted. */
-export function holdsRetried(operations: Operations, others: Operations): boolean {
+export function containsAllRetried(operations: Operations, others: Operations): boolean {
   let i = 0;
   return others.every((other) => {
     if (!other.retried) return true;
@@ -49,33 +49,33 @@ export function joinOperations(a: Operations, b: readonly Operation[]): Operatio
   let i = 0;
   for (const right of others) {
     for (let left = a[i]; left !== undefined && newestFirst(left, right) <= 0; left = a[++i]) {
-      if (last === undefined || !isSame(last, left)) union.push(left);
+      if (last === undefined || !isSameOperation(last, left)) union.push(left);
       last = left;
     }
-    if (last === undefined || !isSame(last, right)) union.push(right);
+    if (last === undefined || !isSameOperation(last, right)) union.push(right);
     last = right;
   }
   for (let left = a[i]; left !== undefined; left = a[++i]) {
-    if (last === undefined || !isSame(last, left)) union.push(left);
+    if (last === undefined || !isSameOperation(last, left)) union.push(left);
     last = left;
   }
-  return union.length <= recentOperationsMax ? union : bounded(union);
+  return union.length <= recentOperationsMax ? union : evictOldest(union);
 }
 
 /** Marks all operations as retried, so that their IDs are kept longer. */
-export function asRetried(operations: Operations): Operations {
+export function markAllRetried(operations: Operations): Operations {
   if (operations.every(({ retried }) => retried)) return operations;
   const marked = operations.map((known) => {
     return known.retried ? known : { at: known.at, nonce: known.nonce, retried: true };
   });
-  return bounded(marked);
+  return evictOldest(marked);
 }
 
 function isSorted(operations: readonly Operation[]): boolean {
-  let before: Operation | undefined;
+  let previous: Operation | undefined;
   for (const operation of operations) {
-    if (before !== undefined && newestFirst(before, operation) > 0) return false;
-    before = operation;
+    if (previous !== undefined && newestFirst(previous, operation) > 0) return false;
+    previous = operation;
   }
   return true;
 }
@@ -84,7 +84,7 @@ function isSorted(operations: readonly Operation[]): boolean {
  * Keeps the newest `recentOperationsMax` IDs and the newest `retriedOperationsMax` retried IDs. The
  * first limit counts retried IDs too; otherwise the result would depend on merge order.
  */
-function bounded(sorted: readonly Operation[]): Operations {
+function evictOldest(sorted: readonly Operation[]): Operations {
   let retried = 0;
   return sorted.filter((operation, rank) => {
     if (operation.retried) retried += 1;

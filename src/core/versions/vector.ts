@@ -14,7 +14,7 @@ export interface VectorEntry {
 export type Vector = readonly VectorEntry[];
 
 /** Causal order of two vectors. `before` means that the first is an ancestor of the second. */
-export type Order = "equal" | "before" | "after" | "concurrent";
+export type CausalOrder = "equal" | "before" | "after" | "concurrent";
 
 export const emptyVector: Vector = [];
 
@@ -31,7 +31,7 @@ export function withEvent(vector: Vector, event: VectorEntry): Vector {
   for (const entry of vector) {
     if (entry.actor < event.actor) next.push(entry);
     else if (entry.actor === event.actor) {
-      next.push(newer(entry, event));
+      next.push(newerEntry(entry, event));
       isPlaced = true;
     } else {
       if (!isPlaced) next.push(event);
@@ -44,7 +44,7 @@ export function withEvent(vector: Vector, event: VectorEntry): Vector {
 }
 
 /** Returns the pointwise maximum of two vectors. */
-export function join(a: Vector, b: Vector): Vector {
+export function joinVectors(a: Vector, b: Vector): Vector {
   if (a === b || b.length === 0) return a;
   if (a.length === 0) return b;
   const joined: VectorEntry[] = [];
@@ -60,7 +60,7 @@ export function join(a: Vector, b: Vector): Vector {
       joined.push(right);
       j += 1;
     } else {
-      joined.push(newer(left, right));
+      joined.push(newerEntry(left, right));
       i += 1;
       j += 1;
     }
@@ -68,15 +68,15 @@ export function join(a: Vector, b: Vector): Vector {
   return joined;
 }
 
-export function compareVectors(a: Vector, b: Vector): Order {
-  const isIn = includes(b, a);
-  const holds = includes(a, b);
-  if (isIn) return holds ? "equal" : "before";
-  return holds ? "after" : "concurrent";
+export function compareVectors(a: Vector, b: Vector): CausalOrder {
+  const bIncludesA = includesVector(b, a);
+  const aIncludesB = includesVector(a, b);
+  if (bIncludesA) return aIncludesB ? "equal" : "before";
+  return aIncludesB ? "after" : "concurrent";
 }
 
 /** Whether `part` is an ancestor of `whole` or equal to it. */
-export function includes(whole: Vector, part: Vector): boolean {
+export function includesVector(whole: Vector, part: Vector): boolean {
   for (const { actor, counter } of part) if (counterOf(whole, actor) < counter) return false;
   return true;
 }
@@ -88,7 +88,7 @@ export function truncate(vector: Vector, threshold: number): Vector {
   return byAge.slice(0, threshold).sort((a, b) => (a.actor < b.actor ? -1 : 1));
 }
 
-function newer(a: VectorEntry, b: VectorEntry): VectorEntry {
+function newerEntry(a: VectorEntry, b: VectorEntry): VectorEntry {
   if (a.counter !== b.counter) return a.counter > b.counter ? a : b;
   return a.time >= b.time ? a : b;
 }

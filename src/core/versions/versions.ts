@@ -8,11 +8,11 @@
 import type { Actor, Millis } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
 import {
-  asRetried,
-  holds,
-  holdsRetried,
-  isSame,
+  containsAllRetried,
+  containsOperation,
+  isSameOperation,
   joinOperations,
+  markAllRetried,
   noOperations,
   type Operation,
   type Operations,
@@ -20,8 +20,8 @@ import {
 import {
   counterOf,
   emptyVector,
-  includes,
-  join,
+  includesVector,
+  joinVectors,
   type Vector,
   type VectorEntry,
   withEvent,
@@ -84,29 +84,29 @@ export const noVersions: Versions = {
   siblings: [],
 };
 
-export function knows(context: CausalContext, dot: Dot): boolean {
-  return reaches(context.vector, dot) || hasDot(context.dots, dot);
+export function coversDot(context: CausalContext, dot: Dot): boolean {
+  return vectorCovers(context.vector, dot) || hasDot(context.dots, dot);
 }
 
 /** Merges the versions of two replicas. Commutative, associative and idempotent. */
 export function merge(a: Versions, b: Versions): Versions {
   if (a === b || isEmpty(b)) return a;
   if (isEmpty(a)) return b;
-  const operations = operationsOf(a, b);
+  const operations = mergeOperations(a, b);
   const kept: Sibling[] = [];
   for (const sibling of a.siblings) {
-    if (!knows(b, sibling.dot) || siblingAt(b, sibling.dot) !== undefined) kept.push(sibling);
+    if (!coversDot(b, sibling.dot) || siblingAt(b, sibling.dot) !== undefined) kept.push(sibling);
   }
   for (const sibling of b.siblings) {
-    const twin = siblingAt(a, sibling.dot);
-    if (twin === undefined && !knows(a, sibling.dot)) kept.push(sibling);
-    else if (twin !== undefined) settleTwin(kept, twin, sibling);
+    const match = siblingAt(a, sibling.dot);
+    if (match === undefined && !coversDot(a, sibling.dot)) kept.push(sibling);
+    else if (match !== undefined) mergeSameDot(kept, match, sibling);
   }
-  return settled(join(a.vector, b.vector), [...a.dots, ...b.dots], operations, kept);
+  return normalize(joinVectors(a.vector, b.vector), [...a.dots, ...b.dots], operations, kept);
 }
 
 /** `isDuplicate` is true if the operation had already been applied. */
-export interface Written {
+export interface AppliedWrite {
   readonly versions: Versions;
   readonly isDuplicate: boolean;
   /** The context to return to the client: the one it sent, plus this write. */
@@ -118,44 +118,53 @@ export interface Written {
  * new dot enters the vector, so `current` must include all of the actor's earlier writes to the
  * key.
  */
-export function write(current: Versions, given: CausalContext, dot: Dot, change: Change): Written {
+export function applyWrite(
+  current: Versions,
+  clientContext: CausalContext,
+  dot: Dot,
+  change: Change,
+): AppliedWrite {
   const { operation, time, expiresAt, value, isOwnerAway = false, replacesAll = false } = change;
   const earlier = current.siblings.find((s) => isOperationOf(s, operation));
-  if (earlier !== undefined || holds(current.operations, operation)) {
-    const seen = contextAfter(given, current, { dot: earlier?.dot, operation });
-    const versions = operation.retried ? withRetried(current, operation) : current;
+  if (earlier !== undefined || containsOperation(current.operations, operation)) {
+    const seen = contextAfterWrite(clientContext, current, { dot: earlier?.dot, operation });
+    const versions = operation.retried ? markRetried(current, operation) : current;
     return { versions, isDuplicate: true, context: seen };
   }
-  const isPassed = (sibling: Sibling): boolean => replacesAll || isExpired(sibling, time);
-  const context = withSeen(given, current.siblings.filter(isPassed));
+  const isImplicitlySuperseded = (sibling: Sibling): boolean =>
+    replacesAll || isExpired(sibling, time);
+  const context = addSiblingsToContext(
+    clientContext,
+    current.siblings.filter(isImplicitlySuperseded),
+  );
   const kept: Sibling[] = [];
-  const gone: Dot[] = [];
+  const supersededDots: Dot[] = [];
   const superseded: Operation[] = value === undefined ? [operation] : [];
   for (const sibling of current.siblings) {
     const isSeen =
-      knows(context, sibling.dot) ||
-      (sibling.operation !== undefined && holds(context.operations, sibling.operation));
+      coversDot(context, sibling.dot) ||
+      (sibling.operation !== undefined && containsOperation(context.operations, sibling.operation));
     if (!isSeen) kept.push(sibling);
     else {
-      gone.push(sibling.dot);
-      if (isNews(context, sibling.operation)) superseded.push(sibling.operation);
+      supersededDots.push(sibling.dot);
+      if (addsOperationInfo(context, sibling.operation)) superseded.push(sibling.operation);
     }
   }
   const { actor, counter } = dot;
-  const vector = withEvent(join(current.vector, context.vector), { actor, counter, time });
+  const vector = withEvent(joinVectors(current.vector, context.vector), { actor, counter, time });
   if (value !== undefined) kept.push({ dot, operation, time, expiresAt, value });
   const known = joinOperations(
     current.operations,
     superseded.length === 0 ? context.operations : [...superseded, ...context.operations],
   );
-  const operations = isOwnerAway ? asRetried(known) : known;
-  const versions = settled(
+  const operations = isOwnerAway ? markAllRetried(known) : known;
+  const versions = normalize(
     vector,
-    [...current.dots, ...context.dots, ...gone],
-    value === undefined ? operations : without(operations, operation),
+    [...current.dots, ...context.dots, ...supersededDots],
+    value === undefined ? operations : withoutOperation(operations, operation),
     kept,
   );
-  const seen = contextAfter(context, versions, { dot, operation });
+  const seen = contextAfterWrite(context, versions, { dot, operation });
   return { versions, isDuplicate: false, context: seen };
 }
 
@@ -166,7 +175,7 @@ export function isExpired({ expiresAt }: Sibling, now: Millis): boolean {
 /** Returns the causal context for a read of these versions. */
 export function contextOf(versions: Versions): CausalContext {
   const { vector, siblings } = versions;
-  const dots = siblings.map(({ dot }) => dot).filter((dot) => !reaches(vector, dot));
+  const dots = siblings.map(({ dot }) => dot).filter((dot) => !vectorCovers(vector, dot));
   const operations = siblings.flatMap(({ operation }) => (operation ? [operation] : []));
   return {
     vector,
@@ -175,7 +184,7 @@ export function contextOf(versions: Versions): CausalContext {
   };
 }
 
-function withSeen(context: CausalContext, siblings: readonly Sibling[]): CausalContext {
+function addSiblingsToContext(context: CausalContext, siblings: readonly Sibling[]): CausalContext {
   if (siblings.length === 0) return context;
   const { vector, dots, operations } = context;
   const more = contextOf({ ...noVersions, siblings });
@@ -188,11 +197,13 @@ function withSeen(context: CausalContext, siblings: readonly Sibling[]): CausalC
 
 /** Whether `whole` covers every write that `part` covers. */
 export function includesContext(whole: CausalContext, part: CausalContext): boolean {
-  return includes(whole.vector, part.vector) && part.dots.every((dot) => knows(whole, dot));
+  return (
+    includesVector(whole.vector, part.vector) && part.dots.every((dot) => coversDot(whole, dot))
+  );
 }
 
 /** Whether merging `other` into `versions` would change it. */
-export function lacks(versions: Versions, other: Versions): boolean {
+export function needsMerge(versions: Versions, other: Versions): boolean {
   return !isEqual(merge(versions, other), versions);
 }
 
@@ -204,8 +215,8 @@ export function isEqual(a: Versions, b: Versions): boolean {
   if (siblings.length !== b.siblings.length) return false;
   return (
     vector.every((entry, i) => {
-      const twin = b.vector[i];
-      return twin?.actor === entry.actor && twin.counter === entry.counter;
+      const match = b.vector[i];
+      return match?.actor === entry.actor && match.counter === entry.counter;
     }) &&
     dots.every((dot, i) => isSameDot(dot, b.dots[i])) &&
     siblings.every(({ dot }, i) => isSameDot(dot, b.siblings[i]?.dot))
@@ -213,12 +224,12 @@ export function isEqual(a: Versions, b: Versions): boolean {
 }
 
 /** Whether `merged` adds nothing to `versions`, not even an operation's `retried` flag. */
-export function isOldNews(versions: Versions, merged: Versions): boolean {
+export function isNoOpMerge(versions: Versions, merged: Versions): boolean {
   if (merged === versions) return true;
   if (!isEqual(merged, versions)) return false;
   const { operations, siblings } = versions;
   return (
-    holdsRetried(operations, merged.operations) &&
+    containsAllRetried(operations, merged.operations) &&
     merged.siblings.every((s, i) => !s.operation?.retried || siblings[i]?.operation?.retried)
   );
 }
@@ -237,29 +248,29 @@ export function compareDots(a: Dot, b: Dot): number {
 }
 
 /** Builds the canonical form: sorted, without redundant dots or duplicate operations. */
-function settled(
+function normalize(
   vector: Vector,
   dots: readonly Dot[],
   operations: Operations,
   found: readonly Sibling[],
 ): Versions {
   const siblings: Sibling[] = [];
-  const gone: Dot[] = [];
+  const supersededDots: Dot[] = [];
   const sorted = found.length < 2 ? found : [...found].sort((a, b) => compareDots(a.dot, b.dot));
   for (const sibling of sorted) {
     const { operation } = sibling;
-    const isGone = operation !== undefined && holds(operations, operation);
+    const isSuperseded = operation !== undefined && containsOperation(operations, operation);
     // If two siblings share an operation ID, every replica keeps the one with the smaller dot.
-    const twin = operation ? siblings.findIndex((s) => isOperationOf(s, operation)) : -1;
-    if (isGone || twin >= 0) gone.push(sibling.dot);
+    const match = operation ? siblings.findIndex((s) => isOperationOf(s, operation)) : -1;
+    if (isSuperseded || match >= 0) supersededDots.push(sibling.dot);
     else siblings.push(sibling);
-    const first = siblings[twin];
+    const first = siblings[match];
     const known = first && operation?.retried ? { ...first, operation } : first;
-    if (known !== undefined) siblings[twin] = endingWith(known, sibling);
+    if (known !== undefined) siblings[match] = withEarlierExpiry(known, sibling);
   }
-  const extra = dots.length + gone.length === 0 ? dots : [...dots, ...gone];
+  const extra = dots.length + supersededDots.length === 0 ? dots : [...dots, ...supersededDots];
   const beyond = extra.filter(
-    (dot) => !reaches(vector, dot) && !siblings.some((s) => isSameDot(s.dot, dot)),
+    (dot) => !vectorCovers(vector, dot) && !siblings.some((s) => isSameDot(s.dot, dot)),
   );
   return { vector, dots: uniqueDots(beyond), operations, siblings };
 }
@@ -268,12 +279,13 @@ function settled(
  * Joins the operation IDs and the siblings' `retried` flags in one step. In two steps, an ID could
  * be evicted before its flag extends its retention.
  */
-function operationsOf(a: Versions, b: Versions): Operations {
+function mergeOperations(a: Versions, b: Versions): Operations {
   const retried: Operation[] = [];
   for (const { siblings } of [a, b]) {
     for (const { operation } of siblings) {
       if (!operation?.retried) continue;
-      if (holds(a.operations, operation) || holds(b.operations, operation)) retried.push(operation);
+      if (containsOperation(a.operations, operation) || containsOperation(b.operations, operation))
+        retried.push(operation);
     }
   }
   const others = retried.length === 0 ? b.operations : [...retried, ...b.operations];
@@ -281,27 +293,30 @@ function operationsOf(a: Versions, b: Versions): Operations {
 }
 
 /** Sets the `retried` flag of an operation that was already applied. */
-function withRetried(versions: Versions, operation: Operation): Versions {
+function markRetried(versions: Versions, operation: Operation): Versions {
   const { vector, dots, operations, siblings } = versions;
-  const place = siblings.findIndex((sibling) => isOperationOf(sibling, operation));
-  const sibling = siblings[place];
+  const index = siblings.findIndex((sibling) => isOperationOf(sibling, operation));
+  const sibling = siblings[index];
   if (sibling === undefined) {
     return { vector, dots, operations: joinOperations(operations, [operation]), siblings };
   }
   if (sibling.operation?.retried) return versions;
-  return { vector, dots, operations, siblings: siblings.with(place, { ...sibling, operation }) };
+  return { vector, dots, operations, siblings: siblings.with(index, { ...sibling, operation }) };
 }
 
 /** Whether the context lacks this operation ID or may lack its `retried` flag. */
-function isNews(context: CausalContext, operation: Operation | undefined): operation is Operation {
+function addsOperationInfo(
+  context: CausalContext,
+  operation: Operation | undefined,
+): operation is Operation {
   if (operation === undefined) return false;
-  return operation.retried || !holds(context.operations, operation);
+  return operation.retried || !containsOperation(context.operations, operation);
 }
 
 /** Avoids copying in the common case, where the list does not contain the operation. */
-function without(operations: Operations, operation: Operation): Operations {
-  if (!holds(operations, operation)) return operations;
-  return operations.filter((known) => !isSame(known, operation));
+function withoutOperation(operations: Operations, operation: Operation): Operations {
+  if (!containsOperation(operations, operation)) return operations;
+  return operations.filter((known) => !isSameOperation(known, operation));
 }
 
 /**
@@ -309,22 +324,22 @@ function without(operations: Operations, operation: Operation): Operations {
  * siblings that it has not seen. Covering superseded writes stops the context from growing by one
  * dot per write.
  */
-function contextAfter(
+function contextAfterWrite(
   context: CausalContext,
   versions: Versions,
   own: { readonly dot: Dot | undefined; readonly operation: Operation },
 ): CausalContext {
-  const mine = own.dot === undefined ? [] : [own.dot];
+  const ownDots = own.dot === undefined ? [] : [own.dot];
   const unseen = versions.siblings.filter(
-    ({ dot }) => !isSameDot(dot, own.dot) && !knows(context, dot),
+    ({ dot }) => !isSameDot(dot, own.dot) && !coversDot(context, dot),
   );
   // A locally superseded duplicate of a retried write may be another replica's only copy.
-  const mayHaveCopy = unseen.some(({ operation }) => operation?.retried);
-  const beyond = [...mine, ...unseen.map(({ dot }) => dot)];
-  const vector = mayHaveCopy
+  const mayHaveDuplicate = unseen.some(({ operation }) => operation?.retried);
+  const beyond = [...ownDots, ...unseen.map(({ dot }) => dot)];
+  const vector = mayHaveDuplicate
     ? context.vector
-    : join(context.vector, vectorBelow(versions.vector, beyond));
-  const dots = [...context.dots, ...mine].filter((dot) => !reaches(vector, dot));
+    : joinVectors(context.vector, vectorBelow(versions.vector, beyond));
+  const dots = [...context.dots, ...ownDots].filter((dot) => !vectorCovers(vector, dot));
   const operations = joinOperations(context.operations, [own.operation]);
   return { vector, dots: uniqueDots(dots), operations };
 }
@@ -346,28 +361,28 @@ export function vectorBelow(vector: Vector, dots: readonly Dot[]): Vector {
   return below;
 }
 
-function reaches(vector: Vector, dot: Dot): boolean {
+function vectorCovers(vector: Vector, dot: Dot): boolean {
   return counterOf(vector, dot.actor) >= dot.counter;
 }
 
 /** Merges the metadata of two siblings that have the same dot. */
-function settleTwin(kept: Sibling[], twin: Sibling, other: Sibling): void {
+function mergeSameDot(kept: Sibling[], match: Sibling, other: Sibling): void {
   // If GC removed the operation ID on either side, drop it so that the replicas converge.
-  const isOther =
-    twin.operation !== undefined &&
-    (other.operation === undefined || (other.operation.retried && !twin.operation.retried));
-  const one = isOther ? endingWith(other, twin) : endingWith(twin, other);
-  if (one !== twin) kept[kept.indexOf(twin)] = one;
+  const preferOther =
+    match.operation !== undefined &&
+    (other.operation === undefined || (other.operation.retried && !match.operation.retried));
+  const merged = preferOther ? withEarlierExpiry(other, match) : withEarlierExpiry(match, other);
+  if (merged !== match) kept[kept.indexOf(match)] = merged;
 }
 
 /** Duplicates take the earlier expiry, so a delayed duplicate cannot revive an expired value. */
-function endingWith(sibling: Sibling, { expiresAt }: Sibling): Sibling {
+function withEarlierExpiry(sibling: Sibling, { expiresAt }: Sibling): Sibling {
   const isSooner = expiresAt !== 0 && (sibling.expiresAt === 0 || expiresAt < sibling.expiresAt);
   return isSooner ? { ...sibling, expiresAt } : sibling;
 }
 
 function isOperationOf(sibling: Sibling, operation: Operation): boolean {
-  return sibling.operation !== undefined && isSame(sibling.operation, operation);
+  return sibling.operation !== undefined && isSameOperation(sibling.operation, operation);
 }
 
 export function siblingAt(versions: Versions, dot: Dot): Sibling | undefined {

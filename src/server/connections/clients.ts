@@ -200,7 +200,7 @@ export class Clients {
 
   close(): void {
     this.#isLeaving = true;
-    for (const id of this.#waiting.numbers()) {
+    for (const id of this.#waiting.keys()) {
       this.reply(id, failed("CLOSED", "the node stopped before it had an answer", maybe));
     }
     for (const link of this.#links.keys()) link.close(1001, "the node is going away");

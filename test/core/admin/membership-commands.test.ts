@@ -33,9 +33,9 @@ class Desk {
       liveness: {
         isLive: (node) => node === self || !this.down.has(node),
         latencyMs: () => 1,
-        late: () => false,
-        answered: () => {},
-        missed: () => {},
+        recordSlowRequest: () => false,
+        recordReply: () => {},
+        recordTimeout: () => {},
       },
       propose: (_now, change, done) => this.#decide(change(this.state), done),
       force: (lost, done) => this.#decide(forced(this.state, lost), done),

@@ -1,6 +1,6 @@
 /** Anti-entropy among two to five replicas: what it finds, what it costs, what it survives. */
 import { describe, expect, test } from "vitest";
-import { type Key, nameOf } from "../../../src/core/base/key.ts";
+import { type Key, toMapKey } from "../../../src/core/base/key.ts";
 import type { Message, TreeMessage } from "../../../src/core/messages.ts";
 import { isEqual, merge, noVersions, type Versions } from "../../../src/core/versions/versions.ts";
 import { keyNumber, keysIn, Town } from "../../support/replica-town.ts";
@@ -12,8 +12,8 @@ function known(town: Town): Map<string, { key: Key; versions: Versions }> {
   const all = new Map<string, { key: Key; versions: Versions }>();
   for (const id of town.ids) {
     for (const { key, versions } of town.store(id).data.values()) {
-      const before = all.get(nameOf(key))?.versions ?? noVersions;
-      all.set(nameOf(key), { key, versions: merge(before, versions) });
+      const before = all.get(toMapKey(key))?.versions ?? noVersions;
+      all.set(toMapKey(key), { key, versions: merge(before, versions) });
     }
   }
   return all;

@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
-import { md5Head, md5Hex } from "../../../src/core/base/md5.ts";
+import { md5First64, md5Hex } from "../../../src/core/base/md5.ts";
 import { randomBytes, randomFrom, seed } from "../../support/random.ts";
 
 const utf8 = new TextEncoder();
@@ -28,7 +28,7 @@ test("every length around the edges of blocks", () => {
     const bytes = randomBytes(random, length);
     const expected = createHash("md5").update(bytes).digest("hex");
     expect(md5Hex(bytes), `length ${length}, seed ${seed}`).toBe(expected);
-    const { high, low } = md5Head(bytes.subarray(0, length >> 1), bytes.subarray(length >> 1));
+    const { high, low } = md5First64(bytes.subarray(0, length >> 1), bytes.subarray(length >> 1));
     const head = [high, low].map((word) => word.toString(16).padStart(8, "0")).join("");
     expect(head).toBe(expected.slice(0, 16));
   }

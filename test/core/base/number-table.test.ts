@@ -28,10 +28,10 @@ test("holds what was added and not taken, whatever the numbers are", () => {
       expect(table.size).toBe(model.size);
       expect(table.get(number)).toBe(model.get(number));
     }
-    expect(table.numbers()).toEqual([...model.keys()].sort((a, b) => a - b));
-    for (const number of table.numbers()) expect(table.get(number)).toBe(model.get(number));
+    expect(table.keys()).toEqual([...model.keys()].sort((a, b) => a - b));
+    for (const number of table.keys()) expect(table.get(number)).toBe(model.get(number));
     table.clear();
-    expect([table.size, table.numbers()]).toEqual([0, []]);
+    expect([table.size, table.keys()]).toEqual([0, []]);
   });
   fc.assert(property, { seed, numRuns: 500 });
 });

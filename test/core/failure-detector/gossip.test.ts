@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
-import type { Out } from "../../../src/core/events.ts";
+import type { EffectSink } from "../../../src/core/events.ts";
 import { Gossip, gossipDefaults } from "../../../src/core/failure-detector/gossip.ts";
 import { Liveness } from "../../../src/core/failure-detector/liveness.ts";
 import { Phi } from "../../../src/core/failure-detector/phi-accrual.ts";
@@ -49,7 +49,7 @@ class Town {
     for (let id = 1; id <= count; id++) {
       const liveness = new Liveness(id);
       const ring = ringOf(count, id);
-      const out: Out = {
+      const out: EffectSink = {
         send: (to, message) => {
           this.messages += 1;
           if ("heartbeats" in message) {

@@ -3,14 +3,14 @@
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
-import type { Notice, Out } from "../../../src/core/events.ts";
+import type { EffectSink, Notice } from "../../../src/core/events.ts";
 import {
   decodeLives,
   decodeSeen,
   encodeLives,
   Lives,
 } from "../../../src/core/failure-detector/incarnations.ts";
-import type { LivesMessage, Message } from "../../../src/core/messages.ts";
+import type { IncarnationMessage, Message } from "../../../src/core/messages.ts";
 import type { RingView } from "../../../src/core/ring/ring.ts";
 import { stubContext } from "../../support/node-context.ts";
 
@@ -63,7 +63,7 @@ class Town {
     house.started = Math.max(this.now, house.started + 1);
     const pending: (() => void)[] = [];
     const { disk, started } = house;
-    const out: Out = {
+    const out: EffectSink = {
       send: (to, message) => this.#send(id, to, message),
       store: (work, then) => {
         pending.push(() => {
@@ -130,7 +130,7 @@ class Town {
       for (const { from, to, message } of due) {
         const lives = this.house(to).life?.lives;
         if ("node" in message) lives?.heard(message);
-        else lives?.receive(this.now, from, message as LivesMessage);
+        else lives?.receive(this.now, from, message as IncarnationMessage);
       }
     }
   }

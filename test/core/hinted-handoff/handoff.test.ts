@@ -1,10 +1,10 @@
 /** Hinted handoff: hints reach those they are for, and go only once they are durable there. */
 
 import { describe, expect, test } from "vitest";
-import { nameOf } from "../../../src/core/base/key.ts";
+import { toMapKey } from "../../../src/core/base/key.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { StoreOutcome } from "../../../src/core/events.ts";
-import { Handoff } from "../../../src/core/hinted-handoff/handoff.ts";
+import { HintedHandoff } from "../../../src/core/hinted-handoff/handoff.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { type Entry, isEqual } from "../../../src/core/versions/versions.ts";
@@ -230,7 +230,7 @@ describe("hints", () => {
     expect(answers.map(({ message }) => message)).toEqual([
       { kind: "hints-reply", request: 7, stored: false },
     ]);
-    expect(town.store(1).data.has(nameOf(entry.key))).toBe(false);
+    expect(town.store(1).data.has(toMapKey(entry.key))).toBe(false);
   });
 
   test("of many keepers reach one target, which takes in a few batches at a time", () => {
@@ -273,7 +273,7 @@ test("what was counted before a target came up is not told to it", () => {
   const counts: ((outcome: StoreOutcome, now: number) => void)[] = [];
   const sent: Message[] = [];
   let isUp = false;
-  const handoff = new Handoff({
+  const handoff = new HintedHandoff({
     ...stubContext(),
     self: 4,
     out: {
@@ -285,9 +285,9 @@ test("what was counted before a target came up is not told to it", () => {
     liveness: {
       isLive: () => isUp,
       latencyMs: () => 1,
-      late: () => false,
-      answered: () => {},
-      missed: () => {},
+      recordSlowRequest: () => false,
+      recordReply: () => {},
+      recordTimeout: () => {},
     },
     ring: () => new Ring(town.state, 4),
     startedOf: () => 77,

@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
-import { frameBytesAim } from "../../../src/core/base/limits.ts";
+import { frameBytesTarget } from "../../../src/core/base/limits.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../../src/core/protocol/codec.ts";
 import { kinds, laneOf } from "../../../src/core/protocol/kinds.ts";
@@ -145,8 +145,8 @@ describe("frames", () => {
     expect(frames.reduce((sum, { length }) => sum + length, 0)).toBe(held);
     expect(frames.flatMap(messagesIn)).toHaveLength(500);
     for (const { length } of frames.slice(0, -1)) {
-      expect(length).toBeGreaterThanOrEqual(frameBytesAim);
-      expect(length).toBeLessThan(frameBytesAim + 1000);
+      expect(length).toBeGreaterThanOrEqual(frameBytesTarget);
+      expect(length).toBeLessThan(frameBytesTarget + 1000);
     }
     expect([writer.bytesHeld, writer.take()]).toEqual([0, []]);
   });

@@ -4,8 +4,8 @@ import { keyOf } from "../../../src/core/base/key.ts";
 import {
   bucketBytesMax,
   contextBytesMax,
-  frameBytesAim,
   frameBytesMax,
+  frameBytesTarget,
   keyBytesMax,
   membersMax,
 } from "../../../src/core/base/limits.ts";
@@ -238,7 +238,7 @@ test("the fields of every kind are told", () => {
 
 test("the limits", () => {
   for (const claim of [
-    `begins a new frame once there are ${frameBytesAim >> 10} KiB`,
+    `begins a new frame once there are ${frameBytesTarget >> 10} KiB`,
     `at most 16384 messages and ${frameBytesMax >> 20} MiB`,
     `one from a client at most ${requestFrameBytesMax.toLocaleString("en")} bytes`,
     `at most ${countMax}, then the elements`,

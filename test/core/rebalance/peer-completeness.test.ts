@@ -1,7 +1,7 @@
 /** Who holds all of a partition, in its own words: what moves and removals go by. */
 
 import { expect, test } from "vitest";
-import type { Message, Standing } from "../../../src/core/messages.ts";
+import type { Message, ReplicaStatus } from "../../../src/core/messages.ts";
 import { Filled } from "../../../src/core/rebalance/peer-completeness.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { stubContext } from "../../support/node-context.ts";
@@ -23,7 +23,7 @@ function ringIn(epoch: number): Ring {
   return new Ring(state, 1);
 }
 
-function filledAt(standing: Standing) {
+function filledAt(standing: ReplicaStatus) {
   const sent: Message[] = [];
   const world = { ring: ringIn(5), isGiven: false };
   const filled = new Filled({
@@ -37,7 +37,7 @@ function filledAt(standing: Standing) {
   return { filled, sent, world };
 }
 
-function answerOf(standing: Standing, isGiven = false): Message | undefined {
+function answerOf(standing: ReplicaStatus, isGiven = false): Message | undefined {
   const { filled, sent, world } = filledAt(standing);
   world.isGiven = isGiven;
   filled.receive(0, 2, { kind: "filled-ask", epoch: 5, partitions: [0, 1, 2, 99] });

@@ -1,12 +1,12 @@
 /** How far a node believes its own copies: after a start, a lost disk, a new epoch. */
 import { describe, expect, test } from "vitest";
-import type { Standing } from "../../../src/core/messages.ts";
+import type { ReplicaStatus } from "../../../src/core/messages.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { keyNumber, keysIn, memberOf, Town } from "../../support/replica-town.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 
-function standingsOf(town: Town, node: number): ReadonlySet<Standing> {
+function standingsOf(town: Town, node: number): ReadonlySet<ReplicaStatus> {
   const { standing } = town.life(node);
   const held = town.state.owners.flatMap((owners, partition) =>
     owners.includes(node) || isFuture(town.state, partition, node) ? [partition] : [],

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import type { StoreWork } from "../../../src/core/events.ts";
-import type { Message, Standing, TransferMessage } from "../../../src/core/messages.ts";
+import type { Message, ReplicaStatus, TransferMessage } from "../../../src/core/messages.ts";
 import { Outbound } from "../../../src/core/rebalance/outbound.ts";
 import { transferDefaults } from "../../../src/core/rebalance/transfers.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
@@ -20,7 +20,7 @@ const ask: TransferMessage & { readonly kind: "transfer-ask" } = {
 };
 
 /** What node 1, which owns partition 0 alone, answers with this standing of its own. */
-function answersOf(standing: Standing, partition = 0): readonly Message[] {
+function answersOf(standing: ReplicaStatus, partition = 0): readonly Message[] {
   const sent: Message[] = [];
   const state = {
     clusterId: "5eed".repeat(8),

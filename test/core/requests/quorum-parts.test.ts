@@ -1,10 +1,10 @@
 /** The small parts of the coordinator: placement, wheel, hedges, pages, traces, what is visible. */
 import { describe, expect, test } from "vitest";
+import { HedgeBudget } from "../../../src/core/base/hedge-budget.ts";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { type Key, keyOf } from "../../../src/core/base/key.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { LivenessView } from "../../../src/core/node-context.ts";
-import { Hedges } from "../../../src/core/base/hedge-budget.ts";
 import {
   inFuture,
   inPresent,
@@ -17,7 +17,12 @@ import { compareKeys, pageOf } from "../../../src/core/requests/scan.ts";
 import { Wheel } from "../../../src/core/requests/timer-wheel.ts";
 import { Trace } from "../../../src/core/requests/trace.ts";
 import { foundOf, withoutHidden } from "../../../src/core/requests/visible.ts";
-import { merge, noVersions, type Versions, write } from "../../../src/core/versions/versions.ts";
+import {
+  applyWrite,
+  merge,
+  noVersions,
+  type Versions,
+} from "../../../src/core/versions/versions.ts";
 import { keyNamed, QuorumWorld } from "../../support/quorum-world.ts";
 
 const resolver = "siblings" as const;
@@ -27,9 +32,9 @@ function livenessOf(dead: ReadonlySet<NodeId>, latency: (node: NodeId) => number
   return {
     isLive: (node) => !dead.has(node),
     latencyMs: latency,
-    late: () => false,
-    answered: () => {},
-    missed: () => {},
+    recordSlowRequest: () => false,
+    recordReply: () => {},
+    recordTimeout: () => {},
   };
 }
 
@@ -187,17 +192,17 @@ describe("the wheel", () => {
 });
 
 test("hedges: one in twenty reads in the long run, and a few at once after a quiet time", () => {
-  const hedges = new Hedges(20);
+  const hedges = new HedgeBudget(20);
   let taken = 0;
   for (let read = 0; read < 20_000; read++) {
-    hedges.earn();
-    if (hedges.take()) taken += 1;
+    hedges.recordRead();
+    if (hedges.tryAcquire()) taken += 1;
   }
   expect(taken).toBeLessThanOrEqual(1_001);
   expect(taken).toBeGreaterThanOrEqual(999);
-  for (let read = 0; read < 10_000; read++) hedges.earn();
+  for (let read = 0; read < 10_000; read++) hedges.recordRead();
   let atOnce = 0;
-  while (hedges.take()) atOnce += 1;
+  while (hedges.tryAcquire()) atOnce += 1;
   expect(atOnce).toBe(16);
 });
 
@@ -238,7 +243,12 @@ describe("pages", () => {
     const other = keyOf("bucket", one.bytes);
     const first = valued("v", 1);
     const sibling = valued("x", 2);
-    const dead = write(valued("v", 1), valued("v", 1), dotOf(1, 2), changeOf(undefined)).versions;
+    const dead = applyWrite(
+      valued("v", 1),
+      valued("v", 1),
+      dotOf(1, 2),
+      changeOf(undefined),
+    ).versions;
     const old = valued("v", 3, 999);
     const lists = [
       {
@@ -268,7 +278,7 @@ describe("what is visible", () => {
     const found = foundOf(versions, { now: 500, ...more });
     expect(found.values.map((value) => new TextDecoder().decode(value))).toEqual(["new"]);
     expect(found.written).toHaveLength(1);
-    const next = write(versions, found.context, dotOf(3, 1), changeOf("next")).versions;
+    const next = applyWrite(versions, found.context, dotOf(3, 1), changeOf("next")).versions;
     expect(next.siblings).toHaveLength(1);
     expect(foundOf(versions, { now: 499, ...more }).values).toHaveLength(2);
     expect(foundOf(versions, { now: 2_000, ...more }).values).toEqual([]);
@@ -321,5 +331,5 @@ function changeOf(value: string | undefined, expiresAt = 0) {
 }
 
 function valued(value: string, node: number, expiresAt = 0): Versions {
-  return write(noVersions, noVersions, dotOf(node, 1), changeOf(value, expiresAt)).versions;
+  return applyWrite(noVersions, noVersions, dotOf(node, 1), changeOf(value, expiresAt)).versions;
 }

@@ -5,9 +5,9 @@
 import { describe, expect, test } from "vitest";
 import { Rotation } from "../../../src/core/anti-entropy/schedule.ts";
 import {
-  addresseesOf,
-  heirsOf,
-  neighboursOf,
+  hintRecipientsOf,
+  localPeerReplicasOf,
+  newOwnersOf,
 } from "../../../src/core/hinted-handoff/hint-routing.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
@@ -157,31 +157,31 @@ describe("the addressees of a hint", () => {
     new Ring({ ...stateOf(owners, 7), ...more }, self);
 
   test("near by are the node itself or nobody", () => {
-    expect(addresseesOf(at(1), 2, key)).toEqual([2]);
-    expect(addresseesOf(at(4), 7, key)).toEqual([]);
+    expect(hintRecipientsOf(at(1), 2, key)).toEqual([2]);
+    expect(hintRecipientsOf(at(4), 7, key)).toEqual([]);
   });
 
   test("far away are all owners of that data centre, the node itself first", () => {
-    expect(addresseesOf(at(1), 5, key)).toEqual([5, 4, 6]);
-    expect(addresseesOf(at(1), 7, key)).toEqual([4, 5, 6]);
+    expect(hintRecipientsOf(at(1), 5, key)).toEqual([5, 4, 6]);
+    expect(hintRecipientsOf(at(1), 7, key)).toEqual([4, 5, 6]);
   });
 
   test("who takes it in passes it on to the others beside it", () => {
-    expect(neighboursOf(at(5), key)).toEqual([4, 6]);
-    expect(neighboursOf(at(2), key)).toEqual([1, 3]);
+    expect(localPeerReplicasOf(at(5), key)).toEqual([4, 6]);
+    expect(localPeerReplicasOf(at(2), key)).toEqual([1, 3]);
   });
 
   test("are replaced by those who hold the key now, one for another data centre", () => {
     const moved = { owners: [[1, 2, 3, 5, 6, 7], row, row, row] };
-    expect(heirsOf(at(5, moved), 4, key)).toEqual([5, 6, 7]);
-    expect(heirsOf(at(1, moved), 4, key)).toEqual([5]);
+    expect(newOwnersOf(at(5, moved), 4, key)).toEqual([5, 6, 7]);
+    expect(newOwnersOf(at(1, moved), 4, key)).toEqual([5]);
   });
 
   test("of a data centre that owns nothing any more are owners here, and one elsewhere", () => {
     const south = { ...memberIn(8), dc: "south" };
     const members = [...stateOf(owners, 7).members, south];
     const left = { members, owners: [[1, 2, 3, 8], row, row, row] };
-    expect(heirsOf(at(1, left), 5, key)).toEqual([1, 2, 3, 8]);
+    expect(newOwnersOf(at(1, left), 5, key)).toEqual([1, 2, 3, 8]);
   });
 });
 

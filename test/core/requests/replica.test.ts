@@ -2,14 +2,14 @@
 import { describe, expect, test } from "vitest";
 import type { ReplicaMessage } from "../../../src/core/messages.ts";
 import { digestOf } from "../../../src/core/versions/digest.ts";
-import { noVersions, write } from "../../../src/core/versions/versions.ts";
+import { applyWrite, noVersions } from "../../../src/core/versions/versions.ts";
 import { keyNamed, QuorumWorld } from "../../support/quorum-world.ts";
 
 const cart = keyNamed("cart");
 const operation = { at: 1, nonce: 1, retried: false };
 const change = { operation, time: 1, expiresAt: 0, value: new TextEncoder().encode("milk") };
 const dot = { actor: "0".repeat(15).concat("1"), counter: 1 };
-const { versions } = write(noVersions, noVersions, dot, change);
+const { versions } = applyWrite(noVersions, noVersions, dot, change);
 const common = { request: 5, key: cart, deadlineMs: 1_000 };
 const copy: ReplicaMessage & { kind: "write" } = {
   kind: "write",

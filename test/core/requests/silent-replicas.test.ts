@@ -71,7 +71,7 @@ describe("to a node that waits for it", () => {
 
   test("it counts as the slowest until it says something", () => {
     const liveness = waiting();
-    expect(liveness.late(other, 1_010)).toBe(true);
+    expect(liveness.recordSlowRequest(other, 1_010)).toBe(true);
     expect(liveness.latencyMs(other)).toBe(1_000);
     expect(liveness.isLive(other)).toBe(true);
     liveness.heard(other, 1_100);
@@ -80,14 +80,14 @@ describe("to a node that waits for it", () => {
 
   test("it is only slow when it has said anything since it was asked", () => {
     const liveness = waiting();
-    expect(liveness.late(other, 990)).toBe(false);
+    expect(liveness.recordSlowRequest(other, 990)).toBe(false);
     expect(liveness.latencyMs(other)).toBe(1);
   });
 
   test("it is believed again after a new connection, and when this node itself stood still", () => {
     for (const change of ["linkChanged", "forgive"] as const) {
       const liveness = waiting();
-      liveness.late(other, 1_010);
+      liveness.recordSlowRequest(other, 1_010);
       if (change === "forgive") liveness.forgive(2_000);
       else liveness.linkChanged(other, true, 2_000);
       expect(liveness.latencyMs(other)).toBe(1);
@@ -95,7 +95,7 @@ describe("to a node that waits for it", () => {
   });
 
   test("the node itself is never mute", () => {
-    expect(waiting().late(self, 1_010)).toBe(false);
+    expect(waiting().recordSlowRequest(self, 1_010)).toBe(false);
   });
 
   test("it counts as slower than all that have what they should, and faster than the mute", () => {
@@ -105,7 +105,7 @@ describe("to a node that waits for it", () => {
     expect(liveness.filling()).toEqual([other]);
     const fillingMs = liveness.latencyMs(other);
     expect(fillingMs).toBeGreaterThan(100);
-    liveness.late(other, 1_010);
+    liveness.recordSlowRequest(other, 1_010);
     expect(liveness.latencyMs(other)).toBeGreaterThan(fillingMs);
     liveness.heard(other, 1_100);
     expect(liveness.fills(other, 0, () => 8)).toBe(true);

@@ -5,7 +5,7 @@ import { keyOf } from "../../../src/core/base/key.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { Replica } from "../../../src/core/requests/replica.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import { emptyContext, noVersions, write } from "../../../src/core/versions/versions.ts";
+import { applyWrite, emptyContext, noVersions } from "../../../src/core/versions/versions.ts";
 import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-town.ts";
 
@@ -13,7 +13,7 @@ const key = keyOf("", Uint8Array.of(1));
 const operation = { at: 1, nonce: 1, retried: false };
 const change = { operation, time: 1, expiresAt: 0, value: Uint8Array.of(2) };
 const dot = { actor: "a".repeat(16), counter: 1 };
-const { versions } = write(noVersions, emptyContext, dot, change);
+const { versions } = applyWrite(noVersions, emptyContext, dot, change);
 const state = {
   clusterId: "5eed".repeat(8),
   generation: 1,

@@ -1,7 +1,7 @@
 /** What a reader is shown of values that have expired, and what it may write over. */
 import { expect, test } from "vitest";
 import { foundOf } from "../../../src/core/requests/visible.ts";
-import { knows, noVersions, type Versions } from "../../../src/core/versions/versions.ts";
+import { coversDot, noVersions, type Versions } from "../../../src/core/versions/versions.ts";
 
 const resolver = "siblings" as const;
 const value = new TextEncoder().encode("milk");
@@ -21,6 +21,6 @@ test("a value is shown until it expires", () => {
 
 test("who was shown nothing has seen what expired, and replaces it", () => {
   for (const now of [99, 100]) {
-    expect(knows(foundOf(bare, { ...about, now }).context, dot)).toBe(true);
+    expect(coversDot(foundOf(bare, { ...about, now }).context, dot)).toBe(true);
   }
 });

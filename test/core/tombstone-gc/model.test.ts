@@ -1,6 +1,6 @@
 /** Clean-up under everything at once: what is right withstands it, and each mutant does not. */
 import { describe, expect, test } from "vitest";
-import { isBelow, stripped } from "../../../src/core/versions/gc-watermark.ts";
+import { applyWatermark, isBelowWatermark } from "../../../src/core/versions/gc-watermark.ts";
 import {
   CleanupModel,
   type Mutant,
@@ -62,10 +62,14 @@ test("a disk that grows older between a cut and its promise is promised for by n
 const entryStrip: Mutant = {
   rules: {
     stripped: (versions, floor) => {
-      const whole = stripped(versions, floor);
+      const whole = applyWatermark(versions, floor);
       if (whole !== versions) return whole;
-      const vector = versions.vector.filter((entry) => !isBelow(floor, entry));
-      return { ...versions, vector, dots: versions.dots.filter((dot) => !isBelow(floor, dot)) };
+      const vector = versions.vector.filter((entry) => !isBelowWatermark(floor, entry));
+      return {
+        ...versions,
+        vector,
+        dots: versions.dots.filter((dot) => !isBelowWatermark(floor, dot)),
+      };
     },
   },
 };

@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
-import type { CleanupMessage, Message, Standing } from "../../../src/core/messages.ts";
+import type { GcMessage, Message, ReplicaStatus } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { Cleanup, cleanupDefaults } from "../../../src/core/tombstone-gc/collector.ts";
 import { stubContext } from "../../support/node-context.ts";
@@ -11,7 +11,7 @@ import { memberOf } from "../../support/replica-town.ts";
 
 interface Situation {
   readonly moves?: readonly { readonly partition: number; readonly to: readonly number[] }[];
-  readonly standing?: Standing;
+  readonly standing?: ReplicaStatus;
   /** The store's answer to a promise. */
   readonly isRefused?: boolean;
   /** The attempt that was told the cut before, when all was well. */
@@ -20,17 +20,17 @@ interface Situation {
 
 const about = { partition: 0, attempt: 9 };
 const well = { ...about, epoch: 5 };
-const cutAsk: CleanupMessage & { readonly kind: "cut-ask" } = {
+const cutAsk: GcMessage & { readonly kind: "cut-ask" } = {
   kind: "cut-ask",
   ...well,
   expiredBefore: 900,
 };
 
 /** What node 1, which owns partition 0 in epoch 5, answers to node 2. */
-function answerOf(message: CleanupMessage, situation: Situation = {}): Message | undefined {
+function answerOf(message: GcMessage, situation: Situation = {}): Message | undefined {
   const { moves = [], standing = "current", isRefused = false, told } = situation;
   const sent: Message[] = [];
-  const world = { ring: ringWith([]), standing: "current" as Standing };
+  const world = { ring: ringWith([]), standing: "current" as ReplicaStatus };
   const answer = ({ kind }: StoreWork): StoreOutcome => {
     if (kind === "cut") return { kind, ready: true, round: 2, promised: 2, events: [] };
     if (kind === "loose") return { kind, isFree: true };
@@ -49,9 +49,9 @@ function answerOf(message: CleanupMessage, situation: Situation = {}): Message |
     liveness: {
       isLive: () => true,
       latencyMs: () => 1,
-      late: () => false,
-      answered: () => {},
-      missed: () => {},
+      recordSlowRequest: () => false,
+      recordReply: () => {},
+      recordTimeout: () => {},
     },
     standing: { of: () => world.standing, lost: () => {} },
     exchanges: { exchangeNow: () => {} },
@@ -85,14 +85,14 @@ function ringWith(moves: NonNullable<Situation["moves"]>): Ring {
 const moving: Situation = { moves: [{ partition: 0, to: [2, 3] }] };
 
 describe("a seal", () => {
-  const seal: CleanupMessage = { kind: "seal", ...well, round: 7 };
+  const seal: GcMessage = { kind: "seal", ...well, round: 7 };
 
   test("is given once it is durable, at rest", () => {
     const sealed = answerOf(seal, { told: 9 });
     expect(sealed).toEqual({ kind: "sealed", ...about, isSealed: true });
   });
 
-  test.each<[string, CleanupMessage, Situation]>([
+  test.each<[string, GcMessage, Situation]>([
     ["in another epoch", { ...seal, epoch: 4 }, {}],
     ["in an epoch to come", { ...seal, epoch: 6 }, {}],
     ["while the partition moves", seal, moving],
@@ -113,7 +113,7 @@ describe("a cut", () => {
     expect(answerOf(ask)).toMatchObject({ kind: "cut", isReady: true, round: 2, promised: 2 });
   });
 
-  test.each<[string, CleanupMessage, Situation]>([
+  test.each<[string, GcMessage, Situation]>([
     ["in another epoch", { ...ask, epoch: 4 }, {}],
     ["while the partition moves", ask, moving],
     ["while it is filled", ask, { standing: "rebuilding" }],
@@ -124,7 +124,7 @@ describe("a cut", () => {
 });
 
 test("what is kept is told in the same epoch only", () => {
-  const ask: CleanupMessage = { kind: "loose-ask", ...well };
+  const ask: GcMessage = { kind: "loose-ask", ...well };
   expect(answerOf(ask)).toEqual({ kind: "loose", ...about, isFree: true });
   expect(answerOf({ ...ask, epoch: 4 })).toBeUndefined();
 });

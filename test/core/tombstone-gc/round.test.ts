@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
-import type { CleanupMessage } from "../../../src/core/messages.ts";
+import type { GcMessage } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { Attempt, type AttemptEnd } from "../../../src/core/tombstone-gc/round.ts";
 import { stubContext } from "../../support/node-context.ts";
@@ -18,7 +18,7 @@ const tuning = {
   looseMsMax: 5_000,
   compareMsMax: 10_000,
 };
-type Answer = CleanupMessage & { readonly kind: "cut" | "loose" | "sealed" };
+type Answer = GcMessage & { readonly kind: "cut" | "loose" | "sealed" };
 type Said<T> = T extends Answer ? Omit<T, "partition" | "attempt"> : never;
 
 /** Node 1 leads; 2 and 3 own the partition too, and 4 is a member that owns nothing of it. */
@@ -56,9 +56,9 @@ class Round {
       liveness: {
         isLive: (node) => !this.dead.has(node),
         latencyMs: () => 1,
-        late: () => false,
-        answered: () => {},
-        missed: () => {},
+        recordSlowRequest: () => false,
+        recordReply: () => {},
+        recordTimeout: () => {},
       },
       out: {
         send: (to, { kind }) => this.sent.push({ to, kind }),

@@ -1,18 +1,18 @@
 /** What a node knows of rounds follows its store, also where partitions go and come back. */
 
 import { describe, expect, test } from "vitest";
-import type { RoundState, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
-import type { Message, Standing } from "../../../src/core/messages.ts";
+import type { PartitionGcState, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
+import type { Message, ReplicaStatus } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Move } from "../../../src/core/ring/ring-state.ts";
 import { FloorNewsroom } from "../../../src/core/tombstone-gc/watermark-sync.ts";
-import type { FloorNews } from "../../../src/core/versions/gc-watermark.ts";
+import type { WatermarkUpdate } from "../../../src/core/versions/gc-watermark.ts";
 import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-town.ts";
 
 const partition = 0;
-const floor: FloorNews = { round: 9, events: [], expiredBefore: 0 };
-const noFloor: FloorNews = { round: 0, events: [], expiredBefore: 0 };
+const floor: WatermarkUpdate = { round: 9, events: [], expiredBefore: 0 };
+const noFloor: WatermarkUpdate = { round: 0, events: [], expiredBefore: 0 };
 
 function ringOf(epoch: number, owners: readonly number[], moves: readonly Move[] = []): Ring {
   const members = [1, 2, 3].map((id) => memberOf(id));
@@ -36,7 +36,7 @@ function ringOf(epoch: number, owners: readonly number[], moves: readonly Move[]
 class Desk {
   ring = ringOf(1, [1, 2, 3]);
   now = 1_000;
-  standing: Standing = "current";
+  standing: ReplicaStatus = "current";
   held = { floor: noFloor, promised: 0 };
   readonly lost: string[] = [];
   readonly sent: Message[] = [];
@@ -58,9 +58,9 @@ class Desk {
     liveness: {
       isLive: () => true,
       latencyMs: () => 1,
-      late: () => false,
-      answered: () => {},
-      missed: () => {},
+      recordSlowRequest: () => false,
+      recordReply: () => {},
+      recordTimeout: () => {},
     },
     standing: {
       of: () => this.standing,
@@ -73,7 +73,7 @@ class Desk {
   survey(): void {
     const { floor, promised } = this.held;
     const counts = { reapable: 0, tombstones: 0, expiresFrom: 0, isSweeping: false };
-    const state: RoundState = { partition, round: floor.round, promised, ...counts };
+    const state: PartitionGcState = { partition, round: floor.round, promised, ...counts };
     this.newsroom.surveyed(this.now, floor.round === 0 ? [] : [state]);
   }
 

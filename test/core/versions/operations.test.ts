@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { recentOperationsMax, retriedOperationsMax } from "../../../src/core/base/limits.ts";
 import {
-  holds,
+  containsOperation,
   joinOperations,
   noOperations,
   type Operation,
@@ -43,7 +43,7 @@ test("the newest are remembered, each once, newest first", () => {
 test("retried ones are remembered far longer", () => {
   const retried = at(1, 10, true);
   const found = joinOperations(retried.toReversed(), at(100, 50, false));
-  expect(retried.every((operation) => holds(found, operation))).toBe(true);
+  expect(retried.every((operation) => containsOperation(found, operation))).toBe(true);
   expect(joinOperations(noOperations, at(1, 2 * retriedOperationsMax, true))).toHaveLength(
     retriedOperationsMax,
   );

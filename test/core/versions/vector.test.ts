@@ -2,12 +2,12 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
+  type CausalOrder,
   compareVectors,
   counterOf,
   emptyVector,
-  includes,
-  join,
-  type Order,
+  includesVector,
+  joinVectors,
   truncate,
   type Vector,
   withEvent,
@@ -33,7 +33,7 @@ function eventsOf(vector: Vector): Set<string> {
   );
 }
 
-function orderOf(a: Set<string>, b: Set<string>): Order {
+function orderOf(a: Set<string>, b: Set<string>): CausalOrder {
   const isIn = [...a].every((event) => b.has(event));
   const holds = [...b].every((event) => a.has(event));
   return isIn && holds ? "equal" : isIn ? "before" : holds ? "after" : "concurrent";
@@ -44,19 +44,19 @@ describe("against sets of events", () => {
     const property = fc.property(anyVector, anyVector, (a, b) => {
       const [one, other] = [eventsOf(a), eventsOf(b)];
       expect(compareVectors(a, b)).toBe(orderOf(one, other));
-      expect(includes(a, b)).toBe([...other].every((event) => one.has(event)));
+      expect(includesVector(a, b)).toBe([...other].every((event) => one.has(event)));
     });
     fc.assert(property, { seed, numRuns: 2000 });
   });
 
   test("join is union, sorted, and a join in the sense of algebra", () => {
     const property = fc.property(anyVector, anyVector, anyVector, (a, b, c) => {
-      const both = join(a, b);
+      const both = joinVectors(a, b);
       expect(eventsOf(both)).toEqual(new Set([...eventsOf(a), ...eventsOf(b)]));
       expect(both.map(({ actor }) => actor)).toEqual(both.map(({ actor }) => actor).sort());
-      expect(join(b, a)).toEqual(both);
-      expect(join(join(a, b), c)).toEqual(join(a, join(b, c)));
-      expect(join(both, a)).toEqual(both);
+      expect(joinVectors(b, a)).toEqual(both);
+      expect(joinVectors(joinVectors(a, b), c)).toEqual(joinVectors(a, joinVectors(b, c)));
+      expect(joinVectors(both, a)).toEqual(both);
     });
     fc.assert(property, { seed, numRuns: 2000 });
   });
@@ -69,7 +69,7 @@ describe("against sets of events", () => {
     });
     const property = fc.property(anyVector, event, (vector, added) => {
       const after = withEvent(vector, added);
-      expect(after).toEqual(join(vector, [added]));
+      expect(after).toEqual(joinVectors(vector, [added]));
       expect(counterOf(after, added.actor)).toBe(
         Math.max(added.counter, counterOf(vector, added.actor)),
       );

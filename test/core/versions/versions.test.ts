@@ -6,19 +6,19 @@ import { Reader } from "../../../src/core/protocol/reader.ts";
 import { readVersions, writeVersions } from "../../../src/core/protocol/versions.ts";
 import { Writer } from "../../../src/core/protocol/writer.ts";
 import {
+  applyWrite,
   type Change,
   contextOf,
   type Dot,
   emptyContext,
   includesContext,
   isEqual,
-  isOldNews,
+  isNoOpMerge,
   isTombstone,
-  lacks,
   merge,
+  needsMerge,
   noVersions,
   type Versions,
-  write,
 } from "../../../src/core/versions/versions.ts";
 import { hex } from "../../support/format-page.ts";
 import { sized } from "../../support/test-size.ts";
@@ -127,8 +127,8 @@ describe("merge", () => {
   test("is lacked exactly where it would change something", () => {
     const property = fc.property(three, (drawn) => {
       const [a, b] = pickThree(drawn, false);
-      expect(lacks(a, b)).toBe(!isEqual(merge(a, b), a));
-      expect(lacks(merge(a, b), a)).toBe(false);
+      expect(needsMerge(a, b)).toBe(!isEqual(merge(a, b), a));
+      expect(needsMerge(merge(a, b), a)).toBe(false);
       expect(includesContext(contextOf(merge(a, b)), contextOf(a))).toBe(true);
     });
     fc.assert(property, { seed, numRuns: sized({ short: 100, long: 500 }) });
@@ -179,7 +179,7 @@ describe("writers that do not read", () => {
       const operation = { at: i, nonce: 1, retried: false };
       const change = { operation, time: i, expiresAt: 0, value: Uint8Array.of(1) };
       const dot = { actor: actorOf(i % 3), counter: i };
-      ({ versions, context } = write(versions, context, dot, change));
+      ({ versions, context } = applyWrite(versions, context, dot, change));
       expect(context.vector.length + context.dots.length).toBeLessThanOrEqual(4);
     }
     expect(versions.siblings).toHaveLength(1);
@@ -277,30 +277,36 @@ describe("that an operation was retried", () => {
   const retried = { ...operation, retried: true };
   const change = { operation, time: 1, expiresAt: 0, value: Uint8Array.of(1) };
   const dot = (counter: number): Dot => ({ actor: actorOf(0), counter });
-  const first = write(noVersions, emptyContext, dot(1), change).versions;
+  const first = applyWrite(noVersions, emptyContext, dot(1), change).versions;
   const next = { ...change, operation: { ...operation, at: 2 } };
-  const second = write(first, contextOf(first), dot(2), next).versions;
+  const second = applyWrite(first, contextOf(first), dot(2), next).versions;
 
   test("is learnt from a second attempt where the first was done, and where it is over", () => {
-    const there = write(first, emptyContext, dot(3), { ...change, operation: retried });
+    const there = applyWrite(first, emptyContext, dot(3), { ...change, operation: retried });
     expect(there).toMatchObject({ isDuplicate: true });
     expect(there.versions.siblings).toMatchObject([{ operation: retried }]);
-    expect(isOldNews(first, there.versions)).toBe(false);
-    const over = write(second, emptyContext, dot(3), { ...change, operation: retried });
+    expect(isNoOpMerge(first, there.versions)).toBe(false);
+    const over = applyWrite(second, emptyContext, dot(3), { ...change, operation: retried });
     expect(over.versions.operations).toEqual([retried]);
-    expect(isOldNews(second, over.versions)).toBe(false);
+    expect(isNoOpMerge(second, over.versions)).toBe(false);
   });
 
   test("is learnt from a copy, whichever side has written over it", () => {
-    const marked = write(first, emptyContext, dot(3), { ...change, operation: retried }).versions;
+    const marked = applyWrite(first, emptyContext, dot(3), {
+      ...change,
+      operation: retried,
+    }).versions;
     expect(merge(second, marked).operations).toEqual([retried]);
     expect(merge(marked, second).operations).toEqual([retried]);
     const both = merge(marked, second);
-    expect(isOldNews(both, merge(both, marked))).toBe(true);
+    expect(isNoOpMerge(both, merge(both, marked))).toBe(true);
   });
 
   test("is taken for granted while an owner is away", () => {
-    const lonely = write(first, contextOf(first), dot(2), { ...next, isOwnerAway: true }).versions;
+    const lonely = applyWrite(first, contextOf(first), dot(2), {
+      ...next,
+      isOwnerAway: true,
+    }).versions;
     expect(lonely.operations).toEqual([retried]);
   });
 
@@ -309,14 +315,17 @@ describe("that an operation was retried", () => {
     let last = versions;
     for (let i = from; i <= to; i++) {
       const newer = { ...change, operation: { ...operation, at: i }, ...more };
-      last = write(last, contextOf(last), dot(i), newer).versions;
+      last = applyWrite(last, contextOf(last), dot(i), newer).versions;
     }
     return last;
   };
   const away = { isOwnerAway: true };
 
   test("is learnt in time where both sides together remember more than a key does", () => {
-    const marked = write(first, emptyContext, dot(3), { ...change, operation: retried }).versions;
+    const marked = applyWrite(first, emptyContext, dot(3), {
+      ...change,
+      operation: retried,
+    }).versions;
     const busy = { ...marked, operations: writeOver(noVersions, 100, 120).operations };
     const over = writeOver(first, 2, 21);
     expect(merge(over, busy).operations).toContainEqual(retried);
@@ -326,17 +335,17 @@ describe("that an operation was retried", () => {
   test("is noted also where as many are known as a key remembers", () => {
     const full = writeOver(writeOver(noVersions, 1, 300, away), 301, 330);
     const late = { ...change, operation: { ...retried, at: 310 } };
-    const noted = write(full, emptyContext, dot(400), late);
+    const noted = applyWrite(full, emptyContext, dot(400), late);
     expect(noted).toMatchObject({ isDuplicate: true });
-    expect(isOldNews(full, noted.versions)).toBe(false);
-    expect(isOldNews(noted.versions, merge(noted.versions, full))).toBe(true);
+    expect(isNoOpMerge(full, noted.versions)).toBe(false);
+    expect(isNoOpMerge(noted.versions, merge(noted.versions, full))).toBe(true);
   });
 
   test("of all that a key remembers makes it remember no more than it may", () => {
     const known = writeOver(writeOver(noVersions, 1, 300, away), 301, 331);
     const full = writeOver(known, 332, 332, away);
     const elsewhere = { actor: actorOf(1), counter: 1 };
-    const other = write(noVersions, emptyContext, elsewhere, next).versions;
+    const other = applyWrite(noVersions, emptyContext, elsewhere, next).versions;
     expect(full.operations).toHaveLength(retriedOperationsMax);
     expect(bytesOf(merge(full, other))).toBe(bytesOf(merge(other, full)));
   });
@@ -346,7 +355,8 @@ test("of two copies of one write the earlier end counts, in whatever order they 
   const operation = { at: 1, nonce: 1, retried: true };
   const made = (actor: number, expiresAt: number): Versions => {
     const change = { operation, time: 1, expiresAt, value: Uint8Array.of(1) };
-    return write(noVersions, emptyContext, { actor: actorOf(actor), counter: 1 }, change).versions;
+    return applyWrite(noVersions, emptyContext, { actor: actorOf(actor), counter: 1 }, change)
+      .versions;
   };
   const [soon, late, never] = [made(1, 100), made(0, 200), made(2, 0)];
   for (const [a, b, c] of [
@@ -364,7 +374,12 @@ test("of two copies of one write the earlier end counts, in whatever order they 
 describe("stripped of operations on one side", () => {
   const operation = { at: 1, nonce: 1, retried: true };
   const change = { operation, time: 1, expiresAt: 0, value: Uint8Array.of(1) };
-  const { versions } = write(noVersions, emptyContext, { actor: actorOf(0), counter: 1 }, change);
+  const { versions } = applyWrite(
+    noVersions,
+    emptyContext,
+    { actor: actorOf(0), counter: 1 },
+    change,
+  );
   const stripped: Versions = {
     ...noVersions,
     siblings: versions.siblings.map((sibling) => ({ ...sibling, operation: undefined })),
@@ -379,7 +394,7 @@ describe("stripped of operations on one side", () => {
   test("it is superseded like any other", () => {
     const next = { ...change, operation: { ...operation, at: 2 }, value: Uint8Array.of(2) };
     const dot = { actor: actorOf(1), counter: 9 };
-    const after = write(stripped, contextOf(stripped), dot, next).versions;
+    const after = applyWrite(stripped, contextOf(stripped), dot, next).versions;
     expect(siblingsOf(merge(after, versions))).toEqual([2]);
     expect(siblingsOf(merge(stripped, after))).toEqual([2]);
   });
