@@ -1,8 +1,7 @@
 /**
- * A compaction: sorted runs of tables, newest first, merged into new tables. Of each key only the
- * versions that some reader can still see are kept (visible.ts). Nothing but files is changed: the
- * caller records the outputs in the manifest, and until then they are strangers that the next
- * open removes.
+ * Compaction job: merges sorted runs of tables, newest first, into new tables. Keeps only the
+ * versions that a reader can still see (iterator/visibility.ts). The caller adds the outputs to the
+ * manifest; after a crash before that, recovery deletes them.
  */
 import { assert } from "../base/assert.ts";
 import { compareBytes } from "../base/bytes.ts";
@@ -21,10 +20,10 @@ import { type CompactionJob, handedOver, type JobResult, type KeyRange } from ".
 
 const entriesPerStep = 1000;
 const nothing = new Uint8Array(0);
-/** Parts of a compaction are of about the same size, and tables may be larger by this share. */
+/** Fraction by which an output table may exceed its even share of the input bytes. */
 const slack = 1 / 16;
 
-/** Yields where a caller on the main thread may pause. The tables' names are not durable yet. */
+/** Yields wherever the caller may pause. The caller must sync the directory afterwards. */
 export function* compact(disk: Disk, job: CompactionJob): Generator<void, JobResult> {
   const inputs = new Inputs(disk, job);
   const outputs = new Outputs(disk, job);
@@ -60,7 +59,7 @@ function* mergeAll(
     if (entriesIn++ % entriesPerStep === 0) yield;
     const { columns, at } = merge;
     const length = columns.copyKey(at, key);
-    // The first key is new whatever it is: even an empty one.
+    // The first key always counts as new, even if it is empty.
     const order =
       previousLength === -1 ? 1 : compareBytes(key, 0, length, previous, 0, previousLength);
     if (order < 0) throw damagedInputs(job, "entries are out of order");
@@ -68,7 +67,7 @@ function* mergeAll(
     const stored = columns.kind[at]!;
     const kind = stored & kindBits;
     const sequence = columns.sequence[at]!;
-    // A plain value is kept or shadowed wherever its key may be besides.
+    // Deeper levels only affect whether tombstones and expired values can be dropped.
     const held = kind !== kindValue && deeper.mayHold(key, length);
     const verdict = retention.judge(kind, sequence, columns.expiry[at]!, held);
     if (verdict !== "drop") {
@@ -84,7 +83,7 @@ function* mergeAll(
         const { bytes } = columns;
         writer.addParts(key, 0, length, bytes, valueAt, valueLength, stored, kept, expiry);
       }
-      // A block was written: of what was read, only this entry is still looked at.
+      // Once a block is written, earlier entries no longer reference their input buffers.
       if (outputs.blocks !== blocks) {
         blocks = outputs.blocks;
         buffers.reuse();
@@ -99,20 +98,20 @@ function* mergeAll(
   return { entriesIn, entriesOut };
 }
 
-/** Throws unless all parts of a compaction have read as many entries as its inputs have. */
+/** Throws CORRUPTION unless `entriesIn`, summed over all subcompactions, matches the inputs. */
 export function countEntries(job: CompactionJob, entriesIn: number): void {
   const expected = job.runs.flat().reduce((sum, table) => sum + table.entries, 0);
   if (entriesIn === expected) return;
-  throw damagedInputs(job, `${entriesIn} entries were read where ${expected} were written`);
+  throw damagedInputs(job, `read ${entriesIn} entries, expected ${expected}: entry count mismatch`);
 }
 
-/** Damage that the merge sees, but not in which of its inputs. */
+/** Error for corruption that cannot be attributed to a single input table. */
 function damagedInputs(job: CompactionJob, what: string): EngineError {
   const names = job.runs.flat().map(({ number }) => tableName(number));
   return corruptionError({ file: job.directory }, `${what} in one of ${names.join(", ")}`);
 }
 
-/** The tables being written: a new one begins where the last has its size, between two keys. */
+/** Writes the output tables. Starts a new table at the first key boundary past the target size. */
 class Outputs {
   readonly #disk: Disk;
   readonly #job: CompactionJob;
@@ -144,19 +143,21 @@ class Outputs {
     return this.#built;
   }
 
-  /** Removes what was written. Never throws. */
+  /** Deletes the output files. Never throws. */
   abandon(): void {
     this.#writer?.abandon();
     for (const { meta } of this.#built) {
       try {
         this.#disk.removeSync(pathIn(this.#job.directory, tableName(meta.number)));
       } catch {
-        // The file is named by no manifest, so opening the database deletes it.
+        // The file is not in the manifest, so the next open deletes it.
       }
     }
   }
 
-  /** Who takes the next entry. The last table takes all that is left, whatever its size. */
+  /**
+   * Returns the writer for the next entry. If file numbers run out, the last table keeps growing.
+   */
   writerFor(isNewKey: boolean): TableWriter {
     if (isNewKey && this.#writer !== undefined && this.#writer.bytes >= this.#tableBytes) {
       if (this.#started < this.#job.numbers.length) this.#endTable();
@@ -164,7 +165,7 @@ class Outputs {
     if (this.#writer === undefined) {
       const { directory, numbers, shape } = this.#job;
       const number = numbers[this.#started++];
-      assert(number !== undefined, "a job has a file number");
+      assert(number !== undefined, "compaction job must have an output file number");
       const path = pathIn(directory, tableName(number));
       this.#writer = new TableWriter({ disk: this.#disk, path, number, shape });
     }
@@ -181,15 +182,15 @@ class Outputs {
 }
 
 /**
- * The size at which so many bytes make tables of about one size. Cut at the size asked for, the
- * last one may be a sliver, that rewrites as much below it as any other when it goes down.
+ * Returns a table size that splits `bytes` evenly. Splitting at exactly `tableBytes` can leave a
+ * tiny last table, which costs as much to compact into the next level as a full one.
  */
 function evenBytes(bytes: number, tableBytes: number): number {
   const tables = Math.max(1, Math.round(bytes / tableBytes));
   return Math.max(tableBytes, (bytes / tables) * (1 + slack));
 }
 
-/** Whether tables below the output level reach over a key. Keys are asked in ascending order. */
+/** Tests whether tables below the output level cover a key. Keys must be queried in order. */
 class Deeper {
   readonly #ranges: readonly KeyRange[];
   #next = 0;

@@ -1,6 +1,6 @@
 /**
- * A flush: the operations of one memtable, sorted, into one table. The memtable comes as the image
- * of its log, so a flush after a crash, from the log's file, is the same code.
+ * Flush job: sorts the operations of one memtable and writes them as a table. A memtable's arena
+ * has the same bytes as its WAL file, so recovery uses this code to flush WAL files too.
  */
 import { readU64 } from "../base/bytes.ts";
 import { kindExpiring, kindTombstone } from "../base/cursor.ts";
@@ -17,11 +17,11 @@ import {
 } from "../wal/operation.ts";
 import { type FlushJob, handedOver, type JobResult } from "./job.ts";
 
-/** Entries between two pauses: about half a millisecond of work. */
+/** Entries between yields: about 0.5 ms of work. */
 const entriesPerStep = 1000;
 const nothing = new Uint8Array(0);
 
-/** Yields where a caller on the main thread may pause. The table's name is not durable yet. */
+/** Yields wherever the caller may pause. The caller must sync the directory afterwards. */
 export function* flush(disk: Disk, job: FlushJob): Generator<void, JobResult> {
   const { arena } = job;
   const offsets = operationsOf(arena, job.end);

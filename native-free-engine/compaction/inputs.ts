@@ -1,7 +1,6 @@
 /**
- * What a compaction reads: sorted runs of tables, each as a source of decoded blocks. Where the job
- * merges only a part of the keys, the cuts are taken from an index of the inputs, so that all jobs
- * that share a compaction find the same ones without being told.
+ * Reads and merges the input runs of a compaction. Subcompaction boundaries are derived from the
+ * input tables' indexes, so every job computes the same boundaries independently.
  */
 import { assert } from "../base/assert.ts";
 import { headBytes, sharedPrefixBytes } from "../base/bytes.ts";
@@ -29,7 +28,7 @@ export class Inputs {
     this.#job = job;
   }
 
-  /** Opens the first tables; call `close` also when this throws. */
+  /** Opens the first table of each run. Call `close` even if this throws. */
   start(): Merge {
     const { runs } = this.#job;
     const skip = sharedByAll(runs.flat());
@@ -49,7 +48,10 @@ export class Inputs {
     for (const run of this.#runs) run.close();
   }
 
-  /** Not where a key may have many versions: those of one block could outgrow all when unpacked. */
+  /**
+   * Whether values can be copied without decompression. Snapshots rule this out: all versions of a
+   * key share a block, which could then exceed the 64 KiB limit when decompressed.
+   */
   #keepsPacked(): boolean {
     const { shape, snapshots } = this.#job;
     const { compression, blockBytes } = shape;
@@ -65,7 +67,7 @@ export class Inputs {
     };
   }
 
-  /** A key below which about that share of the largest run stands. */
+  /** Returns the key at about `fraction` (0 to 1) of the largest run's bytes. */
   #keyAt(share: number): Uint8Array {
     const largest = this.#job.runs.reduce((a, b) => (bytesOf(b) > bytesOf(a) ? b : a));
     let bytes = share * bytesOf(largest);
@@ -93,13 +95,13 @@ export class Inputs {
 interface RunOptions {
   readonly open: (meta: TableMeta) => Table;
   readonly buffers: RunBuffers;
-  /** Leading bytes that all keys of the compaction share. */
+  /** Length of the prefix common to all input keys. */
   readonly skip: number;
   readonly span: KeySpan;
   readonly keepsPacked: boolean;
 }
 
-/** One run. One of its tables is open at a time, because it may have hundreds. */
+/** Reads a sorted run. Opens one table at a time, because a run may have hundreds. */
 class InputRun implements MergeSource {
   readonly columns = new BlockColumns();
   readonly #tables: readonly TableMeta[];
@@ -132,7 +134,6 @@ class InputRun implements MergeSource {
   }
 }
 
-/** The bytes with which every key of the inputs begins. */
 function sharedByAll(tables: readonly TableMeta[]): number {
   const first = tables[0]!.smallest;
   let shared = first.length;
@@ -143,46 +144,34 @@ function sharedByAll(tables: readonly TableMeta[]): number {
   return shared;
 }
 
-/**
- * A k-way merge of all entries of several sources, versions and all, for compactions: by key, and
- * of one key the newest source first. Sources come as decoded blocks, and the heads of their next
- * keys stand side by side: most matches between two sources are of two numbers, and bytes are
- * compared only where these tie.
- *
- * Who is next is kept as a tournament (Knuth, volume 3, 5.4.1): source s enters at leaf k + s, each
- * inner node remembers the loser of its match, and when the winner has moved on, only the matches
- * on its own way up are played again: four among sixteen sources.
- */
-
-/** Sorted entries, a block at a time. */
 export interface MergeSource {
-  /** The block in hand: its entries from `from` up to `to`, of which there is one at least. */
+  /** The current block. Its entry range [from, to) is never empty. */
   readonly columns: BlockColumns;
-  /** Takes the next block in hand; false when there is none. */
+  /** Advances to the next block. Returns false at the end. */
   nextBlock(): boolean;
 }
 
-/** Above every head. */
+/** Sorts after every key head, so an exhausted source loses every comparison. */
 const ended = Number.POSITIVE_INFINITY;
 
 export class Merge {
-  /** The entry under the merge is number `at` of these. */
+  /** The current entry is at index `at` of this block. */
   columns: BlockColumns;
   at = 0;
   isAtEnd = false;
   readonly #sources: readonly MergeSource[];
-  /** By source: the head of its next entry, and where that stands in its block. */
+  /** Per source: the key head of its next entry, and that entry's index in its block. */
   readonly #heads: Float64Array;
   readonly #places: Int32Array;
-  /** By inner node, from 1 on: the source that lost there. */
+  /** Per inner tree node (the root is 1): the source that lost the comparison at that node. */
   readonly #losers: Int32Array;
-  /** How many bytes keys with equal heads share. */
+  /** Leading bytes known to be equal when two keys have equal heads. */
   readonly #same: number;
   #winner = 0;
 
-  /** Newest source first. All keys share their first `skip` bytes, which heads leave out. */
+  /** `sources` are ordered newest first. Key heads omit the common prefix of `skip` bytes. */
   constructor(sources: readonly MergeSource[], skip: number) {
-    assert(sources.length > 0, "a merge has sources");
+    assert(sources.length > 0, "merge must have at least one source");
     this.#sources = sources;
     this.#heads = new Float64Array(sources.length);
     this.#places = new Int32Array(sources.length);
@@ -227,7 +216,7 @@ export class Merge {
     this.isAtEnd = this.#heads[winner] === ended;
   }
 
-  /** Plays the matches below a node and at it; returns who wins there. */
+  /** Builds the subtree at `node` and returns its winning source. */
   #playAll(node: number): number {
     const count = this.#losers.length;
     if (node >= count) return node - count;
@@ -238,7 +227,6 @@ export class Merge {
     return isLeft ? left : right;
   }
 
-  /** Whether the next entry of source `a` comes before that of `b`. */
   #isBefore(a: number, b: number): boolean {
     const difference = this.#heads[a]! - this.#heads[b]!;
     if (difference !== 0) return difference < 0;
@@ -246,7 +234,7 @@ export class Merge {
     return side === 0 ? a < b : side < 0;
   }
 
-  /** Compares the keys of two sources whose heads are equal. */
+  /** Breaks a tie between equal key heads by comparing the remaining bytes. */
   #compare(a: number, b: number): number {
     const { columns } = this.#sources[a]!;
     const other = this.#sources[b]!.columns;

@@ -1,6 +1,6 @@
 /**
- * Flush and compaction as plain, clonable jobs: functions of a Disk and one of these records.
- * The same code runs in a Piscina thread and, in slices, on the caller's thread.
+ * Flush and compaction job descriptions. They are structured-cloneable, so a job can run in a
+ * worker thread or on the calling thread.
  */
 
 import type { SnapshotMark } from "../iterator/visibility.ts";
@@ -16,18 +16,18 @@ export interface KeyRange {
 interface JobBase {
   readonly directory: string;
   readonly shape: TableShape;
-  /** Ascending by sequence. */
+  /** Live snapshots in ascending sequence order. */
   readonly snapshots: readonly SnapshotMark[];
   readonly now: number;
 }
 
-/** Writes one memtable, given as the image of its log, into one table (none if nothing is left). */
+/** Writes a memtable as one table, or as none if every entry is dropped. */
 export interface FlushJob extends JobBase {
   readonly kind: "flush";
   readonly number: number;
-  /** Over a SharedArrayBuffer: crosses threads without a copy. */
+  /** Backed by a SharedArrayBuffer, so worker threads read it without a copy. */
   readonly arena: Uint8Array;
-  /** Records to flush stand in [fileHeaderBytes, end). */
+  /** The records to flush are in `arena[fileHeaderBytes, end)`. */
   readonly end: number;
   readonly firstSequence: number;
 }
@@ -36,16 +36,16 @@ export interface FlushJob extends JobBase {
 export interface CompactionJob extends JobBase {
   readonly kind: "compaction";
   readonly runs: readonly (readonly TableMeta[])[];
-  /** File numbers for the outputs: more than are needed, unless they compress far worse. */
+  /** File numbers reserved for the outputs, with spares in case they compress poorly. */
   readonly numbers: readonly number[];
   readonly tableBytes: number;
-  /** Ranges of the tables below the output level, ascending: where a tombstone must stay. */
+  /** Sorted key ranges of the tables below the output level. Tombstones in them must be kept. */
   readonly deeper: readonly KeyRange[];
-  /** Only this part of the keys is merged; other jobs merge the others (parts.ts). */
+  /** Restricts the job to a part of the key range (subcompactions.ts). */
   readonly part?: Part;
 }
 
-/** Part `index`, counted from 0, of `count` of about equal size. */
+/** Selects one of `count` key ranges of similar size. `index` starts at 0. */
 export interface Part {
   readonly index: number;
   readonly count: number;
@@ -62,7 +62,7 @@ export interface JobResult {
   readonly bytesWritten: number;
 }
 
-/** Apart: what is known of a table goes on into versions and further jobs, its tail does not. */
+/** Splits off the index and filter data, so that versions and later jobs do not carry it. */
 export function handedOver(built: readonly BuiltTable[]): Pick<JobResult, "tables" | "tails"> {
   return {
     tables: built.map(({ meta }) => meta),

@@ -1,10 +1,9 @@
 /**
- * Which compaction comes next: pure functions from a version to a plan. Leveled: level 0 holds
- * what was flushed, and goes down together when there are enough tables of it; each deeper level
- * has a size, ten times that of the one above, and sheds tables when it is exceeded. Three rules
- * keep the tree right: of tables at level 0 that share keys, an older one goes down no later than
- * a newer one; a merge takes every table of its output level that lies within its inputs' reach;
- * and a table is moved, unread, only to where it overlaps nothing.
+ * Picks the next leveled compaction. Level 0 is compacted when it has enough tables. A deeper level
+ * is compacted when it exceeds its target size, which grows tenfold per level. Invariants:
+ * - Among overlapping level 0 tables, an older table leaves level 0 no later than a newer one.
+ * - A compaction includes every output-level table that overlaps its inputs.
+ * - A trivial move (no rewrite) requires that the table overlaps nothing in the output level.
  */
 
 import { compare } from "../base/bytes.ts";
@@ -21,7 +20,7 @@ import type { LevelLimits } from "../options.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
 import type { KeyRange } from "./job.ts";
 
-/** Where each level's last pick ended: the next one goes on behind it. */
+/** Round-robin state: per level, the key at which the next search starts. */
 export interface PickState {
   readonly cursors: (Uint8Array | undefined)[];
 }
@@ -43,27 +42,29 @@ export type Plan =
       readonly table: TableMeta;
     };
 
-/** From this share of deletions on a table counts twice: sending it down gives space back. */
+/** Above this tombstone ratio a table's size counts double, since compacting it frees space. */
 const tombstoneShare = 0.3;
-/** What one step of a compaction on demand reads at most, if one table does not read more. */
+/** Input limit for one step of a manual compaction. A step always takes at least one table. */
 const stepBytesMax = 256 << 20;
-/** Bytes above the levels' sizes, in level 1's, at which writes are slowed, and nearly stopped. */
+/**
+ * Compaction debt (bytes over the level targets) at which write stalls start and peak, in multiples
+ * of level 1's target size.
+ */
 const debtSlowAt = 8;
 const debtStopAt = 32;
 
-/** What a compaction on demand has to know besides the version. */
 export interface RangeState {
   readonly now: number;
-  /** A file number given out at the start. */
+  /** A file number allocated when the manual compaction began. Lower numbers predate it. */
   readonly before: number;
-  /** Whether a table has versions that newer ones in it hide, as snapshots leave them. */
+  /** Whether a table contains overwritten versions that were kept for snapshots. */
   readonly holdsOld?: (table: TableMeta) => boolean;
 }
 
-/** Whether a table that could be moved is better read, because a merge would drop something. */
+/** Whether to rewrite a table instead of moving it, because a rewrite may drop entries. */
 type MustRead = (version: Version, to: number, table: TableMeta) => boolean;
 
-/** The most urgent compaction, if anything is out of shape. Remembers where it picked. */
+/** Plans a compaction of the level with the highest score of at least 1. Updates `state`. */
 export function pickCompaction(
   version: Version,
   limits: LevelLimits,
@@ -81,7 +82,7 @@ export function pickCompaction(
   return urgent === 0 ? pickFresh(version, version.levels[0]!) : pickFrom(version, urgent, state);
 }
 
-/** How full a level is: from 1 on it should shed something. */
+/** A level's size relative to its target. A score of 1 or more triggers compaction. */
 export function scoreOf(version: Version, level: number, limits: LevelLimits): number {
   const tables = version.levels[level]!;
   if (level === 0) return tables.length / limits.l0Trigger;
@@ -91,8 +92,8 @@ export function scoreOf(version: Version, level: number, limits: LevelLimits): n
 }
 
 /**
- * When nobody writes: empty level 0, because each table in it costs every read; then bring
- * deletions to what they delete.
+ * Plans a compaction for an idle database. Empties level 0 first, because each of its tables slows
+ * every read, then merges tombstone-heavy tables into the tables below them.
  */
 export function pickIdle(version: Version): Plan | undefined {
   const fresh = version.levels[0]!;
@@ -111,10 +112,10 @@ export function pickIdle(version: Version): Plan | undefined {
 }
 
 /**
- * One step of compacting a range on demand; undefined when it is done. What overlaps the range
- * goes down level by level; what lay lowest before is rewritten once if it holds something that a
- * rewrite may drop. Level 0 is done when nothing older than `before` is left in it, and a newer
- * table below is an output, so this ends while writes go on.
+ * Plans the next step of a manual range compaction, or returns undefined when it is done. Tables in
+ * the range move down level by level. Bottom-level tables are rewritten once if that may drop
+ * entries. In level 0 and the bottom level, tables created after the start are ignored, so the
+ * compaction terminates under concurrent writes.
  */
 export function pickRange(
   version: Version,
@@ -150,8 +151,8 @@ export function pickRange(
 }
 
 /**
- * How much writes should be slowed: 0 while level 0 is short, 1 where it is far too long. What
- * waits for its flush is level 0's next; deeper levels count once they are far out of shape.
+ * Returns the write stall intensity, from 0 (none) to 1 (maximum), based on the level 0 table count
+ * (including pending flushes) and on the compaction debt of deeper levels.
  */
 export function pressure(version: Version, limits: LevelLimits, waitingFlushes: number): number {
   const fresh = version.levels[0]!.length;
@@ -166,8 +167,8 @@ export function pressure(version: Version, limits: LevelLimits, waitingFlushes: 
 }
 
 /**
- * Sends tables of level 0 down: of `fresh`, newest first, `first` (the oldest unless given) and
- * all that are connected with it by overlaps. Any table older than `fresh` must be in it.
+ * Plans a compaction of `first` (default: the oldest table) and all level 0 tables that overlap it
+ * transitively. `level0` is ordered newest first and may omit only the newest tables.
  */
 function pickFresh(
   version: Version,
@@ -185,7 +186,7 @@ function pickFresh(
   return merge(version, 0, 1, runs, reached);
 }
 
-/** The table of a deeper level that rewrites least below it; among equals, go round. */
+/** Picks the table with the lowest overlap ratio with the next level. Ties go round-robin. */
 function pickFrom(version: Version, level: number, state: PickState): Plan {
   const tables = version.levels[level]!;
   const overlapBytes = bytesBelow(tables, version.levels[level + 1]!);
@@ -202,12 +203,11 @@ function pickFrom(version: Version, level: number, state: PickState): Plan {
     best = at;
   }
   const table = tables[best]!;
-  // The next round begins at the table behind this one.
   state.cursors[level] = tables[(best + 1) % tables.length]!.smallest;
   return descend(version, level, [table]);
 }
 
-/** Neighbours of a deeper level go down by one: moved if that loses nothing, else merged. */
+/** Plans a trivial move of adjacent tables to the next level if possible, or else a merge. */
 function descend(
   version: Version,
   level: number,
@@ -244,16 +244,16 @@ function merge(
   };
 }
 
-/** A move would carry deletions to where nothing is left to delete: merging drops them. */
+/** True for a tombstone-heavy table with no data below it. A move would keep the tombstones. */
 function wouldLose(version: Version, to: number, table: TableMeta): boolean {
   return isDense(table) && rangesBelow(version, to, table).length === 0;
 }
 
-/** The table and all that overlaps it, or overlaps what overlaps it, and so on; newest first. */
+/** Returns `first` and all tables that overlap it transitively, newest first. */
 function connectedWith(fresh: readonly TableMeta[], first: TableMeta): readonly TableMeta[] {
   let group: readonly TableMeta[] = [first];
   for (;;) {
-    // A connected group covers its hull without a gap, so the hull stands for all of it.
+    // The group's key ranges have no gaps, so testing against their union is exact.
     const reach = hull(group);
     const wider = fresh.filter((table) => overlaps(table, reach));
     if (wider.length === group.length) return wider;
@@ -261,13 +261,13 @@ function connectedWith(fresh: readonly TableMeta[], first: TableMeta): readonly 
   }
 }
 
-/** As many tables from the left as one job should read, with what they overlap below. */
+/** Returns the leading tables that fit in `stepBytesMax`, counting their next-level overlap. */
 function firstStep(
   tables: readonly TableMeta[],
   below: readonly TableMeta[],
 ): readonly TableMeta[] {
   const overlapBytes = bytesBelow(tables, below);
-  // One that overlaps nothing goes by itself, because it can be moved.
+  // A table without overlap is taken alone, to allow a trivial move.
   if (overlapBytes[0] === 0) return tables.slice(0, 1);
   let bytes = 0;
   let end = 0;
@@ -279,14 +279,14 @@ function firstStep(
   return tables.slice(0, end);
 }
 
-/** For each table, the bytes of those in the level below that it overlaps, in one pass of both. */
+/** For each table, the total size of the tables that it overlaps in the next level. */
 function bytesBelow(tables: readonly TableMeta[], below: readonly TableMeta[]): Float64Array {
   const sums = new Float64Array(tables.length);
   let at = 0;
   for (let i = 0; i < tables.length; i++) {
     const { smallest, largest } = tables[i]!;
     while (at < below.length && compare(below[at]!.largest, smallest) < 0) at += 1;
-    // The last one reached may reach on into the next table, so `at` stays in front of it.
+    // The last overlapping table may also overlap `tables[i + 1]`, so `at` does not pass it.
     for (let next = at; next < below.length; next++) {
       if (compare(below[next]!.smallest, largest) > 0) break;
       sums[i]! += below[next]!.bytes;
@@ -296,7 +296,7 @@ function bytesBelow(tables: readonly TableMeta[], below: readonly TableMeta[]): 
   return sums;
 }
 
-/** Ranges of the tables below a level within the bounds, ascending, overlapping ones joined. */
+/** Returns the sorted, coalesced key ranges of the tables below `level` that overlap `bounds`. */
 function rangesBelow(version: Version, level: number, bounds: KeyRange): readonly KeyRange[] {
   const tables = version.levels
     .slice(level + 1)

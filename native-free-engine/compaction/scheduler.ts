@@ -1,8 +1,6 @@
 /**
- * What goes on behind the writes: flushing full memtables in order, keeping the tree in shape, and
- * recording each change in the manifest before anything relies on it. One flush and one compaction
- * run at a time, the latter perhaps in parts; each change of the version is appended, synced, and
- * then installed.
+ * Schedules flushes and compactions. At most one of each runs at a time, and memtables are flushed
+ * oldest first. Each version edit is synced to the manifest before it is installed.
  */
 
 import { assert } from "../base/assert.ts";
@@ -27,14 +25,13 @@ import { type PickState, type Plan, pickCompaction, pickIdle, pressure } from ".
 import { partsOf, runParts } from "./subcompactions.ts";
 import type { Workers } from "./workers.ts";
 
-/** A full disk is asked again after this long. */
 const diskFullRetryMs = 500;
-/** A guess until the first jobs have been timed, and the weight of each further sample. */
+/** Initial throughput estimate, and the weight of a new sample in its moving average. */
 const rateAtFirst = 100_000;
 const rateWeight = 0.3;
-/** Other failures of a flush or compaction are tried once more: the inputs are all still there. */
+/** Attempts per flush or compaction. Retrying is safe because a failed job keeps its inputs. */
 const triesMax = 2;
-/** A write restarts work that a shortage paused at least this long ago. */
+/** Minimum delay before a write resumes jobs that ran out of file descriptors or threads. */
 const resumeAfterMs = 500;
 
 export interface BackgroundParts {
@@ -48,11 +45,11 @@ export interface BackgroundParts {
   readonly commit: () => GroupCommit;
   readonly files: OpenTables;
   readonly descriptors: DescriptorCache;
-  /** Absent where the database was opened to read: then there is no background work. */
+  /** Undefined in read-only mode, where no background jobs run. */
   readonly manifest: ManifestChain | undefined;
   readonly takeNumber: () => number;
   readonly snapshots: () => SnapshotMark[];
-  /** A segment's operations are in tables, durably. */
+  /** Called once a segment's operations are durable in tables. */
   readonly onFlushed: (segment: Segment) => void;
   readonly spare: SpareBuffers;
   readonly nextFile: () => number;
@@ -76,18 +73,20 @@ export class Background {
   #edits: Promise<void> = Promise.resolve();
   #manual = 0;
   #stopping = false;
-  /** The engine closes: only what somebody waits for is still done. */
+  /** Set while the engine closes: flushes continue, but no compaction starts. */
   #draining = false;
-  /** The full disk that ended flushing meanwhile. */
+  /** The disk-full error that stopped flushing during close. */
   #noRoom: { readonly error: unknown } | undefined;
   readonly #retries: Record<Job["kind"], ShortageRetries>;
-  /** The shortage that paused each kind of job. No timer runs meanwhile: the process can exit. */
+  /**
+   * The resource shortage that paused each job kind. No retry timer runs, so the process can exit.
+   */
   readonly #pausedBy = new Map<Job["kind"], unknown>();
   #pausedAt = 0;
   #idleAsked = false;
   #failure: Error | undefined;
   #pressure = 0;
-  /** Bytes a millisecond that a flush writes, and that a compaction takes out of level 0. */
+  /** Throughput of flushes and of level 0 compactions, in bytes per millisecond. */
   #flushRate = rateAtFirst;
   #compactRate = rateAtFirst;
 
@@ -109,21 +108,20 @@ export class Background {
     return this.#failure;
   }
 
-  /** Flushes and compactions that run or are due; idle merges count once they have begun. */
+  /** Number of pending or running flushes, plus 1 if a compaction is running. */
   get jobs(): number {
     return this.#parts.tree.sealed.length + (this.#compacting === undefined ? 0 : 1);
   }
 
   /**
-   * How long each written byte is to be held back. Where flush or compaction is behind, writes are
-   * slowed towards the rate at which it goes on, in proportion to how far behind it is: at half
-   * the way to the limit they come in as fast as they are carried away.
+   * Write stall per written byte, proportional to the flush or compaction backlog. At half the
+   * backlog limit, writes are admitted at the rate at which background jobs process them.
    */
   get holdMsPerByte(): number {
     const { tree, settings } = this.#parts;
     const compacting = (2 * this.#pressure) / this.#compactRate;
     if (tree.sealed.length < settings.tuning.sealedMax) return compacting;
-    // No free memtable is left: slow down while the last one fills instead of stopping at its end.
+    // This is the last free memtable. Slow writes gradually instead of blocking when it is full.
     const filled = Math.min(1, tree.active.memtable.end / settings.memtableBytes);
     return Math.max(compacting, (2 * filled) / this.#flushRate);
   }
@@ -135,7 +133,7 @@ export class Background {
     this.compactSoon();
   }
 
-  /** A segment was sealed: flush it when its turn comes. */
+  /** Starts flushing the sealed segments, unless a flush is already running. */
   flushSoon(): void {
     if (this.#flushing !== undefined || this.#stopping) return;
     if (this.#failure !== undefined || this.#noRoom !== undefined) return;
@@ -146,12 +144,12 @@ export class Background {
         this.#parts.commit().rejectStalledWrites(shortageError(this.#pausedBy.get("flush")));
         return;
       }
-      // One may have been sealed between the last look and this moment.
+      // A segment may have been sealed after the flush loop exited.
       if (this.#parts.tree.sealed.length > 0) this.flushSoon();
     });
   }
 
-  /** Something changed or time passed: compact if the tree is out of shape. */
+  /** Starts compacting if any level needs it and no compaction is running. */
   compactSoon(): void {
     if (this.#compacting !== undefined || this.#manual > 0) return;
     if (this.#draining || this.#failure !== undefined) return;
@@ -160,12 +158,12 @@ export class Background {
       this.#compacting = undefined;
       if (this.#pausedBy.has("compaction")) return;
       this.#askIdle();
-      // A flush may have ended between the last look and this moment.
+      // A flush may have finished after the compaction loop exited.
       if (this.#nextPlan() !== undefined) this.compactSoon();
     });
   }
 
-  /** Runs plans of the caller's choice, alone, until it has none. */
+  /** Runs plans from `next` until it returns undefined. Automatic compactions wait meanwhile. */
   async compactBy(next: () => Plan | undefined): Promise<void> {
     this.#manual += 1;
     try {
@@ -190,7 +188,7 @@ export class Background {
     }
   }
 
-  /** Resolves when nothing is sealed any more; rejects when flushing has failed for good. */
+  /** Resolves when all sealed segments are flushed. Rejects if flushing fails or is paused. */
   async flushed(): Promise<void> {
     while (this.#parts.tree.sealed.length > 0) {
       if (this.#failure !== undefined) throw this.#failure;
@@ -202,12 +200,12 @@ export class Background {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  /** From now on no merge is begun, and a full disk is not waited for. */
+  /** Prepares for close: starts no more compactions and stops retrying on a full disk. */
   drain(): void {
     this.#draining = true;
   }
 
-  /** Lets the running jobs end and starts no more. Never rejects. */
+  /** Waits for running jobs and starts no new ones. Never rejects. */
   async stop(): Promise<void> {
     this.#draining = true;
     this.#stopping = true;
@@ -215,11 +213,11 @@ export class Background {
     await this.#edits;
   }
 
-  /** Appends an edit to the manifest, then makes the tree that results current. */
+  /** Appends an edit to the manifest, then installs the resulting version. */
   install(edit: Edit, tails?: Tails): Promise<void> {
     const done = this.#edits.then(async () => {
       const { tree, files, manifest, nextFile } = this.#parts;
-      assert(manifest !== undefined, "a database opened to read is not edited");
+      assert(manifest !== undefined, "cannot edit the manifest of a read-only database");
       const version = applyEdit(tree.set.version, edit);
       await manifest.append({ nextFile: nextFile(), ...edit });
       tree.replaceTableSet(TableSet.of(files, version, { previous: tree.set, tails }));
@@ -278,7 +276,7 @@ export class Background {
     for (let tries = 1; !this.#draining && this.#manual === 0; ) {
       const plan = this.#nextPlan();
       if (plan === undefined) {
-        // Nobody will need it soon: the next collection has it.
+        // When idle, release the spare memtable buffers to the garbage collector.
         if (this.#quiet.holds) this.#parts.spare.take();
         return;
       }
@@ -326,7 +324,7 @@ export class Background {
         return this.#run(part);
       },
       mayGoOn: () => !this.#draining,
-      // Where writes are held back for it, their thread has time to spare, too.
+      // The main thread needs little CPU while writes are stalled or the database is idle.
       mayShare: () => workers.isParallel && (this.#pressure > 0 || this.#quiet.holds),
       pause: () => clock.sleep(settings.tuning.idleMs),
       discard: ({ tables }) => {
@@ -383,10 +381,10 @@ export class Background {
     };
   }
 
-  /** Waits and says yes where trying again can help; else everything is refused from now on. */
+  /** Returns whether to retry, after a delay if the disk is full. Fatal errors disable writes. */
   async #mayRetry(error: unknown, tries: number): Promise<boolean> {
     if (this.#stopping) return false;
-    // A manifest that failed stays so: there is nothing to wait for.
+    // A manifest write failure is permanent, so retrying cannot help.
     const poisoned = this.#parts.manifest?.failure !== undefined;
     if (!poisoned && isDiskFullError(error)) {
       if (this.#draining) this.#noRoom = { error };
@@ -399,7 +397,7 @@ export class Background {
     return false;
   }
 
-  /** Keeps the first failure and refuses writes with it; reads go on. */
+  /** Records the first fatal error and rejects all later writes with it. Reads continue. */
   fail(error: unknown): void {
     if (this.#failure !== undefined) return;
     const said = error instanceof Error ? error.message : String(error);
@@ -416,16 +414,12 @@ export class Background {
     this.#pressure = pressure(tree.set.version, settings.tuning.limits, tree.sealed.length);
   }
 
-  /**
-   * Looks again after a while, for there may be something to do once it is quiet: to merge what is
-   * left in level 0, where each table costs every read, and to let go of spare memory.
-   */
+  /** Schedules a check that runs idle compactions and frees spare buffers once writes stop. */
   #askIdle(): void {
     if (this.#idleAsked || this.#draining || this.#failure !== undefined) return;
     const { tree, spare } = this.#parts;
     if (spare.isEmpty && pickIdle(tree.set.version) === undefined) return;
     this.#idleAsked = true;
-    // The clock never rejects.
     void this.#parts.clock.sleep(this.#parts.settings.tuning.idleMs).then(() => {
       this.#idleAsked = false;
       this.compactSoon();
@@ -437,12 +431,7 @@ function blended(rate: number, bytes: number, ms: number): number {
   return Math.max(1, rate + (bytes / ms - rate) * rateWeight);
 }
 
-/**
- * Whether nobody has written much for a while, and nothing waits for its flush: a good time for
- * work that nobody is in a hurry for, and for more threads than one.
- */
-
-/** Writing less than this share of a memtable counts as quiet. */
+/** The database is idle if less than this fraction of a memtable is written within `idleMs`. */
 const quietShare = 1 / 64;
 
 export interface QuietParts {
@@ -453,7 +442,7 @@ export interface QuietParts {
 
 export class Quiet {
   readonly #parts: QuietParts;
-  /** Since when few bytes were written, and what the sequence was then. */
+  /** Time and sequence number at the start of the current low-write period. */
   #since = 0;
   #sequence = 0;
 
@@ -462,9 +451,9 @@ export class Quiet {
   }
 
   /**
-   * Between two full memtables may lie half a second of writing at full speed: taking that for
-   * quiet made a load of a million puts with 128 in flight 30 % slower, and write one of single
-   * puts 4.8 times instead of 3.2.
+   * True after `idleMs` with few writes and no pending flush. Checking flushes alone is not enough,
+   * since they can be 0.5 s apart under full load. That made a million puts (128 in flight) 30%
+   * slower, and raised the write amplification of sequential puts from 3.2 to 4.8.
    */
   get holds(): boolean {
     const { tree, settings, clock } = this.#parts;
@@ -478,41 +467,33 @@ export class Quiet {
   }
 }
 
-/**
- * Room for merges on a disk that is almost full. What a merge reads can go only once all that it
- * writes is there, and how much that will be nobody knows: as much as it reads, or nothing where
- * all was deleted. Where all of it fits in any case, it runs as ever. Else it is tried in small
- * parts, each begun only while there is room for as much as it reads; when there is none any more,
- * it is given up, and what deletions need is still free.
- */
-
-/** Each part opens all tables that the merge reads. */
+/** Limits overhead: every subcompaction opens all input tables. */
 const partsMost = 256;
 
 interface Merge {
-  /** What it reads. */
+  /** Total size of the input tables. */
   readonly bytes: number;
   readonly version: Version;
-  /** Whether somebody waits for it: he is told where it cannot be done. */
+  /** Manual compactions are always attempted, and report DISK_FULL to their caller. */
   readonly isAsked: boolean;
 }
 
 export interface Admission {
   readonly partBytesMax: number;
-  /** Called before each of so many parts; throws DISK_FULL where it may not fit. */
+  /** Call before each subcompaction with the total count. Throws DISK_FULL if it may not fit. */
   readonly check: (parts: number) => Promise<void>;
 }
 
 class MergeRoom {
   readonly #space: DiskSpaceMonitor;
-  /** Where a merge was tried that might not fit: in the same version the next would fail, too. */
+  /** The version of the last low-space attempt. A retry on the same version would fail too. */
   #triedIn: Version | undefined;
 
   constructor(space: DiskSpaceMonitor) {
     this.#space = space;
   }
 
-  /** Throws DISK_FULL where the merge is not to be begun now. */
+  /** Throws DISK_FULL if there is too little space to start the compaction. */
   async enter(merge: Merge): Promise<Admission> {
     const { bytes, version, isAsked } = merge;
     const room = await this.#space.compactionBytesAvailable(merge);
@@ -521,7 +502,7 @@ class MergeRoom {
       if (left < bytes / parts) throw noRoom(bytes, left);
     };
     if (bytes <= room) return { partBytesMax: Number.POSITIVE_INFINITY, check };
-    // Two may run at a time.
+    // Two subcompactions may run concurrently.
     const partBytesMax = room / 2;
     const wasTried = !isAsked && version === this.#triedIn;
     if (wasTried || bytes > partsMost * partBytesMax) throw noRoom(bytes, room);
@@ -532,6 +513,6 @@ class MergeRoom {
 
 function noRoom(bytes: number, room: number): EngineError {
   const left = formatMebibytes(Math.max(0, room));
-  const what = `tables of ${formatMebibytes(bytes)} cannot be merged: the disk has ${left} for that`;
-  return new EngineError("DISK_FULL", `${what} beside the reserve`);
+  const what = `cannot compact ${mebibytes(bytes)} of tables: only ${left} is free`;
+  return new EngineError("DISK_FULL", `${what} beyond the reserve; free some disk space`);
 }

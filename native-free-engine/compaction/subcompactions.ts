@@ -1,8 +1,7 @@
 /**
- * A large compaction as several jobs, each over a part of its keys. One runs after the other while
- * somebody writes, who needs the processor more; when nobody does, or writes have to wait for
- * compaction, two run at a time. Together they are one compaction still: their outputs are
- * installed with one edit, and if one fails, those of the others are not used.
+ * Splits a large compaction into subcompactions by key range. They run one at a time to leave CPU
+ * for writes, or two at a time when the database is idle or writes are stalled. All outputs are
+ * installed with one version edit; if any subcompaction fails, all outputs are discarded.
  */
 import { bytesOf } from "../manifest/version.ts";
 import { countEntries } from "./compact.ts";
@@ -12,8 +11,8 @@ const partsMost = 8;
 const atOnceMost = 2;
 
 /**
- * The jobs, in the order of their keys. Each has as many file numbers as the whole might need, and
- * reads about `partBytesMax` at most.
+ * Returns subcompactions in key order, each reading at most about `partBytesMax`. Each reserves
+ * enough file numbers for the whole compaction.
  */
 export function partsOf(
   job: Omit<CompactionJob, "numbers" | "part">,
@@ -34,17 +33,16 @@ export function partsOf(
 
 export interface PartSteps {
   readonly run: (part: CompactionJob) => Promise<JobResult>;
-  /** Whether a further one may begin: once none may, the compaction is given up. */
+  /** Checked before each subcompaction. Returning false cancels the compaction. */
   readonly mayGoOn: () => boolean;
-  /** Whether another one may run beside the first. */
   readonly mayShare: () => boolean;
-  /** Resolves when that should be asked again. Never rejects. */
+  /** Resolves when `mayRunInParallel` should be checked again. Never rejects. */
   readonly pause: () => Promise<void>;
-  /** Removes the outputs of a part that will not be used. */
+  /** Deletes a subcompaction's output files after a failure or cancellation. */
   readonly discard: (result: JobResult) => void;
 }
 
-/** Runs all parts; the result is that of the whole, or undefined when it was given up. */
+/** Returns the combined result, or undefined if the compaction was cancelled. */
 export async function runParts(
   parts: readonly CompactionJob[],
   { run, mayGoOn, mayShare, pause, discard }: PartSteps,

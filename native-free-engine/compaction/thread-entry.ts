@@ -1,7 +1,6 @@
 /**
- * What runs inside a worker thread: the same jobs, on the real disk. A flush runs from start to
- * end, because writers wait for it. A compaction lets others have a turn every few milliseconds,
- * so that on a machine with few cores one thread serves both and no flush waits for a merge.
+ * Worker thread entry point. A flush runs without yielding, because writers may be waiting for it.
+ * A compaction yields every 4 ms, so that a flush on the same thread does not wait for it.
  */
 import { getPriority, setPriority } from "node:os";
 import { setImmediate } from "node:timers/promises";
@@ -13,10 +12,10 @@ import type { Job, JobResult } from "./job.ts";
 import { describeFailure, type Failure } from "./thread-failure.ts";
 import { runJob } from "./workers.ts";
 
-/** The ping comes first: a thread that cannot load this file would never answer. */
+/** The pool sends a ping first, to detect a thread that failed to load this file. */
 export type Task =
   | { readonly kind: "ping" }
-  /** `beat` is counted up at each step (stall-guard.ts). */
+  /** The worker increments `heartbeat` after each step, for `WorkerWatchdog`. */
   | { readonly kind: "job"; readonly job: Job; readonly beat: Int32Array };
 
 export type Reply =
@@ -26,23 +25,23 @@ export type Reply =
 
 const sliceMs = 4;
 /**
- * Whoever reads and writes goes first where processors are few. By `npm run changes -- --only
- * compaction --rate 1000` 99 % of requests took 30 to 42 ms while three nodes on two processors
- * merged, instead of 56 to 164. On a slower machine it made no clear difference.
+ * Gives requests priority over background jobs. With three nodes compacting on two cores, p99
+ * latency was 30 to 42 ms instead of 56 to 164 ms (`npm run changes -- --only compaction --rate
+ * 1000`). A slower machine showed no clear difference.
  */
 const nice = 10;
 
-/** Only Linux lowers the calling thread; elsewhere the whole process would go last. */
+/** Linux only: on other systems `setPriority` affects the whole process. */
 function stepBack(): void {
   if (process.platform !== "linux") return;
   try {
     if (getPriority() < nice) setPriority(nice);
   } catch {
-    // A sandbox may forbid it: the job is done all the same.
+    // A sandbox may forbid the call. Continue at normal priority.
   }
 }
 
-/** The pool calls it by this name. */
+/** Piscina looks up this export by name. */
 export async function runTask(task: Task): Promise<Reply> {
   await Promise.all([loadHash(), loadFilterPackage()]);
   stepBack();

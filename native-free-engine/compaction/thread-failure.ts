@@ -1,7 +1,6 @@
 /**
- * Errors on their way out of a thread. A structured clone keeps of an error its message and stack
- * only; but by code and place the engine tells a full disk, which passes, from damage, which does
- * not. So failures travel as plain data and are made errors again on arrival.
+ * Serializes errors thrown in worker threads. Structured cloning drops an error's code and file
+ * location, which the engine needs to distinguish a full disk (retried) from corruption (fatal).
  */
 import {
   type Applied,
@@ -12,18 +11,16 @@ import {
   type Place,
 } from "../errors.ts";
 
-/** An error as plain data. */
 export interface Failure {
   readonly message: string;
   readonly stack: string | undefined;
-  /** Of the engine, or of the operating system. */
+  /** An engine or operating system error code. */
   readonly code: string | undefined;
   readonly applied: Applied | undefined;
   readonly place: Place | undefined;
   readonly cause: Failure | undefined;
 }
 
-/** Causes of causes beyond this many say nothing more. */
 const causesMax = 4;
 
 export function describeFailure(error: unknown, causes = causesMax): Failure {
@@ -46,7 +43,7 @@ export function describeFailure(error: unknown, causes = causesMax): Failure {
   };
 }
 
-/** The error that was described, with the stack of the thread that threw it. */
+/** Rebuilds an error, with the worker thread's stack trace. */
 export function restoreError(failure: Failure): Error {
   const error = isEngineCode(failure.code)
     ? new EngineError(failure.code, failure.message, optionsOf(failure))
@@ -63,7 +60,7 @@ function optionsOf({ applied, place, cause }: Failure): EngineErrorOptions {
   };
 }
 
-/** A refusal of the operating system keeps its code; what else a job threw is a broken program. */
+/** Rebuilds a non-engine error, preserving its operating system code if it has one. */
 function plainError({ message, code, cause }: Failure): Error {
   const options = cause === undefined ? {} : { cause: restoreError(cause) };
   const error = new Error(message, options);

@@ -1,7 +1,7 @@
 /**
- * Workers over Piscina: two threads at most for the process, shared by all engines, each started by
- * the first job for it and let go of when the last engine closes. Jobs cross as plain data, arenas
- * and filters in shared memory. The threads never keep a process alive that has nothing else to do.
+ * Runs jobs in Piscina worker threads. All engines in a process share at most two threads, which
+ * start on demand and stop when the last engine closes. Arenas and Bloom filters are passed in
+ * shared memory. Idle threads do not keep the process alive.
  */
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
@@ -14,31 +14,29 @@ import type { Reply, Task } from "./thread-entry.ts";
 import { restoreError } from "./thread-failure.ts";
 import type { Workers } from "./workers.ts";
 
-/** One engine's flush and one compaction of it may run in each thread. */
+/** Lets a thread accept a flush while it is running a compaction. */
 const tasksPerThread = 4;
 const threadsMax = Math.min(2, availableParallelism());
-/** A thread that does not even answer a ping by then never will. */
 const pingMs = 20_000;
-/** The second thread stays this long without work, so that the next job finds one that is warm. */
+/** The second thread stays alive this long after a job, so that the next job can reuse it. */
 const idleMs = 500;
 
 /**
- * A pool of one thread, which ends with it. Piscina starts further ones, and others for those that
- * died, in its event handlers: where the system has no thread to give, it throws there, where
- * nobody can catch it, and the process ends.
+ * A single-thread pool, destroyed when its thread exits. Piscina starts additional and replacement
+ * threads in event handlers, where a failure to create a thread would crash the process.
  */
 interface Pool {
   readonly threads: Piscina;
   readonly guard: StallGuard;
 }
 
-/** A thread for all engines, and its successors. */
+/** A worker thread shared by all engines. The next job restarts it if it exits. */
 class SharedThread {
-  /** Compactions that run in it or wait for it to start. */
+  /** Compactions that are running on this thread or waiting for it to start. */
   merges = 0;
   #pool: Promise<Pool> | undefined;
 
-  /** Starts it if need be. */
+  /** Returns the pool, starting the thread if necessary. */
   pool(): Promise<Pool> {
     if (this.#pool !== undefined) return this.#pool;
     const forget = (): void => {
@@ -46,7 +44,7 @@ class SharedThread {
     };
     const started: Promise<Pool> = startPool(forget);
     this.#pool = started;
-    // The next job tries again.
+    // If startup fails, the next job retries it.
     started.catch(forget);
     return started;
   }
@@ -54,35 +52,32 @@ class SharedThread {
   async close(): Promise<void> {
     const last = this.#pool;
     this.#pool = undefined;
-    // A pool that never started has nothing to close; its failure was some job's rejection.
+    // A startup failure has already been reported to the job that needed the pool.
     await last?.then(({ threads }) => threads.destroy()).catch(() => {});
   }
 }
 
 /**
- * A flush and a compaction share the first, so that on a machine with two cores the caller has the
- * other; the second is for a compaction beside another.
+ * Flushes and compactions share the primary thread, which leaves a core for the application on a
+ * two-core machine. The secondary thread only runs concurrent compactions.
  */
 const first = new SharedThread();
 const second = new SharedThread();
 let closesSecond: NodeJS.Timeout | undefined;
 let users = 0;
 
-/** Whether the script of the threads is beside this code: a bundler leaves it behind. */
+/** Whether the worker script exists. Bundlers usually omit it. */
 export function hasThreads({ existsSync }: Pick<Disk, "existsSync">): boolean {
   const script = entryFile();
   return script !== undefined && existsSync(script);
 }
 
-/**
- * Loads what starts threads. Nothing else happens for tens of milliseconds, better spent while a
- * database opens than amid the writes that fill the first memtable.
- */
+/** Loading Piscina blocks for tens of milliseconds, so do it during open, before any writes. */
 export async function loadThreads(): Promise<void> {
   await import("piscina");
 }
 
-/** A handle for one engine. */
+/** Returns one engine's reference-counted handle to the shared threads. */
 export function threadWorkers(): Workers {
   let open = true;
   users += 1;
@@ -90,11 +85,11 @@ export function threadWorkers(): Workers {
     isParallel: threadsMax > 1,
     prepare(): void {
       if (!open) return;
-      // Its failure is the rejection of the job that comes.
+      // The next job reports a startup failure.
       first.pool().catch(() => {});
     },
     async run(job: Job): Promise<JobResult> {
-      assert(open, "a closed handle runs no jobs");
+      assert(open, "cannot run a job after the workers are closed");
       return job.kind === "flush" ? runIn(await first.pool(), job) : merge(job);
     },
     async close(): Promise<void> {
@@ -106,12 +101,12 @@ export function threadWorkers(): Workers {
   };
 }
 
-/** Two at once have a thread each, where there are processors for them. */
+/** Runs a compaction on the less busy thread. */
 async function merge(job: Job): Promise<JobResult> {
   const thread = threadsMax > 1 && first.merges > second.merges ? second : first;
   thread.merges += 1;
   try {
-    // Where no second thread can be had, the first does it all.
+    // Fall back to the primary thread if the secondary cannot start.
     const pool = thread === first ? first.pool() : second.pool().catch(() => first.pool());
     return await runIn(await pool, job);
   } finally {
@@ -120,7 +115,6 @@ async function merge(job: Job): Promise<JobResult> {
   }
 }
 
-/** When it has had nothing to do for a while. */
 function closeSecondLater(): void {
   clearTimeout(closesSecond);
   closesSecond = setTimeout(() => {
@@ -134,19 +128,19 @@ async function runIn({ threads, guard }: Pool, job: Job): Promise<JobResult> {
   try {
     reply = await threads.run({ kind: "job", job, beat: guard.beat } satisfies Task);
   } catch (cause) {
-    throw threadError(guard.hasGivenUp ? new Error("no job went on for minutes") : cause);
+    throw threadError(guard.hasGivenUp ? new Error("no job made progress for 5 minutes") : cause);
   } finally {
     guard.end();
   }
   if (reply.kind === "failed") throw restoreError(reply.failure);
-  assert(reply.kind === "done", "a job is answered with its result");
+  assert(reply.kind === "done", "worker must reply to a job with a result");
   return reply.result;
 }
 
 async function startPool(onEnd: () => void): Promise<Pool> {
   const { Piscina } = await import("piscina");
   const filename = entryFile();
-  assert(filename !== undefined, "who has no threads does without");
+  assert(filename !== undefined, "worker script path must be known");
   let threads: Piscina | undefined;
   try {
     threads = new Piscina({
@@ -155,17 +149,17 @@ async function startPool(onEnd: () => void): Promise<Pool> {
       ...withoutPreloads(),
       minThreads: 1,
       maxThreads: 1,
-      // A job makes few objects: more room for young ones only makes the thread larger, by 27 MiB.
+      // Jobs allocate few objects. Capping the young generation saves 27 MiB per thread.
       resourceLimits: { maxYoungGenerationSizeMb: 4 },
       concurrentTasksPerWorker: tasksPerThread,
-      // A thread must hear of a flush while it is busy with a compaction.
+      // The thread must be able to receive a flush while it runs a compaction.
       atomics: "disabled",
     });
-    // What kills a thread also rejects its task; without a listener it would end the process too.
+    // A thread error already rejects its task. Without a listener it would also crash the process.
     threads.on("error", () => {});
     threads.once("workerDestroy", () => {
       onEnd();
-      // While it is being destroyed, a pool starts no other thread.
+      // Destroy the pool so that Piscina does not start a replacement thread.
       threads?.destroy().catch(() => {});
     });
     await ping(threads);
@@ -189,7 +183,10 @@ function withoutPreloads(): { execArgv?: string[]; env?: Record<string, string> 
 async function ping(threads: Piscina): Promise<void> {
   let timer: NodeJS.Timeout | undefined;
   const late = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new Error(`no answer within ${pingMs} ms`)), pingMs);
+    timer = setTimeout(
+      () => reject(new Error(`no reply to the startup ping within ${pingMs} ms`)),
+      pingMs,
+    );
   });
   try {
     await Promise.race([threads.run({ kind: "ping" } satisfies Task), late]);
@@ -198,11 +195,11 @@ async function ping(threads: Piscina): Promise<void> {
   }
 }
 
-/** Watches over the jobs. Giving up a pool rejects what it was running; others start anew. */
+/** Destroys the pool if its thread hangs. Running jobs reject, and later jobs start a new pool. */
 function guarded(threads: Piscina): Pool {
   const guard = new StallGuard();
   const looks = setInterval(() => {
-    // Not waited for: a thread that hangs in the operating system may never end.
+    // Not awaited: a thread blocked in a system call may never exit.
     if (guard.look()) threads.destroy().catch(() => {});
   }, lookMs);
   looks.unref();
@@ -211,8 +208,8 @@ function guarded(threads: Piscina): Pool {
 }
 
 /**
- * Threads load JavaScript: run from TypeScript sources, the built file stands in dist. Code that
- * was bundled into CommonJS does not know where it is.
+ * Returns the path of the compiled worker script (in dist/ when running from TypeScript). Returns
+ * undefined in a CommonJS bundle, which has no `import.meta.url`.
  */
 function entryFile(): string | undefined {
   const here: string | undefined = import.meta.url;
@@ -221,25 +218,18 @@ function entryFile(): string | undefined {
   return fileURLToPath(new URL(`${built}/thread-entry.js`, here));
 }
 
-/** What goes wrong with a thread, as opposed to within a job. */
+/** Error for a failure of the thread itself, as opposed to an error thrown by a job. */
 function threadError(cause: unknown): EngineError {
   const said = cause instanceof Error ? cause.message : String(cause);
   return new EngineError("WORKER", `a worker thread failed: ${said}`, { cause });
 }
 
-/**
- * Tells threads that hang from threads that are slow. Each step of a job counts up one number in
- * shared memory; jobs that run while the number stands still for many looks in a row hang. Looks
- * are counted rather than time, so that a machine that was asleep is not taken for a thread that
- * is stuck.
- */
-
-/** With a look each 30 s, five minutes: the longest step is one fdatasync of a whole table. */
+/** Ten checks 30 s apart allow a step 5 minutes. The longest step is a table's fdatasync. */
 export const lookMs = 30_000;
 export const silentLooksMax = 10;
 
 export class StallGuard {
-  /** Counted up by the threads. */
+  /** Incremented by the worker thread after each job step. */
   readonly beat = new Int32Array(new SharedArrayBuffer(4));
   #jobs = 0;
   #seen = 0;
@@ -253,12 +243,11 @@ export class StallGuard {
     this.#jobs -= 1;
   }
 
-  /** The threads hang: their jobs are to be given up. */
   get hasGivenUp(): boolean {
     return this.#silentLooks >= silentLooksMax;
   }
 
-  /** To be called every `lookMs`; true once the threads hang, from then on. */
+  /** Call every `watchdogIntervalMs`. Returns true from the moment a hang is detected. */
   look(): boolean {
     if (this.hasGivenUp) return true;
     const now = Atomics.load(this.beat, 0);

@@ -1,6 +1,6 @@
 /**
- * The Workers port: who runs flush and compaction jobs. Here is the one that runs them on the
- * calling thread, in slices, for tests, for `workers: false`, and where threads cannot be had.
+ * The `Workers` interface for running flush and compaction jobs, and an implementation that runs
+ * them on the calling thread: for tests, for `workers: false` and when threads are unavailable.
  */
 
 import { unreachable } from "../base/assert.ts";
@@ -13,17 +13,16 @@ import { flush } from "./flush.ts";
 import type { Job, JobResult } from "./job.ts";
 
 export interface Workers {
-  /** Two jobs at once end sooner than one after the other. */
+  /** Whether two jobs can run on separate cores. */
   readonly isParallel: boolean;
-  /** A job will come soon: what takes long to start may start now. Never throws. */
+  /** Starts a worker ahead of an expected job. Never throws. */
   prepare(): void;
-  /** Rejects with what the job threw. */
   run(job: Job): Promise<JobResult>;
-  /** No more jobs will come from this engine. Idempotent. */
+  /** Releases this engine's use of the workers. Idempotent. */
   close(): Promise<void>;
 }
 
-/** Milliseconds of work between two turns of the event loop. */
+/** How long a job runs before yielding to the event loop. */
 const sliceMs = 4;
 
 export function inlineWorkers(disk: Disk, clock: Clock): Workers {
@@ -45,9 +44,7 @@ export function inlineWorkers(disk: Disk, clock: Clock): Workers {
   };
 }
 
-/** The one place that knows which function does which job. */
-
-/** Yields where the caller may pause. Needs `loadHash` and `loadFilterPackage` done before. */
+/** Yields wherever the caller may pause. Await `loadHash` and `loadFilterPackage` first. */
 export function runJob(disk: Disk, job: Job): Generator<void, JobResult> {
   switch (job.kind) {
     case "flush":
@@ -60,11 +57,13 @@ export function runJob(disk: Disk, job: Job): Generator<void, JobResult> {
 }
 
 /**
- * Workers whose jobs are framed by syncs of the directory. Before a flush, so that a log's name is
- * durable before there is a table from it: a table whose log is nowhere is then proof that the
- * manifest once knew of it (lost-edits.ts). After each job, so that its tables have durable names
- * before the manifest relies on them. The syncs are made here and not by the jobs, because the
- * disk given must be the one that remembers failed syncs (final-syncs.ts), and threads have none.
+ * Wraps `workers` to sync the database directory:
+ * - before a flush, so that a WAL file is durable before its table exists, which
+ *   `checkManifestNotTruncated` relies on;
+ * - after each job, so that new tables are durable before the manifest refers to them.
+ *
+ * The syncs run on the main thread, because only its `Disk` remembers failed syncs
+ * (env/directory-sync-guard.ts).
  */
 export function namedWorkers(disk: Disk, workers: Workers): Workers {
   return {

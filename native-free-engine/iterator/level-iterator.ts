@@ -1,7 +1,7 @@
 /**
- * A cursor over tables that follow each other in key order: one deeper level, or one table of
- * level 0. Tables are opened as the cursor reaches them. The entry shown is that of the cursor of
- * the table it stands in, read through getters: copying a dozen fields at each step costs more.
+ * Iterates over disjoint tables in key order: a level below 0, or a single level 0 table. Opens
+ * tables lazily. Getters delegate to the current table's cursor, which is faster than copying a
+ * dozen fields on every step.
  */
 import { compareBytes } from "../base/bytes.ts";
 import { atEnd, blocked, type Cursor } from "../base/cursor.ts";
@@ -9,7 +9,7 @@ import type { Table } from "../sstable/table.ts";
 import type { TableCursorOptions } from "../sstable/table-cursor.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
 
-/** A table that can be opened; the engine's handles are that. */
+/** A table that is opened on first use. Implemented by `TableHandle`. */
 export interface RunTable {
   readonly meta: TableMeta;
   readonly isOpen: boolean;
@@ -17,7 +17,6 @@ export interface RunTable {
   tableSlowly(): Promise<Table>;
 }
 
-/** A move within one table. */
 type Move = (cursor: Cursor) => void;
 
 export class RunCursor implements Cursor {
@@ -25,9 +24,9 @@ export class RunCursor implements Cursor {
   readonly #options: TableCursorOptions;
   #inner: Cursor;
   #position = -1;
-  /** The direction of the last move: where to go on when a table ends. */
+  /** Direction of the last move. Determines which table follows an exhausted one. */
   #forward = true;
-  /** The move that waits for a table to be opened, while `#inner` is `unopened`. */
+  /** The seek to apply once `load` has opened the table. */
   #waiting: Move = toFirst;
 
   constructor(tables: readonly RunTable[], options: TableCursorOptions) {
@@ -148,7 +147,7 @@ export class RunCursor implements Cursor {
     this.#position = -1;
   }
 
-  /** Goes on in the neighbouring table while the one entered has nothing in that direction. */
+  /** Advances to adjacent tables until one has an entry in the current direction. */
   #skipEmpty(): void {
     while (this.#inner.state === atEnd && this.#position >= 0) {
       const neighbour = this.#position + (this.#forward ? 1 : -1);
@@ -163,8 +162,8 @@ export class RunCursor implements Cursor {
   }
 
   /**
-   * Stands in the table at that position; below the first one it is the first. False when the
-   * table must be opened and nothing may be read now: the move then waits for `load`.
+   * Switches to the table at `position` (at least 0). Returns false if opening the table needs a
+   * synchronous read that is not allowed now; `load` then completes the seek.
    */
   #open(position: number): boolean {
     const target = Math.max(0, position);
@@ -172,7 +171,7 @@ export class RunCursor implements Cursor {
     if (table === undefined) return true;
     const isThere = target === this.#position && this.#inner !== unopened;
     if (isThere) return true;
-    // It stands nowhere if opening fails: taken for being there, the next seek would pass it over.
+    // Reset the position first. Otherwise, if opening throws, the next seek would skip this table.
     this.close();
     const mayOpen = table.isOpen || this.#options.mayRead();
     this.#inner = mayOpen ? table.table().cursor(this.#options) : unopened;
@@ -183,13 +182,13 @@ export class RunCursor implements Cursor {
   async #openSlowly(): Promise<void> {
     const position = this.#position;
     const table = await this.#tables[position]?.tableSlowly();
-    // Closed meanwhile: there is nothing to show any more.
+    // The iterator was closed during the await.
     if (table === undefined || this.#position !== position) return;
     this.#inner = table.cursor(this.#options);
     this.#waiting(this.#inner);
   }
 
-  /** The last table that begins below the key (or at it, if `orEqual`); -1 for none. */
+  /** Index of the last table that starts before the key (or at it, if `orEqual`), or -1. */
   #floor(key: Uint8Array, at: number, length: number, orEqual: boolean): number {
     let low = 0;
     let high = this.#tables.length;
@@ -204,7 +203,7 @@ export class RunCursor implements Cursor {
   }
 }
 
-/** Before the first table and behind the last. */
+/** Placeholder used while no table is selected. */
 const nowhere: Cursor = {
   state: atEnd,
   bytes: new Uint8Array(0),
@@ -228,7 +227,7 @@ const nowhere: Cursor = {
   close: () => {},
 };
 
-/** In a table that is not open yet. */
+/** Placeholder used while the selected table waits for an asynchronous open. */
 const unopened: Cursor = { ...nowhere, state: blocked };
 
 const toFirst: Move = (cursor) => cursor.first();

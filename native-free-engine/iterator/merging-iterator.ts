@@ -1,31 +1,29 @@
 /**
- * A walk: what one reader sees of several sources, one entry a key. Of each key it shows the
- * newest version that the reader's sequence admits, in the newest source that has one, and hides
- * deleted and expired ones. Sources are given newest first.
+ * Merges memtable and table cursors, ordered newest first, into one entry per key: the newest
+ * version visible at the reader's sequence number. Deleted and expired keys are skipped.
  */
 import { atEnd, atEntry, blocked, type Cursor } from "../base/cursor.ts";
 import { isHidden } from "./visibility.ts";
 
-/** What the reader may see: versions up to a sequence, judged for expiry at a time. */
+/** The highest sequence number that a reader sees, and the time used to evaluate expiry. */
 export interface Sight {
   readonly sequence: number;
   readonly time: number;
 }
 
 export interface Walk {
-  /** atEnd, atEntry, or blocked (by the disk, or to pause): then await `load` and look again. */
+  /** `atEnd`, `atEntry`, or `blocked` to read or yield. If blocked, await `load` and recheck. */
   readonly state: number;
-  /** The entry, while the state is atEntry. */
+  /** Valid only while the state is `atEntry`. */
   readonly current: EntryShown;
-  /** To the first entry in the direction of the walk. */
+  /** Moves to the first entry in iteration order. */
   start(): void;
-  /** To the first entry at or after a key, in the direction of the walk. */
+  /** Moves to the first entry at or after `key` in iteration order. */
   seek(key: Uint8Array, at: number, length: number, orEqual: boolean): void;
   next(): void;
   load(): Promise<void>;
 }
 
-/** What a reader takes from an entry. */
 export type EntryShown = Pick<
   Cursor,
   | "bytes"
@@ -39,16 +37,15 @@ export type EntryShown = Pick<
   | "expiry"
 >;
 
-/** Entries that are passed without showing one, before the walk pauses: under a millisecond. */
+/** The iterator yields after skipping this many entries, which takes less than 1 ms. */
 const passedMax = 4096;
 
-/** From small keys to large ones. */
 export class ForwardWalk implements Walk {
   state = atEnd;
   current: Cursor;
   readonly #cursors: readonly Cursor[];
   readonly #sight: Sight;
-  /** The key that is done with: versions of it that remain are skipped. */
+  /** The last key returned or hidden. Its older versions are skipped. */
   readonly #past = emptyPlace();
 
   constructor(cursors: readonly Cursor[], sight: Sight) {
@@ -79,7 +76,7 @@ export class ForwardWalk implements Walk {
     this.#settle();
   }
 
-  /** Remembers the key and goes on behind this version of it. */
+  /** Advances the cursor and marks the remaining versions of its key to be skipped. */
   #leave(cursor: Cursor): void {
     const past = this.#past;
     past.bytes = cursor.bytes;
@@ -128,11 +125,11 @@ export class ForwardWalk implements Walk {
   }
 }
 
-/** One source of a backward walk: the newest visible version of its largest key not yet done. */
+/** A cursor and the newest visible version of its largest remaining key. */
 interface Backward {
   readonly cursor: Cursor;
   readonly entry: Captured;
-  /** The cursor has left the key of the entry, so the entry is final. */
+  /** The cursor has passed every version of the key, so `entry` is final. */
   ready: boolean;
 }
 
@@ -141,8 +138,8 @@ type Captured = { -readonly [Field in keyof Cursor]: Cursor[Field] } extends inf
   : never;
 
 /**
- * From large keys to small ones. Going backward, a source shows the oldest version of a key
- * first, so each source is read one key ahead, and the version to show is kept aside.
+ * Iterates in descending key order. In reverse, a cursor reaches the oldest version of a key first,
+ * so each cursor reads one key ahead and the newest visible version is buffered.
  */
 export class BackwardWalk implements Walk {
   state = atEnd;
@@ -182,7 +179,7 @@ export class BackwardWalk implements Walk {
     this.#settle();
   }
 
-  /** Every source is done with this key. */
+  /** Discards this key's buffered entry in every source. */
   #leave(entry: Captured): void {
     for (const source of this.#sources) {
       if (source.entry !== entry && source.ready && isSameKey(source.entry, entry)) forget(source);
@@ -222,7 +219,7 @@ export class BackwardWalk implements Walk {
     }
   }
 
-  /** Reads on until the newest visible version of one key is known; false at the end or blocked. */
+  /** Buffers the newest visible version of the next key. Returns false at the end or if blocked. */
   #capture(source: Backward): boolean {
     const { cursor, entry } = source;
     for (let passed = 0; cursor.state === atEntry; passed++) {
@@ -272,15 +269,13 @@ function emptyEntry(): Captured {
   };
 }
 
-/** Comparing the keys of entries that stand in two pieces: a block's prefix and a suffix. */
-
-/** Where a key stands; a cursor is that of its entry. */
+/** Location of a key that is stored as a block prefix and an entry suffix. */
 export type KeyPlace = Pick<
   Cursor,
   "bytes" | "prefixAt" | "prefixLength" | "suffixAt" | "suffixLength" | "head"
 >;
 
-/** A place to keep: the bytes it points to must not be written again. */
+/** Returns a mutable `KeyRef`. It does not copy, so the referenced bytes must not change. */
 function emptyPlace(): { -readonly [Field in keyof KeyPlace]: KeyPlace[Field] } {
   return {
     bytes: new Uint8Array(0),
@@ -292,13 +287,13 @@ function emptyPlace(): { -readonly [Field in keyof KeyPlace]: KeyPlace[Field] } 
   };
 }
 
-/** Orders two keys by their bytes. Compare heads first: they decide most cases in a nanosecond. */
+/** Compares keys bytewise. Callers should compare the numeric heads first, which is faster. */
 export function compareKeys(a: KeyPlace, b: KeyPlace): number {
   const aLength = a.prefixLength + a.suffixLength;
   const bLength = b.prefixLength + b.suffixLength;
   const aBytes = a.bytes;
   const bBytes = b.bytes;
-  // From byte i on, a key continues at this distance: first in the prefix, then in the suffix.
+  // Key byte i is at `shift + i`. The shift changes where the prefix ends and the suffix begins.
   let aShift = a.prefixAt;
   let bShift = b.prefixAt;
   const shared = aLength < bLength ? aLength : bLength;

@@ -1,8 +1,7 @@
 /**
- * A scan: entries of one view in key order, a batch at a time. The work is synchronous in slices
- * of about a millisecond, so that a long scan never holds up the loop; where the disk has proved
- * slow, it waits for asynchronous reads instead. The walk begins with the first batch, because a
- * large memtable that nobody has scanned yet has to be put in order before, in slices too.
+ * Range scan over a consistent view, in batches. It works synchronously and yields to the event
+ * loop about every millisecond; on a slow disk it reads asynchronously. The iterator is created
+ * with the first batch, because a large memtable may first need an incremental sort.
  */
 import type { BytesInput, Pair, Range, Scan } from "../api.ts";
 import { compareBytes } from "../base/bytes.ts";
@@ -13,25 +12,24 @@ import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { EngineError } from "../errors.ts";
 import type { EntryShown, Walk } from "./merging-iterator.ts";
 
-/** A scan that yields little still makes cursors and seeks: as much work as so many gets. */
+/** Event-loop budget charged per call for cursor setup and seeks. One unit is one get. */
 const unitsPerCall = 8;
-/** As much work as makes the turn look at the clock. */
+/** Charging this many units makes the event-loop budget read the clock. */
 const unitsPerLook = 16;
-/** Entries between two looks at the clock. */
 const entriesPerLook = 64;
-/** A loop over entries gets up to so many at a time, and no more once they hold that many bytes. */
+/** Limits on each batch that `for await` fetches. */
 const entriesPerChunk = 1024;
 const bytesPerChunk = 1 << 20;
 
 export interface ScanBounds {
-  /** First key that belongs to the scan; absent for the very first. */
+  /** Inclusive lower bound, or undefined for none. */
   readonly low: Uint8Array | undefined;
-  /** First key that no longer does. */
+  /** Exclusive upper bound, or undefined for none. */
   readonly high: Uint8Array | undefined;
 }
 
 export interface ScanParts {
-  /** Makes the walk; undefined when the sources need another slice of work before. */
+  /** Returns undefined while a memtable is still being sorted. Call again to continue. */
   begin(): Walk | undefined;
   readonly bounds: ScanBounds;
   readonly reverse: boolean;
@@ -40,14 +38,14 @@ export interface ScanParts {
   readonly expiries: boolean;
   readonly turn: EventLoopBudget;
   readonly isPatient: boolean;
-  /** Lets go of the view. Called once. */
+  /** Releases the scan's memtables and tables. Called once. */
   readonly onClose: () => void;
 }
 
 export class EngineScan implements Scan {
   readonly #parts: ScanParts;
   #walk: Walk | undefined;
-  /** Where the walk will begin, when it was told before there was one. */
+  /** Target of a `seek` made before the iterator was created. */
   #sought: Uint8Array | undefined;
   /** The value of every entry in a keys-only scan. */
   readonly #noValue = allocateOut(0);
@@ -56,7 +54,7 @@ export class EngineScan implements Scan {
   #busy = false;
   #closed = false;
   #ended = false;
-  /** Entries may be lost with a failed call, so the scan fails the same way until it seeks. */
+  /** A failed call may have consumed entries, so later calls rethrow its error until a seek. */
   #failure: { readonly error: unknown } | undefined;
 
   constructor(parts: ScanParts) {
@@ -68,19 +66,20 @@ export class EngineScan implements Scan {
     return this.#next(count, Number.POSITIVE_INFINITY);
   }
 
-  /** Stops early where entries hold that many bytes. */
+  /** Returns up to `count` entries, stopping early once their values reach `bytesMax`. */
   async #next(count: number, bytesMax: number): Promise<Pair[]> {
     if (!Number.isInteger(count) || count < 1) {
-      throw new TypeError(`count must be a whole number above 0, got ${String(count)}`);
+      throw new TypeError(`count must be a positive integer, got ${String(count)}`);
     }
     if (this.#closed) throw new EngineError("CLOSED", "the scan is closed");
-    if (this.#busy) throw new TypeError("the previous nextMany of this scan has not finished");
+    if (this.#busy)
+      throw new TypeError("the previous nextMany() of this scan has not finished; await it first");
     if (this.#failure !== undefined) throw this.#failure.error;
     this.#busy = true;
     try {
-      // Many short scans are one long one to the loop. They wait before the work: with what 128 of
-      // them had read waiting for the turn, collecting garbage took a third of the time, and 50
-      // entries cost 60 us instead of 25.
+      // Many short scans can block the event loop too. Yield before reading, not after: holding the
+      // results of 128 waiting scans spent a third of the time in garbage collection, and a
+      // 50-entry scan took 60 µs instead of 25.
       const { turn, isPatient } = this.#parts;
       if (turn.shouldYield(unitsPerCall)) await turn.waitForBudget();
       this.#walk ??= this.#parts.begin();
@@ -91,7 +90,7 @@ export class EngineScan implements Scan {
       }
       const walk = this.#walk;
       if (this.#closed || walk === undefined) {
-        throw new EngineError("CLOSED", "the scan was closed while it waited");
+        throw new EngineError("CLOSED", "the scan was closed while waiting to start");
       }
       const pairs: Pair[] = [];
       const want = Math.min(count, this.#left);
@@ -116,7 +115,7 @@ export class EngineScan implements Scan {
 
   seek(key: string | Uint8Array): void {
     if (this.#closed) throw new EngineError("CLOSED", "the scan is closed");
-    if (this.#busy) throw new TypeError("a scan cannot seek while nextMany runs");
+    if (this.#busy) throw new TypeError("cannot seek while nextMany() is running; await it first");
     const length = loadKey(key);
     this.#ended = false;
     try {
@@ -171,8 +170,8 @@ export class EngineScan implements Scan {
   }
 
   /**
-   * Adds entries until there are enough, the turn is over, or a read is needed. Returns how many
-   * bytes of values they hold.
+   * Appends entries to `pairs` until a limit is reached, the event-loop budget is spent or the
+   * iterator blocks. Returns the number of value bytes added.
    */
   #fill(walk: Walk, pairs: Pair[], want: number, bytesMax: number): number {
     const { turn } = this.#parts;
@@ -197,7 +196,7 @@ export class EngineScan implements Scan {
       }
       pairs.push(pair);
       bytes += pair[1].length;
-      // Behind the last entry of its limit nobody asks where the walk would be.
+      // Do not advance past the scan's limit: that entry would never be read.
       if (pairs.length < this.#left) walk.next();
       if (bytes >= bytesMax) break;
     }
@@ -230,9 +229,7 @@ function compareTo(cursor: EntryShown, key: Uint8Array): number {
   return compareBytes(bytes, cursor.suffixAt, cursor.suffixLength, key, prefixLength, rest);
 }
 
-/** Ranges at the door: gt, gte, lt and lte become [low, high) in bytes. */
-
-/** Checks and copies the bounds. Where gt and gte (or lt and lte) are given, gte (lte) holds. */
+/** Validates a range and copies it as [low, high). `gte` overrides `gt`; `lte` overrides `lt`. */
 export function boundsOf(range: Range): ScanBounds {
   return {
     low: bound(range.gte, range.gt),
@@ -247,7 +244,7 @@ export function isWithin({ low, high }: ScanBounds, key: BytesInput): boolean {
   return high === undefined || compareBytes(keyBuffer, 0, length, high, 0, high.length) < 0;
 }
 
-/** The key itself, or the smallest key above it. */
+/** Returns a copy of `from` if given, otherwise the smallest key greater than `above`. */
 function bound(
   from: BytesInput | undefined,
   above: BytesInput | undefined,

@@ -1,35 +1,35 @@
 /**
- * Visibility as pure rules: what a reader sees of an entry, and which versions of a key a flush or
- * compaction must keep so that every reader goes on seeing the same.
+ * Visibility rules: which entries a reader sees, and which versions a flush or compaction must
+ * keep.
  *
- * Live snapshots cut the sequence into stripes: two versions in one stripe are seen by the same
- * readers, so of each stripe only the newest version counts. The oldest stripe, up to the first
- * snapshot, is special: everything older than a version in it is shadowed for every reader.
+ * Live snapshots divide the sequence numbers into stripes. Versions in one stripe are visible to
+ * the same readers, so only the newest in each stripe is kept. A version in stripe 0 (up to the
+ * oldest snapshot) hides all older versions from every reader.
  */
 
 import { kindExpiring, kindTombstone } from "../base/cursor.ts";
 
-/** A live snapshot: what it may see, and the time at which it judges expiry. */
+/** A live snapshot's sequence number, and the time at which it evaluates expiry. */
 export interface SnapshotMark {
   readonly sequence: number;
   readonly time: number;
 }
 
-/** Whether a reader at that time sees nothing where this entry is the newest. */
+/** Whether the entry is a tombstone or has expired at `time`. */
 export function isHidden(kind: number, expiry: number, time: number): boolean {
   return kind === kindTombstone || (kind === kindExpiring && expiry <= time);
 }
 
 export type Verdict = "keep" | "drop" | "tombstone";
 
-/** Judges the versions of one key after the other, each key from its newest version down. */
+/** Decides which versions to keep. Call `startKey`, then `decide` per version, newest first. */
 export class Retention {
   readonly #snapshots: readonly SnapshotMark[];
   readonly #now: number;
-  /** The stripe of the last version that was kept or stood for the key; one above all at first. */
+  /** Stripe of the previous (newer) version of this key. Starts above the highest stripe. */
   #newerStripe = 0;
 
-  /** Snapshots ascending by sequence. */
+  /** `snapshots` must be in ascending sequence order. */
   constructor(snapshots: readonly SnapshotMark[], now: number) {
     this.#snapshots = snapshots;
     this.#now = now;
@@ -41,8 +41,8 @@ export class Retention {
   }
 
   /**
-   * What becomes of the next older version. `deeper` says that a table outside of the job may
-   * hold an older version still, which a tombstone must go on hiding.
+   * `mayExistDeeper` means that a table outside this job may hold an older version of the key, so a
+   * tombstone is still needed to hide it.
    */
   judge(kind: number, sequence: number, expiry: number, deeper: boolean): Verdict {
     const stripe = this.#stripeOf(sequence);
@@ -55,12 +55,12 @@ export class Retention {
     return kind === kindTombstone ? "keep" : "tombstone";
   }
 
-  /** What a table stores: 0 where no live snapshot is below. */
+  /** Returns the sequence number to store: 0 if the version is visible to every snapshot. */
   storedSequence(sequence: number): number {
     return this.#stripeOf(sequence) === 0 ? 0 : sequence;
   }
 
-  /** How many snapshots are too old to see this sequence. */
+  /** The stripe index is the number of snapshots older than `sequence`. */
   #stripeOf(sequence: number): number {
     const snapshots = this.#snapshots;
     let stripe = 0;
@@ -68,11 +68,11 @@ export class Retention {
     return stripe;
   }
 
-  /** Whether each reader in stripes [from, to) that sees this version judges it expired. */
+  /** Whether the version has expired for every reader in stripes [from, to). */
   #isExpiredFor(kind: number, expiry: number, from: number, to: number): boolean {
     if (kind !== kindExpiring) return false;
     for (let viewer = from; viewer < to; viewer++) {
-      // The viewer behind the last snapshot is everyone who reads from now on.
+      // The stripe after the last snapshot represents current and future reads.
       const time = this.#snapshots[viewer]?.time ?? this.#now;
       if (expiry > time) return false;
     }

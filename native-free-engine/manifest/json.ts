@@ -1,7 +1,6 @@
 /**
- * The payloads of manifest records: JSON, checked field by field before anything is believed. Keys
- * are base64. Unknown fields are ignored, unless a record lists them under "must": those change
- * what the rest means, and a reader that does not know them must not go on.
+ * Encodes and validates the JSON payloads of manifest records. Keys are base64. Unknown fields are
+ * ignored, unless the record lists them in "must": then the format is too new to read safely.
  */
 import { compare } from "../base/bytes.ts";
 import { keyBytesMax, levelCount } from "../base/limits.ts";
@@ -16,7 +15,7 @@ import {
   tryEdit,
 } from "./version.ts";
 
-/** Fields by name, none of them checked. */
+/** Parsed JSON fields, not yet validated. */
 export type PayloadFields = ReadonlyMap<string, unknown>;
 
 export type Payload =
@@ -81,10 +80,10 @@ export function parsePayload(json: string): Payload {
   if (!Array.isArray(must)) return { kind: "damaged", what: "must: not a list" };
   const unknown = must.filter((name) => !knownFields.includes(name));
   if (unknown.length === 0) return { kind: "fields", fields };
-  return { kind: "tooNew", what: `needs a reader that knows ${unknown.join(", ")}` };
+  return { kind: "tooNew", what: `requires unsupported fields: ${unknown.join(", ")}` };
 }
 
-/** The state, or what is wrong with its fields. */
+/** Returns the state, or an error message. */
 export function decodeState(fields: PayloadFields): ManifestState | string {
   if (fields.get("comparator") !== comparator) return `the comparator is not ${comparator}`;
   const databaseId = fields.get("databaseId");
@@ -92,7 +91,8 @@ export function decodeState(fields: PayloadFields): ManifestState | string {
     return "databaseId is not 32 hexadecimal digits";
   }
   const hashSeed = fields.get("hashSeed");
-  if (!isCount(hashSeed) || hashSeed > 0xffffffff) return "hashSeed is not 32 bits";
+  if (!isCount(hashSeed) || hashSeed > 0xffffffff)
+    return "hashSeed is not an unsigned 32-bit integer";
   const edit = decodeEdit(fields);
   if (typeof edit === "string") return edit;
   const { nextFile, lastSequence, logNumber, sealedLogs } = edit;
@@ -106,7 +106,7 @@ export function decodeState(fields: PayloadFields): ManifestState | string {
   return { databaseId, hashSeed, version, nextFile, lastSequence, logNumber, sealedLogs: sealed };
 }
 
-/** The edit, or what is wrong with its fields. */
+/** Returns the edit, or an error message. */
 export function decodeEdit(fields: PayloadFields): Edit | string {
   const added = readList(fields.get("added"), readAdded);
   if (typeof added === "string") return `added: ${added}`;
@@ -119,7 +119,7 @@ export function decodeEdit(fields: PayloadFields): Edit | string {
   for (const name of ["nextFile", "lastSequence", "logNumber"] as const) {
     const value = fields.get(name);
     if (value === undefined) continue;
-    if (!isCount(value)) return `${name} is no count`;
+    if (!isCount(value)) return `${name} is not a non-negative integer`;
     numbers[name] = value;
   }
   return { added, removed, ...numbers, ...(sealedLogs === undefined ? {} : { sealedLogs }) };
@@ -144,15 +144,16 @@ function readAdded(item: unknown): AddedTable | string {
   const numbers = new Map<string, number>();
   for (const name of tableNumbers) {
     const value = fields.get(name);
-    if (!isCount(value)) return `${name} is no count`;
+    if (!isCount(value)) return `${name} is not a non-negative integer`;
     numbers.set(name, value);
   }
   const smallest = readKey(fields.get("smallest"));
   const largest = readKey(fields.get("largest"));
-  if (smallest === undefined || largest === undefined) return "a key is missing or no base64";
+  if (smallest === undefined || largest === undefined)
+    return "smallest or largest key is missing or is not valid base64";
   const count = (name: (typeof tableNumbers)[number]) => numbers.get(name) ?? 0;
   const rawBytes = fields.get("rawBytes");
-  if (rawBytes !== undefined && !isCount(rawBytes)) return "rawBytes is no count";
+  if (rawBytes !== undefined && !isCount(rawBytes)) return "rawBytes is not a non-negative integer";
   const table: TableMeta = {
     number: count("number"),
     bytes: count("bytes"),
@@ -169,16 +170,15 @@ function readAdded(item: unknown): AddedTable | string {
   return wrong === undefined ? { level, table } : `table ${table.number}: ${wrong}`;
 }
 
-/** What no table can be, whatever wrote it. */
 function contradictionIn(table: TableMeta): string | undefined {
-  if (table.number === 0) return "its number is 0";
+  if (table.number === 0) return "file number must not be 0";
   if (table.tombstones > table.entries) return "more tombstones than entries";
-  if (table.minSequence > table.maxSequence) return "its sequences end before they begin";
-  if (compare(table.smallest, table.largest) > 0) return "its keys end before they begin";
+  if (table.minSequence > table.maxSequence) return "minSequence is greater than maxSequence";
+  if (compare(table.smallest, table.largest) > 0) return "smallest key is greater than largest key";
   return undefined;
 }
 
-/** Base64 as we write it, and no other: Buffer would skip over letters that it does not know. */
+/** Accepts canonical base64 only, because `Buffer.from` silently skips invalid characters. */
 function readKey(value: unknown): Uint8Array | undefined {
   if (typeof value !== "string") return undefined;
   const bytes = new Uint8Array(Buffer.from(value, "base64"));
@@ -187,13 +187,13 @@ function readKey(value: unknown): Uint8Array | undefined {
 
 function readRemoved(item: unknown): RemovedTable | string {
   const { level, number } = (item ?? {}) as { level?: unknown; number?: unknown };
-  if (!isCount(level) || !isCount(number)) return "level or number is no count";
+  if (!isCount(level) || !isCount(number)) return "level or number is not a non-negative integer";
   return { level, number };
 }
 
 function readSealed(item: unknown): SealedLog | string {
   const { number, end } = (item ?? {}) as { number?: unknown; end?: unknown };
-  if (!isCount(number) || !isCount(end)) return "number or end is no count";
+  if (!isCount(number) || !isCount(end)) return "number or end is not a non-negative integer";
   return { number, end };
 }
 

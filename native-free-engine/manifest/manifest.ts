@@ -1,10 +1,10 @@
 /**
- * The manifest: a log of what the tree is made of. Behind the header come edits, each followed by
- * its seal. The first edit is the whole state; the payloads are JSON, padded with spaces. An edit
- * is synced before its seal is written, so a seal proves that the edit before it was durable: an
- * edit that cannot be read is an unfinished tail only if nothing behind it says otherwise. For one
- * bad sector not to take both, a seal begins the sector behind its edit's last. A seal is durable
- * with the next edit, or when the manifest is finished.
+ * Reads and writes the manifest (the log of version edits) and the CURRENT file that names it. The
+ * first edit holds the full state. Format: docs/formats/engine.md.
+ *
+ * Each edit is synced and then followed by a seal record, which proves that the edit was durable.
+ * An unreadable edit with such proof is corruption; without it, a torn write. The seal starts a new
+ * sector so that one bad sector cannot destroy both. The next edit or `finish` syncs the seal.
  */
 
 import { unreachable } from "../base/assert.ts";
@@ -55,7 +55,7 @@ export type ManifestFound =
   | { readonly kind: "damaged"; readonly place: Place; readonly what: string }
   | { readonly kind: "tooNew"; readonly what: string };
 
-/** What a disk loses at least when it loses anything. */
+/** The smallest unit of data that a disk can lose. */
 const sectorBytes = 512;
 const openingBrace = 0x7b;
 
@@ -63,11 +63,11 @@ export class ManifestWriter {
   readonly number: number;
   readonly #file: DiskFile;
   #bytes = 0;
-  /** Everything in front of this is durable. */
+  /** File offset up to which the manifest is synced. */
   #durable = 0;
   #snapshotBytes = 0;
   #failure: EngineError | undefined;
-  /** Appends and the finish go one after the other: a seal speaks for all that is before it. */
+  /** Serializes `append` and `finish`, because a seal declares all earlier bytes durable. */
   #last: Promise<void> = Promise.resolve();
 
   private constructor(number: number, file: DiskFile) {
@@ -75,7 +75,7 @@ export class ManifestWriter {
     this.#file = file;
   }
 
-  /** A new manifest that begins with the state; durable, with its name, when it resolves. */
+  /** Creates a manifest that holds `state`, and syncs the file and its directory. */
   static async create(options: {
     readonly disk: Disk;
     readonly directory: string;
@@ -112,7 +112,7 @@ export class ManifestWriter {
     return writer;
   }
 
-  /** Why nothing is appended any more, if so. */
+  /** The error that disabled further appends, if any. */
   get failure(): EngineError | undefined {
     return this.#failure;
   }
@@ -121,17 +121,17 @@ export class ManifestWriter {
     return this.#bytes;
   }
 
-  /** Whether it is longer than that, and than five times its first record. */
+  /** Whether the file exceeds both `bytes` and five times its initial size. */
   outgrows(bytes: number): boolean {
     return this.#bytes > Math.max(bytes, 5 * this.#snapshotBytes);
   }
 
-  /** Durable when it resolves. A failure is final: later appends reject with the same error. */
+  /** Resolves once the edit is durable. After a failure, every append rejects with that error. */
   append(edit: Edit): Promise<void> {
     return this.#inTurn("write", () => this.#write(encodeEdit(edit)));
   }
 
-  /** Makes the last seal durable too, and closes the file: the end of a clean shutdown. */
+  /** Syncs the last seal and closes the file. Called on clean shutdown. */
   async finish(): Promise<void> {
     try {
       await this.#inTurn("sync", () => this.#file.sync());
@@ -158,7 +158,7 @@ export class ManifestWriter {
     return done;
   }
 
-  /** The edit, a sync, and the seal that bears witness to the sync. */
+  /** Writes an edit, syncs it, then writes its seal. */
   async #write(json: string): Promise<void> {
     const text = Buffer.from(json, "utf8");
     const textEnd = this.#bytes + recordHeaderBytes + text.length;
@@ -189,7 +189,7 @@ export class ManifestWriter {
   }
 }
 
-/** Reads a manifest back. What the disk refuses is thrown; damage is a value. */
+/** Reads a manifest. Throws on I/O errors; reports corruption in the result. */
 export function readManifest(options: {
   readonly disk: Disk;
   readonly directory: string;
@@ -220,8 +220,8 @@ type EditsFound =
   | { readonly kind: "damaged"; readonly offset: number; readonly what: string };
 
 /**
- * Applies one edit after the other. CURRENT names a manifest only once its first edit is durable,
- * so without that one there is nothing to fall back to.
+ * Replays the edits. CURRENT only names a manifest after its first edit is durable, so an
+ * unreadable first edit is always corruption.
  */
 function readEdits(bytes: Uint8Array, number: number): EditsFound {
   let state: ManifestState | undefined;
@@ -230,14 +230,18 @@ function readEdits(bytes: Uint8Array, number: number): EditsFound {
   for (;;) {
     const edit = readRecord(bytes, at, bytes.length, number);
     if (edit.kind !== "record") {
-      const what = edit.kind === "end" ? "no record where an edit should be" : edit.what;
+      const what = edit.kind === "end" ? "edit record is missing" : edit.what;
       const witness = witnessBehind(bytes, at, number);
       if (witness !== undefined) return wasDurable(at, what, witness);
       if (state === undefined) return { kind: "damaged", offset: at, what };
       return { kind: "ok", state, tornBytes: tailBytes(bytes, at) };
     }
     if (edit.type !== recordTypeEdit || edit.durableSequence !== durable) {
-      return { kind: "damaged", offset: at, what: "a record that does not belong here" };
+      return {
+        kind: "damaged",
+        offset: at,
+        what: "edit record has the wrong type or durable offset",
+      };
     }
     const payload = parsePayload(textOf(bytes, edit.payloadAt, edit.payloadBytes));
     if (payload.kind === "tooNew") return payload;
@@ -249,20 +253,24 @@ function readEdits(bytes: Uint8Array, number: number): EditsFound {
     const seal = readRecord(bytes, durable, bytes.length, number);
     if (seal.kind === "record") {
       if (seal.type !== recordTypeSeal || seal.durableSequence !== durable) {
-        return { kind: "damaged", offset: durable, what: "a record that does not belong here" };
+        return {
+          kind: "damaged",
+          offset: durable,
+          what: "seal record has the wrong type or durable offset",
+        };
       }
     } else {
-      const what = seal.kind === "end" ? "no record where a seal should be" : seal.what;
+      const what = seal.kind === "end" ? "seal record is missing" : seal.what;
       const witness = witnessBehind(bytes, durable, number);
       if (witness !== undefined) return wasDurable(durable, what, witness);
     }
-    // A power cut may take the last seal and yet leave the next edit, which then counts.
+    // A power failure can lose a seal but keep the edit after it. That edit is still valid.
     at = durable + recordHeaderBytes;
   }
 }
 
 function wasDurable(offset: number, what: string, witness: number): EditsFound {
-  const proof = `the record at byte ${witness} says that this was durable`;
+  const proof = `the record at byte ${witness} shows that this data was durable`;
   return { kind: "damaged", offset, what: `${what}, and ${proof}` };
 }
 
@@ -281,10 +289,10 @@ function applied(state: ManifestState, fields: PayloadFields): ManifestState | s
   };
 }
 
-/** Where a readable record claims that more than `from` bytes were durable, if one does. */
+/** Returns the offset of a valid record which shows that data past `from` was synced, if any. */
 function witnessBehind(bytes: Uint8Array, from: number, number: number): number | undefined {
   for (let at = from; at + recordHeaderBytes <= bytes.length; at += 8) {
-    // Cheap tests first: a checksum at every step could cost the square of the file's length.
+    // Filter cheaply first: computing a checksum at every offset could take quadratic time.
     const type = bytes[at + 8];
     if (type === recordTypeSeal ? readU32(bytes, at + 4) !== 0 : type !== recordTypeEdit) continue;
     if (type === recordTypeEdit && bytes[at + recordHeaderBytes] !== openingBrace) continue;
@@ -294,7 +302,7 @@ function witnessBehind(bytes: Uint8Array, from: number, number: number): number 
   return undefined;
 }
 
-/** How many bytes an unfinished write left; zeros are space that was never written. */
+/** Length of the torn write at `at`. Returns 0 if only zeros (unwritten space) follow. */
 function tailBytes(bytes: Uint8Array, at: number): number {
   for (let i = at; i < bytes.length; i++) if (bytes[i] !== 0) return bytes.length - at;
   return 0;
@@ -327,17 +335,15 @@ function readFile(
 }
 
 /**
- * CURRENT names the manifest that counts. Its whole content is the name, a space, eight hex digits
- * of the name's hash32 with seed 0, and a newline. It is replaced by a rename, so a crash leaves
- * the old one or the new one. A CURRENT that reads otherwise is refused and named, never guessed:
- * an older manifest that happens to be around describes tables that are gone.
+ * Result of reading CURRENT, which holds the active manifest's name and a checksum. If CURRENT is
+ * corrupt, the engine does not guess a manifest: an old one may list deleted tables.
  */
 export type CurrentFound =
   | { readonly kind: "ok"; readonly number: number }
   | { readonly kind: "missing" }
   | { readonly kind: "damaged"; readonly what: string };
 
-/** Longer than any content that is right. */
+/** Longer than any valid CURRENT file. */
 const readBytesMax = 64;
 
 export function readCurrent(disk: Disk, directory: string): CurrentFound {
@@ -345,18 +351,18 @@ export function readCurrent(disk: Disk, directory: string): CurrentFound {
   return text === undefined ? { kind: "missing" } : parseCurrent(text);
 }
 
-/** What it says, right or not, as far as that could be right; undefined where there is none. */
+/** Returns up to 64 bytes of CURRENT without validation, or undefined if the file is missing. */
 export function currentText(disk: Disk, directory: string): string | undefined {
   const bytes = readFile(disk, directory, currentName, readBytesMax);
   return bytes && Buffer.from(bytes).toString("latin1");
 }
 
-/** Makes that manifest, which is durable with its name already, the one that counts. */
+/** Atomically points CURRENT at a manifest, which must already be durable. */
 export async function switchCurrent(disk: Disk, directory: string, number: number): Promise<void> {
   const path = pathIn(directory, currentName);
   const temporary = path + temporarySuffix;
   try {
-    // A crash may have left one with any content.
+    // A crash may have left a stale temporary file.
     if (disk.existsSync(temporary)) disk.removeSync(temporary);
     const file = disk.openSync(temporary, "create");
     try {
@@ -380,12 +386,11 @@ export function currentContent(number: number): string {
   return `${name} ${sum}\n`;
 }
 
-/** What the whole content of the file says. */
 export function parseCurrent(content: string): CurrentFound {
   const { kind, number } = parseFileName(content.slice(0, Math.max(0, content.indexOf(" "))));
   if (kind === "manifest" && content === currentContent(number)) return { kind: "ok", number };
   const shown = JSON.stringify(content.slice(0, 40));
-  return { kind: "damaged", what: `it reads ${shown}, which is no manifest's name and checksum` };
+  return { kind: "damaged", what: `expected a manifest name and its checksum, found ${shown}` };
 }
 
 interface ChainOptions {
@@ -393,13 +398,13 @@ interface ChainOptions {
   readonly directory: string;
   readonly rollBytes: number;
   readonly takeNumber: () => number;
-  /** The state without the edit that comes next. */
+  /** Returns the current state, before the pending edit is applied. */
   readonly state: () => ManifestState;
 }
 
 /**
- * The manifest in use, and its successor when it has grown long: a manifest gains a record with
- * every flush, and a fresh one begins with one record of the whole state.
+ * Appends to the active manifest, and replaces it with a snapshot of the state when it grows too
+ * large.
  */
 export class ManifestChain {
   readonly #options: ChainOptions;
@@ -410,18 +415,17 @@ export class ManifestChain {
     this.#options = options;
   }
 
-  /** Why nothing is appended any more, if so. */
+  /** The error that disabled further appends, if any. */
   get failure(): EngineError | undefined {
     return this.#current.failure;
   }
 
-  /** Durable when it resolves. One at a time. */
+  /** Resolves once the edit is durable. Calls must not overlap. */
   async append(edit: Edit): Promise<void> {
     if (this.#current.outgrows(this.#options.rollBytes)) await this.#roll();
     await this.#current.append(edit);
   }
 
-  /** Makes all proof of what is in the manifest durable, and closes it: a clean shutdown. */
   finish(): Promise<void> {
     return this.#current.finish();
   }
@@ -441,7 +445,7 @@ export class ManifestChain {
     } catch (error) {
       next?.close();
       if (!isShortage(error)) throw error;
-      // A shortage can only occur before CURRENT is renamed. The next edit tries again.
+      // File descriptors can only run out before CURRENT is renamed. The next edit retries.
       this.#remove(number);
       return;
     }
@@ -454,19 +458,18 @@ export class ManifestChain {
     try {
       this.#options.disk.removeSync(pathIn(this.#options.directory, manifestName(number)));
     } catch {
-      // The next open removes what could not be removed now.
+      // The next open deletes the file.
     }
   }
 }
 
 /**
- * A manifest that lost its end to damage looks like an older one. What gives it away: a log goes
- * only when the manifest says that a table has all of it. Where the log is gone and the manifest
- * does not say so, but there is a table newer than all that it knows, it was cut short. (A crash
- * cannot do that: a flush makes the log's name durable before there is a table from it.)
+ * Throws CORRUPTION if the manifest has lost its last edits. `names` lists the directory.
+ *
+ * A WAL file is deleted only after the manifest records its flush. So edits are missing if the
+ * oldest required WAL file is gone and an unlisted table holds newer data. A crash cannot cause
+ * this state, because a flush syncs the WAL's directory entry before it creates the table.
  */
-
-/** Throws where the manifest lacks edits that it once had. `names` are the directory's files. */
 export function refuseLostEdits(
   disk: Disk,
   directory: string,
@@ -477,16 +480,16 @@ export function refuseLostEdits(
   const known = new Set(state.version.levels.flat().map((table) => table.number));
   for (const file of names) {
     const { kind, number } = parseFileName(file);
-    // The table of a log has a higher number; a lower one is left from before the last recovery.
+    // A table has a higher number than its WAL file. Lower numbers predate the last recovery.
     if (kind !== "table" || known.has(number) || number < state.logNumber) continue;
     const path = `${directory}/${file}`;
     if (lastSequenceOf(disk, path, number) <= state.lastSequence) continue;
-    const what = `newer than all that the manifest knows, and ${logName(state.logNumber)} is gone`;
-    throw corruptionError({ file, offset: 0 }, `${what}: the manifest has lost its end`);
+    const what = `the table is newer than the manifest, and ${logName(state.logNumber)} is missing`;
+    throw corruptionError({ file, offset: 0 }, `${what}: the manifest is truncated`);
   }
 }
 
-/** What a table says of itself; one that was never finished says nothing. */
+/** Returns a table's highest sequence number, or 0 if the table is incomplete or corrupt. */
 function lastSequenceOf(disk: Disk, path: string, number: number): number {
   try {
     return describeTable({ disk, path, number }).meta.maxSequence;

@@ -1,7 +1,6 @@
 /**
- * The open side of a version: which table files make up the tree, arranged for lookups. A set is
- * immutable; a change makes a new one. Sets are counted by who reads from them, and a table file
- * is removed when no set needs it any more and its removal is in the manifest.
+ * The table handles of a version, arranged for lookups. A `TableSet` is immutable and reference
+ * counted. A table file is deleted once the manifest has dropped it and no live set contains it.
  */
 
 import { pathIn, tableName } from "../base/file-names.ts";
@@ -23,14 +22,14 @@ export interface TableSetContext {
   readonly pace: ReadLatencyMonitor;
 }
 
-/** One table file, opened when first read; the least recently read are closed beyond a limit. */
+/** A table file that is opened on first use. `TableCache` closes the least recently used. */
 export class TableHandle {
   readonly meta: TableMeta;
   readonly #files: OpenTables;
   #table: Table | undefined;
   #opening: Promise<Table> | undefined;
   #holdsOld: boolean | undefined;
-  /** Sets that contain this table. */
+  /** Number of live table sets that contain this table. */
   uses = 0;
   lastUse = 0;
 
@@ -47,7 +46,7 @@ export class TableHandle {
     return this.#table !== undefined;
   }
 
-  /** The table, opened without holding up the event loop where it is not open. */
+  /** Returns the table, opening it asynchronously if necessary. */
   async tableSlowly(): Promise<Table> {
     this.lastUse = ++this.#files.uses;
     if (this.#table !== undefined) return this.#table;
@@ -64,18 +63,18 @@ export class TableHandle {
     return this.#table;
   }
 
-  /** Whether newer versions in it hide others. Remembered, so that it is opened once for that. */
+  /** Whether the table contains overwritten versions. Cached to avoid reopening the file. */
   get holdsOld(): boolean {
     this.#holdsOld ??= this.table().holdsOld;
     return this.#holdsOld;
   }
 
-  /** Finds out ahead, without holding up the event loop. */
+  /** Caches `hasShadowedVersions` without blocking the event loop. */
   async learnHoldsOld(): Promise<void> {
     this.#holdsOld ??= (await this.tableSlowly()).holdsOld;
   }
 
-  /** One opens for all who wait; who came meanwhile and could not wait has opened it already. */
+  /** Shared by concurrent callers. If a synchronous open finishes first, its table is used. */
   async #open(): Promise<Table> {
     try {
       const table = await this.#files.openSlowly(this.meta);
@@ -89,24 +88,24 @@ export class TableHandle {
     }
   }
 
-  /** Closes the file once running reads have let go of it. */
+  /** Closes the file once in-flight reads finish. */
   closeTable(): void {
     this.#table?.release();
     this.#table = undefined;
   }
 
-  /** No set needs it: the name goes, then the file. */
+  /** Closes and deletes the file. Called when no table set contains it. */
   discard(): void {
     this.#files.discard(this);
   }
 }
 
-/** The tables of one database that are open, and how to open and remove them. */
+/** Opens and deletes a database's tables, and limits how many are open. */
 export class OpenTables {
   readonly #context: TableSetContext;
   readonly #open = new Set<TableHandle>();
   readonly #removals = new Set<Promise<void>>();
-  /** Off while the database closes: files then stay. */
+  /** Cleared during close, so that releasing the last table set does not delete live files. */
   removesObsolete = true;
   uses = 0;
 
@@ -140,18 +139,17 @@ export class OpenTables {
     if (this.removesObsolete) this.removeSoon(tableName(handle.meta.number));
   }
 
-  /** Removes a file of the database that nothing refers to any more. */
+  /** Deletes an unreferenced database file in the background. */
   removeSoon(file: string): void {
     const { disk, directory } = this.#context;
     const removal = disk
       .remove(pathIn(directory, file))
-      // The next open removes what could not be removed now.
+      // If deletion fails, the next open retries it.
       .catch(() => {})
       .finally(() => this.#removals.delete(removal));
     this.#removals.add(removal);
   }
 
-  /** Resolves when the files that were being removed are gone. */
   async idle(): Promise<void> {
     await Promise.all(this.#removals);
   }
@@ -172,7 +170,7 @@ export class OpenTables {
   }
 }
 
-/** Tables of one deeper level: disjoint, in key order. */
+/** The tables of one level other than level 0: disjoint and in key order. */
 export interface SortedRun {
   readonly index: KeyIndex;
   readonly metas: readonly TableMeta[];
@@ -181,9 +179,9 @@ export interface SortedRun {
 
 export class TableSet {
   readonly version: Version;
-  /** Level 0, newest first. */
+  /** Ordered newest first. */
   readonly fresh: readonly TableHandle[];
-  /** The levels below that hold anything, from the top. */
+  /** The non-empty levels from level 1 down. */
   readonly runs: readonly SortedRun[];
   readonly #all: ReadonlyMap<number, TableHandle>;
   #readers = 1;
@@ -204,7 +202,7 @@ export class TableSet {
     for (const handle of handles.values()) handle.uses += 1;
   }
 
-  /** The set for a version; tables of the previous set stay open. */
+  /** Builds the set for a version, reusing the open handles of the previous set. */
   static of(
     files: OpenTables,
     version: Version,

@@ -1,8 +1,9 @@
 /**
- * A version: which tables make up the tree, by level. It is immutable; an edit makes the next one.
- * Invariants, checked with every edit: a table stands in one level; level 0 is ordered by number,
- * newest first, and its tables may overlap; each deeper level is ordered by key and its tables are
- * disjoint, so that at most one of them can hold a key. What a shallower level says is newer.
+ * A version is the immutable set of live tables, by level. Lower-numbered levels hold newer data.
+ * Every edit checks these invariants:
+ * - A table is in exactly one level.
+ * - Level 0 is ordered by file number, newest first, and its tables may overlap.
+ * - Every other level is ordered by key, and its tables are disjoint.
  */
 
 import { assert } from "../base/assert.ts";
@@ -12,7 +13,7 @@ import type { TableMeta } from "../sstable/table-info.ts";
 import type { SealedLog } from "../wal/replay.ts";
 
 export interface Version {
-  /** `levelCount` of them. */
+  /** Always has `levelCount` elements. */
   readonly levels: readonly (readonly TableMeta[])[];
 }
 
@@ -26,21 +27,21 @@ export interface RemovedTable {
   readonly number: number;
 }
 
-/** One change of the database's state. Absent numbers stay as they are; none ever decreases. */
+/** A change to the manifest state. Omitted counters keep their value; counters never decrease. */
 export interface Edit {
   readonly added: readonly AddedTable[];
   readonly removed: readonly RemovedTable[];
-  /** The oldest log that is still needed. */
+  /** Number of the oldest WAL file that recovery needs. */
   readonly logNumber?: number;
-  /** Below every file number that is yet to be given out. */
+  /** Lower bound for file numbers allocated in the future. */
   readonly nextFile?: number;
-  /** Everything below this sequence is in tables: where the oldest log needed begins at most. */
+  /** All operations below this sequence number are in tables. */
   readonly lastSequence?: number;
-  /** Logs that a clean close sealed and synced: they must be readable up to their end. */
+  /** WAL files synced by a clean close or by recovery. Each must be readable up to its `end`. */
   readonly sealedLogs?: readonly SealedLog[];
 }
 
-/** Inclusive bounds; an absent one is open. */
+/** Inclusive key bounds. An omitted bound is unbounded. */
 export interface KeyBounds {
   readonly smallest?: Uint8Array | undefined;
   readonly largest?: Uint8Array | undefined;
@@ -48,19 +49,19 @@ export interface KeyBounds {
 
 export type Edited =
   | { readonly kind: "version"; readonly version: Version }
-  /** The edit does not fit the version: damage if it came from a disk, else a bug. */
+  /** The edit violates an invariant: corruption if it was read from disk, otherwise a bug. */
   | { readonly kind: "refused"; readonly what: string };
 
 export const emptyVersion: Version = { levels: Array.from({ length: levelCount }, () => []) };
 
-/** The version after an edit that this program made: one that does not fit is a bug. */
+/** Applies an edit created by this process, and asserts that it is valid. */
 export function applyEdit(version: Version, edit: Edit): Version {
   const edited = tryEdit(version, edit);
   assert(edited.kind === "version", edited.kind === "refused" ? edited.what : "");
   return edited.version;
 }
 
-/** The version after an edit that may be wrong. */
+/** Applies an edit that may be invalid, such as one read from disk. */
 export function tryEdit(version: Version, edit: Edit): Edited {
   const levels = [...version.levels];
   const touched = new Set<number>();
@@ -97,22 +98,21 @@ export function bytesOf(tables: readonly TableMeta[]): number {
 }
 
 /**
- * About what the newest versions of all keys would take if no table were compressed. Level 0 is
- * left out: most of it may be new values of keys that are further down.
+ * Estimates the uncompressed size of the live data. Excludes level 0, which may consist mostly of
+ * overwrites of keys in deeper levels.
  */
 export function rawBytesOf({ levels }: Version): number {
   const deeper = levels.slice(1).flat();
   return deeper.reduce((sum, { bytes, rawBytes = bytes }) => sum + rawBytes, 0);
 }
 
-/** Whether a table's range and the bounds have a key in common. */
 export function overlaps(table: TableMeta, bounds: KeyBounds): boolean {
   const { smallest, largest } = bounds;
   if (largest !== undefined && compare(table.smallest, largest) > 0) return false;
   return smallest === undefined || compare(table.largest, smallest) >= 0;
 }
 
-/** The tables of a deeper level (ordered, disjoint) that reach into the bounds. */
+/** Returns the tables that overlap the inclusive bounds. `tables` must be sorted and disjoint. */
 export function overlapping(
   tables: readonly TableMeta[],
   smallest: Uint8Array | undefined,
@@ -122,7 +122,7 @@ export function overlapping(
   return tables.slice(from, to);
 }
 
-/** The same as positions: from the first such table to behind the last. */
+/** Like `overlappingTables`, but returns the index range [from, to). */
 export function overlapSpan(tables: readonly TableMeta[], bounds: KeyBounds): [number, number] {
   const { smallest, largest } = bounds;
   const from =
@@ -134,7 +134,7 @@ export function overlapSpan(tables: readonly TableMeta[], bounds: KeyBounds): [n
   return [from, Math.max(from, to)];
 }
 
-/** The first position from which on the claim holds: false before it, true behind it. */
+/** Binary search for the first index at which a monotonic predicate is true. */
 function firstWhere(tables: readonly TableMeta[], claim: (table: TableMeta) => boolean): number {
   let low = 0;
   let high = tables.length;
@@ -187,9 +187,7 @@ function refused(what: string): Edited {
   return { kind: "refused", what };
 }
 
-/** The state of a database, apart from the entries themselves: what the manifest records. */
-
-/** Everything the manifest knows. */
+/** The database state that results from replaying the manifest. */
 export interface ManifestState {
   readonly databaseId: string;
   readonly hashSeed: number;

@@ -1,8 +1,7 @@
 /**
- * Databases of LevelDB, or of RocksDB, its descendant: their files have the names of ours, and to
- * whoever takes them for ours all of them are damaged. Their CURRENT is the name of a manifest and
- * a newline, without the checksum that ours has. One of ours that was damaged so as to read like
- * that is told by the magic of its other files.
+ * Detects LevelDB and RocksDB directories, which use the same file names and would otherwise look
+ * corrupt. Their CURRENT file has no checksum. The magic bytes of the WAL and manifest files
+ * distinguish them from an Everwrite database with a damaged CURRENT.
  */
 
 import { parseFileName, pathIn } from "../base/file-names.ts";
@@ -11,13 +10,13 @@ import { EngineError } from "../errors.ts";
 import { currentText } from "../manifest/manifest.ts";
 import { logMagic, manifestMagic } from "../wal/record.ts";
 
-/** Throws where the directory is theirs. Changes nothing, so it can come before the lock. */
+/** Throws DIRECTORY_INVALID for a LevelDB or RocksDB directory. Read-only, so it needs no lock. */
 export function refuseLevelDb(disk: Disk, directory: string): void {
   if (!isLevelDb(disk, directory)) return;
   throw new EngineError(
     "DIRECTORY_INVALID",
-    `${directory} holds a database of LevelDB or RocksDB, which is left as it is: open it with ` +
-      "classic-level, or what else wrote it, and copy it into a new directory with an iterator",
+    `${directory} holds a LevelDB or RocksDB database and was not modified; to migrate, open it ` +
+      "with classic-level or the library that wrote it and copy its entries to a new directory",
   );
 }
 
@@ -26,7 +25,7 @@ function isLevelDb(disk: Disk, directory: string): boolean {
   return isTheirs && !disk.listSync(directory).some((name) => isOurs(disk, directory, name));
 }
 
-/** Where it cannot be read, whoever needs it will say so; to remove a database, nobody does. */
+/** Ignores read errors: recovery reports them later, and `destroyEngine` does not need CURRENT. */
 function readableCurrent(disk: Disk, directory: string): string | undefined {
   try {
     return currentText(disk, directory);

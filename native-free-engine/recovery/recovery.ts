@@ -1,7 +1,7 @@
 /**
- * Opening a database, top to bottom: lock, CURRENT, manifest, tables, logs; what the logs held is
- * written again (restore.ts); then a new manifest, CURRENT, and only then are files removed that
- * nothing refers to. A crash at any point leaves what was there before.
+ * Recovery on open: read CURRENT and the manifest, check the tables, replay and rewrite the WAL
+ * (rewrite-logs.ts), write a new manifest, switch CURRENT, then delete obsolete files. A crash at
+ * any step leaves the database recoverable.
  */
 
 import { assert, unreachable } from "../base/assert.ts";
@@ -31,7 +31,7 @@ import { WalWriter } from "../wal/writer.ts";
 import { refuseLevelDb } from "./foreign-database.ts";
 import { abandon, newSegment, type RestoreParts, restore } from "./rewrite-logs.ts";
 
-/** What a database is born with. */
+/** Values fixed when a database is created. */
 export interface Identity {
   readonly databaseId: string;
   readonly hashSeed: number;
@@ -45,12 +45,12 @@ export interface Recovered {
   readonly identity: Identity;
   readonly version: Version;
   readonly tails: Tails;
-  /** Absent where the database was opened to read. */
+  /** Undefined in read-only mode. */
   readonly manifest: ManifestWriter | undefined;
   readonly active: Segment;
-  /** Logs that were read and not rewritten: only where the database was opened to read. */
+  /** Replayed WAL files, newest first. Empty unless the database is read-only. */
   readonly sealed: readonly Segment[];
-  /** Logs that must be readable up to their end, as long as they are needed. */
+  /** WAL files known to be durable. Each must be readable up to its `end` until it is flushed. */
   readonly sealedLogs: readonly SealedLog[];
   readonly nextFile: number;
   readonly sequence: number;
@@ -62,7 +62,7 @@ export interface Found {
   readonly state: ManifestState | undefined;
 }
 
-/** Reads what is there; undefined state means that there is no database yet. */
+/** Lists the directory and reads the manifest. `state` is undefined for a new database. */
 export function findDatabase(disk: Disk, directory: string, settings: EngineSettings): Found {
   const names = namesIn(disk, directory);
   const current = readCurrent(disk, directory);
@@ -71,7 +71,7 @@ export function findDatabase(disk: Disk, directory: string, settings: EngineSett
       refuseLevelDb(disk, directory);
       throw corruptionError(
         { file: currentName, offset: 0 },
-        `${current.what}; kvctl salvage can help`,
+        `${current.what}; run kvctl salvage to rebuild it`,
       );
     case "missing":
       refuseOrphans(names);
@@ -90,7 +90,7 @@ export function findDatabase(disk: Disk, directory: string, settings: EngineSett
     case "missing":
       throw corruptionError(
         { file: manifestName(current.number) },
-        "the file CURRENT names is missing",
+        "the manifest named by CURRENT is missing",
       );
     case "damaged":
       throw corruptionError(found.place, found.what);
@@ -115,7 +115,7 @@ export async function recover(parts: RecoveryParts): Promise<Recovered> {
   const replay = replayNeeded(disk, directory, names, start);
   const restored = await restore(parts, start, replay, takeNumber);
   const active = restored.active ?? newSegment(parts, takeNumber(), start, replay.nextSequence);
-  // What was written again is durable: a later opening must find it, or say that it is damaged.
+  // Record the rewritten WAL's length, so that a later open reports any loss as corruption.
   const { logNumber, end } = active.memtable;
   const sealedLogs = restored.active === undefined ? [] : [{ number: logNumber, end }];
   const number = takeNumber();
@@ -138,7 +138,7 @@ export async function recover(parts: RecoveryParts): Promise<Recovered> {
   try {
     await switchCurrent(disk, directory, number);
   } catch (error) {
-    // CURRENT may name it already.
+    // Keep the files: CURRENT may already name the new manifest.
     manifest.close();
     active.log.close();
     throw error;
@@ -162,11 +162,11 @@ export async function recover(parts: RecoveryParts): Promise<Recovered> {
   };
 }
 
-/** Opens to read: nothing is written, and the lock belongs to whoever writes. */
+/** Opens read-only, without writing any file or taking the lock. */
 export function recoverReadOnly(parts: RecoveryParts): Recovered {
   const { disk, directory, settings } = parts;
   const { names, state } = findDatabase(disk, directory, settings);
-  assert(state !== undefined, "a database opened to read is not created");
+  assert(state !== undefined, "a read-only open must not create a database");
   checkTables(disk, directory, state.version);
   const replay = replayNeeded(disk, directory, names, state);
   const sealed = replay.logs.map(({ number, firstSequence, arena, end }) => {
@@ -200,7 +200,7 @@ function reportOf(replay: ReplayResult): Recovered["report"] {
   };
 }
 
-/** Replays every log that may hold what no table has. */
+/** Replays the WAL files that have not been flushed to tables. */
 export function replayNeeded(
   disk: Disk,
   directory: string,
@@ -223,12 +223,12 @@ export function replayNeeded(
   });
 }
 
-/** Every table that the manifest lists must be there, with its length. */
+/** Checks that every table in the manifest exists and has the recorded size. */
 export function checkTables(disk: Disk, directory: string, version: Version): void {
   for (const table of version.levels.flat()) {
     const file = tableName(table.number);
     if (!disk.existsSync(`${directory}/${file}`)) {
-      throw corruptionError({ file }, "the file is missing; the manifest needs it");
+      throw corruptionError({ file }, "the file is missing, but the manifest lists it");
     }
     const handle = disk.openSync(`${directory}/${file}`, "read");
     const bytes = handle.bytesSync();
@@ -236,7 +236,7 @@ export function checkTables(disk: Disk, directory: string, version: Version): vo
     if (bytes === table.bytes) continue;
     throw corruptionError(
       { file, offset: Math.min(bytes, table.bytes) },
-      `the file is ${bytes} bytes long, the manifest says ${table.bytes}`,
+      `the file is ${bytes} bytes long, but the manifest records ${table.bytes}`,
     );
   }
 }
@@ -252,7 +252,7 @@ function firstState(identity: Identity): ManifestState {
   };
 }
 
-/** Never starts empty over existing data. */
+/** Prevents creating an empty database over existing tables or WAL files if CURRENT is lost. */
 function refuseOrphans(names: readonly string[]): void {
   const data = names.find((name) => {
     const { kind } = parseFileName(name);
@@ -261,7 +261,7 @@ function refuseOrphans(names: readonly string[]): void {
   if (data === undefined) return;
   throw corruptionError(
     { file: currentName },
-    `the file is missing, although ${data} is there; kvctl salvage can rebuild it`,
+    `the file is missing, but ${data} exists; run kvctl salvage to rebuild it`,
   );
 }
 
@@ -283,7 +283,7 @@ function removeObsolete(
     try {
       disk.removeSync(`${directory}/${name}`);
     } catch {
-      // Gone already, as CURRENT's temporary is once it was renamed; or the next open removes it.
+      // The file is already gone (CURRENT.tmp was renamed), or the next open retries the deletion.
     }
   }
 }

@@ -1,8 +1,7 @@
 /**
- * Makes what logs held durable anew before anything else is accepted: pages that a killed process
- * wrote may still sit in the cache of a failing disk. As much as a memtable takes becomes one
- * again, with a log of its own; what is older becomes tables. To sort and to pack takes twice as
- * long as to write again, and can wait until the engine is open.
+ * Rewrites replayed WAL data before the engine accepts writes, because data from a killed process
+ * may exist only in the page cache of a failing disk. The newest WAL files that fit in a memtable
+ * are copied to a new segment, which takes half as long as flushing them. Older ones are flushed.
  */
 import { assert } from "../base/assert.ts";
 import { logName } from "../base/file-names.ts";
@@ -61,19 +60,19 @@ export async function restore(
     await rewrite(active, kept, state.lastSequence);
   } catch (error) {
     abandon(parts, active);
-    // That no more is written to this log is nobody's affair: the database was not opened.
+    // Report the underlying I/O error. The wrapper describes an open database refusing writes.
     throw error instanceof EngineError && error.cause !== undefined ? error.cause : error;
   }
   return { version, tails, active };
 }
 
-/** Takes back a log that nothing names yet: on a full disk each attempt would leave one. */
+/** Deletes a WAL file that no manifest lists, so that failed opens on a full disk leak no files. */
 export function abandon({ disk, directory }: RestoreParts, { log }: Segment): void {
   log.close();
   try {
     disk.removeSync(`${directory}/${log.name}`);
   } catch {
-    // It was never made, or the next open removes it.
+    // The file was never created, or the next open deletes it.
   }
 }
 
@@ -91,8 +90,8 @@ function newestThatFit(
 }
 
 /**
- * Copies the records into the segment, and syncs it. Until a manifest names this log it is a
- * stranger behind the old ones, so it must not testify that anything of theirs was durable.
+ * Copies the records into the segment and syncs it. Until a new manifest is installed, recovery
+ * reads this file after the old WAL files, so `durableSequence` must not cover their records.
  */
 async function rewrite(
   segment: Segment,
@@ -100,7 +99,7 @@ async function rewrite(
   durableSequence: number,
 ): Promise<void> {
   const { memtable, log } = segment;
-  assert(memtable.ensureCapacity(bytesOf(logs)), "what is rewritten was chosen to fit");
+  assert(memtable.ensureCapacity(bytesOf(logs)), "rewritten WAL files must fit in the memtable");
   for (const { arena, end } of logs) {
     for (let from = fileHeaderBytes; from < end; from = nextRecordOffset(arena, from)) {
       if (arena[from + 8] !== recordTypeGroup) continue;
@@ -153,7 +152,7 @@ async function flushLog(
   });
 }
 
-/** A segment whose log continues nothing, and which is to hold so many bytes from the start. */
+/** Creates a segment with no predecessor WAL file. `bytes` is its expected initial size. */
 export function newSegment(
   parts: RestoreParts,
   logNumber: number,
@@ -173,7 +172,7 @@ export function newSegment(
   return { memtable, log: new WalWriter({ disk, directory, name: logName(logNumber) }) };
 }
 
-/** Sequences of records begin at multiples of 8, like their offsets. */
+/** Rounds up to a multiple of 8, because sequence numbers follow the alignment of WAL records. */
 export function alignedSequence(sequence: number): number {
   return Math.ceil(sequence / 8) * 8;
 }

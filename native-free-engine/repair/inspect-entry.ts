@@ -1,22 +1,22 @@
-/** How entries are shown to people: keys as text where they are text, of values the beginning. */
+/** Formats entries for `kvctl dump`, with truncated previews of keys and values. */
 import { kindExpiring, kindTombstone } from "../base/cursor.ts";
 
-/** A key or the beginning of a value: text where the bytes are UTF-8, else hexadecimal digits. */
+/** A key or value preview: text if the bytes are valid UTF-8, otherwise hex. */
 export type Shown = { readonly text: string } | { readonly hex: string };
 
 export interface DescribedEntry {
-  /** In a log: where in the file the operation stands. */
+  /** File offset of the operation. WAL files only. */
   readonly offset?: number;
   readonly sequence?: number;
   readonly kind: "put" | "delete" | "expiring put";
   readonly key: Shown;
   readonly valueBytes: number;
-  /** The first bytes of it. */
+  /** Up to the first 32 bytes of the value. */
   readonly value?: Shown;
   readonly expires?: string;
 }
 
-/** Damage that was met on the way; reading goes on behind it where that is possible. */
+/** A corrupt region found while reading a file. */
 export interface DescribedDamage {
   readonly offset: number;
   readonly what: string;
@@ -46,16 +46,16 @@ export function describeEntry(entry: {
   };
 }
 
-/** At most that many bytes, cut between two characters. */
+/** Formats at most `bytesMax` bytes, truncating text at a character boundary. */
 export function show(bytes: Uint8Array, bytesMax: number): Shown {
   const isCut = bytes.length > bytesMax;
-  // A character has at most four bytes, so one of four cuts is between two of them.
+  // A UTF-8 character has at most 4 bytes, so one of 4 consecutive offsets is a boundary.
   for (let end = Math.min(bytes.length, bytesMax), tries = 0; tries < 4 && end >= 0; tries++) {
     try {
       const text = decoder.decode(bytes.slice(0, end - tries));
       return { text: isCut ? `${text}…` : text };
     } catch {
-      // Cut inside of a character, or not text at all: the next try, or the digits, tell.
+      // The cut split a character, or the data is binary. Try a shorter cut, then fall back to hex.
       if (!isCut) break;
     }
   }

@@ -1,7 +1,4 @@
-/**
- * What stands in a file of records, a commit log or a manifest: every record that can be read, in
- * order, and each stretch between them that cannot. Unlike recovery it goes on behind damage.
- */
+/** Lists the records and corrupt regions of a WAL or manifest file, continuing past corruption. */
 import { readU32, readU64 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
 import {
@@ -36,7 +33,7 @@ export interface DescribedRecord {
   readonly offset: number;
   readonly type: "group" | "seal" | "edit" | "unknown";
   readonly payloadBytes: number;
-  /** What was durable before it was written: a sequence in logs, an offset in manifests. */
+  /** The synced position when the record was written: a WAL sequence or a manifest offset. */
   readonly durable: number;
   readonly operations?: readonly DescribedEntry[];
   readonly edit?: unknown;
@@ -49,12 +46,12 @@ export interface DescribedRecords {
   readonly number: number;
   readonly firstSequence?: number;
   readonly continues?: { readonly number: number; readonly end: number };
-  /** Counts of all that is readable, shown or not. */
+  /** Totals for the file, including records that the limit omits. */
   readonly recordCount: number;
   readonly operationCount: number;
   readonly records: readonly DescribedRecord[];
   readonly damage: readonly DescribedDamage[];
-  /** Whether there is more than the limit let through. */
+  /** Whether the limit truncated the listing. */
   readonly isShortened: boolean;
 }
 
@@ -70,7 +67,7 @@ export function describeRecords(
   const damage: DescribedDamage[] = [];
   if (found.kind === "damaged") damage.push({ offset: 0, what: found.what });
   if (found.kind === "tooNew") {
-    damage.push({ offset: 8, what: `format version ${found.version} is not known` });
+    damage.push({ offset: 8, what: `unsupported format version ${found.version}` });
   }
   const records: DescribedRecord[] = [];
   let recordCount = 0;
@@ -114,13 +111,13 @@ interface Step {
   readonly what: string;
 }
 
-/** Records, and the beginnings of what is none. Zeros at the end are prepared space. */
+/** Yields each record and the start of each corrupt region. Trailing zeros are preallocation. */
 function* walk(bytes: Uint8Array, number: number): Generator<Step> {
   let end = bytes.length;
   while (end > 0 && bytes[end - 1] === 0) end -= 1;
   let inGap = false;
   for (let at = fileHeaderBytes; at < end; ) {
-    // In a gap, a look at the type first: a checksum at each step could cost the square.
+    // In a corrupt region, check the type first: a checksum at every offset could be quadratic.
     const type = bytes[at + 8];
     const plausible =
       type === recordTypeGroup || type === recordTypeSeal || type === recordTypeEdit;
@@ -132,7 +129,7 @@ function* walk(bytes: Uint8Array, number: number): Generator<Step> {
       continue;
     }
     if (!inGap) {
-      const what = record?.kind === "unreadable" ? record.what : "no record where one should be";
+      const what = record?.kind === "unreadable" ? record.what : "expected a record at this offset";
       yield { at, record: undefined, what };
     }
     inGap = true;
@@ -173,7 +170,7 @@ function operationsOf(
     const valueLength = readU32(bytes, at + 8);
     const keyAt = keyOffset(at, kind);
     const valueAt = keyAt + keyLength;
-    // A record that passes its checksum and makes no sense is shown as far as it goes.
+    // If a record is malformed despite a valid checksum, list the operations before the error.
     if (kind > kindExpiring || valueAt + valueLength > record.next) break;
     if (entries.length === how.limit) break;
     entries.push(
@@ -191,7 +188,7 @@ function operationsOf(
   return entries;
 }
 
-/** The edit's JSON, with keys readable. */
+/** Parses an edit's JSON and replaces its base64 keys with previews. */
 function editOf(bytes: Uint8Array, record: Record): unknown {
   const text = Buffer.from(bytes.slice(record.payloadAt, record.next)).toString("utf8");
   try {

@@ -1,4 +1,4 @@
-/** What stands in a table file: its tail, every block, and the entries up to a limit. */
+/** Lists a table file's metadata, blocks, entries and corrupt regions. */
 import type { Codec } from "../api.ts";
 import { locationSeed } from "../base/hash.ts";
 import { isEngineError } from "../errors.ts";
@@ -39,7 +39,7 @@ export interface DescribedTable {
   readonly blocks: readonly DescribedBlock[];
   readonly entries: readonly DescribedEntry[];
   readonly damage: readonly DescribedDamage[];
-  /** Whether there is more than the limit let through. */
+  /** Whether the limit truncated the listing. */
   readonly isShortened: boolean;
 }
 
@@ -57,15 +57,15 @@ export function describeTableFile(
   let blockCount = 0;
   let entryCount = 0;
   for (const { from, to, isBlock } of stretchesOf(bytes, number, tail)) {
-    // What is left at the end is the tail, of which it was said what is wrong with it.
+    // The last region is the table metadata. Its corruption has already been reported.
     if (!isBlock && to === bytes.length) continue;
     const what = isBlock
       ? blockDamage(bytes, from, to - from, locationSeed(number, from))
-      : "no block";
+      : "no valid block at this offset";
     const body = what === undefined ? decompress(bytes, from, to - trailerBytes) : undefined;
     const wrong = body === undefined ? what : columns.decode(body, 0, body.length, 0);
     if (wrong !== undefined || body === undefined) {
-      damage.push({ offset: from, what: wrong ?? "a block does not decompress" });
+      damage.push({ offset: from, what: wrong ?? "cannot decompress block" });
       continue;
     }
     blockCount += 1;

@@ -1,7 +1,4 @@
-/**
- * What can still be read of a commit log, as a memtable. Recovery stops at the first record that
- * it cannot read; salvage goes on behind it, and counts what it skipped.
- */
+/** Reads the intact records of a WAL file, skipping and reporting corrupt regions. */
 import { readU32 } from "../base/bytes.ts";
 import { logName } from "../base/file-names.ts";
 import type { Disk } from "../env/disk.ts";
@@ -23,18 +20,18 @@ import type { LostStretch } from "./salvage-table.ts";
 export interface ReadLog {
   readonly number: number;
   readonly firstSequence: number;
-  /** Where in the sequences its last record ends, or what is left of it. */
+  /** Sequence number at the end of the last record, even if that record is corrupt. */
   readonly endSequence: number;
   readonly operations: number;
-  /** Each stretch held at least one record. */
+  /** Unreadable regions. Each held at least one record. */
   readonly lost: readonly LostStretch[];
-  /** Makes the operations a memtable: one record of all of them. */
+  /** Builds a memtable with all salvaged operations in a single record. */
   readonly memtable: (hashSeed: number) => Memtable;
 }
 
 /**
- * A log whose header cannot be read is taken to begin at `nextSequence`; one that was closed
- * cleanly is known to reach up to `end`.
+ * If the header is corrupt, the file is assumed to start at `log.nextSequence`. `log.end` is the
+ * length recorded at a clean close, or 0 if unknown.
  */
 export function readLog(
   disk: Disk,
@@ -46,7 +43,10 @@ export function readLog(
   const { arena, bytes } = loadLog(disk, directory, number);
   const header = readFileHeader(arena, bytes, { magic: logMagic, number });
   if (header.kind === "tooNew") {
-    throw new EngineError("FORMAT_TOO_NEW", `${file} has format version ${header.version}`);
+    throw new EngineError(
+      "FORMAT_TOO_NEW",
+      `${file} has unsupported format version ${header.version}; upgrade Everwrite`,
+    );
   }
   const isWhole = header.kind === "header";
   const firstSequence = isWhole ? header.header.firstSequence : log.nextSequence;
@@ -81,7 +81,7 @@ export function readLog(
   };
 }
 
-/** Offsets of the operations in the record at `at`, if one is there and makes sense. */
+/** Returns the operation offsets of the record at `at`, or undefined if it is invalid. */
 function readable(
   arena: Uint8Array,
   at: number,
@@ -89,7 +89,7 @@ function readable(
   number: number,
 ): { readonly places: readonly number[]; readonly next: number } | undefined {
   const type = arena[at + 8];
-  // A look at the type first: a checksum at every step could cost the square of the length.
+  // Check the type first: computing a checksum at every offset could take quadratic time.
   if (type !== recordTypeGroup && type !== recordTypeSeal) return undefined;
   const record = readRecord(arena, at, bytes, number);
   if (record.kind !== "record") return undefined;
@@ -103,7 +103,6 @@ function readable(
   return { places, next };
 }
 
-/** Of an operation that makes sense. */
 function sizeOf(arena: Uint8Array, at: number): number {
   const kindAndKey = readU32(arena, at + 4);
   return operationBytes(kindAndKey >>> 24, kindAndKey & keyLengthMask, readU32(arena, at + 8));

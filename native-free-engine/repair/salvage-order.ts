@@ -1,31 +1,27 @@
 /**
- * Which tables are newer, without a manifest to say so. What a table knows of itself: the
- * sequences its entries came from, the level it was written for, and its number. Where two tables
- * reach over a common key:
- *
- * - stretches of sequences that do not meet decide for certain: the later one is newer;
- * - else one of the two is a merge of old and new, and the one written for a shallower level is
- *   newer, at one level the higher number. That is right as long as no table was moved down twice
- *   without being rewritten: then something that came later may have been merged above it. Such
- *   answers are marked as inferred.
+ * Orders tables by age when there is no usable manifest. For two tables with overlapping keys:
+ * - If their sequence ranges are disjoint, the table with the later range is newer.
+ * - Otherwise the table written for the lower-numbered level is assumed newer, or within a level
+ *   the one with the higher file number. This can be wrong if a table was moved down twice without
+ *   a rewrite, so the result is marked as inferred.
  */
 import { compare } from "../base/bytes.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
 
 export interface Aged {
   readonly meta: TableMeta;
-  /** Its own, or that of the table which it is a copy of. */
+  /** The original file number, even if salvage has copied the table. */
   readonly number: number;
-  /** The level it was written for. */
+  /** The level that the table was written for. */
   readonly level: number;
-  /** Whether its tail could be read; otherwise level and sequences are unknown. */
+  /** False if the table metadata is corrupt. The level and sequence range are then unknown. */
   readonly isKnown: boolean;
 }
 
 export interface AgeOrder {
-  /** Runs of disjoint tables in key order; what a run says is newer than what later ones say. */
+  /** Sorted runs of disjoint tables, newest run first. */
   readonly runs: readonly (readonly TableMeta[])[];
-  /** Whether some of the order is a guess. */
+  /** Whether any two tables were ordered by the heuristic. */
   readonly inferred: boolean;
 }
 
@@ -50,7 +46,7 @@ export function orderByAge(tables: readonly Aged[]): AgeOrder {
   const order: Aged[] = [];
   const taken = new Set<number>();
   while (order.length < count) {
-    // Guesses may contradict what is certain: then the best guess goes first.
+    // Topological sort. If the heuristic created a cycle, take the first remaining table.
     const free = sorted.findIndex((_, i) => !taken.has(i) && newerThan[i] === 0);
     const next = free === -1 ? sorted.findIndex((_, i) => !taken.has(i)) : free;
     taken.add(next);
@@ -60,7 +56,7 @@ export function orderByAge(tables: readonly Aged[]): AgeOrder {
   return { runs: runsOf(order.map(({ meta }) => meta)), inferred };
 }
 
-/** Neighbours in age that are disjoint make one run: a merge of few runs is a fast one. */
+/** Groups consecutive disjoint tables into runs, because fewer runs merge faster. */
 function runsOf(newestFirst: readonly TableMeta[]): TableMeta[][] {
   const runs: TableMeta[][] = [];
   for (const table of newestFirst) {
@@ -72,7 +68,7 @@ function runsOf(newestFirst: readonly TableMeta[]): TableMeta[][] {
   return runs;
 }
 
-/** Above 0 when `a` is newer for certain, below when `b` is, 0 when nobody knows. */
+/** Returns 1 if `a` is newer, -1 if `b` is newer, or 0 if their sequence ranges do not decide. */
 function certainOrder(a: Aged, b: Aged): number {
   if (!a.isKnown || !b.isKnown) return 0;
   if (a.meta.minSequence >= b.meta.maxSequence) return 1;
