@@ -1,7 +1,7 @@
 /** Creates and connects the components of an open engine, and shuts them down in order. */
 
 import { reservedFiles } from "./base/limits.ts";
-import { Background } from "./compaction/scheduler.ts";
+import { JobScheduler } from "./compaction/scheduler.ts";
 import type { Workers } from "./compaction/workers.ts";
 import type { Clock } from "./env/clock.ts";
 import { DescriptorCache } from "./env/descriptor-cache.ts";
@@ -11,15 +11,15 @@ import { EventLoopBudget } from "./env/event-loop-budget.ts";
 import { ReadLatencyMonitor } from "./env/read-latency.ts";
 import { EngineError, isShortage, shortageError } from "./errors.ts";
 import type { EngineScan } from "./iterator/scan.ts";
-import { ManifestChain } from "./manifest/manifest.ts";
-import { OpenTables, TableSet } from "./manifest/table-set.ts";
+import { RollingManifest } from "./manifest/manifest.ts";
+import { TableCache, TableSet } from "./manifest/table-set.ts";
 import type { ManifestState } from "./manifest/version.ts";
 import { SpareBuffers } from "./memtable/buffers.ts";
 import type { EngineSettings } from "./options.ts";
 import { PointReader } from "./read/point-reader.ts";
 import { SnapshotList } from "./read/snapshots.ts";
 import { LsmTree } from "./read/tree.ts";
-import type { Identity, Recovered } from "./recovery/recovery.ts";
+import type { DatabaseIdentity, RecoveryResult } from "./recovery/recovery.ts";
 import { BlockCache } from "./sstable/block-cache.ts";
 import { fileHeaderBytes } from "./wal/record.ts";
 import { GroupCommit } from "./write/group-commit.ts";
@@ -39,13 +39,13 @@ export interface Env {
 interface SharedState extends Env {
   readonly directory: string;
   readonly settings: EngineSettings;
-  readonly identity: Identity;
-  readonly report: Recovered["report"];
-  readonly sealedLogs: Recovered["sealedLogs"];
+  readonly identity: DatabaseIdentity;
+  readonly report: RecoveryResult["report"];
+  readonly sealedLogs: RecoveryResult["sealedLogs"];
   readonly turn: EventLoopBudget;
   readonly cache: BlockCache;
   readonly pace: ReadLatencyMonitor;
-  readonly files: OpenTables;
+  readonly files: TableCache;
   readonly descriptors: DescriptorCache;
   readonly tree: LsmTree;
   readonly snapshots: SnapshotList;
@@ -60,7 +60,7 @@ interface SharedState extends Env {
 interface WritePath {
   readonly segments: SegmentManager;
   readonly commit: GroupCommit;
-  readonly background: Background;
+  readonly background: JobScheduler;
 }
 
 export interface EngineComponents extends SharedState, WritePath {
@@ -73,7 +73,7 @@ export interface EngineComponents extends SharedState, WritePath {
 export function createComponents(
   env: Env,
   config: { readonly directory: string; readonly settings: EngineSettings },
-  recovered: Recovered,
+  recovered: RecoveryResult,
   lock: DiskLock | undefined,
 ): EngineComponents {
   const state = createSharedState(env, config, recovered);
@@ -81,7 +81,7 @@ export function createComponents(
   const manifest =
     recovered.manifest === undefined
       ? undefined
-      : new ManifestChain(recovered.manifest, {
+      : new RollingManifest(recovered.manifest, {
           disk,
           directory,
           rollBytes: settings.tuning.manifestRollBytes,
@@ -101,7 +101,7 @@ export function createComponents(
   if (!settings.readOnly) {
     // Flush a large recovered WAL in the background, so that later opens need not replay it.
     if (4 * tree.active.memtable.end > settings.memtableBytes) components.segments.sealActive(0);
-    components.background.compactSoon();
+    components.background.scheduleCompaction();
   }
   return components;
 }
@@ -109,7 +109,7 @@ export function createComponents(
 function createSharedState(
   env: Env,
   config: { readonly directory: string; readonly settings: EngineSettings },
-  recovered: Recovered,
+  recovered: RecoveryResult,
 ): SharedState {
   const { clock } = env;
   const turn = new EventLoopBudget(clock);
@@ -122,7 +122,7 @@ function createSharedState(
   };
   const cache = new BlockCache(settings.cacheBytes);
   const pace = new ReadLatencyMonitor(clock, { startsSlow: true });
-  const files = new OpenTables({ disk, directory, hashSeed, cache, pace });
+  const files = new TableCache({ disk, directory, hashSeed, cache, pace });
   const set = TableSet.of(files, recovered.version, { tails: recovered.tails });
   const { reserveBytes } = settings.tuning;
   let nextFile = recovered.nextFile;
@@ -149,7 +149,7 @@ function createSharedState(
 }
 
 /** These three components depend on each other, so they receive lazy accessors. */
-function createWritePath(state: SharedState, manifest: ManifestChain | undefined): WritePath {
+function createWritePath(state: SharedState, manifest: RollingManifest | undefined): WritePath {
   const { clock, turn, workers, space, snapshots } = state;
   const { hashSeed } = state.identity;
   const scheduleSync =
@@ -170,7 +170,7 @@ function createWritePath(state: SharedState, manifest: ManifestChain | undefined
     ...state,
   });
   const commit: GroupCommit = new GroupCommit({ host: segments, clock, turn });
-  const background: Background = new Background({
+  const background: JobScheduler = new JobScheduler({
     hashSeed,
     commit: () => commit,
     manifest,
@@ -225,7 +225,10 @@ function createIntervalSyncer(
 export async function shutDown(
   components: EngineComponents,
   calls: Iterable<Promise<void>>,
-  resources: { readonly manifest: ManifestChain | undefined; readonly lock: DiskLock | undefined },
+  resources: {
+    readonly manifest: RollingManifest | undefined;
+    readonly lock: DiskLock | undefined;
+  },
 ): Promise<void> {
   const { commit, background, files, tree, workers, scans } = components;
   try {
@@ -236,7 +239,7 @@ export async function shutDown(
     while (commit.hasStalledWrites && background.failure === undefined) {
       // If the flush fails, reject only the stalled writes. Accepted writes are still synced.
       await background
-        .flushed()
+        .waitForFlushes()
         .catch((cause) => commit.rejectStalledWrites(stalledWriteError(cause)));
       await commit.logRetry;
       await commit.waitForWrites();
@@ -249,7 +252,7 @@ export async function shutDown(
   } finally {
     await background.stop();
     files.removesObsolete = false;
-    await files.idle();
+    await files.waitForRemovals();
     // Release the tables instead of closing them. A running read could reopen a closed table and
     // leak its descriptor.
     tree.set.release();

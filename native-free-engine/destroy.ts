@@ -2,12 +2,12 @@
 
 import { currentName, parseFileName } from "./base/file-names.ts";
 import type { Disk } from "./env/disk.ts";
-import { refuseLevelDb } from "./recovery/foreign-database.ts";
+import { rejectForeignDatabase } from "./recovery/foreign-database.ts";
 
 /** Rejects with LOCKED if the database is in use. Does nothing if the directory is missing. */
 export async function destroyDatabase(disk: Disk, directory: string): Promise<void> {
   if (!disk.existsSync(directory)) return;
-  refuseLevelDb(disk, directory);
+  rejectForeignDatabase(disk, directory);
   const lock = await disk.lock(directory);
   try {
     const names = disk.listSync(directory);

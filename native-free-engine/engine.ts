@@ -24,7 +24,7 @@ import { createCheckpoint } from "./checkpoint.ts";
 import { pickRange } from "./compaction/picker.ts";
 import type { EngineComponents } from "./components.ts";
 import { EngineError, wrapSystemError } from "./errors.ts";
-import { boundsOf } from "./iterator/scan.ts";
+import { toScanBounds } from "./iterator/scan.ts";
 import type { SnapshotMark } from "./iterator/visibility.ts";
 import { type KeyBounds, overlaps } from "./manifest/version.ts";
 import {
@@ -184,17 +184,17 @@ export class LsmEngine implements Engine {
     while (!commit.flushGroup()) await commit.waitForWrites();
     if (commit.failure !== undefined) throw commit.failure;
     if (tree.active.memtable.keyCount > 0 && !segments.sealActive(0)) throw commit.failure;
-    await background.flushed();
+    await background.waitForFlushes();
   }
 
   async #compact(range: Range): Promise<void> {
     rejectUnknownOptions(range, rangeOptionNames);
-    const bounds = boundsOf(range);
+    const bounds = toScanBounds(range);
     await this.#flush();
     const { background, tree, snapshots, clock, takeNumber } = this.#components;
     const before = takeNumber();
     await this.#preloadTableProperties({ smallest: bounds.low, largest: bounds.high });
-    await background.compactBy(() => {
+    await background.runManualCompaction(() => {
       // A full compaction can take minutes, so let close() stop it between steps.
       this.#checkOpen();
       const holdsOld = ({ number }: TableMeta) =>
@@ -211,7 +211,7 @@ export class LsmEngine implements Engine {
     try {
       for (const handle of set.handles) {
         this.#checkOpen();
-        if (overlaps(handle.meta, bounds)) await handle.learnHoldsOld();
+        if (overlaps(handle.meta, bounds)) await handle.loadHasShadowedVersions();
       }
     } finally {
       set.release();

@@ -7,12 +7,12 @@ import { randomBytes } from "node:crypto";
 import { totalmem } from "node:os";
 import type { Engine, EngineOptions } from "./api.ts";
 import { absolutePath } from "./base/absolute-path.ts";
-import { hasThreads, loadThreads, threadWorkers } from "./compaction/thread-workers.ts";
+import { hasWorkerScript, preloadPiscina, threadWorkers } from "./compaction/thread-workers.ts";
 import { inlineWorkers } from "./compaction/workers.ts";
 import { nodeDisk } from "./env/node-disk.ts";
 import { systemClock } from "./env/system-clock.ts";
 import { openWithEnv } from "./open.ts";
-import type { Identity } from "./recovery/recovery.ts";
+import type { DatabaseIdentity } from "./recovery/recovery.ts";
 import type { SalvageReport } from "./repair/salvage.ts";
 import type { VerifyReport } from "./repair/verify.ts";
 import { loadFilterPackage } from "./sstable/bloom-filter.ts";
@@ -55,7 +55,7 @@ export type { VerifyProblem, VerifyReport } from "./repair/verify.ts";
 export async function openEngine(location: string, options: EngineOptions = {}): Promise<Engine> {
   const directory = absolutePath(location);
   const disk = nodeDisk();
-  const inline = options?.workers === false || options?.readOnly === true || !hasThreads(disk);
+  const inline = options?.workers === false || options?.readOnly === true || !hasWorkerScript(disk);
   const workers = inline ? inlineWorkers(disk, systemClock) : threadWorkers();
   const opened = openWithEnv({ disk, clock: systemClock, workers }, directory, options, {
     memoryBytes: process.constrainedMemory?.() || totalmem(),
@@ -63,7 +63,7 @@ export async function openEngine(location: string, options: EngineOptions = {}):
   });
   // Load what flushes need now: Node caches an import that failed during a descriptor shortage.
   // If loading fails here, the first flush reports it.
-  const load = inline ? loadFilterPackage : loadThreads;
+  const load = inline ? loadFilterPackage : preloadPiscina;
   const loaded = options?.readOnly === true ? undefined : load().catch(() => {});
   const [engine] = await Promise.all([opened, loaded]);
   return engine;
@@ -96,7 +96,7 @@ export async function destroyEngine(location: string): Promise<void> {
   return destroyDatabase(nodeDisk(), directory);
 }
 
-function newIdentity(): Identity {
+function newIdentity(): DatabaseIdentity {
   const random = randomBytes(20);
   return {
     databaseId: random.subarray(0, 16).toString("hex"),

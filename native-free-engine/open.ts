@@ -2,7 +2,7 @@
 import type { EngineOptions } from "./api.ts";
 import { parseFileName } from "./base/file-names.ts";
 import { loadHash } from "./base/hash.ts";
-import { namedWorkers } from "./compaction/workers.ts";
+import { withDirectorySyncs } from "./compaction/workers.ts";
 import { createComponents, type Env } from "./components.ts";
 import { LsmEngine } from "./engine.ts";
 import { withDirectorySyncGuard } from "./env/directory-sync-guard.ts";
@@ -10,13 +10,18 @@ import type { Disk } from "./env/disk.ts";
 import { formatMebibytes, isDiskFullError } from "./env/disk-space.ts";
 import { EngineError, isEngineError } from "./errors.ts";
 import { type EngineSettings, type EngineTuning, resolveEngineSettings } from "./options.ts";
-import { refuseLevelDb } from "./recovery/foreign-database.ts";
-import { findDatabase, type Identity, recover, recoverReadOnly } from "./recovery/recovery.ts";
+import { rejectForeignDatabase } from "./recovery/foreign-database.ts";
+import {
+  type DatabaseIdentity,
+  readDirectoryState,
+  recover,
+  recoverReadOnly,
+} from "./recovery/recovery.ts";
 
 /** Inputs that are not user options, and that tests can override. */
 export interface OpenContext {
   readonly memoryBytes: number;
-  readonly newIdentity: () => Identity;
+  readonly newIdentity: () => DatabaseIdentity;
   readonly tuning?: Partial<EngineTuning>;
 }
 
@@ -54,14 +59,14 @@ async function openReadWrite(
   context: OpenContext,
 ): Promise<LsmEngine> {
   const disk = withDirectorySyncGuard(baseEnv.disk);
-  const env = { ...baseEnv, disk, workers: namedWorkers(disk, baseEnv.workers) };
+  const env = { ...baseEnv, disk, workers: withDirectorySyncs(disk, baseEnv.workers) };
   if (!disk.existsSync(directory)) {
     // Throws DATABASE_MISSING unless `createIfMissing` is set.
-    findDatabase(disk, directory, settings);
+    readDirectoryState(disk, directory, settings);
     disk.makeDirectorySync(directory);
   }
   // Check before locking, because LevelDB also uses a file named LOCK.
-  refuseLevelDb(disk, directory);
+  rejectForeignDatabase(disk, directory);
   const lock = await disk.lock(directory);
   try {
     const recovered = await recover({ ...env, directory, settings, ...context });

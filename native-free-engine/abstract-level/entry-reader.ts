@@ -3,7 +3,7 @@
  * The iterator enforces `limit`, because buffered entries that a seek discards must not count.
  */
 import type { Pair, Range, Scan } from "../api.ts";
-import { boundsOf, isWithin, type ScanBounds } from "../iterator/scan.ts";
+import { isWithinBounds, type ScanBounds, toScanBounds } from "../iterator/scan.ts";
 import { abortError, toLevelError } from "./errors.ts";
 import {
   type LevelData,
@@ -51,7 +51,7 @@ export class EntryReader {
    */
   constructor(range: Range, options: EntryReaderOptions, open: () => Scan) {
     try {
-      this.#bounds = boundsOf(range);
+      this.#bounds = toScanBounds(range);
       this.#scan = open();
     } catch (error) {
       this.#scan = failedScan(error);
@@ -107,7 +107,7 @@ export class EntryReader {
     this.#bufferIndex = 0;
     this.#isFirstRead = true;
     try {
-      this.#ended = !isWithin(this.#bounds, target);
+      this.#ended = !isWithinBounds(this.#bounds, target);
       if (!this.#ended) this.#scan.seek(target);
     } catch (error) {
       throw toLevelError(error);

@@ -10,28 +10,28 @@ import { pathIn, tableName } from "../base/file-names.ts";
 import { keyBytesMax } from "../base/limits.ts";
 import type { Disk } from "../env/disk.ts";
 import { corruptionError, type EngineError } from "../errors.ts";
-import { Retention } from "../iterator/visibility.ts";
-import { bytesOf } from "../manifest/version.ts";
+import { VersionRetention } from "../iterator/visibility.ts";
+import { totalTableBytes } from "../manifest/version.ts";
 import { kindBits } from "../sstable/block.ts";
 import type { BuiltTable } from "../sstable/metadata.ts";
 import { TableWriter } from "../sstable/writer.ts";
-import { Inputs } from "./inputs.ts";
-import { type CompactionJob, handedOver, type JobResult, type KeyRange } from "./job.ts";
+import { CompactionInputs } from "./inputs.ts";
+import { type CompactionJob, type JobResult, type KeyRange, toJobOutputs } from "./job.ts";
 
 const entriesPerStep = 1000;
-const nothing = new Uint8Array(0);
+const emptyValue = new Uint8Array(0);
 /** Fraction by which an output table may exceed its even share of the input bytes. */
-const slack = 1 / 16;
+const tableSizeTolerance = 1 / 16;
 
 /** Yields wherever the caller may pause. The caller must sync the directory afterwards. */
 export function* compact(disk: Disk, job: CompactionJob): Generator<void, JobResult> {
-  const inputs = new Inputs(disk, job);
-  const outputs = new Outputs(disk, job);
+  const inputs = new CompactionInputs(disk, job);
+  const outputs = new CompactionOutputs(disk, job);
   try {
     const counts = yield* mergeAll(job, inputs, outputs);
-    const handed = handedOver(outputs.finish());
-    const bytesRead = Math.round(bytesOf(job.runs.flat()) / (job.part?.count ?? 1));
-    return { ...handed, ...counts, bytesRead, bytesWritten: bytesOf(handed.tables) };
+    const built = toJobOutputs(outputs.finish());
+    const bytesRead = Math.round(totalTableBytes(job.runs.flat()) / (job.part?.count ?? 1));
+    return { ...built, ...counts, bytesRead, bytesWritten: totalTableBytes(built.tables) };
   } catch (error) {
     outputs.abandon();
     throw error;
@@ -42,13 +42,13 @@ export function* compact(disk: Disk, job: CompactionJob): Generator<void, JobRes
 
 function* mergeAll(
   job: CompactionJob,
-  inputs: Inputs,
-  outputs: Outputs,
+  inputs: CompactionInputs,
+  outputs: CompactionOutputs,
 ): Generator<void, { entriesIn: number; entriesOut: number }> {
   const merge = inputs.start();
   const { buffers } = inputs;
-  const retention = new Retention(job.snapshots, job.now);
-  const deeper = new Deeper(job.deeper);
+  const retention = new VersionRetention(job.snapshots, job.now);
+  const deeper = new DeeperLevelRanges(job.deeper);
   let key = new Uint8Array(keyBytesMax);
   let previous = new Uint8Array(keyBytesMax);
   let previousLength = -1;
@@ -62,26 +62,36 @@ function* mergeAll(
     // The first key always counts as new, even if it is empty.
     const order =
       previousLength === -1 ? 1 : compareBytes(key, 0, length, previous, 0, previousLength);
-    if (order < 0) throw damagedInputs(job, "entries are out of order");
+    if (order < 0) throw corruptInputError(job, "entries are out of order");
     if (order > 0) retention.startKey();
-    const stored = columns.kind[at]!;
-    const kind = stored & kindBits;
+    const storedKind = columns.kind[at]!;
+    const kind = storedKind & kindBits;
     const sequence = columns.sequence[at]!;
     // Deeper levels only affect whether tombstones and expired values can be dropped.
-    const held = kind !== kindValue && deeper.mayHold(key, length);
-    const verdict = retention.judge(kind, sequence, columns.expiry[at]!, held);
-    if (verdict !== "drop") {
+    const mayExistDeeper = kind !== kindValue && deeper.mayContain(key, length);
+    const action = retention.decide(kind, sequence, columns.expiry[at]!, mayExistDeeper);
+    if (action !== "drop") {
       entriesOut += 1;
       const writer = outputs.writerFor(order > 0);
-      const kept = retention.storedSequence(sequence);
-      if (verdict === "tombstone") {
-        writer.addParts(key, 0, length, nothing, 0, 0, kindTombstone, kept, 0);
+      const storedSequence = retention.storedSequence(sequence);
+      if (action === "tombstone") {
+        writer.addParts(key, 0, length, emptyValue, 0, 0, kindTombstone, storedSequence, 0);
       } else {
         const valueAt = columns.valueAt[at]!;
         const valueLength = columns.valueLength[at]!;
         const expiry = columns.expiry[at]!;
         const { bytes } = columns;
-        writer.addParts(key, 0, length, bytes, valueAt, valueLength, stored, kept, expiry);
+        writer.addParts(
+          key,
+          0,
+          length,
+          bytes,
+          valueAt,
+          valueLength,
+          storedKind,
+          storedSequence,
+          expiry,
+        );
       }
       // Once a block is written, earlier entries no longer reference their input buffers.
       if (outputs.blocks !== blocks) {
@@ -94,39 +104,45 @@ function* mergeAll(
     previousLength = length;
     key = spare;
   }
-  if (job.part === undefined) countEntries(job, entriesIn);
+  if (job.part === undefined) checkEntryCount(job, entriesIn);
   return { entriesIn, entriesOut };
 }
 
 /** Throws CORRUPTION unless `entriesIn`, summed over all subcompactions, matches the inputs. */
-export function countEntries(job: CompactionJob, entriesIn: number): void {
+export function checkEntryCount(job: CompactionJob, entriesIn: number): void {
   const expected = job.runs.flat().reduce((sum, table) => sum + table.entries, 0);
   if (entriesIn === expected) return;
-  throw damagedInputs(job, `read ${entriesIn} entries, expected ${expected}: entry count mismatch`);
+  throw corruptInputError(
+    job,
+    `read ${entriesIn} entries, expected ${expected}: entry count mismatch`,
+  );
 }
 
 /** Error for corruption that cannot be attributed to a single input table. */
-function damagedInputs(job: CompactionJob, what: string): EngineError {
+function corruptInputError(job: CompactionJob, problem: string): EngineError {
   const names = job.runs.flat().map(({ number }) => tableName(number));
-  return corruptionError({ file: job.directory }, `${what} in one of ${names.join(", ")}`);
+  return corruptionError({ file: job.directory }, `${problem} in one of ${names.join(", ")}`);
 }
 
 /** Writes the output tables. Starts a new table at the first key boundary past the target size. */
-class Outputs {
+class CompactionOutputs {
   readonly #disk: Disk;
   readonly #job: CompactionJob;
   readonly #sequences: { readonly min: number; readonly max: number };
   readonly #tableBytes: number;
   readonly #built: BuiltTable[] = [];
   #writer: TableWriter | undefined;
-  #started = 0;
+  #tablesStarted = 0;
   #blocks = 0;
 
   constructor(disk: Disk, job: CompactionJob) {
     this.#disk = disk;
     this.#job = job;
     const inputs = job.runs.flat();
-    this.#tableBytes = evenBytes(bytesOf(inputs) / (job.part?.count ?? 1), job.tableBytes);
+    this.#tableBytes = balancedTableBytes(
+      totalTableBytes(inputs) / (job.part?.count ?? 1),
+      job.tableBytes,
+    );
     this.#sequences = {
       min: Math.min(...inputs.map((table) => table.minSequence)),
       max: Math.max(...inputs.map((table) => table.maxSequence)),
@@ -139,7 +155,7 @@ class Outputs {
   }
 
   finish(): readonly BuiltTable[] {
-    this.#endTable();
+    this.#finishTable();
     return this.#built;
   }
 
@@ -160,11 +176,11 @@ class Outputs {
    */
   writerFor(isNewKey: boolean): TableWriter {
     if (isNewKey && this.#writer !== undefined && this.#writer.bytes >= this.#tableBytes) {
-      if (this.#started < this.#job.numbers.length) this.#endTable();
+      if (this.#tablesStarted < this.#job.numbers.length) this.#finishTable();
     }
     if (this.#writer === undefined) {
       const { directory, numbers, shape } = this.#job;
-      const number = numbers[this.#started++];
+      const number = numbers[this.#tablesStarted++];
       assert(number !== undefined, "compaction job must have an output file number");
       const path = pathIn(directory, tableName(number));
       this.#writer = new TableWriter({ disk: this.#disk, path, number, shape });
@@ -172,7 +188,7 @@ class Outputs {
     return this.#writer;
   }
 
-  #endTable(): void {
+  #finishTable(): void {
     if (this.#writer !== undefined) {
       this.#built.push(this.#writer.finish(this.#sequences));
       this.#blocks += this.#writer.blocks;
@@ -185,13 +201,13 @@ class Outputs {
  * Returns a table size that splits `bytes` evenly. Splitting at exactly `tableBytes` can leave a
  * tiny last table, which costs as much to compact into the next level as a full one.
  */
-function evenBytes(bytes: number, tableBytes: number): number {
+function balancedTableBytes(bytes: number, tableBytes: number): number {
   const tables = Math.max(1, Math.round(bytes / tableBytes));
-  return Math.max(tableBytes, (bytes / tables) * (1 + slack));
+  return Math.max(tableBytes, (bytes / tables) * (1 + tableSizeTolerance));
 }
 
 /** Tests whether tables below the output level cover a key. Keys must be queried in order. */
-class Deeper {
+class DeeperLevelRanges {
   readonly #ranges: readonly KeyRange[];
   #next = 0;
 
@@ -199,16 +215,19 @@ class Deeper {
     this.#ranges = ranges;
   }
 
-  mayHold(key: Uint8Array, length: number): boolean {
+  mayContain(key: Uint8Array, length: number): boolean {
     const ranges = this.#ranges;
-    while (this.#next < ranges.length && side(ranges[this.#next]!.largest, key, length) < 0) {
+    while (
+      this.#next < ranges.length &&
+      compareBound(ranges[this.#next]!.largest, key, length) < 0
+    ) {
       this.#next += 1;
     }
     const range = ranges[this.#next];
-    return range !== undefined && side(range.smallest, key, length) <= 0;
+    return range !== undefined && compareBound(range.smallest, key, length) <= 0;
   }
 }
 
-function side(bound: Uint8Array, key: Uint8Array, length: number): number {
+function compareBound(bound: Uint8Array, key: Uint8Array, length: number): number {
   return compareBytes(bound, 0, bound.length, key, 0, length);
 }

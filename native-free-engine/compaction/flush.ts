@@ -6,7 +6,7 @@ import { readU64 } from "../base/bytes.ts";
 import { kindExpiring, kindTombstone } from "../base/cursor.ts";
 import { pathIn, tableName } from "../base/file-names.ts";
 import type { Disk } from "../env/disk.ts";
-import { Retention } from "../iterator/visibility.ts";
+import { VersionRetention } from "../iterator/visibility.ts";
 import { compareKeys, sortOperations, wordView } from "../memtable/sort-operations.ts";
 import { TableWriter } from "../sstable/writer.ts";
 import {
@@ -15,16 +15,16 @@ import {
   keyOffset,
   operationHeaderBytes,
 } from "../wal/operation.ts";
-import { type FlushJob, handedOver, type JobResult } from "./job.ts";
+import { type FlushJob, type JobResult, toJobOutputs } from "./job.ts";
 
 /** Entries between yields: about 0.5 ms of work. */
 const entriesPerStep = 1000;
-const nothing = new Uint8Array(0);
+const emptyValue = new Uint8Array(0);
 
 /** Yields wherever the caller may pause. The caller must sync the directory afterwards. */
 export function* flush(disk: Disk, job: FlushJob): Generator<void, JobResult> {
   const { arena } = job;
-  const offsets = operationsOf(arena, job.end);
+  const offsets = operationOffsets(arena, job.end);
   const entriesIn = offsets.length;
   yield;
   sortOperations(arena, offsets);
@@ -35,19 +35,19 @@ export function* flush(disk: Disk, job: FlushJob): Generator<void, JobResult> {
     yield* writeEntries(writer, job, arena, offsets);
     if (writer.entries === 0) {
       writer.abandon();
-      return { ...handedOver([]), entriesIn, entriesOut: 0, bytesRead: 0, bytesWritten: 0 };
+      return { ...toJobOutputs([]), entriesIn, entriesOut: 0, bytesRead: 0, bytesWritten: 0 };
     }
     const entriesOut = writer.entries;
     const built = writer.finish({ min: job.firstSequence, max: job.firstSequence + job.end });
     const bytesWritten = built.meta.bytes;
-    return { ...handedOver([built]), entriesIn, entriesOut, bytesRead: 0, bytesWritten };
+    return { ...toJobOutputs([built]), entriesIn, entriesOut, bytesRead: 0, bytesWritten };
   } catch (error) {
     writer.abandon();
     throw error;
   }
 }
 
-function operationsOf(arena: Uint8Array, end: number): Int32Array {
+function operationOffsets(arena: Uint8Array, end: number): Int32Array {
   let count = 0;
   forEachOperation(arena, end, () => {
     count += 1;
@@ -67,7 +67,7 @@ function* writeEntries(
   offsets: Int32Array,
 ): Generator<void, void> {
   const words = wordView(arena);
-  const retention = new Retention(job.snapshots, job.now);
+  const retention = new VersionRetention(job.snapshots, job.now);
   for (let i = 0; i < offsets.length; i++) {
     if (i % entriesPerStep === 0) yield;
     const operation = offsets[i]!;
@@ -80,15 +80,25 @@ function* writeEntries(
     const keyAt = keyOffset(operation, kind);
     const expiry = kind === kindExpiring ? readU64(arena, operation + operationHeaderBytes) : 0;
     const sequence = job.firstSequence + operation;
-    const verdict = retention.judge(kind, sequence, expiry, true);
-    if (verdict === "drop") continue;
-    const stored = retention.storedSequence(sequence);
-    if (verdict === "tombstone") {
-      writer.addParts(arena, keyAt, keyLength, nothing, 0, 0, kindTombstone, stored, 0);
+    const action = retention.decide(kind, sequence, expiry, true);
+    if (action === "drop") continue;
+    const storedSequence = retention.storedSequence(sequence);
+    if (action === "tombstone") {
+      writer.addParts(arena, keyAt, keyLength, emptyValue, 0, 0, kindTombstone, storedSequence, 0);
       continue;
     }
     const valueAt = keyAt + keyLength;
     const valueLength = words[(operation >>> 2) + 2]!;
-    writer.addParts(arena, keyAt, keyLength, arena, valueAt, valueLength, kind, stored, expiry);
+    writer.addParts(
+      arena,
+      keyAt,
+      keyLength,
+      arena,
+      valueAt,
+      valueLength,
+      kind,
+      storedSequence,
+      expiry,
+    );
   }
 }

@@ -6,7 +6,7 @@ import { assert } from "../base/assert.ts";
 import { headBytes, sharedPrefixBytes } from "../base/bytes.ts";
 import { pathIn, tableName } from "../base/file-names.ts";
 import type { Disk } from "../env/disk.ts";
-import { bytesOf, overlaps } from "../manifest/version.ts";
+import { overlaps, totalTableBytes } from "../manifest/version.ts";
 import { RunBuffers } from "../sstable/block-body.ts";
 import { BlockCache } from "../sstable/block-cache.ts";
 import { BlockColumns, type KeySpan } from "../sstable/block-columns.ts";
@@ -16,7 +16,7 @@ import { Table } from "../sstable/table.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
 import type { CompactionJob } from "./job.ts";
 
-export class Inputs {
+export class CompactionInputs {
   readonly buffers = new RunBuffers();
   readonly #disk: Disk;
   readonly #job: CompactionJob;
@@ -29,10 +29,10 @@ export class Inputs {
   }
 
   /** Opens the first table of each run. Call `close` even if this throws. */
-  start(): Merge {
+  start(): LoserTreeMerge {
     const { runs } = this.#job;
-    const skip = sharedByAll(runs.flat());
-    const span = this.#span();
+    const skip = commonPrefixLength(runs.flat());
+    const span = this.#keyRange();
     const options: RunOptions = {
       open: (meta) => this.#open(meta),
       buffers: this.buffers,
@@ -41,7 +41,7 @@ export class Inputs {
       keepsPacked: this.#keepsPacked(),
     };
     this.#runs = runs.map((run) => new InputRun(run, options));
-    return new Merge(this.#runs, skip);
+    return new LoserTreeMerge(this.#runs, skip);
   }
 
   close(): void {
@@ -59,18 +59,20 @@ export class Inputs {
     return compression === "values" && isSmall && snapshots.length === 0;
   }
 
-  #span(): KeySpan {
+  #keyRange(): KeySpan {
     const { index, count } = this.#job.part ?? { index: 0, count: 1 };
     return {
-      low: index === 0 ? undefined : this.#keyAt(index / count),
-      high: index === count - 1 ? undefined : this.#keyAt((index + 1) / count),
+      low: index === 0 ? undefined : this.#keyAtFraction(index / count),
+      high: index === count - 1 ? undefined : this.#keyAtFraction((index + 1) / count),
     };
   }
 
   /** Returns the key at about `fraction` (0 to 1) of the largest run's bytes. */
-  #keyAt(share: number): Uint8Array {
-    const largest = this.#job.runs.reduce((a, b) => (bytesOf(b) > bytesOf(a) ? b : a));
-    let bytes = share * bytesOf(largest);
+  #keyAtFraction(fraction: number): Uint8Array {
+    const largest = this.#job.runs.reduce((a, b) =>
+      totalTableBytes(b) > totalTableBytes(a) ? b : a,
+    );
+    let bytes = fraction * totalTableBytes(largest);
     const meta = largest.find((table) => {
       if (bytes < table.bytes) return true;
       bytes -= table.bytes;
@@ -134,7 +136,7 @@ class InputRun implements MergeSource {
   }
 }
 
-function sharedByAll(tables: readonly TableMeta[]): number {
+function commonPrefixLength(tables: readonly TableMeta[]): number {
   const first = tables[0]!.smallest;
   let shared = first.length;
   for (const { smallest, largest } of tables) {
@@ -152,9 +154,9 @@ export interface MergeSource {
 }
 
 /** Sorts after every key head, so an exhausted source loses every comparison. */
-const ended = Number.POSITIVE_INFINITY;
+const exhaustedHead = Number.POSITIVE_INFINITY;
 
-export class Merge {
+export class LoserTreeMerge {
   /** The current entry is at index `at` of this block. */
   columns: BlockColumns;
   at = 0;
@@ -162,11 +164,11 @@ export class Merge {
   readonly #sources: readonly MergeSource[];
   /** Per source: the key head of its next entry, and that entry's index in its block. */
   readonly #heads: Float64Array;
-  readonly #places: Int32Array;
+  readonly #entryIndexes: Int32Array;
   /** Per inner tree node (the root is 1): the source that lost the comparison at that node. */
   readonly #losers: Int32Array;
   /** Leading bytes known to be equal when two keys have equal heads. */
-  readonly #same: number;
+  readonly #equalPrefixBytes: number;
   #winner = 0;
 
   /** `sources` are ordered newest first. Key heads omit the common prefix of `skip` bytes. */
@@ -174,22 +176,22 @@ export class Merge {
     assert(sources.length > 0, "merge must have at least one source");
     this.#sources = sources;
     this.#heads = new Float64Array(sources.length);
-    this.#places = new Int32Array(sources.length);
+    this.#entryIndexes = new Int32Array(sources.length);
     this.#losers = new Int32Array(sources.length);
-    this.#same = skip + headBytes;
+    this.#equalPrefixBytes = skip + headBytes;
     this.columns = sources[0]!.columns;
-    for (let source = 0; source < sources.length; source++) this.#enter(source);
-    this.#show(this.#playAll(1));
+    for (let source = 0; source < sources.length; source++) this.#loadNextBlock(source);
+    this.#setWinner(this.#buildTree(1));
   }
 
   next(): void {
-    const place = this.at + 1;
+    const entryIndex = this.at + 1;
     let winner = this.#winner;
-    if (place < this.columns.to) {
-      this.#places[winner] = place;
-      this.#heads[winner] = this.columns.head[place]!;
+    if (entryIndex < this.columns.to) {
+      this.#entryIndexes[winner] = entryIndex;
+      this.#heads[winner] = this.columns.head[entryIndex]!;
     } else {
-      this.#enter(winner);
+      this.#loadNextBlock(winner);
     }
     const losers = this.#losers;
     for (let node = (winner + losers.length) >>> 1; node > 0; node >>>= 1) {
@@ -198,30 +200,30 @@ export class Merge {
       losers[node] = winner;
       winner = other;
     }
-    this.#show(winner);
+    this.#setWinner(winner);
   }
 
-  #enter(source: number): void {
+  #loadNextBlock(source: number): void {
     const from = this.#sources[source]!;
-    const isThere = from.nextBlock();
-    const place = from.columns.from;
-    this.#places[source] = place;
-    this.#heads[source] = isThere ? from.columns.head[place]! : ended;
+    const hasBlock = from.nextBlock();
+    const entryIndex = from.columns.from;
+    this.#entryIndexes[source] = entryIndex;
+    this.#heads[source] = hasBlock ? from.columns.head[entryIndex]! : exhaustedHead;
   }
 
-  #show(winner: number): void {
+  #setWinner(winner: number): void {
     this.#winner = winner;
-    this.at = this.#places[winner]!;
+    this.at = this.#entryIndexes[winner]!;
     this.columns = this.#sources[winner]!.columns;
-    this.isAtEnd = this.#heads[winner] === ended;
+    this.isAtEnd = this.#heads[winner] === exhaustedHead;
   }
 
   /** Builds the subtree at `node` and returns its winning source. */
-  #playAll(node: number): number {
+  #buildTree(node: number): number {
     const count = this.#losers.length;
     if (node >= count) return node - count;
-    const left = this.#playAll(2 * node);
-    const right = this.#playAll(2 * node + 1);
+    const left = this.#buildTree(2 * node);
+    const right = this.#buildTree(2 * node + 1);
     const isLeft = this.#isBefore(left, right);
     this.#losers[node] = isLeft ? right : left;
     return isLeft ? left : right;
@@ -230,14 +232,19 @@ export class Merge {
   #isBefore(a: number, b: number): boolean {
     const difference = this.#heads[a]! - this.#heads[b]!;
     if (difference !== 0) return difference < 0;
-    const side = this.#compare(a, b);
-    return side === 0 ? a < b : side < 0;
+    const order = this.#compare(a, b);
+    return order === 0 ? a < b : order < 0;
   }
 
   /** Breaks a tie between equal key heads by comparing the remaining bytes. */
   #compare(a: number, b: number): number {
     const { columns } = this.#sources[a]!;
     const other = this.#sources[b]!.columns;
-    return columns.compare(this.#places[a]!, other, this.#places[b]!, this.#same);
+    return columns.compare(
+      this.#entryIndexes[a]!,
+      other,
+      this.#entryIndexes[b]!,
+      this.#equalPrefixBytes,
+    );
   }
 }

@@ -42,11 +42,11 @@ export interface CompactionJob extends JobBase {
   /** Sorted key ranges of the tables below the output level. Tombstones in them must be kept. */
   readonly deeper: readonly KeyRange[];
   /** Restricts the job to a part of the key range (subcompactions.ts). */
-  readonly part?: Part;
+  readonly part?: Subcompaction;
 }
 
 /** Selects one of `count` key ranges of similar size. `index` starts at 0. */
-export interface Part {
+export interface Subcompaction {
   readonly index: number;
   readonly count: number;
 }
@@ -63,7 +63,7 @@ export interface JobResult {
 }
 
 /** Splits off the index and filter data, so that versions and later jobs do not carry it. */
-export function handedOver(built: readonly BuiltTable[]): Pick<JobResult, "tables" | "tails"> {
+export function toJobOutputs(built: readonly BuiltTable[]): Pick<JobResult, "tables" | "tails"> {
   return {
     tables: built.map(({ meta }) => meta),
     tails: new Map(built.map(({ meta, tail }) => [meta.number, tail])),

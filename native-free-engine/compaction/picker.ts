@@ -9,11 +9,11 @@
 import { compare } from "../base/bytes.ts";
 import { levelCount } from "../base/limits.ts";
 import {
-  bytesOf,
-  overlapping,
-  overlapSpan,
+  overlapIndexRange,
+  overlappingTables,
   overlaps,
   type RemovedTable,
+  totalTableBytes,
   type Version,
 } from "../manifest/version.ts";
 import type { LevelLimits } from "../options.ts";
@@ -25,7 +25,7 @@ export interface PickState {
   readonly cursors: (Uint8Array | undefined)[];
 }
 
-export type Plan =
+export type CompactionPlan =
   | {
       readonly kind: "merge";
       readonly from: number;
@@ -43,7 +43,7 @@ export type Plan =
     };
 
 /** Above this tombstone ratio a table's size counts double, since compacting it frees space. */
-const tombstoneShare = 0.3;
+const heavyTombstoneRatio = 0.3;
 /** Input limit for one step of a manual compaction. A step always takes at least one table. */
 const stepBytesMax = 256 << 20;
 /**
@@ -53,7 +53,7 @@ const stepBytesMax = 256 << 20;
 const debtSlowAt = 8;
 const debtStopAt = 32;
 
-export interface RangeState {
+export interface ManualCompactionState {
   readonly now: number;
   /** A file number allocated when the manual compaction began. Lower numbers predate it. */
   readonly before: number;
@@ -62,32 +62,34 @@ export interface RangeState {
 }
 
 /** Whether to rewrite a table instead of moving it, because a rewrite may drop entries. */
-type MustRead = (version: Version, to: number, table: TableMeta) => boolean;
+type RewritePredicate = (version: Version, to: number, table: TableMeta) => boolean;
 
 /** Plans a compaction of the level with the highest score of at least 1. Updates `state`. */
 export function pickCompaction(
   version: Version,
   limits: LevelLimits,
   state: PickState,
-): Plan | undefined {
-  let urgent = -1;
+): CompactionPlan | undefined {
+  let bestLevel = -1;
   let highest = 0;
   for (let level = 0; level < levelCount - 1; level++) {
-    const score = scoreOf(version, level, limits);
+    const score = compactionScore(version, level, limits);
     if (score < 1 || score <= highest) continue;
-    urgent = level;
+    bestLevel = level;
     highest = score;
   }
-  if (urgent === -1) return undefined;
-  return urgent === 0 ? pickFresh(version, version.levels[0]!) : pickFrom(version, urgent, state);
+  if (bestLevel === -1) return undefined;
+  return bestLevel === 0
+    ? pickLevel0(version, version.levels[0]!)
+    : pickMinOverlap(version, bestLevel, state);
 }
 
 /** A level's size relative to its target. A score of 1 or more triggers compaction. */
-export function scoreOf(version: Version, level: number, limits: LevelLimits): number {
+export function compactionScore(version: Version, level: number, limits: LevelLimits): number {
   const tables = version.levels[level]!;
   if (level === 0) return tables.length / limits.l0Trigger;
   let bytes = 0;
-  for (const table of tables) bytes += weightOf(table);
+  for (const table of tables) bytes += compensatedBytes(table);
   return bytes / targetBytes(level, limits);
 }
 
@@ -95,18 +97,18 @@ export function scoreOf(version: Version, level: number, limits: LevelLimits): n
  * Plans a compaction for an idle database. Empties level 0 first, because each of its tables slows
  * every read, then merges tombstone-heavy tables into the tables below them.
  */
-export function pickIdle(version: Version): Plan | undefined {
-  const fresh = version.levels[0]!;
-  if (fresh.length > 0) return pickFresh(version, fresh);
+export function pickIdle(version: Version): CompactionPlan | undefined {
+  const level0 = version.levels[0]!;
+  if (level0.length > 0) return pickLevel0(version, level0);
   for (let level = 1; level < levelCount - 1; level++) {
     const below = version.levels[level + 1]!;
     if (below.length === 0) continue;
-    const useful = version.levels[level]!.find((table) => {
-      if (!isDense(table)) return false;
-      const [from, to] = overlapSpan(below, table);
+    const candidate = version.levels[level]!.find((table) => {
+      if (!isTombstoneHeavy(table)) return false;
+      const [from, to] = overlapIndexRange(below, table);
       return from < to;
     });
-    if (useful !== undefined) return descend(version, level, [useful]);
+    if (candidate !== undefined) return planIntoNextLevel(version, level, [candidate]);
   }
   return undefined;
 }
@@ -120,25 +122,25 @@ export function pickIdle(version: Version): Plan | undefined {
 export function pickRange(
   version: Version,
   bounds: { readonly low: Uint8Array | undefined; readonly high: Uint8Array | undefined },
-  state: RangeState,
-): Plan | undefined {
-  const mayLose: MustRead = (_version, _to, table) =>
+  state: ManualCompactionState,
+): CompactionPlan | undefined {
+  const mayDropEntries: RewritePredicate = (_version, _to, table) =>
     table.tombstones > 0 || table.firstExpiry > 0 || state.holdsOld?.(table) === true;
   const within = { smallest: bounds.low, largest: bounds.high };
-  const fresh = version.levels[0]!.filter((table) => table.number < state.before);
-  if (fresh.some((table) => overlaps(table, within))) {
-    const inside = fresh.findLast((table) => overlaps(table, within))!;
-    return pickFresh(version, fresh, inside, mayLose);
+  const level0 = version.levels[0]!.filter((table) => table.number < state.before);
+  if (level0.some((table) => overlaps(table, within))) {
+    const inside = level0.findLast((table) => overlaps(table, within))!;
+    return pickLevel0(version, level0, inside, mayDropEntries);
   }
   const touched = version.levels.map((tables, level) =>
-    level === 0 ? [] : overlapping(tables, within.smallest, within.largest),
+    level === 0 ? [] : overlappingTables(tables, within.smallest, within.largest),
   );
   const highest = touched.findIndex((tables) => tables.length > 0);
   const lowest = touched.findLastIndex((tables) => tables.length > 0);
   if (highest === -1) return undefined;
   if (highest < lowest) {
-    const step = firstStep(touched[highest]!, version.levels[highest + 1]!);
-    return descend(version, highest, step, mayLose);
+    const step = nextStepInputs(touched[highest]!, version.levels[highest + 1]!);
+    return planIntoNextLevel(version, highest, step, mayDropEntries);
   }
   const stale = touched[lowest]!.find(
     (table) =>
@@ -147,126 +149,133 @@ export function pickRange(
         (table.firstExpiry > 0 && table.firstExpiry <= state.now) ||
         state.holdsOld?.(table) === true),
   );
-  return stale === undefined ? undefined : merge(version, lowest, lowest, [[stale]], []);
+  return stale === undefined ? undefined : planMerge(version, lowest, lowest, [[stale]], []);
 }
 
 /**
  * Returns the write stall intensity, from 0 (none) to 1 (maximum), based on the level 0 table count
  * (including pending flushes) and on the compaction debt of deeper levels.
  */
-export function pressure(version: Version, limits: LevelLimits, waitingFlushes: number): number {
-  const fresh = version.levels[0]!.length;
-  const excess = fresh < limits.l0SlowAt ? 0 : fresh + waitingFlushes - limits.l0SlowAt;
-  const length = excess / (limits.l0StopAt - limits.l0SlowAt);
+export function writePressure(
+  version: Version,
+  limits: LevelLimits,
+  waitingFlushes: number,
+): number {
+  const level0 = version.levels[0]!.length;
+  const excess = level0 < limits.l0SlowAt ? 0 : level0 + waitingFlushes - limits.l0SlowAt;
+  const level0Pressure = excess / (limits.l0StopAt - limits.l0SlowAt);
   let debtBytes = 0;
   for (let level = 1; level < levelCount - 1; level++) {
-    debtBytes += Math.max(0, bytesOf(version.levels[level]!) - targetBytes(level, limits));
+    debtBytes += Math.max(0, totalTableBytes(version.levels[level]!) - targetBytes(level, limits));
   }
   const debt = (debtBytes / limits.baseBytes - debtSlowAt) / (debtStopAt - debtSlowAt);
-  return Math.min(1, Math.max(0, length, debt));
+  return Math.min(1, Math.max(0, level0Pressure, debt));
 }
 
 /**
  * Plans a compaction of `first` (default: the oldest table) and all level 0 tables that overlap it
  * transitively. `level0` is ordered newest first and may omit only the newest tables.
  */
-function pickFresh(
+function pickLevel0(
   version: Version,
-  fresh: readonly TableMeta[],
-  first = fresh.at(-1)!,
-  mustRead: MustRead = wouldLose,
-): Plan {
-  const group = connectedWith(fresh, first);
+  level0: readonly TableMeta[],
+  first = level0.at(-1)!,
+  shouldRewrite: RewritePredicate = wouldDropTombstones,
+): CompactionPlan {
+  const group = transitiveOverlaps(level0, first);
   const below = version.levels[1]!;
-  const { smallest, largest } = hull(group);
-  const reached = overlapping(below, smallest, largest);
-  const alone = group.length === 1 && reached.length === 0;
-  if (alone && !mustRead(version, 1, first)) return { kind: "move", from: 0, to: 1, table: first };
+  const { smallest, largest } = boundingRange(group);
+  const overlapped = overlappingTables(below, smallest, largest);
+  const isMovable = group.length === 1 && overlapped.length === 0;
+  if (isMovable && !shouldRewrite(version, 1, first))
+    return { kind: "move", from: 0, to: 1, table: first };
   const runs = group.map((table) => [table]);
-  return merge(version, 0, 1, runs, reached);
+  return planMerge(version, 0, 1, runs, overlapped);
 }
 
 /** Picks the table with the lowest overlap ratio with the next level. Ties go round-robin. */
-function pickFrom(version: Version, level: number, state: PickState): Plan {
+function pickMinOverlap(version: Version, level: number, state: PickState): CompactionPlan {
   const tables = version.levels[level]!;
-  const overlapBytes = bytesBelow(tables, version.levels[level + 1]!);
+  const overlapBytes = nextLevelOverlapBytes(tables, version.levels[level + 1]!);
   const cursor = state.cursors[level];
   const [start] =
-    cursor === undefined ? [0] : overlapSpan(tables, { smallest: cursor, largest: undefined });
+    cursor === undefined
+      ? [0]
+      : overlapIndexRange(tables, { smallest: cursor, largest: undefined });
   let best = -1;
-  let least = Number.POSITIVE_INFINITY;
+  let bestRatio = Number.POSITIVE_INFINITY;
   for (let i = 0; i < tables.length; i++) {
     const at = (start + i) % tables.length;
-    const ratio = overlapBytes[at]! / Math.max(1, weightOf(tables[at]!));
-    if (ratio >= least) continue;
-    least = ratio;
+    const ratio = overlapBytes[at]! / Math.max(1, compensatedBytes(tables[at]!));
+    if (ratio >= bestRatio) continue;
+    bestRatio = ratio;
     best = at;
   }
   const table = tables[best]!;
   state.cursors[level] = tables[(best + 1) % tables.length]!.smallest;
-  return descend(version, level, [table]);
+  return planIntoNextLevel(version, level, [table]);
 }
 
 /** Plans a trivial move of adjacent tables to the next level if possible, or else a merge. */
-function descend(
+function planIntoNextLevel(
   version: Version,
   level: number,
   tables: readonly TableMeta[],
-  mustRead: MustRead = wouldLose,
-): Plan {
-  const { smallest, largest } = hull(tables);
-  const reached = overlapping(version.levels[level + 1]!, smallest, largest);
+  shouldRewrite: RewritePredicate = wouldDropTombstones,
+): CompactionPlan {
+  const { smallest, largest } = boundingRange(tables);
+  const overlapped = overlappingTables(version.levels[level + 1]!, smallest, largest);
   const table = tables[0]!;
-  if (tables.length === 1 && reached.length === 0 && !mustRead(version, level + 1, table)) {
+  if (tables.length === 1 && overlapped.length === 0 && !shouldRewrite(version, level + 1, table)) {
     return { kind: "move", from: level, to: level + 1, table };
   }
-  return merge(version, level, level + 1, [tables], reached);
+  return planMerge(version, level, level + 1, [tables], overlapped);
 }
 
-function merge(
+function planMerge(
   version: Version,
   from: number,
   to: number,
   upper: readonly (readonly TableMeta[])[],
-  reached: readonly TableMeta[],
-): Plan {
+  overlapped: readonly TableMeta[],
+): CompactionPlan {
   const above = upper.flat();
   return {
     kind: "merge",
     from,
     to,
-    runs: reached.length === 0 ? upper : [...upper, reached],
+    runs: overlapped.length === 0 ? upper : [...upper, overlapped],
     removed: [
       ...above.map(({ number }) => ({ level: from, number })),
-      ...reached.map(({ number }) => ({ level: to, number })),
+      ...overlapped.map(({ number }) => ({ level: to, number })),
     ],
-    deeper: rangesBelow(version, to, hull([...above, ...reached])),
+    deeper: rangesBelow(version, to, boundingRange([...above, ...overlapped])),
   };
 }
 
 /** True for a tombstone-heavy table with no data below it. A move would keep the tombstones. */
-function wouldLose(version: Version, to: number, table: TableMeta): boolean {
-  return isDense(table) && rangesBelow(version, to, table).length === 0;
+function wouldDropTombstones(version: Version, to: number, table: TableMeta): boolean {
+  return isTombstoneHeavy(table) && rangesBelow(version, to, table).length === 0;
 }
 
 /** Returns `first` and all tables that overlap it transitively, newest first. */
-function connectedWith(fresh: readonly TableMeta[], first: TableMeta): readonly TableMeta[] {
+function transitiveOverlaps(level0: readonly TableMeta[], first: TableMeta): readonly TableMeta[] {
   let group: readonly TableMeta[] = [first];
   for (;;) {
     // The group's key ranges have no gaps, so testing against their union is exact.
-    const reach = hull(group);
-    const wider = fresh.filter((table) => overlaps(table, reach));
+    const groupRange = boundingRange(group);
+    const wider = level0.filter((table) => overlaps(table, groupRange));
     if (wider.length === group.length) return wider;
     group = wider;
   }
 }
 
 /** Returns the leading tables that fit in `stepBytesMax`, counting their next-level overlap. */
-function firstStep(
+function nextStepInputs(
   tables: readonly TableMeta[],
   below: readonly TableMeta[],
 ): readonly TableMeta[] {
-  const overlapBytes = bytesBelow(tables, below);
+  const overlapBytes = nextLevelOverlapBytes(tables, below);
   // A table without overlap is taken alone, to allow a trivial move.
   if (overlapBytes[0] === 0) return tables.slice(0, 1);
   let bytes = 0;
@@ -280,7 +289,10 @@ function firstStep(
 }
 
 /** For each table, the total size of the tables that it overlaps in the next level. */
-function bytesBelow(tables: readonly TableMeta[], below: readonly TableMeta[]): Float64Array {
+function nextLevelOverlapBytes(
+  tables: readonly TableMeta[],
+  below: readonly TableMeta[],
+): Float64Array {
   const sums = new Float64Array(tables.length);
   let at = 0;
   for (let i = 0; i < tables.length; i++) {
@@ -300,7 +312,7 @@ function bytesBelow(tables: readonly TableMeta[], below: readonly TableMeta[]): 
 function rangesBelow(version: Version, level: number, bounds: KeyRange): readonly KeyRange[] {
   const tables = version.levels
     .slice(level + 1)
-    .flatMap((below) => overlapping(below, bounds.smallest, bounds.largest))
+    .flatMap((below) => overlappingTables(below, bounds.smallest, bounds.largest))
     .sort((a, b) => compare(a.smallest, b.smallest));
   const joined: { smallest: Uint8Array; largest: Uint8Array }[] = [];
   for (const { smallest, largest } of tables) {
@@ -314,7 +326,7 @@ function rangesBelow(version: Version, level: number, bounds: KeyRange): readonl
   return joined;
 }
 
-function hull(tables: readonly TableMeta[]): KeyRange {
+function boundingRange(tables: readonly TableMeta[]): KeyRange {
   let { smallest, largest } = tables[0]!;
   for (const table of tables) {
     if (compare(table.smallest, smallest) < 0) smallest = table.smallest;
@@ -323,12 +335,12 @@ function hull(tables: readonly TableMeta[]): KeyRange {
   return { smallest, largest };
 }
 
-function isDense(table: TableMeta): boolean {
-  return table.tombstones > tombstoneShare * table.entries;
+function isTombstoneHeavy(table: TableMeta): boolean {
+  return table.tombstones > heavyTombstoneRatio * table.entries;
 }
 
-function weightOf(table: TableMeta): number {
-  return isDense(table) ? 2 * table.bytes : table.bytes;
+function compensatedBytes(table: TableMeta): number {
+  return isTombstoneHeavy(table) ? 2 * table.bytes : table.bytes;
 }
 
 function targetBytes(level: number, limits: LevelLimits): number {

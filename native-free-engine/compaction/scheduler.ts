@@ -11,9 +11,15 @@ import { type DiskSpaceMonitor, formatMebibytes, isDiskFullError } from "../env/
 import { ShortageRetries } from "../env/shortage-retries.ts";
 import { EngineError, isShortage, shortageError, wrapSystemError } from "../errors.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
-import type { ManifestChain } from "../manifest/manifest.ts";
-import { type OpenTables, TableSet } from "../manifest/table-set.ts";
-import { applyEdit, bytesOf, type Edit, rawBytesOf, type Version } from "../manifest/version.ts";
+import type { RollingManifest } from "../manifest/manifest.ts";
+import { type TableCache, TableSet } from "../manifest/table-set.ts";
+import {
+  applyEdit,
+  estimateUncompressedBytes,
+  totalTableBytes,
+  type Version,
+  type VersionEdit,
+} from "../manifest/version.ts";
 import type { SpareBuffers } from "../memtable/buffers.ts";
 import type { Segment } from "../memtable/memtable.ts";
 import { codecForLevel, type EngineSettings } from "../options.ts";
@@ -21,20 +27,26 @@ import type { LsmTree } from "../read/tree.ts";
 import type { Tails } from "../sstable/metadata.ts";
 import type { GroupCommit } from "../write/group-commit.ts";
 import type { Job, JobResult } from "./job.ts";
-import { type PickState, type Plan, pickCompaction, pickIdle, pressure } from "./picker.ts";
-import { partsOf, runParts } from "./subcompactions.ts";
+import {
+  type CompactionPlan,
+  type PickState,
+  pickCompaction,
+  pickIdle,
+  writePressure,
+} from "./picker.ts";
+import { runSubcompactions, splitCompaction } from "./subcompactions.ts";
 import type { Workers } from "./workers.ts";
 
 const diskFullRetryMs = 500;
 /** Initial throughput estimate, and the weight of a new sample in its moving average. */
-const rateAtFirst = 100_000;
+const initialBytesPerMs = 100_000;
 const rateWeight = 0.3;
 /** Attempts per flush or compaction. Retrying is safe because a failed job keeps its inputs. */
-const triesMax = 2;
+const attemptsMax = 2;
 /** Minimum delay before a write resumes jobs that ran out of file descriptors or threads. */
 const resumeAfterMs = 500;
 
-export interface BackgroundParts {
+export interface JobSchedulerDeps {
   readonly directory: string;
   readonly settings: EngineSettings;
   readonly hashSeed: number;
@@ -43,10 +55,10 @@ export interface BackgroundParts {
   readonly tree: LsmTree;
   readonly space: DiskSpaceMonitor;
   readonly commit: () => GroupCommit;
-  readonly files: OpenTables;
+  readonly files: TableCache;
   readonly descriptors: DescriptorCache;
   /** Undefined in read-only mode, where no background jobs run. */
-  readonly manifest: ManifestChain | undefined;
+  readonly manifest: RollingManifest | undefined;
   readonly takeNumber: () => number;
   readonly snapshots: () => SnapshotMark[];
   /** Called once a segment's operations are durable in tables. */
@@ -55,8 +67,8 @@ export interface BackgroundParts {
   readonly nextFile: () => number;
 }
 
-export class Background {
-  readonly #parts: BackgroundParts;
+export class JobScheduler {
+  readonly #deps: JobSchedulerDeps;
   readonly counters = {
     flushes: 0,
     flushBytesWritten: 0,
@@ -65,39 +77,39 @@ export class Background {
     compactionBytesWritten: 0,
     trivialMoves: 0,
   };
-  readonly #quiet: Quiet;
-  readonly #room: MergeRoom;
+  readonly #idleDetector: IdleDetector;
+  readonly #compactionSpace: CompactionSpace;
   readonly #pickState: PickState = { cursors: [] };
   #flushing: Promise<void> | undefined;
   #compacting: Promise<void> | undefined;
-  #edits: Promise<void> = Promise.resolve();
-  #manual = 0;
+  #editQueue: Promise<void> = Promise.resolve();
+  #manualCompactions = 0;
   #stopping = false;
   /** Set while the engine closes: flushes continue, but no compaction starts. */
   #draining = false;
   /** The disk-full error that stopped flushing during close. */
-  #noRoom: { readonly error: unknown } | undefined;
+  #diskFull: { readonly error: unknown } | undefined;
   readonly #retries: Record<Job["kind"], ShortageRetries>;
   /**
    * The resource shortage that paused each job kind. No retry timer runs, so the process can exit.
    */
   readonly #pausedBy = new Map<Job["kind"], unknown>();
   #pausedAt = 0;
-  #idleAsked = false;
+  #isIdleCheckScheduled = false;
   #failure: Error | undefined;
   #pressure = 0;
   /** Throughput of flushes and of level 0 compactions, in bytes per millisecond. */
-  #flushRate = rateAtFirst;
-  #compactRate = rateAtFirst;
+  #flushRate = initialBytesPerMs;
+  #compactRate = initialBytesPerMs;
 
-  constructor(parts: BackgroundParts) {
-    this.#parts = parts;
+  constructor(deps: JobSchedulerDeps) {
+    this.#deps = deps;
     this.#retries = {
-      flush: new ShortageRetries(parts.clock),
-      compaction: new ShortageRetries(parts.clock),
+      flush: new ShortageRetries(deps.clock),
+      compaction: new ShortageRetries(deps.clock),
     };
-    this.#quiet = new Quiet(parts);
-    this.#room = new MergeRoom(parts.space);
+    this.#idleDetector = new IdleDetector(deps);
+    this.#compactionSpace = new CompactionSpace(deps.space);
   }
 
   get isStopping(): boolean {
@@ -110,15 +122,15 @@ export class Background {
 
   /** Number of pending or running flushes, plus 1 if a compaction is running. */
   get jobs(): number {
-    return this.#parts.tree.sealed.length + (this.#compacting === undefined ? 0 : 1);
+    return this.#deps.tree.sealed.length + (this.#compacting === undefined ? 0 : 1);
   }
 
   /**
    * Write stall per written byte, proportional to the flush or compaction backlog. At half the
    * backlog limit, writes are admitted at the rate at which background jobs process them.
    */
-  get holdMsPerByte(): number {
-    const { tree, settings } = this.#parts;
+  get stallMsPerByte(): number {
+    const { tree, settings } = this.#deps;
     const compacting = (2 * this.#pressure) / this.#compactRate;
     if (tree.sealed.length < settings.tuning.sealedMax) return compacting;
     // This is the last free memtable. Slow writes gradually instead of blocking when it is full.
@@ -128,72 +140,72 @@ export class Background {
 
   /** Restarts work that was paused by a shortage of descriptors or threads. */
   onWritten(): void {
-    if (this.#pausedBy.size === 0 || this.#since(this.#pausedAt) < resumeAfterMs) return;
-    this.flushSoon();
-    this.compactSoon();
+    if (this.#pausedBy.size === 0 || this.#elapsedSince(this.#pausedAt) < resumeAfterMs) return;
+    this.scheduleFlush();
+    this.scheduleCompaction();
   }
 
   /** Starts flushing the sealed segments, unless a flush is already running. */
-  flushSoon(): void {
+  scheduleFlush(): void {
     if (this.#flushing !== undefined || this.#stopping) return;
-    if (this.#failure !== undefined || this.#noRoom !== undefined) return;
+    if (this.#failure !== undefined || this.#diskFull !== undefined) return;
     this.#pausedBy.delete("flush");
     this.#flushing = this.#flushAll().finally(() => {
       this.#flushing = undefined;
       if (this.#pausedBy.has("flush")) {
-        this.#parts.commit().rejectStalledWrites(shortageError(this.#pausedBy.get("flush")));
+        this.#deps.commit().rejectStalledWrites(shortageError(this.#pausedBy.get("flush")));
         return;
       }
       // A segment may have been sealed after the flush loop exited.
-      if (this.#parts.tree.sealed.length > 0) this.flushSoon();
+      if (this.#deps.tree.sealed.length > 0) this.scheduleFlush();
     });
   }
 
   /** Starts compacting if any level needs it and no compaction is running. */
-  compactSoon(): void {
-    if (this.#compacting !== undefined || this.#manual > 0) return;
+  scheduleCompaction(): void {
+    if (this.#compacting !== undefined || this.#manualCompactions > 0) return;
     if (this.#draining || this.#failure !== undefined) return;
     this.#pausedBy.delete("compaction");
     this.#compacting = this.#compactAll().finally(() => {
       this.#compacting = undefined;
       if (this.#pausedBy.has("compaction")) return;
-      this.#askIdle();
+      this.#scheduleIdleCheck();
       // A flush may have finished after the compaction loop exited.
-      if (this.#nextPlan() !== undefined) this.compactSoon();
+      if (this.#nextPlan() !== undefined) this.scheduleCompaction();
     });
   }
 
   /** Runs plans from `next` until it returns undefined. Automatic compactions wait meanwhile. */
-  async compactBy(next: () => Plan | undefined): Promise<void> {
-    this.#manual += 1;
+  async runManualCompaction(next: () => CompactionPlan | undefined): Promise<void> {
+    this.#manualCompactions += 1;
     try {
       while (this.#compacting !== undefined) await this.#compacting;
-      const own = (async () => {
+      const running = (async () => {
         for (let plan = next(); plan !== undefined && !this.#stopping; plan = next()) {
-          await this.#carryOut(plan);
+          await this.#executePlan(plan);
         }
       })();
-      this.#compacting = own.then(
+      this.#compacting = running.then(
         () => {},
         () => {},
       );
       try {
-        await own;
+        await running;
       } finally {
         this.#compacting = undefined;
       }
     } finally {
-      this.#manual -= 1;
-      this.compactSoon();
+      this.#manualCompactions -= 1;
+      this.scheduleCompaction();
     }
   }
 
   /** Resolves when all sealed segments are flushed. Rejects if flushing fails or is paused. */
-  async flushed(): Promise<void> {
-    while (this.#parts.tree.sealed.length > 0) {
+  async waitForFlushes(): Promise<void> {
+    while (this.#deps.tree.sealed.length > 0) {
       if (this.#failure !== undefined) throw this.#failure;
-      if (this.#noRoom !== undefined) throw this.#noRoom.error;
-      this.flushSoon();
+      if (this.#diskFull !== undefined) throw this.#diskFull.error;
+      this.scheduleFlush();
       await this.#flushing;
       if (this.#pausedBy.has("flush")) throw this.#pausedBy.get("flush");
     }
@@ -210,20 +222,20 @@ export class Background {
     this.#draining = true;
     this.#stopping = true;
     await Promise.allSettled([this.#flushing, this.#compacting]);
-    await this.#edits;
+    await this.#editQueue;
   }
 
   /** Appends an edit to the manifest, then installs the resulting version. */
-  install(edit: Edit, tails?: Tails): Promise<void> {
-    const done = this.#edits.then(async () => {
-      const { tree, files, manifest, nextFile } = this.#parts;
+  install(edit: VersionEdit, tails?: Tails): Promise<void> {
+    const done = this.#editQueue.then(async () => {
+      const { tree, files, manifest, nextFile } = this.#deps;
       assert(manifest !== undefined, "cannot edit the manifest of a read-only database");
       const version = applyEdit(tree.set.version, edit);
       await manifest.append({ nextFile: nextFile(), ...edit });
       tree.replaceTableSet(TableSet.of(files, version, { previous: tree.set, tails }));
-      this.#measurePressure();
+      this.#updateWritePressure();
     });
-    this.#edits = done.then(
+    this.#editQueue = done.then(
       () => {},
       () => {},
     );
@@ -231,29 +243,29 @@ export class Background {
   }
 
   async #flushAll(): Promise<void> {
-    const { tree } = this.#parts;
-    for (let tries = 1; tree.sealed.length > 0 && !this.#stopping; ) {
+    const { tree } = this.#deps;
+    for (let attempts = 1; tree.sealed.length > 0 && !this.#stopping; ) {
       const segment = tree.sealed.at(-1)!;
       try {
         await this.#flushOne(segment);
-        tries = 1;
+        attempts = 1;
       } catch (error) {
         if (this.#pauseOnShortage("flush", error)) return;
-        if (!(await this.#mayRetry(error, tries))) return;
-        tries += 1;
+        if (!(await this.#handleJobError(error, attempts))) return;
+        attempts += 1;
       }
     }
   }
 
   async #flushOne(segment: Segment): Promise<void> {
-    const { tree, commit, onFlushed } = this.#parts;
+    const { tree, commit, onFlushed } = this.#deps;
     const { memtable } = segment;
     const newer = tree.sealed[tree.sealed.indexOf(segment) - 1] ?? tree.active;
-    const began = this.#parts.clock.elapsed();
+    const startMs = this.#deps.clock.elapsed();
     const result = await this.#run({
       kind: "flush",
       ...this.#jobBase(0),
-      number: this.#parts.takeNumber(),
+      number: this.#deps.takeNumber(),
       arena: memtable.arena,
       end: memtable.end,
       firstSequence: memtable.firstSequence,
@@ -262,44 +274,44 @@ export class Background {
     const { logNumber, firstSequence } = newer.memtable;
     const edit = { added, removed: [], logNumber, lastSequence: firstSequence };
     await this.install(edit, result.tails);
-    this.#flushRate = blended(this.#flushRate, memtable.end, this.#since(began));
+    this.#flushRate = smoothedRate(this.#flushRate, memtable.end, this.#elapsedSince(startMs));
     this.counters.flushes += 1;
     this.counters.flushBytesWritten += result.bytesWritten;
     tree.sealed = tree.sealed.filter((other) => other !== segment);
     onFlushed(segment);
     commit().onSegmentFlushed(segment);
     commit().resumeStalledWrites();
-    this.compactSoon();
+    this.scheduleCompaction();
   }
 
   async #compactAll(): Promise<void> {
-    for (let tries = 1; !this.#draining && this.#manual === 0; ) {
+    for (let attempts = 1; !this.#draining && this.#manualCompactions === 0; ) {
       const plan = this.#nextPlan();
       if (plan === undefined) {
         // When idle, release the spare memtable buffers to the garbage collector.
-        if (this.#quiet.holds) this.#parts.spare.take();
+        if (this.#idleDetector.isIdle) this.#deps.spare.take();
         return;
       }
       try {
-        await this.#carryOut(plan);
-        tries = 1;
+        await this.#executePlan(plan);
+        attempts = 1;
       } catch (error) {
         if (this.#pauseOnShortage("compaction", error)) return;
-        if (this.#draining || !(await this.#mayRetry(error, tries))) return;
-        tries += 1;
+        if (this.#draining || !(await this.#handleJobError(error, attempts))) return;
+        attempts += 1;
       }
     }
   }
 
-  #nextPlan(): Plan | undefined {
-    const { tree, settings } = this.#parts;
+  #nextPlan(): CompactionPlan | undefined {
+    const { tree, settings } = this.#deps;
     const version = tree.set.version;
     const plan = pickCompaction(version, settings.tuning.limits, this.#pickState);
     if (plan !== undefined) return plan;
-    return this.#quiet.holds ? pickIdle(version) : undefined;
+    return this.#idleDetector.isIdle ? pickIdle(version) : undefined;
   }
 
-  async #carryOut(plan: Plan): Promise<void> {
+  async #executePlan(plan: CompactionPlan): Promise<void> {
     if (plan.kind === "move") {
       const { table, from, to } = plan;
       const added = [{ level: to, table }];
@@ -307,57 +319,62 @@ export class Background {
       this.counters.trivialMoves += 1;
       return;
     }
-    const { settings, files, takeNumber, clock, workers, tree } = this.#parts;
+    const { settings, files, takeNumber, clock, workers, tree } = this.#deps;
     const { tableBytes } = settings.tuning.limits;
     const { runs, deeper } = plan;
-    const room = await this.#room.enter({
-      bytes: bytesOf(runs.flat()),
+    const budget = await this.#compactionSpace.admit({
+      bytes: totalTableBytes(runs.flat()),
       version: tree.set.version,
-      isAsked: this.#manual > 0,
+      isAsked: this.#manualCompactions > 0,
     });
-    const whole = { ...this.#jobBase(plan.to), runs, tableBytes, deeper };
-    const began = clock.elapsed();
-    const parts = partsOf({ kind: "compaction", ...whole }, takeNumber, room.partBytesMax);
-    const result = await runParts(parts, {
+    const job = { ...this.#jobBase(plan.to), runs, tableBytes, deeper };
+    const startMs = clock.elapsed();
+    const subcompactions = splitCompaction(
+      { kind: "compaction", ...job },
+      takeNumber,
+      budget.partBytesMax,
+    );
+    const result = await runSubcompactions(subcompactions, {
       run: async (part) => {
-        await room.check(parts.length);
+        await budget.check(subcompactions.length);
         return this.#run(part);
       },
-      mayGoOn: () => !this.#draining,
+      shouldContinue: () => !this.#draining,
       // The main thread needs little CPU while writes are stalled or the database is idle.
-      mayShare: () => workers.isParallel && (this.#pressure > 0 || this.#quiet.holds),
+      mayRunInParallel: () =>
+        workers.isParallel && (this.#pressure > 0 || this.#idleDetector.isIdle),
       pause: () => clock.sleep(settings.tuning.idleMs),
       discard: ({ tables }) => {
-        for (const { number } of tables) files.removeSoon(tableName(number));
+        for (const { number } of tables) files.removeInBackground(tableName(number));
       },
     });
     if (result === undefined) return;
     const added = result.tables.map((table) => ({ level: plan.to, table }));
     await this.install({ added, removed: plan.removed }, result.tails);
     if (plan.from === 0) {
-      const fresh = bytesOf(plan.runs.slice(0, -1).flat());
-      this.#compactRate = blended(this.#compactRate, fresh, this.#since(began));
+      const level0Bytes = totalTableBytes(plan.runs.slice(0, -1).flat());
+      this.#compactRate = smoothedRate(this.#compactRate, level0Bytes, this.#elapsedSince(startMs));
     }
     this.counters.compactions += 1;
     this.counters.compactionBytesRead += result.bytesRead;
     this.counters.compactionBytesWritten += result.bytesWritten;
   }
 
-  #since(began: number): number {
-    return Math.max(1, this.#parts.clock.elapsed() - began);
+  #elapsedSince(startMs: number): number {
+    return Math.max(1, this.#deps.clock.elapsed() - startMs);
   }
 
   async #run(job: Job): Promise<JobResult> {
     const retries = this.#retries[job.kind];
     for (;;) {
       try {
-        const result = await this.#parts.workers.run(job);
+        const result = await this.#deps.workers.run(job);
         retries.reset();
         return result;
       } catch (error) {
         if (!isShortage(error)) throw wrapSystemError(error, job.kind);
         // A failed job removes its outputs, so it can run again with the same file numbers.
-        this.#parts.descriptors.shrink();
+        this.#deps.descriptors.shrink();
         if (this.#stopping || !(await retries.wait())) throw wrapSystemError(error, job.kind);
       }
     }
@@ -366,13 +383,13 @@ export class Background {
   #pauseOnShortage(kind: Job["kind"], error: unknown): boolean {
     if (!isShortage(error)) return false;
     this.#pausedBy.set(kind, error);
-    this.#pausedAt = this.#parts.clock.elapsed();
+    this.#pausedAt = this.#deps.clock.elapsed();
     return true;
   }
 
   #jobBase(level: number) {
-    const { directory, settings, hashSeed, clock, snapshots, tree } = this.#parts;
-    const compression = codecForLevel(settings, level, rawBytesOf(tree.set.version));
+    const { directory, settings, hashSeed, clock, snapshots, tree } = this.#deps;
+    const compression = codecForLevel(settings, level, estimateUncompressedBytes(tree.set.version));
     return {
       directory,
       shape: { hashSeed, blockBytes: settings.tuning.blockBytes, compression, level },
@@ -382,17 +399,17 @@ export class Background {
   }
 
   /** Returns whether to retry, after a delay if the disk is full. Fatal errors disable writes. */
-  async #mayRetry(error: unknown, tries: number): Promise<boolean> {
+  async #handleJobError(error: unknown, attempts: number): Promise<boolean> {
     if (this.#stopping) return false;
     // A manifest write failure is permanent, so retrying cannot help.
-    const poisoned = this.#parts.manifest?.failure !== undefined;
-    if (!poisoned && isDiskFullError(error)) {
-      if (this.#draining) this.#noRoom = { error };
-      else await this.#parts.clock.sleep(diskFullRetryMs);
+    const hasManifestFailed = this.#deps.manifest?.failure !== undefined;
+    if (!hasManifestFailed && isDiskFullError(error)) {
+      if (this.#draining) this.#diskFull = { error };
+      else await this.#deps.clock.sleep(diskFullRetryMs);
       return !this.#draining;
     }
     const damaged = error instanceof EngineError && error.code === "CORRUPTION";
-    if (!damaged && !poisoned && tries < triesMax) return true;
+    if (!damaged && !hasManifestFailed && attempts < attemptsMax) return true;
     this.fail(error);
     return false;
   }
@@ -400,54 +417,54 @@ export class Background {
   /** Records the first fatal error and rejects all later writes with it. Reads continue. */
   fail(error: unknown): void {
     if (this.#failure !== undefined) return;
-    const said = error instanceof Error ? error.message : String(error);
+    const reason = error instanceof Error ? error.message : String(error);
     const failure =
       error instanceof EngineError
         ? error
-        : new EngineError("IO", `background work failed: ${said}`, { cause: error });
+        : new EngineError("IO", `background work failed: ${reason}`, { cause: error });
     this.#failure = failure;
-    this.#parts.commit().fail(failure);
+    this.#deps.commit().fail(failure);
   }
 
-  #measurePressure(): void {
-    const { tree, settings } = this.#parts;
-    this.#pressure = pressure(tree.set.version, settings.tuning.limits, tree.sealed.length);
+  #updateWritePressure(): void {
+    const { tree, settings } = this.#deps;
+    this.#pressure = writePressure(tree.set.version, settings.tuning.limits, tree.sealed.length);
   }
 
   /** Schedules a check that runs idle compactions and frees spare buffers once writes stop. */
-  #askIdle(): void {
-    if (this.#idleAsked || this.#draining || this.#failure !== undefined) return;
-    const { tree, spare } = this.#parts;
+  #scheduleIdleCheck(): void {
+    if (this.#isIdleCheckScheduled || this.#draining || this.#failure !== undefined) return;
+    const { tree, spare } = this.#deps;
     if (spare.isEmpty && pickIdle(tree.set.version) === undefined) return;
-    this.#idleAsked = true;
-    void this.#parts.clock.sleep(this.#parts.settings.tuning.idleMs).then(() => {
-      this.#idleAsked = false;
-      this.compactSoon();
+    this.#isIdleCheckScheduled = true;
+    void this.#deps.clock.sleep(this.#deps.settings.tuning.idleMs).then(() => {
+      this.#isIdleCheckScheduled = false;
+      this.scheduleCompaction();
     });
   }
 }
 
-function blended(rate: number, bytes: number, ms: number): number {
+function smoothedRate(rate: number, bytes: number, ms: number): number {
   return Math.max(1, rate + (bytes / ms - rate) * rateWeight);
 }
 
 /** The database is idle if less than this fraction of a memtable is written within `idleMs`. */
-const quietShare = 1 / 64;
+const idleWriteFraction = 1 / 64;
 
-export interface QuietParts {
+export interface IdleDetectorDeps {
   readonly tree: LsmTree;
   readonly settings: EngineSettings;
   readonly clock: Clock;
 }
 
-export class Quiet {
-  readonly #parts: QuietParts;
+export class IdleDetector {
+  readonly #deps: IdleDetectorDeps;
   /** Time and sequence number at the start of the current low-write period. */
-  #since = 0;
-  #sequence = 0;
+  #periodStartMs = 0;
+  #periodStartSequence = 0;
 
-  constructor(parts: QuietParts) {
-    this.#parts = parts;
+  constructor(deps: IdleDetectorDeps) {
+    this.#deps = deps;
   }
 
   /**
@@ -455,22 +472,22 @@ export class Quiet {
    * since they can be 0.5 s apart under full load. That made a million puts (128 in flight) 30%
    * slower, and raised the write amplification of sequential puts from 3.2 to 4.8.
    */
-  get holds(): boolean {
-    const { tree, settings, clock } = this.#parts;
+  get isIdle(): boolean {
+    const { tree, settings, clock } = this.#deps;
     const now = clock.elapsed();
-    const written = tree.sequence - this.#sequence;
-    if (tree.sealed.length > 0 || written > settings.memtableBytes * quietShare) {
-      this.#sequence = tree.sequence;
-      this.#since = now;
+    const written = tree.sequence - this.#periodStartSequence;
+    if (tree.sealed.length > 0 || written > settings.memtableBytes * idleWriteFraction) {
+      this.#periodStartSequence = tree.sequence;
+      this.#periodStartMs = now;
     }
-    return now - this.#since >= settings.tuning.idleMs;
+    return now - this.#periodStartMs >= settings.tuning.idleMs;
   }
 }
 
 /** Limits overhead: every subcompaction opens all input tables. */
-const partsMost = 256;
+const lowSpaceSubcompactionsMax = 256;
 
-interface Merge {
+interface SpaceRequest {
   /** Total size of the input tables. */
   readonly bytes: number;
   readonly version: Version;
@@ -478,41 +495,42 @@ interface Merge {
   readonly isAsked: boolean;
 }
 
-export interface Admission {
+export interface SpaceBudget {
   readonly partBytesMax: number;
   /** Call before each subcompaction with the total count. Throws DISK_FULL if it may not fit. */
-  readonly check: (parts: number) => Promise<void>;
+  readonly check: (count: number) => Promise<void>;
 }
 
-class MergeRoom {
+class CompactionSpace {
   readonly #space: DiskSpaceMonitor;
   /** The version of the last low-space attempt. A retry on the same version would fail too. */
-  #triedIn: Version | undefined;
+  #lastAttemptVersion: Version | undefined;
 
   constructor(space: DiskSpaceMonitor) {
     this.#space = space;
   }
 
   /** Throws DISK_FULL if there is too little space to start the compaction. */
-  async enter(merge: Merge): Promise<Admission> {
-    const { bytes, version, isAsked } = merge;
-    const room = await this.#space.compactionBytesAvailable(merge);
-    const check = async (parts: number): Promise<void> => {
-      const left = await this.#space.compactionBytesAvailable(merge);
-      if (left < bytes / parts) throw noRoom(bytes, left);
+  async admit(request: SpaceRequest): Promise<SpaceBudget> {
+    const { bytes, version, isAsked } = request;
+    const freeBytes = await this.#space.compactionBytesAvailable(request);
+    const check = async (count: number): Promise<void> => {
+      const left = await this.#space.compactionBytesAvailable(request);
+      if (left < bytes / count) throw diskFullError(bytes, left);
     };
-    if (bytes <= room) return { partBytesMax: Number.POSITIVE_INFINITY, check };
+    if (bytes <= freeBytes) return { partBytesMax: Number.POSITIVE_INFINITY, check };
     // Two subcompactions may run concurrently.
-    const partBytesMax = room / 2;
-    const wasTried = !isAsked && version === this.#triedIn;
-    if (wasTried || bytes > partsMost * partBytesMax) throw noRoom(bytes, room);
-    this.#triedIn = version;
+    const partBytesMax = freeBytes / 2;
+    const wasTried = !isAsked && version === this.#lastAttemptVersion;
+    if (wasTried || bytes > lowSpaceSubcompactionsMax * partBytesMax)
+      throw diskFullError(bytes, freeBytes);
+    this.#lastAttemptVersion = version;
     return { partBytesMax, check };
   }
 }
 
-function noRoom(bytes: number, room: number): EngineError {
-  const left = formatMebibytes(Math.max(0, room));
-  const what = `cannot compact ${mebibytes(bytes)} of tables: only ${left} is free`;
-  return new EngineError("DISK_FULL", `${what} beyond the reserve; free some disk space`);
+function diskFullError(bytes: number, freeBytes: number): EngineError {
+  const left = formatMebibytes(Math.max(0, freeBytes));
+  const problem = `cannot compact ${mebibytes(bytes)} of tables: only ${left} is free`;
+  return new EngineError("DISK_FULL", `${problem} beyond the reserve; free some disk space`);
 }

@@ -9,19 +9,19 @@ import { nodeDisk } from "../env/node-disk.ts";
 import { systemClock } from "../env/system-clock.ts";
 import { loadFilterPackage } from "../sstable/bloom-filter.ts";
 import type { Job, JobResult } from "./job.ts";
-import { describeFailure, type Failure } from "./thread-failure.ts";
+import { type SerializedError, serializeError } from "./thread-failure.ts";
 import { runJob } from "./workers.ts";
 
 /** The pool sends a ping first, to detect a thread that failed to load this file. */
-export type Task =
+export type WorkerTask =
   | { readonly kind: "ping" }
   /** The worker increments `heartbeat` after each step, for `WorkerWatchdog`. */
-  | { readonly kind: "job"; readonly job: Job; readonly beat: Int32Array };
+  | { readonly kind: "job"; readonly job: Job; readonly heartbeat: Int32Array };
 
-export type Reply =
+export type WorkerReply =
   | { readonly kind: "pong" }
   | { readonly kind: "done"; readonly result: JobResult }
-  | { readonly kind: "failed"; readonly failure: Failure };
+  | { readonly kind: "failed"; readonly failure: SerializedError };
 
 const sliceMs = 4;
 /**
@@ -29,38 +29,38 @@ const sliceMs = 4;
  * latency was 30 to 42 ms instead of 56 to 164 ms (`npm run changes -- --only compaction --rate
  * 1000`). A slower machine showed no clear difference.
  */
-const nice = 10;
+const workerNiceness = 10;
 
 /** Linux only: on other systems `setPriority` affects the whole process. */
-function stepBack(): void {
+function lowerThreadPriority(): void {
   if (process.platform !== "linux") return;
   try {
-    if (getPriority() < nice) setPriority(nice);
+    if (getPriority() < workerNiceness) setPriority(workerNiceness);
   } catch {
     // A sandbox may forbid the call. Continue at normal priority.
   }
 }
 
 /** Piscina looks up this export by name. */
-export async function runTask(task: Task): Promise<Reply> {
+export async function runTask(task: WorkerTask): Promise<WorkerReply> {
   await Promise.all([loadHash(), loadFilterPackage()]);
-  stepBack();
+  lowerThreadPriority();
   if (task.kind === "ping") return { kind: "pong" };
   try {
-    return { kind: "done", result: await runSteps(task.job, task.beat) };
+    return { kind: "done", result: await runSteps(task.job, task.heartbeat) };
   } catch (error) {
-    return { kind: "failed", failure: describeFailure(error) };
+    return { kind: "failed", failure: serializeError(error) };
   }
 }
 
-async function runSteps(job: Job, beat: Int32Array): Promise<JobResult> {
+async function runSteps(job: Job, heartbeat: Int32Array): Promise<JobResult> {
   const steps = runJob(nodeDisk(), job);
-  for (let began = systemClock.elapsed(); ; ) {
+  for (let sliceStartMs = systemClock.elapsed(); ; ) {
     const step = steps.next();
     if (step.done === true) return step.value;
-    Atomics.add(beat, 0, 1);
-    if (job.kind === "flush" || systemClock.elapsed() - began < sliceMs) continue;
+    Atomics.add(heartbeat, 0, 1);
+    if (job.kind === "flush" || systemClock.elapsed() - sliceStartMs < sliceMs) continue;
     await setImmediate();
-    began = systemClock.elapsed();
+    sliceStartMs = systemClock.elapsed();
   }
 }

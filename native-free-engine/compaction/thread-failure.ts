@@ -11,28 +11,28 @@ import {
   type Place,
 } from "../errors.ts";
 
-export interface Failure {
+export interface SerializedError {
   readonly message: string;
   readonly stack: string | undefined;
   /** An engine or operating system error code. */
   readonly code: string | undefined;
   readonly applied: Applied | undefined;
   readonly place: Place | undefined;
-  readonly cause: Failure | undefined;
+  readonly cause: SerializedError | undefined;
 }
 
-const causesMax = 4;
+const causeDepthMax = 4;
 
-export function describeFailure(error: unknown, causes = causesMax): Failure {
+export function serializeError(error: unknown, depthLeft = causeDepthMax): SerializedError {
   if (!(error instanceof Error)) {
-    const nothing = { stack: undefined, code: undefined, applied: undefined, place: undefined };
-    return { message: String(error), ...nothing, cause: undefined };
+    const emptyFields = { stack: undefined, code: undefined, applied: undefined, place: undefined };
+    return { message: String(error), ...emptyFields, cause: undefined };
   }
   const { code } = error as { code?: unknown };
   const cause =
-    error.cause === undefined || causes === 0
+    error.cause === undefined || depthLeft === 0
       ? undefined
-      : describeFailure(error.cause, causes - 1);
+      : serializeError(error.cause, depthLeft - 1);
   return {
     message: error.message,
     stack: error.stack,
@@ -44,25 +44,25 @@ export function describeFailure(error: unknown, causes = causesMax): Failure {
 }
 
 /** Rebuilds an error, with the worker thread's stack trace. */
-export function restoreError(failure: Failure): Error {
+export function deserializeError(failure: SerializedError): Error {
   const error = isEngineCode(failure.code)
-    ? new EngineError(failure.code, failure.message, optionsOf(failure))
+    ? new EngineError(failure.code, failure.message, toErrorOptions(failure))
     : plainError(failure);
   if (failure.stack !== undefined) error.stack = failure.stack;
   return error;
 }
 
-function optionsOf({ applied, place, cause }: Failure): EngineErrorOptions {
+function toErrorOptions({ applied, place, cause }: SerializedError): EngineErrorOptions {
   return {
     ...(applied === undefined ? {} : { applied }),
     ...(place === undefined ? {} : { place }),
-    ...(cause === undefined ? {} : { cause: restoreError(cause) }),
+    ...(cause === undefined ? {} : { cause: deserializeError(cause) }),
   };
 }
 
 /** Rebuilds a non-engine error, preserving its operating system code if it has one. */
-function plainError({ message, code, cause }: Failure): Error {
-  const options = cause === undefined ? {} : { cause: restoreError(cause) };
+function plainError({ message, code, cause }: SerializedError): Error {
+  const options = cause === undefined ? {} : { cause: deserializeError(cause) };
   const error = new Error(message, options);
   return code === undefined ? error : Object.assign(error, { code });
 }

@@ -10,16 +10,16 @@ import { assert } from "../base/assert.ts";
 import type { Disk } from "../env/disk.ts";
 import { EngineError, workerStartCode } from "../errors.ts";
 import type { Job, JobResult } from "./job.ts";
-import type { Reply, Task } from "./thread-entry.ts";
-import { restoreError } from "./thread-failure.ts";
+import type { WorkerReply, WorkerTask } from "./thread-entry.ts";
+import { deserializeError } from "./thread-failure.ts";
 import type { Workers } from "./workers.ts";
 
 /** Lets a thread accept a flush while it is running a compaction. */
 const tasksPerThread = 4;
 const threadsMax = Math.min(2, availableParallelism());
-const pingMs = 20_000;
+const pingTimeoutMs = 20_000;
 /** The second thread stays alive this long after a job, so that the next job can reuse it. */
-const idleMs = 500;
+const secondaryIdleTimeoutMs = 500;
 
 /**
  * A single-thread pool, destroyed when its thread exits. Piscina starts additional and replacement
@@ -27,25 +27,25 @@ const idleMs = 500;
  */
 interface Pool {
   readonly threads: Piscina;
-  readonly guard: StallGuard;
+  readonly watchdog: WorkerWatchdog;
 }
 
 /** A worker thread shared by all engines. The next job restarts it if it exits. */
 class SharedThread {
   /** Compactions that are running on this thread or waiting for it to start. */
-  merges = 0;
+  activeCompactions = 0;
   #pool: Promise<Pool> | undefined;
 
   /** Returns the pool, starting the thread if necessary. */
   pool(): Promise<Pool> {
     if (this.#pool !== undefined) return this.#pool;
-    const forget = (): void => {
+    const clearPool = (): void => {
       if (this.#pool === started) this.#pool = undefined;
     };
-    const started: Promise<Pool> = startPool(forget);
+    const started: Promise<Pool> = startPool(clearPool);
     this.#pool = started;
     // If startup fails, the next job retries it.
-    started.catch(forget);
+    started.catch(clearPool);
     return started;
   }
 
@@ -61,85 +61,95 @@ class SharedThread {
  * Flushes and compactions share the primary thread, which leaves a core for the application on a
  * two-core machine. The secondary thread only runs concurrent compactions.
  */
-const first = new SharedThread();
-const second = new SharedThread();
-let closesSecond: NodeJS.Timeout | undefined;
-let users = 0;
+const primaryThread = new SharedThread();
+const secondaryThread = new SharedThread();
+let secondaryIdleTimer: NodeJS.Timeout | undefined;
+let openHandles = 0;
 
 /** Whether the worker script exists. Bundlers usually omit it. */
-export function hasThreads({ existsSync }: Pick<Disk, "existsSync">): boolean {
-  const script = entryFile();
+export function hasWorkerScript({ existsSync }: Pick<Disk, "existsSync">): boolean {
+  const script = workerScriptPath();
   return script !== undefined && existsSync(script);
 }
 
 /** Loading Piscina blocks for tens of milliseconds, so do it during open, before any writes. */
-export async function loadThreads(): Promise<void> {
+export async function preloadPiscina(): Promise<void> {
   await import("piscina");
 }
 
 /** Returns one engine's reference-counted handle to the shared threads. */
 export function threadWorkers(): Workers {
   let open = true;
-  users += 1;
+  openHandles += 1;
   return {
     isParallel: threadsMax > 1,
     prepare(): void {
       if (!open) return;
       // The next job reports a startup failure.
-      first.pool().catch(() => {});
+      primaryThread.pool().catch(() => {});
     },
     async run(job: Job): Promise<JobResult> {
       assert(open, "cannot run a job after the workers are closed");
-      return job.kind === "flush" ? runIn(await first.pool(), job) : merge(job);
+      return job.kind === "flush" ? runInPool(await primaryThread.pool(), job) : runCompaction(job);
     },
     async close(): Promise<void> {
       if (!open) return;
       open = false;
-      users -= 1;
-      if (users === 0) await Promise.all([first.close(), second.close()]);
+      openHandles -= 1;
+      if (openHandles === 0) await Promise.all([primaryThread.close(), secondaryThread.close()]);
     },
   };
 }
 
 /** Runs a compaction on the less busy thread. */
-async function merge(job: Job): Promise<JobResult> {
-  const thread = threadsMax > 1 && first.merges > second.merges ? second : first;
-  thread.merges += 1;
+async function runCompaction(job: Job): Promise<JobResult> {
+  const thread =
+    threadsMax > 1 && primaryThread.activeCompactions > secondaryThread.activeCompactions
+      ? secondaryThread
+      : primaryThread;
+  thread.activeCompactions += 1;
   try {
     // Fall back to the primary thread if the secondary cannot start.
-    const pool = thread === first ? first.pool() : second.pool().catch(() => first.pool());
-    return await runIn(await pool, job);
+    const pool =
+      thread === primaryThread
+        ? primaryThread.pool()
+        : secondaryThread.pool().catch(() => primaryThread.pool());
+    return await runInPool(await pool, job);
   } finally {
-    thread.merges -= 1;
-    if (thread === second) closeSecondLater();
+    thread.activeCompactions -= 1;
+    if (thread === secondaryThread) closeSecondaryWhenIdle();
   }
 }
 
-function closeSecondLater(): void {
-  clearTimeout(closesSecond);
-  closesSecond = setTimeout(() => {
-    if (second.merges === 0) void second.close();
-  }, idleMs).unref();
+function closeSecondaryWhenIdle(): void {
+  clearTimeout(secondaryIdleTimer);
+  secondaryIdleTimer = setTimeout(() => {
+    if (secondaryThread.activeCompactions === 0) void secondaryThread.close();
+  }, secondaryIdleTimeoutMs).unref();
 }
 
-async function runIn({ threads, guard }: Pool, job: Job): Promise<JobResult> {
-  guard.begin();
-  let reply: Reply;
+async function runInPool({ threads, watchdog }: Pool, job: Job): Promise<JobResult> {
+  watchdog.onJobStart();
+  let reply: WorkerReply;
   try {
-    reply = await threads.run({ kind: "job", job, beat: guard.beat } satisfies Task);
+    reply = await threads.run({
+      kind: "job",
+      job,
+      heartbeat: watchdog.heartbeat,
+    } satisfies WorkerTask);
   } catch (cause) {
-    throw threadError(guard.hasGivenUp ? new Error("no job made progress for 5 minutes") : cause);
+    throw threadError(watchdog.isHung ? new Error("no job made progress for 5 minutes") : cause);
   } finally {
-    guard.end();
+    watchdog.onJobEnd();
   }
-  if (reply.kind === "failed") throw restoreError(reply.failure);
+  if (reply.kind === "failed") throw deserializeError(reply.failure);
   assert(reply.kind === "done", "worker must reply to a job with a result");
   return reply.result;
 }
 
 async function startPool(onEnd: () => void): Promise<Pool> {
   const { Piscina } = await import("piscina");
-  const filename = entryFile();
+  const filename = workerScriptPath();
   assert(filename !== undefined, "worker script path must be known");
   let threads: Piscina | undefined;
   try {
@@ -163,7 +173,7 @@ async function startPool(onEnd: () => void): Promise<Pool> {
       threads?.destroy().catch(() => {});
     });
     await ping(threads);
-    return guarded(threads);
+    return attachWatchdog(threads);
   } catch (cause) {
     await threads?.destroy().catch(() => {});
     // Without descriptors, module loading also fails with unrelated codes (MODULE_NOT_FOUND).
@@ -182,78 +192,80 @@ function withoutPreloads(): { execArgv?: string[]; env?: Record<string, string> 
 
 async function ping(threads: Piscina): Promise<void> {
   let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<never>((_, reject) => {
+  const timeout = new Promise<never>((_, reject) => {
     timer = setTimeout(
-      () => reject(new Error(`no reply to the startup ping within ${pingMs} ms`)),
-      pingMs,
+      () => reject(new Error(`no reply to the startup ping within ${pingTimeoutMs} ms`)),
+      pingTimeoutMs,
     );
   });
   try {
-    await Promise.race([threads.run({ kind: "ping" } satisfies Task), late]);
+    await Promise.race([threads.run({ kind: "ping" } satisfies WorkerTask), timeout]);
   } finally {
     clearTimeout(timer);
   }
 }
 
 /** Destroys the pool if its thread hangs. Running jobs reject, and later jobs start a new pool. */
-function guarded(threads: Piscina): Pool {
-  const guard = new StallGuard();
-  const looks = setInterval(() => {
+function attachWatchdog(threads: Piscina): Pool {
+  const watchdog = new WorkerWatchdog();
+  const checkTimer = setInterval(() => {
     // Not awaited: a thread blocked in a system call may never exit.
-    if (guard.look()) threads.destroy().catch(() => {});
-  }, lookMs);
-  looks.unref();
-  threads.once("workerDestroy", () => clearInterval(looks));
-  return { threads, guard };
+    if (watchdog.check()) threads.destroy().catch(() => {});
+  }, watchdogIntervalMs);
+  checkTimer.unref();
+  threads.once("workerDestroy", () => clearInterval(checkTimer));
+  return { threads, watchdog };
 }
 
 /**
  * Returns the path of the compiled worker script (in dist/ when running from TypeScript). Returns
  * undefined in a CommonJS bundle, which has no `import.meta.url`.
  */
-function entryFile(): string | undefined {
-  const here: string | undefined = import.meta.url;
-  if (here === undefined) return undefined;
-  const built = here.endsWith(".ts") ? "../../dist/native-free-engine" : "../native-free-engine";
-  return fileURLToPath(new URL(`${built}/thread-entry.js`, here));
+function workerScriptPath(): string | undefined {
+  const moduleUrl: string | undefined = import.meta.url;
+  if (moduleUrl === undefined) return undefined;
+  const built = moduleUrl.endsWith(".ts")
+    ? "../../dist/native-free-engine"
+    : "../native-free-engine";
+  return fileURLToPath(new URL(`${built}/thread-entry.js`, moduleUrl));
 }
 
 /** Error for a failure of the thread itself, as opposed to an error thrown by a job. */
 function threadError(cause: unknown): EngineError {
-  const said = cause instanceof Error ? cause.message : String(cause);
-  return new EngineError("WORKER", `a worker thread failed: ${said}`, { cause });
+  const reason = cause instanceof Error ? cause.message : String(cause);
+  return new EngineError("WORKER", `a worker thread failed: ${reason}`, { cause });
 }
 
 /** Ten checks 30 s apart allow a step 5 minutes. The longest step is a table's fdatasync. */
-export const lookMs = 30_000;
-export const silentLooksMax = 10;
+export const watchdogIntervalMs = 30_000;
+export const missedHeartbeatsMax = 10;
 
-export class StallGuard {
+export class WorkerWatchdog {
   /** Incremented by the worker thread after each job step. */
-  readonly beat = new Int32Array(new SharedArrayBuffer(4));
+  readonly heartbeat = new Int32Array(new SharedArrayBuffer(4));
   #jobs = 0;
-  #seen = 0;
-  #silentLooks = 0;
+  #lastHeartbeat = 0;
+  #missedHeartbeats = 0;
 
-  begin(): void {
+  onJobStart(): void {
     this.#jobs += 1;
   }
 
-  end(): void {
+  onJobEnd(): void {
     this.#jobs -= 1;
   }
 
-  get hasGivenUp(): boolean {
-    return this.#silentLooks >= silentLooksMax;
+  get isHung(): boolean {
+    return this.#missedHeartbeats >= missedHeartbeatsMax;
   }
 
   /** Call every `watchdogIntervalMs`. Returns true from the moment a hang is detected. */
-  look(): boolean {
-    if (this.hasGivenUp) return true;
-    const now = Atomics.load(this.beat, 0);
-    const isSilent = this.#jobs > 0 && now === this.#seen;
-    this.#seen = now;
-    this.#silentLooks = isSilent ? this.#silentLooks + 1 : 0;
-    return this.hasGivenUp;
+  check(): boolean {
+    if (this.isHung) return true;
+    const now = Atomics.load(this.heartbeat, 0);
+    const isStuck = this.#jobs > 0 && now === this.#lastHeartbeat;
+    this.#lastHeartbeat = now;
+    this.#missedHeartbeats = isStuck ? this.#missedHeartbeats + 1 : 0;
+    return this.isHung;
   }
 }

@@ -32,12 +32,12 @@ export function inlineWorkers(disk: Disk, clock: Clock): Workers {
     async run(job) {
       await Promise.all([loadHash(), loadFilterPackage()]);
       const steps = runJob(disk, job);
-      for (let began = clock.elapsed(); ; ) {
+      for (let sliceStartMs = clock.elapsed(); ; ) {
         const step = steps.next();
         if (step.done === true) return step.value;
-        if (clock.elapsed() - began < sliceMs) continue;
+        if (clock.elapsed() - sliceStartMs < sliceMs) continue;
         await clock.sleep(0);
-        began = clock.elapsed();
+        sliceStartMs = clock.elapsed();
       }
     },
     close: () => Promise.resolve(),
@@ -65,7 +65,7 @@ export function runJob(disk: Disk, job: Job): Generator<void, JobResult> {
  * The syncs run on the main thread, because only its `Disk` remembers failed syncs
  * (env/directory-sync-guard.ts).
  */
-export function namedWorkers(disk: Disk, workers: Workers): Workers {
+export function withDirectorySyncs(disk: Disk, workers: Workers): Workers {
   return {
     isParallel: workers.isParallel,
     prepare: () => workers.prepare(),

@@ -10,29 +10,29 @@ import type { TableCursorOptions } from "../sstable/table-cursor.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
 
 /** A table that is opened on first use. Implemented by `TableHandle`. */
-export interface RunTable {
+export interface LazyTable {
   readonly meta: TableMeta;
   readonly isOpen: boolean;
   table(): Table;
-  tableSlowly(): Promise<Table>;
+  tableAsync(): Promise<Table>;
 }
 
-type Move = (cursor: Cursor) => void;
+type SeekAction = (cursor: Cursor) => void;
 
-export class RunCursor implements Cursor {
-  readonly #tables: readonly RunTable[];
+export class LevelIterator implements Cursor {
+  readonly #tables: readonly LazyTable[];
   readonly #options: TableCursorOptions;
   #inner: Cursor;
   #position = -1;
   /** Direction of the last move. Determines which table follows an exhausted one. */
   #forward = true;
   /** The seek to apply once `load` has opened the table. */
-  #waiting: Move = toFirst;
+  #pendingSeek: SeekAction = toFirst;
 
-  constructor(tables: readonly RunTable[], options: TableCursorOptions) {
+  constructor(tables: readonly LazyTable[], options: TableCursorOptions) {
     this.#tables = tables;
     this.#options = options;
-    this.#inner = nowhere;
+    this.#inner = emptyCursor;
   }
 
   get state(): number {
@@ -85,38 +85,38 @@ export class RunCursor implements Cursor {
 
   first(): void {
     this.#forward = true;
-    this.#enter(0, toFirst);
+    this.#seekInTable(0, toFirst);
     this.#skipEmpty();
   }
 
   last(): void {
     this.#forward = false;
-    this.#enter(this.#tables.length - 1, toLast);
+    this.#seekInTable(this.#tables.length - 1, toLast);
     this.#skipEmpty();
   }
 
   seek(key: Uint8Array, at: number, length: number): void {
     this.#forward = true;
-    const position = this.#floor(key, at, length, true);
-    if (this.#open(position)) this.#inner.seek(key, at, length);
+    const position = this.#findTable(key, at, length, true);
+    if (this.#selectTable(position)) this.#inner.seek(key, at, length);
     else {
       const copy = key.slice(at, at + length);
-      this.#waiting = (cursor) => cursor.seek(copy, 0, length);
+      this.#pendingSeek = (cursor) => cursor.seek(copy, 0, length);
     }
     this.#skipEmpty();
   }
 
   seekBelow(key: Uint8Array, at: number, length: number, orEqual: boolean): void {
     this.#forward = false;
-    const position = this.#floor(key, at, length, orEqual);
+    const position = this.#findTable(key, at, length, orEqual);
     if (position < 0) {
       this.close();
       return;
     }
-    if (this.#open(position)) this.#inner.seekBelow(key, at, length, orEqual);
+    if (this.#selectTable(position)) this.#inner.seekBelow(key, at, length, orEqual);
     else {
       const copy = key.slice(at, at + length);
-      this.#waiting = (cursor) => cursor.seekBelow(copy, 0, length, orEqual);
+      this.#pendingSeek = (cursor) => cursor.seekBelow(copy, 0, length, orEqual);
     }
     this.#skipEmpty();
   }
@@ -135,7 +135,7 @@ export class RunCursor implements Cursor {
 
   async load(): Promise<void> {
     while (this.#inner.state === blocked) {
-      if (this.#inner === unopened) await this.#openSlowly();
+      if (this.#inner === blockedCursor) await this.#openAsync();
       else await this.#inner.load();
       this.#skipEmpty();
     }
@@ -143,7 +143,7 @@ export class RunCursor implements Cursor {
 
   close(): void {
     this.#inner.close();
-    this.#inner = nowhere;
+    this.#inner = emptyCursor;
     this.#position = -1;
   }
 
@@ -152,51 +152,51 @@ export class RunCursor implements Cursor {
     while (this.#inner.state === atEnd && this.#position >= 0) {
       const neighbour = this.#position + (this.#forward ? 1 : -1);
       if (neighbour < 0 || neighbour >= this.#tables.length) return;
-      this.#enter(neighbour, this.#forward ? toFirst : toLast);
+      this.#seekInTable(neighbour, this.#forward ? toFirst : toLast);
     }
   }
 
-  #enter(position: number, move: Move): void {
-    if (this.#open(position)) move(this.#inner);
-    else this.#waiting = move;
+  #seekInTable(position: number, move: SeekAction): void {
+    if (this.#selectTable(position)) move(this.#inner);
+    else this.#pendingSeek = move;
   }
 
   /**
    * Switches to the table at `position` (at least 0). Returns false if opening the table needs a
    * synchronous read that is not allowed now; `load` then completes the seek.
    */
-  #open(position: number): boolean {
+  #selectTable(position: number): boolean {
     const target = Math.max(0, position);
     const table = this.#tables[target];
     if (table === undefined) return true;
-    const isThere = target === this.#position && this.#inner !== unopened;
-    if (isThere) return true;
+    const isCurrent = target === this.#position && this.#inner !== blockedCursor;
+    if (isCurrent) return true;
     // Reset the position first. Otherwise, if opening throws, the next seek would skip this table.
     this.close();
     const mayOpen = table.isOpen || this.#options.mayRead();
-    this.#inner = mayOpen ? table.table().cursor(this.#options) : unopened;
+    this.#inner = mayOpen ? table.table().cursor(this.#options) : blockedCursor;
     this.#position = target;
     return mayOpen;
   }
 
-  async #openSlowly(): Promise<void> {
+  async #openAsync(): Promise<void> {
     const position = this.#position;
-    const table = await this.#tables[position]?.tableSlowly();
+    const table = await this.#tables[position]?.tableAsync();
     // The iterator was closed during the await.
     if (table === undefined || this.#position !== position) return;
     this.#inner = table.cursor(this.#options);
-    this.#waiting(this.#inner);
+    this.#pendingSeek(this.#inner);
   }
 
   /** Index of the last table that starts before the key (or at it, if `orEqual`), or -1. */
-  #floor(key: Uint8Array, at: number, length: number, orEqual: boolean): number {
+  #findTable(key: Uint8Array, at: number, length: number, orEqual: boolean): number {
     let low = 0;
     let high = this.#tables.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
       const { smallest } = this.#tables[middle]!.meta;
-      const side = compareBytes(smallest, 0, smallest.length, key, at, length);
-      if (side < 0 || (orEqual && side === 0)) low = middle + 1;
+      const order = compareBytes(smallest, 0, smallest.length, key, at, length);
+      if (order < 0 || (orEqual && order === 0)) low = middle + 1;
       else high = middle;
     }
     return low - 1;
@@ -204,7 +204,7 @@ export class RunCursor implements Cursor {
 }
 
 /** Placeholder used while no table is selected. */
-const nowhere: Cursor = {
+const emptyCursor: Cursor = {
   state: atEnd,
   bytes: new Uint8Array(0),
   prefixAt: 0,
@@ -228,7 +228,7 @@ const nowhere: Cursor = {
 };
 
 /** Placeholder used while the selected table waits for an asynchronous open. */
-const unopened: Cursor = { ...nowhere, state: blocked };
+const blockedCursor: Cursor = { ...emptyCursor, state: blocked };
 
-const toFirst: Move = (cursor) => cursor.first();
-const toLast: Move = (cursor) => cursor.last();
+const toFirst: SeekAction = (cursor) => cursor.first();
+const toLast: SeekAction = (cursor) => cursor.last();

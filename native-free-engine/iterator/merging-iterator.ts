@@ -6,16 +6,16 @@ import { atEnd, atEntry, blocked, type Cursor } from "../base/cursor.ts";
 import { isHidden } from "./visibility.ts";
 
 /** The highest sequence number that a reader sees, and the time used to evaluate expiry. */
-export interface Sight {
+export interface ReadPoint {
   readonly sequence: number;
   readonly time: number;
 }
 
-export interface Walk {
+export interface MergingIterator {
   /** `atEnd`, `atEntry`, or `blocked` to read or yield. If blocked, await `load` and recheck. */
   readonly state: number;
   /** Valid only while the state is `atEntry`. */
-  readonly current: EntryShown;
+  readonly current: IteratorEntry;
   /** Moves to the first entry in iteration order. */
   start(): void;
   /** Moves to the first entry at or after `key` in iteration order. */
@@ -24,7 +24,7 @@ export interface Walk {
   load(): Promise<void>;
 }
 
-export type EntryShown = Pick<
+export type IteratorEntry = Pick<
   Cursor,
   | "bytes"
   | "prefixAt"
@@ -38,78 +38,78 @@ export type EntryShown = Pick<
 >;
 
 /** The iterator yields after skipping this many entries, which takes less than 1 ms. */
-const passedMax = 4096;
+const skipsBeforeYield = 4096;
 
-export class ForwardWalk implements Walk {
+export class ForwardMergingIterator implements MergingIterator {
   state = atEnd;
   current: Cursor;
   readonly #cursors: readonly Cursor[];
-  readonly #sight: Sight;
+  readonly #readPoint: ReadPoint;
   /** The last key returned or hidden. Its older versions are skipped. */
-  readonly #past = emptyPlace();
+  readonly #previousKey = emptyKeyRef();
 
-  constructor(cursors: readonly Cursor[], sight: Sight) {
+  constructor(cursors: readonly Cursor[], readPoint: ReadPoint) {
     this.#cursors = cursors;
-    this.#sight = sight;
+    this.#readPoint = readPoint;
     this.current = cursors[0]!;
   }
 
   start(): void {
-    this.#past.head = Number.NaN;
+    this.#previousKey.head = Number.NaN;
     for (const cursor of this.#cursors) cursor.first();
-    this.#settle();
+    this.#findNextVisible();
   }
 
   seek(key: Uint8Array, at: number, length: number): void {
-    this.#past.head = Number.NaN;
+    this.#previousKey.head = Number.NaN;
     for (const cursor of this.#cursors) cursor.seek(key, at, length);
-    this.#settle();
+    this.#findNextVisible();
   }
 
   next(): void {
-    this.#leave(this.current);
-    this.#settle();
+    this.#skipKey(this.current);
+    this.#findNextVisible();
   }
 
   async load(): Promise<void> {
     for (const cursor of this.#cursors) if (cursor.state === blocked) await cursor.load();
-    this.#settle();
+    this.#findNextVisible();
   }
 
   /** Advances the cursor and marks the remaining versions of its key to be skipped. */
-  #leave(cursor: Cursor): void {
-    const past = this.#past;
-    past.bytes = cursor.bytes;
-    past.prefixAt = cursor.prefixAt;
-    past.prefixLength = cursor.prefixLength;
-    past.suffixAt = cursor.suffixAt;
-    past.suffixLength = cursor.suffixLength;
-    past.head = cursor.head;
+  #skipKey(cursor: Cursor): void {
+    const previousKey = this.#previousKey;
+    previousKey.bytes = cursor.bytes;
+    previousKey.prefixAt = cursor.prefixAt;
+    previousKey.prefixLength = cursor.prefixLength;
+    previousKey.suffixAt = cursor.suffixAt;
+    previousKey.suffixLength = cursor.suffixLength;
+    previousKey.head = cursor.head;
     cursor.next();
   }
 
-  #settle(): void {
+  #findNextVisible(): void {
     const cursors = this.#cursors;
-    const { sequence, time } = this.#sight;
-    for (let passed = 0; ; passed++) {
+    const { sequence, time } = this.#readPoint;
+    for (let skipped = 0; ; skipped++) {
       let best: Cursor | undefined;
       for (let i = 0; i < cursors.length; i++) {
         const cursor = cursors[i]!;
         while (
           cursor.state === atEntry &&
-          (cursor.sequence > sequence || isSameKey(cursor, this.#past))
+          (cursor.sequence > sequence || isSameKey(cursor, this.#previousKey))
         ) {
           cursor.next();
-          passed++;
-          if (passed > passedMax) break;
+          skipped++;
+          if (skipped > skipsBeforeYield) break;
         }
-        if (cursor.state === blocked || passed > passedMax) {
+        if (cursor.state === blocked || skipped > skipsBeforeYield) {
           this.state = blocked;
           return;
         }
         if (cursor.state === atEnd) continue;
         if (best === undefined || cursor.head < best.head) best = cursor;
-        else if (cursor.head === best.head && compareKeys(cursor, best) < 0) best = cursor;
+        else if (cursor.head === best.head && compareKeyRefs(cursor, best) < 0) best = cursor;
       }
       if (best === undefined) {
         this.state = atEnd;
@@ -120,20 +120,20 @@ export class ForwardWalk implements Walk {
         this.state = atEntry;
         return;
       }
-      this.#leave(best);
+      this.#skipKey(best);
     }
   }
 }
 
 /** A cursor and the newest visible version of its largest remaining key. */
-interface Backward {
+interface ReverseSource {
   readonly cursor: Cursor;
-  readonly entry: Captured;
+  readonly entry: BufferedEntry;
   /** The cursor has passed every version of the key, so `entry` is final. */
   ready: boolean;
 }
 
-type Captured = { -readonly [Field in keyof Cursor]: Cursor[Field] } extends infer C
+type BufferedEntry = { -readonly [Field in keyof Cursor]: Cursor[Field] } extends infer C
   ? Omit<C, "first" | "last" | "seek" | "seekBelow" | "next" | "previous" | "load" | "close">
   : never;
 
@@ -141,57 +141,58 @@ type Captured = { -readonly [Field in keyof Cursor]: Cursor[Field] } extends inf
  * Iterates in descending key order. In reverse, a cursor reaches the oldest version of a key first,
  * so each cursor reads one key ahead and the newest visible version is buffered.
  */
-export class BackwardWalk implements Walk {
+export class ReverseMergingIterator implements MergingIterator {
   state = atEnd;
-  current: Captured;
-  readonly #sources: readonly Backward[];
-  readonly #sight: Sight;
+  current: BufferedEntry;
+  readonly #sources: readonly ReverseSource[];
+  readonly #readPoint: ReadPoint;
 
-  constructor(cursors: readonly Cursor[], sight: Sight) {
-    this.#sight = sight;
+  constructor(cursors: readonly Cursor[], readPoint: ReadPoint) {
+    this.#readPoint = readPoint;
     this.#sources = cursors.map((cursor) => ({ cursor, entry: emptyEntry(), ready: false }));
     this.current = emptyEntry();
   }
 
   start(): void {
     for (const source of this.#sources) {
-      forget(source);
+      clearBufferedEntry(source);
       source.cursor.last();
     }
-    this.#settle();
+    this.#findNextVisible();
   }
 
   seek(key: Uint8Array, at: number, length: number, orEqual: boolean): void {
     for (const source of this.#sources) {
-      forget(source);
+      clearBufferedEntry(source);
       source.cursor.seekBelow(key, at, length, orEqual);
     }
-    this.#settle();
+    this.#findNextVisible();
   }
 
   next(): void {
-    this.#leave(this.current);
-    this.#settle();
+    this.#skipKey(this.current);
+    this.#findNextVisible();
   }
 
   async load(): Promise<void> {
     for (const { cursor } of this.#sources) if (cursor.state === blocked) await cursor.load();
-    this.#settle();
+    this.#findNextVisible();
   }
 
   /** Discards this key's buffered entry in every source. */
-  #leave(entry: Captured): void {
+  #skipKey(entry: BufferedEntry): void {
     for (const source of this.#sources) {
-      if (source.entry !== entry && source.ready && isSameKey(source.entry, entry)) forget(source);
+      if (source.entry !== entry && source.ready && isSameKey(source.entry, entry))
+        clearBufferedEntry(source);
     }
-    for (const source of this.#sources) if (source.entry === entry) forget(source);
+    for (const source of this.#sources) if (source.entry === entry) clearBufferedEntry(source);
   }
 
-  #settle(): void {
-    for (let passed = 0; ; passed++) {
-      let best: Captured | undefined;
+  #findNextVisible(): void {
+    for (let skipped = 0; ; skipped++) {
+      let best: BufferedEntry | undefined;
       for (const source of this.#sources) {
-        if (!source.ready && !this.#capture(source)) {
+        if (!source.ready && !this.#bufferNextKey(source)) {
           if (source.cursor.state !== atEnd) {
             this.state = blocked;
             return;
@@ -200,19 +201,19 @@ export class BackwardWalk implements Walk {
         }
         const { entry } = source;
         if (best === undefined || entry.head > best.head) best = entry;
-        else if (entry.head === best.head && compareKeys(entry, best) > 0) best = entry;
+        else if (entry.head === best.head && compareKeyRefs(entry, best) > 0) best = entry;
       }
       if (best === undefined) {
         this.state = atEnd;
         return;
       }
       this.current = best;
-      if (!isHidden(best.kind, best.expiry, this.#sight.time)) {
+      if (!isHidden(best.kind, best.expiry, this.#readPoint.time)) {
         this.state = atEntry;
         return;
       }
-      this.#leave(best);
-      if (passed > passedMax) {
+      this.#skipKey(best);
+      if (skipped > skipsBeforeYield) {
         this.state = blocked;
         return;
       }
@@ -220,16 +221,16 @@ export class BackwardWalk implements Walk {
   }
 
   /** Buffers the newest visible version of the next key. Returns false at the end or if blocked. */
-  #capture(source: Backward): boolean {
+  #bufferNextKey(source: ReverseSource): boolean {
     const { cursor, entry } = source;
-    for (let passed = 0; cursor.state === atEntry; passed++) {
-      if (passed > passedMax) return false;
+    for (let skipped = 0; cursor.state === atEntry; skipped++) {
+      if (skipped > skipsBeforeYield) return false;
       const sameKey = entry.state === atEntry && isSameKey(cursor, entry);
       if (entry.state === atEntry && !sameKey) {
         source.ready = true;
         return true;
       }
-      if (cursor.sequence <= this.#sight.sequence) copyEntry(cursor, entry);
+      if (cursor.sequence <= this.#readPoint.sequence) copyEntry(cursor, entry);
       cursor.previous();
     }
     source.ready = cursor.state === atEnd && entry.state === atEntry;
@@ -237,12 +238,12 @@ export class BackwardWalk implements Walk {
   }
 }
 
-function forget(source: Backward): void {
+function clearBufferedEntry(source: ReverseSource): void {
   source.ready = false;
   source.entry.state = atEnd;
 }
 
-function copyEntry(from: Cursor, to: Captured): void {
+function copyEntry(from: Cursor, to: BufferedEntry): void {
   to.state = atEntry;
   to.bytes = from.bytes;
   to.prefixAt = from.prefixAt;
@@ -257,10 +258,10 @@ function copyEntry(from: Cursor, to: Captured): void {
   to.head = from.head;
 }
 
-function emptyEntry(): Captured {
+function emptyEntry(): BufferedEntry {
   return {
     state: atEnd,
-    ...emptyPlace(),
+    ...emptyKeyRef(),
     valueAt: 0,
     valueLength: 0,
     kind: 0,
@@ -270,13 +271,13 @@ function emptyEntry(): Captured {
 }
 
 /** Location of a key that is stored as a block prefix and an entry suffix. */
-export type KeyPlace = Pick<
+export type KeyRef = Pick<
   Cursor,
   "bytes" | "prefixAt" | "prefixLength" | "suffixAt" | "suffixLength" | "head"
 >;
 
 /** Returns a mutable `KeyRef`. It does not copy, so the referenced bytes must not change. */
-function emptyPlace(): { -readonly [Field in keyof KeyPlace]: KeyPlace[Field] } {
+function emptyKeyRef(): { -readonly [Field in keyof KeyRef]: KeyRef[Field] } {
   return {
     bytes: new Uint8Array(0),
     prefixAt: 0,
@@ -288,7 +289,7 @@ function emptyPlace(): { -readonly [Field in keyof KeyPlace]: KeyPlace[Field] } 
 }
 
 /** Compares keys bytewise. Callers should compare the numeric heads first, which is faster. */
-export function compareKeys(a: KeyPlace, b: KeyPlace): number {
+export function compareKeyRefs(a: KeyRef, b: KeyRef): number {
   const aLength = a.prefixLength + a.suffixLength;
   const bLength = b.prefixLength + b.suffixLength;
   const aBytes = a.bytes;
@@ -306,6 +307,6 @@ export function compareKeys(a: KeyPlace, b: KeyPlace): number {
   return aLength - bLength;
 }
 
-export function isSameKey(a: KeyPlace, b: KeyPlace): boolean {
-  return a.head === b.head && compareKeys(a, b) === 0;
+export function isSameKey(a: KeyRef, b: KeyRef): boolean {
+  return a.head === b.head && compareKeyRefs(a, b) === 0;
 }

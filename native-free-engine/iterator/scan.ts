@@ -10,13 +10,13 @@ import { atEnd, blocked, kindExpiring } from "../base/cursor.ts";
 import { copyKey, keyBuffer, loadKey } from "../base/key-buffer.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import { EngineError } from "../errors.ts";
-import type { EntryShown, Walk } from "./merging-iterator.ts";
+import type { IteratorEntry, MergingIterator } from "./merging-iterator.ts";
 
 /** Event-loop budget charged per call for cursor setup and seeks. One unit is one get. */
 const unitsPerCall = 8;
 /** Charging this many units makes the event-loop budget read the clock. */
-const unitsPerLook = 16;
-const entriesPerLook = 64;
+const unitsPerClockCheck = 16;
+const entriesPerClockCheck = 64;
 /** Limits on each batch that `for await` fetches. */
 const entriesPerChunk = 1024;
 const bytesPerChunk = 1 << 20;
@@ -28,28 +28,28 @@ export interface ScanBounds {
   readonly high: Uint8Array | undefined;
 }
 
-export interface ScanParts {
+export interface EngineScanOptions {
   /** Returns undefined while a memtable is still being sorted. Call again to continue. */
-  begin(): Walk | undefined;
+  createIterator(): MergingIterator | undefined;
   readonly bounds: ScanBounds;
   readonly reverse: boolean;
   readonly limit: number;
   readonly values: boolean;
   readonly expiries: boolean;
-  readonly turn: EventLoopBudget;
+  readonly budget: EventLoopBudget;
   readonly isPatient: boolean;
   /** Releases the scan's memtables and tables. Called once. */
   readonly onClose: () => void;
 }
 
 export class EngineScan implements Scan {
-  readonly #parts: ScanParts;
-  #walk: Walk | undefined;
+  readonly #options: EngineScanOptions;
+  #iterator: MergingIterator | undefined;
   /** Target of a `seek` made before the iterator was created. */
-  #sought: Uint8Array | undefined;
+  #pendingSeekKey: Uint8Array | undefined;
   /** The value of every entry in a keys-only scan. */
   readonly #noValue = allocateOut(0);
-  #left: number;
+  #remaining: number;
   #started = false;
   #busy = false;
   #closed = false;
@@ -57,17 +57,17 @@ export class EngineScan implements Scan {
   /** A failed call may have consumed entries, so later calls rethrow its error until a seek. */
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(parts: ScanParts) {
-    this.#parts = parts;
-    this.#left = parts.limit;
+  constructor(options: EngineScanOptions) {
+    this.#options = options;
+    this.#remaining = options.limit;
   }
 
   nextMany(count: number): Promise<Pair[]> {
-    return this.#next(count, Number.POSITIVE_INFINITY);
+    return this.#nextBatch(count, Number.POSITIVE_INFINITY);
   }
 
   /** Returns up to `count` entries, stopping early once their values reach `bytesMax`. */
-  async #next(count: number, bytesMax: number): Promise<Pair[]> {
+  async #nextBatch(count: number, bytesMax: number): Promise<Pair[]> {
     if (!Number.isInteger(count) || count < 1) {
       throw new TypeError(`count must be a positive integer, got ${String(count)}`);
     }
@@ -80,29 +80,29 @@ export class EngineScan implements Scan {
       // Many short scans can block the event loop too. Yield before reading, not after: holding the
       // results of 128 waiting scans spent a third of the time in garbage collection, and a
       // 50-entry scan took 60 µs instead of 25.
-      const { turn, isPatient } = this.#parts;
-      if (turn.shouldYield(unitsPerCall)) await turn.waitForBudget();
-      this.#walk ??= this.#parts.begin();
-      while (this.#walk === undefined && !this.#closed) {
-        if (isPatient) await turn.throttle();
-        else if (turn.shouldYield(unitsPerLook)) await turn.resolveNextTurn(undefined);
-        this.#walk = this.#parts.begin();
+      const { budget, isPatient } = this.#options;
+      if (budget.shouldYield(unitsPerCall)) await budget.waitForBudget();
+      this.#iterator ??= this.#options.createIterator();
+      while (this.#iterator === undefined && !this.#closed) {
+        if (isPatient) await budget.throttle();
+        else if (budget.shouldYield(unitsPerClockCheck)) await budget.resolveNextTurn(undefined);
+        this.#iterator = this.#options.createIterator();
       }
-      const walk = this.#walk;
-      if (this.#closed || walk === undefined) {
+      const iterator = this.#iterator;
+      if (this.#closed || iterator === undefined) {
         throw new EngineError("CLOSED", "the scan was closed while waiting to start");
       }
       const pairs: Pair[] = [];
-      const want = Math.min(count, this.#left);
+      const countMax = Math.min(count, this.#remaining);
       for (let bytes = 0; ; ) {
-        bytes += this.#fill(walk, pairs, want, bytesMax - bytes);
-        if (pairs.length === want || bytes >= bytesMax || this.#ended) break;
-        if (walk.state === blocked) await walk.load();
-        if (turn.shouldYield(entriesPerLook)) await turn.resolveNextTurn(undefined);
+        bytes += this.#fill(iterator, pairs, countMax, bytesMax - bytes);
+        if (pairs.length === countMax || bytes >= bytesMax || this.#ended) break;
+        if (iterator.state === blocked) await iterator.load();
+        if (budget.shouldYield(entriesPerClockCheck)) await budget.resolveNextTurn(undefined);
         if (this.#closed) throw new EngineError("CLOSED", "the scan was closed while reading");
       }
-      turn.shouldYield(pairs.length >>> 1);
-      this.#left -= pairs.length;
+      budget.shouldYield(pairs.length >>> 1);
+      this.#remaining -= pairs.length;
       return pairs;
     } catch (error) {
       this.#failure = { error };
@@ -119,8 +119,8 @@ export class EngineScan implements Scan {
     const length = loadKey(key);
     this.#ended = false;
     try {
-      if (this.#walk === undefined) this.#sought = keyBuffer.slice(0, length);
-      else this.#seek(this.#walk, keyBuffer, length);
+      if (this.#iterator === undefined) this.#pendingSeekKey = keyBuffer.slice(0, length);
+      else this.#seek(this.#iterator, keyBuffer, length);
       this.#failure = undefined;
     } catch (error) {
       this.#failure = { error };
@@ -131,7 +131,7 @@ export class EngineScan implements Scan {
   async *[Symbol.asyncIterator](): AsyncGenerator<Pair, void, undefined> {
     try {
       for (let size = 16; ; size = Math.min(size * 2, entriesPerChunk)) {
-        const pairs = await this.#next(size, bytesPerChunk);
+        const pairs = await this.#nextBatch(size, bytesPerChunk);
         if (pairs.length === 0) return;
         yield* pairs;
       }
@@ -148,78 +148,83 @@ export class EngineScan implements Scan {
   }
 
   #release(): void {
-    this.#parts.onClose();
+    this.#options.onClose();
   }
 
-  #seek(walk: Walk, key: Uint8Array, length: number): void {
-    const { reverse, bounds } = this.#parts;
-    const edge = reverse ? bounds.high : bounds.low;
-    const side = edge === undefined ? 0 : compareBytes(key, 0, length, edge, 0, edge.length);
+  #seek(iterator: MergingIterator, key: Uint8Array, length: number): void {
+    const { reverse, bounds } = this.#options;
+    const startBound = reverse ? bounds.high : bounds.low;
+    const order =
+      startBound === undefined ? 0 : compareBytes(key, 0, length, startBound, 0, startBound.length);
     this.#started = true;
-    if (edge !== undefined && (reverse ? side >= 0 : side < 0)) this.#start(walk);
-    else walk.seek(key, 0, length, true);
+    if (startBound !== undefined && (reverse ? order >= 0 : order < 0)) this.#start(iterator);
+    else iterator.seek(key, 0, length, true);
   }
 
-  #start(walk: Walk): void {
-    const { reverse, bounds } = this.#parts;
+  #start(iterator: MergingIterator): void {
+    const { reverse, bounds } = this.#options;
     this.#started = true;
     const { low, high } = bounds;
     const from = reverse ? high : low;
-    if (from === undefined) walk.start();
-    else walk.seek(from, 0, from.length, !reverse);
+    if (from === undefined) iterator.start();
+    else iterator.seek(from, 0, from.length, !reverse);
   }
 
   /**
    * Appends entries to `pairs` until a limit is reached, the event-loop budget is spent or the
    * iterator blocks. Returns the number of value bytes added.
    */
-  #fill(walk: Walk, pairs: Pair[], want: number, bytesMax: number): number {
-    const { turn } = this.#parts;
+  #fill(iterator: MergingIterator, pairs: Pair[], countMax: number, bytesMax: number): number {
+    const { budget } = this.#options;
     if (!this.#started) {
-      const sought = this.#sought;
-      if (sought === undefined) this.#start(walk);
-      else this.#seek(walk, sought, sought.length);
+      const seekKey = this.#pendingSeekKey;
+      if (seekKey === undefined) this.#start(iterator);
+      else this.#seek(iterator, seekKey, seekKey.length);
     }
     let bytes = 0;
-    for (let looked = 0; pairs.length < want && walk.state !== blocked; looked++) {
-      if (looked === entriesPerLook) {
-        if (turn.shouldYield(entriesPerLook >> 1)) break;
-        looked = 0;
+    for (
+      let sinceClockCheck = 0;
+      pairs.length < countMax && iterator.state !== blocked;
+      sinceClockCheck++
+    ) {
+      if (sinceClockCheck === entriesPerClockCheck) {
+        if (budget.shouldYield(entriesPerClockCheck >> 1)) break;
+        sinceClockCheck = 0;
       }
-      if (walk.state === atEnd || this.#isOutside(walk.current)) {
+      if (iterator.state === atEnd || this.#isPastEnd(iterator.current)) {
         this.#ended = true;
         break;
       }
-      const pair = this.#pairOf(walk.current);
-      if (this.#parts.expiries && walk.current.kind === kindExpiring) {
-        pair.expiresAtMs = walk.current.expiry;
+      const pair = this.#copyEntry(iterator.current);
+      if (this.#options.expiries && iterator.current.kind === kindExpiring) {
+        pair.expiresAtMs = iterator.current.expiry;
       }
       pairs.push(pair);
       bytes += pair[1].length;
       // Do not advance past the scan's limit: that entry would never be read.
-      if (pairs.length < this.#left) walk.next();
+      if (pairs.length < this.#remaining) iterator.next();
       if (bytes >= bytesMax) break;
     }
     return bytes;
   }
 
-  #isOutside(cursor: EntryShown): boolean {
-    const { bounds, reverse } = this.#parts;
+  #isPastEnd(cursor: IteratorEntry): boolean {
+    const { bounds, reverse } = this.#options;
     if (reverse) return bounds.low !== undefined && compareTo(cursor, bounds.low) < 0;
     return bounds.high !== undefined && compareTo(cursor, bounds.high) >= 0;
   }
 
-  #pairOf(cursor: EntryShown): Pair {
+  #copyEntry(cursor: IteratorEntry): Pair {
     const { bytes, prefixAt, prefixLength, suffixAt, suffixLength } = cursor;
     const key = allocateOut(prefixLength + suffixLength);
     for (let i = 0; i < prefixLength; i++) key[i] = bytes[prefixAt + i]!;
     for (let i = 0; i < suffixLength; i++) key[prefixLength + i] = bytes[suffixAt + i]!;
-    if (!this.#parts.values) return [key, this.#noValue];
+    if (!this.#options.values) return [key, this.#noValue];
     return [key, copyOut(bytes, cursor.valueAt, cursor.valueLength)];
   }
 }
 
-function compareTo(cursor: EntryShown, key: Uint8Array): number {
+function compareTo(cursor: IteratorEntry, key: Uint8Array): number {
   const { bytes, prefixAt, prefixLength } = cursor;
   const head = Math.min(prefixLength, key.length);
   const order = compareBytes(bytes, prefixAt, head, key, 0, head);
@@ -230,14 +235,14 @@ function compareTo(cursor: EntryShown, key: Uint8Array): number {
 }
 
 /** Validates a range and copies it as [low, high). `gte` overrides `gt`; `lte` overrides `lt`. */
-export function boundsOf(range: Range): ScanBounds {
+export function toScanBounds(range: Range): ScanBounds {
   return {
-    low: bound(range.gte, range.gt),
-    high: range.lte === undefined ? bound(range.lt, undefined) : bound(undefined, range.lte),
+    low: boundKey(range.gte, range.gt),
+    high: range.lte === undefined ? boundKey(range.lt, undefined) : boundKey(undefined, range.lte),
   };
 }
 
-export function isWithin({ low, high }: ScanBounds, key: BytesInput): boolean {
+export function isWithinBounds({ low, high }: ScanBounds, key: BytesInput): boolean {
   if (low === undefined && high === undefined) return true;
   const length = loadKey(key);
   if (low !== undefined && compareBytes(keyBuffer, 0, length, low, 0, low.length) < 0) return false;
@@ -245,7 +250,7 @@ export function isWithin({ low, high }: ScanBounds, key: BytesInput): boolean {
 }
 
 /** Returns a copy of `from` if given, otherwise the smallest key greater than `above`. */
-function bound(
+function boundKey(
   from: BytesInput | undefined,
   above: BytesInput | undefined,
 ): Uint8Array | undefined {

@@ -20,10 +20,10 @@ export function isHidden(kind: number, expiry: number, time: number): boolean {
   return kind === kindTombstone || (kind === kindExpiring && expiry <= time);
 }
 
-export type Verdict = "keep" | "drop" | "tombstone";
+export type RetentionAction = "keep" | "drop" | "tombstone";
 
 /** Decides which versions to keep. Call `startKey`, then `decide` per version, newest first. */
-export class Retention {
+export class VersionRetention {
   readonly #snapshots: readonly SnapshotMark[];
   readonly #now: number;
   /** Stripe of the previous (newer) version of this key. Starts above the highest stripe. */
@@ -44,14 +44,14 @@ export class Retention {
    * `mayExistDeeper` means that a table outside this job may hold an older version of the key, so a
    * tombstone is still needed to hide it.
    */
-  judge(kind: number, sequence: number, expiry: number, deeper: boolean): Verdict {
+  decide(kind: number, sequence: number, expiry: number, mayExistDeeper: boolean): RetentionAction {
     const stripe = this.#stripeOf(sequence);
     const newer = this.#newerStripe;
     if (stripe >= newer) return "drop";
     this.#newerStripe = stripe;
-    const gone = kind === kindTombstone || this.#isExpiredFor(kind, expiry, stripe, newer);
-    if (!gone) return "keep";
-    if (stripe === 0 && !deeper) return "drop";
+    const isDeleted = kind === kindTombstone || this.#isExpiredFor(kind, expiry, stripe, newer);
+    if (!isDeleted) return "keep";
+    if (stripe === 0 && !mayExistDeeper) return "drop";
     return kind === kindTombstone ? "keep" : "tombstone";
   }
 
@@ -71,9 +71,9 @@ export class Retention {
   /** Whether the version has expired for every reader in stripes [from, to). */
   #isExpiredFor(kind: number, expiry: number, from: number, to: number): boolean {
     if (kind !== kindExpiring) return false;
-    for (let viewer = from; viewer < to; viewer++) {
+    for (let stripe = from; stripe < to; stripe++) {
       // The stripe after the last snapshot represents current and future reads.
-      const time = this.#snapshots[viewer]?.time ?? this.#now;
+      const time = this.#snapshots[stripe]?.time ?? this.#now;
       if (expiry > time) return false;
     }
     return true;

@@ -8,17 +8,17 @@ import type { TableMeta } from "../sstable/table-info.ts";
 import type { SealedLog } from "../wal/replay.ts";
 import {
   type AddedTable,
-  type Edit,
   emptyVersion,
   type ManifestState,
   type RemovedTable,
-  tryEdit,
+  tryApplyEdit,
+  type VersionEdit,
 } from "./version.ts";
 
 /** Parsed JSON fields, not yet validated. */
 export type PayloadFields = ReadonlyMap<string, unknown>;
 
-export type Payload =
+export type ParsedPayload =
   | { readonly kind: "fields"; readonly fields: PayloadFields }
   | { readonly kind: "damaged"; readonly what: string }
   | { readonly kind: "tooNew"; readonly what: string };
@@ -36,7 +36,7 @@ const knownFields: readonly unknown[] = [
   "added",
   "removed",
 ];
-const tableNumbers = [
+const numericTableFields = [
   "number",
   "bytes",
   "entries",
@@ -62,19 +62,19 @@ export function encodeState(state: ManifestState): string {
   });
 }
 
-export function encodeEdit(edit: Edit): string {
+export function encodeEdit(edit: VersionEdit): string {
   const { added, removed, ...numbers } = edit;
   return JSON.stringify({ ...numbers, added: added.map(encodeAdded), removed });
 }
 
-export function parsePayload(json: string): Payload {
+export function parsePayload(json: string): ParsedPayload {
   let value: unknown;
   try {
     value = JSON.parse(json);
   } catch {
     return { kind: "damaged", what: "the record is not JSON" };
   }
-  const fields = fieldsOf(value);
+  const fields = toFieldMap(value);
   if (fields === undefined) return { kind: "damaged", what: "the record is not a JSON object" };
   const must = fields.get("must") ?? [];
   if (!Array.isArray(must)) return { kind: "damaged", what: "must: not a list" };
@@ -91,7 +91,7 @@ export function decodeState(fields: PayloadFields): ManifestState | string {
     return "databaseId is not 32 hexadecimal digits";
   }
   const hashSeed = fields.get("hashSeed");
-  if (!isCount(hashSeed) || hashSeed > 0xffffffff)
+  if (!isNonNegativeInteger(hashSeed) || hashSeed > 0xffffffff)
     return "hashSeed is not an unsigned 32-bit integer";
   const edit = decodeEdit(fields);
   if (typeof edit === "string") return edit;
@@ -99,7 +99,7 @@ export function decodeState(fields: PayloadFields): ManifestState | string {
   if (nextFile === undefined || lastSequence === undefined || logNumber === undefined) {
     return "nextFile, lastSequence or logNumber is missing";
   }
-  const edited = tryEdit(emptyVersion, edit);
+  const edited = tryApplyEdit(emptyVersion, edit);
   if (edited.kind === "refused") return edited.what;
   const { version } = edited;
   const sealed = sealedLogs ?? [];
@@ -107,7 +107,7 @@ export function decodeState(fields: PayloadFields): ManifestState | string {
 }
 
 /** Returns the edit, or an error message. */
-export function decodeEdit(fields: PayloadFields): Edit | string {
+export function decodeEdit(fields: PayloadFields): VersionEdit | string {
   const added = readList(fields.get("added"), readAdded);
   if (typeof added === "string") return `added: ${added}`;
   const removed = readList(fields.get("removed") ?? [], readRemoved);
@@ -119,7 +119,7 @@ export function decodeEdit(fields: PayloadFields): Edit | string {
   for (const name of ["nextFile", "lastSequence", "logNumber"] as const) {
     const value = fields.get(name);
     if (value === undefined) continue;
-    if (!isCount(value)) return `${name} is not a non-negative integer`;
+    if (!isNonNegativeInteger(value)) return `${name} is not a non-negative integer`;
     numbers[name] = value;
   }
   return { added, removed, ...numbers, ...(sealedLogs === undefined ? {} : { sealedLogs }) };
@@ -129,31 +129,32 @@ function readList<T>(value: unknown, read: (item: unknown) => T | string): T[] |
   if (!Array.isArray(value)) return "not a list";
   const list: T[] = [];
   for (const item of value) {
-    const one = read(item);
-    if (typeof one === "string") return one;
-    list.push(one);
+    const parsed = read(item);
+    if (typeof parsed === "string") return parsed;
+    list.push(parsed);
   }
   return list;
 }
 
 function readAdded(item: unknown): AddedTable | string {
-  const fields = fieldsOf(item);
+  const fields = toFieldMap(item);
   if (fields === undefined) return "not a list of objects";
   const level = fields.get("level");
-  if (!isCount(level) || level >= levelCount) return "level is out of range";
+  if (!isNonNegativeInteger(level) || level >= levelCount) return "level is out of range";
   const numbers = new Map<string, number>();
-  for (const name of tableNumbers) {
+  for (const name of numericTableFields) {
     const value = fields.get(name);
-    if (!isCount(value)) return `${name} is not a non-negative integer`;
+    if (!isNonNegativeInteger(value)) return `${name} is not a non-negative integer`;
     numbers.set(name, value);
   }
   const smallest = readKey(fields.get("smallest"));
   const largest = readKey(fields.get("largest"));
   if (smallest === undefined || largest === undefined)
     return "smallest or largest key is missing or is not valid base64";
-  const count = (name: (typeof tableNumbers)[number]) => numbers.get(name) ?? 0;
+  const count = (name: (typeof numericTableFields)[number]) => numbers.get(name) ?? 0;
   const rawBytes = fields.get("rawBytes");
-  if (rawBytes !== undefined && !isCount(rawBytes)) return "rawBytes is not a non-negative integer";
+  if (rawBytes !== undefined && !isNonNegativeInteger(rawBytes))
+    return "rawBytes is not a non-negative integer";
   const table: TableMeta = {
     number: count("number"),
     bytes: count("bytes"),
@@ -166,11 +167,11 @@ function readAdded(item: unknown): AddedTable | string {
     maxSequence: count("maxSequence"),
     firstExpiry: count("firstExpiry"),
   };
-  const wrong = contradictionIn(table);
-  return wrong === undefined ? { level, table } : `table ${table.number}: ${wrong}`;
+  const problem = findInconsistency(table);
+  return problem === undefined ? { level, table } : `table ${table.number}: ${problem}`;
 }
 
-function contradictionIn(table: TableMeta): string | undefined {
+function findInconsistency(table: TableMeta): string | undefined {
   if (table.number === 0) return "file number must not be 0";
   if (table.tombstones > table.entries) return "more tombstones than entries";
   if (table.minSequence > table.maxSequence) return "minSequence is greater than maxSequence";
@@ -187,28 +188,30 @@ function readKey(value: unknown): Uint8Array | undefined {
 
 function readRemoved(item: unknown): RemovedTable | string {
   const { level, number } = (item ?? {}) as { level?: unknown; number?: unknown };
-  if (!isCount(level) || !isCount(number)) return "level or number is not a non-negative integer";
+  if (!isNonNegativeInteger(level) || !isNonNegativeInteger(number))
+    return "level or number is not a non-negative integer";
   return { level, number };
 }
 
 function readSealed(item: unknown): SealedLog | string {
   const { number, end } = (item ?? {}) as { number?: unknown; end?: unknown };
-  if (!isCount(number) || !isCount(end)) return "number or end is not a non-negative integer";
+  if (!isNonNegativeInteger(number) || !isNonNegativeInteger(end))
+    return "number or end is not a non-negative integer";
   return { number, end };
 }
 
-function fieldsOf(value: unknown): PayloadFields | undefined {
+function toFieldMap(value: unknown): PayloadFields | undefined {
   if (typeof value !== "object" || value === null || Array.isArray(value)) return undefined;
   return new Map<string, unknown>(Object.entries(value));
 }
 
-function isCount(value: unknown): value is number {
+function isNonNegativeInteger(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 
 function encodeAdded({ level, table }: AddedTable): Record<string, string | number> {
   const fields: Record<string, string | number> = { level };
-  for (const name of tableNumbers) fields[name] = table[name];
+  for (const name of numericTableFields) fields[name] = table[name];
   if (table.rawBytes !== undefined) fields["rawBytes"] = table.rawBytes;
   fields["smallest"] = base64(table.smallest);
   fields["largest"] = base64(table.largest);

@@ -47,9 +47,9 @@ import {
   type PayloadFields,
   parsePayload,
 } from "./json.ts";
-import { type Edit, type ManifestState, tryEdit } from "./version.ts";
+import { type ManifestState, tryApplyEdit, type VersionEdit } from "./version.ts";
 
-export type ManifestFound =
+export type ManifestReadResult =
   | { readonly kind: "ok"; readonly state: ManifestState; readonly tornBytes: number }
   | { readonly kind: "missing" }
   | { readonly kind: "damaged"; readonly place: Place; readonly what: string }
@@ -64,11 +64,11 @@ export class ManifestWriter {
   readonly #file: DiskFile;
   #bytes = 0;
   /** File offset up to which the manifest is synced. */
-  #durable = 0;
+  #durableOffset = 0;
   #snapshotBytes = 0;
   #failure: EngineError | undefined;
   /** Serializes `append` and `finish`, because a seal declares all earlier bytes durable. */
-  #last: Promise<void> = Promise.resolve();
+  #writeQueue: Promise<void> = Promise.resolve();
 
   private constructor(number: number, file: DiskFile) {
     this.number = number;
@@ -102,7 +102,7 @@ export class ManifestWriter {
     try {
       writeFullySync(file, header, 0, header.length, 0);
       writer.#bytes = header.length;
-      await writer.#write(encodeState(state));
+      await writer.#writeEdit(encodeState(state));
       await disk.syncDirectory(directory);
     } catch (cause) {
       writer.close();
@@ -122,19 +122,19 @@ export class ManifestWriter {
   }
 
   /** Whether the file exceeds both `bytes` and five times its initial size. */
-  outgrows(bytes: number): boolean {
+  shouldRoll(bytes: number): boolean {
     return this.#bytes > Math.max(bytes, 5 * this.#snapshotBytes);
   }
 
   /** Resolves once the edit is durable. After a failure, every append rejects with that error. */
-  append(edit: Edit): Promise<void> {
-    return this.#inTurn("write", () => this.#write(encodeEdit(edit)));
+  append(edit: VersionEdit): Promise<void> {
+    return this.#enqueue("write", () => this.#writeEdit(encodeEdit(edit)));
   }
 
   /** Syncs the last seal and closes the file. Called on clean shutdown. */
   async finish(): Promise<void> {
     try {
-      await this.#inTurn("sync", () => this.#file.sync());
+      await this.#enqueue("sync", () => this.#file.sync());
     } finally {
       this.close();
     }
@@ -144,34 +144,34 @@ export class ManifestWriter {
     this.#file.closeSync();
   }
 
-  #inTurn(what: string, action: () => Promise<void>): Promise<void> {
-    const done = this.#last.then(async () => {
+  #enqueue(operation: string, action: () => Promise<void>): Promise<void> {
+    const done = this.#writeQueue.then(async () => {
       if (this.#failure !== undefined) throw this.#failure;
       try {
         await action();
       } catch (cause) {
-        this.#failure = ioError({ file: manifestName(this.number) }, what, cause);
+        this.#failure = ioError({ file: manifestName(this.number) }, operation, cause);
         throw this.#failure;
       }
     });
-    this.#last = done.catch(() => {});
+    this.#writeQueue = done.catch(() => {});
     return done;
   }
 
   /** Writes an edit, syncs it, then writes its seal. */
-  async #write(json: string): Promise<void> {
+  async #writeEdit(json: string): Promise<void> {
     const text = Buffer.from(json, "utf8");
     const textEnd = this.#bytes + recordHeaderBytes + text.length;
     const end = Math.ceil(textEnd / sectorBytes) * sectorBytes;
     const bytes = new Uint8Array(end - this.#bytes).fill(0x20);
     bytes.set(text, recordHeaderBytes);
-    this.#put(bytes, recordTypeEdit);
+    this.#writeRecord(bytes, recordTypeEdit);
     await this.#file.sync();
-    this.#durable = end;
-    this.#put(new Uint8Array(recordHeaderBytes), recordTypeSeal);
+    this.#durableOffset = end;
+    this.#writeRecord(new Uint8Array(recordHeaderBytes), recordTypeSeal);
   }
 
-  #put(bytes: Uint8Array, type: number): void {
+  #writeRecord(bytes: Uint8Array, type: number): void {
     writeRecordHeader(
       bytes,
       0,
@@ -180,7 +180,7 @@ export class ManifestWriter {
         type,
         payloadBytes: bytes.length - recordHeaderBytes,
         operations: 0,
-        durableSequence: this.#durable,
+        durableSequence: this.#durableOffset,
       },
       this.#bytes,
     );
@@ -194,7 +194,7 @@ export function readManifest(options: {
   readonly disk: Disk;
   readonly directory: string;
   readonly number: number;
-}): ManifestFound {
+}): ManifestReadResult {
   const { disk, directory, number } = options;
   const file = manifestName(number);
   const bytes = readFile(disk, directory, file);
@@ -215,15 +215,15 @@ export function readManifest(options: {
   return { kind: "damaged", place: { file, offset: found.offset }, what: found.what };
 }
 
-type EditsFound =
-  | Exclude<ManifestFound, { readonly kind: "missing" | "damaged" }>
+type EditsReadResult =
+  | Exclude<ManifestReadResult, { readonly kind: "missing" | "damaged" }>
   | { readonly kind: "damaged"; readonly offset: number; readonly what: string };
 
 /**
  * Replays the edits. CURRENT only names a manifest after its first edit is durable, so an
  * unreadable first edit is always corruption.
  */
-function readEdits(bytes: Uint8Array, number: number): EditsFound {
+function readEdits(bytes: Uint8Array, number: number): EditsReadResult {
   let state: ManifestState | undefined;
   let at = fileHeaderBytes;
   let durable = 0;
@@ -231,10 +231,10 @@ function readEdits(bytes: Uint8Array, number: number): EditsFound {
     const edit = readRecord(bytes, at, bytes.length, number);
     if (edit.kind !== "record") {
       const what = edit.kind === "end" ? "edit record is missing" : edit.what;
-      const witness = witnessBehind(bytes, at, number);
-      if (witness !== undefined) return wasDurable(at, what, witness);
+      const proofOffset = findDurabilityProof(bytes, at, number);
+      if (proofOffset !== undefined) return durableDataCorruption(at, what, proofOffset);
       if (state === undefined) return { kind: "damaged", offset: at, what };
-      return { kind: "ok", state, tornBytes: tailBytes(bytes, at) };
+      return { kind: "ok", state, tornBytes: tornTailBytes(bytes, at) };
     }
     if (edit.type !== recordTypeEdit || edit.durableSequence !== durable) {
       return {
@@ -243,10 +243,11 @@ function readEdits(bytes: Uint8Array, number: number): EditsFound {
         what: "edit record has the wrong type or durable offset",
       };
     }
-    const payload = parsePayload(textOf(bytes, edit.payloadAt, edit.payloadBytes));
+    const payload = parsePayload(decodeText(bytes, edit.payloadAt, edit.payloadBytes));
     if (payload.kind === "tooNew") return payload;
     if (payload.kind === "damaged") return { ...payload, offset: at };
-    const next = state === undefined ? decodeState(payload.fields) : applied(state, payload.fields);
+    const next =
+      state === undefined ? decodeState(payload.fields) : applyPayload(state, payload.fields);
     if (typeof next === "string") return { kind: "damaged", offset: at, what: next };
     state = next;
     durable = edit.next;
@@ -261,23 +262,23 @@ function readEdits(bytes: Uint8Array, number: number): EditsFound {
       }
     } else {
       const what = seal.kind === "end" ? "seal record is missing" : seal.what;
-      const witness = witnessBehind(bytes, durable, number);
-      if (witness !== undefined) return wasDurable(durable, what, witness);
+      const proofOffset = findDurabilityProof(bytes, durable, number);
+      if (proofOffset !== undefined) return durableDataCorruption(durable, what, proofOffset);
     }
     // A power failure can lose a seal but keep the edit after it. That edit is still valid.
     at = durable + recordHeaderBytes;
   }
 }
 
-function wasDurable(offset: number, what: string, witness: number): EditsFound {
-  const proof = `the record at byte ${witness} shows that this data was durable`;
+function durableDataCorruption(offset: number, what: string, proofOffset: number): EditsReadResult {
+  const proof = `the record at byte ${proofOffset} shows that this data was durable`;
   return { kind: "damaged", offset, what: `${what}, and ${proof}` };
 }
 
-function applied(state: ManifestState, fields: PayloadFields): ManifestState | string {
+function applyPayload(state: ManifestState, fields: PayloadFields): ManifestState | string {
   const edit = decodeEdit(fields);
   if (typeof edit === "string") return edit;
-  const edited = tryEdit(state.version, edit);
+  const edited = tryApplyEdit(state.version, edit);
   if (edited.kind === "refused") return edited.what;
   return {
     ...state,
@@ -290,7 +291,7 @@ function applied(state: ManifestState, fields: PayloadFields): ManifestState | s
 }
 
 /** Returns the offset of a valid record which shows that data past `from` was synced, if any. */
-function witnessBehind(bytes: Uint8Array, from: number, number: number): number | undefined {
+function findDurabilityProof(bytes: Uint8Array, from: number, number: number): number | undefined {
   for (let at = from; at + recordHeaderBytes <= bytes.length; at += 8) {
     // Filter cheaply first: computing a checksum at every offset could take quadratic time.
     const type = bytes[at + 8];
@@ -303,12 +304,12 @@ function witnessBehind(bytes: Uint8Array, from: number, number: number): number 
 }
 
 /** Length of the torn write at `at`. Returns 0 if only zeros (unwritten space) follow. */
-function tailBytes(bytes: Uint8Array, at: number): number {
+function tornTailBytes(bytes: Uint8Array, at: number): number {
   for (let i = at; i < bytes.length; i++) if (bytes[i] !== 0) return bytes.length - at;
   return 0;
 }
 
-function textOf(bytes: Uint8Array, at: number, length: number): string {
+function decodeText(bytes: Uint8Array, at: number, length: number): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset + at, length).toString("utf8");
 }
 
@@ -338,22 +339,22 @@ function readFile(
  * Result of reading CURRENT, which holds the active manifest's name and a checksum. If CURRENT is
  * corrupt, the engine does not guess a manifest: an old one may list deleted tables.
  */
-export type CurrentFound =
+export type CurrentReadResult =
   | { readonly kind: "ok"; readonly number: number }
   | { readonly kind: "missing" }
   | { readonly kind: "damaged"; readonly what: string };
 
 /** Longer than any valid CURRENT file. */
-const readBytesMax = 64;
+const currentFileBytesMax = 64;
 
-export function readCurrent(disk: Disk, directory: string): CurrentFound {
-  const text = currentText(disk, directory);
+export function readCurrent(disk: Disk, directory: string): CurrentReadResult {
+  const text = readCurrentText(disk, directory);
   return text === undefined ? { kind: "missing" } : parseCurrent(text);
 }
 
 /** Returns up to 64 bytes of CURRENT without validation, or undefined if the file is missing. */
-export function currentText(disk: Disk, directory: string): string | undefined {
-  const bytes = readFile(disk, directory, currentName, readBytesMax);
+export function readCurrentText(disk: Disk, directory: string): string | undefined {
+  const bytes = readFile(disk, directory, currentName, currentFileBytesMax);
   return bytes && Buffer.from(bytes).toString("latin1");
 }
 
@@ -366,7 +367,7 @@ export async function switchCurrent(disk: Disk, directory: string, number: numbe
     if (disk.existsSync(temporary)) disk.removeSync(temporary);
     const file = disk.openSync(temporary, "create");
     try {
-      const bytes = Buffer.from(currentContent(number), "latin1");
+      const bytes = Buffer.from(encodeCurrent(number), "latin1");
       writeFullySync(file, bytes, 0, bytes.length, 0);
       await file.sync();
     } finally {
@@ -379,21 +380,21 @@ export async function switchCurrent(disk: Disk, directory: string, number: numbe
   }
 }
 
-export function currentContent(number: number): string {
+export function encodeCurrent(number: number): string {
   const name = manifestName(number);
   const bytes = Uint8Array.from(Buffer.from(name, "latin1"));
   const sum = hash32(bytes, 0, bytes.length, 0).toString(16).padStart(8, "0");
   return `${name} ${sum}\n`;
 }
 
-export function parseCurrent(content: string): CurrentFound {
+export function parseCurrent(content: string): CurrentReadResult {
   const { kind, number } = parseFileName(content.slice(0, Math.max(0, content.indexOf(" "))));
-  if (kind === "manifest" && content === currentContent(number)) return { kind: "ok", number };
-  const shown = JSON.stringify(content.slice(0, 40));
-  return { kind: "damaged", what: `expected a manifest name and its checksum, found ${shown}` };
+  if (kind === "manifest" && content === encodeCurrent(number)) return { kind: "ok", number };
+  const preview = JSON.stringify(content.slice(0, 40));
+  return { kind: "damaged", what: `expected a manifest name and its checksum, found ${preview}` };
 }
 
-interface ChainOptions {
+interface RollingManifestOptions {
   readonly disk: Disk;
   readonly directory: string;
   readonly rollBytes: number;
@@ -406,11 +407,11 @@ interface ChainOptions {
  * Appends to the active manifest, and replaces it with a snapshot of the state when it grows too
  * large.
  */
-export class ManifestChain {
-  readonly #options: ChainOptions;
+export class RollingManifest {
+  readonly #options: RollingManifestOptions;
   #current: ManifestWriter;
 
-  constructor(first: ManifestWriter, options: ChainOptions) {
+  constructor(first: ManifestWriter, options: RollingManifestOptions) {
     this.#current = first;
     this.#options = options;
   }
@@ -421,8 +422,8 @@ export class ManifestChain {
   }
 
   /** Resolves once the edit is durable. Calls must not overlap. */
-  async append(edit: Edit): Promise<void> {
-    if (this.#current.outgrows(this.#options.rollBytes)) await this.#roll();
+  async append(edit: VersionEdit): Promise<void> {
+    if (this.#current.shouldRoll(this.#options.rollBytes)) await this.#roll();
     await this.#current.append(edit);
   }
 
@@ -435,7 +436,7 @@ export class ManifestChain {
   }
 
   async #roll(): Promise<void> {
-    const before = this.#current;
+    const previous = this.#current;
     const { disk, directory } = this.#options;
     const number = this.#options.takeNumber();
     let next: ManifestWriter | undefined;
@@ -450,8 +451,8 @@ export class ManifestChain {
       return;
     }
     this.#current = next;
-    before.close();
-    this.#remove(before.number);
+    previous.close();
+    this.#remove(previous.number);
   }
 
   #remove(number: number): void {
@@ -470,7 +471,7 @@ export class ManifestChain {
  * oldest required WAL file is gone and an unlisted table holds newer data. A crash cannot cause
  * this state, because a flush syncs the WAL's directory entry before it creates the table.
  */
-export function refuseLostEdits(
+export function checkManifestNotTruncated(
   disk: Disk,
   directory: string,
   names: readonly string[],
@@ -483,14 +484,14 @@ export function refuseLostEdits(
     // A table has a higher number than its WAL file. Lower numbers predate the last recovery.
     if (kind !== "table" || known.has(number) || number < state.logNumber) continue;
     const path = `${directory}/${file}`;
-    if (lastSequenceOf(disk, path, number) <= state.lastSequence) continue;
+    if (readMaxSequence(disk, path, number) <= state.lastSequence) continue;
     const what = `the table is newer than the manifest, and ${logName(state.logNumber)} is missing`;
     throw corruptionError({ file, offset: 0 }, `${what}: the manifest is truncated`);
   }
 }
 
 /** Returns a table's highest sequence number, or 0 if the table is incomplete or corrupt. */
-function lastSequenceOf(disk: Disk, path: string, number: number): number {
+function readMaxSequence(disk: Disk, path: string, number: number): number {
   try {
     return describeTable({ disk, path, number }).meta.maxSequence;
   } catch (error) {

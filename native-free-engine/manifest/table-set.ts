@@ -14,7 +14,7 @@ import { Table } from "../sstable/table.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
 import type { Version } from "./version.ts";
 
-export interface TableSetContext {
+export interface TableCacheDeps {
   readonly disk: Disk;
   readonly directory: string;
   readonly hashSeed: number;
@@ -25,20 +25,20 @@ export interface TableSetContext {
 /** A table file that is opened on first use. `TableCache` closes the least recently used. */
 export class TableHandle {
   readonly meta: TableMeta;
-  readonly #files: OpenTables;
+  readonly #tableCache: TableCache;
   #table: Table | undefined;
   #opening: Promise<Table> | undefined;
   #holdsOld: boolean | undefined;
   /** Number of live table sets that contain this table. */
-  uses = 0;
-  lastUse = 0;
+  refCount = 0;
+  lastAccess = 0;
 
-  constructor(files: OpenTables, meta: TableMeta, tail: PlainTail | undefined) {
-    this.#files = files;
+  constructor(tableCache: TableCache, meta: TableMeta, tail: PlainTail | undefined) {
+    this.#tableCache = tableCache;
     this.meta = meta;
     if (tail !== undefined) {
-      this.#table = files.adopt(meta, tail);
-      files.opened(this);
+      this.#table = tableCache.adopt(meta, tail);
+      tableCache.trackOpen(this);
     }
   }
 
@@ -48,17 +48,17 @@ export class TableHandle {
 
   /** Returns the table, opening it asynchronously if necessary. */
   async tableSlowly(): Promise<Table> {
-    this.lastUse = ++this.#files.uses;
+    this.lastAccess = ++this.#tableCache.accessCounter;
     if (this.#table !== undefined) return this.#table;
     this.#opening ??= this.#open();
     return this.#opening;
   }
 
   table(): Table {
-    this.lastUse = ++this.#files.uses;
+    this.lastAccess = ++this.#tableCache.accessCounter;
     if (this.#table === undefined) {
-      this.#table = this.#files.open(this.meta);
-      this.#files.opened(this);
+      this.#table = this.#tableCache.open(this.meta);
+      this.#tableCache.trackOpen(this);
     }
     return this.#table;
   }
@@ -70,17 +70,17 @@ export class TableHandle {
   }
 
   /** Caches `hasShadowedVersions` without blocking the event loop. */
-  async learnHoldsOld(): Promise<void> {
+  async loadHasShadowedVersions(): Promise<void> {
     this.#holdsOld ??= (await this.tableSlowly()).holdsOld;
   }
 
   /** Shared by concurrent callers. If a synchronous open finishes first, its table is used. */
   async #open(): Promise<Table> {
     try {
-      const table = await this.#files.openSlowly(this.meta);
+      const table = await this.#tableCache.openAsync(this.meta);
       if (this.#table === undefined) {
         this.#table = table;
-        this.#files.opened(this);
+        this.#tableCache.trackOpen(this);
       } else table.release();
       return this.#table;
     } finally {
@@ -96,28 +96,28 @@ export class TableHandle {
 
   /** Closes and deletes the file. Called when no table set contains it. */
   discard(): void {
-    this.#files.discard(this);
+    this.#tableCache.discard(this);
   }
 }
 
 /** Opens and deletes a database's tables, and limits how many are open. */
-export class OpenTables {
-  readonly #context: TableSetContext;
+export class TableCache {
+  readonly #deps: TableCacheDeps;
   readonly #open = new Set<TableHandle>();
   readonly #removals = new Set<Promise<void>>();
   /** Cleared during close, so that releasing the last table set does not delete live files. */
   removesObsolete = true;
-  uses = 0;
+  accessCounter = 0;
 
-  constructor(context: TableSetContext) {
-    this.#context = context;
+  constructor(deps: TableCacheDeps) {
+    this.#deps = deps;
   }
 
   open(meta: TableMeta): Table {
     return Table.open(this.#tableOptions(meta));
   }
 
-  openSlowly(meta: TableMeta): Promise<Table> {
+  openAsync(meta: TableMeta): Promise<Table> {
     return Table.openSlowly(this.#tableOptions(meta));
   }
 
@@ -125,10 +125,10 @@ export class OpenTables {
     return Table.adopt(this.#tableOptions(meta), tail);
   }
 
-  opened(handle: TableHandle): void {
+  trackOpen(handle: TableHandle): void {
     this.#open.add(handle);
     if (this.#open.size <= openTablesMax) return;
-    const oldest = [...this.#open].sort((a, b) => a.lastUse - b.lastUse);
+    const oldest = [...this.#open].sort((a, b) => a.lastAccess - b.lastAccess);
     for (const other of oldest.slice(0, openTablesMax / 8)) {
       if (other !== handle) this.#close(other);
     }
@@ -136,12 +136,12 @@ export class OpenTables {
 
   discard(handle: TableHandle): void {
     this.#close(handle);
-    if (this.removesObsolete) this.removeSoon(tableName(handle.meta.number));
+    if (this.removesObsolete) this.removeInBackground(tableName(handle.meta.number));
   }
 
   /** Deletes an unreferenced database file in the background. */
-  removeSoon(file: string): void {
-    const { disk, directory } = this.#context;
+  removeInBackground(file: string): void {
+    const { disk, directory } = this.#deps;
     const removal = disk
       .remove(pathIn(directory, file))
       // If deletion fails, the next open retries it.
@@ -150,7 +150,7 @@ export class OpenTables {
     this.#removals.add(removal);
   }
 
-  async idle(): Promise<void> {
+  async waitForRemovals(): Promise<void> {
     await Promise.all(this.#removals);
   }
 
@@ -165,7 +165,7 @@ export class OpenTables {
   }
 
   #tableOptions(meta: TableMeta) {
-    const { disk, directory, hashSeed, cache, pace } = this.#context;
+    const { disk, directory, hashSeed, cache, pace } = this.#deps;
     return { disk, path: `${directory}/${tableName(meta.number)}`, meta, hashSeed, cache, pace };
   }
 }
@@ -180,17 +180,17 @@ export interface SortedRun {
 export class TableSet {
   readonly version: Version;
   /** Ordered newest first. */
-  readonly fresh: readonly TableHandle[];
+  readonly level0: readonly TableHandle[];
   /** The non-empty levels from level 1 down. */
   readonly runs: readonly SortedRun[];
-  readonly #all: ReadonlyMap<number, TableHandle>;
-  #readers = 1;
+  readonly #handles: ReadonlyMap<number, TableHandle>;
+  #refCount = 1;
 
   private constructor(version: Version, handles: ReadonlyMap<number, TableHandle>) {
     this.version = version;
-    this.#all = handles;
+    this.#handles = handles;
     const of = (tables: readonly TableMeta[]) => tables.map((meta) => handles.get(meta.number)!);
-    this.fresh = of(version.levels[0] ?? []);
+    this.level0 = of(version.levels[0] ?? []);
     this.runs = version.levels
       .slice(1)
       .filter((tables) => tables.length > 0)
@@ -199,22 +199,22 @@ export class TableSet {
         metas: tables,
         tables: of(tables),
       }));
-    for (const handle of handles.values()) handle.uses += 1;
+    for (const handle of handles.values()) handle.refCount += 1;
   }
 
   /** Builds the set for a version, reusing the open handles of the previous set. */
   static of(
-    files: OpenTables,
+    tableCache: TableCache,
     version: Version,
     from?: { readonly previous?: TableSet; readonly tails?: Tails | undefined },
   ): TableSet {
     const handles = new Map<number, TableHandle>();
     for (const level of version.levels) {
       for (const meta of level) {
-        const known = from?.previous?.handle(meta.number);
+        const existing = from?.previous?.handle(meta.number);
         handles.set(
           meta.number,
-          known ?? new TableHandle(files, meta, from?.tails?.get(meta.number)),
+          existing ?? new TableHandle(tableCache, meta, from?.tails?.get(meta.number)),
         );
       }
     }
@@ -222,30 +222,30 @@ export class TableSet {
   }
 
   handle(number: number): TableHandle | undefined {
-    return this.#all.get(number);
+    return this.#handles.get(number);
   }
 
   get handles(): Iterable<TableHandle> {
-    return this.#all.values();
+    return this.#handles.values();
   }
 
   retain(): TableSet {
-    this.#readers += 1;
+    this.#refCount += 1;
     return this;
   }
 
   release(): void {
-    this.#readers -= 1;
-    if (this.#readers > 0) return;
-    for (const handle of this.#all.values()) {
-      handle.uses -= 1;
-      if (handle.uses === 0) handle.discard();
+    this.#refCount -= 1;
+    if (this.#refCount > 0) return;
+    for (const handle of this.#handles.values()) {
+      handle.refCount -= 1;
+      if (handle.refCount === 0) handle.discard();
     }
   }
 }
 
 /** The table of a run that may hold the key, if any. */
-export function tableFor(
+export function findTableInRun(
   run: SortedRun,
   key: Uint8Array,
   at: number,

@@ -28,7 +28,7 @@ export interface RemovedTable {
 }
 
 /** A change to the manifest state. Omitted counters keep their value; counters never decrease. */
-export interface Edit {
+export interface VersionEdit {
   readonly added: readonly AddedTable[];
   readonly removed: readonly RemovedTable[];
   /** Number of the oldest WAL file that recovery needs. */
@@ -47,7 +47,7 @@ export interface KeyBounds {
   readonly largest?: Uint8Array | undefined;
 }
 
-export type Edited =
+export type EditResult =
   | { readonly kind: "version"; readonly version: Version }
   /** The edit violates an invariant: corruption if it was read from disk, otherwise a bug. */
   | { readonly kind: "refused"; readonly what: string };
@@ -55,43 +55,44 @@ export type Edited =
 export const emptyVersion: Version = { levels: Array.from({ length: levelCount }, () => []) };
 
 /** Applies an edit created by this process, and asserts that it is valid. */
-export function applyEdit(version: Version, edit: Edit): Version {
-  const edited = tryEdit(version, edit);
+export function applyEdit(version: Version, edit: VersionEdit): Version {
+  const edited = tryApplyEdit(version, edit);
   assert(edited.kind === "version", edited.kind === "refused" ? edited.what : "");
   return edited.version;
 }
 
 /** Applies an edit that may be invalid, such as one read from disk. */
-export function tryEdit(version: Version, edit: Edit): Edited {
+export function tryApplyEdit(version: Version, edit: VersionEdit): EditResult {
   const levels = [...version.levels];
   const touched = new Set<number>();
   for (const { level } of [...edit.removed, ...edit.added]) {
-    if (levels[level] === undefined) return refused(`there is no level ${level}`);
+    if (levels[level] === undefined) return invalidEdit(`there is no level ${level}`);
     touched.add(level);
   }
   for (const level of touched) {
     const numbers = new Set<number>();
-    for (const gone of edit.removed) if (gone.level === level) numbers.add(gone.number);
+    for (const removal of edit.removed) if (removal.level === level) numbers.add(removal.number);
     if (numbers.size === 0) continue;
     levels[level] = levels[level]!.filter((table) => !numbers.delete(table.number));
     for (const number of numbers) {
-      return refused(`removes table ${number}, which is not at level ${level}`);
+      return invalidEdit(`removes table ${number}, which is not at level ${level}`);
     }
   }
-  const twice = numberInUse(levels, edit.added);
-  if (twice !== undefined) return refused(`adds table ${twice}, which is in the version already`);
+  const duplicate = findDuplicateNumber(levels, edit.added);
+  if (duplicate !== undefined)
+    return invalidEdit(`adds table ${duplicate}, which is in the version already`);
   for (const level of touched) {
     const added = edit.added.filter((entry) => entry.level === level).map((entry) => entry.table);
     if (added.length === 0) continue;
     const tables = [...levels[level]!, ...added].sort(level === 0 ? newestFirst : byKey);
-    const disorder = level === 0 ? undefined : disorderIn(tables);
-    if (disorder !== undefined) return refused(`${disorder} at level ${level}`);
+    const overlap = level === 0 ? undefined : findOverlap(tables);
+    if (overlap !== undefined) return invalidEdit(`${overlap} at level ${level}`);
     levels[level] = tables;
   }
   return { kind: "version", version: { levels } };
 }
 
-export function bytesOf(tables: readonly TableMeta[]): number {
+export function totalTableBytes(tables: readonly TableMeta[]): number {
   let bytes = 0;
   for (const table of tables) bytes += table.bytes;
   return bytes;
@@ -101,7 +102,7 @@ export function bytesOf(tables: readonly TableMeta[]): number {
  * Estimates the uncompressed size of the live data. Excludes level 0, which may consist mostly of
  * overwrites of keys in deeper levels.
  */
-export function rawBytesOf({ levels }: Version): number {
+export function estimateUncompressedBytes({ levels }: Version): number {
   const deeper = levels.slice(1).flat();
   return deeper.reduce((sum, { bytes, rawBytes = bytes }) => sum + rawBytes, 0);
 }
@@ -113,40 +114,46 @@ export function overlaps(table: TableMeta, bounds: KeyBounds): boolean {
 }
 
 /** Returns the tables that overlap the inclusive bounds. `tables` must be sorted and disjoint. */
-export function overlapping(
+export function overlappingTables(
   tables: readonly TableMeta[],
   smallest: Uint8Array | undefined,
   largest: Uint8Array | undefined,
 ): readonly TableMeta[] {
-  const [from, to] = overlapSpan(tables, { smallest, largest });
+  const [from, to] = overlapIndexRange(tables, { smallest, largest });
   return tables.slice(from, to);
 }
 
 /** Like `overlappingTables`, but returns the index range [from, to). */
-export function overlapSpan(tables: readonly TableMeta[], bounds: KeyBounds): [number, number] {
+export function overlapIndexRange(
+  tables: readonly TableMeta[],
+  bounds: KeyBounds,
+): [number, number] {
   const { smallest, largest } = bounds;
   const from =
-    smallest === undefined ? 0 : firstWhere(tables, (t) => compare(t.largest, smallest) >= 0);
+    smallest === undefined ? 0 : partitionPoint(tables, (t) => compare(t.largest, smallest) >= 0);
   const to =
     largest === undefined
       ? tables.length
-      : firstWhere(tables, (table) => compare(table.smallest, largest) > 0);
+      : partitionPoint(tables, (table) => compare(table.smallest, largest) > 0);
   return [from, Math.max(from, to)];
 }
 
 /** Binary search for the first index at which a monotonic predicate is true. */
-function firstWhere(tables: readonly TableMeta[], claim: (table: TableMeta) => boolean): number {
+function partitionPoint(
+  tables: readonly TableMeta[],
+  predicate: (table: TableMeta) => boolean,
+): number {
   let low = 0;
   let high = tables.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if (claim(tables[middle]!)) high = middle;
+    if (predicate(tables[middle]!)) high = middle;
     else low = middle + 1;
   }
   return low;
 }
 
-function numberInUse(
+function findDuplicateNumber(
   levels: readonly (readonly TableMeta[])[],
   added: readonly AddedTable[],
 ): number | undefined {
@@ -164,7 +171,7 @@ function numberInUse(
   return undefined;
 }
 
-function disorderIn(tables: readonly TableMeta[]): string | undefined {
+function findOverlap(tables: readonly TableMeta[]): string | undefined {
   for (let i = 1; i < tables.length; i++) {
     const before = tables[i - 1]!;
     const table = tables[i]!;
@@ -183,7 +190,7 @@ function byKey(a: TableMeta, b: TableMeta): number {
   return compare(a.smallest, b.smallest);
 }
 
-function refused(what: string): Edited {
+function invalidEdit(what: string): EditResult {
   return { kind: "refused", what };
 }
 

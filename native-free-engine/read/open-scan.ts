@@ -7,12 +7,16 @@ import { describeType } from "../base/text.ts";
 import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
-import { RunCursor } from "../iterator/level-iterator.ts";
-import { BackwardWalk, ForwardWalk, type Walk } from "../iterator/merging-iterator.ts";
-import { boundsOf, EngineScan, type ScanBounds } from "../iterator/scan.ts";
+import { LevelIterator } from "../iterator/level-iterator.ts";
+import {
+  ForwardMergingIterator,
+  type MergingIterator,
+  ReverseMergingIterator,
+} from "../iterator/merging-iterator.ts";
+import { EngineScan, type ScanBounds, toScanBounds } from "../iterator/scan.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
 import type { TableHandle } from "../manifest/table-set.ts";
-import { overlapSpan, overlaps } from "../manifest/version.ts";
+import { overlapIndexRange, overlaps } from "../manifest/version.ts";
 import { MemtableCursor } from "../memtable/cursor.ts";
 import type { Memtable } from "../memtable/memtable.ts";
 import type { LsmTree, ReadView } from "./tree.ts";
@@ -30,25 +34,27 @@ export function openScan(
   options: ScanOptions,
   mark: SnapshotMark | undefined,
 ): Scan {
-  const bounds = boundsOf(options);
+  const bounds = toScanBounds(options);
   const limit = parseLimit(options.limit);
   const view = deps.tree.acquireView();
   const readPoint = mark ?? { sequence: view.sequence - 1, time: deps.clock.now() };
   const reverse = options.reverse === true;
   let cursors: readonly Cursor[] = [];
-  const begin = (): Walk | undefined => {
+  const createIterator = (): MergingIterator | undefined => {
     if (!advanceMemtableOrder(view.memtables, readPoint.sequence)) return undefined;
     cursors = createCursors(deps, view, bounds, readPoint.sequence);
-    return reverse ? new BackwardWalk(cursors, readPoint) : new ForwardWalk(cursors, readPoint);
+    return reverse
+      ? new ReverseMergingIterator(cursors, readPoint)
+      : new ForwardMergingIterator(cursors, readPoint);
   };
   const scan: EngineScan = new EngineScan({
-    begin,
+    createIterator,
     bounds,
     limit,
     reverse,
     values: options.values !== false,
     expiries: options.expiries === true,
-    turn: deps.turn,
+    budget: deps.turn,
     isPatient: options.patient === true,
     onClose: () => {
       for (const cursor of cursors) cursor.close();
@@ -62,7 +68,7 @@ export function openScan(
 
 /** Estimates the table and memtable bytes within the range. */
 export function approximateBytes(deps: OpenScanDeps, range: Range): number {
-  const { low, high } = boundsOf(range);
+  const { low, high } = toScanBounds(range);
   const { tree } = deps;
   let bytes = 0;
   for (const handle of tree.set.handles) {
@@ -116,9 +122,9 @@ function createCursors(
   const keyRange = { smallest: bounds.low, largest: bounds.high };
   const inRange = (handle: TableHandle) =>
     handle.meta.minSequence <= sequence && overlaps(handle.meta, keyRange);
-  const level0 = view.set.fresh.filter(inRange);
+  const level0 = view.set.level0.filter(inRange);
   const runs = view.set.runs
-    .map(({ metas, tables }) => tables.slice(...overlapSpan(metas, keyRange)))
+    .map(({ metas, tables }) => tables.slice(...overlapIndexRange(metas, keyRange)))
     .filter((tables) => tables.length > 0);
   const memtables = view.memtables.filter(
     (memtable) =>
@@ -134,7 +140,8 @@ function createCursors(
   for (const run of runs) keys.push(run[0]!.meta.smallest, run.at(-1)!.meta.largest);
   const skip = commonPrefixLength(keys);
   const mayRead = () => deps.pace.allowsSyncReads();
-  const levelCursor = (tables: readonly TableHandle[]) => new RunCursor(tables, { skip, mayRead });
+  const levelCursor = (tables: readonly TableHandle[]) =>
+    new LevelIterator(tables, { skip, mayRead });
   return [
     ...memtables.map(
       (memtable) =>

@@ -19,7 +19,7 @@ import type { Clock } from "../env/clock.ts";
 import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
 import type { SnapshotMark } from "../iterator/visibility.ts";
-import { type TableHandle, type TableSet, tableFor } from "../manifest/table-set.ts";
+import { findTableInRun, type TableHandle, type TableSet } from "../manifest/table-set.ts";
 import type { LsmTree } from "./tree.ts";
 
 type Value = Uint8Array | undefined;
@@ -196,14 +196,14 @@ function findInTables(
   sequence: number,
   pace: ReadLatencyMonitor | undefined,
 ): number {
-  const level0 = set.fresh;
+  const level0 = set.level0;
   for (let i = 0; i < level0.length; i++) {
     const outcome = findInTable(level0[i]!, length, hash, sequence, pace);
     if (outcome !== absent) return outcome;
   }
   const runs = set.runs;
   for (let i = 0; i < runs.length; i++) {
-    const handle = tableFor(runs[i]!, keyBuffer, 0, length);
+    const handle = findTableInRun(runs[i]!, keyBuffer, 0, length);
     if (handle === undefined) continue;
     const outcome = findInTable(handle, length, hash, sequence, pace);
     if (outcome !== absent) return outcome;
@@ -226,6 +226,6 @@ function findInTable(
 }
 
 function candidateTables(set: TableSet, key: Uint8Array): TableHandle[] {
-  const deeper = set.runs.map((run) => tableFor(run, key, 0, key.length));
-  return [...set.fresh, ...deeper.filter((handle) => handle !== undefined)];
+  const deeper = set.runs.map((run) => findTableInRun(run, key, 0, key.length));
+  return [...set.level0, ...deeper.filter((handle) => handle !== undefined)];
 }

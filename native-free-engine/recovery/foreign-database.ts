@@ -7,11 +7,11 @@
 import { parseFileName, pathIn } from "../base/file-names.ts";
 import { type Disk, readFullySync } from "../env/disk.ts";
 import { EngineError } from "../errors.ts";
-import { currentText } from "../manifest/manifest.ts";
+import { readCurrentText } from "../manifest/manifest.ts";
 import { logMagic, manifestMagic } from "../wal/record.ts";
 
 /** Throws DIRECTORY_INVALID for a LevelDB or RocksDB directory. Read-only, so it needs no lock. */
-export function refuseLevelDb(disk: Disk, directory: string): void {
+export function rejectForeignDatabase(disk: Disk, directory: string): void {
   if (!isLevelDb(disk, directory)) return;
   throw new EngineError(
     "DIRECTORY_INVALID",
@@ -21,20 +21,23 @@ export function refuseLevelDb(disk: Disk, directory: string): void {
 }
 
 function isLevelDb(disk: Disk, directory: string): boolean {
-  const isTheirs = /^MANIFEST-\d+\n$/.test(readableCurrent(disk, directory) ?? "");
-  return isTheirs && !disk.listSync(directory).some((name) => isOurs(disk, directory, name));
+  const hasLevelDbCurrent = /^MANIFEST-\d+\n$/.test(tryReadCurrent(disk, directory) ?? "");
+  return (
+    hasLevelDbCurrent &&
+    !disk.listSync(directory).some((name) => hasEverwriteMagic(disk, directory, name))
+  );
 }
 
 /** Ignores read errors: recovery reports them later, and `destroyEngine` does not need CURRENT. */
-function readableCurrent(disk: Disk, directory: string): string | undefined {
+function tryReadCurrent(disk: Disk, directory: string): string | undefined {
   try {
-    return currentText(disk, directory);
+    return readCurrentText(disk, directory);
   } catch {
     return undefined;
   }
 }
 
-function isOurs(disk: Disk, directory: string, name: string): boolean {
+function hasEverwriteMagic(disk: Disk, directory: string, name: string): boolean {
   const { kind } = parseFileName(name);
   if (kind !== "log" && kind !== "manifest") return false;
   const file = disk.openSync(pathIn(directory, name), "read");

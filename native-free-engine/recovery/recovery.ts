@@ -15,10 +15,10 @@ import {
 import type { Disk } from "../env/disk.ts";
 import { corruptionError, EngineError } from "../errors.ts";
 import {
+  checkManifestNotTruncated,
   ManifestWriter,
   readCurrent,
   readManifest,
-  refuseLostEdits,
   switchCurrent,
 } from "../manifest/manifest.ts";
 import { emptyVersion, type ManifestState, type Version } from "../manifest/version.ts";
@@ -28,21 +28,21 @@ import type { Tails } from "../sstable/metadata.ts";
 import { fileHeaderBytes } from "../wal/record.ts";
 import { type ReplayResult, replayLogs, type SealedLog } from "../wal/replay.ts";
 import { WalWriter } from "../wal/writer.ts";
-import { refuseLevelDb } from "./foreign-database.ts";
-import { abandon, newSegment, type RestoreParts, restore } from "./rewrite-logs.ts";
+import { rejectForeignDatabase } from "./foreign-database.ts";
+import { discardSegment, type LogRewriteDeps, newSegment, rewriteLogs } from "./rewrite-logs.ts";
 
 /** Values fixed when a database is created. */
-export interface Identity {
+export interface DatabaseIdentity {
   readonly databaseId: string;
   readonly hashSeed: number;
 }
 
-export interface RecoveryParts extends RestoreParts {
-  readonly newIdentity: () => Identity;
+export interface RecoveryDeps extends LogRewriteDeps {
+  readonly newIdentity: () => DatabaseIdentity;
 }
 
-export interface Recovered {
-  readonly identity: Identity;
+export interface RecoveryResult {
+  readonly identity: DatabaseIdentity;
   readonly version: Version;
   readonly tails: Tails;
   /** Undefined in read-only mode. */
@@ -57,24 +57,28 @@ export interface Recovered {
   readonly report: { records: number; entries: number; droppedBytes: number };
 }
 
-export interface Found {
+export interface DirectoryState {
   readonly names: readonly string[];
   readonly state: ManifestState | undefined;
 }
 
 /** Lists the directory and reads the manifest. `state` is undefined for a new database. */
-export function findDatabase(disk: Disk, directory: string, settings: EngineSettings): Found {
-  const names = namesIn(disk, directory);
+export function readDirectoryState(
+  disk: Disk,
+  directory: string,
+  settings: EngineSettings,
+): DirectoryState {
+  const names = listDirectory(disk, directory);
   const current = readCurrent(disk, directory);
   switch (current.kind) {
     case "damaged":
-      refuseLevelDb(disk, directory);
+      rejectForeignDatabase(disk, directory);
       throw corruptionError(
         { file: currentName, offset: 0 },
         `${current.what}; run kvctl salvage to rebuild it`,
       );
     case "missing":
-      refuseOrphans(names);
+      rejectOrphanedData(names);
       if (settings.createIfMissing) return { names, state: undefined };
       throw new EngineError("DATABASE_MISSING", `${directory} does not exist or holds no database`);
     case "ok":
@@ -105,19 +109,19 @@ export function findDatabase(disk: Disk, directory: string, settings: EngineSett
 }
 
 /** Opens for writing. The caller holds the lock. */
-export async function recover(parts: RecoveryParts): Promise<Recovered> {
-  const { disk, directory, settings } = parts;
-  const { names, state } = findDatabase(disk, directory, settings);
-  const start = state ?? firstState(parts.newIdentity());
-  let nextFile = Math.max(start.nextFile, highestNumber(names) + 1);
+export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
+  const { disk, directory, settings } = deps;
+  const { names, state } = readDirectoryState(disk, directory, settings);
+  const start = state ?? initialState(deps.newIdentity());
+  let nextFile = Math.max(start.nextFile, highestFileNumber(names) + 1);
   const takeNumber = (): number => nextFile++;
   checkTables(disk, directory, start.version);
-  const replay = replayNeeded(disk, directory, names, start);
-  const restored = await restore(parts, start, replay, takeNumber);
-  const active = restored.active ?? newSegment(parts, takeNumber(), start, replay.nextSequence);
+  const replay = replayUnflushedLogs(disk, directory, names, start);
+  const rewritten = await rewriteLogs(deps, start, replay, takeNumber);
+  const active = rewritten.active ?? newSegment(deps, takeNumber(), start, replay.nextSequence);
   // Record the rewritten WAL's length, so that a later open reports any loss as corruption.
   const { logNumber, end } = active.memtable;
-  const sealedLogs = restored.active === undefined ? [] : [{ number: logNumber, end }];
+  const sealedLogs = rewritten.active === undefined ? [] : [{ number: logNumber, end }];
   const number = takeNumber();
   const manifest = await ManifestWriter.create({
     disk,
@@ -125,14 +129,14 @@ export async function recover(parts: RecoveryParts): Promise<Recovered> {
     number,
     state: {
       ...start,
-      version: restored.version,
+      version: rewritten.version,
       nextFile,
       lastSequence: active.memtable.firstSequence,
       logNumber,
       sealedLogs,
     },
   }).catch((error: unknown) => {
-    abandon(parts, active);
+    discardSegment(deps, active);
     throw error;
   });
   try {
@@ -144,31 +148,31 @@ export async function recover(parts: RecoveryParts): Promise<Recovered> {
     throw error;
   }
   removeObsolete(disk, directory, names, {
-    version: restored.version,
+    version: rewritten.version,
     logNumber,
     manifestNumber: number,
   });
   return {
     identity: { databaseId: start.databaseId, hashSeed: start.hashSeed },
-    version: restored.version,
-    tails: restored.tails,
+    version: rewritten.version,
+    tails: rewritten.tails,
     manifest,
     active,
     sealed: [],
     sealedLogs,
     nextFile,
     sequence: active.memtable.firstSequence + active.memtable.end,
-    report: reportOf(replay),
+    report: summarizeReplay(replay),
   };
 }
 
 /** Opens read-only, without writing any file or taking the lock. */
-export function recoverReadOnly(parts: RecoveryParts): Recovered {
-  const { disk, directory, settings } = parts;
-  const { names, state } = findDatabase(disk, directory, settings);
+export function recoverReadOnly(deps: RecoveryDeps): RecoveryResult {
+  const { disk, directory, settings } = deps;
+  const { names, state } = readDirectoryState(disk, directory, settings);
   assert(state !== undefined, "a read-only open must not create a database");
   checkTables(disk, directory, state.version);
-  const replay = replayNeeded(disk, directory, names, state);
+  const replay = replayUnflushedLogs(disk, directory, names, state);
   const sealed = replay.logs.map(({ number, firstSequence, arena, end }) => {
     const { hashSeed } = state;
     const memtable = Memtable.fromLog(
@@ -177,7 +181,7 @@ export function recoverReadOnly(parts: RecoveryParts): Recovered {
     );
     return { memtable, log: new WalWriter({ disk, directory, name: logName(number) }) };
   });
-  const active = newSegment(parts, state.nextFile, state, replay.nextSequence);
+  const active = newSegment(deps, state.nextFile, state, replay.nextSequence);
   return {
     identity: { databaseId: state.databaseId, hashSeed: state.hashSeed },
     version: state.version,
@@ -188,11 +192,11 @@ export function recoverReadOnly(parts: RecoveryParts): Recovered {
     sealedLogs: state.sealedLogs,
     nextFile: state.nextFile,
     sequence: active.memtable.firstSequence,
-    report: reportOf(replay),
+    report: summarizeReplay(replay),
   };
 }
 
-function reportOf(replay: ReplayResult): Recovered["report"] {
+function summarizeReplay(replay: ReplayResult): RecoveryResult["report"] {
   return {
     records: replay.logs.reduce((sum, log) => sum + log.records, 0),
     entries: replay.logs.reduce((sum, log) => sum + log.operations, 0),
@@ -201,13 +205,13 @@ function reportOf(replay: ReplayResult): Recovered["report"] {
 }
 
 /** Replays the WAL files that have not been flushed to tables. */
-export function replayNeeded(
+export function replayUnflushedLogs(
   disk: Disk,
   directory: string,
   names: readonly string[],
   state: ManifestState,
 ): ReplayResult {
-  refuseLostEdits(disk, directory, names, state);
+  checkManifestNotTruncated(disk, directory, names, state);
   const numbers = names
     .map(parseFileName)
     .filter((name) => name.kind === "log" && name.number >= state.logNumber)
@@ -241,7 +245,7 @@ export function checkTables(disk: Disk, directory: string, version: Version): vo
   }
 }
 
-function firstState(identity: Identity): ManifestState {
+function initialState(identity: DatabaseIdentity): ManifestState {
   return {
     ...identity,
     version: emptyVersion,
@@ -253,15 +257,15 @@ function firstState(identity: Identity): ManifestState {
 }
 
 /** Prevents creating an empty database over existing tables or WAL files if CURRENT is lost. */
-function refuseOrphans(names: readonly string[]): void {
-  const data = names.find((name) => {
+function rejectOrphanedData(names: readonly string[]): void {
+  const dataFile = names.find((name) => {
     const { kind } = parseFileName(name);
     return kind === "table" || kind === "log";
   });
-  if (data === undefined) return;
+  if (dataFile === undefined) return;
   throw corruptionError(
     { file: currentName },
-    `the file is missing, but ${data} exists; run kvctl salvage to rebuild it`,
+    `the file is missing, but ${dataFile} exists; run kvctl salvage to rebuild it`,
   );
 }
 
@@ -288,11 +292,11 @@ function removeObsolete(
   }
 }
 
-function highestNumber(names: readonly string[]): number {
+function highestFileNumber(names: readonly string[]): number {
   return names.reduce((highest, name) => Math.max(highest, parseFileName(name).number), 0);
 }
 
-function namesIn(disk: Disk, directory: string): readonly string[] {
+function listDirectory(disk: Disk, directory: string): readonly string[] {
   try {
     return disk.listSync(directory);
   } catch (error) {

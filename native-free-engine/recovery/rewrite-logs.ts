@@ -24,7 +24,7 @@ import {
 import type { ReplayedLog, ReplayResult } from "../wal/replay.ts";
 import { WalWriter } from "../wal/writer.ts";
 
-export interface RestoreParts {
+export interface LogRewriteDeps {
   readonly disk: Disk;
   readonly directory: string;
   readonly settings: EngineSettings;
@@ -32,34 +32,34 @@ export interface RestoreParts {
   readonly workers: Workers;
 }
 
-export interface Restored {
+export interface LogRewriteResult {
   readonly version: Version;
   readonly tails: Tails;
   readonly active: Segment | undefined;
 }
 
-export async function restore(
-  parts: RestoreParts,
+export async function rewriteLogs(
+  deps: LogRewriteDeps,
   state: ManifestState,
   replay: ReplayResult,
   takeNumber: () => number,
-): Promise<Restored> {
+): Promise<LogRewriteResult> {
   const logs = replay.logs.filter(({ operations }) => operations > 0);
-  const kept = newestThatFit(logs, parts.settings.memtableBytes);
+  const kept = newestLogsThatFit(logs, deps.settings.memtableBytes);
   const tails = new Map<number, PlainTail>();
   let version = state.version;
   for (const log of logs.slice(0, logs.length - kept.length)) {
-    const result = await flushLog(parts, state, log, takeNumber());
+    const result = await flushLog(deps, state, log, takeNumber());
     for (const [number, tail] of result.tails) tails.set(number, tail);
     const added = result.tables.map((table) => ({ level: 0, table }));
     version = applyEdit(version, { added, removed: [] });
   }
   if (kept.length === 0) return { version, tails, active: undefined };
-  const active = newSegment(parts, takeNumber(), state, replay.nextSequence, bytesOf(kept));
+  const active = newSegment(deps, takeNumber(), state, replay.nextSequence, totalLogBytes(kept));
   try {
-    await rewrite(active, kept, state.lastSequence);
+    await copyRecords(active, kept, state.lastSequence);
   } catch (error) {
-    abandon(parts, active);
+    discardSegment(deps, active);
     // Report the underlying I/O error. The wrapper describes an open database refusing writes.
     throw error instanceof EngineError && error.cause !== undefined ? error.cause : error;
   }
@@ -67,7 +67,7 @@ export async function restore(
 }
 
 /** Deletes a WAL file that no manifest lists, so that failed opens on a full disk leak no files. */
-export function abandon({ disk, directory }: RestoreParts, { log }: Segment): void {
+export function discardSegment({ disk, directory }: LogRewriteDeps, { log }: Segment): void {
   log.close();
   try {
     disk.removeSync(`${directory}/${log.name}`);
@@ -76,7 +76,7 @@ export function abandon({ disk, directory }: RestoreParts, { log }: Segment): vo
   }
 }
 
-function newestThatFit(
+function newestLogsThatFit(
   logs: readonly ReplayedLog[],
   memtableBytes: number,
 ): readonly ReplayedLog[] {
@@ -93,13 +93,16 @@ function newestThatFit(
  * Copies the records into the segment and syncs it. Until a new manifest is installed, recovery
  * reads this file after the old WAL files, so `durableSequence` must not cover their records.
  */
-async function rewrite(
+async function copyRecords(
   segment: Segment,
   logs: readonly ReplayedLog[],
   durableSequence: number,
 ): Promise<void> {
   const { memtable, log } = segment;
-  assert(memtable.ensureCapacity(bytesOf(logs)), "rewritten WAL files must fit in the memtable");
+  assert(
+    memtable.ensureCapacity(totalLogBytes(logs)),
+    "rewritten WAL files must fit in the memtable",
+  );
   for (const { arena, end } of logs) {
     for (let from = fileHeaderBytes; from < end; from = nextRecordOffset(arena, from)) {
       if (arena[from + 8] !== recordTypeGroup) continue;
@@ -124,17 +127,17 @@ async function rewrite(
   await log.sync();
 }
 
-function bytesOf(logs: readonly ReplayedLog[]): number {
+function totalLogBytes(logs: readonly ReplayedLog[]): number {
   return logs.reduce((sum, { end }) => sum + end, 0);
 }
 
 async function flushLog(
-  parts: RestoreParts,
+  deps: LogRewriteDeps,
   state: ManifestState,
   log: ReplayedLog,
   number: number,
 ): Promise<JobResult> {
-  const { directory, settings, clock, workers } = parts;
+  const { directory, settings, clock, workers } = deps;
   return workers.run({
     kind: "flush",
     directory,
@@ -154,13 +157,13 @@ async function flushLog(
 
 /** Creates a segment with no predecessor WAL file. `bytes` is its expected initial size. */
 export function newSegment(
-  parts: RestoreParts,
+  deps: LogRewriteDeps,
   logNumber: number,
   { hashSeed }: { readonly hashSeed: number },
   sequence: number,
   bytes = 0,
 ): Segment {
-  const { disk, directory, settings } = parts;
+  const { disk, directory, settings } = deps;
   const memtable = new Memtable({
     logNumber,
     firstSequence: alignedSequence(sequence),

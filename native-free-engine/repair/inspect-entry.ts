@@ -2,17 +2,17 @@
 import { kindExpiring, kindTombstone } from "../base/cursor.ts";
 
 /** A key or value preview: text if the bytes are valid UTF-8, otherwise hex. */
-export type Shown = { readonly text: string } | { readonly hex: string };
+export type BytesPreview = { readonly text: string } | { readonly hex: string };
 
 export interface DescribedEntry {
   /** File offset of the operation. WAL files only. */
   readonly offset?: number;
   readonly sequence?: number;
   readonly kind: "put" | "delete" | "expiring put";
-  readonly key: Shown;
+  readonly key: BytesPreview;
   readonly valueBytes: number;
   /** Up to the first 32 bytes of the value. */
-  readonly value?: Shown;
+  readonly value?: BytesPreview;
   readonly expires?: string;
 }
 
@@ -22,7 +22,7 @@ export interface DescribedDamage {
   readonly what: string;
 }
 
-const previewBytes = 32;
+const valuePreviewBytes = 32;
 const keyPreviewBytes = 256;
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
@@ -39,31 +39,31 @@ export function describeEntry(entry: {
     ...(offset === undefined ? {} : { offset }),
     ...(sequence === undefined || sequence === 0 ? {} : { sequence }),
     kind: kind === kindTombstone ? "delete" : kind === kindExpiring ? "expiring put" : "put",
-    key: show(key, keyPreviewBytes),
+    key: formatPreview(key, keyPreviewBytes),
     valueBytes: value.length,
-    ...(kind === kindTombstone ? {} : { value: show(value, previewBytes) }),
-    ...(kind === kindExpiring ? { expires: timeOf(expiry) } : {}),
+    ...(kind === kindTombstone ? {} : { value: formatPreview(value, valuePreviewBytes) }),
+    ...(kind === kindExpiring ? { expires: formatTime(expiry) } : {}),
   };
 }
 
 /** Formats at most `bytesMax` bytes, truncating text at a character boundary. */
-export function show(bytes: Uint8Array, bytesMax: number): Shown {
-  const isCut = bytes.length > bytesMax;
+export function formatPreview(bytes: Uint8Array, bytesMax: number): BytesPreview {
+  const isTruncated = bytes.length > bytesMax;
   // A UTF-8 character has at most 4 bytes, so one of 4 consecutive offsets is a boundary.
   for (let end = Math.min(bytes.length, bytesMax), tries = 0; tries < 4 && end >= 0; tries++) {
     try {
       const text = decoder.decode(bytes.slice(0, end - tries));
-      return { text: isCut ? `${text}…` : text };
+      return { text: isTruncated ? `${text}…` : text };
     } catch {
       // The cut split a character, or the data is binary. Try a shorter cut, then fall back to hex.
-      if (!isCut) break;
+      if (!isTruncated) break;
     }
   }
   const hex = Buffer.from(bytes.slice(0, bytesMax)).toString("hex");
-  return { hex: isCut ? `${hex}…` : hex };
+  return { hex: isTruncated ? `${hex}…` : hex };
 }
 
-function timeOf(ms: number): string {
+function formatTime(ms: number): string {
   const date = new Date(ms);
   return Number.isNaN(date.getTime()) ? `${ms} ms` : date.toISOString();
 }

@@ -20,14 +20,14 @@ import {
   recordTypeSeal,
 } from "../wal/record.ts";
 import {
+  type BytesPreview,
   type DescribedDamage,
   type DescribedEntry,
   describeEntry,
-  type Shown,
-  show,
+  formatPreview,
 } from "./inspect-entry.ts";
 
-type Record = Extract<RecordReadResult, { readonly kind: "record" }>;
+type ValidRecord = Extract<RecordReadResult, { readonly kind: "record" }>;
 
 export interface DescribedRecord {
   readonly offset: number;
@@ -72,20 +72,20 @@ export function describeRecords(
   const records: DescribedRecord[] = [];
   let recordCount = 0;
   let operationCount = 0;
-  let shown = 0;
-  for (const { at, record, what } of walk(bytes, number)) {
+  let listed = 0;
+  for (const { at, record, what } of scanRecords(bytes, number)) {
     if (record === undefined) {
       damage.push({ offset: at, what });
       continue;
     }
     recordCount += 1;
     operationCount += record.operations;
-    if (shown >= limit) continue;
+    if (listed >= limit) continue;
     const described = describeRecord(bytes, at, record, {
       firstSequence: header?.firstSequence ?? 0,
-      limit: limit - shown,
+      limit: limit - listed,
     });
-    shown += Math.max(1, described.operations?.length ?? 1);
+    listed += Math.max(1, described.operations?.length ?? 1);
     records.push(described);
   }
   const isLog = header !== undefined && kind === "log";
@@ -101,18 +101,18 @@ export function describeRecords(
     operationCount,
     records,
     damage,
-    isShortened: shown < Math.max(recordCount, operationCount) && shown >= limit,
+    isShortened: listed < Math.max(recordCount, operationCount) && listed >= limit,
   };
 }
 
-interface Step {
+interface RecordOrGap {
   readonly at: number;
-  readonly record: Record | undefined;
+  readonly record: ValidRecord | undefined;
   readonly what: string;
 }
 
 /** Yields each record and the start of each corrupt region. Trailing zeros are preallocation. */
-function* walk(bytes: Uint8Array, number: number): Generator<Step> {
+function* scanRecords(bytes: Uint8Array, number: number): Generator<RecordOrGap> {
   let end = bytes.length;
   while (end > 0 && bytes[end - 1] === 0) end -= 1;
   let inGap = false;
@@ -140,27 +140,27 @@ function* walk(bytes: Uint8Array, number: number): Generator<Step> {
 function describeRecord(
   bytes: Uint8Array,
   offset: number,
-  record: Record,
-  how: { readonly firstSequence: number; readonly limit: number },
+  record: ValidRecord,
+  options: { readonly firstSequence: number; readonly limit: number },
 ): DescribedRecord {
   const { payloadBytes, durableSequence: durable } = record;
   const base = { offset, payloadBytes, durable };
   switch (record.type) {
     case recordTypeGroup:
-      return { ...base, type: "group", operations: operationsOf(bytes, record, how) };
+      return { ...base, type: "group", operations: describeOperations(bytes, record, options) };
     case recordTypeSeal:
       return { ...base, type: "seal" };
     case recordTypeEdit:
-      return { ...base, type: "edit", edit: editOf(bytes, record) };
+      return { ...base, type: "edit", edit: describeEdit(bytes, record) };
     default:
       return { ...base, type: "unknown" };
   }
 }
 
-function operationsOf(
+function describeOperations(
   bytes: Uint8Array,
-  record: Record,
-  how: { readonly firstSequence: number; readonly limit: number },
+  record: ValidRecord,
+  options: { readonly firstSequence: number; readonly limit: number },
 ): readonly DescribedEntry[] {
   const entries: DescribedEntry[] = [];
   for (let at = record.payloadAt; at + operationHeaderBytes <= record.next; ) {
@@ -172,7 +172,7 @@ function operationsOf(
     const valueAt = keyAt + keyLength;
     // If a record is malformed despite a valid checksum, list the operations before the error.
     if (kind > kindExpiring || valueAt + valueLength > record.next) break;
-    if (entries.length === how.limit) break;
+    if (entries.length === options.limit) break;
     entries.push(
       describeEntry({
         kind,
@@ -180,7 +180,7 @@ function operationsOf(
         value: bytes.subarray(valueAt, valueAt + valueLength),
         expiry: kind === kindExpiring ? readU64(bytes, keyAt - expiryBytes) : 0,
         offset: at,
-        sequence: how.firstSequence + at,
+        sequence: options.firstSequence + at,
       }),
     );
     at += operationBytes(kind, keyLength, valueLength);
@@ -189,18 +189,18 @@ function operationsOf(
 }
 
 /** Parses an edit's JSON and replaces its base64 keys with previews. */
-function editOf(bytes: Uint8Array, record: Record): unknown {
+function describeEdit(bytes: Uint8Array, record: ValidRecord): unknown {
   const text = Buffer.from(bytes.slice(record.payloadAt, record.next)).toString("utf8");
   try {
     return JSON.parse(text, (name, value) => {
       const isKey = name === "smallest" || name === "largest";
-      return isKey && typeof value === "string" ? keyOf(value) : value;
+      return isKey && typeof value === "string" ? previewBase64Key(value) : value;
     });
   } catch {
     return text.trimEnd();
   }
 }
 
-function keyOf(base64: string): Shown {
-  return show(new Uint8Array(Buffer.from(base64, "base64")), 256);
+function previewBase64Key(base64: string): BytesPreview {
+  return formatPreview(new Uint8Array(Buffer.from(base64, "base64")), 256);
 }

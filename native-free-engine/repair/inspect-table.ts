@@ -8,11 +8,11 @@ import { blockDamage, trailerBytes } from "../sstable/format.ts";
 import { decodeWholeTable, type Tail } from "../sstable/metadata.ts";
 import type { Properties } from "../sstable/properties.ts";
 import {
+  type BytesPreview,
   type DescribedDamage,
   type DescribedEntry,
   describeEntry,
-  type Shown,
-  show,
+  formatPreview,
 } from "./inspect-entry.ts";
 import { type Stretch, searchBlocks } from "./salvage-table.ts";
 
@@ -30,8 +30,8 @@ export interface DescribedTable {
   readonly number: number;
   readonly hashSeed?: number;
   readonly properties?: Omit<Properties, "smallest" | "largest"> & {
-    readonly smallest: Shown;
-    readonly largest: Shown;
+    readonly smallest: BytesPreview;
+    readonly largest: BytesPreview;
   };
   readonly filter?: { readonly bits: number; readonly probes: number; readonly keys: number };
   readonly blockCount: number;
@@ -50,22 +50,22 @@ export function describeTableFile(
 ): DescribedTable {
   const { number } = file;
   const damage: DescribedDamage[] = [];
-  const tail = tailOf(bytes, number, damage);
+  const tail = tryDecodeMetadata(bytes, number, damage);
   const blocks: DescribedBlock[] = [];
   const entries: DescribedEntry[] = [];
   const columns = new BlockColumns();
   let blockCount = 0;
   let entryCount = 0;
-  for (const { from, to, isBlock } of stretchesOf(bytes, number, tail)) {
+  for (const { from, to, isBlock } of tableRegions(bytes, number, tail)) {
     // The last region is the table metadata. Its corruption has already been reported.
     if (!isBlock && to === bytes.length) continue;
     const what = isBlock
       ? blockDamage(bytes, from, to - from, locationSeed(number, from))
       : "no valid block at this offset";
     const body = what === undefined ? decompress(bytes, from, to - trailerBytes) : undefined;
-    const wrong = body === undefined ? what : columns.decode(body, 0, body.length, 0);
-    if (wrong !== undefined || body === undefined) {
-      damage.push({ offset: from, what: wrong ?? "cannot decompress block" });
+    const problem = body === undefined ? what : columns.decode(body, 0, body.length, 0);
+    if (problem !== undefined || body === undefined) {
+      damage.push({ offset: from, what: problem ?? "cannot decompress block" });
       continue;
     }
     blockCount += 1;
@@ -74,14 +74,15 @@ export function describeTableFile(
     if (blocks.length < limit) {
       blocks.push({ offset: from, bytes: to - from, codec, entryCount: columns.n });
     }
-    for (let i = 0; i < columns.n && entries.length < limit; i++) entries.push(entryOf(columns, i));
+    for (let i = 0; i < columns.n && entries.length < limit; i++)
+      entries.push(describeBlockEntry(columns, i));
   }
   return {
     kind: "table",
     file: file.name,
     bytes: bytes.length,
     number,
-    ...(tail === undefined ? {} : aboutTail(tail)),
+    ...(tail === undefined ? {} : describeMetadata(tail)),
     blockCount,
     entryCount,
     blocks,
@@ -91,17 +92,25 @@ export function describeTableFile(
   };
 }
 
-function aboutTail({ hashSeed, properties, filter }: Tail) {
+function describeMetadata({ hashSeed, properties, filter }: Tail) {
   const { smallest, largest, ...counts } = properties;
   const { bitCount: bits, probes, keys } = filter;
   return {
     hashSeed,
-    properties: { ...counts, smallest: show(smallest, 256), largest: show(largest, 256) },
+    properties: {
+      ...counts,
+      smallest: formatPreview(smallest, 256),
+      largest: formatPreview(largest, 256),
+    },
     filter: { bits, probes, keys },
   };
 }
 
-function tailOf(bytes: Uint8Array, number: number, damage: DescribedDamage[]): Tail | undefined {
+function tryDecodeMetadata(
+  bytes: Uint8Array,
+  number: number,
+  damage: DescribedDamage[],
+): Tail | undefined {
   try {
     return decodeWholeTable(bytes, { number });
   } catch (error) {
@@ -111,7 +120,7 @@ function tailOf(bytes: Uint8Array, number: number, damage: DescribedDamage[]): T
   }
 }
 
-function* stretchesOf(
+function* tableRegions(
   bytes: Uint8Array,
   number: number,
   tail: Tail | undefined,
@@ -126,7 +135,7 @@ function* stretchesOf(
   }
 }
 
-function entryOf(columns: BlockColumns, i: number): DescribedEntry {
+function describeBlockEntry(columns: BlockColumns, i: number): DescribedEntry {
   const { bytes, prefixAt, prefixLength } = columns;
   const suffixAt = columns.suffixAt[i]!;
   const suffix = bytes.subarray(suffixAt, suffixAt + columns.suffixLength[i]!);

@@ -17,7 +17,7 @@ import {
 import { loadLog } from "../wal/replay.ts";
 import type { LostStretch } from "./salvage-table.ts";
 
-export interface ReadLog {
+export interface SalvagedLog {
   readonly number: number;
   readonly firstSequence: number;
   /** Sequence number at the end of the last record, even if that record is corrupt. */
@@ -26,18 +26,18 @@ export interface ReadLog {
   /** Unreadable regions. Each held at least one record. */
   readonly lost: readonly LostStretch[];
   /** Builds a memtable with all salvaged operations in a single record. */
-  readonly memtable: (hashSeed: number) => Memtable;
+  readonly buildMemtable: (hashSeed: number) => Memtable;
 }
 
 /**
  * If the header is corrupt, the file is assumed to start at `log.nextSequence`. `log.end` is the
  * length recorded at a clean close, or 0 if unknown.
  */
-export function readLog(
+export function salvageLog(
   disk: Disk,
   directory: string,
   log: { readonly number: number; readonly nextSequence: number; readonly end: number },
-): ReadLog {
+): SalvagedLog {
   const { number } = log;
   const file = logName(number);
   const { arena, bytes } = loadLog(disk, directory, number);
@@ -48,69 +48,74 @@ export function readLog(
       `${file} has unsupported format version ${header.version}; upgrade Everwrite`,
     );
   }
-  const isWhole = header.kind === "header";
-  const firstSequence = isWhole ? header.header.firstSequence : log.nextSequence;
-  const lost: LostStretch[] = isWhole ? [] : [{ file, offset: 0, bytes: fileHeaderBytes }];
-  const places: number[] = [];
+  const hasValidHeader = header.kind === "header";
+  const firstSequence = hasValidHeader ? header.header.firstSequence : log.nextSequence;
+  const lost: LostStretch[] = hasValidHeader ? [] : [{ file, offset: 0, bytes: fileHeaderBytes }];
+  const offsets: number[] = [];
   let at = fileHeaderBytes;
-  let gap = at;
+  let gapStart = at;
   const endGap = (to: number): void => {
-    const end = lastNonZero(arena, gap, to);
-    if (end > gap) lost.push({ file, offset: gap, bytes: end - gap });
+    const end = trimTrailingZeros(arena, gapStart, to);
+    if (end > gapStart) lost.push({ file, offset: gapStart, bytes: end - gapStart });
   };
   while (at < bytes) {
-    const found = readable(arena, at, bytes, number);
+    const found = tryReadOperations(arena, at, bytes, number);
     if (found === undefined) {
       at += 8;
       continue;
     }
     endGap(at);
-    for (const place of found.places) places.push(place);
+    for (const offset of found.offsets) offsets.push(offset);
     at = found.next;
-    gap = at;
+    gapStart = at;
   }
   endGap(bytes);
   if (log.end > bytes) lost.push({ file, offset: bytes, bytes: log.end - bytes });
   return {
     number,
     firstSequence,
-    endSequence: firstSequence + Math.max(gap, lastNonZero(arena, gap, bytes)),
-    operations: places.length,
+    endSequence: firstSequence + Math.max(gapStart, trimTrailingZeros(arena, gapStart, bytes)),
+    operations: offsets.length,
     lost,
-    memtable: (hashSeed) => memtableOf(arena, places, { number, firstSequence, hashSeed }),
+    buildMemtable: (hashSeed) =>
+      copyToMemtable(arena, offsets, { number, firstSequence, hashSeed }),
   };
 }
 
 /** Returns the operation offsets of the record at `at`, or undefined if it is invalid. */
-function readable(
+function tryReadOperations(
   arena: Uint8Array,
   at: number,
   bytes: number,
   number: number,
-): { readonly places: readonly number[]; readonly next: number } | undefined {
+): { readonly offsets: readonly number[]; readonly next: number } | undefined {
   const type = arena[at + 8];
   // Check the type first: computing a checksum at every offset could take quadratic time.
   if (type !== recordTypeGroup && type !== recordTypeSeal) return undefined;
   const record = readRecord(arena, at, bytes, number);
   if (record.kind !== "record") return undefined;
-  const places: number[] = [];
+  const offsets: number[] = [];
   const { payloadAt, next, operations } = record;
   if (record.type === recordTypeSeal && operations > 0) return undefined;
   if (!isValidPayload(arena, payloadAt, next, operations)) return undefined;
-  for (let place = payloadAt; places.length < operations; place += sizeOf(arena, place)) {
-    places.push(place);
+  for (
+    let offset = payloadAt;
+    offsets.length < operations;
+    offset += operationSizeAt(arena, offset)
+  ) {
+    offsets.push(offset);
   }
-  return { places, next };
+  return { offsets, next };
 }
 
-function sizeOf(arena: Uint8Array, at: number): number {
+function operationSizeAt(arena: Uint8Array, at: number): number {
   const kindAndKey = readU32(arena, at + 4);
   return operationBytes(kindAndKey >>> 24, kindAndKey & keyLengthMask, readU32(arena, at + 8));
 }
 
-function memtableOf(
+function copyToMemtable(
   arena: Uint8Array,
-  places: readonly number[],
+  offsets: readonly number[],
   log: { readonly number: number; readonly firstSequence: number; readonly hashSeed: number },
 ): Memtable {
   const memtable = new Memtable({
@@ -123,19 +128,21 @@ function memtableOf(
   });
   memtable.ensureCapacity(arena.length);
   const at = memtable.beginRecord();
-  for (const place of places) {
-    memtable.reindex(memtable.copyOperations(arena, place, place + sizeOf(arena, place)));
+  for (const offset of offsets) {
+    memtable.reindex(
+      memtable.copyOperations(arena, offset, offset + operationSizeAt(arena, offset)),
+    );
   }
   writeRecordHeader(memtable.arena, at, log.number, {
     type: recordTypeGroup,
     payloadBytes: memtable.endRecord(at),
-    operations: places.length,
+    operations: offsets.length,
     durableSequence: 0,
   });
   return memtable;
 }
 
-function lastNonZero(bytes: Uint8Array, from: number, to: number): number {
+function trimTrailingZeros(bytes: Uint8Array, from: number, to: number): number {
   let end = to;
   while (end > from && bytes[end - 1] === 0) end -= 1;
   return end;

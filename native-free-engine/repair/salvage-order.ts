@@ -8,14 +8,14 @@
 import { compare } from "../base/bytes.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
 
-export interface Aged {
+export interface TableAge {
   readonly meta: TableMeta;
   /** The original file number, even if salvage has copied the table. */
   readonly number: number;
   /** The level that the table was written for. */
   readonly level: number;
   /** False if the table metadata is corrupt. The level and sequence range are then unknown. */
-  readonly isKnown: boolean;
+  readonly hasMetadata: boolean;
 }
 
 export interface AgeOrder {
@@ -25,43 +25,44 @@ export interface AgeOrder {
   readonly inferred: boolean;
 }
 
-export function orderByAge(tables: readonly Aged[]): AgeOrder {
+export function orderByAge(tables: readonly TableAge[]): AgeOrder {
   const count = tables.length;
-  const sorted = [...tables].sort(byGuess);
-  const newerThan = new Int32Array(count);
+  const sorted = [...tables].sort(compareByLevelAndNumber);
+  const newerCounts = new Int32Array(count);
   const older: number[][] = sorted.map(() => []);
   let inferred = false;
   for (let i = 0; i < count; i++) {
     for (let j = i + 1; j < count; j++) {
       const a = sorted[i]!;
       const b = sorted[j]!;
-      if (!meet(a.meta, b.meta)) continue;
-      const certain = certainOrder(a, b);
-      if (certain === 0) inferred = true;
-      const [first, second] = certain < 0 ? [j, i] : [i, j];
+      if (!keyRangesOverlap(a.meta, b.meta)) continue;
+      const sequenceOrder = compareBySequence(a, b);
+      if (sequenceOrder === 0) inferred = true;
+      const [first, second] = sequenceOrder < 0 ? [j, i] : [i, j];
       older[first]!.push(second);
-      newerThan[second]! += 1;
+      newerCounts[second]! += 1;
     }
   }
-  const order: Aged[] = [];
+  const order: TableAge[] = [];
   const taken = new Set<number>();
   while (order.length < count) {
     // Topological sort. If the heuristic created a cycle, take the first remaining table.
-    const free = sorted.findIndex((_, i) => !taken.has(i) && newerThan[i] === 0);
-    const next = free === -1 ? sorted.findIndex((_, i) => !taken.has(i)) : free;
+    const ready = sorted.findIndex((_, i) => !taken.has(i) && newerCounts[i] === 0);
+    const next = ready === -1 ? sorted.findIndex((_, i) => !taken.has(i)) : ready;
     taken.add(next);
     order.push(sorted[next]!);
-    for (const i of older[next]!) newerThan[i]! -= 1;
+    for (const i of older[next]!) newerCounts[i]! -= 1;
   }
-  return { runs: runsOf(order.map(({ meta }) => meta)), inferred };
+  return { runs: groupIntoRuns(order.map(({ meta }) => meta)), inferred };
 }
 
 /** Groups consecutive disjoint tables into runs, because fewer runs merge faster. */
-function runsOf(newestFirst: readonly TableMeta[]): TableMeta[][] {
+function groupIntoRuns(newestFirst: readonly TableMeta[]): TableMeta[][] {
   const runs: TableMeta[][] = [];
   for (const table of newestFirst) {
     const last = runs.at(-1);
-    if (last !== undefined && !last.some((other) => meet(other, table))) last.push(table);
+    if (last !== undefined && !last.some((other) => keyRangesOverlap(other, table)))
+      last.push(table);
     else runs.push([table]);
   }
   for (const run of runs) run.sort((a, b) => compare(a.smallest, b.smallest));
@@ -69,17 +70,17 @@ function runsOf(newestFirst: readonly TableMeta[]): TableMeta[][] {
 }
 
 /** Returns 1 if `a` is newer, -1 if `b` is newer, or 0 if their sequence ranges do not decide. */
-function certainOrder(a: Aged, b: Aged): number {
-  if (!a.isKnown || !b.isKnown) return 0;
+function compareBySequence(a: TableAge, b: TableAge): number {
+  if (!a.hasMetadata || !b.hasMetadata) return 0;
   if (a.meta.minSequence >= b.meta.maxSequence) return 1;
   return b.meta.minSequence >= a.meta.maxSequence ? -1 : 0;
 }
 
-function byGuess(a: Aged, b: Aged): number {
-  if (a.isKnown && b.isKnown && a.level !== b.level) return a.level - b.level;
+function compareByLevelAndNumber(a: TableAge, b: TableAge): number {
+  if (a.hasMetadata && b.hasMetadata && a.level !== b.level) return a.level - b.level;
   return b.number - a.number;
 }
 
-function meet(a: TableMeta, b: TableMeta): boolean {
+function keyRangesOverlap(a: TableMeta, b: TableMeta): boolean {
   return compare(a.smallest, b.largest) <= 0 && compare(b.smallest, a.largest) <= 0;
 }

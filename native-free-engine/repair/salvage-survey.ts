@@ -9,9 +9,9 @@ import { currentName, manifestName, parseFileName, pathIn, tableName } from "../
 import { type Disk, readWholeFile } from "../env/disk.ts";
 import { EngineError, isEngineError } from "../errors.ts";
 import { decodeState, parsePayload } from "../manifest/json.ts";
-import { readCurrent, readManifest, refuseLostEdits } from "../manifest/manifest.ts";
+import { checkManifestNotTruncated, readCurrent, readManifest } from "../manifest/manifest.ts";
 import type { ManifestState } from "../manifest/version.ts";
-import type { Identity } from "../recovery/recovery.ts";
+import type { DatabaseIdentity } from "../recovery/recovery.ts";
 import { describeTable } from "../sstable/metadata.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
 import { fileHeaderBytes, readRecord, recordTypeEdit } from "../wal/record.ts";
@@ -23,7 +23,7 @@ export interface Survey {
   readonly names: readonly string[];
   /** The manifest to believe, or undefined where the tables have to speak for themselves. */
   readonly state: ManifestState | undefined;
-  readonly identity: Identity;
+  readonly identity: DatabaseIdentity;
   /** Tables that the last manifest lists and that are not there. */
   readonly missing: readonly TableMeta[];
   /** Numbers of all tables and logs, ascending. */
@@ -35,7 +35,7 @@ export interface Survey {
   readonly nextFile: number;
 }
 
-export function survey(disk: Disk, directory: string, newIdentity: () => Identity): Survey {
+export function survey(disk: Disk, directory: string, newIdentity: () => DatabaseIdentity): Survey {
   const names = disk.listSync(directory);
   const numbersOf = (kind: string) =>
     names
@@ -108,7 +108,7 @@ function hasItsEnd(
   state: ManifestState,
 ): boolean {
   try {
-    refuseLostEdits(disk, directory, names, state);
+    checkManifestNotTruncated(disk, directory, names, state);
     return true;
   } catch (error) {
     if (isEngineError(error, "CORRUPTION")) return false;
@@ -121,7 +121,7 @@ function identityIn(
   disk: Disk,
   directory: string,
   numbers: readonly number[],
-): Identity | undefined {
+): DatabaseIdentity | undefined {
   for (const number of numbers) {
     const path = pathIn(directory, manifestName(number));
     if (!disk.existsSync(path)) continue;
@@ -142,8 +142,8 @@ function identityOfTables(
   disk: Disk,
   directory: string,
   tables: readonly number[],
-  newIdentity: () => Identity,
-): Identity {
+  newIdentity: () => DatabaseIdentity,
+): DatabaseIdentity {
   const fresh = newIdentity();
   const votes = new Map<number, number>();
   for (const number of tables) {

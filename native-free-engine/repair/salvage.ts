@@ -17,7 +17,7 @@ import { logName, parseFileName, pathIn, tableName } from "../base/file-names.ts
 import { loadHash } from "../base/hash.ts";
 import { levelCount } from "../base/limits.ts";
 import type { Job } from "../compaction/job.ts";
-import { inlineWorkers, namedWorkers, type Workers } from "../compaction/workers.ts";
+import { inlineWorkers, type Workers, withDirectorySyncs } from "../compaction/workers.ts";
 import type { Clock } from "../env/clock.ts";
 import type { Disk } from "../env/disk.ts";
 import { EngineError, isEngineError } from "../errors.ts";
@@ -28,8 +28,8 @@ import {
   emptyVersion,
   type ManifestState,
 } from "../manifest/version.ts";
-import { refuseLevelDb } from "../recovery/foreign-database.ts";
-import type { Identity } from "../recovery/recovery.ts";
+import { rejectForeignDatabase } from "../recovery/foreign-database.ts";
+import type { DatabaseIdentity } from "../recovery/recovery.ts";
 import { alignedSequence } from "../recovery/rewrite-logs.ts";
 import { BlockCache } from "../sstable/block-cache.ts";
 import { loadFilterPackage } from "../sstable/bloom-filter.ts";
@@ -37,8 +37,8 @@ import { describeTable } from "../sstable/metadata.ts";
 import { Table } from "../sstable/table.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
 import type { TableShape } from "../sstable/writer.ts";
-import { type ReadLog, readLog } from "./salvage-log.ts";
-import { type Aged, orderByAge } from "./salvage-order.ts";
+import { type SalvagedLog, salvageLog } from "./salvage-log.ts";
+import { orderByAge, type TableAge } from "./salvage-order.ts";
 import { lostDirectory, type Survey, survey } from "./salvage-survey.ts";
 import { copyReadable, type LostStretch } from "./salvage-table.ts";
 
@@ -66,13 +66,13 @@ export async function salvageOn(
   disk: Disk,
   clock: Clock,
   directory: string,
-  newIdentity: () => Identity,
+  newIdentity: () => DatabaseIdentity,
 ): Promise<SalvageReport> {
   await Promise.all([loadHash(), loadFilterPackage()]);
   if (!disk.existsSync(directory)) {
     throw new EngineError("DATABASE_MISSING", `${directory} does not exist`);
   }
-  refuseLevelDb(disk, directory);
+  rejectForeignDatabase(disk, directory);
   const lock = await disk.lock(directory);
   try {
     const found = survey(disk, directory, newIdentity);
@@ -106,7 +106,7 @@ class Salvage {
     this.#disk = disk;
     this.#directory = directory;
     this.#found = found;
-    this.#workers = namedWorkers(disk, inlineWorkers(disk, clock));
+    this.#workers = withDirectorySyncs(disk, inlineWorkers(disk, clock));
     this.#lost = found.missing.map(({ number, bytes }) => {
       return { file: tableName(number), offset: 0, bytes };
     });
@@ -166,10 +166,10 @@ class Salvage {
 
   /** Without one: whatever there is, merged from new to old. */
   async #mergeEverything(): Promise<void> {
-    const own: Aged[] = [];
+    const own: TableAge[] = [];
     for (const number of this.#found.tables) {
       const aged = this.#describe(number);
-      if (aged.isKnown && this.#isSound(aged.meta)) own.push(aged);
+      if (aged.hasMetadata && this.#isSound(aged.meta)) own.push(aged);
       else own.push(...this.#copy(aged, true).map((meta) => ({ ...aged, meta })));
     }
     const newest = Math.max(0, ...own.map(({ meta }) => meta.maxSequence));
@@ -209,17 +209,17 @@ class Salvage {
   }
 
   /** Rewrites what is readable of a table under a new number. */
-  #copy({ meta, level, number, isKnown }: Aged, isDamaged: boolean): readonly TableMeta[] {
+  #copy({ meta, level, number, hasMetadata }: TableAge, isDamaged: boolean): readonly TableMeta[] {
     const { minSequence: min, maxSequence: max } = meta;
     const copied = copyReadable(this.#disk, this.#directory, {
       number,
       target: this.#nextFile++,
       shape: this.#shape(level),
-      sequences: isKnown ? { min, max } : undefined,
+      sequences: hasMetadata ? { min, max } : undefined,
       bytes: meta.bytes,
     });
     // Damage to the tail alone costs no entries.
-    if (!isKnown || copied.built?.entries !== meta.entries) this.#lost.push(...copied.lost);
+    if (!hasMetadata || copied.built?.entries !== meta.entries) this.#lost.push(...copied.lost);
     (isDamaged ? this.#damaged : this.#replaced).add(tableName(number));
     this.#sequence = Math.max(this.#sequence, max);
     if (copied.built === undefined) {
@@ -231,15 +231,15 @@ class Salvage {
   }
 
   /** What a table says of itself, if its tail can be read. */
-  #describe(number: number): Aged {
+  #describe(number: number): TableAge {
     try {
       const path = pathIn(this.#directory, tableName(number));
       const { meta, properties } = describeTable({ disk: this.#disk, path, number });
       this.#sequence = Math.max(this.#sequence, meta.maxSequence);
-      return { meta, number, level: properties.level, isKnown: true };
+      return { meta, number, level: properties.level, hasMetadata: true };
     } catch (error) {
       if (!isEngineError(error, "CORRUPTION")) throw error;
-      return { meta: nothingKnown, number, level: 0, isKnown: false };
+      return { meta: nothingKnown, number, level: 0, hasMetadata: false };
     }
   }
 
@@ -262,21 +262,21 @@ class Salvage {
     }
   }
 
-  #read(number: number, end = 0): ReadLog {
+  #read(number: number, end = 0): SalvagedLog {
     const nextSequence = alignedSequence(this.#sequence);
-    const log = readLog(this.#disk, this.#directory, { number, nextSequence, end });
+    const log = salvageLog(this.#disk, this.#directory, { number, nextSequence, end });
     this.#sequence = Math.max(this.#sequence, log.endSequence);
     return log;
   }
 
   /** Writes what a log holds as a table. */
-  async #flush(log: ReadLog): Promise<readonly TableMeta[]> {
+  async #flush(log: SalvagedLog): Promise<readonly TableMeta[]> {
     this.#lost.push(...log.lost);
     this.#recordsSkipped += log.lost.length;
     this.#logEntries += log.operations;
     (log.lost.length > 0 ? this.#damaged : this.#replaced).add(logName(log.number));
     if (log.operations === 0) return [];
-    const memtable = log.memtable(this.#found.identity.hashSeed);
+    const memtable = log.buildMemtable(this.#found.identity.hashSeed);
     return this.#run({
       kind: "flush",
       directory: this.#directory,
@@ -381,6 +381,6 @@ const nothingKnown: TableMeta = {
 };
 
 /** What comes from a log is as new as its sequences. */
-function freshOf(meta: TableMeta): Aged {
-  return { meta, number: meta.number, level: 0, isKnown: true };
+function freshOf(meta: TableMeta): TableAge {
+  return { meta, number: meta.number, level: 0, hasMetadata: true };
 }

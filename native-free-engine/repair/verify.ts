@@ -10,7 +10,11 @@ import { type Disk, readWholeFile } from "../env/disk.ts";
 import { corruptionError, EngineError, isEngineError } from "../errors.ts";
 import type { ManifestState } from "../manifest/version.ts";
 import { resolveEngineSettings } from "../options.ts";
-import { type Found, findDatabase, replayNeeded } from "../recovery/recovery.ts";
+import {
+  type DirectoryState,
+  readDirectoryState,
+  replayUnflushedLogs,
+} from "../recovery/recovery.ts";
 import { BlockCache } from "../sstable/block-cache.ts";
 import { describeTable } from "../sstable/metadata.ts";
 import { Table } from "../sstable/table.ts";
@@ -49,7 +53,9 @@ export async function verifyOn(disk: Disk, directory: string): Promise<VerifyRep
   const whole = new Map<number, number>();
   for (let tries = 1; ; tries++) {
     const problems: VerifyProblem[] = [];
-    const found = attempt(problems, currentName, () => findDatabase(disk, directory, settings));
+    const found = attempt(problems, currentName, () =>
+      readDirectoryState(disk, directory, settings),
+    );
     const report = verifyFound({ disk, directory, whole }, found, problems);
     if (report.ok || tries === triesMax) return report;
     if (fingerprint(findAgain(disk, directory)) === fingerprint(found)) return report;
@@ -62,7 +68,7 @@ function verifyFound(
     readonly directory: string;
     readonly whole: Map<number, number>;
   },
-  found: Found | undefined,
+  found: DirectoryState | undefined,
   problems: VerifyProblem[],
 ): VerifyReport {
   const state = found?.state;
@@ -82,21 +88,21 @@ function verifyFound(
     entries += tableEntries;
   }
   const replay = attempt(problems, "the commit logs", () =>
-    replayNeeded(disk, directory, found.names, state),
+    replayUnflushedLogs(disk, directory, found.names, state),
   );
   return reportOf(problems, tables.length, entries, replay);
 }
 
-function findAgain(disk: Disk, directory: string): Found | undefined {
+function findAgain(disk: Disk, directory: string): DirectoryState | undefined {
   try {
-    return findDatabase(disk, directory, settings);
+    return readDirectoryState(disk, directory, settings);
   } catch {
     return undefined;
   }
 }
 
 /** Changes with each file and each edit of the manifest. */
-function fingerprint(found: Found | undefined): string {
+function fingerprint(found: DirectoryState | undefined): string {
   const numbers = found?.state?.version.levels.map((tables) => tables.map(({ number }) => number));
   return JSON.stringify([found?.names, numbers, found?.state?.logNumber]);
 }

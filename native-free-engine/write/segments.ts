@@ -3,7 +3,7 @@
 import { logName } from "../base/file-names.ts";
 import type { DescriptorCache } from "../env/descriptor-cache.ts";
 import type { Disk } from "../env/disk.ts";
-import type { OpenTables } from "../manifest/table-set.ts";
+import type { TableCache } from "../manifest/table-set.ts";
 import { arenaBytesFor, type SpareBuffers } from "../memtable/buffers.ts";
 import { Memtable, memtableOverheadBytes, type Segment } from "../memtable/memtable.ts";
 import type { EngineSettings } from "../options.ts";
@@ -19,7 +19,7 @@ export interface SegmentManagerDeps {
   readonly settings: EngineSettings;
   readonly hashSeed: number;
   readonly tree: LsmTree;
-  readonly files: OpenTables;
+  readonly files: TableCache;
   readonly descriptors: DescriptorCache;
   readonly takeNumber: () => number;
   readonly background: () => { flushSoon(): void; readonly holdMsPerByte: number };
@@ -122,7 +122,7 @@ export class SegmentManager implements GroupCommitHost {
     this.markDurable(newer.memtable.firstSequence);
     segment.log.close();
     this.#recycleBuffers(segment.memtable);
-    files.removeSoon(segment.log.name);
+    files.removeInBackground(segment.log.name);
   }
 
   #recycleBuffers(memtable: Memtable): void {

@@ -5,8 +5,8 @@ import { loadHash } from "../../native-free-engine/base/hash.ts";
 import { ManifestWriter, readManifest } from "../../native-free-engine/manifest/manifest.ts";
 import {
   applyEdit,
-  type Edit,
   type ManifestState,
+  type VersionEdit,
 } from "../../native-free-engine/manifest/version.ts";
 import {
   fileHeaderBytes,
@@ -35,7 +35,7 @@ export const firstState: ManifestState = {
 };
 
 /** Edit k adds a table, moves the one before it down, and raises every number by one. */
-export function editOf(k: number): Edit {
+export function editOf(k: number): VersionEdit {
   const added = [{ level: 0, table: paperTable(100 + k, "c", "x") }];
   const removed = k > 1 ? [{ level: 0, number: 99 + k }] : [];
   return { added, removed, nextFile: 13 + k, lastSequence: 100 + k, logNumber: 5 + k };

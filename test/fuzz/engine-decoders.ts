@@ -11,14 +11,14 @@ import { decodeLockRecord, encodeLockRecord } from "../../native-free-engine/env
 import { corruptionError, isEngineError } from "../../native-free-engine/errors.ts";
 import { decodeEdit, decodeState, parsePayload } from "../../native-free-engine/manifest/json.ts";
 import {
-  currentContent,
+  encodeCurrent,
   parseCurrent,
   readManifest,
 } from "../../native-free-engine/manifest/manifest.ts";
 import { Memtable } from "../../native-free-engine/memtable/memtable.ts";
 import { describeRecords } from "../../native-free-engine/repair/inspect-records.ts";
 import { describeTableFile } from "../../native-free-engine/repair/inspect-table.ts";
-import { readLog } from "../../native-free-engine/repair/salvage-log.ts";
+import { salvageLog } from "../../native-free-engine/repair/salvage-log.ts";
 import { verifyOn } from "../../native-free-engine/repair/verify.ts";
 import {
   damaged,
@@ -119,8 +119,8 @@ function checkLog(bytes: Uint8Array, { number }: SampleFile): void {
         throw new Error(`more keys (${memtable.keyCount}) than operations`);
     }
   } finally {
-    const salvaged = readLog(disk, directory, { number, nextSequence: 64, end: 0 });
-    if (salvaged.operations > 0) salvaged.memtable(hashSeed);
+    const salvaged = salvageLog(disk, directory, { number, nextSequence: 64, end: 0 });
+    if (salvaged.operations > 0) salvaged.buildMemtable(hashSeed);
     describeRecords(bytes, { kind: "log", name: "000001.log", number }, 100);
   }
 }
@@ -273,7 +273,7 @@ function textFileCases(): CaseGenerator {
     rawBytes: 4000,
   };
   const texts = [
-    currentContent(7),
+    encodeCurrent(7),
     encodeLockRecord({ ...lock, nonce: "x" }),
     JSON.stringify(state),
     JSON.stringify(properties),

@@ -8,8 +8,8 @@ import { describe, expect, test } from "vitest";
 import { kindExpiring, kindTombstone, kindValue } from "../../../native-free-engine/base/cursor.ts";
 import {
   isHidden,
-  Retention,
   type SnapshotMark,
+  VersionRetention,
 } from "../../../native-free-engine/iterator/visibility.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 
@@ -45,11 +45,11 @@ function rewrite(
     readonly deeper: boolean;
   },
 ): Version[] {
-  const retention = new Retention(state.snapshots, state.now);
+  const retention = new VersionRetention(state.snapshots, state.now);
   const kept: Version[] = [];
   for (const version of versions) {
     const { kind, sequence, expiry } = version;
-    const verdict = retention.judge(kind, sequence, expiry, state.deeper);
+    const verdict = retention.decide(kind, sequence, expiry, state.deeper);
     if (verdict === "drop") continue;
     const stored = { ...version, sequence: retention.storedSequence(sequence) };
     kept.push(verdict === "keep" ? stored : { ...stored, kind: kindTombstone, expiry: 0 });

@@ -14,10 +14,10 @@ import {
 import { loadHash } from "../../../native-free-engine/base/hash.ts";
 import { flush } from "../../../native-free-engine/compaction/flush.ts";
 import type { KeyRange } from "../../../native-free-engine/compaction/job.ts";
-import { RunCursor } from "../../../native-free-engine/iterator/level-iterator.ts";
+import { LevelIterator } from "../../../native-free-engine/iterator/level-iterator.ts";
 import {
-  BackwardWalk,
-  ForwardWalk,
+  ForwardMergingIterator,
+  ReverseMergingIterator,
 } from "../../../native-free-engine/iterator/merging-iterator.ts";
 import type { SnapshotMark } from "../../../native-free-engine/iterator/visibility.ts";
 import { loadFilterPackage } from "../../../native-free-engine/sstable/bloom-filter.ts";
@@ -61,9 +61,9 @@ function shownTo(
       const table = () => openOne(meta);
       return { meta, isOpen: true, table, tableSlowly: async () => table() };
     });
-    return new RunCursor(run, { skip: 0, mayRead: () => true });
+    return new LevelIterator(run, { skip: 0, mayRead: () => true });
   });
-  const read = (walk: ForwardWalk | BackwardWalk): string[] => {
+  const read = (walk: ForwardMergingIterator | ReverseMergingIterator): string[] => {
     const shown: string[] = [];
     for (walk.start(); walk.state === atEntry; walk.next()) {
       const key = Buffer.from(keyAt(walk.current)).toString("hex");
@@ -71,8 +71,8 @@ function shownTo(
     }
     return shown;
   };
-  const forward = cursors.length === 0 ? [] : read(new ForwardWalk(cursors, viewer));
-  const backward = cursors.length === 0 ? [] : read(new BackwardWalk(cursors, viewer));
+  const forward = cursors.length === 0 ? [] : read(new ForwardMergingIterator(cursors, viewer));
+  const backward = cursors.length === 0 ? [] : read(new ReverseMergingIterator(cursors, viewer));
   for (const cursor of cursors) cursor.close();
   for (const table of opened) table.release();
   expect(backward.reverse()).toEqual(forward);

@@ -12,12 +12,12 @@ import {
   kindTombstone,
   kindValue,
 } from "../../../native-free-engine/base/cursor.ts";
-import { Merge, type MergeSource } from "../../../native-free-engine/compaction/inputs.ts";
+import { LoserTreeMerge, type MergeSource } from "../../../native-free-engine/compaction/inputs.ts";
 import {
-  BackwardWalk,
-  ForwardWalk,
-  type Sight,
-  type Walk,
+  ForwardMergingIterator,
+  type MergingIterator,
+  type ReadPoint,
+  ReverseMergingIterator,
 } from "../../../native-free-engine/iterator/merging-iterator.ts";
 import { isHidden } from "../../../native-free-engine/iterator/visibility.ts";
 import { BlockBuilder } from "../../../native-free-engine/sstable/block-builder.ts";
@@ -64,7 +64,7 @@ function withoutSequences(source: readonly Entry[]): Entry[] {
 }
 
 /** The definition of what a reader sees, key by key. */
-function shownBy(sight: Sight, sources: readonly (readonly Entry[])[]): Entry[] {
+function shownBy(sight: ReadPoint, sources: readonly (readonly Entry[])[]): Entry[] {
   const keys = new Map(sources.flat().map(({ key }) => [Buffer.from(key).toString("hex"), key]));
   const shown: Entry[] = [];
   for (const key of [...keys.values()].sort(compare)) {
@@ -80,7 +80,7 @@ function shownBy(sight: Sight, sources: readonly (readonly Entry[])[]): Entry[] 
 }
 
 /** Loads until the walk shows an entry or its end. */
-async function settled(walk: Walk): Promise<void> {
+async function settled(walk: MergingIterator): Promise<void> {
   for (let loads = 0; walk.state === blocked; loads++) {
     if (loads === 1000) throw new Error("a walk that is loaded goes on");
     await walk.load();
@@ -91,7 +91,7 @@ function labelOf(one: Entry): string {
   return `${Buffer.from(one.key).toString("hex")}=${Buffer.from(one.value).toString()}`;
 }
 
-async function shownNow(walk: Walk): Promise<string | undefined> {
+async function shownNow(walk: MergingIterator): Promise<string | undefined> {
   await settled(walk);
   if (walk.state === atEnd) return undefined;
   expect(walk.state).toBe(atEntry);
@@ -100,7 +100,7 @@ async function shownNow(walk: Walk): Promise<string | undefined> {
 }
 
 /** The rest of a walk, in its order. */
-async function rest(walk: Walk): Promise<string[]> {
+async function rest(walk: MergingIterator): Promise<string[]> {
   const labels: string[] = [];
   for (;;) {
     const label = await shownNow(walk);
@@ -152,7 +152,7 @@ test("a merge yields every entry once, by key, of one key the newest source firs
       .flatMap((source, rank) => source.map((one, i) => ({ one, rank, i })))
       .sort((a, b) => compare(a.one.key, b.one.key) || a.rank - b.rank || a.i - b.i);
     const skip = random(prefix.length + 1);
-    const merge = new Merge(
+    const merge = new LoserTreeMerge(
       sources.map((source) => blocksOf(source, skip, 1 + random(20))),
       skip,
     );
@@ -178,7 +178,9 @@ for (const reverse of [false, true]) {
       const sequence = random(3) === 0 ? everything : random(last + 2);
       const sight = { sequence, time: random(110) };
       const cursors = cursorsOver(sources, random, random(prefix.length + 1));
-      const walk = reverse ? new BackwardWalk(cursors, sight) : new ForwardWalk(cursors, sight);
+      const walk = reverse
+        ? new ReverseMergingIterator(cursors, sight)
+        : new ForwardMergingIterator(cursors, sight);
       const shown = shownBy(sight, sources);
       if (reverse) shown.reverse();
       return { random, prefix, sources, cursors, walk, shown };
@@ -228,7 +230,9 @@ for (const reverse of [false, true]) {
       const empty = () => new ArrayCursor([], { skip: 0, random, blocksOnceIn: 0 });
       const sight = { sequence: everything, time: 0 };
       const cursors = [empty(), empty()];
-      const walk = reverse ? new BackwardWalk(cursors, sight) : new ForwardWalk(cursors, sight);
+      const walk = reverse
+        ? new ReverseMergingIterator(cursors, sight)
+        : new ForwardMergingIterator(cursors, sight);
       walk.start();
       expect(await rest(walk)).toEqual([]);
     });

@@ -8,17 +8,17 @@ import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { levelCount } from "../../../native-free-engine/base/limits.ts";
 import type { KeyRange } from "../../../native-free-engine/compaction/job.ts";
 import {
-  type Plan,
+  type CompactionPlan,
+  compactionScore,
   pickCompaction,
   pickIdle,
   pickRange,
-  scoreOf,
 } from "../../../native-free-engine/compaction/picker.ts";
 import {
   applyEdit,
-  type Edit,
   emptyVersion,
   type Version,
+  type VersionEdit,
 } from "../../../native-free-engine/manifest/version.ts";
 import type { LevelLimits } from "../../../native-free-engine/options.ts";
 import type { TableMeta } from "../../../native-free-engine/sstable/table-info.ts";
@@ -57,7 +57,7 @@ class PaperTree {
   }
 
   /** Does what the engine would: the newest version wins, useless deletions go. */
-  carryOut(plan: Plan): void {
+  carryOut(plan: CompactionPlan): void {
     if (plan.kind === "move") {
       const removed = [{ level: plan.from, number: plan.table.number }];
       this.#edit({ added: [{ level: plan.to, table: plan.table }], removed });
@@ -114,7 +114,7 @@ class PaperTree {
     };
   }
 
-  #edit(edit: Edit): void {
+  #edit(edit: VersionEdit): void {
     this.version = applyEdit(this.version, edit);
   }
 }
@@ -134,7 +134,7 @@ function randomEntries(random: () => number, round: number): Content {
 }
 
 /** Repeats a choice until it has nothing more to say; returns how often. */
-function settle(tree: PaperTree, next: (version: Version) => Plan | undefined): number {
+function settle(tree: PaperTree, next: (version: Version) => CompactionPlan | undefined): number {
   for (let steps = 0; steps < 1000; steps++) {
     const plan = next(tree.version);
     if (plan === undefined) return steps;
@@ -165,7 +165,7 @@ test("reads stay right through compactions of every kind, and all of them end", 
       const context = `seed ${seed}, world ${world}, round ${round}`;
       expect(tree.read(), context).toEqual(tree.truth);
       for (let level = 0; level < levelCount - 1; level++) {
-        expect(scoreOf(tree.version, level, limits), context).toBeLessThan(1);
+        expect(compactionScore(tree.version, level, limits), context).toBeLessThan(1);
       }
     }
   }

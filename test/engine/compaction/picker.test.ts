@@ -7,13 +7,13 @@ import { describe, expect, test } from "vitest";
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { levelCount } from "../../../native-free-engine/base/limits.ts";
 import {
+  type CompactionPlan,
+  compactionScore,
   type PickState,
-  type Plan,
   pickCompaction,
   pickIdle,
   pickRange,
-  pressure,
-  scoreOf,
+  writePressure,
 } from "../../../native-free-engine/compaction/picker.ts";
 import { applyEdit, overlaps, type Version } from "../../../native-free-engine/manifest/version.ts";
 import type { LevelLimits } from "../../../native-free-engine/options.ts";
@@ -34,7 +34,7 @@ const everything = { low: undefined, high: undefined };
 const fresh = (): PickState => ({ cursors: [] });
 
 /** The plan's inputs, by level. */
-function inputsOf(plan: Plan): { level: number; number: number }[] {
+function inputsOf(plan: CompactionPlan): { level: number; number: number }[] {
   if (plan.kind === "merge") return [...plan.removed];
   return [{ level: plan.from, number: plan.table.number }];
 }
@@ -64,7 +64,7 @@ describe("a plan on any tree", () => {
   }
 
   /** Every way of choosing, on the same tree. */
-  function plansFor(version: Version, random: () => number): Plan[] {
+  function plansFor(version: Version, random: () => number): CompactionPlan[] {
     const low = digits(pick(random, 9000));
     const bounds = pick(random, 3) === 0 ? everything : { low: key(low), high: key(`${low}~`) };
     const before = pick(random, 2) === 0 ? Number.MAX_SAFE_INTEGER : 1 + pick(random, 100);
@@ -76,7 +76,7 @@ describe("a plan on any tree", () => {
   }
 
   /** Runs a claim over many trees; a failure names the tree. */
-  function holds(claim: (version: Version, plan: Plan) => void): void {
+  function holds(claim: (version: Version, plan: CompactionPlan) => void): void {
     const random = randomFrom(seed);
     const kinds = new Set<string>();
     for (let round = 0; round < 300; round++) {
@@ -306,7 +306,7 @@ describe("pressure", () => {
     versionOf(Array.from({ length: count }, (_, i) => paperTable(i + 1, "a", "z")));
 
   test("is none while level 0 is short, and grows in proportion up to 1", () => {
-    const at = (count: number, waiting = 0) => pressure(piled(count), limits, waiting);
+    const at = (count: number, waiting = 0) => writePressure(piled(count), limits, waiting);
     expect([0, 4, 7].map((count) => at(count, 2))).toEqual([0, 0, 0]);
     expect(at(11)).toBeCloseTo(0.25);
     expect(at(11, 3)).toBeCloseTo(0.5);
@@ -315,7 +315,7 @@ describe("pressure", () => {
 
   test("comes from deeper levels once they are far out of shape", () => {
     const debt = (bytes: number) =>
-      pressure(versionOf([], [paperTable(1, "a", "z", { bytes })]), limits, 0);
+      writePressure(versionOf([], [paperTable(1, "a", "z", { bytes })]), limits, 0);
     expect(debt(5 * limits.baseBytes)).toBe(0);
     expect(debt(21 * limits.baseBytes)).toBeCloseTo(0.5);
     expect(debt(1000 * limits.baseBytes)).toBe(1);
@@ -324,11 +324,13 @@ describe("pressure", () => {
 
 test("scores say what is out of shape", () => {
   const version = versionOf([paperTable(2, "a", "z")], [paperTable(1, "a", "z", { bytes: 6000 })]);
-  expect([0, 1, 2].map((level) => scoreOf(version, level, limits))).toEqual([0.25, 0.75, 0]);
+  expect([0, 1, 2].map((level) => compactionScore(version, level, limits))).toEqual([
+    0.25, 0.75, 0,
+  ]);
 });
 
 /** One table over all that a plan reads: no output can reach further. */
-function widest(plan: Plan): { readonly table: TableMeta } {
+function widest(plan: CompactionPlan): { readonly table: TableMeta } {
   const tables = plan.kind === "move" ? [plan.table] : plan.runs.flat();
   let table = tables[0]!;
   for (const { smallest, largest } of tables) {

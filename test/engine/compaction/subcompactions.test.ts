@@ -1,7 +1,10 @@
 /** One compaction as several jobs: how many run at a time, and that it is all of them or none. */
 import { expect, test } from "vitest";
 import type { CompactionJob, JobResult } from "../../../native-free-engine/compaction/job.ts";
-import { partsOf, runParts } from "../../../native-free-engine/compaction/subcompactions.ts";
+import {
+  runSubcompactions,
+  splitCompaction,
+} from "../../../native-free-engine/compaction/subcompactions.ts";
 import { isEngineError } from "../../../native-free-engine/errors.ts";
 import type { TableMeta } from "../../../native-free-engine/sstable/table-info.ts";
 import { shape } from "../table-fixture.ts";
@@ -19,7 +22,7 @@ function parts(bytes: number, partBytesMax?: number): readonly CompactionJob[] {
   const frame = { kind: "compaction", directory: "/db", shape, snapshots: [], now: 0 } as const;
   let number = 10;
   const job = { ...frame, runs: [[metaOf(1, bytes)]], tableBytes, deeper: [] };
-  return partsOf(job, () => number++, partBytesMax);
+  return splitCompaction(job, () => number++, partBytesMax);
 }
 
 function resultOf(part: CompactionJob, entriesIn = tableBytes): JobResult {
@@ -44,7 +47,7 @@ for (const [mayShare, most] of [
   test(`parts run ${most} at a time where they may ${mayShare ? "" : "not "}share`, async () => {
     let running = 0;
     let runningMost = 0;
-    const whole = await runParts(parts(5000), {
+    const whole = await runSubcompactions(parts(5000), {
       run: async (part) => {
         running += 1;
         runningMost = Math.max(runningMost, running);
@@ -52,8 +55,8 @@ for (const [mayShare, most] of [
         running -= 1;
         return resultOf(part);
       },
-      mayGoOn: () => true,
-      mayShare: () => mayShare,
+      shouldContinue: () => true,
+      mayRunInParallel: () => mayShare,
       pause: () => new Promise(() => {}),
       discard: () => expect.unreachable(),
     });
@@ -66,15 +69,15 @@ for (const [mayShare, most] of [
 test("a second part begins as soon as it may, while the first one runs", async () => {
   let asked = 0;
   const ends: (() => void)[] = [];
-  const whole = runParts(parts(2000), {
+  const whole = runSubcompactions(parts(2000), {
     run: async (part) => {
       // The first ends only with the second.
       if (ends.length === 0) await new Promise<void>((resolve) => ends.push(resolve));
       else for (const end of ends) end();
       return resultOf(part);
     },
-    mayGoOn: () => true,
-    mayShare: () => ++asked > 3,
+    shouldContinue: () => true,
+    mayRunInParallel: () => ++asked > 3,
     pause: () => Promise.resolve(),
     discard: () => expect.unreachable(),
   });
@@ -85,15 +88,15 @@ test("where one part fails, no other is begun, and what the others wrote goes", 
   const discarded: number[] = [];
   const begun: number[] = [];
   const failure = new Error("full");
-  const whole = runParts(parts(5000), {
+  const whole = runSubcompactions(parts(5000), {
     run: async (part) => {
       begun.push(part.part!.index);
       if (part.part!.index === 2) throw failure;
       for (let turn = 0; turn < 5; turn++) await Promise.resolve();
       return resultOf(part);
     },
-    mayGoOn: () => true,
-    mayShare: () => true,
+    shouldContinue: () => true,
+    mayRunInParallel: () => true,
     pause: () => new Promise(() => {}),
     discard: ({ tables }) => discarded.push(...tables.map(({ number }) => number)),
   });
@@ -105,14 +108,14 @@ test("where one part fails, no other is begun, and what the others wrote goes", 
 test("once it may not go on, the parts that run end, and what they wrote goes", async () => {
   const discarded: number[] = [];
   let begun = 0;
-  const whole = await runParts(parts(5000), {
+  const whole = await runSubcompactions(parts(5000), {
     run: async (part) => {
       begun += 1;
       await Promise.resolve();
       return resultOf(part);
     },
-    mayGoOn: () => begun < 3,
-    mayShare: () => true,
+    shouldContinue: () => begun < 3,
+    mayRunInParallel: () => true,
     pause: () => new Promise(() => {}),
     discard: ({ tables }) => discarded.push(...tables.map(({ number }) => number)),
   });
@@ -123,10 +126,10 @@ test("once it may not go on, the parts that run end, and what they wrote goes", 
 
 test("parts that missed an entry between them are damage, and none is used", async () => {
   let discarded = 0;
-  const whole = runParts(parts(3000), {
+  const whole = runSubcompactions(parts(3000), {
     run: async (part) => resultOf(part, part.part!.index === 1 ? tableBytes - 1 : tableBytes),
-    mayGoOn: () => true,
-    mayShare: () => false,
+    shouldContinue: () => true,
+    mayRunInParallel: () => false,
     pause: () => new Promise(() => {}),
     discard: () => {
       discarded += 1;

@@ -15,14 +15,14 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi 
 import type { CompactionJob, FlushJob } from "../../../native-free-engine/compaction/job.ts";
 import { runTask } from "../../../native-free-engine/compaction/thread-entry.ts";
 import {
-  describeFailure,
-  type Failure,
-  restoreError,
+  deserializeError,
+  type SerializedError,
+  serializeError,
 } from "../../../native-free-engine/compaction/thread-failure.ts";
 import {
-  StallGuard,
-  silentLooksMax,
+  missedHeartbeatsMax,
   threadWorkers,
+  WorkerWatchdog,
 } from "../../../native-free-engine/compaction/thread-workers.ts";
 import { inlineWorkers, type Workers } from "../../../native-free-engine/compaction/workers.ts";
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
@@ -151,15 +151,20 @@ describe("a job in a thread", () => {
 
   test("that finds the disk full says so, wherever the error was wrapped", () => {
     const full = Object.assign(new Error("no space left"), { code: "ENOSPC" });
-    expect(restoreError(sent(full))).toMatchObject({ code: "ENOSPC", message: "no space left" });
-    const wrapped = restoreError(sent(ioError({ file: "000001.sst", offset: 8 }, "write", full)));
+    expect(deserializeError(sent(full))).toMatchObject({
+      code: "ENOSPC",
+      message: "no space left",
+    });
+    const wrapped = deserializeError(
+      sent(ioError({ file: "000001.sst", offset: 8 }, "write", full)),
+    );
     expect(isEngineError(wrapped, "IO")).toBe(true);
     expect(wrapped).toMatchObject({
       place: { file: "000001.sst", offset: 8 },
       applied: "maybe",
       cause: { code: "ENOSPC" },
     });
-    expect(restoreError(sent("no error at all"))).toMatchObject({ message: "no error at all" });
+    expect(deserializeError(sent("no error at all"))).toMatchObject({ message: "no error at all" });
   });
 
   test("keeps the stack of where it failed", async () => {
@@ -190,8 +195,8 @@ describe("a job in a thread", () => {
 });
 
 /** As an error arrives from a thread. */
-function sent(error: unknown): Failure {
-  return structuredClone(describeFailure(error));
+function sent(error: unknown): SerializedError {
+  return structuredClone(serializeError(error));
 }
 
 describe("the pool", () => {
@@ -305,34 +310,34 @@ describe("the pool", () => {
 });
 
 describe("the guard of the threads", () => {
-  function looked(guard: StallGuard, times: number): boolean {
+  function looked(guard: WorkerWatchdog, times: number): boolean {
     let answer = false;
-    for (let i = 0; i < times; i++) answer = guard.look();
+    for (let i = 0; i < times; i++) answer = guard.check();
     return answer;
   }
 
   test("gives up jobs that make no step for many looks", () => {
-    const guard = new StallGuard();
-    guard.begin();
-    expect(looked(guard, silentLooksMax - 1)).toBe(false);
-    expect(guard.look()).toBe(true);
-    expect(guard.hasGivenUp).toBe(true);
+    const guard = new WorkerWatchdog();
+    guard.onJobStart();
+    expect(looked(guard, missedHeartbeatsMax - 1)).toBe(false);
+    expect(guard.check()).toBe(true);
+    expect(guard.isHung).toBe(true);
   });
 
   test("leaves slow jobs alone as long as they make steps", () => {
-    const guard = new StallGuard();
-    guard.begin();
+    const guard = new WorkerWatchdog();
+    guard.onJobStart();
     for (let i = 0; i < 5; i++) {
-      expect(looked(guard, silentLooksMax - 1)).toBe(false);
-      Atomics.add(guard.beat, 0, 1);
+      expect(looked(guard, missedHeartbeatsMax - 1)).toBe(false);
+      Atomics.add(guard.heartbeat, 0, 1);
     }
   });
 
   test("expects no steps while no job runs", () => {
-    const guard = new StallGuard();
-    guard.begin();
-    guard.end();
-    expect(looked(guard, 5 * silentLooksMax)).toBe(false);
+    const guard = new WorkerWatchdog();
+    guard.onJobStart();
+    guard.onJobEnd();
+    expect(looked(guard, 5 * missedHeartbeatsMax)).toBe(false);
   });
 
   test("hears the steps of jobs in threads", async () => {

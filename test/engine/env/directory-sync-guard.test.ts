@@ -1,7 +1,10 @@
 /** A failed sync of a directory is final, and what a job makes has a durable name. */
 import { beforeAll, describe, expect, test } from "vitest";
 import { loadHash } from "../../../native-free-engine/base/hash.ts";
-import { inlineWorkers, namedWorkers } from "../../../native-free-engine/compaction/workers.ts";
+import {
+  inlineWorkers,
+  withDirectorySyncs,
+} from "../../../native-free-engine/compaction/workers.ts";
 import { withDirectorySyncGuard } from "../../../native-free-engine/env/directory-sync-guard.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ScriptClock } from "../../support/script-clock.ts";
@@ -36,7 +39,7 @@ describe("a flush", () => {
   test("makes the log's name durable before there is a table, and then the table's", async () => {
     const disk = newDisk();
     disk.openSync("/db/000009.log", "create").closeSync();
-    const workers = namedWorkers(disk, inlineWorkers(disk, new ScriptClock()));
+    const workers = withDirectorySyncs(disk, inlineWorkers(disk, new ScriptClock()));
     disk.failAt(disk.operations + 2, "EIO");
     await expect(workers.run(flushJob([put("a", "1")]))).rejects.toMatchObject({ code: "EIO" });
     expect(disk.crash({ survival: 0 }).files()).toEqual(["/db/000009.log"]);

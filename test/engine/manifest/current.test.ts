@@ -3,7 +3,7 @@
  */
 import { expect, test } from "vitest";
 import {
-  currentContent,
+  encodeCurrent,
   readCurrent,
   switchCurrent,
 } from "../../../native-free-engine/manifest/manifest.ts";
@@ -67,7 +67,7 @@ test("a crash during a switch leaves the old or the new, and after it the new", 
 });
 
 test("any changed byte, and any cut, is damage", () => {
-  const content = currentContent(12);
+  const content = encodeCurrent(12);
   for (let at = 0; at < content.length; at++) {
     for (let flip = 1; flip < 256; flip++) {
       const bytes = Buffer.from(content, "latin1");
@@ -80,7 +80,7 @@ test("any changed byte, and any cut, is damage", () => {
 });
 
 test("nothing but the exact content will do", () => {
-  const content = currentContent(12);
+  const content = encodeCurrent(12);
   const others = [
     "",
     `${content}\n`,
@@ -90,7 +90,7 @@ test("nothing but the exact content will do", () => {
     content.replace("\n", "\r\n"),
     content.replace("\n", ""),
     content.replace("MANIFEST-000012", "MANIFEST-12"),
-    currentContent(12).replace("MANIFEST-000012", "MANIFEST-000013"),
+    encodeCurrent(12).replace("MANIFEST-000012", "MANIFEST-000013"),
     content + "x".repeat(1000),
     "CURRENT 00000000\n",
   ];

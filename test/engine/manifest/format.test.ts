@@ -12,8 +12,8 @@ import {
 } from "../../../native-free-engine/manifest/manifest.ts";
 import {
   applyEdit,
-  type Edit,
   type ManifestState,
+  type VersionEdit,
 } from "../../../native-free-engine/manifest/version.ts";
 import { formatVersion } from "../../../native-free-engine/wal/record.ts";
 import { bytesInPage, hex } from "../../support/format-page.ts";
@@ -33,7 +33,7 @@ const state: ManifestState = {
   sealedLogs: [],
 };
 
-const edit: Edit = {
+const edit: VersionEdit = {
   nextFile: 15,
   logNumber: 14,
   lastSequence: 8192,

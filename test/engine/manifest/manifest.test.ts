@@ -83,10 +83,10 @@ describe("writing", () => {
 
   test("it has outgrown itself when it is long for what it says", async () => {
     const writer = await create(await newDisk());
-    expect(writer.outgrows(1)).toBe(false);
-    for (let k = 1; !writer.outgrows(1); k++) await writer.append(editOf(k));
+    expect(writer.shouldRoll(1)).toBe(false);
+    for (let k = 1; !writer.shouldRoll(1); k++) await writer.append(editOf(k));
     expect(writer.bytes).toBeGreaterThan(5 * 512);
-    expect(writer.outgrows(1 << 20)).toBe(false);
+    expect(writer.shouldRoll(1 << 20)).toBe(false);
   });
 });
 

@@ -6,19 +6,19 @@ import { compare } from "../../../native-free-engine/base/bytes.ts";
 import { levelCount } from "../../../native-free-engine/base/limits.ts";
 import {
   applyEdit,
-  bytesOf,
-  type Edit,
   emptyVersion,
-  overlapping,
+  overlappingTables,
   overlaps,
-  tryEdit,
+  totalTableBytes,
+  tryApplyEdit,
+  type VersionEdit,
 } from "../../../native-free-engine/manifest/version.ts";
 import type { TableMeta } from "../../../native-free-engine/sstable/table-info.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { key, numbersOf, paperTable, versionOf } from "../version-fixture.ts";
 
-function refusal(version: typeof emptyVersion, edit: Partial<Edit>): string {
-  const edited = tryEdit(version, { added: [], removed: [], ...edit });
+function refusal(version: typeof emptyVersion, edit: Partial<VersionEdit>): string {
+  const edited = tryApplyEdit(version, { added: [], removed: [], ...edit });
   return edited.kind === "refused" ? edited.what : "accepted";
 }
 
@@ -118,7 +118,7 @@ describe("ranges", () => {
       const largest = pick(random, 8) === 0 ? undefined : key(digits(from + pick(random, 200)));
       const bounds = { smallest, largest };
       const asked = tables.filter((table) => overlaps(table, bounds));
-      const found = overlapping(tables, smallest, largest);
+      const found = overlappingTables(tables, smallest, largest);
       expect(numbersOf(found), `seed ${seed}, round ${round}`).toEqual(numbersOf(asked));
     }
   });
@@ -134,7 +134,7 @@ describe("ranges", () => {
 
   test("turned round hold nothing of a sorted level", () => {
     const tables = [paperTable(1, "a", "b"), paperTable(2, "x", "y")];
-    expect(overlapping(tables, key("m"), key("c"))).toEqual([]);
+    expect(overlappingTables(tables, key("m"), key("c"))).toEqual([]);
   });
 });
 
@@ -148,7 +148,7 @@ test("a version stays sound and complete through random edits", () => {
     const level = pick(random, 4);
     const gone = [...model].filter(() => random() < 2 / (model.size + 1));
     const removed = gone.map(([old, at]) => ({ level: at, number: old }));
-    const edited = tryEdit(version, { added: [{ level, table }], removed });
+    const edited = tryApplyEdit(version, { added: [{ level, table }], removed });
     const left = version.levels[level]!.filter((other) => !gone.some(([n]) => n === other.number));
     const clash = level > 0 && left.some((other) => overlaps(other, table));
     expect(edited.kind, `seed ${seed}, table ${number}`).toBe(clash ? "refused" : "version");
@@ -166,7 +166,7 @@ test("a version stays sound and complete through random edits", () => {
       expect(compare(tables[i - 1]!.largest, tables[i]!.smallest)).toBeLessThan(0);
     }
   }
-  expect(bytesOf(version.levels[1]!)).toBe(1000 * version.levels[1]!.length);
+  expect(totalTableBytes(version.levels[1]!)).toBe(1000 * version.levels[1]!.length);
 });
 
 function digits(value: number): string {

@@ -56,11 +56,11 @@ test("a limit shortens lists, not counts", async () => {
 });
 
 test("keys that are no text, and long values cut inside of a character, are shown", async () => {
-  const { show } = await import("../../../native-free-engine/repair/inspect-entry.ts");
-  expect(show(Uint8Array.of(0xff, 0x00), 10)).toEqual({ hex: "ff00" });
-  expect(show(Buffer.from("ein Fäßchen"), 6)).toEqual({ text: "ein F…" });
-  expect(show(Buffer.from("\u{1f40c}"), 3)).toEqual({ text: "…" });
-  expect(show(new Uint8Array(0), 3)).toEqual({ text: "" });
+  const { formatPreview } = await import("../../../native-free-engine/repair/inspect-entry.ts");
+  expect(formatPreview(Uint8Array.of(0xff, 0x00), 10)).toEqual({ hex: "ff00" });
+  expect(formatPreview(Buffer.from("ein Fäßchen"), 6)).toEqual({ text: "ein F…" });
+  expect(formatPreview(Buffer.from("\u{1f40c}"), 3)).toEqual({ text: "…" });
+  expect(formatPreview(new Uint8Array(0), 3)).toEqual({ text: "" });
 });
 
 test("a flipped byte never stops it, and is named", async () => {

@@ -6,7 +6,7 @@
 import { expect, test } from "vitest";
 import type { LsmEngine } from "../../../native-free-engine/engine.ts";
 import { salvageOn } from "../../../native-free-engine/repair/salvage.ts";
-import { type Aged, orderByAge } from "../../../native-free-engine/repair/salvage-order.ts";
+import { orderByAge, type TableAge } from "../../../native-free-engine/repair/salvage-order.ts";
 import { filesOf } from "../../support/damage-samples.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
@@ -97,7 +97,7 @@ function aged(about: {
   readonly level: number;
   readonly sequences: readonly [number, number];
   readonly keys?: readonly [string, string];
-}): Aged {
+}): TableAge {
   const { number, level, sequences, keys = ["a", "z"] } = about;
   const meta = {
     number,
@@ -110,10 +110,10 @@ function aged(about: {
     maxSequence: sequences[1],
     firstExpiry: 0,
   };
-  return { meta, number, level, isKnown: true };
+  return { meta, number, level, hasMetadata: true };
 }
 
-function orderOf(tables: readonly Aged[]) {
+function orderOf(tables: readonly TableAge[]) {
   const { runs, inferred } = orderByAge(tables);
   return { numbers: runs.flat().map(({ number }) => number), inferred };
 }
