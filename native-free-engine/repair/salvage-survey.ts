@@ -1,8 +1,7 @@
 /**
- * The first half of salvage: what is there, and whom to believe. A manifest that is whole, and
- * whose tables and logs are all there, is believed to the letter. Otherwise nothing is taken from
- * it but the identity of the database and the names of tables that are gone; those that are there
- * speak for themselves.
+ * First phase of salvage: lists the files and decides whether the manifest is usable. It is usable
+ * if it is intact and all its tables exist. Otherwise it only supplies the database identity and
+ * the list of missing tables, and the state is rebuilt from table metadata.
  */
 
 import { currentName, manifestName, parseFileName, pathIn, tableName } from "../base/file-names.ts";
@@ -16,22 +15,22 @@ import { describeTable } from "../sstable/metadata.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
 import { fileHeaderBytes, readRecord, recordTypeEdit } from "../wal/record.ts";
 
-/** Where damaged files are kept. */
+/** Subdirectory in which salvage preserves damaged files. */
 export const lostDirectory = "lost";
 
 export interface Survey {
   readonly names: readonly string[];
-  /** The manifest to believe, or undefined where the tables have to speak for themselves. */
+  /** Undefined if there is no usable manifest. */
   readonly state: ManifestState | undefined;
   readonly identity: DatabaseIdentity;
-  /** Tables that the last manifest lists and that are not there. */
+  /** Tables that the latest manifest lists but that do not exist. */
   readonly missing: readonly TableMeta[];
-  /** Numbers of all tables and logs, ascending. */
+  /** File numbers, in ascending order. */
   readonly tables: readonly number[];
   readonly logs: readonly number[];
-  /** CURRENT or manifests, as far as they cannot be read. */
+  /** Names of corrupt CURRENT and manifest files. */
   readonly damaged: readonly string[];
-  /** Above the number of every file there is or was. */
+  /** Greater than every file number used so far. */
   readonly nextFile: number;
 }
 
@@ -52,11 +51,11 @@ export function survey(disk: Disk, directory: string, newIdentity: () => Databas
   }
   const damaged = current.kind === "damaged" ? [currentName] : [];
   const named = current.kind === "ok" ? [current.number] : [];
-  // An older manifest than the one that counts describes tables that are gone.
+  // Ignore manifests older than the one CURRENT names: they list deleted tables.
   const later = manifests.filter((number) => number > (named[0] ?? 0));
   const candidates = [...named, ...later];
   const found = newestReadable(disk, directory, candidates, damaged);
-  // One that lost its end may list what was merged long since.
+  // A truncated manifest may list tables that compaction has since deleted.
   const last = found !== undefined && hasItsEnd(disk, directory, names, found) ? found : undefined;
   const isThere = new Set(tables);
   const listed = last?.version.levels.flat() ?? [];
@@ -100,7 +99,6 @@ function newestReadable(
   return undefined;
 }
 
-/** Whether nothing speaks against the manifest being the last word. */
 function hasItsEnd(
   disk: Disk,
   directory: string,
@@ -116,7 +114,7 @@ function hasItsEnd(
   }
 }
 
-/** The identity in the first record of a manifest that is damaged further on. */
+/** Reads the identity from a manifest's first record, even if later records are corrupt. */
 function identityIn(
   disk: Disk,
   directory: string,
@@ -137,7 +135,7 @@ function identityIn(
   return undefined;
 }
 
-/** A new name, and the hash seed that most tables have, so that they need not be rewritten. */
+/** Generates a new database ID, but keeps the most common hash seed to avoid rewriting tables. */
 function identityOfTables(
   disk: Disk,
   directory: string,

@@ -1,8 +1,7 @@
 /**
- * What can still be read of a damaged table, written into a new one. With the index, each block
- * that passes its checksum; without it, the file is searched for blocks: the trailer of one that is
- * not compressed says where it begins, and one that is compressed can be found where the one
- * before it ends.
+ * Copies the intact blocks of a damaged table into a new table. If the index is corrupt, blocks are
+ * located by their trailers. An uncompressed block's trailer gives its start; a compressed block
+ * can only be found if it begins where the last intact block ends.
  */
 
 import { compare, readU32 } from "../base/bytes.ts";
@@ -17,7 +16,7 @@ import { decodeWholeTable, type Tail } from "../sstable/metadata.ts";
 import type { TableMeta } from "../sstable/table-info.ts";
 import { type TableShape, TableWriter } from "../sstable/writer.ts";
 
-/** A stretch of a file that could not be read. */
+/** A byte range of a file that could not be read. */
 export interface LostStretch {
   readonly file: string;
   readonly offset: number;
@@ -25,15 +24,15 @@ export interface LostStretch {
 }
 
 export interface CopiedTable {
-  /** Undefined where nothing was readable. */
+  /** Undefined if no block was readable. */
   readonly built: TableMeta | undefined;
   readonly lost: readonly LostStretch[];
 }
 
-/** A block as stored, trailer included, or bytes that are none. */
+/** A byte range that holds either one block with its trailer, or unrecognized data. */
 export type Stretch = { readonly from: number; readonly to: number; readonly isBlock: boolean };
 
-/** Copies what is readable of table `number` into table `target`. */
+/** Copies the intact blocks of table `job.number` into the new table `job.target`. */
 export function copyReadable(
   disk: Disk,
   directory: string,
@@ -41,9 +40,9 @@ export function copyReadable(
     readonly number: number;
     readonly target: number;
     readonly shape: TableShape;
-    /** Of the entries as they came, where somebody knows. */
+    /** The original table's sequence range, if known. */
     readonly sequences: { readonly min: number; readonly max: number } | undefined;
-    /** How long the file was, where somebody knows. */
+    /** The original file size, or 0 if unknown. */
     readonly bytes: number;
   },
 ): CopiedTable {
@@ -111,7 +110,7 @@ function* stretchesOf(
   }
 }
 
-/** Finds blocks by their trailers. What stands behind the last one is the tail, and maybe more. */
+/** Finds blocks by their trailers. The region after the last block includes the table metadata. */
 export function* searchBlocks(bytes: Uint8Array, number: number): Generator<Stretch> {
   let start = 0;
   for (let end = 1; end + trailerBytes <= bytes.length; end++) {
@@ -129,7 +128,7 @@ export function* searchBlocks(bytes: Uint8Array, number: number): Generator<Stre
   if (start < bytes.length) yield { from: start, to: bytes.length, isBlock: false };
 }
 
-/** Takes blocks in order of their offsets, as long as their keys ascend. */
+/** Copies blocks to a table writer in file order, rejecting blocks with out-of-order keys. */
 class BlockCopy {
   readonly #writer: TableWriter;
   readonly #bytes: Uint8Array;
@@ -141,7 +140,7 @@ class BlockCopy {
     this.#bytes = bytes;
   }
 
-  /** False where the block makes no sense although its checksum is right. */
+  /** Returns false if the block is malformed despite a valid checksum. */
   block(from: number, to: number): boolean {
     const body = decompress(this.#bytes, from, to - trailerBytes);
     const columns = this.#columns;

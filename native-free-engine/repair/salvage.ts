@@ -1,16 +1,14 @@
 /**
- * Salvage: makes a damaged database openable with everything that can still be read. In order:
+ * Salvage: rebuilds a damaged database from the data that is still readable.
  *
- * 1. survey (salvage-survey.ts): the manifest is believed where it is whole; otherwise the tables
- *    speak for themselves, and salvage-order.ts tells old from new;
- * 2. damaged tables are copied as far as their blocks pass their checksums, and every readable
- *    record of the logs goes into tables; without a manifest all tables are merged into new ones;
- * 3. a new manifest and CURRENT make the result the database;
- * 4. what was damaged is in `lost/` by then, and what was rewritten is removed.
+ * 1. List the files and check the manifest (salvage-inventory.ts).
+ * 2. Copy the intact blocks of damaged tables and flush the intact WAL records. Without a usable
+ *    manifest, order all tables by age (salvage-order.ts) and merge them.
+ * 3. Link the damaged files into `lost/`, write a new manifest and switch CURRENT.
+ * 4. Delete the replaced files. This comes last, so an interrupted salvage can be run again.
  *
- * Values are never invented. Where an entry is lost, an older one of its key may show again: the
- * report lists each stretch of bytes that was lost. Nothing is removed before CURRENT is durable,
- * so that a salvage that was interrupted can be begun again.
+ * Every recovered value was once written, but losing an entry can expose an older version of its
+ * key. The report lists every lost byte range.
  */
 
 import { logName, parseFileName, pathIn, tableName } from "../base/file-names.ts";
@@ -43,19 +41,19 @@ import { lostDirectory, type Survey, survey } from "./salvage-survey.ts";
 import { copyReadable, type LostStretch } from "./salvage-table.ts";
 
 export interface SalvageReport {
-  /** Tables that are as they were; copied without their damaged blocks, or merged; gone. */
+  /** Counts of tables left unchanged, rewritten (copied or merged), and lost entirely. */
   readonly tablesKept: number;
   readonly tablesRewritten: number;
   readonly tablesLost: number;
-  /** Entries read back from commit logs, and unreadable stretches of records between them. */
+  /** Counts of entries recovered from WAL files, and of unreadable WAL regions. */
   readonly logEntries: number;
   readonly recordsSkipped: number;
-  /** Bytes of blocks and records that could not be read, and where they stood. */
+  /** Total size of the unreadable regions, which `lost` lists. */
   readonly bytesLost: number;
   readonly lost: readonly LostStretch[];
-  /** Without a manifest, which of two tables is newer had to be guessed for some. */
+  /** True if there was no usable manifest and the relative age of some tables was guessed. */
   readonly orderInferred: boolean;
-  /** Files that are in `lost/` now, as they were. */
+  /** Names of the damaged files, preserved unchanged in `lost/`. */
   readonly filesMoved: readonly string[];
 }
 
@@ -82,14 +80,13 @@ export async function salvageOn(
   }
 }
 
-/** One salvage under way. */
 class Salvage {
   readonly #disk: Disk;
   readonly #directory: string;
   readonly #found: Survey;
   readonly #workers: Workers;
   readonly #lost: LostStretch[];
-  /** Files to keep in `lost/`, and files that the new tables replace. */
+  /** Files to preserve in `lost/`. */
   readonly #damaged: Set<string>;
   readonly #replaced = new Set<string>();
   readonly #tables: AddedTable[] = [];
@@ -135,11 +132,11 @@ class Salvage {
     };
   }
 
-  /** With a manifest: damaged tables are replaced in their places, logs become level 0. */
+  /** Replaces damaged tables within their levels and flushes the WAL files to level 0. */
   async #repair({ version, logNumber, sealedLogs }: ManifestState): Promise<void> {
     const { levels } = version;
     for (const [level, tables] of levels.entries()) {
-      // Level 0 is ordered by number: whatever is newer than a table that gets a new one, too.
+      // Level 0 is ordered by file number, so renumbering a table renumbers all newer ones too.
       let renumber = false;
       for (const meta of level === 0 ? tables.toReversed() : tables) {
         const isDamaged = !this.#isSound(meta);
@@ -164,7 +161,7 @@ class Salvage {
     }
   }
 
-  /** Without one: whatever there is, merged from new to old. */
+  /** Merges all readable tables and WAL records into the last level. */
   async #mergeEverything(): Promise<void> {
     const own: TableAge[] = [];
     for (const number of this.#found.tables) {
@@ -175,7 +172,7 @@ class Salvage {
     const newest = Math.max(0, ...own.map(({ meta }) => meta.maxSequence));
     for (const number of this.#found.logs) {
       const log = this.#read(number);
-      // Flushes come in order: a table from later on says that this log is in tables already.
+      // Flushes happen in order, so a table with later sequences proves this WAL was flushed.
       if (log.endSequence <= newest) this.#replaced.add(logName(number));
       else own.push(...(await this.#flush(log)).map((meta) => freshOf(meta)));
     }
@@ -190,7 +187,7 @@ class Salvage {
       directory: this.#directory,
       shape: this.#shape(levelCount - 1),
       snapshots: [],
-      // Nothing has expired in the year 1970.
+      // Time 0 keeps the compaction from dropping expired entries.
       now: 0,
       runs,
       numbers: Array.from({ length: outputsMax }, () => this.#nextFile++),
@@ -208,7 +205,7 @@ class Salvage {
     return [table];
   }
 
-  /** Rewrites what is readable of a table under a new number. */
+  /** Copies a table's intact blocks to a new file number. */
   #copy({ meta, level, number, hasMetadata }: TableAge, isDamaged: boolean): readonly TableMeta[] {
     const { minSequence: min, maxSequence: max } = meta;
     const copied = copyReadable(this.#disk, this.#directory, {
@@ -218,7 +215,7 @@ class Salvage {
       sequences: hasMetadata ? { min, max } : undefined,
       bytes: meta.bytes,
     });
-    // Damage to the tail alone costs no entries.
+    // If only the table metadata was corrupt, no entries were lost.
     if (!hasMetadata || copied.built?.entries !== meta.entries) this.#lost.push(...copied.lost);
     (isDamaged ? this.#damaged : this.#replaced).add(tableName(number));
     this.#sequence = Math.max(this.#sequence, max);
@@ -230,7 +227,6 @@ class Salvage {
     return [copied.built];
   }
 
-  /** What a table says of itself, if its tail can be read. */
   #describe(number: number): TableAge {
     try {
       const path = pathIn(this.#directory, tableName(number));
@@ -243,7 +239,6 @@ class Salvage {
     }
   }
 
-  /** Whether all of a table is what was written. */
   #isSound(meta: TableMeta): boolean {
     const path = pathIn(this.#directory, tableName(meta.number));
     const { hashSeed } = this.#found.identity;
@@ -269,7 +264,6 @@ class Salvage {
     return log;
   }
 
-  /** Writes what a log holds as a table. */
   async #flush(log: SalvagedLog): Promise<readonly TableMeta[]> {
     this.#lost.push(...log.lost);
     this.#recordsSkipped += log.lost.length;
@@ -299,7 +293,7 @@ class Salvage {
     return { hashSeed, blockBytes, compression: "none", level };
   }
 
-  /** A second name in `lost/` for each damaged file. */
+  /** Hard-links each damaged file into `lost/`. */
   #keepDamaged(): void {
     if (this.#damaged.size === 0) return;
     const lost = pathIn(this.#directory, lostDirectory);
@@ -314,7 +308,7 @@ class Salvage {
     this.#disk.syncDirectorySync(lost);
   }
 
-  /** A name that is free; none where an interrupted salvage has put the file there already. */
+  /** Returns an unused path, or undefined if an interrupted salvage already linked this file. */
   #freeName(wanted: string, path: string): string | undefined {
     const length = this.#lengthOf(path);
     let name = wanted;
@@ -355,7 +349,7 @@ class Salvage {
     await switchCurrent(this.#disk, this.#directory, number);
   }
 
-  /** What damage is in is in `lost/`; what was rewritten is not needed. */
+  /** Deletes the rewritten and damaged files. The damaged ones remain linked in `lost/`. */
   #removeReplaced(): void {
     const live = new Set(this.#tables.map(({ table }) => tableName(table.number)));
     for (const name of [...this.#damaged, ...this.#replaced]) {
@@ -380,7 +374,6 @@ const nothingKnown: TableMeta = {
   firstExpiry: 0,
 };
 
-/** What comes from a log is as new as its sequences. */
 function freshOf(meta: TableMeta): TableAge {
   return { meta, number: meta.number, level: 0, hasMetadata: true };
 }

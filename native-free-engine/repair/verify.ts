@@ -1,7 +1,6 @@
 /**
- * Verification: reads every byte that a database stands on and checks what can be checked: each
- * checksum, the order of keys, that filters know their keys, that levels are disjoint, that the
- * counts agree, that the logs continue each other. It takes no lock and changes nothing.
+ * Verifies a whole database: checksums, key order, Bloom filters, level invariants, entry counts
+ * and WAL continuity. Takes no lock and writes nothing.
  */
 import { compare } from "../base/bytes.ts";
 import { currentName, tableName } from "../base/file-names.ts";
@@ -34,22 +33,24 @@ export interface VerifyReport {
   readonly tableEntries: number;
   readonly logs: number;
   readonly logEntries: number;
-  /** An unfinished tail of the newest log, normal after a crash; its bytes were never promised. */
+  /**
+   * Size of a torn write at the end of the WAL. Normal after a crash; never reported as durable.
+   */
   readonly droppedBytes: number;
   readonly droppedAt: { readonly file: string; readonly offset: number } | undefined;
   readonly problems: readonly VerifyProblem[];
 }
 
 /**
- * Beside a live writer a file may go while it is being checked: then what is there now is checked,
- * but for the tables that were found whole, which never change. So each further look is short.
+ * A live writer may delete a file during verification, which then restarts on the new state.
+ * Retries are fast, because tables are immutable and verified ones are skipped.
  */
 const triesMax = 20;
 const settings = resolveEngineSettings({ readOnly: true }, { memoryBytes: 0 });
 
 export async function verifyOn(disk: Disk, directory: string): Promise<VerifyReport> {
   await loadHash();
-  /** The entries of each table that is whole. */
+  /** Entry count of each verified table, by file number. */
   const whole = new Map<number, number>();
   for (let tries = 1; ; tries++) {
     const problems: VerifyProblem[] = [];
@@ -101,7 +102,7 @@ function findAgain(disk: Disk, directory: string): DirectoryState | undefined {
   }
 }
 
-/** Changes with each file and each edit of the manifest. */
+/** Returns a string that changes when the file list or the manifest's version changes. */
 function fingerprint(found: DirectoryState | undefined): string {
   const numbers = found?.state?.version.levels.map((tables) => tables.map(({ number }) => number));
   return JSON.stringify([found?.names, numbers, found?.state?.logNumber]);
@@ -119,13 +120,13 @@ function verifyTable(disk: Disk, directory: string, state: ManifestState, meta: 
       return entries;
     }
     const place = { file: tableName(number), offset: 0 };
-    throw corruptionError(place, "the table has other bounds than the manifest says");
+    throw corruptionError(place, "the table's key range does not match the manifest");
   } finally {
     table.release();
   }
 }
 
-/** Checking a table ends at the first thing that is wrong: here is what else is. */
+/** `Table.verify` stops at the first problem. This adds the table's other corrupt regions. */
 function addFurther(
   problems: VerifyProblem[],
   disk: Disk,
@@ -142,7 +143,7 @@ function addFurther(
   }
 }
 
-/** Notes damage and goes on; anything else that fails is thrown. */
+/** Runs `check` and adds corruption and system errors to `problems`. Other engine errors throw. */
 function attempt<T>(problems: VerifyProblem[], file: string, check: () => T): T | undefined {
   try {
     return check();

@@ -1,8 +1,7 @@
 /**
- * Collects the entries of one block and encodes them once the common prefix is known, which is
- * when the last key is. Keys wait in a staging buffer; values stay where they are until then, so
- * that each is copied once (paired runs of a merge took up to a third less CPU).
- * All versions of a key stay together, whatever size that takes: a lookup then reads one block.
+ * Collects a block's entries and encodes them once the last key determines the common prefix. Keys
+ * are staged; values are only referenced, so each is copied once (up to a third less compaction
+ * CPU). All versions of a key go in one block, so a lookup reads only one.
  */
 import { assert } from "../base/assert.ts";
 import {
@@ -17,7 +16,7 @@ import { kindExpiring } from "../base/cursor.ts";
 import { bodyHeaderBytes, flagSequences, flagWide, kindBits, prefixLengthMax } from "./block.ts";
 import { rawBytesMax } from "./format.ts";
 
-/** Up to here a byte loop beats making a view to copy from. */
+/** Up to this length, a byte loop is faster than creating a view and calling `set`. */
 const loopBytesMax = 24;
 
 export class BlockBuilder {
@@ -34,31 +33,31 @@ export class BlockBuilder {
   #sequences = new Float64Array(128);
   #expiries = new Float64Array(128);
   #hasSequences = false;
-  /** Bytes the first key has in common with all others so far. */
+  /** Length of the prefix common to all keys added so far. */
   #prefixLength = 0;
-  /** Bytes of the entries, were there neither a prefix nor sequences. */
+  /** Encoded size of the entries, without prefix compression or sequence numbers. */
   #entryBytes = 0;
   #lastAt = 0;
   #lastLength = 0;
 
-  /** `bytesMax` bounds the body; one key may exceed it. */
+  /** `bytesMax` limits the body size. The versions of a single key may exceed it. */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
   }
 
-  /** How many bytes the last key added has in common with this one. */
+  /** Length of the common prefix of `key` and the last key added. */
   sharedWithLast(key: Uint8Array, at: number, length: number): number {
     return sharedPrefixBytes(this.#staging, this.#lastAt, this.#lastLength, key, at, length);
   }
 
-  /** How the last key added compares with this one, given what they share. */
+  /** Compares the last key added with `key`, given the length of their common prefix. */
   compareLast(key: Uint8Array, at: number, length: number, shared: number): number {
     const lastLength = this.#lastLength;
     if (shared === lastLength || shared === length) return lastLength - length;
     return this.#staging[this.#lastAt + shared]! - key[at + shared]!;
   }
 
-  /** Whether an entry with a new key still goes into this block. */
+  /** Whether an entry with a new key fits in this block. */
   fits(
     shared: number,
     length: number,
@@ -74,10 +73,9 @@ export class BlockBuilder {
   }
 
   /**
-   * Takes an entry. Its key is at or above the last one, with which it shares that many bytes, and
-   * copied; its value must stay as it is until the block is encoded. What it shares with the first
-   * key follows, because keys ascend: the writer compares each key once instead of three times (8 %
-   * of a merge's CPU, median of 14 interleaved pairs).
+   * Adds an entry in key order. The key is copied; the value must not change until `encode`.
+   * `shared` is the result of `sharedWithLast`. Reusing it means one comparison per key instead of
+   * three, which saves 8% of compaction CPU (median of 14 paired runs).
    */
   add(
     key: Uint8Array,
@@ -115,12 +113,11 @@ export class BlockBuilder {
     this.n = n + 1;
   }
 
-  /** At least the bytes that `encode` will take. */
+  /** Upper bound on the number of bytes that `encode` writes. */
   get bound(): number {
     return bodyBound(this.n, this.#prefixLength, this.#entryBytes, this.#hasSequences);
   }
 
-  /** A copy of the first key of the block. */
   firstKey(): Uint8Array {
     return this.#staging.slice(0, this.#keyLengths[0]);
   }
@@ -129,11 +126,11 @@ export class BlockBuilder {
     return this.#staging.slice(this.#lastAt, this.#lastAt + this.#lastLength);
   }
 
-  /** Writes the body at `at`, where `bound` bytes are free; returns its end and starts anew. */
+  /** Writes the body, resets the builder and returns the end offset. Needs `sizeBound` bytes. */
   encode(target: Uint8Array, at: number): number {
     const n = this.n;
     const bound = this.bound;
-    assert(bound <= rawBytesMax, "the versions of one key outgrow a block");
+    assert(bound <= rawBytesMax, "the versions of one key exceed the maximum block size");
     const wide = bound > 0xffff;
     const prefixLength = Math.min(this.#prefixLength, prefixLengthMax);
     writeU32(target, at, n);
@@ -191,7 +188,7 @@ export class BlockBuilder {
     this.#valueSources.length = 0;
     this.#entryBytes = 0;
     this.#hasSequences = false;
-    // The last key must outlive its block: the next key is compared with it.
+    // Keep the last key, to compare it with the first key of the next block.
     const length = this.#lastLength;
     this.#staging.copyWithin(0, this.#lastAt, this.#lastAt + length);
     this.#lastAt = 0;
@@ -215,13 +212,13 @@ export class BlockBuilder {
   }
 }
 
-/** At least the bytes of an entry that has no prefix and no sequence. */
+/** Upper bound on an entry's size, excluding its sequence number. */
 function entryBound(keyLength: number, valueLength: number, kind: number): number {
   const lengths = varintBytes(keyLength) + varintBytes(valueLength);
   return 1 + lengths + ((kind & kindBits) === kindExpiring ? 6 : 0) + keyLength + valueLength;
 }
 
-/** At least the bytes of a body; `entryBytes` is the sum of its entries' bounds. */
+/** Upper bound on a body's size. `entryBytes` is the sum of `entrySizeBound` over its entries. */
 function bodyBound(n: number, sharedBytes: number, entryBytes: number, sequences: boolean): number {
   const prefixLength = Math.min(sharedBytes, prefixLengthMax);
   const narrow = bodyHeaderBytes + 3 * n + entryBytes - (n - 1) * prefixLength;

@@ -1,12 +1,11 @@
 /**
- * Verified, decompressed blocks of all tables of one database, bounded in bytes. Memory comes in
- * chunks when it is first needed, because a program may open a thousand databases. A chunk is
- * tiled by extents of 512-byte units, each a block or free. A CLOCK hand goes round: an extent
- * read since it last passed stays where it is, others make room, so nothing is ever moved.
+ * Size-limited cache of verified, inflated blocks for one database, with CLOCK eviction. Memory is
+ * allocated lazily in chunks, because a process may open a thousand databases. A chunk is divided
+ * into extents of 512-byte units, each free or holding one block. Blocks never move.
  *
- * A table keeps one slot per block: its position + 1, or 0 when the block is not here, or below 0
- * when it was refused (see `admits`). A hit is two array loads. Eviction resets the slot of the
- * owner. Bytes hold until the next `insert`.
+ * Each table has one slot per block: the cache position + 1, 0 if not cached, or a negative value
+ * if refused by `shouldAdmit`. A hit costs two array loads. Eviction clears the slot. Cached bytes
+ * are valid until the next `insert`.
  */
 import { assert } from "../base/assert.ts";
 import { cacheBytesMax } from "../base/limits.ts";
@@ -16,35 +15,33 @@ const unitBytes = 1 << unitShift;
 const chunkShift = 14;
 const chunkUnits = 1 << chunkShift;
 const unitMask = chunkUnits - 1;
-/** A refused block is remembered while so many misses go by as blocks of this size fit in. */
+/** An admission round lasts `bytesMax / typicalBlockBytes` misses. */
 const rememberedBytes = 4 << 10;
 
-/** The first chunks are smaller, so that a small database costs little; the rest are full. */
+/** The first two chunks are smaller, so that a small database uses little memory. */
 const firstChunkUnits = [(512 << 10) >>> unitShift, (2 << 20) >>> unitShift];
 
 interface Chunk {
   readonly units: number;
   readonly bytes: Uint8Array;
-  /** At the first unit of each extent: length << 1 | read since the hand passed. */
+  /** Indexed by an extent's first unit: `length << 1 | referenced bit`. */
   readonly states: Int32Array;
-  /** At the first unit of each extent: the slots of its table, undefined for a free extent. */
+  /** Indexed by an extent's first unit: the owning table's slots, or undefined if free. */
   readonly owners: (Int32Array | undefined)[];
   readonly blocks: Int32Array;
 }
 
 export class BlockCache {
   readonly bytesMax: number;
-  /** Lookups that found their block here, and those that did not. */
   hits = 0;
   misses = 0;
-  /** Lookups that a filter answered; here because all tables of a database share the cache. */
+  /** Lookups ruled out by a Bloom filter. Counted here because all tables share the cache. */
   filterSkips = 0;
-  /** Units of each chunk there may be. */
+  /** Size of each chunk in units, including chunks that are not allocated yet. */
   readonly #planned: readonly number[];
   readonly #chunks: Chunk[] = [];
-  /** No longer block is taken: it would throw out too much. */
+  /** Larger blocks are not cached, because they would evict too many others. */
   readonly #blockBytesMax: number;
-  /** Misses that make a round of `admits`. */
   readonly #roundMisses: number;
   #bytes = 0;
   #handChunk = 0;
@@ -52,28 +49,30 @@ export class BlockCache {
   #wrapped = false;
 
   constructor(bytesMax: number) {
-    assert(bytesMax >= 0 && bytesMax <= cacheBytesMax, "offsets must stay small integers");
+    assert(
+      bytesMax >= 0 && bytesMax <= cacheBytesMax,
+      "block cache size must be between 0 and cacheBytesMax",
+    );
     this.bytesMax = bytesMax;
     this.#planned = planChunks(Math.floor(bytesMax / unitBytes));
     this.#blockBytesMax = Math.floor(Math.max(0, ...this.#planned) / 4) * unitBytes;
     this.#roundMisses = Math.max(1, Math.floor(bytesMax / rememberedBytes));
   }
 
-  /** Bytes of memory that blocks take up. */
+  /** Memory used by cached blocks. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** Whether blocks still go in without pushing others out. */
+  /** Whether blocks can still be inserted without eviction. */
   get hasRoom(): boolean {
     return !this.#wrapped && this.#planned.length > 0;
   }
 
   /**
-   * Whether a block that was missed is worth a place: always while there is room, then only if it
-   * was missed in this round or the one before too. One that is read once in a long while would
-   * push out another, and be gone before it is asked for again. Among ten million keys, gets take
-   * 5 % less for it, and 11 % less where some keys are popular (by Zipf's law).
+   * Admission policy. Once the cache is full, a block is admitted only if it already missed in this
+   * round or the previous one, so rarely read blocks do not evict useful ones. With ten million
+   * keys, gets take 5% less time, or 11% less with a Zipfian distribution.
    */
   admits(slots: Int32Array, block: number): boolean {
     if (this.hasRoom) return true;
@@ -83,7 +82,7 @@ export class BlockCache {
     return before < 0 && round + before <= 1;
   }
 
-  /** Where the block of a slot lies: its bytes, its offset in them, and its length. */
+  /** Returns the chunk buffer that contains the slot's block. */
   bytesAt(slot: number): Uint8Array {
     return this.#chunks[(slot - 1) >>> chunkShift]!.bytes;
   }
@@ -92,7 +91,7 @@ export class BlockCache {
     return ((slot - 1) & unitMask) << unitShift;
   }
 
-  /** The length; also marks the block as read, so that the hand spares it. */
+  /** Sets the block's referenced bit and returns its length. */
   touch(slot: number): number {
     const states = this.#chunks[(slot - 1) >>> chunkShift]!.states;
     const unit = (slot - 1) & unitMask;
@@ -101,7 +100,7 @@ export class BlockCache {
     return state >>> 1;
   }
 
-  /** Takes a copy of a block, unless it is too long; fills its slot. */
+  /** Copies a block into the cache and sets its slot, unless the block is too large. */
   insert(slots: Int32Array, block: number, source: Uint8Array, at: number, length: number): void {
     if (length > this.#blockBytesMax || length === 0 || slots[block]! > 0) return;
     const units = unitsOf(length);
@@ -116,7 +115,6 @@ export class BlockCache {
     this.#bytes += units * unitBytes;
   }
 
-  /** Frees what a table has here. */
   forget(slots: Int32Array): void {
     for (const slot of slots) {
       if (slot <= 0) continue;
@@ -126,8 +124,8 @@ export class BlockCache {
   }
 
   /**
-   * Makes `need` free units in the chunk under the hand, returns the first, and leaves the hand
-   * behind them. Ends because each pass clears the marks it spares: the second finds none.
+   * Frees `need` contiguous units at the clock hand, advances the hand and returns the first unit.
+   * Terminates because the first sweep clears every referenced bit.
    */
   #makeRoom(need: number): number {
     for (;;) {
@@ -194,7 +192,6 @@ function planChunks(units: number): number[] {
   return planned;
 }
 
-/** Makes one free extent of these units. */
 function free(chunk: Chunk, from: number, to: number): void {
   chunk.states[from] = ((to - from) << unitShift) << 1;
   chunk.owners[from] = undefined;

@@ -1,7 +1,6 @@
 /**
- * A block decoded into typed columns, so that a cursor's step is an increment and a few loads.
- * Everything is checked on the way: each entry ends where the next one begins, and the last one
- * where the block ends.
+ * Decodes a block into one typed array per field, so that a cursor step is an increment and a few
+ * loads. Decoding checks that the entries are contiguous and fill the block exactly.
  */
 import { compareBytes, keyHead, readU16, readU32 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
@@ -20,12 +19,11 @@ import {
 
 const view = emptyEntryView();
 const noBytes = new Uint8Array(0);
-/** Entries of a block of short ones: such columns take 10 KiB. */
+/** Largest capacity, in entries, that is kept for reuse. Such columns take 10 KiB. */
 const smallMax = 256;
-/** Decoded at first where a key was sought. */
 const soughtEntries = 4;
 
-/** Keys from `low` up to `high`, without it; an absent bound is open. */
+/** The key range [low, high). An omitted bound is unbounded. */
 export interface KeySpan {
   readonly low?: Uint8Array | undefined;
   readonly high?: Uint8Array | undefined;
@@ -33,11 +31,11 @@ export interface KeySpan {
 
 export class BlockColumns {
   n = 0;
-  /** The columns hold the entries [from, to) of the n. */
+  /** Entries [from, to) of the block's `n` entries are decoded. */
   from = 0;
   to = 0;
   bytes: Uint8Array = noBytes;
-  /** Where the body ends in `bytes`. */
+  /** End offset of the body in `bytes`. */
   end = 0;
   prefixAt = 0;
   prefixLength = 0;
@@ -52,7 +50,6 @@ export class BlockColumns {
   #at = 0;
   #skip = 0;
 
-  /** Lets go of the block. */
   clear(): void {
     this.n = 0;
     this.from = 0;
@@ -60,23 +57,25 @@ export class BlockColumns {
     this.bytes = noBytes;
   }
 
-  /** Worth keeping for another block. */
+  /** Whether the arrays are small enough to keep for reuse. */
   get isSmall(): boolean {
     return this.kind.length <= smallMax;
   }
 
-  /** Decodes the body `bytes[at, end)`; returns what is wrong with it, or undefined. */
+  /** Decodes the body `bytes[at, end)`. Returns an error message if it is malformed. */
   decode(bytes: Uint8Array, at: number, end: number, skip: number): string | undefined {
     const what = this.open(bytes, at, end, skip) ?? this.#decode(0, this.n);
     if (what !== undefined) this.clear();
     return what;
   }
 
-  /** Begins with a body, of which `reach` decodes what is looked at. */
+  /**
+   * Reads only the block header; `decodeFrom` decodes entries. Returns an error message, if any.
+   */
   open(bytes: Uint8Array, at: number, end: number, skip: number): string | undefined {
     this.clear();
     const first = entriesAt(bytes, at, end);
-    if (first === damaged) return "block header does not fit the block";
+    if (first === damaged) return "invalid block header";
     this.n = readU32(bytes, at);
     this.bytes = bytes;
     this.prefixLength = readU16(bytes, at + 4);
@@ -89,8 +88,8 @@ export class BlockColumns {
   }
 
   /**
-   * Decodes the entry `i`, and with it the rest of the block, or only a few behind it if it was
-   * sought: many a scan ends there, and whole blocks took an eighth of the time of one entry.
+   * Decodes entry `i` and the rest of the block, or only 4 entries after a seek. Many scans end
+   * that early, and decoding the whole block took an eighth of the time of a one-entry scan.
    */
   reach(i: number, isSought: boolean): string | undefined {
     const isNew = this.from === this.to;
@@ -98,7 +97,7 @@ export class BlockColumns {
     return isNew || i < this.from ? this.#decode(0, this.n) : this.#decode(this.to, this.n);
   }
 
-  /** Decodes entries [from, to), which follow those that are decoded or replace them. */
+  /** Decodes entries [from, to). Extends the decoded range if adjacent, or else replaces it. */
   #decode(from: number, to: number): string | undefined {
     const { bytes, n, prefixLength } = this;
     const at = this.#at;
@@ -112,12 +111,13 @@ export class BlockColumns {
     const beyond = wide ? 0 : skip - prefixLength;
     const first = this.prefixAt + prefixLength;
     let next = from === 0 ? first : entryAt(bytes, at, n, from);
-    if (next < first) return `entry ${from} is not in its place`;
+    if (next < first) return `entry ${from} has an invalid offset`;
     for (let i = from; i < to; i++) {
-      if (next >= end || entryAt(bytes, at, n, i) !== next) return `entry ${i} is not in its place`;
+      if (next >= end || entryAt(bytes, at, n, i) !== next)
+        return `entry ${i} has an invalid offset`;
       next = readEntry(bytes, next, flags, view);
-      if (!isKind(view.kind, flags)) return `entry ${i} is of unknown kind ${view.kind}`;
-      if (next > end) return `entry ${i} ends behind its block`;
+      if (!isKind(view.kind, flags)) return `entry ${i} has unknown kind ${view.kind}`;
+      if (next > end) return `entry ${i} extends past the end of its block`;
       const { suffixAt, suffixLength } = view;
       this.suffixAt[i] = suffixAt;
       this.suffixLength[i] = suffixLength;
@@ -129,25 +129,25 @@ export class BlockColumns {
       const head = keyHead(bytes, suffixAt + beyond, suffixLength - beyond);
       this.head[i] = wide ? base + Math.floor(head / scale) : head;
     }
-    if (to === n && next !== end) return "bytes behind the last entry of a block";
+    if (to === n && next !== end) return "unexpected bytes after the last entry of a block";
     if (from !== this.to) this.from = from;
     this.to = to;
     return undefined;
   }
 
-  /** The tag that stands in the body for entry `i`. */
+  /** Returns entry `i`'s tag (the top byte of its key hash) from the body at `at`. */
   tag(at: number, i: number): number {
     return this.bytes[at + bodyHeaderBytes + i]!;
   }
 
-  /** Leaves of a decoded block the entries with keys in the range. */
+  /** Restricts [from, to) of a fully decoded block to the given key range. */
   narrow({ low, high }: KeySpan): void {
-    // Of a block that is decoded as a whole, no entry can turn out damaged.
+    // `lowerBound` cannot fail here, because decoding has validated every entry.
     if (low !== undefined) this.from = this.lowerBound(low, 0, low.length, 0);
     if (high !== undefined) this.to = this.lowerBound(high, 0, high.length, 0);
   }
 
-  /** How entry `i` compares with `j` of another block, by key; the first `same` bytes are equal. */
+  /** Compares key `i` with key `j` of `other`, skipping the first `equalBytes` bytes. */
   compare(i: number, other: BlockColumns, j: number, same: number): number {
     const length = this.prefixLength + this.suffixLength[i]!;
     const otherLength = other.prefixLength + other.suffixLength[j]!;
@@ -174,7 +174,7 @@ export class BlockColumns {
     return prefixLength + suffixLength;
   }
 
-  /** The first entry whose key compares with the given one at `order` or above, or `damaged`. */
+  /** Index of the first key >= `key` (`order` 0) or > `key` (`order` 1), or `malformed`. */
   lowerBound(key: Uint8Array, at: number, length: number, order: 0 | 1): number {
     const { bytes, prefixAt, prefixLength } = this;
     const shared = length < prefixLength ? length : prefixLength;

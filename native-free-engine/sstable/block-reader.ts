@@ -1,8 +1,7 @@
 /**
- * The data blocks of one open table: from the cache, or read, verified and decompressed. Nothing
- * enters the cache or leaves this file before its checksum was right. Also owns the file: counted
- * by its users, and closed when the last is gone, since a read under way must not meet a reused
- * file descriptor.
+ * Reads a table's data blocks through the block cache. Checksums are verified before a block is
+ * cached or returned. The file is reference counted, so that an in-flight read never uses a closed
+ * and reassigned descriptor.
  */
 import { assert } from "../base/assert.ts";
 import { tableName } from "../base/file-names.ts";
@@ -18,18 +17,17 @@ import { blockDamage, codecDeflate, codecValues, trailerBytes } from "./format.t
 import { openTableFile, readFailure } from "./metadata.ts";
 import { isPacked, unpackBody } from "./packed-block.ts";
 
-/** While the cache has room, a miss reads its neighbours too: that warms it 16 times faster. */
+/** While the cache has room, a miss also reads the next blocks, warming it 16 times faster. */
 const aroundBytes = 64 << 10;
 
-/** Stored blocks as they stand in the file. */
+/** Consecutive blocks [first, end) in their on-disk form. */
 export interface Run {
   readonly bytes: Uint8Array;
   readonly first: number;
-  /** The block behind the last one. */
   readonly end: number;
 }
 
-/** Shared by all tables of a thread: what stands in it holds until the next synchronous read. */
+/** Read buffer shared by all tables of a thread. Valid until the next synchronous read. */
 const scratch = new Uint8Array(aroundBytes);
 
 export interface BlockReaderOptions {
@@ -37,14 +35,14 @@ export interface BlockReaderOptions {
   readonly path: string;
   readonly number: number;
   readonly cache: BlockCache;
-  /** Told how long reads take; without one, nobody wants to know. */
+  /** Receives the duration of each read. */
   readonly pace?: ReadLatencyMonitor | undefined;
 }
 
 export class BlockReader {
   readonly count: number;
   readonly offsets: Uint32Array;
-  /** Where `use` left a body. */
+  /** The body from the last `fetchSync` is `bytes[at, end)`. */
   bytes: Uint8Array = scratch;
   at = 0;
   end = 0;
@@ -54,7 +52,7 @@ export class BlockReader {
   #file: DiskFile | undefined;
   #users = 1;
 
-  /** Without an open file, the first read opens it. */
+  /** If `file` is undefined, the first read opens it. */
   constructor(options: BlockReaderOptions, offsets: Uint32Array, file: DiskFile | undefined) {
     this.#options = options;
     this.#cache = options.cache;
@@ -69,8 +67,8 @@ export class BlockReader {
   }
 
   /**
-   * Leaves the body in `bytes[at, end)` until the next call for any table; false when it is not
-   * in memory and reading is not allowed.
+   * Exposes a block's body as `bytes[at, end)`, valid until the next call on any table. Returns
+   * false if the block is not cached and `mayRead` is false.
    */
   use(block: number, mayRead: boolean): boolean {
     const slot = this.#slots[block]!;
@@ -89,18 +87,18 @@ export class BlockReader {
   }
 
   /**
-   * Reads a block that `use` did not find. The body is in a private buffer: what stands in the
-   * cache may be gone by the time a promise has settled.
+   * Reads an uncached block asynchronously. Returns a private buffer, because the cached copy may
+   * be evicted before the caller resumes.
    */
   async load(block: number): Promise<Body> {
     this.#cache.misses++;
     const body = this.bodyOf(await this.loadRun(block, block + 1), block);
-    // The table may have been let go of meanwhile; its slots are then no longer looked after.
+    // If the table was closed during the read, its cache entries have already been evicted.
     if (this.#users > 0) this.#insert(block, body);
     return body;
   }
 
-  /** Blocks [first, end) in a private buffer, past the cache. */
+  /** Reads blocks [first, end) into a private buffer, bypassing the cache. */
   readRun(first: number, end: number, buffers?: RunBuffers): Run {
     const at = this.offsets[first]!;
     const length = this.offsets[end]! - at;
@@ -118,7 +116,7 @@ export class BlockReader {
       const read = () => readFully(this.#open(), bytes, length, at);
       const { pace } = this.#options;
       const got = await (pace === undefined ? read() : pace.timeAsyncRead(read));
-      if (got !== length) throw this.damage(first, "the file ends inside of a block");
+      if (got !== length) throw this.damage(first, "unexpected end of file in a block");
     } catch (cause) {
       throw readFailure(this.#options.number, at, cause);
     } finally {
@@ -127,7 +125,7 @@ export class BlockReader {
     return { bytes, first, end };
   }
 
-  /** A block of a run as the cache keeps it: verified and inflated, its values still packed. */
+  /** Verifies and inflates a block. Packed values stay packed, as they do in the cache. */
   bodyOf(run: Run, block: number): Body {
     const { bytes } = run;
     const at = this.offsets[block]! - this.offsets[run.first]!;
@@ -137,24 +135,23 @@ export class BlockReader {
     if (what !== undefined) throw this.damage(block, what);
     const end = at + length - trailerBytes;
     if (isPacked(bytes, at) !== (bytes[end] === codecValues) && bytes[end] !== codecDeflate) {
-      throw this.damage(block, "a block is not stored as it says");
+      throw this.damage(block, "block flags do not match the codec in the trailer");
     }
     if (bytes[end] !== codecDeflate) return this.#approve({ bytes, at, end }, block);
     const raw = decompress(bytes, at, end);
-    if (raw === undefined) throw this.damage(block, "a block does not decompress");
+    if (raw === undefined) throw this.damage(block, "cannot decompress block");
     return this.#approve({ bytes: raw, at: 0, end: raw.length }, block);
   }
 
-  /** Verifies a block of a run and decompresses all of it; throws what is wrong with it. */
+  /** Verifies and fully decompresses a block. Throws CORRUPTION if it is invalid. */
   unpack(run: Run, block: number): Body {
     const body = this.bodyOf(run, block);
     return isPacked(body.bytes, body.at) ? this.unpackValues(body, block) : body;
   }
 
-  /** The same body without packed values. */
   unpackValues({ bytes, at, end }: Body, block: number): Body {
     const whole = unpackBody(bytes, at, end, false);
-    if (whole === undefined) throw this.damage(block, "values do not decompress");
+    if (whole === undefined) throw this.damage(block, "cannot decompress the block's values");
     return ownBody(whole, 0, whole.length);
   }
 
@@ -168,12 +165,12 @@ export class BlockReader {
   }
 
   retain(): void {
-    assert(this.#users > 0, "a closed table is not used again");
+    assert(this.#users > 0, "cannot retain a closed table");
     this.#users++;
   }
 
   release(): void {
-    assert(this.#users > 0, "a table is released as often as it was retained");
+    assert(this.#users > 0, "table released more often than retained");
     this.#users--;
     if (this.#users > 0) return;
     this.#cache.forget(this.#slots);
@@ -192,7 +189,7 @@ export class BlockReader {
     this.#readSync(scratch, length, at);
     const run = { bytes: scratch, first: wanted, end };
     for (let block = wanted + 1; block < end; block++) {
-      // A neighbour may be damaged: that is for those to say who ask for it.
+      // Corruption in a prefetched block is reported only when that block is requested.
       const seed = locationSeed(this.#options.number, this.offsets[block]!);
       const bytes = this.offsets[block + 1]! - this.offsets[block]!;
       if (blockDamage(scratch, this.offsets[block]! - at, bytes, seed) !== undefined) break;
@@ -213,7 +210,7 @@ export class BlockReader {
     this.#cache.insert(this.#slots, block, body.bytes, body.at, body.end - body.at);
   }
 
-  /** The block behind the last one that is worth reading together with this one. */
+  /** Returns the exclusive end of the block range to prefetch, starting at `block`. */
   #aroundEnd(block: number): number {
     const limit = this.offsets[block]! + aroundBytes;
     let end = block + 1;
@@ -223,7 +220,7 @@ export class BlockReader {
 
   #approve(body: Body, block: number): Body {
     if (entriesAt(body.bytes, body.at, body.end) !== damaged) return body;
-    throw this.damage(block, "block header does not fit the block");
+    throw this.damage(block, "invalid block header");
   }
 
   #keep(body: Body): void {
@@ -244,11 +241,11 @@ export class BlockReader {
       pace?.endSyncRead(begun);
     }
     if (got === length) return;
-    throw corruptionError({ file: tableName(number), offset: position }, "the file ends early");
+    throw corruptionError({ file: tableName(number), offset: position }, "unexpected end of file");
   }
 
   #open(): DiskFile {
-    assert(this.#users > 0, "a closed table is not read");
+    assert(this.#users > 0, "cannot read a closed table");
     const { disk, path, number } = this.#options;
     this.#file ??= openTableFile(disk, path, number);
     return this.#file;

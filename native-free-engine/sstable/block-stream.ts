@@ -1,7 +1,4 @@
-/**
- * The blocks of one table from first to last, for merges: read by the stretch, past the cache, and
- * decoded as a whole into the caller's columns.
- */
+/** Reads a table's blocks sequentially for compaction, 128 KiB at a time, bypassing the cache. */
 
 import { type Body, type RunBuffers, runBytes } from "./block-body.ts";
 import type { BlockColumns, KeySpan } from "./block-columns.ts";
@@ -12,7 +9,7 @@ import { isPacked, unpackBody } from "./packed-block.ts";
 export interface BlockStreamOptions {
   readonly span: KeySpan;
   readonly buffers: RunBuffers;
-  /** Whether values may be left as they were packed (packed-block.ts). */
+  /** Whether packed values may be passed on without decompression (packed-block.ts). */
   readonly keepsPacked: boolean;
 }
 
@@ -20,17 +17,17 @@ export class BlockStream {
   readonly #reader: BlockReader;
   readonly #buffers: RunBuffers;
   readonly #span: KeySpan;
-  /** The blocks that reach into the span; only the first and the last may reach out of it. */
+  /** Blocks [first, end) overlap the key range. Only the first and last may extend beyond it. */
   readonly #first: number;
   readonly #end: number;
   readonly #keepsPacked: boolean;
   #next: number;
   #run: Run | undefined;
-  /** Where unpacked bodies go, and where the next one does. */
+  /** Buffer for decompressed bodies, filled up to `#unpackedEnd`. */
   #unpacked: Uint8Array | undefined;
   #unpackedEnd = 0;
 
-  /** Holds the table open until it is closed. */
+  /** Keeps the table open until `close` is called. */
   constructor(reader: BlockReader, index: KeyIndex, options: BlockStreamOptions) {
     const { span } = options;
     const { low, high } = span;
@@ -45,8 +42,8 @@ export class BlockStream {
   }
 
   /**
-   * Decodes the next block that has entries in the span, with heads of keys behind their first
-   * `skip` bytes; false at the end.
+   * Decodes the next block with entries in the key range, or returns false at the end. Key heads
+   * omit the first `skip` bytes.
    */
   read(columns: BlockColumns, skip: number): boolean {
     const reader = this.#reader;
@@ -81,10 +78,11 @@ export class BlockStream {
     return this.#run;
   }
 
-  /** Into a buffer that is used again, like those of the runs. */
+  /** Decompresses a body into a pooled buffer. */
   #unpack(packed: Body, block: number): Body {
     const whole = unpackBody(packed.bytes, packed.at, packed.end, this.#keepsPacked);
-    if (whole === undefined) throw this.#reader.damage(block, "values do not decompress");
+    if (whole === undefined)
+      throw this.#reader.damage(block, "cannot decompress the block's values");
     const { length } = whole;
     let target = this.#unpacked;
     if (target === undefined || this.#unpackedEnd + length > target.length) {

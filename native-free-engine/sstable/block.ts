@@ -1,14 +1,13 @@
 /**
- * The body of a data block, and the search of one key in it.
+ * Layout of a data block's body, and point lookup within it.
  *
  *   0 u32 n | 4 u16 prefixLength | 6 u8 flags | 7 u8 0
  *   8 n tags (top byte of each key's hash) | n offsets (u16, or u32 by flag) | prefix | entries
  *   entry: u8 kind | varint suffixLength | varint valueLength
  *          | [u48 sequence, by flag] | [u48 expiry, kind 2] | suffix | value
  *
- * Offsets count from the start of the body. Tags are scanned one after the other: 263 ns in a
- * block that is in no processor cache, where a binary search with its five dependent misses took
- * 478, and 51 against 76 ns in a hot one. That is why tags and offsets stand in front.
+ * Offsets are relative to the body. Tags come first because lookups scan them linearly. That takes
+ * 263 ns with a cold CPU cache and 51 ns with a warm one; binary search took 478 and 76 ns.
  */
 import {
   keyHead,
@@ -24,19 +23,19 @@ import { absent, type LookupResult, present } from "../base/lookup-result.ts";
 export const bodyHeaderBytes = 8;
 /** Offsets are u32 instead of u16. */
 export const flagWide = 1;
-/** Each entry carries a sequence. */
+/** Each entry stores a sequence number. */
 export const flagSequences = 2;
-/** Values are packed one by one (packed-block.ts). */
+/** Values are compressed individually (packed-block.ts). */
 export const flagPacked = 4;
-/** The prefix length is a u16, and keys may be one byte longer than that holds. */
+/** The prefix length is a u16, one less than the maximum key length. */
 export const prefixLengthMax = 0xffff;
 
-/** Beside the kind of an entry: its value is packed, and with the help of the first one. */
+/** Flags in an entry's kind byte: the value is packed; it refers to the block's first value. */
 export const packedBit = 0x80;
 export const referringBit = 0x40;
 export const kindBits = 0x3f;
 
-/** Besides `absent` and `present`: the checksum was right, but the body makes no sense. */
+/** Result code for a body that is invalid despite a correct checksum. */
 export const damaged = -1;
 
 /** One decoded entry; reused, so that decoding allocates nothing. */
@@ -62,7 +61,7 @@ export function emptyEntryView(): EntryView {
   };
 }
 
-/** Where the first entry of a body stands, or `damaged` when its tables do not fit into it. */
+/** Validates the body header. Returns the offset of the first entry, or `malformed`. */
 export function entriesAt(bytes: Uint8Array, at: number, end: number): number {
   if (end - at < bodyHeaderBytes) return damaged;
   const n = readU32(bytes, at);
@@ -73,7 +72,7 @@ export function entriesAt(bytes: Uint8Array, at: number, end: number): number {
   return first < end ? first : damaged;
 }
 
-/** Where entry `i` stands. */
+/** Returns the offset of entry `i` in `bytes`. */
 export function entryAt(bytes: Uint8Array, at: number, n: number, i: number): number {
   const offsetsAt = at + bodyHeaderBytes + n;
   return (bytes[at + 6]! & flagWide) === 0
@@ -81,7 +80,7 @@ export function entryAt(bytes: Uint8Array, at: number, n: number, i: number): nu
     : at + readU32(bytes, offsetsAt + 4 * i);
 }
 
-/** Decodes the entry at `at`; the caller checks that its end, which is returned, is in bounds. */
+/** Decodes the entry at `at` and returns its end offset, which the caller must bounds-check. */
 export function readEntry(bytes: Uint8Array, at: number, flags: number, entry: EntryView): number {
   const kind = bytes[at]!;
   let next = at + 1;
@@ -118,8 +117,8 @@ export function readEntry(bytes: Uint8Array, at: number, flags: number, entry: E
 const candidate = emptyEntryView();
 
 /**
- * The newest version of a key at or below `sequence` in the body `bytes[at, end)`, of which
- * `entriesAt` approved. Returns `absent`, `present` (then `found` is filled) or `damaged`.
+ * Finds the newest version of a key at or below `sequence`. The body must have passed
+ * `firstEntryOffset`. Returns `absent`, `present` (and fills `found`) or `malformed`.
  */
 export function searchBlock(
   bytes: Uint8Array,
@@ -149,7 +148,7 @@ export function searchBlock(
     if (!same(bytes, suffixAt, key, restAt, candidate.suffixLength)) continue;
     const prefixAt = tagsEnd + ((flags & flagWide) === 0 ? 2 : 4) * n;
     if (!same(bytes, prefixAt, key, keyAt, prefixLength)) return absent;
-    // Versions of a key follow each other, newest first, under the same tag: the scan goes on.
+    // This version is too new for the reader. Older versions follow with the same tag.
     if (candidate.sequence > sequence) continue;
     found.bytes = bytes;
     found.at = candidate.valueAt;
@@ -162,12 +161,12 @@ export function searchBlock(
   return absent;
 }
 
-/** 256 to the power of 0 to 6; computed each time, it took 1 % of a scan of one entry. */
+/** Precomputed, because exponentiation took 1% of the time of a one-entry scan. */
 const scales = [1, 2 ** 8, 2 ** 16, 2 ** 24, 2 ** 32, 2 ** 40, 2 ** 48];
 
 /**
- * headOf() of a key in two parts, behind its first `skip` bytes. `scale` and `base` come from
- * the prefix, which all keys of a block share (see `prefixHead`).
+ * Returns the block prefix's contribution to a key head (six key bytes after `skip`, as a number).
+ * The full head is `base + Math.floor(suffixHead / scale)`.
  */
 export function prefixHead(
   bytes: Uint8Array,

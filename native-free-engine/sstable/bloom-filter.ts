@@ -1,11 +1,10 @@
 /**
- * One Bloom filter per table over its distinct keys. bloom-filters sizes and defines it, with its
- * hashing replaced by the engine's (its own takes 9 µs a key); where it is hot, the package's bit
- * array is set and probed inline, which a test holds byte-identical (17 ns a key against 193).
- * Only threads that build tables load it, and of it only this filter: 27 ms instead of 87.
+ * Per-table Bloom filter. The bloom-filters package sizes it, but the engine supplies the hash (the
+ * package's takes 9 µs per key) and sets and probes bits inline (17 ns per key instead of 193). A
+ * test checks that both produce the same bits. Only threads that build tables load the package, and
+ * only its Bloom filter module (27 ms instead of 87).
  *
- * In a file: u32 bits | u32 probes | u32 keys | the bits, of which bit i is `1 << (i & 7)` of
- * byte `i >> 3`.
+ * On disk: u32 bits | u32 probes | u32 keys | bit array. Bit i is `1 << (i & 7)` of byte `i >> 3`.
  */
 import type { BloomFilter } from "bloom-filters";
 import { assert } from "../base/assert.ts";
@@ -13,15 +12,13 @@ import { readU32, writeU32 } from "../base/bytes.ts";
 import { hash32 } from "../base/hash.ts";
 
 export const filterHeaderBytes = 12;
-/** Asked for, at the planned number of keys. */
 export const falsePositiveRate = 0.01;
-/** No filter made for that rate has more; a table that claims more is damaged. */
+/** A 1% filter never needs more probes, so a higher count indicates corruption. */
 const probesMax = 32;
 
-/** The package's filter, hashing as the engine does: what our inline bits must be equal to. */
+/** The package's filter with the engine's hash: the reference for the inline implementation. */
 export type PackageFilter = BloomFilter;
 
-/** A filter as it stands in a table. */
 export interface Filter {
   readonly bits: Uint8Array;
   readonly bitCount: number;
@@ -31,15 +28,14 @@ export interface Filter {
 
 let bloom: typeof BloomFilter | undefined;
 
-/** Must have resolved once in each thread that builds tables. */
+/** Must be awaited once in each thread that builds tables. */
 export async function loadFilterPackage(): Promise<void> {
   if (bloom !== undefined) return;
-  // In this form a bundler sees it. Some loaders take one of the two defaults away themselves.
+  // Bundlers need a literal specifier. Some loaders unwrap the nested CommonJS default export.
   const { default: file } = await import("bloom-filters/dist/bloom/bloom-filter.js");
   bloom = "default" in file ? file.default : file;
 }
 
-/** An empty filter of the package for that many keys. */
 export function createPackageFilter(keys: number, hashSeed: number): PackageFilter {
   assert(bloom !== undefined, "loadFilterPackage was not awaited in this thread");
   const filter = bloom.create(Math.max(1, keys), falsePositiveRate);
@@ -50,7 +46,7 @@ export function createPackageFilter(keys: number, hashSeed: number): PackageFilt
   return filter;
 }
 
-/** The filter over keys with these hashes, the first `keys` of the array. */
+/** Builds a filter from the first `keys` elements of `hashes`. */
 export function buildFilter(hashes: Int32Array, keys: number, hashSeed: number): Filter {
   const filter = createPackageFilter(keys, hashSeed);
   const bits = filter._filter.array;
@@ -68,7 +64,7 @@ export function buildFilter(hashes: Int32Array, keys: number, hashSeed: number):
   return { bits, bitCount, probes, keys };
 }
 
-/** Whether a key with that hash may be in the set; false is certain. */
+/** Returns false only if the key is definitely absent. */
 export function mayContain(
   bits: Uint8Array,
   bitCount: number,
@@ -93,15 +89,16 @@ export function writeFilter(bytes: Uint8Array, at: number, filter: Filter): void
   bytes.set(filter.bits, at + filterHeaderBytes);
 }
 
-/** Reads a filter in place, or says what is wrong with it. */
+/** Decodes a filter without copying, or returns an error message. */
 export function readFilter(bytes: Uint8Array, at: number, length: number): Filter | string {
-  if (length < filterHeaderBytes) return `filter of ${length} bytes`;
+  if (length < filterHeaderBytes) return `Bloom filter of ${length} bytes is too short`;
   const bitCount = readU32(bytes, at);
   const probes = readU32(bytes, at + 4);
   if (bitCount === 0 || Math.ceil(bitCount / 8) !== length - filterHeaderBytes) {
-    return `filter of ${bitCount} bits does not take ${length} bytes`;
+    return `Bloom filter of ${bitCount} bits does not match its length of ${length} bytes`;
   }
-  if (probes === 0 || probes > probesMax) return `filter with ${probes} probes`;
+  if (probes === 0 || probes > probesMax)
+    return `Bloom filter has ${probes} probes, expected 1 to ${probesMax}`;
   const from = bytes.byteOffset + at + filterHeaderBytes;
   const bits = new Uint8Array(bytes.buffer, from, length - filterHeaderBytes);
   return { bits, bitCount, probes, keys: readU32(bytes, at + 8) };
@@ -113,7 +110,7 @@ function stepOf(hash: number): number {
   return ((mixed << 15) | (mixed >>> 17) | 1) >>> 0;
 }
 
-/** The rule in the form that the package asks for. */
+/** Returns a key's bit positions as the array that the package's `getIndexes` hook expects. */
 function bitsOf(hash: number, size: number, count: number): number[] {
   const bits: number[] = [];
   const step = stepOf(hash);

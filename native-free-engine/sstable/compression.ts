@@ -1,7 +1,6 @@
 /**
- * How the body of a block is stored: as it is; with its values packed one by one, so that lookups
- * unpack no more than they want; or as a whole in raw deflate, the only codec that is in every
- * Node, which saves most and costs most.
+ * Block codecs. `values` compresses each value separately, so a lookup decompresses only one.
+ * `deflate` compresses the whole body: smallest but slowest, and built into every Node version.
  */
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import type { Codec } from "../api.ts";
@@ -9,10 +8,9 @@ import { readU32 } from "../base/bytes.ts";
 import { codecDeflate, codecNone, codecValues } from "./format.ts";
 import { isPacked, type PackedBody, packBody, unpackBody } from "./packed-block.ts";
 
-/** Asked to be quick, since blocks are compressed again at each level. */
+/** Use the fastest setting, because every compaction recompresses the blocks. */
 const quick = { level: 1 };
 
-/** The name of a codec that stands in a trailer. */
 export function codecName(codec: number): Codec {
   if (codec === codecValues) return "values";
   return codec === codecDeflate ? "deflate" : "none";
@@ -21,14 +19,11 @@ export function codecName(codec: number): Codec {
 export interface StoredBody {
   readonly codec: number;
   readonly storedBytes: number;
-  /** Without any compression. */
+  /** Uncompressed size. */
   readonly rawBytes: number;
 }
 
-/**
- * Brings the body `bytes[at, +length)` in its stored form. Where that would save less than an
- * eighth it stays as it is.
- */
+/** Compresses a body in place. Leaves it uncompressed if that would save less than an eighth. */
 export function compress(bytes: Uint8Array, at: number, length: number, choice: Codec): StoredBody {
   if (choice === "values") {
     const body = packBody(bytes, at, length);
@@ -46,8 +41,8 @@ export function compress(bytes: Uint8Array, at: number, length: number, choice: 
 }
 
 /**
- * The body that is stored in `bytes[at, end)`, in a buffer of its own, or undefined if it makes no
- * sense. The trailer, of which `blockDamage` approved, stands at `end`.
+ * Decompresses `bytes[at, end)` into a new buffer, or returns undefined if it is malformed. The
+ * trailer at `end` must have passed `validateBlock`.
  */
 export function decompress(bytes: Uint8Array, at: number, end: number): Uint8Array | undefined {
   const rawBytes = readU32(bytes, end + 1);
@@ -81,12 +76,12 @@ function inflate(
   try {
     return plain(inflateRawSync(packed, { maxOutputLength: rawBytes }));
   } catch {
-    // Whatever zlib says of it, the block is not what was written: the caller names the place.
+    // Any zlib error means corruption. The caller reports the file and offset.
     return undefined;
   }
 }
 
-/** A Buffer and a Uint8Array at one place make V8 slower, so Buffers stop here. */
+/** Mixing Buffer and Uint8Array makes call sites polymorphic in V8, and therefore slower. */
 function plain(buffer: Buffer): Uint8Array {
   return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length);
 }

@@ -1,10 +1,10 @@
 /**
- * The frame of a table file: blocks with their trailers, then the tail (index, filter,
- * properties, footer), end to end without a gap. Layout: FORMAT.md.
+ * Table file framing: data blocks with trailers, then the index, filter, properties and footer,
+ * without padding. See docs/formats/engine.md.
  *
- * Invariant: every byte of the file lies under exactly one checksum, whose seed names file and
- * offset. The footer has one size for all versions to come, and is checked before its version is
- * believed, so that a flipped bit is damage and never "too new".
+ * Exactly one checksum covers each byte, seeded with the file number and offset. The footer has the
+ * same size in every format version, and its checksum is verified before its version field, so a
+ * flipped bit is reported as CORRUPTION and never as FORMAT_TOO_NEW.
  */
 import { readU32, readU64, writeU32, writeU64 } from "../base/bytes.ts";
 import { tableName } from "../base/file-names.ts";
@@ -13,25 +13,24 @@ import { corruptionError, EngineError } from "../errors.ts";
 
 export const tableMagic = "EVRWTSST";
 export const tableVersion = 1;
-/** Codec, raw length and checksum behind the stored bytes of each block. */
+/** Each block ends with a u8 codec, a u32 uncompressed length and a u32 checksum. */
 export const trailerBytes = 9;
 export const footerBytes = 80;
 
-/** How the bytes of a block are stored. */
 export const codecNone = 0;
 export const codecDeflate = 1;
 export const codecValues = 2;
 
-/** No raw block may be longer: offsets into it must stay small integers. */
+/** Limit on an uncompressed block, so that its offsets fit in an int32. */
 export const rawBytesMax = 2 ** 31 - 1;
-/** No longer body is packed value by value: its offsets are u16. */
+/** Largest body that supports per-value compression, which requires u16 offsets. */
 export const packableBytesMax = 64 << 10;
-/** Deflate never shrinks further than this, which bounds what a length may claim. */
+/** Deflate's maximum compression ratio. Used to reject impossible uncompressed lengths. */
 const inflationMax = 1032;
-/** Offsets of blocks are u32 in the index. */
+/** The index stores block offsets as u32. */
 export const dataBytesMax = 2 ** 32 - 1;
 
-/** A stretch of the tail, and the checksum over it. */
+/** Location and checksum of the index, filter or properties. */
 export interface Section {
   readonly at: number;
   readonly bytes: number;
@@ -47,12 +46,12 @@ export interface Footer {
   readonly properties: Section;
 }
 
-/** Which file the bytes come from: the number is that of its name. */
+/** Identifies a table by the number in its file name. */
 export interface TablePlace {
   readonly number: number;
 }
 
-/** Writes the trailer behind `length` stored bytes; returns the bytes of the whole. */
+/** Writes the trailer after `length` stored bytes and returns the block's total size. */
 export function sealBlock(
   bytes: Uint8Array,
   at: number,
@@ -67,7 +66,9 @@ export function sealBlock(
   return length + trailerBytes;
 }
 
-/** What is wrong with a block of `length` bytes, trailer included; undefined when nothing is. */
+/**
+ * Checks a block's checksum and trailer (included in `length`). Returns an error message, if any.
+ */
 export function blockDamage(
   bytes: Uint8Array,
   at: number,
@@ -81,12 +82,13 @@ export function blockDamage(
   const codec = bytes[end]!;
   const raw = readU32(bytes, end + 1);
   const stored = length - trailerBytes;
-  if (codec === codecNone) return raw === stored ? undefined : `raw length ${raw} is not ${stored}`;
+  if (codec === codecNone)
+    return raw === stored ? undefined : `raw length ${raw} does not match stored length ${stored}`;
   if (codec > codecValues) return `unknown codec ${codec}`;
   const most =
     codec === codecValues ? packableBytesMax : Math.min(rawBytesMax, stored * inflationMax);
   const believable = raw > 0 && raw <= most;
-  return believable ? undefined : `raw length ${raw} cannot come from ${stored} bytes`;
+  return believable ? undefined : `raw length ${raw} is impossible for ${stored} compressed bytes`;
 }
 
 export function sectionOf(
@@ -99,7 +101,7 @@ export function sectionOf(
   return { at: place.offset, bytes: to - from, checksum: checksum(bytes, from, to - from, seed) };
 }
 
-/** `offset` is where in the file the footer stands; another `version` is for tests only. */
+/** `offset` is the footer's file offset. Only tests override `version`. */
 export function writeFooter(
   bytes: Uint8Array,
   at: number,
@@ -119,7 +121,7 @@ export function writeFooter(
   writeU32(bytes, at + 76, checksum(bytes, at, 76, seed));
 }
 
-/** Reads the footer that stands at `offset` of the file, or throws what is wrong with it. */
+/** Decodes the footer read from file offset `offset`. Throws CORRUPTION or FORMAT_TOO_NEW. */
 export function readFooter(
   bytes: Uint8Array,
   at: number,
@@ -138,7 +140,7 @@ export function readFooter(
   }
   const version = readU32(bytes, at + 64);
   if (version > tableVersion) {
-    const what = `${where.file}: table format ${version} is newer than ${tableVersion}`;
+    const what = `${where.file}: table format ${version} is newer than ${tableVersion}; upgrade Everwrite`;
     throw new EngineError("FORMAT_TOO_NEW", what, { place: where });
   }
   const footer: Footer = {
@@ -150,7 +152,7 @@ export function readFooter(
     properties: readSection(bytes, at + 48),
   };
   if (footer.number !== place.number) {
-    throw corruptionError(where, `the footer names table ${footer.number}`);
+    throw corruptionError(where, `the footer belongs to table ${footer.number}`);
   }
   const { index, filter, properties } = footer;
   if (
@@ -158,12 +160,12 @@ export function readFooter(
     filter.at + filter.bytes !== properties.at ||
     properties.at + properties.bytes !== offset
   ) {
-    throw corruptionError(where, "the parts of the tail do not lie end to end");
+    throw corruptionError(where, "the index, filter, properties and footer are not contiguous");
   }
   return footer;
 }
 
-/** Throws unless the bytes of a section, which begin at `at`, are what was written. */
+/** Throws CORRUPTION unless the section that starts at `bytes[at]` matches its checksum. */
 export function checkSection(
   bytes: Uint8Array,
   at: number,

@@ -1,24 +1,23 @@
 /**
- * Finds a key among sorted keys: the first keys of a table's blocks, or the smallest keys of a
- * level's tables. Keys stand flat behind their common prefix; next to them, six bytes of each as
- * one number, so that a search compares numbers and looks at bytes only on ties (99 ns against
- * 173 in 22,000 keys).
+ * Binary search over the first keys of a table's blocks or of a level's tables. Each key has a
+ * head: its first six bytes after the common prefix, as a number. Searches compare heads, and bytes
+ * only on ties (99 ns instead of 173 for 22,000 keys).
  *
- * In a file: u32 count | u32 prefix length | u32 key bytes | count ends (u32, cumulative) |
- * prefix | keys without the prefix.
+ * On disk: u32 count | u32 prefix length | u32 key bytes | count × u32 end offset | prefix | key
+ * suffixes.
  */
 import { compareBytes, keyHead, readU32, sharedPrefixBytes, writeU32 } from "../base/bytes.ts";
 
 const headerBytes = 12;
 
-/** An index as plain data, which can cross threads. */
+/** Structured-cloneable form of an index. */
 export interface KeyIndexParts {
   readonly bytes: Uint8Array;
   readonly prefixAt: number;
   readonly prefixLength: number;
-  /** Of each key where it ends, counted from the end of the prefix. */
+  /** End offset of each key suffix, relative to the end of the prefix. */
   readonly ends: Int32Array;
-  /** Of each key its first bytes behind the prefix, as one number. */
+  /** The first six bytes of each key suffix, as a number. */
   readonly heads: Float64Array;
 }
 
@@ -51,7 +50,7 @@ export class KeyIndex {
     };
   }
 
-  /** From keys in ascending order. */
+  /** `keys` must be in ascending order. */
   static of(keys: readonly Uint8Array[]): KeyIndex {
     const bytes = encodeKeyIndex(keys);
     const index = KeyIndex.read(bytes, 0, bytes.length);
@@ -59,24 +58,24 @@ export class KeyIndex {
     return index;
   }
 
-  /** Reads the encoded form in place, or says what is wrong with it. */
+  /** Decodes an index without copying its keys, or returns an error message. */
   static read(bytes: Uint8Array, at: number, length: number): KeyIndex | string {
-    if (length < headerBytes) return `index of ${length} bytes`;
+    if (length < headerBytes) return `index of ${length} bytes is too short`;
     const count = readU32(bytes, at);
     const prefixLength = readU32(bytes, at + 4);
     const keyBytes = readU32(bytes, at + 8);
     if (headerBytes + 4 * count + prefixLength + keyBytes !== length) {
-      return `index of ${count} keys does not take ${length} bytes`;
+      return `index of ${count} keys does not match its length of ${length} bytes`;
     }
     const ends = new Int32Array(count);
     let last = 0;
     for (let i = 0; i < count; i++) {
       const end = readU32(bytes, at + headerBytes + 4 * i);
-      if (end < last || end > keyBytes) return `key ${i} of the index ends outside of it`;
+      if (end < last || end > keyBytes) return `index key ${i} has an invalid end offset`;
       ends[i] = end;
       last = end;
     }
-    if (last !== keyBytes) return "index has bytes behind its last key";
+    if (last !== keyBytes) return "unexpected bytes after the last index key";
     const prefixAt = at + headerBytes + 4 * count;
     const keysAt = prefixAt + prefixLength;
     const heads = new Float64Array(count);
@@ -87,7 +86,7 @@ export class KeyIndex {
     return new KeyIndex({ bytes, prefixAt, prefixLength, ends, heads });
   }
 
-  /** A copy of one key. */
+  /** Returns a copy of key `i`. */
   key(i: number): Uint8Array {
     const from = i === 0 ? 0 : this.#ends[i - 1]!;
     const length = this.#ends[i]! - from;
@@ -99,7 +98,7 @@ export class KeyIndex {
     return key;
   }
 
-  /** Position of the last key that is not above the given one, or -1. */
+  /** Index of the last key that is less than or equal to `key`, or -1. */
   floor(key: Uint8Array, at: number, length: number): number {
     const prefixLength = this.#prefixLength;
     if (prefixLength > 0) {
@@ -128,7 +127,6 @@ export class KeyIndex {
     return low - 1;
   }
 
-  /** How key `i` compares with the given one, both without the prefix. */
   #side(i: number, key: Uint8Array, at: number, length: number): number {
     const from = i === 0 ? 0 : this.#ends[i - 1]!;
     const ownLength = this.#ends[i]! - from;
@@ -136,7 +134,7 @@ export class KeyIndex {
   }
 }
 
-/** The encoded form of keys in ascending order. */
+/** `keys` must be in ascending order. */
 export function encodeKeyIndex(keys: readonly Uint8Array[]): Uint8Array {
   const first = keys[0];
   const last = keys[keys.length - 1];

@@ -1,9 +1,8 @@
 /**
- * The tail of a table file, all that an open table keeps in memory: index, filter, properties
- * and footer, in one stretch that is read, checked and handed over as a whole.
+ * Table metadata: the index, Bloom filter, properties and footer at the end of a table file. It is
+ * read and verified as a unit, and stays in memory while the table is open.
  *
- * The index section is the offsets of the blocks (u32 each, one more for the end of the last),
- * then the first keys of the blocks (key-index.ts).
+ * The index holds a u32 offset per block, the end of the last block, and each block's first key.
  */
 import { readU32, writeU32 } from "../base/bytes.ts";
 import { tableName } from "../base/file-names.ts";
@@ -31,37 +30,37 @@ export interface Tail {
   readonly filter: Filter;
   readonly properties: Properties;
   readonly hashSeed: number;
-  /** Where in the file the footer stands. */
+  /** File offset of the footer. */
   readonly footerAt: number;
   /** Size of the file. */
   readonly bytes: number;
 }
 
 /**
- * A tail as it crosses threads: plain data, the filter and the keys of the index in shared memory.
- * Whoever wrote a table takes its tail apart. The main thread did, too seldom for V8 to compile
- * that code, and in profiles of a paced load each new table held it up for several milliseconds.
+ * Structured-cloneable metadata, with the filter and index keys in shared memory. The worker that
+ * wrote the table decodes it. On the main thread, decoding ran too rarely for V8 to optimize and
+ * blocked the event loop for several milliseconds per table.
  */
 export interface PlainTail extends Omit<Tail, "index"> {
   readonly index: KeyIndexParts;
 }
 
-/** What of each new table stays in memory, by its number. */
+/** Metadata of newly written tables, by file number. */
 export type Tails = ReadonlyMap<number, PlainTail>;
 
-/** A table as its writer leaves it: what of it stays in memory need not be read again. */
+/** A newly written table, with its metadata so that opening it needs no read. */
 export interface BuiltTable {
   readonly meta: TableMeta;
   readonly tail: PlainTail;
 }
 
-/** Encodes a tail that will stand at `tailAt` of its file, over a SharedArrayBuffer. */
+/** Encodes the metadata into a SharedArrayBuffer. `metadataAt` is its file offset. */
 export function encodeTail(
   tailAt: number,
   parts: {
     readonly number: number;
     readonly hashSeed: number;
-    /** One per block. */
+    /** File offset of each block. */
     readonly offsets: readonly number[];
     readonly firstKeys: readonly Uint8Array[];
     readonly filter: Filter;
@@ -96,13 +95,14 @@ export function encodeTail(
   return tail;
 }
 
-/** Checks and takes apart the bytes of a file from `tailAt` to its end. */
+/** Verifies and decodes the bytes from file offset `metadataAt` to the end of the file. */
 export function decodeTail(tail: Uint8Array, tailAt: number, place: TablePlace): Tail {
   const footerAt = tail.length - footerBytes;
   const footer = readFooter(tail, footerAt, place, tailAt + footerAt);
   const file = tableName(place.number);
   const refuse = (offset: number, what: string) => corruptionError({ file, offset }, what);
-  if (footer.index.at !== tailAt) throw refuse(tailAt, "the index does not begin the tail");
+  if (footer.index.at !== tailAt)
+    throw refuse(tailAt, "the index is not at the start of the table metadata");
   checkSection(tail, 0, footer.index, { place, name: "index" });
   const filterAt = footer.filter.at - tailAt;
   checkSection(tail, filterAt, footer.filter, { place, name: "filter" });
@@ -114,7 +114,8 @@ export function decodeTail(tail: Uint8Array, tailAt: number, place: TablePlace):
   const keysAt = 4 * offsets.length;
   const index = KeyIndex.read(tail, keysAt, footer.index.bytes - keysAt);
   if (typeof index === "string") throw refuse(tailAt, index);
-  if (index.count !== footer.blocks) throw refuse(tailAt, "index and footer disagree on blocks");
+  if (index.count !== footer.blocks)
+    throw refuse(tailAt, "the index and the footer have different block counts");
   const filter = readFilter(tail, filterAt, footer.filter.bytes);
   if (typeof filter === "string") throw refuse(footer.filter.at, filter);
   const properties = decodeProperties(tail, propertiesAt, footer.properties.bytes);
@@ -124,7 +125,7 @@ export function decodeTail(tail: Uint8Array, tailAt: number, place: TablePlace):
   return { index, offsets, filter, properties, hashSeed, footerAt: tailAt + footerAt, bytes };
 }
 
-/** Reads a table's tail and checks it; throws corruption, or what the disk says. */
+/** Reads and verifies a table's metadata. Throws CORRUPTION or the disk's error. */
 export function readTail(file: DiskFile, place: TablePlace): Tail {
   const steps = tailSteps(file.bytesSync(), place);
   for (let got = 0; ; ) {
@@ -135,7 +136,6 @@ export function readTail(file: DiskFile, place: TablePlace): Tail {
   }
 }
 
-/** The same on a disk that is slow: the event loop goes on meanwhile. */
 export async function readTailSlowly(file: DiskFile, place: TablePlace): Promise<Tail> {
   const steps = tailSteps(file.bytesSync(), place);
   for (let got = 0; ; ) {
@@ -146,7 +146,7 @@ export async function readTailSlowly(file: DiskFile, place: TablePlace): Promise
   }
 }
 
-/** Yields what is to be read, is told how many bytes came, and returns the tail. */
+/** Shared by the sync and async readers: yields read requests and receives the byte counts. */
 function* tailSteps(
   bytes: number,
   place: TablePlace,
@@ -155,33 +155,42 @@ function* tailSteps(
   const footerAt = bytes - footerBytes;
   const end = new Uint8Array(footerBytes);
   if (footerAt < 0 || (yield { target: end, at: footerAt }) !== footerBytes) {
-    throw corruptionError({ file: name, offset: 0 }, `no table has only ${bytes} bytes`);
+    throw corruptionError(
+      { file: name, offset: 0 },
+      `a file of ${bytes} bytes is too short to be a table`,
+    );
   }
   const tailAt = readFooter(end, 0, place, footerAt).index.at;
   if (tailAt > footerAt) {
-    throw corruptionError({ file: name, offset: footerAt }, "the index begins behind the footer");
+    throw corruptionError({ file: name, offset: footerAt }, "the index offset is past the footer");
   }
   const tail = new Uint8Array(bytes - tailAt);
   if ((yield { target: tail, at: tailAt }) !== tail.length) {
-    throw corruptionError({ file: name, offset: tailAt }, "the file ends inside of the tail");
+    throw corruptionError(
+      { file: name, offset: tailAt },
+      "unexpected end of file in the table metadata",
+    );
   }
   return decodeTail(tail, tailAt, place);
 }
 
-/** Takes apart the tail of a file that is in memory as a whole. */
+/** Decodes the metadata from a buffer that holds the entire table file. */
 export function decodeWholeTable(bytes: Uint8Array, place: TablePlace): Tail {
   const file = tableName(place.number);
   const footerAt = bytes.length - footerBytes;
   if (footerAt < 0)
-    throw corruptionError({ file, offset: 0 }, `no table has only ${bytes.length} bytes`);
+    throw corruptionError(
+      { file, offset: 0 },
+      `a file of ${bytes.length} bytes is too short to be a table`,
+    );
   const tailAt = readFooter(bytes, footerAt, place, footerAt).index.at;
   if (tailAt > footerAt) {
-    throw corruptionError({ file, offset: footerAt }, "the index begins behind the footer");
+    throw corruptionError({ file, offset: footerAt }, "the index offset is past the footer");
   }
   return decodeTail(bytes.subarray(tailAt), tailAt, place);
 }
 
-/** Opens a table's file. One that is missing is damage: the manifest names it. */
+/** Opens a table file. A missing file is corruption, because the manifest lists it. */
 export function openTableFile(disk: Disk, path: string, number: number): DiskFile {
   try {
     return disk.openSync(path, "read");
@@ -193,7 +202,7 @@ export function openTableFile(disk: Disk, path: string, number: number): DiskFil
   }
 }
 
-/** What a table file says of itself, without a manifest: for salvage and inspection. */
+/** Reads a table's properties without the manifest, for salvage and inspection. */
 export function describeTable(options: {
   readonly disk: Disk;
   readonly path: string;
@@ -210,7 +219,7 @@ export function describeTable(options: {
   }
 }
 
-/** A failed read as the engine reports it; its own errors stay what they are. */
+/** Wraps a system error as an IO error. Engine errors are returned unchanged. */
 export function readFailure(number: number, offset: number, cause: unknown): EngineError {
   if (isEngineError(cause)) return cause;
   const reason = cause instanceof Error ? cause.message : String(cause);
@@ -221,11 +230,12 @@ export function readFailure(number: number, offset: number, cause: unknown): Eng
 
 function readOffsets(tail: Uint8Array, footer: Footer): Uint32Array | string {
   const { blocks, index } = footer;
-  if (blocks === 0) return "a table without blocks";
-  if (4 * (blocks + 1) > index.bytes) return `an index of ${blocks} blocks does not fit`;
+  if (blocks === 0) return "the table has no blocks";
+  if (4 * (blocks + 1) > index.bytes) return `the index is too short for ${blocks} blocks`;
   const offsets = new Uint32Array(blocks + 1);
   for (let i = 0; i <= blocks; i++) offsets[i] = readU32(tail, 4 * i);
-  if (offsets[0] !== 0 || offsets[blocks] !== index.at) return "blocks do not fill the file";
+  if (offsets[0] !== 0 || offsets[blocks] !== index.at)
+    return "block offsets do not cover the data section";
   for (let i = 0; i < blocks; i++) {
     if (offsets[i + 1]! <= offsets[i]! + trailerBytes) return `block ${i} is too short`;
   }

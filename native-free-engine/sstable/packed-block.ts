@@ -1,10 +1,10 @@
 /**
- * Blocks whose values are packed one by one (value-codec.ts). Such a body keeps its form, so that a
- * lookup finds its entry as in any other, and unpacks that value alone. The first value is the
- * reference of the others, unless it is packed itself.
+ * Packed blocks compress each value separately (value-compression.ts) and keep the normal layout,
+ * so a lookup decompresses only one value. Unless it is packed itself, the block's first value is
+ * the reference (compression dictionary) for the others.
  *
- * What does not need its reference goes through merges as it is: they would spend half of their
- * time on packing again what they had just unpacked.
+ * Compaction copies packed values that do not use the reference unchanged. Recompressing them would
+ * take half of its time.
  */
 import { readU16, readU32, readVarint, varintBytes, writeU16, writeVarint } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
@@ -36,8 +36,8 @@ import {
 } from "./value-compression.ts";
 
 /**
- * Values that save more for each byte do not stay packed in a merge, and none do where blocks are
- * larger: a block of them could outgrow what can be unpacked.
+ * Compaction copies a packed value unchanged only if it saves fewer than 3 bytes per stored byte
+ * and blocks are at most 16 KiB. This keeps the unpacked block within the 64 KiB limit.
  */
 const keptRatioMax = 3;
 export const keepingBlockBytesMax = packableBytesMax / (keptRatioMax + 1);
@@ -45,15 +45,15 @@ const entry = emptyEntryView();
 const reference: Reference = { at: 0, end: 0, isUsed: false };
 
 export interface PackedBody {
-  /** Holds until the next call. */
+  /** Valid until the next pack or unpack call. */
   readonly bytes: Uint8Array;
-  /** Length of the body without packed values. */
+  /** Size of the body with all values decompressed. */
   readonly rawBytes: number;
 }
 
 /**
- * Packs a body, of which some values may be packed already. Undefined where it would save less than
- * an eighth.
+ * Packs a body's remaining unpacked values. Returns undefined if the body is too large, or if it
+ * had no packed values and would shrink by less than an eighth.
  */
 export function packBody(bytes: Uint8Array, at: number, length: number): PackedBody | undefined {
   const flags = bytes[at + 6]!;
@@ -82,7 +82,7 @@ export function packBody(bytes: Uint8Array, at: number, length: number): PackedB
   return { bytes: packed.subarray(0, next), rawBytes };
 }
 
-/** Writes the entry in `plain[from, end)`, of which `entry` tells, to `packed[to…)`. */
+/** Packs `rawBuffer[from, end)`, already decoded into `entry`, to `packedBuffer` at `to`. */
 function packEntry(from: number, end: number, flags: number, to: number, mayPack: boolean): number {
   const { kind, valueAt } = entry;
   const room = packableBytesMax;
@@ -100,20 +100,19 @@ function packEntry(from: number, end: number, flags: number, to: number, mayPack
   return next + length;
 }
 
-/** How much shorter an entry became when its value was packed. */
 function savedBytes(bytes: Uint8Array, valueAt: number, valueLength: number): number {
   const length = readVarint(bytes, valueAt);
   return length - valueLength + varintBytes(length) - varintBytes(valueLength);
 }
 
-/** Whether values of a body may be packed. */
+/** Whether the body may contain packed values. */
 export function isPacked(bytes: Uint8Array, at: number): boolean {
   return (bytes[at + 6]! & flagPacked) !== 0;
 }
 
 /**
- * The body as it was, until the next call; undefined where it makes no sense. With `keeps`, values
- * that need no reference stay packed.
+ * Returns the unpacked body, valid until the next call, or undefined if it is malformed. With
+ * `keepsPacked`, values that do not use the reference may stay packed.
  */
 export function unpackBody(
   bytes: Uint8Array,
@@ -150,7 +149,7 @@ export function unpackBody(
   return plain.subarray(0, next);
 }
 
-/** Writes the entry in `packed[from, end)`, of which `entry` tells, as it was to `plain[to…)`. */
+/** Unpacks `packedBuffer[from, end)`, already decoded into `entry`, to `rawBuffer` at `to`. */
 function unpackEntry(from: number, end: number, flags: number, to: number, keeps: boolean): number {
   const { kind, suffixLength, valueAt, valueLength } = entry;
   const saved = kind < packedBit ? 0 : savedBytes(packed, valueAt, valueLength);
@@ -168,7 +167,7 @@ function unpackEntry(from: number, end: number, flags: number, to: number, keeps
   return unpackValue(valueAt, end, reference, next);
 }
 
-/** Unpacks a value that `searchBlock` found in the body at `at`; false where it makes no sense. */
+/** Unpacks the value that `searchBlock` found in the body at `at`. Returns false if malformed. */
 export function unpackFound(found: LookupResult, bytes: Uint8Array, at: number): boolean {
   if (!isPacked(bytes, at) || found.length > packableBytesMax) return false;
   let length = 0;
@@ -190,7 +189,7 @@ export function unpackFound(found: LookupResult, bytes: Uint8Array, at: number):
   return end !== damaged;
 }
 
-/** Where the sequence, the expiry or else the key of `entry` begins. */
+/** Returns the offset just after the two length varints of `entry`. */
 function behindLengths(flags: number): number {
   const sequenceBytes = (flags & flagSequences) === 0 ? 0 : 6;
   const expiryBytes = (entry.kind & kindBits) === kindExpiring ? 6 : 0;

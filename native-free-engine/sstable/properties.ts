@@ -1,12 +1,12 @@
 /**
- * What a table says of itself, as JSON in its tail: enough to rebuild its line in a manifest.
- * Holds no time of the wall clock, so that equal inputs make equal files.
+ * Table properties: JSON in the table metadata, sufficient to rebuild the table's manifest entry.
+ * There is no creation timestamp, so identical inputs produce identical files.
  */
 import { tableVersion } from "./format.ts";
 import type { TableMeta } from "./table-info.ts";
 
 export interface Properties {
-  /** The level it was written for; it may have been moved down since. */
+  /** The level that the table was written for. A trivial move does not update it. */
   readonly level: number;
   readonly entries: number;
   readonly tombstones: number;
@@ -20,7 +20,7 @@ export interface Properties {
   readonly largest: Uint8Array;
   readonly blocks: number;
   readonly deflatedBlocks: number;
-  /** Bytes of the bodies before compression. */
+  /** Total size of the block bodies before compression. */
   readonly rawBytes: number;
 }
 
@@ -47,7 +47,7 @@ export function encodeProperties(properties: Properties): Uint8Array {
   return new Uint8Array(Buffer.from(JSON.stringify(fields), "latin1"));
 }
 
-/** Says what is wrong, where something is. Unknown fields are ignored. */
+/** Returns the properties, or an error message. Unknown fields are ignored. */
 export function decodeProperties(
   bytes: Uint8Array,
   at: number,
@@ -65,11 +65,12 @@ export function decodeProperties(
   for (const name of numbers) {
     const value = fields.get(name);
     if (!Number.isSafeInteger(value) || (value as number) < 0)
-      return `property ${name} is no count`;
+      return `property ${name} is not a non-negative integer`;
   }
   const smallest = fields.get("smallest");
   const largest = fields.get("largest");
-  if (typeof smallest !== "string" || typeof largest !== "string") return "a key bound is missing";
+  if (typeof smallest !== "string" || typeof largest !== "string")
+    return "property smallest or largest is missing";
   const count = (name: (typeof numbers)[number]): number => fields.get(name) as number;
   return {
     level: count("level"),
@@ -89,7 +90,7 @@ export function decodeProperties(
   };
 }
 
-/** The line of a manifest that such a table would have. */
+/** Builds a table's manifest entry from its properties. */
 export function metaOf(
   properties: Properties,
   file: { readonly number: number; readonly bytes: number },

@@ -1,7 +1,7 @@
 /**
- * A cursor over one table, for scans. It decodes a block at a time into columns and reads ahead:
- * one block after a seek (through the cache), then 2, 4 and so on up to 128 KiB a read, past the
- * cache. All bytes it shows are in buffers that are written once, so values may be kept as views.
+ * Scan cursor over one table. After a seek it reads one block through the cache, then reads ahead
+ * 2, 4, ... blocks, up to 128 KiB, bypassing the cache. Its buffers are never overwritten, so
+ * callers may keep views of values.
  */
 import { atEnd, atEntry, blocked, type Cursor } from "../base/cursor.ts";
 import { newLookupResult } from "../base/lookup-result.ts";
@@ -15,20 +15,19 @@ import { isPacked, unpackFound } from "./packed-block.ts";
 
 const readAheadBytes = 128 << 10;
 /**
- * The columns of a closed cursor serve the next one: with its own, and own copies of cached blocks,
- * a scan of 10 entries took 20 us instead of 14.
+ * Columns of closed cursors, kept for reuse. Together with slab copies of cached blocks, this cuts
+ * a 10-entry scan from 20 to 14 µs.
  */
 const spareColumns: BlockColumns[] = [];
 const spareColumnsMax = 256;
-/** Stands for the columns of a cursor that has not decoded a block. */
+/** Placeholder until a cursor decodes its first block. */
 const noColumns = new BlockColumns();
 const noBytes = new Uint8Array(0);
-/** A packed value on its way out. */
+/** Reused when decompressing a single value. */
 const lone = newLookupResult();
-/** More blocks than this are never in one read. */
 const aheadMax = 1 << 16;
 
-/** Where in the block that is entered the cursor goes. */
+/** How to position the cursor within a block. */
 type Target = "first" | "last" | "seek" | "below" | "belowOrEqual";
 
 export interface TableCursorOptions {
@@ -57,14 +56,13 @@ export class TableCursor implements Cursor {
   readonly #mayRead: () => boolean;
   #columns = noColumns;
   #i = 0;
-  /** The block in the columns, -1 for none. */
+  /** Index of the block in `#columns`, or -1. */
   #block = -1;
-  /** Where its body stands if its values are packed, or else -1. */
+  /** Offset of the current block's body if its values are packed, otherwise -1. */
   #packedAt = -1;
   #run: Run | undefined;
-  /** Blocks to read next time. */
   #ahead = 1;
-  /** The move that is under way or blocked. */
+  /** The seek in progress, saved so that `load` can resume it. */
   #goal = 0;
   #target: Target = "first";
   #key: Uint8Array = noBytes;
@@ -151,7 +149,7 @@ export class TableCursor implements Cursor {
     this.#keyLength = length;
   }
 
-  /** A move to anywhere: what was read ahead says nothing of what comes. */
+  /** Seeks non-sequentially, which resets read-ahead. */
   #jump(block: number, target: Target): void {
     this.#ahead = 1;
     this.#go(block, target);
@@ -179,7 +177,7 @@ export class TableCursor implements Cursor {
     this.state = atEnd;
   }
 
-  /** Keeps what the move needs until `load`: the caller may reuse the buffer of its key. */
+  /** Blocks the cursor until `load`. Copies the seek key, since the caller may reuse its buffer. */
   #wait(): void {
     this.state = blocked;
     if (this.#target === "first" || this.#target === "last") return;
@@ -187,18 +185,18 @@ export class TableCursor implements Cursor {
     this.#note(this.#key.slice(at, at + this.#keyLength), 0, this.#keyLength);
   }
 
-  /** Where in the block the target is; -1 or n when it is in a neighbour. */
+  /** Returns the target's entry index: -1 if it precedes this block, `n` if it follows. */
   #place(target: Target): number {
     const columns = this.#columns;
     if (target === "first") return 0;
     if (target === "last") return columns.n - 1;
     const order = target === "belowOrEqual" ? 1 : 0;
     const bound = columns.lowerBound(this.#key, this.#keyAt, this.#keyLength, order);
-    if (bound === damaged) throw this.#damage("a block entry does not fit its block");
+    if (bound === damaged) throw this.#damage("an entry extends past the end of its block");
     return target === "seek" ? bound : bound - 1;
   }
 
-  /** Decodes a block; false when its bytes must be waited for. */
+  /** Makes `block` the current block. Returns false if that needs an asynchronous read. */
   #enter(block: number): boolean {
     if (block === this.#block) return true;
     const reader = this.#reader;
@@ -234,7 +232,6 @@ export class TableCursor implements Cursor {
     this.#packedAt = isPacked(body.bytes, body.at) ? body.at : -1;
   }
 
-  /** Decodes the entries around `i`. */
   #reach(i: number): void {
     const isSought = this.#target !== "first" && this.#target !== "last";
     const what = this.#columns.reach(i, isSought);
@@ -246,8 +243,8 @@ export class TableCursor implements Cursor {
   }
 
   /**
-   * A private copy of a body that stands in the cache. Its values stay packed where a key is
-   * sought, because the entry there is often all that is looked at.
+   * Copies a body out of the cache. After a seek its values stay packed, because often only one
+   * entry is read.
    */
   #own(body: Body, block: number): Body {
     const { bytes, at, end } = body;
@@ -255,14 +252,12 @@ export class TableCursor implements Cursor {
     return isSought || !isPacked(bytes, at) ? ownBody(bytes, at, end) : this.#whole(body, block);
   }
 
-  /** Unpacks the one value that is shown. */
   #showValue(i: number): void {
     const { bytes } = this;
     lone.kind = this.kind;
     lone.at = this.valueAt;
     lone.length = this.valueLength;
-    if (!unpackFound(lone, bytes, this.#packedAt))
-      throw this.#damage("a value does not decompress");
+    if (!unpackFound(lone, bytes, this.#packedAt)) throw this.#damage("cannot decompress value");
     const at = addToOwn(bytes, lone.bytes, lone.at, lone.length);
     if (at === -1) {
       this.#unpack();
@@ -274,7 +269,6 @@ export class TableCursor implements Cursor {
     this.valueLength = lone.length;
   }
 
-  /** Unpacks the block in hand. */
   #unpack(): void {
     const { bytes } = this.#columns;
     const at = this.#packedAt;
@@ -282,7 +276,6 @@ export class TableCursor implements Cursor {
     this.#decode(block, this.#reader.unpackValues({ bytes, at, end: this.#columns.end }, block));
   }
 
-  /** A body without packed values. */
   #whole(body: Body, block: number): Body {
     return isPacked(body.bytes, body.at) ? this.#reader.unpackValues(body, block) : body;
   }
@@ -296,7 +289,7 @@ export class TableCursor implements Cursor {
     if (columns.isSmall && spareColumns.length < spareColumnsMax) spareColumns.push(columns);
   }
 
-  /** The blocks to read together with this one, in the direction of the move. */
+  /** Returns the block range to read ahead from `block`, in the direction of iteration. */
   #stretch(block: number): { readonly first: number; readonly end: number } {
     const reader = this.#reader;
     const { offsets } = reader;

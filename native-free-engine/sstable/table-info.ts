@@ -1,17 +1,17 @@
-/** What the manifest knows of a table. */
+/** A table's entry in the manifest. */
 
 export interface TableMeta {
-  /** Names the file; from the one counter that numbers all files of a database. */
+  /** File number. Tables, WAL files and manifests share one counter. */
   readonly number: number;
   readonly bytes: number;
-  /** What its blocks hold, where compression makes that more than `bytes`. */
+  /** Uncompressed size of the blocks. Present only if it exceeds `bytes`. */
   readonly rawBytes?: number;
   /** First and last key in the table. */
   readonly smallest: Uint8Array;
   readonly largest: Uint8Array;
   readonly entries: number;
   readonly tombstones: number;
-  /** Lowest and highest sequence of the entries when they were written. */
+  /** Range of the entries' original sequence numbers. */
   readonly minSequence: number;
   readonly maxSequence: number;
   /** Earliest expiry among the entries, 0 when none expires. */

@@ -1,7 +1,6 @@
 /**
- * An open table: point lookups, cursors and checks over one immutable file. Its tail (index and
- * filter) is in memory as long as it is open; blocks come through the cache. Counted by its
- * users; the last one out closes the file.
+ * An open SSTable: point lookups, cursors and verification. The index and Bloom filter stay in
+ * memory; blocks are read through the cache. Releasing the last reference closes the file.
  */
 import { type Cursor, kindExpiring } from "../base/cursor.ts";
 import { tableName } from "../base/file-names.ts";
@@ -43,13 +42,13 @@ export interface TableOptions {
   readonly meta: TableMeta;
   readonly hashSeed: number;
   readonly cache: BlockCache;
-  /** Told how long reads take. */
+  /** Receives the duration of each read. */
   readonly pace?: ReadLatencyMonitor | undefined;
 }
 
 export class Table {
   readonly meta: TableMeta;
-  /** Probed by `mayContain`; here for who keeps the filters of several tables in one place. */
+  /** Exposed so that callers can probe the filters of several tables directly. */
   readonly filter: Filter;
   readonly #tail: Tail;
   readonly #reader: BlockReader;
@@ -69,7 +68,7 @@ export class Table {
     this.#probes = tail.filter.probes;
   }
 
-  /** Opens a file, reads its tail and holds it against the manifest's line. */
+  /** Opens the file, reads its metadata and checks it against the manifest entry. */
   static open(options: TableOptions): Table {
     const { disk, path, meta, pace } = options;
     const file = openTableFile(disk, path, meta.number);
@@ -84,7 +83,7 @@ export class Table {
     }
   }
 
-  /** The same on a disk that is slow: the event loop goes on meanwhile. */
+  /** Like `open`, but reads without blocking the event loop. */
   static async openSlowly(options: TableOptions): Promise<Table> {
     const { disk, path, meta, pace } = options;
     const file = openTableFile(disk, path, meta.number);
@@ -106,7 +105,7 @@ export class Table {
     return new Table(options, tail, new BlockReader(readerOptions(options), tail.offsets, file));
   }
 
-  /** A table just built: its tail is at hand, and its file is opened by the first read. */
+  /** Wraps a newly written table using its in-memory metadata. The first read opens the file. */
   static adopt(options: TableOptions, plain: PlainTail): Table {
     const { offsets, filter, properties, hashSeed, footerAt, bytes } = plain;
     const index = new KeyIndex(plain.index);
@@ -117,8 +116,8 @@ export class Table {
   }
 
   /**
-   * The newest version of a key at or below `sequence`; `found` is filled when there is one, also
-   * a tombstone. Answers `needsDisk` instead of reading unless `mayRead`.
+   * Looks up the newest version of a key at or below `sequence`, including tombstones, and fills
+   * `found`. Returns `needsDisk` if the block is not cached and `mayRead` is false.
    */
   find(
     key: Uint8Array,
@@ -139,12 +138,13 @@ export class Table {
     if (!reader.use(block, mayRead)) return needsDisk;
     const { bytes, end } = reader;
     const answer = searchBlock(bytes, reader.at, end, key, at, length, hash, sequence, found);
-    if (answer === damaged) throw reader.damage(block, "a block entry does not fit its block");
+    if (answer === damaged)
+      throw reader.damage(block, "an entry extends past the end of its block");
     if (answer === present && found.kind > kindExpiring) this.#unpack(found, reader, block);
     return answer;
   }
 
-  /** Like `find`, waiting for the disk. The key must not change meanwhile. */
+  /** Like `find`, but reads asynchronously. `key` must not change until the promise settles. */
   async findSlow(
     key: Uint8Array,
     at: number,
@@ -163,10 +163,12 @@ export class Table {
     const body = reader.use(block, false) ? ownBody(reader) : await reader.load(block);
     const { bytes, end } = body;
     const answer = searchBlock(bytes, body.at, end, key, at, length, hash, sequence, found);
-    if (answer === damaged) throw reader.damage(block, "a block entry does not fit its block");
+    if (answer === damaged)
+      throw reader.damage(block, "an entry extends past the end of its block");
     if (answer === present && found.kind > kindExpiring) {
       this.#unpack(found, body, block);
-      // Others may unpack theirs before the caller looks at this one.
+      // Copy the value: another lookup may reuse the decompression buffer before the caller
+      // resumes.
       found.bytes = found.bytes.slice(found.at, found.at + found.length);
       found.at = 0;
     }
@@ -175,42 +177,40 @@ export class Table {
 
   #unpack(found: LookupResult, { bytes, at }: Body, block: number): void {
     if (unpackFound(found, bytes, at)) return;
-    throw this.#reader.damage(block, "a value does not decompress");
+    throw this.#reader.damage(block, "cannot decompress value");
   }
 
-  /** Whether there are versions that newer ones hide, as snapshots leave them. */
+  /** Whether the table contains overwritten versions that were kept for snapshots. */
   get holdsOld(): boolean {
     return this.#tail.properties.entries > this.#tail.properties.keys;
   }
 
-  /** False is certain. */
   mayContain(hash: number): boolean {
     return mayContain(this.#bits, this.#bitCount, this.#probes, hash);
   }
 
-  /** Shows all versions. Holds the table open until it is closed. */
+  /** Returns a cursor over all versions. The table stays open until the cursor is closed. */
   cursor(options: TableCursorOptions): Cursor {
     return new TableCursor(this.#reader, this.#tail.index, options);
   }
 
-  /** The blocks of some keys, for a merge. Holds the table open until it is closed. */
+  /** Streams a key range for compaction. The table stays open until the stream is closed. */
   blocks(options: BlockStreamOptions): BlockStream {
     return new BlockStream(this.#reader, this.#tail.index, options);
   }
 
-  /** A key below which about that share of the table stands. */
+  /** Returns the key at about `fraction` (0 to 1) of the way through the table. */
   keyAt(share: number): Uint8Array {
     const { index } = this.#tail;
     return index.key(Math.min(index.count - 1, Math.floor(share * index.count)));
   }
 
-  /** About where in the file a key is, or would be. */
   offsetOf(key: Uint8Array, at: number, length: number): number {
     const block = this.#tail.index.floor(key, at, length);
     return block < 0 ? 0 : this.#tail.offsets[block]!;
   }
 
-  /** Reads and checks everything; throws corruption. */
+  /** Reads and verifies the whole table. Throws CORRUPTION on the first problem. */
   verify(): { entries: number } {
     const steps = this.verifySteps();
     for (;;) {
@@ -219,7 +219,7 @@ export class Table {
     }
   }
 
-  /** The same in steps of about 256 KiB. */
+  /** Like `verify`, but yields about every 256 KiB. */
   verifySteps(): Generator<void, { entries: number }> {
     return verifyTable(this.#tail, this.#reader, this.meta.number);
   }
@@ -233,7 +233,7 @@ export class Table {
   }
 }
 
-/** `found` outlives the await of its caller, the cache entry may not. */
+/** Copies the current body, because the cache may evict it before an async caller resumes. */
 function ownBody(reader: BlockReader) {
   return { bytes: reader.bytes.slice(reader.at, reader.end), at: 0, end: reader.end - reader.at };
 }
@@ -248,14 +248,14 @@ function checkMeta(tail: Tail, options: TableOptions): void {
   const refuse = (what: string) =>
     corruptionError({ file: tableName(meta.number), offset: tail.footerAt }, what);
   if (tail.hashSeed !== hashSeed) {
-    throw refuse("the table belongs to another database (hash seed)");
+    throw refuse("hash seed mismatch: the table belongs to another database");
   }
   if (tail.bytes !== meta.bytes) {
-    const what = `the table has ${tail.bytes} bytes, not the ${meta.bytes} that were written`;
+    const what = `the table has ${tail.bytes} bytes, but the manifest records ${meta.bytes}`;
     throw refuse(what);
   }
   const { entries, maxSequence } = tail.properties;
   if (entries !== meta.entries || maxSequence !== meta.maxSequence) {
-    throw refuse("the table is not the one that the manifest names");
+    throw refuse("the table's entry count or sequence range does not match the manifest");
   }
 }

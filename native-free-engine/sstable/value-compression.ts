@@ -1,49 +1,49 @@
 /**
- * Compression of single values, each against itself and a reference, which is another value that
- * the reader has at hand. Records of one kind repeat each other's field names, so even short ones
- * shrink, and a lookup unpacks the value that it wants instead of a block.
+ * LZ4-style compression of single values. A match can point into the value itself or into a
+ * reference value, which acts as a dictionary. Similar records share field names, so even short
+ * values compress. Format: docs/formats/engine.md.
  *
- * This is Lempel and Ziv's method in the manner of LZ4: sequences of bytes as they are, and of
- * bytes to copy from further up. FORMAT.md has the bytes.
- *
- * All of it happens between two work areas, because V8 knows where a constant array stands: a step
- * of a loop over one takes a third of the time, and four bytes at once cost no more than one.
+ * All work happens in two module-level buffers. V8 embeds the address of a constant array, which
+ * makes loops three times faster and a 4-byte access as cheap as a 1-byte one.
  */
 import { readVarint, skipVarint, varintBytes, writeVarint } from "../base/bytes.ts";
 import { packableBytesMax } from "./format.ts";
 
-/** Copies of four bytes at a time run over their end. */
+/** Padding for copy loops, which move 4 bytes at a time and may overrun their end. */
 const slack = 16;
-/** Values as they are: those of a block, or one value and its reference. */
+/** Uncompressed data: a block body, or one value and its reference. */
 export const plain = new Uint8Array(packableBytesMax + slack);
 const plainView = new DataView(plain.buffer);
-/** What is packed, and behind it room for one value more. */
+/** Compressed data, followed by scratch space for one value. */
 export const packed = new Uint8Array(2 * packableBytesMax + slack);
 const packedView = new DataView(packed.buffer);
 
-/** Shorter repetitions cost as much as they save. */
+/** A shorter match takes as many bytes to encode as it saves. */
 const copyBytesMin = 4;
 const nibbleMax = 15;
-/** The head of a sequence, and the numbers in it. */
+/** Maximum size of a sequence's token and varints. */
 const sequenceBytesMax = 10;
-/** The longer nothing repeats, the fewer places are looked at: one more step after so many. */
+/** The search step grows by 1 for every 32 bytes without a match, to skip incompressible data. */
 const patienceBits = 5;
 
-/** A stretch of `plain`, and whether the value that was packed last repeats some of it. */
+/** The dictionary range in `rawBuffer`, and whether the last packed value had a match in it. */
 export interface Reference {
   at: number;
   end: number;
   isUsed: boolean;
 }
 
-/** Where in `plain` four bytes were last seen, by their hash, plus `base`: what is less is old. */
+/**
+ * The hash tables map 4 bytes to their last offset in `rawBuffer`, plus `base`. Raising `base`
+ * invalidates all entries without clearing the tables.
+ */
 const slotBits = 11;
 const inReference = new Int32Array(1 << slotBits);
 const inValues = new Int32Array(1 << slotBits);
 const baseMax = 2 ** 30;
 let base = 0;
 
-/** The values that are packed next are of another block, and are compared with this. */
+/** Starts a new block: invalidates the hash tables and indexes the block's reference value. */
 export function learnReference({ at, end }: Reference): void {
   base += packableBytesMax;
   if (base > baseMax) {
@@ -54,7 +54,10 @@ export function learnReference({ at, end }: Reference): void {
   for (let i = at; i + copyBytesMin <= end; i++) inReference[slotAt(i)] = base + i;
 }
 
-/** Packs `plain[from, end)` to `packed[to…)`; returns its end, or `to` if that saves nothing. */
+/**
+ * Compresses `rawBuffer[from, end)` to `packedBuffer` at `to`. Returns the end offset, or `to` if
+ * the value does not shrink.
+ */
 export function packValue(from: number, end: number, reference: Reference, to: number): number {
   const limit = to + end - from;
   const last = end - copyBytesMin;
@@ -102,7 +105,7 @@ export function packValue(from: number, end: number, reference: Reference, to: n
   return writeSequence(next, unwritten, rest, 0);
 }
 
-/** The head of a sequence, and its bytes as they are. */
+/** Writes a sequence's token and literal bytes. */
 function writeSequence(to: number, from: number, length: number, more: number): number {
   packed[to] = (Math.min(length, nibbleMax) << 4) | Math.min(more, nibbleMax);
   let next = to + 1;
@@ -112,8 +115,8 @@ function writeSequence(to: number, from: number, length: number, more: number): 
 }
 
 /**
- * Unpacks the value in `packed[from, end)` to `plain[to…)`. Returns the end, or -1 where it makes
- * no sense. The reference ends at `to` or before it.
+ * Decompresses `packedBuffer[from, end)` to `rawBuffer` at `to`. Returns the end offset, or -1 if
+ * the data is malformed. The reference must end at or before `to`.
  */
 export function unpackValue(from: number, end: number, reference: Reference, to: number): number {
   const { at: referenceAt, end: referenceEnd } = reference;
@@ -159,14 +162,14 @@ export function unpackValue(from: number, end: number, reference: Reference, to:
   return at === end ? limit : -1;
 }
 
-/** Copies so many bytes of `plain` to `packed`, and up to three more. */
+/** Copies from `rawBuffer` to `packedBuffer`. May write up to 3 extra bytes. */
 export function pack(from: number, to: number, length: number): void {
   for (let i = 0; i < length; i += 4) {
     packedView.setInt32(to + i, plainView.getInt32(from + i, true), true);
   }
 }
 
-/** The same from `packed` to `plain`. */
+/** Copies from `packedBuffer` to `rawBuffer`. May write up to 3 extra bytes. */
 export function unpack(from: number, to: number, length: number): void {
   for (let i = 0; i < length; i += 4) {
     plainView.setInt32(to + i, packedView.getInt32(from + i, true), true);
@@ -177,7 +180,7 @@ function slotAt(at: number): number {
   return Math.imul(plainView.getInt32(at, true), 0x9e3779b1) >>> (32 - slotBits);
 }
 
-/** How many of the next `most` bytes at two places are equal. */
+/** Counts the matching bytes at offsets `a` and `b` of `rawBuffer`, up to `lengthMax`. */
 function sharedBytes(a: number, b: number, most: number): number {
   let i = 0;
   while (i < most && plainView.getInt32(a + i, true) === plainView.getInt32(b + i, true)) i += 4;

@@ -1,7 +1,4 @@
-/**
- * Reads a whole table and checks all that it claims: checksums, order of keys and versions, tags,
- * the index, the filter, and the counts of its properties. In steps, so that it can run in slices.
- */
+/** Verifies a table's checksums, key and version order, hash tags, index, filter and properties. */
 import { compare } from "../base/bytes.ts";
 import { kindExpiring, kindTombstone } from "../base/cursor.ts";
 import { tableName } from "../base/file-names.ts";
@@ -16,7 +13,7 @@ import type { Tail } from "./metadata.ts";
 const stepBytes = 256 << 10;
 const none = new Uint8Array(0);
 
-/** What was counted, under the names that the properties have. */
+/** Totals to compare with the table properties of the same names. */
 interface Counts {
   entries: number;
   tombstones: number;
@@ -29,7 +26,7 @@ interface Counts {
   blocks: number;
 }
 
-/** Throws corruption at the first thing that is not right. Yields after each stretch of blocks. */
+/** Throws CORRUPTION on the first problem. Yields about every 256 KiB. */
 export function* verifyTable(
   tail: Tail,
   reader: BlockReader,
@@ -58,17 +55,20 @@ export function* verifyTable(
     yield;
   }
   const { properties } = tail;
-  // Each block was right by itself, so that what disagrees is what the properties say.
+  // Every block was valid, so report a mismatch at the offset of the table metadata.
   const offset = tail.offsets.at(-1);
   const refuse = (what: string) =>
     corruptionError({ file: tableName(number), ...(offset === undefined ? {} : { offset }) }, what);
   for (const name of Object.keys(counts) as (keyof Counts)[]) {
     if (counts[name] === properties[name]) continue;
-    throw refuse(`${counts[name]} ${name}, of which the properties say ${properties[name]}`);
+    throw refuse(`property ${name} is ${properties[name]}, but the blocks give ${counts[name]}`);
   }
-  if (tail.filter.keys !== counts.keys) throw refuse("the filter counts other keys");
-  if (compare(tail.index.key(0), properties.smallest) !== 0) throw refuse("smallest key is wrong");
-  if (compare(check.lastKey, properties.largest) !== 0) throw refuse("largest key is wrong");
+  if (tail.filter.keys !== counts.keys)
+    throw refuse("the Bloom filter's key count does not match the table");
+  if (compare(tail.index.key(0), properties.smallest) !== 0)
+    throw refuse("smallest key does not match the table properties");
+  if (compare(check.lastKey, properties.largest) !== 0)
+    throw refuse("largest key does not match the table properties");
   return { entries: counts.entries };
 }
 
@@ -98,7 +98,7 @@ class TableCheck {
     for (let i = 0; i < columns.n; i++) {
       const key = keyOf(columns, i);
       if (i === 0 && compare(key, this.#tail.index.key(block)) !== 0) {
-        throw this.#reader.damage(block, "the index names another first key");
+        throw this.#reader.damage(block, "the block's first key does not match the index");
       }
       const side = counts.entries === 0 ? 1 : compare(key, this.lastKey);
       const sequence = columns.sequence[i]!;
@@ -117,9 +117,10 @@ class TableCheck {
   #checkHash(block: number, key: Uint8Array, tag: number): void {
     const { filter, hashSeed } = this.#tail;
     const hash = hash32(key, 0, key.length, hashSeed);
-    if (tag !== hash >>> 24) throw this.#reader.damage(block, "a tag is not that of its key");
+    if (tag !== hash >>> 24)
+      throw this.#reader.damage(block, "an entry's hash tag does not match its key");
     if (!mayContain(filter.bits, filter.bitCount, filter.probes, hash)) {
-      throw this.#reader.damage(block, "the filter denies a key that is here");
+      throw this.#reader.damage(block, "a stored key is missing from the Bloom filter");
     }
   }
 

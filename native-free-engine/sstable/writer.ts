@@ -1,7 +1,6 @@
 /**
- * Writes one table from entries in order. The file gets its final name at once, is durable when
- * `finish` returns (its name is not: the job syncs the directory once), and is removed by
- * `abandon` when the job fails.
+ * Writes a table from sorted entries, directly under its final file name. `finish` syncs the file;
+ * the caller must sync the directory. `abandon` deletes the file after a failure.
  */
 import type { Codec } from "../api.ts";
 import { assert } from "../base/assert.ts";
@@ -25,21 +24,19 @@ import {
 import { type BuiltTable, decodeTail, encodeTail } from "./metadata.ts";
 import { metaOf, type Properties } from "./properties.ts";
 
-/** How tables are to be written. */
 export interface TableShape {
   readonly hashSeed: number;
   readonly blockBytes: number;
   readonly compression: Codec;
-  /** The level they are written for, 0 unless said: all that salvage has to tell old from new. */
+  /** Output level (default 0). Salvage uses it to order tables when the manifest is lost. */
   readonly level?: number;
 }
 
-/** Blocks are gathered to writes of about this size. */
+/** Blocks are buffered into writes of about this size. */
 const writeBytes = 256 << 10;
-/** Per key in the tail: ten bits of filter, and a share of the index. */
+/** Estimate: 10 Bloom filter bits per key, plus a share of the index. */
 const tailBytesPerKey = 2;
 
-/** The part of a cursor that an entry is made of. */
 export type WriterEntry = Pick<
   Cursor,
   | "bytes"
@@ -64,7 +61,7 @@ export class TableWriter {
   readonly #key = new Uint8Array(keyBytesMax);
   #out = new Uint8Array(writeBytes);
   #outEnd = 0;
-  /** Bytes in the file; `#out` follows them. */
+  /** Bytes written to the file, excluding those still in `#buffer`. */
   #written = 0;
   #hashes = new Int32Array(1024);
   readonly #offsets: number[] = [];
@@ -77,7 +74,7 @@ export class TableWriter {
   #firstExpiry = 0;
   #deflatedBlocks = 0;
   #rawBytes = 0;
-  /** The block that is being gathered has values that a merge left packed. */
+  /** Whether the current block has values that compaction copied without decompressing. */
   #hasPacked = false;
   #lastHash = 0;
   #lastSequence = 0;
@@ -96,7 +93,7 @@ export class TableWriter {
     this.#file = options.disk.openSync(options.path, "create");
   }
 
-  /** Bytes of the file if it were finished now, about. */
+  /** Estimated file size if the table were finished now. */
   get bytes(): number {
     const data = this.#written + this.#outEnd + this.#builder.bound;
     return data + tailBytesPerKey * this.#keys + footerBytes;
@@ -111,9 +108,9 @@ export class TableWriter {
   }
 
   /**
-   * Adds the next entry. Its key is copied; its value must stay as it is until its block is
-   * written. All versions of a key come one after the other, newest first. Its sequence is 0
-   * where no snapshot can tell; a block keeps sequences if one is not.
+   * Adds an entry. Keys must ascend, with the newest version of a key first. The key is copied; the
+   * value must not change until its block is written. A block omits sequence numbers if all are 0,
+   * meaning visible to every snapshot.
    */
   add(entry: WriterEntry): void {
     const { bytes, prefixAt, prefixLength, suffixAt, suffixLength } = entry;
@@ -136,7 +133,10 @@ export class TableWriter {
     sequence: number,
     expiry: number,
   ): void {
-    assert(keyLength <= keyBytesMax && valueLength <= valueBytesMax, "an entry is within limits");
+    assert(
+      keyLength <= keyBytesMax && valueLength <= valueBytesMax,
+      "key or value exceeds its size limit",
+    );
     const builder = this.#builder;
     const shared = this.#entries === 0 ? 0 : builder.sharedWithLast(key, keyAt, keyLength);
     const side = this.#entries === 0 ? -1 : builder.compareLast(key, keyAt, keyLength, shared);
@@ -145,8 +145,8 @@ export class TableWriter {
       this.#noteHash(this.#lastHash);
       if (!builder.fits(shared, keyLength, valueLength, kind, sequence)) this.#endBlock();
     } else {
-      assert(side === 0, "keys of a table ascend");
-      assert(sequence < this.#lastSequence, "versions of a key descend");
+      assert(side === 0, "table keys must ascend");
+      assert(sequence < this.#lastSequence, "versions of a key must descend by sequence");
     }
     this.#lastSequence = sequence;
     const tag = this.#lastHash >>> 24;
@@ -176,9 +176,9 @@ export class TableWriter {
     }
   }
 
-  /** Writes the tail, syncs and closes. The sequences are those of the entries as they came. */
+  /** Writes the metadata, syncs and closes. `sequences` is the entries' original sequence range. */
   finish(sequences: { readonly min: number; readonly max: number }): BuiltTable {
-    assert(this.#entries > 0, "a table has entries");
+    assert(this.#entries > 0, "cannot finish an empty table");
     this.#endBlock();
     const tailAt = this.#written + this.#outEnd;
     const properties = this.#properties(sequences);
@@ -199,13 +199,13 @@ export class TableWriter {
     return { meta: metaOf(properties, file), tail: { ...rest, index: index.parts } };
   }
 
-  /** Closes and removes the file. Never throws: what stays behind is removed at the next open. */
+  /** Closes and deletes the file. Never throws. */
   abandon(): void {
     try {
       this.#file.closeSync();
       this.#disk.removeSync(this.#path);
     } catch {
-      // The file is named by no manifest, so opening the database deletes it.
+      // The file is not in the manifest, so the next open deletes it.
     }
   }
 
@@ -241,8 +241,8 @@ export class TableWriter {
     const { compression } = this.#shape;
     const { codec, storedBytes, rawBytes } = compress(this.#out, at, length, compression);
     this.#rawBytes += rawBytes;
-    // As it is, nobody would know that values in there are packed.
-    assert(!this.#hasPacked || codec === codecValues, "packed values stand in a packed block");
+    // Readers only decompress values in blocks that use the `values` codec.
+    assert(!this.#hasPacked || codec === codecValues, "packed values require a packed block");
     this.#hasPacked = false;
     if (codec === codecDeflate) this.#deflatedBlocks++;
     this.#outEnd += sealBlock(this.#out, at, storedBytes, {
@@ -251,7 +251,7 @@ export class TableWriter {
       number: this.#number,
       offset,
     });
-    assert(this.#written + this.#outEnd <= dataBytesMax, "a table stays below 4 GiB");
+    assert(this.#written + this.#outEnd <= dataBytesMax, "table data must be smaller than 4 GiB");
   }
 
   #flush(): void {
