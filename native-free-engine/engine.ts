@@ -36,7 +36,7 @@ import {
   writeOptionNames,
 } from "./options.ts";
 import { approximateBytes, openScan } from "./read/open-scan.ts";
-import type { TableMeta } from "./sstable/table-info.ts";
+import type { TableInfo } from "./sstable/table-info.ts";
 import { ttlToExpiry } from "./write/batch.ts";
 
 const emptyValue = new Uint8Array(0);
@@ -197,7 +197,7 @@ export class LsmEngine implements Engine {
     await background.runManualCompaction(() => {
       // A full compaction can take minutes, so let close() stop it between steps.
       this.#checkOpen();
-      const holdsOld = ({ number }: TableMeta) =>
+      const holdsOld = ({ number }: TableInfo) =>
         snapshots.count === 0 && tree.set.handle(number)?.holdsOld === true;
       const state = { before, now: clock.now(), holdsOld };
       return pickRange(tree.set.version, bounds, state);
@@ -291,8 +291,8 @@ export function collectEngineStats(components: EngineComponents): EngineStats {
   };
 }
 
-function levelStats(tables: readonly TableMeta[], level: number): LevelStats {
-  const sum = (count: (table: TableMeta) => number) =>
+function levelStats(tables: readonly TableInfo[], level: number): LevelStats {
+  const sum = (count: (table: TableInfo) => number) =>
     tables.reduce((total, table) => total + count(table), 0);
   return {
     level,

@@ -72,8 +72,8 @@ export async function openEngine(location: string, options: EngineOptions = {}):
 /** Checks every file of the database at `location` and reports problems. Modifies nothing. */
 export async function verifyEngine(location: string): Promise<VerifyReport> {
   const directory = absolutePath(location);
-  const { verifyOn } = await import("./repair/verify.ts");
-  return verifyOn(nodeDisk(), directory);
+  const { verifyDatabase } = await import("./repair/verify.ts");
+  return verifyDatabase(nodeDisk(), directory);
 }
 
 /**
@@ -82,8 +82,8 @@ export async function verifyEngine(location: string): Promise<VerifyReport> {
  */
 export async function salvageEngine(location: string): Promise<SalvageReport> {
   const directory = absolutePath(location);
-  const { salvageOn } = await import("./repair/salvage.ts");
-  return salvageOn(nodeDisk(), systemClock, directory, newIdentity);
+  const { salvageDatabase } = await import("./repair/salvage.ts");
+  return salvageDatabase(nodeDisk(), systemClock, directory, newIdentity);
 }
 
 /**

@@ -75,13 +75,13 @@ function* mergeAll(
       const writer = outputs.writerFor(order > 0);
       const storedSequence = retention.storedSequence(sequence);
       if (action === "tombstone") {
-        writer.addParts(key, 0, length, emptyValue, 0, 0, kindTombstone, storedSequence, 0);
+        writer.addFields(key, 0, length, emptyValue, 0, 0, kindTombstone, storedSequence, 0);
       } else {
         const valueAt = columns.valueAt[at]!;
         const valueLength = columns.valueLength[at]!;
         const expiry = columns.expiry[at]!;
         const { bytes } = columns;
-        writer.addParts(
+        writer.addFields(
           key,
           0,
           length,
@@ -96,7 +96,7 @@ function* mergeAll(
       // Once a block is written, earlier entries no longer reference their input buffers.
       if (outputs.blocks !== blocks) {
         blocks = outputs.blocks;
-        buffers.reuse();
+        buffers.recycleRetired();
       }
     }
     const spare = previous;

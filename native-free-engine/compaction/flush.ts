@@ -84,12 +84,12 @@ function* writeEntries(
     if (action === "drop") continue;
     const storedSequence = retention.storedSequence(sequence);
     if (action === "tombstone") {
-      writer.addParts(arena, keyAt, keyLength, emptyValue, 0, 0, kindTombstone, storedSequence, 0);
+      writer.addFields(arena, keyAt, keyLength, emptyValue, 0, 0, kindTombstone, storedSequence, 0);
       continue;
     }
     const valueAt = keyAt + keyLength;
     const valueLength = words[(operation >>> 2) + 2]!;
-    writer.addParts(
+    writer.addFields(
       arena,
       keyAt,
       keyLength,

@@ -7,17 +7,17 @@ import { headBytes, sharedPrefixBytes } from "../base/bytes.ts";
 import { pathIn, tableName } from "../base/file-names.ts";
 import type { Disk } from "../env/disk.ts";
 import { overlaps, totalTableBytes } from "../manifest/version.ts";
-import { RunBuffers } from "../sstable/block-body.ts";
+import { ReadBufferPool } from "../sstable/block-body.ts";
 import { BlockCache } from "../sstable/block-cache.ts";
 import { BlockColumns, type KeySpan } from "../sstable/block-columns.ts";
 import type { BlockStream } from "../sstable/block-stream.ts";
-import { keepingBlockBytesMax } from "../sstable/packed-block.ts";
+import { passThroughBlockBytesMax } from "../sstable/packed-block.ts";
 import { Table } from "../sstable/table.ts";
-import type { TableMeta } from "../sstable/table-info.ts";
+import type { TableInfo } from "../sstable/table-info.ts";
 import type { CompactionJob } from "./job.ts";
 
 export class CompactionInputs {
-  readonly buffers = new RunBuffers();
+  readonly buffers = new ReadBufferPool();
   readonly #disk: Disk;
   readonly #job: CompactionJob;
   readonly #cache = new BlockCache(0);
@@ -55,7 +55,7 @@ export class CompactionInputs {
   #keepsPacked(): boolean {
     const { shape, snapshots } = this.#job;
     const { compression, blockBytes } = shape;
-    const isSmall = blockBytes <= keepingBlockBytesMax;
+    const isSmall = blockBytes <= passThroughBlockBytesMax;
     return compression === "values" && isSmall && snapshots.length === 0;
   }
 
@@ -80,13 +80,13 @@ export class CompactionInputs {
     })!;
     const table = this.#open(meta);
     try {
-      return table.keyAt(bytes / meta.bytes);
+      return table.keyAtFraction(bytes / meta.bytes);
     } finally {
       table.release();
     }
   }
 
-  #open(meta: TableMeta): Table {
+  #open(meta: TableInfo): Table {
     const { directory, shape } = this.#job;
     const path = pathIn(directory, tableName(meta.number));
     const { hashSeed } = shape;
@@ -95,8 +95,8 @@ export class CompactionInputs {
 }
 
 interface RunOptions {
-  readonly open: (meta: TableMeta) => Table;
-  readonly buffers: RunBuffers;
+  readonly open: (meta: TableInfo) => Table;
+  readonly buffers: ReadBufferPool;
   /** Length of the prefix common to all input keys. */
   readonly skip: number;
   readonly span: KeySpan;
@@ -106,12 +106,12 @@ interface RunOptions {
 /** Reads a sorted run. Opens one table at a time, because a run may have hundreds. */
 class InputRun implements MergeSource {
   readonly columns = new BlockColumns();
-  readonly #tables: readonly TableMeta[];
+  readonly #tables: readonly TableInfo[];
   readonly #options: RunOptions;
   #next = 0;
   #blocks: BlockStream | undefined;
 
-  constructor(tables: readonly TableMeta[], options: RunOptions) {
+  constructor(tables: readonly TableInfo[], options: RunOptions) {
     const { low, high } = options.span;
     this.#tables = tables.filter((table) => overlaps(table, { smallest: low, largest: high }));
     this.#options = options;
@@ -136,7 +136,7 @@ class InputRun implements MergeSource {
   }
 }
 
-function commonPrefixLength(tables: readonly TableMeta[]): number {
+function commonPrefixLength(tables: readonly TableInfo[]): number {
   const first = tables[0]!.smallest;
   let shared = first.length;
   for (const { smallest, largest } of tables) {

@@ -4,9 +4,9 @@
  */
 
 import type { SnapshotMark } from "../iterator/visibility.ts";
-import type { BuiltTable, Tails } from "../sstable/metadata.ts";
-import type { TableMeta } from "../sstable/table-info.ts";
-import type { TableShape } from "../sstable/writer.ts";
+import type { BuiltTable, MetadataByTable } from "../sstable/metadata.ts";
+import type { TableInfo } from "../sstable/table-info.ts";
+import type { TableFormat } from "../sstable/writer.ts";
 
 export interface KeyRange {
   readonly smallest: Uint8Array;
@@ -15,7 +15,7 @@ export interface KeyRange {
 
 interface JobBase {
   readonly directory: string;
-  readonly shape: TableShape;
+  readonly shape: TableFormat;
   /** Live snapshots in ascending sequence order. */
   readonly snapshots: readonly SnapshotMark[];
   readonly now: number;
@@ -35,7 +35,7 @@ export interface FlushJob extends JobBase {
 /** Merges sorted runs of tables, newest run first, into tables of about `tableBytes`. */
 export interface CompactionJob extends JobBase {
   readonly kind: "compaction";
-  readonly runs: readonly (readonly TableMeta[])[];
+  readonly runs: readonly (readonly TableInfo[])[];
   /** File numbers reserved for the outputs, with spares in case they compress poorly. */
   readonly numbers: readonly number[];
   readonly tableBytes: number;
@@ -54,8 +54,8 @@ export interface Subcompaction {
 export type Job = FlushJob | CompactionJob;
 
 export interface JobResult {
-  readonly tables: readonly TableMeta[];
-  readonly tails: Tails;
+  readonly tables: readonly TableInfo[];
+  readonly tails: MetadataByTable;
   readonly entriesIn: number;
   readonly entriesOut: number;
   readonly bytesRead: number;
@@ -66,6 +66,6 @@ export interface JobResult {
 export function toJobOutputs(built: readonly BuiltTable[]): Pick<JobResult, "tables" | "tails"> {
   return {
     tables: built.map(({ meta }) => meta),
-    tails: new Map(built.map(({ meta, tail }) => [meta.number, tail])),
+    tails: new Map(built.map(({ meta, metadata }) => [meta.number, metadata])),
   };
 }

@@ -17,7 +17,7 @@ import {
   type Version,
 } from "../manifest/version.ts";
 import type { LevelLimits } from "../options.ts";
-import type { TableMeta } from "../sstable/table-info.ts";
+import type { TableInfo } from "../sstable/table-info.ts";
 import type { KeyRange } from "./job.ts";
 
 /** Round-robin state: per level, the key at which the next search starts. */
@@ -31,7 +31,7 @@ export type CompactionPlan =
       readonly from: number;
       readonly to: number;
       /** Newest first. */
-      readonly runs: readonly (readonly TableMeta[])[];
+      readonly runs: readonly (readonly TableInfo[])[];
       readonly removed: readonly RemovedTable[];
       readonly deeper: readonly KeyRange[];
     }
@@ -39,7 +39,7 @@ export type CompactionPlan =
       readonly kind: "move";
       readonly from: number;
       readonly to: number;
-      readonly table: TableMeta;
+      readonly table: TableInfo;
     };
 
 /** Above this tombstone ratio a table's size counts double, since compacting it frees space. */
@@ -58,11 +58,11 @@ export interface ManualCompactionState {
   /** A file number allocated when the manual compaction began. Lower numbers predate it. */
   readonly before: number;
   /** Whether a table contains overwritten versions that were kept for snapshots. */
-  readonly holdsOld?: (table: TableMeta) => boolean;
+  readonly holdsOld?: (table: TableInfo) => boolean;
 }
 
 /** Whether to rewrite a table instead of moving it, because a rewrite may drop entries. */
-type RewritePredicate = (version: Version, to: number, table: TableMeta) => boolean;
+type RewritePredicate = (version: Version, to: number, table: TableInfo) => boolean;
 
 /** Plans a compaction of the level with the highest score of at least 1. Updates `state`. */
 export function pickCompaction(
@@ -178,7 +178,7 @@ export function writePressure(
  */
 function pickLevel0(
   version: Version,
-  level0: readonly TableMeta[],
+  level0: readonly TableInfo[],
   first = level0.at(-1)!,
   shouldRewrite: RewritePredicate = wouldDropTombstones,
 ): CompactionPlan {
@@ -220,7 +220,7 @@ function pickMinOverlap(version: Version, level: number, state: PickState): Comp
 function planIntoNextLevel(
   version: Version,
   level: number,
-  tables: readonly TableMeta[],
+  tables: readonly TableInfo[],
   shouldRewrite: RewritePredicate = wouldDropTombstones,
 ): CompactionPlan {
   const { smallest, largest } = boundingRange(tables);
@@ -236,8 +236,8 @@ function planMerge(
   version: Version,
   from: number,
   to: number,
-  upper: readonly (readonly TableMeta[])[],
-  overlapped: readonly TableMeta[],
+  upper: readonly (readonly TableInfo[])[],
+  overlapped: readonly TableInfo[],
 ): CompactionPlan {
   const above = upper.flat();
   return {
@@ -254,13 +254,13 @@ function planMerge(
 }
 
 /** True for a tombstone-heavy table with no data below it. A move would keep the tombstones. */
-function wouldDropTombstones(version: Version, to: number, table: TableMeta): boolean {
+function wouldDropTombstones(version: Version, to: number, table: TableInfo): boolean {
   return isTombstoneHeavy(table) && rangesBelow(version, to, table).length === 0;
 }
 
 /** Returns `first` and all tables that overlap it transitively, newest first. */
-function transitiveOverlaps(level0: readonly TableMeta[], first: TableMeta): readonly TableMeta[] {
-  let group: readonly TableMeta[] = [first];
+function transitiveOverlaps(level0: readonly TableInfo[], first: TableInfo): readonly TableInfo[] {
+  let group: readonly TableInfo[] = [first];
   for (;;) {
     // The group's key ranges have no gaps, so testing against their union is exact.
     const groupRange = boundingRange(group);
@@ -272,9 +272,9 @@ function transitiveOverlaps(level0: readonly TableMeta[], first: TableMeta): rea
 
 /** Returns the leading tables that fit in `stepBytesMax`, counting their next-level overlap. */
 function nextStepInputs(
-  tables: readonly TableMeta[],
-  below: readonly TableMeta[],
-): readonly TableMeta[] {
+  tables: readonly TableInfo[],
+  below: readonly TableInfo[],
+): readonly TableInfo[] {
   const overlapBytes = nextLevelOverlapBytes(tables, below);
   // A table without overlap is taken alone, to allow a trivial move.
   if (overlapBytes[0] === 0) return tables.slice(0, 1);
@@ -290,8 +290,8 @@ function nextStepInputs(
 
 /** For each table, the total size of the tables that it overlaps in the next level. */
 function nextLevelOverlapBytes(
-  tables: readonly TableMeta[],
-  below: readonly TableMeta[],
+  tables: readonly TableInfo[],
+  below: readonly TableInfo[],
 ): Float64Array {
   const sums = new Float64Array(tables.length);
   let at = 0;
@@ -326,7 +326,7 @@ function rangesBelow(version: Version, level: number, bounds: KeyRange): readonl
   return joined;
 }
 
-function boundingRange(tables: readonly TableMeta[]): KeyRange {
+function boundingRange(tables: readonly TableInfo[]): KeyRange {
   let { smallest, largest } = tables[0]!;
   for (const table of tables) {
     if (compare(table.smallest, smallest) < 0) smallest = table.smallest;
@@ -335,11 +335,11 @@ function boundingRange(tables: readonly TableMeta[]): KeyRange {
   return { smallest, largest };
 }
 
-function isTombstoneHeavy(table: TableMeta): boolean {
+function isTombstoneHeavy(table: TableInfo): boolean {
   return table.tombstones > heavyTombstoneRatio * table.entries;
 }
 
-function compensatedBytes(table: TableMeta): number {
+function compensatedBytes(table: TableInfo): number {
   return isTombstoneHeavy(table) ? 2 * table.bytes : table.bytes;
 }
 

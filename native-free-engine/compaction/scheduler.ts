@@ -24,7 +24,7 @@ import type { SpareBuffers } from "../memtable/buffers.ts";
 import type { Segment } from "../memtable/memtable.ts";
 import { codecForLevel, type EngineSettings } from "../options.ts";
 import type { LsmTree } from "../read/tree.ts";
-import type { Tails } from "../sstable/metadata.ts";
+import type { MetadataByTable } from "../sstable/metadata.ts";
 import type { GroupCommit } from "../write/group-commit.ts";
 import type { Job, JobResult } from "./job.ts";
 import {
@@ -226,7 +226,7 @@ export class JobScheduler {
   }
 
   /** Appends an edit to the manifest, then installs the resulting version. */
-  install(edit: VersionEdit, tails?: Tails): Promise<void> {
+  install(edit: VersionEdit, tails?: MetadataByTable): Promise<void> {
     const done = this.#editQueue.then(async () => {
       const { tree, files, manifest, nextFile } = this.#deps;
       assert(manifest !== undefined, "cannot edit the manifest of a read-only database");

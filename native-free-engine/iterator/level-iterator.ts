@@ -7,11 +7,11 @@ import { compareBytes } from "../base/bytes.ts";
 import { atEnd, blocked, type Cursor } from "../base/cursor.ts";
 import type { Table } from "../sstable/table.ts";
 import type { TableCursorOptions } from "../sstable/table-cursor.ts";
-import type { TableMeta } from "../sstable/table-info.ts";
+import type { TableInfo } from "../sstable/table-info.ts";
 
 /** A table that is opened on first use. Implemented by `TableHandle`. */
 export interface LazyTable {
-  readonly meta: TableMeta;
+  readonly meta: TableInfo;
   readonly isOpen: boolean;
   table(): Table;
   tableAsync(): Promise<Table>;

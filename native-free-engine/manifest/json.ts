@@ -4,7 +4,7 @@
  */
 import { compare } from "../base/bytes.ts";
 import { keyBytesMax, levelCount } from "../base/limits.ts";
-import type { TableMeta } from "../sstable/table-info.ts";
+import type { TableInfo } from "../sstable/table-info.ts";
 import type { SealedLog } from "../wal/replay.ts";
 import {
   type AddedTable,
@@ -155,7 +155,7 @@ function readAdded(item: unknown): AddedTable | string {
   const rawBytes = fields.get("rawBytes");
   if (rawBytes !== undefined && !isNonNegativeInteger(rawBytes))
     return "rawBytes is not a non-negative integer";
-  const table: TableMeta = {
+  const table: TableInfo = {
     number: count("number"),
     bytes: count("bytes"),
     ...(rawBytes !== undefined && { rawBytes }),
@@ -171,7 +171,7 @@ function readAdded(item: unknown): AddedTable | string {
   return problem === undefined ? { level, table } : `table ${table.number}: ${problem}`;
 }
 
-function findInconsistency(table: TableMeta): string | undefined {
+function findInconsistency(table: TableInfo): string | undefined {
   if (table.number === 0) return "file number must not be 0";
   if (table.tombstones > table.entries) return "more tombstones than entries";
   if (table.minSequence > table.maxSequence) return "minSequence is greater than maxSequence";

@@ -9,9 +9,9 @@ import type { Disk } from "../env/disk.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
 import type { BlockCache } from "../sstable/block-cache.ts";
 import { KeyIndex } from "../sstable/key-index.ts";
-import type { PlainTail, Tails } from "../sstable/metadata.ts";
+import type { CloneableMetadata, MetadataByTable } from "../sstable/metadata.ts";
 import { Table } from "../sstable/table.ts";
-import type { TableMeta } from "../sstable/table-info.ts";
+import type { TableInfo } from "../sstable/table-info.ts";
 import type { Version } from "./version.ts";
 
 export interface TableCacheDeps {
@@ -24,7 +24,7 @@ export interface TableCacheDeps {
 
 /** A table file that is opened on first use. `TableCache` closes the least recently used. */
 export class TableHandle {
-  readonly meta: TableMeta;
+  readonly meta: TableInfo;
   readonly #tableCache: TableCache;
   #table: Table | undefined;
   #opening: Promise<Table> | undefined;
@@ -33,7 +33,7 @@ export class TableHandle {
   refCount = 0;
   lastAccess = 0;
 
-  constructor(tableCache: TableCache, meta: TableMeta, tail: PlainTail | undefined) {
+  constructor(tableCache: TableCache, meta: TableInfo, tail: CloneableMetadata | undefined) {
     this.#tableCache = tableCache;
     this.meta = meta;
     if (tail !== undefined) {
@@ -113,15 +113,15 @@ export class TableCache {
     this.#deps = deps;
   }
 
-  open(meta: TableMeta): Table {
+  open(meta: TableInfo): Table {
     return Table.open(this.#tableOptions(meta));
   }
 
-  openAsync(meta: TableMeta): Promise<Table> {
-    return Table.openSlowly(this.#tableOptions(meta));
+  openAsync(meta: TableInfo): Promise<Table> {
+    return Table.openAsync(this.#tableOptions(meta));
   }
 
-  adopt(meta: TableMeta, tail: PlainTail): Table {
+  adopt(meta: TableInfo, tail: CloneableMetadata): Table {
     return Table.adopt(this.#tableOptions(meta), tail);
   }
 
@@ -164,7 +164,7 @@ export class TableCache {
     this.#open.delete(handle);
   }
 
-  #tableOptions(meta: TableMeta) {
+  #tableOptions(meta: TableInfo) {
     const { disk, directory, hashSeed, cache, pace } = this.#deps;
     return { disk, path: `${directory}/${tableName(meta.number)}`, meta, hashSeed, cache, pace };
   }
@@ -173,7 +173,7 @@ export class TableCache {
 /** The tables of one level other than level 0: disjoint and in key order. */
 export interface SortedRun {
   readonly index: KeyIndex;
-  readonly metas: readonly TableMeta[];
+  readonly metas: readonly TableInfo[];
   readonly tables: readonly TableHandle[];
 }
 
@@ -189,7 +189,7 @@ export class TableSet {
   private constructor(version: Version, handles: ReadonlyMap<number, TableHandle>) {
     this.version = version;
     this.#handles = handles;
-    const of = (tables: readonly TableMeta[]) => tables.map((meta) => handles.get(meta.number)!);
+    const of = (tables: readonly TableInfo[]) => tables.map((meta) => handles.get(meta.number)!);
     this.level0 = of(version.levels[0] ?? []);
     this.runs = version.levels
       .slice(1)
@@ -206,7 +206,7 @@ export class TableSet {
   static of(
     tableCache: TableCache,
     version: Version,
-    from?: { readonly previous?: TableSet; readonly tails?: Tails | undefined },
+    from?: { readonly previous?: TableSet; readonly tails?: MetadataByTable | undefined },
   ): TableSet {
     const handles = new Map<number, TableHandle>();
     for (const level of version.levels) {

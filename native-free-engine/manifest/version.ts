@@ -9,17 +9,17 @@
 import { assert } from "../base/assert.ts";
 import { compare } from "../base/bytes.ts";
 import { levelCount } from "../base/limits.ts";
-import type { TableMeta } from "../sstable/table-info.ts";
+import type { TableInfo } from "../sstable/table-info.ts";
 import type { SealedLog } from "../wal/replay.ts";
 
 export interface Version {
   /** Always has `levelCount` elements. */
-  readonly levels: readonly (readonly TableMeta[])[];
+  readonly levels: readonly (readonly TableInfo[])[];
 }
 
 export interface AddedTable {
   readonly level: number;
-  readonly table: TableMeta;
+  readonly table: TableInfo;
 }
 
 export interface RemovedTable {
@@ -92,7 +92,7 @@ export function tryApplyEdit(version: Version, edit: VersionEdit): EditResult {
   return { kind: "version", version: { levels } };
 }
 
-export function totalTableBytes(tables: readonly TableMeta[]): number {
+export function totalTableBytes(tables: readonly TableInfo[]): number {
   let bytes = 0;
   for (const table of tables) bytes += table.bytes;
   return bytes;
@@ -107,7 +107,7 @@ export function estimateUncompressedBytes({ levels }: Version): number {
   return deeper.reduce((sum, { bytes, rawBytes = bytes }) => sum + rawBytes, 0);
 }
 
-export function overlaps(table: TableMeta, bounds: KeyBounds): boolean {
+export function overlaps(table: TableInfo, bounds: KeyBounds): boolean {
   const { smallest, largest } = bounds;
   if (largest !== undefined && compare(table.smallest, largest) > 0) return false;
   return smallest === undefined || compare(table.largest, smallest) >= 0;
@@ -115,17 +115,17 @@ export function overlaps(table: TableMeta, bounds: KeyBounds): boolean {
 
 /** Returns the tables that overlap the inclusive bounds. `tables` must be sorted and disjoint. */
 export function overlappingTables(
-  tables: readonly TableMeta[],
+  tables: readonly TableInfo[],
   smallest: Uint8Array | undefined,
   largest: Uint8Array | undefined,
-): readonly TableMeta[] {
+): readonly TableInfo[] {
   const [from, to] = overlapIndexRange(tables, { smallest, largest });
   return tables.slice(from, to);
 }
 
 /** Like `overlappingTables`, but returns the index range [from, to). */
 export function overlapIndexRange(
-  tables: readonly TableMeta[],
+  tables: readonly TableInfo[],
   bounds: KeyBounds,
 ): [number, number] {
   const { smallest, largest } = bounds;
@@ -140,8 +140,8 @@ export function overlapIndexRange(
 
 /** Binary search for the first index at which a monotonic predicate is true. */
 function partitionPoint(
-  tables: readonly TableMeta[],
-  predicate: (table: TableMeta) => boolean,
+  tables: readonly TableInfo[],
+  predicate: (table: TableInfo) => boolean,
 ): number {
   let low = 0;
   let high = tables.length;
@@ -154,7 +154,7 @@ function partitionPoint(
 }
 
 function findDuplicateNumber(
-  levels: readonly (readonly TableMeta[])[],
+  levels: readonly (readonly TableInfo[])[],
   added: readonly AddedTable[],
 ): number | undefined {
   const numbers = new Set<number>();
@@ -171,7 +171,7 @@ function findDuplicateNumber(
   return undefined;
 }
 
-function findOverlap(tables: readonly TableMeta[]): string | undefined {
+function findOverlap(tables: readonly TableInfo[]): string | undefined {
   for (let i = 1; i < tables.length; i++) {
     const before = tables[i - 1]!;
     const table = tables[i]!;
@@ -182,11 +182,11 @@ function findOverlap(tables: readonly TableMeta[]): string | undefined {
   return undefined;
 }
 
-function newestFirst(a: TableMeta, b: TableMeta): number {
+function newestFirst(a: TableInfo, b: TableInfo): number {
   return b.number - a.number;
 }
 
-function byKey(a: TableMeta, b: TableMeta): number {
+function byKey(a: TableInfo, b: TableInfo): number {
   return compare(a.smallest, b.smallest);
 }
 

@@ -75,9 +75,9 @@ export function approximateBytes(deps: OpenScanDeps, range: Range): number {
     const { meta } = handle;
     if (!overlaps(meta, { smallest: low, largest: high })) continue;
     const table = handle.table();
-    const from = low === undefined ? 0 : table.offsetOf(low, 0, low.length);
+    const from = low === undefined ? 0 : table.approximateOffsetOf(low, 0, low.length);
     const endsInTable = high !== undefined && compare(high, meta.largest) <= 0;
-    const to = endsInTable ? table.offsetOf(high, 0, high.length) : meta.bytes;
+    const to = endsInTable ? table.approximateOffsetOf(high, 0, high.length) : meta.bytes;
     bytes += Math.max(0, to - from);
   }
   for (const { memtable } of [tree.active, ...tree.sealed]) {

@@ -178,7 +178,7 @@ export class PointReader {
       if (syncOutcome === absent) continue;
       table.retain();
       try {
-        const asyncOutcome = await table.findSlow(key, 0, key.length, hash, sequence, result);
+        const asyncOutcome = await table.findAsync(key, 0, key.length, hash, sequence, result);
         if (asyncOutcome === present) return this.#copyValue(result, mark);
       } finally {
         table.release();

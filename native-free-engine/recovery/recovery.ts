@@ -24,7 +24,7 @@ import {
 import { emptyVersion, type ManifestState, type Version } from "../manifest/version.ts";
 import { Memtable, type Segment } from "../memtable/memtable.ts";
 import type { EngineSettings } from "../options.ts";
-import type { Tails } from "../sstable/metadata.ts";
+import type { MetadataByTable } from "../sstable/metadata.ts";
 import { fileHeaderBytes } from "../wal/record.ts";
 import { type ReplayResult, replayLogs, type SealedLog } from "../wal/replay.ts";
 import { WalWriter } from "../wal/writer.ts";
@@ -44,7 +44,7 @@ export interface RecoveryDeps extends LogRewriteDeps {
 export interface RecoveryResult {
   readonly identity: DatabaseIdentity;
   readonly version: Version;
-  readonly tails: Tails;
+  readonly tails: MetadataByTable;
   /** Undefined in read-only mode. */
   readonly manifest: ManifestWriter | undefined;
   readonly active: Segment;

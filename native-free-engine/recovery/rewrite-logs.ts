@@ -13,7 +13,7 @@ import { EngineError } from "../errors.ts";
 import { applyEdit, type ManifestState, type Version } from "../manifest/version.ts";
 import { Memtable, memtableOverheadBytes, type Segment } from "../memtable/memtable.ts";
 import { codecForLevel, type EngineSettings } from "../options.ts";
-import type { PlainTail, Tails } from "../sstable/metadata.ts";
+import type { CloneableMetadata, MetadataByTable } from "../sstable/metadata.ts";
 import { forEachOperation, nextRecordOffset } from "../wal/operation.ts";
 import {
   fileHeaderBytes,
@@ -34,7 +34,7 @@ export interface LogRewriteDeps {
 
 export interface LogRewriteResult {
   readonly version: Version;
-  readonly tails: Tails;
+  readonly tails: MetadataByTable;
   readonly active: Segment | undefined;
 }
 
@@ -46,7 +46,7 @@ export async function rewriteLogs(
 ): Promise<LogRewriteResult> {
   const logs = replay.logs.filter(({ operations }) => operations > 0);
   const kept = newestLogsThatFit(logs, deps.settings.memtableBytes);
-  const tails = new Map<number, PlainTail>();
+  const tails = new Map<number, CloneableMetadata>();
   let version = state.version;
   for (const log of logs.slice(0, logs.length - kept.length)) {
     const result = await flushLog(deps, state, log, takeNumber());

@@ -4,9 +4,9 @@ import { locationSeed } from "../base/hash.ts";
 import { isEngineError } from "../errors.ts";
 import { BlockColumns } from "../sstable/block-columns.ts";
 import { codecName, decompress } from "../sstable/compression.ts";
-import { blockDamage, trailerBytes } from "../sstable/format.ts";
-import { decodeWholeTable, type Tail } from "../sstable/metadata.ts";
-import type { Properties } from "../sstable/properties.ts";
+import { trailerBytes, validateBlock } from "../sstable/format.ts";
+import { decodeMetadataFromFile, type TableMetadata } from "../sstable/metadata.ts";
+import type { TableProperties } from "../sstable/properties.ts";
 import {
   type BytesPreview,
   type DescribedDamage,
@@ -14,7 +14,7 @@ import {
   describeEntry,
   formatPreview,
 } from "./inspect-entry.ts";
-import { type Stretch, searchBlocks } from "./salvage-table.ts";
+import { scanForBlocks, type TableRegion } from "./salvage-table.ts";
 
 export interface DescribedBlock {
   readonly offset: number;
@@ -29,7 +29,7 @@ export interface DescribedTable {
   readonly bytes: number;
   readonly number: number;
   readonly hashSeed?: number;
-  readonly properties?: Omit<Properties, "smallest" | "largest"> & {
+  readonly properties?: Omit<TableProperties, "smallest" | "largest"> & {
     readonly smallest: BytesPreview;
     readonly largest: BytesPreview;
   };
@@ -60,7 +60,7 @@ export function describeTableFile(
     // The last region is the table metadata. Its corruption has already been reported.
     if (!isBlock && to === bytes.length) continue;
     const what = isBlock
-      ? blockDamage(bytes, from, to - from, locationSeed(number, from))
+      ? validateBlock(bytes, from, to - from, locationSeed(number, from))
       : "no valid block at this offset";
     const body = what === undefined ? decompress(bytes, from, to - trailerBytes) : undefined;
     const problem = body === undefined ? what : columns.decode(body, 0, body.length, 0);
@@ -92,7 +92,7 @@ export function describeTableFile(
   };
 }
 
-function describeMetadata({ hashSeed, properties, filter }: Tail) {
+function describeMetadata({ hashSeed, properties, filter }: TableMetadata) {
   const { smallest, largest, ...counts } = properties;
   const { bitCount: bits, probes, keys } = filter;
   return {
@@ -110,9 +110,9 @@ function tryDecodeMetadata(
   bytes: Uint8Array,
   number: number,
   damage: DescribedDamage[],
-): Tail | undefined {
+): TableMetadata | undefined {
   try {
-    return decodeWholeTable(bytes, { number });
+    return decodeMetadataFromFile(bytes, { number });
   } catch (error) {
     if (!isEngineError(error)) throw error;
     damage.push({ offset: error.place?.offset ?? 0, what: error.message });
@@ -123,10 +123,10 @@ function tryDecodeMetadata(
 function* tableRegions(
   bytes: Uint8Array,
   number: number,
-  tail: Tail | undefined,
-): Generator<Stretch> {
+  tail: TableMetadata | undefined,
+): Generator<TableRegion> {
   if (tail === undefined) {
-    yield* searchBlocks(bytes, number);
+    yield* scanForBlocks(bytes, number);
     return;
   }
   const { offsets } = tail;

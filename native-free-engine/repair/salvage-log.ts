@@ -15,7 +15,7 @@ import {
   writeRecordHeader,
 } from "../wal/record.ts";
 import { loadLog } from "../wal/replay.ts";
-import type { LostStretch } from "./salvage-table.ts";
+import type { LostRegion } from "./salvage-table.ts";
 
 export interface SalvagedLog {
   readonly number: number;
@@ -24,7 +24,7 @@ export interface SalvagedLog {
   readonly endSequence: number;
   readonly operations: number;
   /** Unreadable regions. Each held at least one record. */
-  readonly lost: readonly LostStretch[];
+  readonly lost: readonly LostRegion[];
   /** Builds a memtable with all salvaged operations in a single record. */
   readonly buildMemtable: (hashSeed: number) => Memtable;
 }
@@ -50,7 +50,7 @@ export function salvageLog(
   }
   const hasValidHeader = header.kind === "header";
   const firstSequence = hasValidHeader ? header.header.firstSequence : log.nextSequence;
-  const lost: LostStretch[] = hasValidHeader ? [] : [{ file, offset: 0, bytes: fileHeaderBytes }];
+  const lost: LostRegion[] = hasValidHeader ? [] : [{ file, offset: 0, bytes: fileHeaderBytes }];
   const offsets: number[] = [];
   let at = fileHeaderBytes;
   let gapStart = at;

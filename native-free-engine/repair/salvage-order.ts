@@ -6,10 +6,10 @@
  *   a rewrite, so the result is marked as inferred.
  */
 import { compare } from "../base/bytes.ts";
-import type { TableMeta } from "../sstable/table-info.ts";
+import type { TableInfo } from "../sstable/table-info.ts";
 
 export interface TableAge {
-  readonly meta: TableMeta;
+  readonly meta: TableInfo;
   /** The original file number, even if salvage has copied the table. */
   readonly number: number;
   /** The level that the table was written for. */
@@ -20,7 +20,7 @@ export interface TableAge {
 
 export interface AgeOrder {
   /** Sorted runs of disjoint tables, newest run first. */
-  readonly runs: readonly (readonly TableMeta[])[];
+  readonly runs: readonly (readonly TableInfo[])[];
   /** Whether any two tables were ordered by the heuristic. */
   readonly inferred: boolean;
 }
@@ -57,8 +57,8 @@ export function orderByAge(tables: readonly TableAge[]): AgeOrder {
 }
 
 /** Groups consecutive disjoint tables into runs, because fewer runs merge faster. */
-function groupIntoRuns(newestFirst: readonly TableMeta[]): TableMeta[][] {
-  const runs: TableMeta[][] = [];
+function groupIntoRuns(newestFirst: readonly TableInfo[]): TableInfo[][] {
+  const runs: TableInfo[][] = [];
   for (const table of newestFirst) {
     const last = runs.at(-1);
     if (last !== undefined && !last.some((other) => keyRangesOverlap(other, table)))
@@ -81,6 +81,6 @@ function compareByLevelAndNumber(a: TableAge, b: TableAge): number {
   return b.number - a.number;
 }
 
-function keyRangesOverlap(a: TableMeta, b: TableMeta): boolean {
+function keyRangesOverlap(a: TableInfo, b: TableInfo): boolean {
   return compare(a.smallest, b.largest) <= 0 && compare(b.smallest, a.largest) <= 0;
 }

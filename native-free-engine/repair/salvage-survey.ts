@@ -12,19 +12,19 @@ import { checkManifestNotTruncated, readCurrent, readManifest } from "../manifes
 import type { ManifestState } from "../manifest/version.ts";
 import type { DatabaseIdentity } from "../recovery/recovery.ts";
 import { describeTable } from "../sstable/metadata.ts";
-import type { TableMeta } from "../sstable/table-info.ts";
+import type { TableInfo } from "../sstable/table-info.ts";
 import { fileHeaderBytes, readRecord, recordTypeEdit } from "../wal/record.ts";
 
 /** Subdirectory in which salvage preserves damaged files. */
 export const lostDirectory = "lost";
 
-export interface Survey {
+export interface SalvageInventory {
   readonly names: readonly string[];
   /** Undefined if there is no usable manifest. */
   readonly state: ManifestState | undefined;
   readonly identity: DatabaseIdentity;
   /** Tables that the latest manifest lists but that do not exist. */
-  readonly missing: readonly TableMeta[];
+  readonly missing: readonly TableInfo[];
   /** File numbers, in ascending order. */
   readonly tables: readonly number[];
   readonly logs: readonly number[];
@@ -34,7 +34,11 @@ export interface Survey {
   readonly nextFile: number;
 }
 
-export function survey(disk: Disk, directory: string, newIdentity: () => DatabaseIdentity): Survey {
+export function takeInventory(
+  disk: Disk,
+  directory: string,
+  newIdentity: () => DatabaseIdentity,
+): SalvageInventory {
   const names = disk.listSync(directory);
   const numbersOf = (kind: string) =>
     names
@@ -54,19 +58,20 @@ export function survey(disk: Disk, directory: string, newIdentity: () => Databas
   // Ignore manifests older than the one CURRENT names: they list deleted tables.
   const later = manifests.filter((number) => number > (named[0] ?? 0));
   const candidates = [...named, ...later];
-  const found = newestReadable(disk, directory, candidates, damaged);
+  const found = readFirstValidManifest(disk, directory, candidates, damaged);
   // A truncated manifest may list tables that compaction has since deleted.
-  const last = found !== undefined && hasItsEnd(disk, directory, names, found) ? found : undefined;
-  const isThere = new Set(tables);
-  const listed = last?.version.levels.flat() ?? [];
-  const missing = listed.filter(({ number }) => !isThere.has(number));
+  const complete =
+    found !== undefined && isManifestComplete(disk, directory, names, found) ? found : undefined;
+  const existingTables = new Set(tables);
+  const listed = complete?.version.levels.flat() ?? [];
+  const missing = listed.filter(({ number }) => !existingTables.has(number));
   const identity =
     found ??
-    identityIn(disk, directory, [...named, ...manifests]) ??
-    identityOfTables(disk, directory, tables, newIdentity);
+    identityFromManifests(disk, directory, [...named, ...manifests]) ??
+    identityFromTables(disk, directory, tables, newIdentity);
   return {
     names,
-    state: missing.length === 0 ? last : undefined,
+    state: missing.length === 0 ? complete : undefined,
     missing,
     identity: { databaseId: identity.databaseId, hashSeed: identity.hashSeed },
     tables,
@@ -77,12 +82,14 @@ export function survey(disk: Disk, directory: string, newIdentity: () => Databas
       Math.max(
         0,
         found?.nextFile ?? 0,
-        ...[...names, ...lostNames(disk, directory)].map((name) => parseFileName(name).number),
+        ...[...names, ...listLostDirectory(disk, directory)].map(
+          (name) => parseFileName(name).number,
+        ),
       ),
   };
 }
 
-function newestReadable(
+function readFirstValidManifest(
   disk: Disk,
   directory: string,
   numbers: readonly number[],
@@ -99,7 +106,7 @@ function newestReadable(
   return undefined;
 }
 
-function hasItsEnd(
+function isManifestComplete(
   disk: Disk,
   directory: string,
   names: readonly string[],
@@ -115,7 +122,7 @@ function hasItsEnd(
 }
 
 /** Reads the identity from a manifest's first record, even if later records are corrupt. */
-function identityIn(
+function identityFromManifests(
   disk: Disk,
   directory: string,
   numbers: readonly number[],
@@ -136,28 +143,28 @@ function identityIn(
 }
 
 /** Generates a new database ID, but keeps the most common hash seed to avoid rewriting tables. */
-function identityOfTables(
+function identityFromTables(
   disk: Disk,
   directory: string,
   tables: readonly number[],
   newIdentity: () => DatabaseIdentity,
 ): DatabaseIdentity {
-  const fresh = newIdentity();
-  const votes = new Map<number, number>();
+  const generated = newIdentity();
+  const seedCounts = new Map<number, number>();
   for (const number of tables) {
     try {
       const path = pathIn(directory, tableName(number));
       const { hashSeed } = describeTable({ disk, path, number });
-      votes.set(hashSeed, (votes.get(hashSeed) ?? 0) + 1);
+      seedCounts.set(hashSeed, (seedCounts.get(hashSeed) ?? 0) + 1);
     } catch (error) {
       if (!isEngineError(error, "CORRUPTION")) throw error;
     }
   }
-  const [most] = [...votes].sort((a, b) => b[1] - a[1]);
-  return { databaseId: fresh.databaseId, hashSeed: most?.[0] ?? fresh.hashSeed };
+  const [mostCommon] = [...seedCounts].sort((a, b) => b[1] - a[1]);
+  return { databaseId: generated.databaseId, hashSeed: mostCommon?.[0] ?? generated.hashSeed };
 }
 
-function lostNames(disk: Disk, directory: string): readonly string[] {
+function listLostDirectory(disk: Disk, directory: string): readonly string[] {
   const lost = pathIn(directory, lostDirectory);
   return disk.existsSync(lost) ? disk.listSync(lost) : [];
 }

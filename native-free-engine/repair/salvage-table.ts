@@ -11,13 +11,13 @@ import { type Disk, readWholeFile } from "../env/disk.ts";
 import { isEngineError } from "../errors.ts";
 import { BlockColumns } from "../sstable/block-columns.ts";
 import { decompress } from "../sstable/compression.ts";
-import { blockDamage, codecNone, codecValues, trailerBytes } from "../sstable/format.ts";
-import { decodeWholeTable, type Tail } from "../sstable/metadata.ts";
-import type { TableMeta } from "../sstable/table-info.ts";
-import { type TableShape, TableWriter } from "../sstable/writer.ts";
+import { codecNone, codecValues, trailerBytes, validateBlock } from "../sstable/format.ts";
+import { decodeMetadataFromFile, type TableMetadata } from "../sstable/metadata.ts";
+import type { TableInfo } from "../sstable/table-info.ts";
+import { type TableFormat, TableWriter } from "../sstable/writer.ts";
 
 /** A byte range of a file that could not be read. */
-export interface LostStretch {
+export interface LostRegion {
   readonly file: string;
   readonly offset: number;
   readonly bytes: number;
@@ -25,21 +25,21 @@ export interface LostStretch {
 
 export interface CopiedTable {
   /** Undefined if no block was readable. */
-  readonly built: TableMeta | undefined;
-  readonly lost: readonly LostStretch[];
+  readonly built: TableInfo | undefined;
+  readonly lost: readonly LostRegion[];
 }
 
 /** A byte range that holds either one block with its trailer, or unrecognized data. */
-export type Stretch = { readonly from: number; readonly to: number; readonly isBlock: boolean };
+export type TableRegion = { readonly from: number; readonly to: number; readonly isBlock: boolean };
 
 /** Copies the intact blocks of table `job.number` into the new table `job.target`. */
-export function copyReadable(
+export function copyIntactBlocks(
   disk: Disk,
   directory: string,
   job: {
     readonly number: number;
     readonly target: number;
-    readonly shape: TableShape;
+    readonly shape: TableFormat;
     /** The original table's sequence range, if known. */
     readonly sequences: { readonly min: number; readonly max: number } | undefined;
     /** The original file size, or 0 if unknown. */
@@ -54,11 +54,11 @@ export function copyReadable(
   };
   const path = pathIn(directory, tableName(target));
   const writer = new TableWriter({ disk, path, number: target, shape });
-  const lost: LostStretch[] = [];
+  const lost: LostRegion[] = [];
   try {
-    const copy = new BlockCopy(writer, bytes);
-    for (const { from, to, isBlock } of stretchesOf(bytes, number, tail)) {
-      if (isBlock && copy.block(from, to)) continue;
+    const copier = new BlockCopier(writer, bytes);
+    for (const { from, to, isBlock } of tableRegions(bytes, number, tail)) {
+      if (isBlock && copier.copyBlock(from, to)) continue;
       lost.push({ file: tableName(number), offset: from, bytes: to - from });
     }
     if (tail === undefined && job.bytes > bytes.length) {
@@ -78,12 +78,12 @@ function readTable(
   disk: Disk,
   directory: string,
   number: number,
-): { readonly bytes: Uint8Array; readonly tail: Tail | undefined } {
+): { readonly bytes: Uint8Array; readonly tail: TableMetadata | undefined } {
   const bytes = readWholeFile(disk, pathIn(directory, tableName(number)));
-  return { bytes, tail: tailOf(() => decodeWholeTable(bytes, { number })) };
+  return { bytes, tail: tryReadMetadata(() => decodeMetadataFromFile(bytes, { number })) };
 }
 
-function tailOf(read: () => Tail): Tail | undefined {
+function tryReadMetadata(read: () => TableMetadata): TableMetadata | undefined {
   try {
     return read();
   } catch (error) {
@@ -92,26 +92,26 @@ function tailOf(read: () => Tail): Tail | undefined {
   }
 }
 
-function* stretchesOf(
+function* tableRegions(
   bytes: Uint8Array,
   number: number,
-  tail: Tail | undefined,
-): Generator<Stretch> {
+  tail: TableMetadata | undefined,
+): Generator<TableRegion> {
   if (tail === undefined) {
-    yield* searchBlocks(bytes, number);
+    yield* scanForBlocks(bytes, number);
     return;
   }
   const { offsets } = tail;
   for (let i = 0; i + 1 < offsets.length; i++) {
     const from = offsets[i]!;
     const to = offsets[i + 1]!;
-    const what = blockDamage(bytes, from, to - from, locationSeed(number, from));
-    yield { from, to, isBlock: what === undefined };
+    const problem = validateBlock(bytes, from, to - from, locationSeed(number, from));
+    yield { from, to, isBlock: problem === undefined };
   }
 }
 
 /** Finds blocks by their trailers. The region after the last block includes the table metadata. */
-export function* searchBlocks(bytes: Uint8Array, number: number): Generator<Stretch> {
+export function* scanForBlocks(bytes: Uint8Array, number: number): Generator<TableRegion> {
   let start = 0;
   for (let end = 1; end + trailerBytes <= bytes.length; end++) {
     const codec = bytes[end]!;
@@ -119,7 +119,7 @@ export function* searchBlocks(bytes: Uint8Array, number: number): Generator<Stre
     const from = codec === codecNone ? end - readU32(bytes, end + 1) : start;
     const to = end + trailerBytes;
     if (from < start || from >= end) continue;
-    if (blockDamage(bytes, from, to - from, locationSeed(number, from)) !== undefined) continue;
+    if (validateBlock(bytes, from, to - from, locationSeed(number, from)) !== undefined) continue;
     if (from > start) yield { from: start, to: from, isBlock: false };
     yield { from, to, isBlock: true };
     start = to;
@@ -129,11 +129,11 @@ export function* searchBlocks(bytes: Uint8Array, number: number): Generator<Stre
 }
 
 /** Copies blocks to a table writer in file order, rejecting blocks with out-of-order keys. */
-class BlockCopy {
+class BlockCopier {
   readonly #writer: TableWriter;
   readonly #bytes: Uint8Array;
   readonly #columns = new BlockColumns();
-  #last: Uint8Array | undefined;
+  #lastKey: Uint8Array | undefined;
 
   constructor(writer: TableWriter, bytes: Uint8Array) {
     this.#writer = writer;
@@ -141,15 +141,15 @@ class BlockCopy {
   }
 
   /** Returns false if the block is malformed despite a valid checksum. */
-  block(from: number, to: number): boolean {
+  copyBlock(from: number, to: number): boolean {
     const body = decompress(this.#bytes, from, to - trailerBytes);
     const columns = this.#columns;
     if (body === undefined || columns.decode(body, 0, body.length, 0) !== undefined) return false;
-    const keys = Array.from({ length: columns.n }, (_, i) => this.#key(i));
-    if (!this.#ascend(keys)) return false;
+    const keys = Array.from({ length: columns.n }, (_, i) => this.#copyKey(i));
+    if (!this.#isInOrder(keys)) return false;
     for (const [i, key] of keys.entries()) {
       const { valueAt, valueLength, kind, sequence, expiry } = columns;
-      this.#writer.addParts(
+      this.#writer.addFields(
         key,
         0,
         key.length,
@@ -161,11 +161,11 @@ class BlockCopy {
         expiry[i]!,
       );
     }
-    this.#last = keys.at(-1);
+    this.#lastKey = keys.at(-1);
     return true;
   }
 
-  #key(i: number): Uint8Array {
+  #copyKey(i: number): Uint8Array {
     const { bytes, prefixAt, prefixLength } = this.#columns;
     const suffixAt = this.#columns.suffixAt[i]!;
     const suffixEnd = suffixAt + this.#columns.suffixLength[i]!;
@@ -175,13 +175,13 @@ class BlockCopy {
     return key;
   }
 
-  #ascend(keys: readonly Uint8Array[]): boolean {
-    let before = this.#last;
+  #isInOrder(keys: readonly Uint8Array[]): boolean {
+    let previous = this.#lastKey;
     for (const [i, key] of keys.entries()) {
-      const side = before === undefined ? -1 : compare(before, key);
+      const order = previous === undefined ? -1 : compare(previous, key);
       const { sequence } = this.#columns;
-      if (side > 0 || (side === 0 && (i === 0 || sequence[i]! >= sequence[i - 1]!))) return false;
-      before = key;
+      if (order > 0 || (order === 0 && (i === 0 || sequence[i]! >= sequence[i - 1]!))) return false;
+      previous = key;
     }
     return true;
   }

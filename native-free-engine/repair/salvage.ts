@@ -33,12 +33,12 @@ import { BlockCache } from "../sstable/block-cache.ts";
 import { loadFilterPackage } from "../sstable/bloom-filter.ts";
 import { describeTable } from "../sstable/metadata.ts";
 import { Table } from "../sstable/table.ts";
-import type { TableMeta } from "../sstable/table-info.ts";
-import type { TableShape } from "../sstable/writer.ts";
+import type { TableInfo } from "../sstable/table-info.ts";
+import type { TableFormat } from "../sstable/writer.ts";
 import { type SalvagedLog, salvageLog } from "./salvage-log.ts";
 import { orderByAge, type TableAge } from "./salvage-order.ts";
-import { lostDirectory, type Survey, survey } from "./salvage-survey.ts";
-import { copyReadable, type LostStretch } from "./salvage-table.ts";
+import { lostDirectory, type SalvageInventory, takeInventory } from "./salvage-survey.ts";
+import { copyIntactBlocks, type LostRegion } from "./salvage-table.ts";
 
 export interface SalvageReport {
   /** Counts of tables left unchanged, rewritten (copied or merged), and lost entirely. */
@@ -50,7 +50,7 @@ export interface SalvageReport {
   readonly recordsSkipped: number;
   /** Total size of the unreadable regions, which `lost` lists. */
   readonly bytesLost: number;
-  readonly lost: readonly LostStretch[];
+  readonly lost: readonly LostRegion[];
   /** True if there was no usable manifest and the relative age of some tables was guessed. */
   readonly orderInferred: boolean;
   /** Names of the damaged files, preserved unchanged in `lost/`. */
@@ -60,7 +60,7 @@ export interface SalvageReport {
 const blockBytes = 4096;
 const tableBytes = 32 << 20;
 
-export async function salvageOn(
+export async function salvageDatabase(
   disk: Disk,
   clock: Clock,
   directory: string,
@@ -73,8 +73,8 @@ export async function salvageOn(
   rejectForeignDatabase(disk, directory);
   const lock = await disk.lock(directory);
   try {
-    const found = survey(disk, directory, newIdentity);
-    return await new Salvage(disk, clock, directory, found).run();
+    const inventory = takeInventory(disk, directory, newIdentity);
+    return await new Salvage(disk, clock, directory, inventory).run();
   } finally {
     await lock.release();
   }
@@ -83,109 +83,110 @@ export async function salvageOn(
 class Salvage {
   readonly #disk: Disk;
   readonly #directory: string;
-  readonly #found: Survey;
+  readonly #inventory: SalvageInventory;
   readonly #workers: Workers;
-  readonly #lost: LostStretch[];
+  readonly #lost: LostRegion[];
   /** Files to preserve in `lost/`. */
-  readonly #damaged: Set<string>;
-  readonly #replaced = new Set<string>();
+  readonly #damagedFiles: Set<string>;
+  readonly #replacedFiles = new Set<string>();
   readonly #tables: AddedTable[] = [];
   #nextFile: number;
   #sequence: number;
-  #kept = 0;
-  #rewritten = 0;
-  #gone = 0;
+  #tablesKept = 0;
+  #tablesRewritten = 0;
+  #tablesLost = 0;
   #logEntries = 0;
   #recordsSkipped = 0;
-  #inferred = false;
+  #orderInferred = false;
 
-  constructor(disk: Disk, clock: Clock, directory: string, found: Survey) {
+  constructor(disk: Disk, clock: Clock, directory: string, inventory: SalvageInventory) {
     this.#disk = disk;
     this.#directory = directory;
-    this.#found = found;
+    this.#inventory = inventory;
     this.#workers = withDirectorySyncs(disk, inlineWorkers(disk, clock));
-    this.#lost = found.missing.map(({ number, bytes }) => {
+    this.#lost = inventory.missing.map(({ number, bytes }) => {
       return { file: tableName(number), offset: 0, bytes };
     });
-    this.#damaged = new Set(found.damaged);
-    this.#nextFile = found.nextFile;
-    this.#sequence = found.state?.lastSequence ?? 0;
+    this.#damagedFiles = new Set(inventory.damaged);
+    this.#nextFile = inventory.nextFile;
+    this.#sequence = inventory.state?.lastSequence ?? 0;
   }
 
   async run(): Promise<SalvageReport> {
-    const { state } = this.#found;
-    if (state === undefined) await this.#mergeEverything();
-    else await this.#repair(state);
-    this.#keepDamaged();
-    await this.#makeCurrent();
+    const { state } = this.#inventory;
+    if (state === undefined) await this.#rebuildWithoutManifest();
+    else await this.#repairWithManifest(state);
+    this.#preserveDamagedFiles();
+    await this.#installManifest();
     this.#removeReplaced();
     return {
-      tablesKept: this.#kept,
-      tablesRewritten: this.#rewritten,
-      tablesLost: this.#gone + this.#found.missing.length,
+      tablesKept: this.#tablesKept,
+      tablesRewritten: this.#tablesRewritten,
+      tablesLost: this.#tablesLost + this.#inventory.missing.length,
       logEntries: this.#logEntries,
       recordsSkipped: this.#recordsSkipped,
       bytesLost: this.#lost.reduce((sum, { bytes }) => sum + bytes, 0),
       lost: this.#lost,
-      orderInferred: this.#inferred,
-      filesMoved: [...this.#damaged].sort(),
+      orderInferred: this.#orderInferred,
+      filesMoved: [...this.#damagedFiles].sort(),
     };
   }
 
   /** Replaces damaged tables within their levels and flushes the WAL files to level 0. */
-  async #repair({ version, logNumber, sealedLogs }: ManifestState): Promise<void> {
+  async #repairWithManifest({ version, logNumber, sealedLogs }: ManifestState): Promise<void> {
     const { levels } = version;
     for (const [level, tables] of levels.entries()) {
       // Level 0 is ordered by file number, so renumbering a table renumbers all newer ones too.
       let renumber = false;
       for (const meta of level === 0 ? tables.toReversed() : tables) {
-        const isDamaged = !this.#isSound(meta);
+        const isDamaged = !this.#isTableIntact(meta);
         renumber ||= isDamaged && level === 0;
-        const aged = { meta, level, number: meta.number, isKnown: true };
-        const kept = isDamaged || renumber ? this.#copy(aged, isDamaged) : this.#keep(meta);
+        const age = { meta, level, number: meta.number, isKnown: true };
+        const kept =
+          isDamaged || renumber ? this.#copyTable(age, isDamaged) : this.#keepTable(meta);
         for (const table of kept) this.#tables.push({ level, table });
       }
     }
     for (const { number, end } of sealedLogs) {
-      if (number < logNumber || this.#found.logs.includes(number)) continue;
+      if (number < logNumber || this.#inventory.logs.includes(number)) continue;
       this.#lost.push({ file: logName(number), offset: 0, bytes: end });
       this.#recordsSkipped += 1;
     }
-    for (const number of this.#found.logs) {
-      if (number < logNumber) this.#replaced.add(logName(number));
+    for (const number of this.#inventory.logs) {
+      if (number < logNumber) this.#replacedFiles.add(logName(number));
       else {
         const end = sealedLogs.find((log) => log.number === number)?.end;
-        const tables = await this.#flush(this.#read(number, end));
+        const tables = await this.#flushLog(this.#readLog(number, end));
         for (const table of tables) this.#tables.push({ level: 0, table });
       }
     }
   }
 
   /** Merges all readable tables and WAL records into the last level. */
-  async #mergeEverything(): Promise<void> {
-    const own: TableAge[] = [];
-    for (const number of this.#found.tables) {
-      const aged = this.#describe(number);
-      if (aged.hasMetadata && this.#isSound(aged.meta)) own.push(aged);
-      else own.push(...this.#copy(aged, true).map((meta) => ({ ...aged, meta })));
+  async #rebuildWithoutManifest(): Promise<void> {
+    const sources: TableAge[] = [];
+    for (const number of this.#inventory.tables) {
+      const age = this.#readTableAge(number);
+      if (age.hasMetadata && this.#isTableIntact(age.meta)) sources.push(age);
+      else sources.push(...this.#copyTable(age, true).map((meta) => ({ ...age, meta })));
     }
-    const newest = Math.max(0, ...own.map(({ meta }) => meta.maxSequence));
-    for (const number of this.#found.logs) {
-      const log = this.#read(number);
+    const newest = Math.max(0, ...sources.map(({ meta }) => meta.maxSequence));
+    for (const number of this.#inventory.logs) {
+      const log = this.#readLog(number);
       // Flushes happen in order, so a table with later sequences proves this WAL was flushed.
-      if (log.endSequence <= newest) this.#replaced.add(logName(number));
-      else own.push(...(await this.#flush(log)).map((meta) => freshOf(meta)));
+      if (log.endSequence <= newest) this.#replacedFiles.add(logName(number));
+      else sources.push(...(await this.#flushLog(log)).map((meta) => flushedTableAge(meta)));
     }
-    if (own.length === 0) return;
-    const { runs, inferred } = orderByAge(own);
-    this.#inferred = inferred;
-    const inputs = own.map(({ meta }) => meta);
+    if (sources.length === 0) return;
+    const { runs, inferred } = orderByAge(sources);
+    this.#orderInferred = inferred;
+    const inputs = sources.map(({ meta }) => meta);
     const total = inputs.reduce((sum, { bytes }) => sum + bytes, 0);
     const outputsMax = 2 * Math.ceil(total / tableBytes) + inputs.length + 2;
     const built = await this.#run({
       kind: "compaction",
       directory: this.#directory,
-      shape: this.#shape(levelCount - 1),
+      shape: this.#tableFormat(levelCount - 1),
       snapshots: [],
       // Time 0 keeps the compaction from dropping expired entries.
       now: 0,
@@ -194,40 +195,43 @@ class Salvage {
       tableBytes,
       deeper: [],
     });
-    for (const { number } of inputs) this.#replaced.add(tableName(number));
-    this.#rewritten = this.#found.tables.length - this.#gone;
+    for (const { number } of inputs) this.#replacedFiles.add(tableName(number));
+    this.#tablesRewritten = this.#inventory.tables.length - this.#tablesLost;
     for (const table of built) this.#tables.push({ level: levelCount - 1, table });
   }
 
-  #keep(table: TableMeta): readonly TableMeta[] {
-    this.#kept += 1;
+  #keepTable(table: TableInfo): readonly TableInfo[] {
+    this.#tablesKept += 1;
     this.#sequence = Math.max(this.#sequence, table.maxSequence);
     return [table];
   }
 
   /** Copies a table's intact blocks to a new file number. */
-  #copy({ meta, level, number, hasMetadata }: TableAge, isDamaged: boolean): readonly TableMeta[] {
+  #copyTable(
+    { meta, level, number, hasMetadata }: TableAge,
+    isDamaged: boolean,
+  ): readonly TableInfo[] {
     const { minSequence: min, maxSequence: max } = meta;
-    const copied = copyReadable(this.#disk, this.#directory, {
+    const copied = copyIntactBlocks(this.#disk, this.#directory, {
       number,
       target: this.#nextFile++,
-      shape: this.#shape(level),
+      shape: this.#tableFormat(level),
       sequences: hasMetadata ? { min, max } : undefined,
       bytes: meta.bytes,
     });
     // If only the table metadata was corrupt, no entries were lost.
     if (!hasMetadata || copied.built?.entries !== meta.entries) this.#lost.push(...copied.lost);
-    (isDamaged ? this.#damaged : this.#replaced).add(tableName(number));
+    (isDamaged ? this.#damagedFiles : this.#replacedFiles).add(tableName(number));
     this.#sequence = Math.max(this.#sequence, max);
     if (copied.built === undefined) {
-      this.#gone += 1;
+      this.#tablesLost += 1;
       return [];
     }
-    this.#rewritten += 1;
+    this.#tablesRewritten += 1;
     return [copied.built];
   }
 
-  #describe(number: number): TableAge {
+  #readTableAge(number: number): TableAge {
     try {
       const path = pathIn(this.#directory, tableName(number));
       const { meta, properties } = describeTable({ disk: this.#disk, path, number });
@@ -235,13 +239,13 @@ class Salvage {
       return { meta, number, level: properties.level, hasMetadata: true };
     } catch (error) {
       if (!isEngineError(error, "CORRUPTION")) throw error;
-      return { meta: nothingKnown, number, level: 0, hasMetadata: false };
+      return { meta: unknownTableInfo, number, level: 0, hasMetadata: false };
     }
   }
 
-  #isSound(meta: TableMeta): boolean {
+  #isTableIntact(meta: TableInfo): boolean {
     const path = pathIn(this.#directory, tableName(meta.number));
-    const { hashSeed } = this.#found.identity;
+    const { hashSeed } = this.#inventory.identity;
     const cache = new BlockCache(0);
     try {
       const table = Table.open({ disk: this.#disk, path, meta, hashSeed, cache });
@@ -257,24 +261,24 @@ class Salvage {
     }
   }
 
-  #read(number: number, end = 0): SalvagedLog {
+  #readLog(number: number, end = 0): SalvagedLog {
     const nextSequence = alignedSequence(this.#sequence);
     const log = salvageLog(this.#disk, this.#directory, { number, nextSequence, end });
     this.#sequence = Math.max(this.#sequence, log.endSequence);
     return log;
   }
 
-  async #flush(log: SalvagedLog): Promise<readonly TableMeta[]> {
+  async #flushLog(log: SalvagedLog): Promise<readonly TableInfo[]> {
     this.#lost.push(...log.lost);
     this.#recordsSkipped += log.lost.length;
     this.#logEntries += log.operations;
-    (log.lost.length > 0 ? this.#damaged : this.#replaced).add(logName(log.number));
+    (log.lost.length > 0 ? this.#damagedFiles : this.#replacedFiles).add(logName(log.number));
     if (log.operations === 0) return [];
-    const memtable = log.buildMemtable(this.#found.identity.hashSeed);
+    const memtable = log.buildMemtable(this.#inventory.identity.hashSeed);
     return this.#run({
       kind: "flush",
       directory: this.#directory,
-      shape: this.#shape(0),
+      shape: this.#tableFormat(0),
       snapshots: [],
       now: 0,
       number: this.#nextFile++,
@@ -284,24 +288,24 @@ class Salvage {
     });
   }
 
-  async #run(job: Job): Promise<readonly TableMeta[]> {
+  async #run(job: Job): Promise<readonly TableInfo[]> {
     return (await this.#workers.run(job)).tables;
   }
 
-  #shape(level: number): TableShape {
-    const { hashSeed } = this.#found.identity;
+  #tableFormat(level: number): TableFormat {
+    const { hashSeed } = this.#inventory.identity;
     return { hashSeed, blockBytes, compression: "none", level };
   }
 
   /** Hard-links each damaged file into `lost/`. */
-  #keepDamaged(): void {
-    if (this.#damaged.size === 0) return;
+  #preserveDamagedFiles(): void {
+    if (this.#damagedFiles.size === 0) return;
     const lost = pathIn(this.#directory, lostDirectory);
     this.#disk.makeDirectorySync(lost);
-    for (const name of this.#damaged) {
+    for (const name of this.#damagedFiles) {
       const path = pathIn(this.#directory, name);
       if (!this.#disk.existsSync(path)) continue;
-      const copy = this.#freeName(pathIn(lost, name), path);
+      const copy = this.#findUnusedPath(pathIn(lost, name), path);
       if (copy === undefined) continue;
       this.#disk.linkSync(path, copy);
     }
@@ -309,17 +313,17 @@ class Salvage {
   }
 
   /** Returns an unused path, or undefined if an interrupted salvage already linked this file. */
-  #freeName(wanted: string, path: string): string | undefined {
-    const length = this.#lengthOf(path);
+  #findUnusedPath(wanted: string, path: string): string | undefined {
+    const length = this.#fileSize(path);
     let name = wanted;
     for (let i = 1; this.#disk.existsSync(name); i++) {
-      if (this.#lengthOf(name) === length) return undefined;
+      if (this.#fileSize(name) === length) return undefined;
       name = `${wanted}.${i}`;
     }
     return name;
   }
 
-  #lengthOf(path: string): number {
+  #fileSize(path: string): number {
     const file = this.#disk.openSync(path, "read");
     try {
       return file.bytesSync();
@@ -328,7 +332,7 @@ class Salvage {
     }
   }
 
-  async #makeCurrent(): Promise<void> {
+  async #installManifest(): Promise<void> {
     this.#disk.syncDirectorySync(this.#directory);
     const number = this.#nextFile++;
     const logNumber = this.#nextFile++;
@@ -337,7 +341,7 @@ class Salvage {
       directory: this.#directory,
       number,
       state: {
-        ...this.#found.identity,
+        ...this.#inventory.identity,
         version: applyEdit(emptyVersion, { added: this.#tables, removed: [] }),
         nextFile: this.#nextFile,
         lastSequence: alignedSequence(this.#sequence),
@@ -352,7 +356,7 @@ class Salvage {
   /** Deletes the rewritten and damaged files. The damaged ones remain linked in `lost/`. */
   #removeReplaced(): void {
     const live = new Set(this.#tables.map(({ table }) => tableName(table.number)));
-    for (const name of [...this.#damaged, ...this.#replaced]) {
+    for (const name of [...this.#damagedFiles, ...this.#replacedFiles]) {
       const path = pathIn(this.#directory, name);
       const { kind } = parseFileName(name);
       if (kind === "current" || live.has(name) || !this.#disk.existsSync(path)) continue;
@@ -362,7 +366,7 @@ class Salvage {
   }
 }
 
-const nothingKnown: TableMeta = {
+const unknownTableInfo: TableInfo = {
   number: 0,
   bytes: 0,
   smallest: new Uint8Array(0),
@@ -374,6 +378,6 @@ const nothingKnown: TableMeta = {
   firstExpiry: 0,
 };
 
-function freshOf(meta: TableMeta): TableAge {
+function flushedTableAge(meta: TableInfo): TableAge {
   return { meta, number: meta.number, level: 0, hasMetadata: true };
 }

@@ -17,7 +17,7 @@ import {
 import { BlockCache } from "../sstable/block-cache.ts";
 import { describeTable } from "../sstable/metadata.ts";
 import { Table } from "../sstable/table.ts";
-import type { TableMeta } from "../sstable/table-info.ts";
+import type { TableInfo } from "../sstable/table-info.ts";
 import type { ReplayResult } from "../wal/replay.ts";
 import { describeTableFile } from "./inspect-table.ts";
 
@@ -45,26 +45,26 @@ export interface VerifyReport {
  * A live writer may delete a file during verification, which then restarts on the new state.
  * Retries are fast, because tables are immutable and verified ones are skipped.
  */
-const triesMax = 20;
+const attemptsMax = 20;
 const settings = resolveEngineSettings({ readOnly: true }, { memoryBytes: 0 });
 
-export async function verifyOn(disk: Disk, directory: string): Promise<VerifyReport> {
+export async function verifyDatabase(disk: Disk, directory: string): Promise<VerifyReport> {
   await loadHash();
   /** Entry count of each verified table, by file number. */
-  const whole = new Map<number, number>();
-  for (let tries = 1; ; tries++) {
+  const verifiedTables = new Map<number, number>();
+  for (let attempts = 1; ; attempts++) {
     const problems: VerifyProblem[] = [];
-    const found = attempt(problems, currentName, () =>
+    const found = runCheck(problems, currentName, () =>
       readDirectoryState(disk, directory, settings),
     );
-    const report = verifyFound({ disk, directory, whole }, found, problems);
-    if (report.ok || tries === triesMax) return report;
-    if (fingerprint(findAgain(disk, directory)) === fingerprint(found)) return report;
+    const report = verifyFiles({ disk, directory, whole: verifiedTables }, found, problems);
+    if (report.ok || attempts === attemptsMax) return report;
+    if (fingerprint(tryReadDirectoryState(disk, directory)) === fingerprint(found)) return report;
   }
 }
 
-function verifyFound(
-  parts: {
+function verifyFiles(
+  deps: {
     readonly disk: Disk;
     readonly directory: string;
     readonly whole: Map<number, number>;
@@ -73,28 +73,28 @@ function verifyFound(
   problems: VerifyProblem[],
 ): VerifyReport {
   const state = found?.state;
-  if (found === undefined || state === undefined) return reportOf(problems, 0, 0, undefined);
-  const { disk, directory, whole } = parts;
+  if (found === undefined || state === undefined) return buildReport(problems, 0, 0, undefined);
+  const { disk, directory, whole: verifiedTables } = deps;
   let entries = 0;
   const tables = state.version.levels.flat();
   for (const meta of tables) {
     const { number } = meta;
-    const check = () => whole.get(number) ?? verifyTable(disk, directory, state, meta);
-    const tableEntries = attempt(problems, tableName(number), check);
+    const check = () => verifiedTables.get(number) ?? verifyTable(disk, directory, state, meta);
+    const tableEntries = runCheck(problems, tableName(number), check);
     if (tableEntries === undefined) {
-      addFurther(problems, disk, directory, number);
+      addRemainingProblems(problems, disk, directory, number);
       continue;
     }
-    whole.set(number, tableEntries);
+    verifiedTables.set(number, tableEntries);
     entries += tableEntries;
   }
-  const replay = attempt(problems, "the commit logs", () =>
+  const replay = runCheck(problems, "the commit logs", () =>
     replayUnflushedLogs(disk, directory, found.names, state),
   );
-  return reportOf(problems, tables.length, entries, replay);
+  return buildReport(problems, tables.length, entries, replay);
 }
 
-function findAgain(disk: Disk, directory: string): DirectoryState | undefined {
+function tryReadDirectoryState(disk: Disk, directory: string): DirectoryState | undefined {
   try {
     return readDirectoryState(disk, directory, settings);
   } catch {
@@ -108,7 +108,7 @@ function fingerprint(found: DirectoryState | undefined): string {
   return JSON.stringify([found?.names, numbers, found?.state?.logNumber]);
 }
 
-function verifyTable(disk: Disk, directory: string, state: ManifestState, meta: TableMeta): number {
+function verifyTable(disk: Disk, directory: string, state: ManifestState, meta: TableInfo): number {
   const { number } = meta;
   const path = `${directory}/${tableName(number)}`;
   const cache = new BlockCache(0);
@@ -127,7 +127,7 @@ function verifyTable(disk: Disk, directory: string, state: ManifestState, meta: 
 }
 
 /** `Table.verify` stops at the first problem. This adds the table's other corrupt regions. */
-function addFurther(
+function addRemainingProblems(
   problems: VerifyProblem[],
   disk: Disk,
   directory: string,
@@ -144,7 +144,7 @@ function addFurther(
 }
 
 /** Runs `check` and adds corruption and system errors to `problems`. Other engine errors throw. */
-function attempt<T>(problems: VerifyProblem[], file: string, check: () => T): T | undefined {
+function runCheck<T>(problems: VerifyProblem[], file: string, check: () => T): T | undefined {
   try {
     return check();
   } catch (error) {
@@ -154,13 +154,13 @@ function attempt<T>(problems: VerifyProblem[], file: string, check: () => T): T 
       return undefined;
     }
     if (error instanceof EngineError) throw error;
-    const said = error instanceof Error ? error.message : String(error);
-    problems.push({ file, offset: undefined, what: said });
+    const message = error instanceof Error ? error.message : String(error);
+    problems.push({ file, offset: undefined, what: message });
     return undefined;
   }
 }
 
-function reportOf(
+function buildReport(
   problems: readonly VerifyProblem[],
   tables: number,
   tableEntries: number,

@@ -4,7 +4,7 @@
  */
 
 /** The body of a block: `bytes[at, end)`. Its values may be packed (packed-block.ts). */
-export interface Body {
+export interface BlockBody {
   readonly bytes: Uint8Array;
   readonly at: number;
   readonly end: number;
@@ -17,16 +17,21 @@ let slabEnd = 0;
 /**
  * Appends bytes to `target` and returns their offset, or -1 if it is full or not the current slab.
  */
-export function addToOwn(own: Uint8Array, bytes: Uint8Array, at: number, length: number): number {
-  if (own !== slab || slabEnd + length > slab.length) return -1;
-  return ownBody(bytes, at, at + length).at;
+export function appendToSlab(
+  target: Uint8Array,
+  bytes: Uint8Array,
+  at: number,
+  length: number,
+): number {
+  if (target !== slab || slabEnd + length > slab.length) return -1;
+  return copyBody(bytes, at, at + length).at;
 }
 
 /** Copies `bytes[at, end)` to memory that is never overwritten. */
-export function ownBody(bytes: Uint8Array, at: number, end: number): Body {
+export function copyBody(bytes: Uint8Array, at: number, end: number): BlockBody {
   const length = end - at;
   if (slabEnd + length > slab.length) {
-    slab = freshBytes(Math.max(length, slabBytes));
+    slab = allocateUninitialized(Math.max(length, slabBytes));
     slabEnd = 0;
   }
   const to = slabEnd;
@@ -36,33 +41,34 @@ export function ownBody(bytes: Uint8Array, at: number, end: number): Body {
 }
 
 /** Size of one compaction read. */
-export const runBytes = 128 << 10;
+export const compactionReadBytes = 128 << 10;
 /** A compaction has few inputs, and each needs only one read buffer at a time. */
-const freeMax = 32;
+const freeBuffersMax = 32;
 
-export class RunBuffers {
+export class ReadBufferPool {
   readonly #free: Uint8Array[] = [];
-  #resting: Uint8Array[] = [];
+  #retired: Uint8Array[] = [];
 
   /** Returns a buffer of at least `length` bytes with arbitrary contents. */
   take(length: number): Uint8Array {
-    if (length > runBytes) return freshBytes(length);
-    return this.#free.pop() ?? freshBytes(runBytes);
+    if (length > compactionReadBytes) return allocateUninitialized(length);
+    return this.#free.pop() ?? allocateUninitialized(compactionReadBytes);
   }
 
-  rest(bytes: Uint8Array): void {
-    if (bytes.length === runBytes) this.#resting.push(bytes);
+  retire(bytes: Uint8Array): void {
+    if (bytes.length === compactionReadBytes) this.#retired.push(bytes);
   }
 
   /** Makes retired buffers available again. The caller must hold no references into them. */
-  reuse(): void {
-    if (this.#resting.length === 0) return;
-    for (const bytes of this.#resting) if (this.#free.length < freeMax) this.#free.push(bytes);
-    this.#resting = [];
+  recycleRetired(): void {
+    if (this.#retired.length === 0) return;
+    for (const bytes of this.#retired)
+      if (this.#free.length < freeBuffersMax) this.#free.push(bytes);
+    this.#retired = [];
   }
 }
 
 /** Allocates an uninitialized buffer outside Node's shared pool. */
-export function freshBytes(length: number): Uint8Array {
+export function allocateUninitialized(length: number): Uint8Array {
   return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
 }

@@ -22,13 +22,13 @@ const loopBytesMax = 24;
 export class BlockBuilder {
   n = 0;
   readonly #bytesMax: number;
-  #staging = new Uint8Array(16 << 10);
-  #staged = 0;
+  #keyBuffer = new Uint8Array(16 << 10);
+  #keyBufferEnd = 0;
   #tags = new Uint8Array(128);
   #kinds = new Uint8Array(128);
   #keyLengths = new Int32Array(128);
   readonly #valueSources: Uint8Array[] = [];
-  #valueAts = new Int32Array(128);
+  #valueOffsets = new Int32Array(128);
   #valueLengths = new Int32Array(128);
   #sequences = new Float64Array(128);
   #expiries = new Float64Array(128);
@@ -37,8 +37,8 @@ export class BlockBuilder {
   #prefixLength = 0;
   /** Encoded size of the entries, without prefix compression or sequence numbers. */
   #entryBytes = 0;
-  #lastAt = 0;
-  #lastLength = 0;
+  #lastKeyAt = 0;
+  #lastKeyLength = 0;
 
   /** `bytesMax` limits the body size. The versions of a single key may exceed it. */
   constructor(bytesMax: number) {
@@ -47,14 +47,21 @@ export class BlockBuilder {
 
   /** Length of the common prefix of `key` and the last key added. */
   sharedWithLast(key: Uint8Array, at: number, length: number): number {
-    return sharedPrefixBytes(this.#staging, this.#lastAt, this.#lastLength, key, at, length);
+    return sharedPrefixBytes(
+      this.#keyBuffer,
+      this.#lastKeyAt,
+      this.#lastKeyLength,
+      key,
+      at,
+      length,
+    );
   }
 
   /** Compares the last key added with `key`, given the length of their common prefix. */
   compareLast(key: Uint8Array, at: number, length: number, shared: number): number {
-    const lastLength = this.#lastLength;
+    const lastLength = this.#lastKeyLength;
     if (shared === lastLength || shared === length) return lastLength - length;
-    return this.#staging[this.#lastAt + shared]! - key[at + shared]!;
+    return this.#keyBuffer[this.#lastKeyAt + shared]! - key[at + shared]!;
   }
 
   /** Whether an entry with a new key fits in this block. */
@@ -66,10 +73,10 @@ export class BlockBuilder {
     sequence: number,
   ): boolean {
     if (this.n === 0) return true;
-    const entryBytes = this.#entryBytes + entryBound(length, valueLength, kind);
+    const entryBytes = this.#entryBytes + entrySizeBound(length, valueLength, kind);
     const sequences = this.#hasSequences || sequence > 0;
     const prefixLength = Math.min(this.#prefixLength, shared);
-    return bodyBound(this.n + 1, prefixLength, entryBytes, sequences) <= this.#bytesMax;
+    return bodySizeBound(this.n + 1, prefixLength, entryBytes, sequences) <= this.#bytesMax;
   }
 
   /**
@@ -92,14 +99,14 @@ export class BlockBuilder {
   ): void {
     const n = this.n;
     if (n === this.#tags.length) this.#growColumns();
-    const at = this.#staged;
-    this.#staged = at + keyLength;
-    if (this.#staged > this.#staging.length) this.#growStaging();
+    const at = this.#keyBufferEnd;
+    this.#keyBufferEnd = at + keyLength;
+    if (this.#keyBufferEnd > this.#keyBuffer.length) this.#growKeyBuffer();
     this.#prefixLength = n === 0 ? keyLength : Math.min(this.#prefixLength, shared);
-    const staging = this.#staging;
-    for (let i = 0; i < keyLength; i++) staging[at + i] = key[keyAt + i]!;
+    const keyBuffer = this.#keyBuffer;
+    for (let i = 0; i < keyLength; i++) keyBuffer[at + i] = key[keyAt + i]!;
     this.#valueSources[n] = value;
-    this.#valueAts[n] = valueAt;
+    this.#valueOffsets[n] = valueAt;
     this.#tags[n] = tag;
     this.#kinds[n] = kind;
     this.#keyLengths[n] = keyLength;
@@ -107,31 +114,31 @@ export class BlockBuilder {
     this.#sequences[n] = sequence;
     this.#expiries[n] = expiry;
     if (sequence > 0) this.#hasSequences = true;
-    this.#entryBytes += entryBound(keyLength, valueLength, kind);
-    this.#lastAt = at;
-    this.#lastLength = keyLength;
+    this.#entryBytes += entrySizeBound(keyLength, valueLength, kind);
+    this.#lastKeyAt = at;
+    this.#lastKeyLength = keyLength;
     this.n = n + 1;
   }
 
   /** Upper bound on the number of bytes that `encode` writes. */
-  get bound(): number {
-    return bodyBound(this.n, this.#prefixLength, this.#entryBytes, this.#hasSequences);
+  get sizeBound(): number {
+    return bodySizeBound(this.n, this.#prefixLength, this.#entryBytes, this.#hasSequences);
   }
 
   firstKey(): Uint8Array {
-    return this.#staging.slice(0, this.#keyLengths[0]);
+    return this.#keyBuffer.slice(0, this.#keyLengths[0]);
   }
 
   lastKey(): Uint8Array {
-    return this.#staging.slice(this.#lastAt, this.#lastAt + this.#lastLength);
+    return this.#keyBuffer.slice(this.#lastKeyAt, this.#lastKeyAt + this.#lastKeyLength);
   }
 
   /** Writes the body, resets the builder and returns the end offset. Needs `sizeBound` bytes. */
   encode(target: Uint8Array, at: number): number {
     const n = this.n;
-    const bound = this.bound;
-    assert(bound <= rawBytesMax, "the versions of one key exceed the maximum block size");
-    const wide = bound > 0xffff;
+    const sizeBound = this.sizeBound;
+    assert(sizeBound <= rawBytesMax, "the versions of one key exceed the maximum block size");
+    const wide = sizeBound > 0xffff;
     const prefixLength = Math.min(this.#prefixLength, prefixLengthMax);
     writeU32(target, at, n);
     writeU16(target, at + 4, prefixLength);
@@ -141,7 +148,7 @@ export class BlockBuilder {
     for (let i = 0; i < n; i++) target[tagsAt + i] = this.#tags[i]!;
     const offsetsAt = tagsAt + n;
     let next = offsetsAt + n * (wide ? 4 : 2);
-    for (let i = 0; i < prefixLength; i++) target[next + i] = this.#staging[i]!;
+    for (let i = 0; i < prefixLength; i++) target[next + i] = this.#keyBuffer[i]!;
     next += prefixLength;
     for (let i = 0, from = 0; i < n; i++) {
       if (wide) writeU32(target, offsetsAt + 4 * i, next - at);
@@ -174,52 +181,57 @@ export class BlockBuilder {
       writeU48(target, next, this.#expiries[i]!);
       next += 6;
     }
-    const staging = this.#staging;
+    const keyBuffer = this.#keyBuffer;
     const suffixAt = from + prefixLength;
-    for (let k = 0; k < suffixLength; k++) target[next + k] = staging[suffixAt + k]!;
+    for (let k = 0; k < suffixLength; k++) target[next + k] = keyBuffer[suffixAt + k]!;
     next += suffixLength;
-    copy(this.#valueSources[i]!, this.#valueAts[i]!, valueLength, target, next);
+    copy(this.#valueSources[i]!, this.#valueOffsets[i]!, valueLength, target, next);
     return next + valueLength;
   }
 
   #reset(): void {
     this.n = 0;
-    this.#staged = 0;
+    this.#keyBufferEnd = 0;
     this.#valueSources.length = 0;
     this.#entryBytes = 0;
     this.#hasSequences = false;
     // Keep the last key, to compare it with the first key of the next block.
-    const length = this.#lastLength;
-    this.#staging.copyWithin(0, this.#lastAt, this.#lastAt + length);
-    this.#lastAt = 0;
+    const length = this.#lastKeyLength;
+    this.#keyBuffer.copyWithin(0, this.#lastKeyAt, this.#lastKeyAt + length);
+    this.#lastKeyAt = 0;
   }
 
-  #growStaging(): void {
-    const grown = new Uint8Array(Math.max(this.#staged, 2 * this.#staging.length));
-    grown.set(this.#staging);
-    this.#staging = grown;
+  #growKeyBuffer(): void {
+    const larger = new Uint8Array(Math.max(this.#keyBufferEnd, 2 * this.#keyBuffer.length));
+    larger.set(this.#keyBuffer);
+    this.#keyBuffer = larger;
   }
 
   #growColumns(): void {
     const size = 2 * this.#tags.length;
-    this.#tags = grown(this.#tags, new Uint8Array(size));
-    this.#kinds = grown(this.#kinds, new Uint8Array(size));
-    this.#keyLengths = grown(this.#keyLengths, new Int32Array(size));
-    this.#valueAts = grown(this.#valueAts, new Int32Array(size));
-    this.#valueLengths = grown(this.#valueLengths, new Int32Array(size));
-    this.#sequences = grown(this.#sequences, new Float64Array(size));
-    this.#expiries = grown(this.#expiries, new Float64Array(size));
+    this.#tags = copyInto(this.#tags, new Uint8Array(size));
+    this.#kinds = copyInto(this.#kinds, new Uint8Array(size));
+    this.#keyLengths = copyInto(this.#keyLengths, new Int32Array(size));
+    this.#valueOffsets = copyInto(this.#valueOffsets, new Int32Array(size));
+    this.#valueLengths = copyInto(this.#valueLengths, new Int32Array(size));
+    this.#sequences = copyInto(this.#sequences, new Float64Array(size));
+    this.#expiries = copyInto(this.#expiries, new Float64Array(size));
   }
 }
 
 /** Upper bound on an entry's size, excluding its sequence number. */
-function entryBound(keyLength: number, valueLength: number, kind: number): number {
+function entrySizeBound(keyLength: number, valueLength: number, kind: number): number {
   const lengths = varintBytes(keyLength) + varintBytes(valueLength);
   return 1 + lengths + ((kind & kindBits) === kindExpiring ? 6 : 0) + keyLength + valueLength;
 }
 
 /** Upper bound on a body's size. `entryBytes` is the sum of `entrySizeBound` over its entries. */
-function bodyBound(n: number, sharedBytes: number, entryBytes: number, sequences: boolean): number {
+function bodySizeBound(
+  n: number,
+  sharedBytes: number,
+  entryBytes: number,
+  sequences: boolean,
+): number {
   const prefixLength = Math.min(sharedBytes, prefixLengthMax);
   const narrow = bodyHeaderBytes + 3 * n + entryBytes - (n - 1) * prefixLength;
   const bytes = narrow + (sequences ? 6 * n : 0);
@@ -240,7 +252,7 @@ function copy(
   }
 }
 
-function grown<T extends Uint8Array | Int32Array | Float64Array>(from: T, to: T): T {
+function copyInto<T extends Uint8Array | Int32Array | Float64Array>(from: T, to: T): T {
   to.set(from);
   return to;
 }

@@ -16,7 +16,7 @@ const chunkShift = 14;
 const chunkUnits = 1 << chunkShift;
 const unitMask = chunkUnits - 1;
 /** An admission round lasts `bytesMax / typicalBlockBytes` misses. */
-const rememberedBytes = 4 << 10;
+const typicalBlockBytes = 4 << 10;
 
 /** The first two chunks are smaller, so that a small database uses little memory. */
 const firstChunkUnits = [(512 << 10) >>> unitShift, (2 << 20) >>> unitShift];
@@ -38,11 +38,11 @@ export class BlockCache {
   /** Lookups ruled out by a Bloom filter. Counted here because all tables share the cache. */
   filterSkips = 0;
   /** Size of each chunk in units, including chunks that are not allocated yet. */
-  readonly #planned: readonly number[];
+  readonly #chunkSizes: readonly number[];
   readonly #chunks: Chunk[] = [];
   /** Larger blocks are not cached, because they would evict too many others. */
   readonly #blockBytesMax: number;
-  readonly #roundMisses: number;
+  readonly #missesPerAdmissionRound: number;
   #bytes = 0;
   #handChunk = 0;
   #handUnit = 0;
@@ -54,9 +54,9 @@ export class BlockCache {
       "block cache size must be between 0 and cacheBytesMax",
     );
     this.bytesMax = bytesMax;
-    this.#planned = planChunks(Math.floor(bytesMax / unitBytes));
-    this.#blockBytesMax = Math.floor(Math.max(0, ...this.#planned) / 4) * unitBytes;
-    this.#roundMisses = Math.max(1, Math.floor(bytesMax / rememberedBytes));
+    this.#chunkSizes = planChunks(Math.floor(bytesMax / unitBytes));
+    this.#blockBytesMax = Math.floor(Math.max(0, ...this.#chunkSizes) / 4) * unitBytes;
+    this.#missesPerAdmissionRound = Math.max(1, Math.floor(bytesMax / typicalBlockBytes));
   }
 
   /** Memory used by cached blocks. */
@@ -66,7 +66,7 @@ export class BlockCache {
 
   /** Whether blocks can still be inserted without eviction. */
   get hasRoom(): boolean {
-    return !this.#wrapped && this.#planned.length > 0;
+    return !this.#wrapped && this.#chunkSizes.length > 0;
   }
 
   /**
@@ -74,12 +74,12 @@ export class BlockCache {
    * round or the previous one, so rarely read blocks do not evict useful ones. With ten million
    * keys, gets take 5% less time, or 11% less with a Zipfian distribution.
    */
-  admits(slots: Int32Array, block: number): boolean {
+  shouldAdmit(slots: Int32Array, block: number): boolean {
     if (this.hasRoom) return true;
-    const round = 1 + Math.floor(this.misses / this.#roundMisses);
-    const before = slots[block]!;
+    const round = 1 + Math.floor(this.misses / this.#missesPerAdmissionRound);
+    const previousSlot = slots[block]!;
     slots[block] = -round;
-    return before < 0 && round + before <= 1;
+    return previousSlot < 0 && round + previousSlot <= 1;
   }
 
   /** Returns the chunk buffer that contains the slot's block. */
@@ -103,8 +103,8 @@ export class BlockCache {
   /** Copies a block into the cache and sets its slot, unless the block is too large. */
   insert(slots: Int32Array, block: number, source: Uint8Array, at: number, length: number): void {
     if (length > this.#blockBytesMax || length === 0 || slots[block]! > 0) return;
-    const units = unitsOf(length);
-    const unit = this.#makeRoom(units);
+    const units = bytesToUnits(length);
+    const unit = this.#allocate(units);
     const chunk = this.#chunks[this.#handChunk]!;
     const view = new Uint8Array(source.buffer, source.byteOffset + at, length);
     chunk.bytes.set(view, unit << unitShift);
@@ -115,7 +115,7 @@ export class BlockCache {
     this.#bytes += units * unitBytes;
   }
 
-  forget(slots: Int32Array): void {
+  evictTable(slots: Int32Array): void {
     for (const slot of slots) {
       if (slot <= 0) continue;
       const chunk = this.#chunks[(slot - 1) >>> chunkShift]!;
@@ -127,7 +127,7 @@ export class BlockCache {
    * Frees `need` contiguous units at the clock hand, advances the hand and returns the first unit.
    * Terminates because the first sweep clears every referenced bit.
    */
-  #makeRoom(need: number): number {
+  #allocate(need: number): number {
     for (;;) {
       if (this.#handChunk === this.#chunks.length) this.#addChunk();
       const chunk = this.#chunks[this.#handChunk]!;
@@ -135,7 +135,7 @@ export class BlockCache {
       let to = from;
       while (to < chunk.units && to - from < need) {
         const state = chunk.states[to]!;
-        const next = to + unitsOf(state >>> 1);
+        const next = to + bytesToUnits(state >>> 1);
         if ((state & 1) !== 0 && chunk.owners[to] !== undefined) {
           chunk.states[to] = state & ~1;
           from = next;
@@ -143,20 +143,20 @@ export class BlockCache {
         to = next;
       }
       if (to - from >= need) {
-        this.#clear(chunk, from, to);
-        if (to - from > need) free(chunk, from + need, to);
+        this.#evictRange(chunk, from, to);
+        if (to - from > need) markFree(chunk, from + need, to);
         this.#handUnit = from + need;
         return from;
       }
       this.#handUnit = 0;
-      this.#handChunk = (this.#handChunk + 1) % this.#planned.length;
+      this.#handChunk = (this.#handChunk + 1) % this.#chunkSizes.length;
       if (this.#handChunk === 0) this.#wrapped = true;
     }
   }
 
-  #clear(chunk: Chunk, from: number, to: number): void {
+  #evictRange(chunk: Chunk, from: number, to: number): void {
     for (let unit = from; unit < to; ) {
-      const next = unit + unitsOf(chunk.states[unit]! >>> 1);
+      const next = unit + bytesToUnits(chunk.states[unit]! >>> 1);
       if (chunk.owners[unit] !== undefined) this.#evict(chunk, unit);
       unit = next;
     }
@@ -165,11 +165,11 @@ export class BlockCache {
   #evict(chunk: Chunk, unit: number): void {
     chunk.owners[unit]![chunk.blocks[unit]!] = 0;
     chunk.owners[unit] = undefined;
-    this.#bytes -= unitsOf(chunk.states[unit]! >>> 1) * unitBytes;
+    this.#bytes -= bytesToUnits(chunk.states[unit]! >>> 1) * unitBytes;
   }
 
   #addChunk(): void {
-    const units = this.#planned[this.#chunks.length]!;
+    const units = this.#chunkSizes[this.#chunks.length]!;
     const chunk: Chunk = {
       units,
       bytes: new Uint8Array(units * unitBytes),
@@ -177,7 +177,7 @@ export class BlockCache {
       owners: new Array<Int32Array | undefined>(units).fill(undefined),
       blocks: new Int32Array(units),
     };
-    free(chunk, 0, units);
+    markFree(chunk, 0, units);
     this.#chunks.push(chunk);
   }
 }
@@ -192,11 +192,11 @@ function planChunks(units: number): number[] {
   return planned;
 }
 
-function free(chunk: Chunk, from: number, to: number): void {
+function markFree(chunk: Chunk, from: number, to: number): void {
   chunk.states[from] = ((to - from) << unitShift) << 1;
   chunk.owners[from] = undefined;
 }
 
-function unitsOf(length: number): number {
+function bytesToUnits(length: number): number {
   return (length + unitBytes - 1) >>> unitShift;
 }

@@ -6,12 +6,12 @@ import { compareBytes, keyHead, readU16, readU32 } from "../base/bytes.ts";
 import { kindExpiring } from "../base/cursor.ts";
 import {
   bodyHeaderBytes,
-  damaged,
   emptyEntryView,
-  entriesAt,
   entryAt,
+  firstEntryOffset,
   flagPacked,
   kindBits,
+  malformed,
   packedBit,
   prefixHead,
   readEntry,
@@ -20,8 +20,8 @@ import {
 const view = emptyEntryView();
 const noBytes = new Uint8Array(0);
 /** Largest capacity, in entries, that is kept for reuse. Such columns take 10 KiB. */
-const smallMax = 256;
-const soughtEntries = 4;
+const reusableCapacityMax = 256;
+const entriesDecodedPerSeek = 4;
 
 /** The key range [low, high). An omitted bound is unbounded. */
 export interface KeySpan {
@@ -59,14 +59,14 @@ export class BlockColumns {
 
   /** Whether the arrays are small enough to keep for reuse. */
   get isSmall(): boolean {
-    return this.kind.length <= smallMax;
+    return this.kind.length <= reusableCapacityMax;
   }
 
   /** Decodes the body `bytes[at, end)`. Returns an error message if it is malformed. */
   decode(bytes: Uint8Array, at: number, end: number, skip: number): string | undefined {
-    const what = this.open(bytes, at, end, skip) ?? this.#decode(0, this.n);
-    if (what !== undefined) this.clear();
-    return what;
+    const problem = this.open(bytes, at, end, skip) ?? this.#decode(0, this.n);
+    if (problem !== undefined) this.clear();
+    return problem;
   }
 
   /**
@@ -74,8 +74,8 @@ export class BlockColumns {
    */
   open(bytes: Uint8Array, at: number, end: number, skip: number): string | undefined {
     this.clear();
-    const first = entriesAt(bytes, at, end);
-    if (first === damaged) return "invalid block header";
+    const first = firstEntryOffset(bytes, at, end);
+    if (first === malformed) return "invalid block header";
     this.n = readU32(bytes, at);
     this.bytes = bytes;
     this.prefixLength = readU16(bytes, at + 4);
@@ -91,9 +91,9 @@ export class BlockColumns {
    * Decodes entry `i` and the rest of the block, or only 4 entries after a seek. Many scans end
    * that early, and decoding the whole block took an eighth of the time of a one-entry scan.
    */
-  reach(i: number, isSought: boolean): string | undefined {
+  decodeFrom(i: number, isSeek: boolean): string | undefined {
     const isNew = this.from === this.to;
-    if (isNew && isSought) return this.#decode(i, Math.min(this.n, i + soughtEntries));
+    if (isNew && isSeek) return this.#decode(i, Math.min(this.n, i + entriesDecodedPerSeek));
     return isNew || i < this.from ? this.#decode(0, this.n) : this.#decode(this.to, this.n);
   }
 
@@ -104,11 +104,11 @@ export class BlockColumns {
     const end = this.end;
     const skip = this.#skip;
     const flags = bytes[at + 6]!;
-    const wide = skip < prefixLength;
-    const { base, scale } = wide
+    const headStartsInPrefix = skip < prefixLength;
+    const { base, scale } = headStartsInPrefix
       ? prefixHead(bytes, this.prefixAt, prefixLength, skip)
       : { base: 0, scale: 1 };
-    const beyond = wide ? 0 : skip - prefixLength;
+    const suffixSkip = headStartsInPrefix ? 0 : skip - prefixLength;
     const first = this.prefixAt + prefixLength;
     let next = from === 0 ? first : entryAt(bytes, at, n, from);
     if (next < first) return `entry ${from} has an invalid offset`;
@@ -116,7 +116,7 @@ export class BlockColumns {
       if (next >= end || entryAt(bytes, at, n, i) !== next)
         return `entry ${i} has an invalid offset`;
       next = readEntry(bytes, next, flags, view);
-      if (!isKind(view.kind, flags)) return `entry ${i} has unknown kind ${view.kind}`;
+      if (!isValidKind(view.kind, flags)) return `entry ${i} has unknown kind ${view.kind}`;
       if (next > end) return `entry ${i} extends past the end of its block`;
       const { suffixAt, suffixLength } = view;
       this.suffixAt[i] = suffixAt;
@@ -126,8 +126,8 @@ export class BlockColumns {
       this.kind[i] = view.kind;
       this.sequence[i] = view.sequence;
       this.expiry[i] = view.expiry;
-      const head = keyHead(bytes, suffixAt + beyond, suffixLength - beyond);
-      this.head[i] = wide ? base + Math.floor(head / scale) : head;
+      const head = keyHead(bytes, suffixAt + suffixSkip, suffixLength - suffixSkip);
+      this.head[i] = headStartsInPrefix ? base + Math.floor(head / scale) : head;
     }
     if (to === n && next !== end) return "unexpected bytes after the last entry of a block";
     if (from !== this.to) this.from = from;
@@ -141,21 +141,21 @@ export class BlockColumns {
   }
 
   /** Restricts [from, to) of a fully decoded block to the given key range. */
-  narrow({ low, high }: KeySpan): void {
+  restrictTo({ low, high }: KeySpan): void {
     // `lowerBound` cannot fail here, because decoding has validated every entry.
     if (low !== undefined) this.from = this.lowerBound(low, 0, low.length, 0);
     if (high !== undefined) this.to = this.lowerBound(high, 0, high.length, 0);
   }
 
   /** Compares key `i` with key `j` of `other`, skipping the first `equalBytes` bytes. */
-  compare(i: number, other: BlockColumns, j: number, same: number): number {
+  compare(i: number, other: BlockColumns, j: number, equalBytes: number): number {
     const length = this.prefixLength + this.suffixLength[i]!;
     const otherLength = other.prefixLength + other.suffixLength[j]!;
     const shared = length < otherLength ? length : otherLength;
     const { bytes, prefixAt, prefixLength } = this;
     const suffixShift = this.suffixAt[i]! - prefixLength;
     const otherSuffixShift = other.suffixAt[j]! - other.prefixLength;
-    for (let k = same; k < shared; k++) {
+    for (let k = equalBytes; k < shared; k++) {
       const at = k < prefixLength ? prefixAt + k : suffixShift + k;
       const otherAt = k < other.prefixLength ? other.prefixAt + k : otherSuffixShift + k;
       const difference = bytes[at]! - other.bytes[otherAt]!;
@@ -178,8 +178,8 @@ export class BlockColumns {
   lowerBound(key: Uint8Array, at: number, length: number, order: 0 | 1): number {
     const { bytes, prefixAt, prefixLength } = this;
     const shared = length < prefixLength ? length : prefixLength;
-    const side = compareBytes(bytes, prefixAt, shared, key, at, shared);
-    if (side !== 0) return side < 0 ? this.n : 0;
+    const prefixOrder = compareBytes(bytes, prefixAt, shared, key, at, shared);
+    if (prefixOrder !== 0) return prefixOrder < 0 ? this.n : 0;
     if (length < prefixLength) return 0;
     const flags = bytes[this.#at + 6]!;
     const rest = at + prefixLength;
@@ -188,8 +188,9 @@ export class BlockColumns {
     let high = this.n;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      const where = entryAt(bytes, this.#at, this.n, middle);
-      if (where >= this.end || readEntry(bytes, where, flags, view) > this.end) return damaged;
+      const entryOffset = entryAt(bytes, this.#at, this.n, middle);
+      if (entryOffset >= this.end || readEntry(bytes, entryOffset, flags, view) > this.end)
+        return malformed;
       const { suffixAt, suffixLength } = view;
       if (compareBytes(bytes, suffixAt, suffixLength, key, rest, restLength) < order) {
         low = middle + 1;
@@ -214,7 +215,7 @@ export class BlockColumns {
   }
 }
 
-function isKind(kind: number, flags: number): boolean {
+function isValidKind(kind: number, flags: number): boolean {
   if (kind <= kindExpiring) return true;
   return kind >= packedBit && (flags & flagPacked) !== 0 && (kind & kindBits) <= kindExpiring;
 }

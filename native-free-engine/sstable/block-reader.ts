@@ -9,26 +9,31 @@ import { locationSeed } from "../base/hash.ts";
 import { type Disk, type DiskFile, readFully, readFullySync } from "../env/disk.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
 import { corruptionError, type EngineError } from "../errors.ts";
-import { damaged, entriesAt } from "./block.ts";
-import { type Body, freshBytes, ownBody, type RunBuffers } from "./block-body.ts";
+import { firstEntryOffset, malformed } from "./block.ts";
+import {
+  allocateUninitialized,
+  type BlockBody,
+  copyBody,
+  type ReadBufferPool,
+} from "./block-body.ts";
 import type { BlockCache } from "./block-cache.ts";
 import { decompress } from "./compression.ts";
-import { blockDamage, codecDeflate, codecValues, trailerBytes } from "./format.ts";
-import { openTableFile, readFailure } from "./metadata.ts";
+import { codecDeflate, codecValues, trailerBytes, validateBlock } from "./format.ts";
+import { openTableFile, tableReadError } from "./metadata.ts";
 import { isPacked, unpackBody } from "./packed-block.ts";
 
 /** While the cache has room, a miss also reads the next blocks, warming it 16 times faster. */
-const aroundBytes = 64 << 10;
+const prefetchBytes = 64 << 10;
 
 /** Consecutive blocks [first, end) in their on-disk form. */
-export interface Run {
+export interface BlockRange {
   readonly bytes: Uint8Array;
   readonly first: number;
   readonly end: number;
 }
 
 /** Read buffer shared by all tables of a thread. Valid until the next synchronous read. */
-const scratch = new Uint8Array(aroundBytes);
+const scratch = new Uint8Array(prefetchBytes);
 
 export interface BlockReaderOptions {
   readonly disk: Disk;
@@ -50,7 +55,7 @@ export class BlockReader {
   readonly #cache: BlockCache;
   readonly #slots: Int32Array;
   #file: DiskFile | undefined;
-  #users = 1;
+  #refCount = 1;
 
   /** If `file` is undefined, the first read opens it. */
   constructor(options: BlockReaderOptions, offsets: Uint32Array, file: DiskFile | undefined) {
@@ -70,7 +75,7 @@ export class BlockReader {
    * Exposes a block's body as `bytes[at, end)`, valid until the next call on any table. Returns
    * false if the block is not cached and `mayRead` is false.
    */
-  use(block: number, mayRead: boolean): boolean {
+  fetchSync(block: number, mayRead: boolean): boolean {
     const slot = this.#slots[block]!;
     const cache = this.#cache;
     if (slot > 0) {
@@ -82,7 +87,7 @@ export class BlockReader {
     }
     if (!mayRead) return false;
     cache.misses++;
-    this.#keep(this.#readIntoCache(block));
+    this.#setCurrentBody(this.#readIntoCache(block));
     return true;
   }
 
@@ -90,35 +95,36 @@ export class BlockReader {
    * Reads an uncached block asynchronously. Returns a private buffer, because the cached copy may
    * be evicted before the caller resumes.
    */
-  async load(block: number): Promise<Body> {
+  async fetchAsync(block: number): Promise<BlockBody> {
     this.#cache.misses++;
-    const body = this.bodyOf(await this.loadRun(block, block + 1), block);
+    const body = this.decodeBody(await this.readRangeAsync(block, block + 1), block);
     // If the table was closed during the read, its cache entries have already been evicted.
-    if (this.#users > 0) this.#insert(block, body);
+    if (this.#refCount > 0) this.#insert(block, body);
     return body;
   }
 
   /** Reads blocks [first, end) into a private buffer, bypassing the cache. */
-  readRun(first: number, end: number, buffers?: RunBuffers): Run {
+  readRange(first: number, end: number, buffers?: ReadBufferPool): BlockRange {
     const at = this.offsets[first]!;
     const length = this.offsets[end]! - at;
-    const bytes = buffers?.take(length) ?? freshBytes(length);
+    const bytes = buffers?.take(length) ?? allocateUninitialized(length);
     this.#readSync(bytes, length, at);
     return { bytes, first, end };
   }
 
-  async loadRun(first: number, end: number): Promise<Run> {
+  async readRangeAsync(first: number, end: number): Promise<BlockRange> {
     const at = this.offsets[first]!;
     const length = this.offsets[end]! - at;
-    const bytes = freshBytes(length);
+    const bytes = allocateUninitialized(length);
     this.retain();
     try {
       const read = () => readFully(this.#open(), bytes, length, at);
       const { pace } = this.#options;
-      const got = await (pace === undefined ? read() : pace.timeAsyncRead(read));
-      if (got !== length) throw this.damage(first, "unexpected end of file in a block");
+      const bytesRead = await (pace === undefined ? read() : pace.timeAsyncRead(read));
+      if (bytesRead !== length)
+        throw this.corruptionError(first, "unexpected end of file in a block");
     } catch (cause) {
-      throw readFailure(this.#options.number, at, cause);
+      throw tableReadError(this.#options.number, at, cause);
     } finally {
       this.release();
     }
@@ -126,104 +132,105 @@ export class BlockReader {
   }
 
   /** Verifies and inflates a block. Packed values stay packed, as they do in the cache. */
-  bodyOf(run: Run, block: number): Body {
-    const { bytes } = run;
-    const at = this.offsets[block]! - this.offsets[run.first]!;
+  decodeBody(range: BlockRange, block: number): BlockBody {
+    const { bytes } = range;
+    const at = this.offsets[block]! - this.offsets[range.first]!;
     const length = this.offsets[block + 1]! - this.offsets[block]!;
     const seed = locationSeed(this.#options.number, this.offsets[block]!);
-    const what = blockDamage(bytes, at, length, seed);
-    if (what !== undefined) throw this.damage(block, what);
+    const problem = validateBlock(bytes, at, length, seed);
+    if (problem !== undefined) throw this.corruptionError(block, problem);
     const end = at + length - trailerBytes;
     if (isPacked(bytes, at) !== (bytes[end] === codecValues) && bytes[end] !== codecDeflate) {
-      throw this.damage(block, "block flags do not match the codec in the trailer");
+      throw this.corruptionError(block, "block flags do not match the codec in the trailer");
     }
-    if (bytes[end] !== codecDeflate) return this.#approve({ bytes, at, end }, block);
+    if (bytes[end] !== codecDeflate) return this.#checkHeader({ bytes, at, end }, block);
     const raw = decompress(bytes, at, end);
-    if (raw === undefined) throw this.damage(block, "cannot decompress block");
-    return this.#approve({ bytes: raw, at: 0, end: raw.length }, block);
+    if (raw === undefined) throw this.corruptionError(block, "cannot decompress block");
+    return this.#checkHeader({ bytes: raw, at: 0, end: raw.length }, block);
   }
 
   /** Verifies and fully decompresses a block. Throws CORRUPTION if it is invalid. */
-  unpack(run: Run, block: number): Body {
-    const body = this.bodyOf(run, block);
+  unpack(range: BlockRange, block: number): BlockBody {
+    const body = this.decodeBody(range, block);
     return isPacked(body.bytes, body.at) ? this.unpackValues(body, block) : body;
   }
 
-  unpackValues({ bytes, at, end }: Body, block: number): Body {
-    const whole = unpackBody(bytes, at, end, false);
-    if (whole === undefined) throw this.damage(block, "cannot decompress the block's values");
-    return ownBody(whole, 0, whole.length);
+  unpackValues({ bytes, at, end }: BlockBody, block: number): BlockBody {
+    const unpacked = unpackBody(bytes, at, end, false);
+    if (unpacked === undefined)
+      throw this.corruptionError(block, "cannot decompress the block's values");
+    return copyBody(unpacked, 0, unpacked.length);
   }
 
-  codecOf(run: Run, block: number): number {
-    return run.bytes[this.offsets[block + 1]! - this.offsets[run.first]! - trailerBytes]!;
+  codecOf(range: BlockRange, block: number): number {
+    return range.bytes[this.offsets[block + 1]! - this.offsets[range.first]! - trailerBytes]!;
   }
 
-  damage(block: number, what: string): EngineError {
+  corruptionError(block: number, problem: string): EngineError {
     const file = tableName(this.#options.number);
-    return corruptionError({ file, offset: this.offsets[block]! }, what);
+    return corruptionError({ file, offset: this.offsets[block]! }, problem);
   }
 
   retain(): void {
-    assert(this.#users > 0, "cannot retain a closed table");
-    this.#users++;
+    assert(this.#refCount > 0, "cannot retain a closed table");
+    this.#refCount++;
   }
 
   release(): void {
-    assert(this.#users > 0, "table released more often than retained");
-    this.#users--;
-    if (this.#users > 0) return;
-    this.#cache.forget(this.#slots);
+    assert(this.#refCount > 0, "table released more often than retained");
+    this.#refCount--;
+    if (this.#refCount > 0) return;
+    this.#cache.evictTable(this.#slots);
     this.#file?.closeSync();
     this.#file = undefined;
   }
 
-  #readIntoCache(wanted: number): Body {
-    const end = this.#cache.hasRoom ? this.#aroundEnd(wanted) : wanted + 1;
+  #readIntoCache(wanted: number): BlockBody {
+    const end = this.#cache.hasRoom ? this.#prefetchEnd(wanted) : wanted + 1;
     const at = this.offsets[wanted]!;
     const length = this.offsets[end]! - at;
     if (length > scratch.length) {
-      const run = this.readRun(wanted, end);
-      return this.#admit(run, wanted);
+      const range = this.readRange(wanted, end);
+      return this.#decodeAndCache(range, wanted);
     }
     this.#readSync(scratch, length, at);
-    const run = { bytes: scratch, first: wanted, end };
+    const range = { bytes: scratch, first: wanted, end };
     for (let block = wanted + 1; block < end; block++) {
       // Corruption in a prefetched block is reported only when that block is requested.
       const seed = locationSeed(this.#options.number, this.offsets[block]!);
       const bytes = this.offsets[block + 1]! - this.offsets[block]!;
-      if (blockDamage(scratch, this.offsets[block]! - at, bytes, seed) !== undefined) break;
-      this.#admit(run, block);
+      if (validateBlock(scratch, this.offsets[block]! - at, bytes, seed) !== undefined) break;
+      this.#decodeAndCache(range, block);
     }
-    return this.#cache.admits(this.#slots, wanted)
-      ? this.#admit(run, wanted)
-      : this.bodyOf(run, wanted);
+    return this.#cache.shouldAdmit(this.#slots, wanted)
+      ? this.#decodeAndCache(range, wanted)
+      : this.decodeBody(range, wanted);
   }
 
-  #admit(run: Run, block: number): Body {
-    const body = this.bodyOf(run, block);
+  #decodeAndCache(range: BlockRange, block: number): BlockBody {
+    const body = this.decodeBody(range, block);
     this.#insert(block, body);
     return body;
   }
 
-  #insert(block: number, body: Body): void {
+  #insert(block: number, body: BlockBody): void {
     this.#cache.insert(this.#slots, block, body.bytes, body.at, body.end - body.at);
   }
 
   /** Returns the exclusive end of the block range to prefetch, starting at `block`. */
-  #aroundEnd(block: number): number {
-    const limit = this.offsets[block]! + aroundBytes;
+  #prefetchEnd(block: number): number {
+    const limit = this.offsets[block]! + prefetchBytes;
     let end = block + 1;
     while (end < this.count && this.offsets[end + 1]! <= limit && !this.isCached(end)) end++;
     return end;
   }
 
-  #approve(body: Body, block: number): Body {
-    if (entriesAt(body.bytes, body.at, body.end) !== damaged) return body;
-    throw this.damage(block, "invalid block header");
+  #checkHeader(body: BlockBody, block: number): BlockBody {
+    if (firstEntryOffset(body.bytes, body.at, body.end) !== malformed) return body;
+    throw this.corruptionError(block, "invalid block header");
   }
 
-  #keep(body: Body): void {
+  #setCurrentBody(body: BlockBody): void {
     this.bytes = body.bytes;
     this.at = body.at;
     this.end = body.end;
@@ -231,21 +238,21 @@ export class BlockReader {
 
   #readSync(target: Uint8Array, length: number, position: number): void {
     const { number, pace } = this.#options;
-    const begun = pace === undefined ? 0 : pace.beginSyncRead();
-    let got = 0;
+    const startTime = pace === undefined ? 0 : pace.beginSyncRead();
+    let bytesRead = 0;
     try {
-      got = readFullySync(this.#open(), target, 0, length, position);
+      bytesRead = readFullySync(this.#open(), target, 0, length, position);
     } catch (cause) {
-      throw readFailure(number, position, cause);
+      throw tableReadError(number, position, cause);
     } finally {
-      pace?.endSyncRead(begun);
+      pace?.endSyncRead(startTime);
     }
-    if (got === length) return;
+    if (bytesRead === length) return;
     throw corruptionError({ file: tableName(number), offset: position }, "unexpected end of file");
   }
 
   #open(): DiskFile {
-    assert(this.#users > 0, "cannot read a closed table");
+    assert(this.#refCount > 0, "cannot read a closed table");
     const { disk, path, number } = this.#options;
     this.#file ??= openTableFile(disk, path, number);
     return this.#file;

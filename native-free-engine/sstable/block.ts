@@ -32,11 +32,11 @@ export const prefixLengthMax = 0xffff;
 
 /** Flags in an entry's kind byte: the value is packed; it refers to the block's first value. */
 export const packedBit = 0x80;
-export const referringBit = 0x40;
+export const usesReferenceBit = 0x40;
 export const kindBits = 0x3f;
 
 /** Result code for a body that is invalid despite a correct checksum. */
-export const damaged = -1;
+export const malformed = -1;
 
 /** One decoded entry; reused, so that decoding allocates nothing. */
 export interface EntryView {
@@ -62,14 +62,14 @@ export function emptyEntryView(): EntryView {
 }
 
 /** Validates the body header. Returns the offset of the first entry, or `malformed`. */
-export function entriesAt(bytes: Uint8Array, at: number, end: number): number {
-  if (end - at < bodyHeaderBytes) return damaged;
+export function firstEntryOffset(bytes: Uint8Array, at: number, end: number): number {
+  if (end - at < bodyHeaderBytes) return malformed;
   const n = readU32(bytes, at);
   const flags = bytes[at + 6]!;
-  if (n === 0 || flags > 7 || bytes[at + 7] !== 0) return damaged;
+  if (n === 0 || flags > 7 || bytes[at + 7] !== 0) return malformed;
   const width = (flags & flagWide) === 0 ? 2 : 4;
   const first = at + bodyHeaderBytes + n * (1 + width) + readU16(bytes, at + 4);
-  return first < end ? first : damaged;
+  return first < end ? first : malformed;
 }
 
 /** Returns the offset of entry `i` in `bytes`. */
@@ -137,17 +137,17 @@ export function searchBlock(
   const tagsEnd = tagsAt + n;
   for (let t = tagsAt; t < tagsEnd; t++) {
     if (bytes[t] !== tag) continue;
-    const where = entryAt(bytes, at, n, t - tagsAt);
-    if (where >= end) return damaged;
+    const entryOffset = entryAt(bytes, at, n, t - tagsAt);
+    if (entryOffset >= end) return malformed;
     const flags = bytes[at + 6]!;
-    if (readEntry(bytes, where, flags, candidate) > end) return damaged;
+    if (readEntry(bytes, entryOffset, flags, candidate) > end) return malformed;
     const prefixLength = readU16(bytes, at + 4);
     if (prefixLength + candidate.suffixLength !== keyLength) continue;
     const suffixAt = candidate.suffixAt;
     const restAt = keyAt + prefixLength;
-    if (!same(bytes, suffixAt, key, restAt, candidate.suffixLength)) continue;
+    if (!rangesEqual(bytes, suffixAt, key, restAt, candidate.suffixLength)) continue;
     const prefixAt = tagsEnd + ((flags & flagWide) === 0 ? 2 : 4) * n;
-    if (!same(bytes, prefixAt, key, keyAt, prefixLength)) return absent;
+    if (!rangesEqual(bytes, prefixAt, key, keyAt, prefixLength)) return absent;
     // This version is too new for the reader. Older versions follow with the same tag.
     if (candidate.sequence > sequence) continue;
     found.bytes = bytes;
@@ -162,7 +162,7 @@ export function searchBlock(
 }
 
 /** Precomputed, because exponentiation took 1% of the time of a one-entry scan. */
-const scales = [1, 2 ** 8, 2 ** 16, 2 ** 24, 2 ** 32, 2 ** 40, 2 ** 48];
+const powersOf256 = [1, 2 ** 8, 2 ** 16, 2 ** 24, 2 ** 32, 2 ** 40, 2 ** 48];
 
 /**
  * Returns the block prefix's contribution to a key head (six key bytes after `skip`, as a number).
@@ -175,10 +175,16 @@ export function prefixHead(
   skip: number,
 ): { readonly base: number; readonly scale: number } {
   const taken = Math.min(6, prefixLength - skip);
-  return { base: keyHead(bytes, prefixAt + skip, taken), scale: scales[taken]! };
+  return { base: keyHead(bytes, prefixAt + skip, taken), scale: powersOf256[taken]! };
 }
 
-function same(a: Uint8Array, aAt: number, b: Uint8Array, bAt: number, length: number): boolean {
+function rangesEqual(
+  a: Uint8Array,
+  aAt: number,
+  b: Uint8Array,
+  bAt: number,
+  length: number,
+): boolean {
   for (let i = 0; i < length; i++) if (a[aAt + i] !== b[bAt + i]) return false;
   return true;
 }

@@ -19,42 +19,42 @@ const probesMax = 32;
 /** The package's filter with the engine's hash: the reference for the inline implementation. */
 export type PackageFilter = BloomFilter;
 
-export interface Filter {
+export interface TableFilter {
   readonly bits: Uint8Array;
   readonly bitCount: number;
   readonly probes: number;
   readonly keys: number;
 }
 
-let bloom: typeof BloomFilter | undefined;
+let filterClass: typeof BloomFilter | undefined;
 
 /** Must be awaited once in each thread that builds tables. */
 export async function loadFilterPackage(): Promise<void> {
-  if (bloom !== undefined) return;
+  if (filterClass !== undefined) return;
   // Bundlers need a literal specifier. Some loaders unwrap the nested CommonJS default export.
   const { default: file } = await import("bloom-filters/dist/bloom/bloom-filter.js");
-  bloom = "default" in file ? file.default : file;
+  filterClass = "default" in file ? file.default : file;
 }
 
 export function createPackageFilter(keys: number, hashSeed: number): PackageFilter {
-  assert(bloom !== undefined, "loadFilterPackage was not awaited in this thread");
-  const filter = bloom.create(Math.max(1, keys), falsePositiveRate);
+  assert(filterClass !== undefined, "loadFilterPackage was not awaited in this thread");
+  const filter = filterClass.create(Math.max(1, keys), falsePositiveRate);
   filter._hashing.getIndexes = (element, size, count) => {
     const bytes = new Uint8Array(Buffer.from(element as Buffer));
-    return bitsOf(hash32(bytes, 0, bytes.length, hashSeed), size, count);
+    return probePositions(hash32(bytes, 0, bytes.length, hashSeed), size, count);
   };
   return filter;
 }
 
 /** Builds a filter from the first `keys` elements of `hashes`. */
-export function buildFilter(hashes: Int32Array, keys: number, hashSeed: number): Filter {
+export function buildFilter(hashes: Int32Array, keys: number, hashSeed: number): TableFilter {
   const filter = createPackageFilter(keys, hashSeed);
   const bits = filter._filter.array;
   const bitCount = filter.size >>> 0;
   const probes = filter._nbHashes;
   for (let i = 0; i < keys; i++) {
     let hash = hashes[i]! >>> 0;
-    const step = stepOf(hash);
+    const step = probeStep(hash);
     for (let p = 0; p < probes; p++) {
       const bit = hash % bitCount;
       bits[bit >>> 3]! |= 1 << (bit & 7);
@@ -73,7 +73,7 @@ export function mayContain(
 ): boolean {
   const size = bitCount >>> 0;
   let next = hash >>> 0;
-  const step = stepOf(next);
+  const step = probeStep(next);
   for (let p = 0; p < probes; p++) {
     const bit = next % size;
     if ((bits[bit >>> 3]! & (1 << (bit & 7))) === 0) return false;
@@ -82,7 +82,7 @@ export function mayContain(
   return true;
 }
 
-export function writeFilter(bytes: Uint8Array, at: number, filter: Filter): void {
+export function writeFilter(bytes: Uint8Array, at: number, filter: TableFilter): void {
   writeU32(bytes, at, filter.bitCount);
   writeU32(bytes, at + 4, filter.probes);
   writeU32(bytes, at + 8, filter.keys);
@@ -90,7 +90,7 @@ export function writeFilter(bytes: Uint8Array, at: number, filter: Filter): void
 }
 
 /** Decodes a filter without copying, or returns an error message. */
-export function readFilter(bytes: Uint8Array, at: number, length: number): Filter | string {
+export function readFilter(bytes: Uint8Array, at: number, length: number): TableFilter | string {
   if (length < filterHeaderBytes) return `Bloom filter of ${length} bytes is too short`;
   const bitCount = readU32(bytes, at);
   const probes = readU32(bytes, at + 4);
@@ -105,15 +105,15 @@ export function readFilter(bytes: Uint8Array, at: number, length: number): Filte
 }
 
 /** Distance between the probes of one key. Odd, so that it is never 0. */
-function stepOf(hash: number): number {
+function probeStep(hash: number): number {
   const mixed = Math.imul(hash, 0x9e3779b1);
   return ((mixed << 15) | (mixed >>> 17) | 1) >>> 0;
 }
 
 /** Returns a key's bit positions as the array that the package's `getIndexes` hook expects. */
-function bitsOf(hash: number, size: number, count: number): number[] {
+function probePositions(hash: number, size: number, count: number): number[] {
   const bits: number[] = [];
-  const step = stepOf(hash);
+  const step = probeStep(hash);
   for (let p = 0, next = hash; p < count; p++, next = (next + step) >>> 0) bits.push(next % size);
   return bits;
 }

@@ -9,7 +9,7 @@ import { codecDeflate, codecNone, codecValues } from "./format.ts";
 import { isPacked, type PackedBody, packBody, unpackBody } from "./packed-block.ts";
 
 /** Use the fastest setting, because every compaction recompresses the blocks. */
-const quick = { level: 1 };
+const deflateOptions = { level: 1 };
 
 export function codecName(codec: number): Codec {
   if (codec === codecValues) return "values";
@@ -27,14 +27,15 @@ export interface StoredBody {
 export function compress(bytes: Uint8Array, at: number, length: number, choice: Codec): StoredBody {
   if (choice === "values") {
     const body = packBody(bytes, at, length);
-    if (body !== undefined) return stored(codecValues, body);
+    if (body !== undefined) return storeBody(codecValues, body);
   } else if (choice === "deflate") {
-    const smaller = deflate(bytes, at, length);
-    if (smaller !== undefined) return stored(codecDeflate, { bytes: smaller, rawBytes: length });
+    const deflated = deflate(bytes, at, length);
+    if (deflated !== undefined)
+      return storeBody(codecDeflate, { bytes: deflated, rawBytes: length });
   }
   return { codec: codecNone, storedBytes: length, rawBytes: length };
 
-  function stored(codec: number, body: PackedBody): StoredBody {
+  function storeBody(codec: number, body: PackedBody): StoredBody {
     bytes.set(body.bytes, at);
     return { codec, storedBytes: body.bytes.length, rawBytes: body.rawBytes };
   }
@@ -46,11 +47,11 @@ export function compress(bytes: Uint8Array, at: number, length: number, choice: 
  */
 export function decompress(bytes: Uint8Array, at: number, end: number): Uint8Array | undefined {
   const rawBytes = readU32(bytes, end + 1);
-  const raw = bodyBehind(bytes, at, end, rawBytes);
+  const raw = decodeByCodec(bytes, at, end, rawBytes);
   return raw?.length === rawBytes && !isPacked(raw, 0) ? raw : undefined;
 }
 
-function bodyBehind(
+function decodeByCodec(
   bytes: Uint8Array,
   at: number,
   end: number,
@@ -62,8 +63,11 @@ function bodyBehind(
 }
 
 function deflate(bytes: Uint8Array, at: number, length: number): Uint8Array | undefined {
-  const packed = deflateRawSync(new Uint8Array(bytes.buffer, bytes.byteOffset + at, length), quick);
-  return packed.length <= length - length / 8 ? plain(packed) : undefined;
+  const packed = deflateRawSync(
+    new Uint8Array(bytes.buffer, bytes.byteOffset + at, length),
+    deflateOptions,
+  );
+  return packed.length <= length - length / 8 ? toUint8Array(packed) : undefined;
 }
 
 function inflate(
@@ -74,7 +78,7 @@ function inflate(
 ): Uint8Array | undefined {
   const packed = new Uint8Array(bytes.buffer, bytes.byteOffset + at, length);
   try {
-    return plain(inflateRawSync(packed, { maxOutputLength: rawBytes }));
+    return toUint8Array(inflateRawSync(packed, { maxOutputLength: rawBytes }));
   } catch {
     // Any zlib error means corruption. The caller reports the file and offset.
     return undefined;
@@ -82,6 +86,6 @@ function inflate(
 }
 
 /** Mixing Buffer and Uint8Array makes call sites polymorphic in V8, and therefore slower. */
-function plain(buffer: Buffer): Uint8Array {
+function toUint8Array(buffer: Buffer): Uint8Array {
   return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length);
 }

@@ -26,12 +26,12 @@ export const rawBytesMax = 2 ** 31 - 1;
 /** Largest body that supports per-value compression, which requires u16 offsets. */
 export const packableBytesMax = 64 << 10;
 /** Deflate's maximum compression ratio. Used to reject impossible uncompressed lengths. */
-const inflationMax = 1032;
+const deflateRatioMax = 1032;
 /** The index stores block offsets as u32. */
 export const dataBytesMax = 2 ** 32 - 1;
 
 /** Location and checksum of the index, filter or properties. */
-export interface Section {
+export interface MetadataSection {
   readonly at: number;
   readonly bytes: number;
   readonly checksum: number;
@@ -41,18 +41,18 @@ export interface Footer {
   readonly number: number;
   readonly hashSeed: number;
   readonly blocks: number;
-  readonly index: Section;
-  readonly filter: Section;
-  readonly properties: Section;
+  readonly index: MetadataSection;
+  readonly filter: MetadataSection;
+  readonly properties: MetadataSection;
 }
 
 /** Identifies a table by the number in its file name. */
-export interface TablePlace {
+export interface TableId {
   readonly number: number;
 }
 
 /** Writes the trailer after `length` stored bytes and returns the block's total size. */
-export function sealBlock(
+export function writeBlockTrailer(
   bytes: Uint8Array,
   at: number,
   length: number,
@@ -69,7 +69,7 @@ export function sealBlock(
 /**
  * Checks a block's checksum and trailer (included in `length`). Returns an error message, if any.
  */
-export function blockDamage(
+export function validateBlock(
   bytes: Uint8Array,
   at: number,
   length: number,
@@ -77,26 +77,26 @@ export function blockDamage(
 ): string | undefined {
   const end = at + length - trailerBytes;
   if (length <= trailerBytes) return `a block of ${length} bytes is too short`;
-  const found = checksum(bytes, at, length - 4, seed);
-  if (found !== readU32(bytes, end + 5)) return "block checksum does not match";
+  const computed = checksum(bytes, at, length - 4, seed);
+  if (computed !== readU32(bytes, end + 5)) return "block checksum does not match";
   const codec = bytes[end]!;
   const raw = readU32(bytes, end + 1);
   const stored = length - trailerBytes;
   if (codec === codecNone)
     return raw === stored ? undefined : `raw length ${raw} does not match stored length ${stored}`;
   if (codec > codecValues) return `unknown codec ${codec}`;
-  const most =
-    codec === codecValues ? packableBytesMax : Math.min(rawBytesMax, stored * inflationMax);
-  const believable = raw > 0 && raw <= most;
-  return believable ? undefined : `raw length ${raw} is impossible for ${stored} compressed bytes`;
+  const rawLimit =
+    codec === codecValues ? packableBytesMax : Math.min(rawBytesMax, stored * deflateRatioMax);
+  const isPlausible = raw > 0 && raw <= rawLimit;
+  return isPlausible ? undefined : `raw length ${raw} is impossible for ${stored} compressed bytes`;
 }
 
-export function sectionOf(
+export function checksumSection(
   bytes: Uint8Array,
   from: number,
   to: number,
   place: { number: number; offset: number },
-): Section {
+): MetadataSection {
   const seed = locationSeed(place.number, place.offset);
   return { at: place.offset, bytes: to - from, checksum: checksum(bytes, from, to - from, seed) };
 }
@@ -122,26 +122,21 @@ export function writeFooter(
 }
 
 /** Decodes the footer read from file offset `offset`. Throws CORRUPTION or FORMAT_TOO_NEW. */
-export function readFooter(
-  bytes: Uint8Array,
-  at: number,
-  place: TablePlace,
-  offset: number,
-): Footer {
-  const where = { file: tableName(place.number), offset };
+export function readFooter(bytes: Uint8Array, at: number, table: TableId, offset: number): Footer {
+  const location = { file: tableName(table.number), offset };
   for (let i = 0; i < 8; i++) {
     if (bytes[at + 68 + i] !== tableMagic.charCodeAt(i)) {
-      throw corruptionError(where, `the table does not end with ${tableMagic}`);
+      throw corruptionError(location, `the table does not end with ${tableMagic}`);
     }
   }
-  const seed = locationSeed(place.number, offset);
+  const seed = locationSeed(table.number, offset);
   if (readU32(bytes, at + 76) !== checksum(bytes, at, 76, seed)) {
-    throw corruptionError(where, "footer checksum does not match");
+    throw corruptionError(location, "footer checksum does not match");
   }
   const version = readU32(bytes, at + 64);
   if (version > tableVersion) {
-    const what = `${where.file}: table format ${version} is newer than ${tableVersion}; upgrade Everwrite`;
-    throw new EngineError("FORMAT_TOO_NEW", what, { place: where });
+    const message = `${location.file}: table format ${version} is newer than ${tableVersion}; upgrade Everwrite`;
+    throw new EngineError("FORMAT_TOO_NEW", message, { place: location });
   }
   const footer: Footer = {
     number: readU64(bytes, at),
@@ -151,8 +146,8 @@ export function readFooter(
     filter: readSection(bytes, at + 32),
     properties: readSection(bytes, at + 48),
   };
-  if (footer.number !== place.number) {
-    throw corruptionError(where, `the footer belongs to table ${footer.number}`);
+  if (footer.number !== table.number) {
+    throw corruptionError(location, `the footer belongs to table ${footer.number}`);
   }
   const { index, filter, properties } = footer;
   if (
@@ -160,7 +155,7 @@ export function readFooter(
     filter.at + filter.bytes !== properties.at ||
     properties.at + properties.bytes !== offset
   ) {
-    throw corruptionError(where, "the index, filter, properties and footer are not contiguous");
+    throw corruptionError(location, "the index, filter, properties and footer are not contiguous");
   }
   return footer;
 }
@@ -169,22 +164,22 @@ export function readFooter(
 export function checkSection(
   bytes: Uint8Array,
   at: number,
-  section: Section,
-  what: { place: TablePlace; name: string },
+  section: MetadataSection,
+  context: { place: TableId; name: string },
 ): void {
-  const seed = locationSeed(what.place.number, section.at);
+  const seed = locationSeed(context.place.number, section.at);
   if (checksum(bytes, at, section.bytes, seed) === section.checksum) return;
-  const where = { file: tableName(what.place.number), offset: section.at };
-  throw corruptionError(where, `${what.name} checksum does not match`);
+  const location = { file: tableName(context.place.number), offset: section.at };
+  throw corruptionError(location, `${context.name} checksum does not match`);
 }
 
-function writeSection(bytes: Uint8Array, at: number, section: Section): void {
+function writeSection(bytes: Uint8Array, at: number, section: MetadataSection): void {
   writeU64(bytes, at, section.at);
   writeU32(bytes, at + 8, section.bytes);
   writeU32(bytes, at + 12, section.checksum);
 }
 
-function readSection(bytes: Uint8Array, at: number): Section {
+function readSection(bytes: Uint8Array, at: number): MetadataSection {
   return {
     at: readU64(bytes, at),
     bytes: readU32(bytes, at + 8),

@@ -11,7 +11,7 @@ import { compareBytes, keyHead, readU32, sharedPrefixBytes, writeU32 } from "../
 const headerBytes = 12;
 
 /** Structured-cloneable form of an index. */
-export interface KeyIndexParts {
+export interface KeyIndexData {
   readonly bytes: Uint8Array;
   readonly prefixAt: number;
   readonly prefixLength: number;
@@ -30,17 +30,17 @@ export class KeyIndex {
   readonly #ends: Int32Array;
   readonly #heads: Float64Array;
 
-  constructor(parts: KeyIndexParts) {
-    this.count = parts.ends.length;
-    this.#bytes = parts.bytes;
-    this.#ends = parts.ends;
-    this.#prefixAt = parts.prefixAt;
-    this.#prefixLength = parts.prefixLength;
-    this.#keysAt = parts.prefixAt + parts.prefixLength;
-    this.#heads = parts.heads;
+  constructor(data: KeyIndexData) {
+    this.count = data.ends.length;
+    this.#bytes = data.bytes;
+    this.#ends = data.ends;
+    this.#prefixAt = data.prefixAt;
+    this.#prefixLength = data.prefixLength;
+    this.#keysAt = data.prefixAt + data.prefixLength;
+    this.#heads = data.heads;
   }
 
-  get parts(): KeyIndexParts {
+  get data(): KeyIndexData {
     return {
       bytes: this.#bytes,
       prefixAt: this.#prefixAt,
@@ -118,7 +118,10 @@ export class KeyIndex {
     while (low < high) {
       const middle = (low + high) >>> 1;
       const other = heads[middle]!;
-      if (other < head || (other === head && this.#side(middle, key, rest, restLength) <= 0)) {
+      if (
+        other < head ||
+        (other === head && this.#compareSuffix(middle, key, rest, restLength) <= 0)
+      ) {
         low = middle + 1;
       } else {
         high = middle;
@@ -127,7 +130,7 @@ export class KeyIndex {
     return low - 1;
   }
 
-  #side(i: number, key: Uint8Array, at: number, length: number): number {
+  #compareSuffix(i: number, key: Uint8Array, at: number, length: number): number {
     const from = i === 0 ? 0 : this.#ends[i - 1]!;
     const ownLength = this.#ends[i]! - from;
     return compareBytes(this.#bytes, this.#keysAt + from, ownLength, key, at, length);

@@ -8,27 +8,32 @@ import { readU32, writeU32 } from "../base/bytes.ts";
 import { tableName } from "../base/file-names.ts";
 import { type Disk, type DiskFile, readFully, readFullySync } from "../env/disk.ts";
 import { corruptionError, EngineError, isEngineError } from "../errors.ts";
-import { type Filter, filterHeaderBytes, readFilter, writeFilter } from "./bloom-filter.ts";
+import { filterHeaderBytes, readFilter, type TableFilter, writeFilter } from "./bloom-filter.ts";
 import {
   checkSection,
+  checksumSection,
   type Footer,
   footerBytes,
   readFooter,
-  sectionOf,
-  type TablePlace,
+  type TableId,
   trailerBytes,
   writeFooter,
 } from "./format.ts";
-import { encodeKeyIndex, KeyIndex, type KeyIndexParts } from "./key-index.ts";
-import { decodeProperties, encodeProperties, metaOf, type Properties } from "./properties.ts";
-import type { TableMeta } from "./table-info.ts";
+import { encodeKeyIndex, KeyIndex, type KeyIndexData } from "./key-index.ts";
+import {
+  decodeProperties,
+  encodeProperties,
+  type TableProperties,
+  toTableInfo,
+} from "./properties.ts";
+import type { TableInfo } from "./table-info.ts";
 
-export interface Tail {
+export interface TableMetadata {
   readonly index: KeyIndex;
   /** Offset of each block, and the end of the last. */
   readonly offsets: Uint32Array;
-  readonly filter: Filter;
-  readonly properties: Properties;
+  readonly filter: TableFilter;
+  readonly properties: TableProperties;
   readonly hashSeed: number;
   /** File offset of the footer. */
   readonly footerAt: number;
@@ -41,48 +46,48 @@ export interface Tail {
  * wrote the table decodes it. On the main thread, decoding ran too rarely for V8 to optimize and
  * blocked the event loop for several milliseconds per table.
  */
-export interface PlainTail extends Omit<Tail, "index"> {
-  readonly index: KeyIndexParts;
+export interface CloneableMetadata extends Omit<TableMetadata, "index"> {
+  readonly index: KeyIndexData;
 }
 
 /** Metadata of newly written tables, by file number. */
-export type Tails = ReadonlyMap<number, PlainTail>;
+export type MetadataByTable = ReadonlyMap<number, CloneableMetadata>;
 
 /** A newly written table, with its metadata so that opening it needs no read. */
 export interface BuiltTable {
-  readonly meta: TableMeta;
-  readonly tail: PlainTail;
+  readonly meta: TableInfo;
+  readonly metadata: CloneableMetadata;
 }
 
 /** Encodes the metadata into a SharedArrayBuffer. `metadataAt` is its file offset. */
-export function encodeTail(
-  tailAt: number,
-  parts: {
+export function encodeMetadata(
+  metadataAt: number,
+  contents: {
     readonly number: number;
     readonly hashSeed: number;
     /** File offset of each block. */
     readonly offsets: readonly number[];
     readonly firstKeys: readonly Uint8Array[];
-    readonly filter: Filter;
-    readonly properties: Properties;
+    readonly filter: TableFilter;
+    readonly properties: TableProperties;
   },
 ): Uint8Array {
-  const { number, hashSeed, offsets, filter } = parts;
-  const keys = encodeKeyIndex(parts.firstKeys);
-  const properties = encodeProperties(parts.properties);
+  const { number, hashSeed, offsets, filter } = contents;
+  const keys = encodeKeyIndex(contents.firstKeys);
+  const properties = encodeProperties(contents.properties);
   const filterAt = 4 * (offsets.length + 1) + keys.length;
   const propertiesAt = filterAt + filterHeaderBytes + filter.bits.length;
   const footerAt = propertiesAt + properties.length;
-  const tail = new Uint8Array(new SharedArrayBuffer(footerAt + footerBytes));
+  const encoded = new Uint8Array(new SharedArrayBuffer(footerAt + footerBytes));
   offsets.forEach((offset, i) => {
-    writeU32(tail, 4 * i, offset);
+    writeU32(encoded, 4 * i, offset);
   });
-  writeU32(tail, 4 * offsets.length, tailAt);
-  tail.set(keys, 4 * (offsets.length + 1));
-  writeFilter(tail, filterAt, filter);
-  tail.set(properties, propertiesAt);
+  writeU32(encoded, 4 * offsets.length, metadataAt);
+  encoded.set(keys, 4 * (offsets.length + 1));
+  writeFilter(encoded, filterAt, filter);
+  encoded.set(properties, propertiesAt);
   const section = (from: number, to: number) =>
-    sectionOf(tail, from, to, { number, offset: tailAt + from });
+    checksumSection(encoded, from, to, { number, offset: metadataAt + from });
   const footer: Footer = {
     number,
     hashSeed,
@@ -91,66 +96,70 @@ export function encodeTail(
     filter: section(filterAt, propertiesAt),
     properties: section(propertiesAt, footerAt),
   };
-  writeFooter(tail, footerAt, footer, tailAt + footerAt);
-  return tail;
+  writeFooter(encoded, footerAt, footer, metadataAt + footerAt);
+  return encoded;
 }
 
 /** Verifies and decodes the bytes from file offset `metadataAt` to the end of the file. */
-export function decodeTail(tail: Uint8Array, tailAt: number, place: TablePlace): Tail {
-  const footerAt = tail.length - footerBytes;
-  const footer = readFooter(tail, footerAt, place, tailAt + footerAt);
+export function decodeMetadata(
+  encoded: Uint8Array,
+  metadataAt: number,
+  place: TableId,
+): TableMetadata {
+  const footerAt = encoded.length - footerBytes;
+  const footer = readFooter(encoded, footerAt, place, metadataAt + footerAt);
   const file = tableName(place.number);
-  const refuse = (offset: number, what: string) => corruptionError({ file, offset }, what);
-  if (footer.index.at !== tailAt)
-    throw refuse(tailAt, "the index is not at the start of the table metadata");
-  checkSection(tail, 0, footer.index, { place, name: "index" });
-  const filterAt = footer.filter.at - tailAt;
-  checkSection(tail, filterAt, footer.filter, { place, name: "filter" });
-  const propertiesAt = footer.properties.at - tailAt;
-  checkSection(tail, propertiesAt, footer.properties, { place, name: "properties" });
+  const corruptAt = (offset: number, problem: string) => corruptionError({ file, offset }, problem);
+  if (footer.index.at !== metadataAt)
+    throw corruptAt(metadataAt, "the index is not at the start of the table metadata");
+  checkSection(encoded, 0, footer.index, { place, name: "index" });
+  const filterAt = footer.filter.at - metadataAt;
+  checkSection(encoded, filterAt, footer.filter, { place, name: "filter" });
+  const propertiesAt = footer.properties.at - metadataAt;
+  checkSection(encoded, propertiesAt, footer.properties, { place, name: "properties" });
 
-  const offsets = readOffsets(tail, footer);
-  if (typeof offsets === "string") throw refuse(tailAt, offsets);
+  const offsets = readOffsets(encoded, footer);
+  if (typeof offsets === "string") throw corruptAt(metadataAt, offsets);
   const keysAt = 4 * offsets.length;
-  const index = KeyIndex.read(tail, keysAt, footer.index.bytes - keysAt);
-  if (typeof index === "string") throw refuse(tailAt, index);
+  const index = KeyIndex.read(encoded, keysAt, footer.index.bytes - keysAt);
+  if (typeof index === "string") throw corruptAt(metadataAt, index);
   if (index.count !== footer.blocks)
-    throw refuse(tailAt, "the index and the footer have different block counts");
-  const filter = readFilter(tail, filterAt, footer.filter.bytes);
-  if (typeof filter === "string") throw refuse(footer.filter.at, filter);
-  const properties = decodeProperties(tail, propertiesAt, footer.properties.bytes);
-  if (typeof properties === "string") throw refuse(footer.properties.at, properties);
-  const bytes = tailAt + tail.length;
+    throw corruptAt(metadataAt, "the index and the footer have different block counts");
+  const filter = readFilter(encoded, filterAt, footer.filter.bytes);
+  if (typeof filter === "string") throw corruptAt(footer.filter.at, filter);
+  const properties = decodeProperties(encoded, propertiesAt, footer.properties.bytes);
+  if (typeof properties === "string") throw corruptAt(footer.properties.at, properties);
+  const bytes = metadataAt + encoded.length;
   const { hashSeed } = footer;
-  return { index, offsets, filter, properties, hashSeed, footerAt: tailAt + footerAt, bytes };
+  return { index, offsets, filter, properties, hashSeed, footerAt: metadataAt + footerAt, bytes };
 }
 
 /** Reads and verifies a table's metadata. Throws CORRUPTION or the disk's error. */
-export function readTail(file: DiskFile, place: TablePlace): Tail {
-  const steps = tailSteps(file.bytesSync(), place);
-  for (let got = 0; ; ) {
-    const step = steps.next(got);
+export function readMetadata(file: DiskFile, place: TableId): TableMetadata {
+  const steps = readMetadataSteps(file.bytesSync(), place);
+  for (let bytesRead = 0; ; ) {
+    const step = steps.next(bytesRead);
     if (step.done === true) return step.value;
     const { target, at } = step.value;
-    got = readFullySync(file, target, 0, target.length, at);
+    bytesRead = readFullySync(file, target, 0, target.length, at);
   }
 }
 
-export async function readTailSlowly(file: DiskFile, place: TablePlace): Promise<Tail> {
-  const steps = tailSteps(file.bytesSync(), place);
-  for (let got = 0; ; ) {
-    const step = steps.next(got);
+export async function readMetadataAsync(file: DiskFile, place: TableId): Promise<TableMetadata> {
+  const steps = readMetadataSteps(file.bytesSync(), place);
+  for (let bytesRead = 0; ; ) {
+    const step = steps.next(bytesRead);
     if (step.done === true) return step.value;
     const { target, at } = step.value;
-    got = await readFully(file, target, target.length, at);
+    bytesRead = await readFully(file, target, target.length, at);
   }
 }
 
 /** Shared by the sync and async readers: yields read requests and receives the byte counts. */
-function* tailSteps(
+function* readMetadataSteps(
   bytes: number,
-  place: TablePlace,
-): Generator<{ readonly target: Uint8Array; readonly at: number }, Tail, number> {
+  place: TableId,
+): Generator<{ readonly target: Uint8Array; readonly at: number }, TableMetadata, number> {
   const name = tableName(place.number);
   const footerAt = bytes - footerBytes;
   const end = new Uint8Array(footerBytes);
@@ -160,22 +169,22 @@ function* tailSteps(
       `a file of ${bytes} bytes is too short to be a table`,
     );
   }
-  const tailAt = readFooter(end, 0, place, footerAt).index.at;
-  if (tailAt > footerAt) {
+  const metadataAt = readFooter(end, 0, place, footerAt).index.at;
+  if (metadataAt > footerAt) {
     throw corruptionError({ file: name, offset: footerAt }, "the index offset is past the footer");
   }
-  const tail = new Uint8Array(bytes - tailAt);
-  if ((yield { target: tail, at: tailAt }) !== tail.length) {
+  const encoded = new Uint8Array(bytes - metadataAt);
+  if ((yield { target: encoded, at: metadataAt }) !== encoded.length) {
     throw corruptionError(
-      { file: name, offset: tailAt },
+      { file: name, offset: metadataAt },
       "unexpected end of file in the table metadata",
     );
   }
-  return decodeTail(tail, tailAt, place);
+  return decodeMetadata(encoded, metadataAt, place);
 }
 
 /** Decodes the metadata from a buffer that holds the entire table file. */
-export function decodeWholeTable(bytes: Uint8Array, place: TablePlace): Tail {
+export function decodeMetadataFromFile(bytes: Uint8Array, place: TableId): TableMetadata {
   const file = tableName(place.number);
   const footerAt = bytes.length - footerBytes;
   if (footerAt < 0)
@@ -183,11 +192,11 @@ export function decodeWholeTable(bytes: Uint8Array, place: TablePlace): Tail {
       { file, offset: 0 },
       `a file of ${bytes.length} bytes is too short to be a table`,
     );
-  const tailAt = readFooter(bytes, footerAt, place, footerAt).index.at;
-  if (tailAt > footerAt) {
+  const metadataAt = readFooter(bytes, footerAt, place, footerAt).index.at;
+  if (metadataAt > footerAt) {
     throw corruptionError({ file, offset: footerAt }, "the index offset is past the footer");
   }
-  return decodeTail(bytes.subarray(tailAt), tailAt, place);
+  return decodeMetadata(bytes.subarray(metadataAt), metadataAt, place);
 }
 
 /** Opens a table file. A missing file is corruption, because the manifest lists it. */
@@ -198,7 +207,7 @@ export function openTableFile(disk: Disk, path: string, number: number): DiskFil
     if ((cause as { code?: unknown }).code === "ENOENT") {
       throw corruptionError({ file: tableName(number) }, "the table is missing");
     }
-    throw readFailure(number, 0, cause);
+    throw tableReadError(number, 0, cause);
   }
 }
 
@@ -207,33 +216,37 @@ export function describeTable(options: {
   readonly disk: Disk;
   readonly path: string;
   readonly number: number;
-}): { readonly meta: TableMeta; readonly hashSeed: number; readonly properties: Properties } {
+}): { readonly meta: TableInfo; readonly hashSeed: number; readonly properties: TableProperties } {
   const file = openTableFile(options.disk, options.path, options.number);
   try {
-    const { bytes, hashSeed, properties } = readTail(file, options);
-    return { meta: metaOf(properties, { number: options.number, bytes }), hashSeed, properties };
+    const { bytes, hashSeed, properties } = readMetadata(file, options);
+    return {
+      meta: toTableInfo(properties, { number: options.number, bytes }),
+      hashSeed,
+      properties,
+    };
   } catch (cause) {
-    throw readFailure(options.number, 0, cause);
+    throw tableReadError(options.number, 0, cause);
   } finally {
     file.closeSync();
   }
 }
 
 /** Wraps a system error as an IO error. Engine errors are returned unchanged. */
-export function readFailure(number: number, offset: number, cause: unknown): EngineError {
+export function tableReadError(number: number, offset: number, cause: unknown): EngineError {
   if (isEngineError(cause)) return cause;
   const reason = cause instanceof Error ? cause.message : String(cause);
   const file = tableName(number);
-  const what = `cannot read ${file} at byte ${offset}: ${reason}`;
-  return new EngineError("IO", what, { cause, applied: "no", place: { file, offset } });
+  const problem = `cannot read ${file} at byte ${offset}: ${reason}`;
+  return new EngineError("IO", problem, { cause, applied: "no", place: { file, offset } });
 }
 
-function readOffsets(tail: Uint8Array, footer: Footer): Uint32Array | string {
+function readOffsets(encoded: Uint8Array, footer: Footer): Uint32Array | string {
   const { blocks, index } = footer;
   if (blocks === 0) return "the table has no blocks";
   if (4 * (blocks + 1) > index.bytes) return `the index is too short for ${blocks} blocks`;
   const offsets = new Uint32Array(blocks + 1);
-  for (let i = 0; i <= blocks; i++) offsets[i] = readU32(tail, 4 * i);
+  for (let i = 0; i <= blocks; i++) offsets[i] = readU32(encoded, 4 * i);
   if (offsets[0] !== 0 || offsets[blocks] !== index.at)
     return "block offsets do not cover the data section";
   for (let i = 0; i < blocks; i++) {

@@ -11,27 +11,27 @@ import { kindExpiring } from "../base/cursor.ts";
 import type { LookupResult } from "../base/lookup-result.ts";
 import {
   bodyHeaderBytes,
-  damaged,
   emptyEntryView,
-  entriesAt,
   entryAt,
+  firstEntryOffset,
   flagPacked,
   flagSequences,
   flagWide,
   kindBits,
+  malformed,
   packedBit,
   readEntry,
-  referringBit,
+  usesReferenceBit,
 } from "./block.ts";
 import { packableBytesMax } from "./format.ts";
 import {
-  learnReference,
-  pack,
-  packed,
+  copyToPacked,
+  copyToRaw,
+  indexReference,
+  packedBuffer,
   packValue,
-  plain,
-  type Reference,
-  unpack,
+  type ReferenceValue,
+  rawBuffer,
   unpackValue,
 } from "./value-compression.ts";
 
@@ -39,10 +39,10 @@ import {
  * Compaction copies a packed value unchanged only if it saves fewer than 3 bytes per stored byte
  * and blocks are at most 16 KiB. This keeps the unpacked block within the 64 KiB limit.
  */
-const keptRatioMax = 3;
-export const keepingBlockBytesMax = packableBytesMax / (keptRatioMax + 1);
+const passThroughRatioMax = 3;
+export const passThroughBlockBytesMax = packableBytesMax / (passThroughRatioMax + 1);
 const entry = emptyEntryView();
-const reference: Reference = { at: 0, end: 0, isUsed: false };
+const reference: ReferenceValue = { at: 0, end: 0, isUsed: false };
 
 export interface PackedBody {
   /** Valid until the next pack or unpack call. */
@@ -58,45 +58,47 @@ export interface PackedBody {
 export function packBody(bytes: Uint8Array, at: number, length: number): PackedBody | undefined {
   const flags = bytes[at + 6]!;
   if (length > packableBytesMax || (flags & flagWide) !== 0) return undefined;
-  plain.set(new Uint8Array(bytes.buffer, bytes.byteOffset + at, length));
-  const n = readU32(plain, 0);
+  rawBuffer.set(new Uint8Array(bytes.buffer, bytes.byteOffset + at, length));
+  const n = readU32(rawBuffer, 0);
   const offsetsAt = bodyHeaderBytes + n;
-  const first = offsetsAt + 2 * n + readU16(plain, 4);
-  pack(0, 0, first);
-  packed[6] = flags | flagPacked;
-  const firstEnd = readEntry(plain, first, flags, entry);
+  const first = offsetsAt + 2 * n + readU16(rawBuffer, 4);
+  copyToPacked(0, 0, first);
+  packedBuffer[6] = flags | flagPacked;
+  const firstEnd = readEntry(rawBuffer, first, flags, entry);
   const hasReference = n > 1 && entry.kind < packedBit;
   reference.at = entry.valueAt;
   reference.end = hasReference ? firstEnd : entry.valueAt;
-  learnReference(reference);
+  indexReference(reference);
   let rawBytes = length;
   let next = first;
   for (let i = 0, from = first; i < n; i++) {
-    writeU16(packed, offsetsAt + 2 * i, next);
-    const end = readEntry(plain, from, flags, entry);
-    if (entry.kind >= packedBit) rawBytes += savedBytes(plain, entry.valueAt, entry.valueLength);
+    writeU16(packedBuffer, offsetsAt + 2 * i, next);
+    const end = readEntry(rawBuffer, from, flags, entry);
+    if (entry.kind >= packedBit)
+      rawBytes += savedBytes(rawBuffer, entry.valueAt, entry.valueLength);
     next = packEntry(from, end, flags, next, i > 0 || !hasReference);
     from = end;
   }
   if (rawBytes === length && next > length - length / 8) return undefined;
-  return { bytes: packed.subarray(0, next), rawBytes };
+  return { bytes: packedBuffer.subarray(0, next), rawBytes };
 }
 
 /** Packs `rawBuffer[from, end)`, already decoded into `entry`, to `packedBuffer` at `to`. */
 function packEntry(from: number, end: number, flags: number, to: number, mayPack: boolean): number {
   const { kind, valueAt } = entry;
-  const room = packableBytesMax;
-  const packedEnd = mayPack && kind < packedBit ? packValue(valueAt, end, reference, room) : room;
-  if (packedEnd === room) {
-    pack(from, to, end - from);
+  const scratchAt = packableBytesMax;
+  const packedEnd =
+    mayPack && kind < packedBit ? packValue(valueAt, end, reference, scratchAt) : scratchAt;
+  if (packedEnd === scratchAt) {
+    copyToPacked(from, to, end - from);
     return to + end - from;
   }
-  const length = packedEnd - room;
-  packed[to] = kind | packedBit | (reference.isUsed ? referringBit : 0);
-  let next = writeVarint(packed, to + 1, entry.suffixLength);
-  next = writeVarint(packed, next, length);
-  for (let i = behindLengths(flags); i < valueAt; i++) packed[next++] = plain[i]!;
-  packed.copyWithin(next, room, packedEnd);
+  const length = packedEnd - scratchAt;
+  packedBuffer[to] = kind | packedBit | (reference.isUsed ? usesReferenceBit : 0);
+  let next = writeVarint(packedBuffer, to + 1, entry.suffixLength);
+  next = writeVarint(packedBuffer, next, length);
+  for (let i = offsetAfterLengths(flags); i < valueAt; i++) packedBuffer[next++] = rawBuffer[i]!;
+  packedBuffer.copyWithin(next, scratchAt, packedEnd);
   return next + length;
 }
 
@@ -118,79 +120,86 @@ export function unpackBody(
   bytes: Uint8Array,
   at: number,
   end: number,
-  keeps: boolean,
+  keepsPacked: boolean,
 ): Uint8Array | undefined {
   const length = end - at;
-  if (length > packableBytesMax || entriesAt(bytes, at, end) === damaged) return undefined;
-  packed.set(new Uint8Array(bytes.buffer, bytes.byteOffset + at, length));
-  const n = readU32(packed, 0);
-  const flags = packed[6]!;
+  if (length > packableBytesMax || firstEntryOffset(bytes, at, end) === malformed) return undefined;
+  packedBuffer.set(new Uint8Array(bytes.buffer, bytes.byteOffset + at, length));
+  const n = readU32(packedBuffer, 0);
+  const flags = packedBuffer[6]!;
   const offsetsAt = bodyHeaderBytes + n;
-  const first = offsetsAt + 2 * n + readU16(packed, 4);
+  const first = offsetsAt + 2 * n + readU16(packedBuffer, 4);
   if ((flags & flagWide) !== 0 || first >= length) return undefined;
-  unpack(0, 0, first);
-  if (!keeps) plain[6] = flags & ~flagPacked;
+  copyToRaw(0, 0, first);
+  if (!keepsPacked) rawBuffer[6] = flags & ~flagPacked;
   reference.at = 0;
   reference.end = 0;
   let next = first;
   for (let i = 0, from = first; i < n; i++) {
-    if (readU16(packed, offsetsAt + 2 * i) !== from) return undefined;
-    writeU16(plain, offsetsAt + 2 * i, next);
-    const entryEnd = readEntry(packed, from, flags, entry);
+    if (readU16(packedBuffer, offsetsAt + 2 * i) !== from) return undefined;
+    writeU16(rawBuffer, offsetsAt + 2 * i, next);
+    const entryEnd = readEntry(packedBuffer, from, flags, entry);
     if (entryEnd > length) return undefined;
-    next = unpackEntry(from, entryEnd, flags, next, keeps);
-    if (next === damaged) return undefined;
+    next = unpackEntry(from, entryEnd, flags, next, keepsPacked);
+    if (next === malformed) return undefined;
     if (i === 0 && entry.kind < packedBit) {
       reference.at = next - entry.valueLength;
       reference.end = next;
     }
     from = entryEnd;
   }
-  return plain.subarray(0, next);
+  return rawBuffer.subarray(0, next);
 }
 
 /** Unpacks `packedBuffer[from, end)`, already decoded into `entry`, to `rawBuffer` at `to`. */
-function unpackEntry(from: number, end: number, flags: number, to: number, keeps: boolean): number {
+function unpackEntry(
+  from: number,
+  end: number,
+  flags: number,
+  to: number,
+  keepsPacked: boolean,
+): number {
   const { kind, suffixLength, valueAt, valueLength } = entry;
-  const saved = kind < packedBit ? 0 : savedBytes(packed, valueAt, valueLength);
-  const mayKeep = keeps && (kind & referringBit) === 0 && saved < keptRatioMax * valueLength;
-  const stays = kind < packedBit || mayKeep;
-  if (to + end - from + (stays ? 0 : saved) > packableBytesMax) return damaged;
-  if (stays) {
-    unpack(from, to, end - from);
+  const saved = kind < packedBit ? 0 : savedBytes(packedBuffer, valueAt, valueLength);
+  const mayKeep =
+    keepsPacked && (kind & usesReferenceBit) === 0 && saved < passThroughRatioMax * valueLength;
+  const isCopiedUnchanged = kind < packedBit || mayKeep;
+  if (to + end - from + (isCopiedUnchanged ? 0 : saved) > packableBytesMax) return malformed;
+  if (isCopiedUnchanged) {
+    copyToRaw(from, to, end - from);
     return to + end - from;
   }
-  plain[to] = kind & kindBits;
-  let next = writeVarint(plain, to + 1, suffixLength);
-  next = writeVarint(plain, next, readVarint(packed, valueAt));
-  for (let i = behindLengths(flags); i < valueAt; i++) plain[next++] = packed[i]!;
+  rawBuffer[to] = kind & kindBits;
+  let next = writeVarint(rawBuffer, to + 1, suffixLength);
+  next = writeVarint(rawBuffer, next, readVarint(packedBuffer, valueAt));
+  for (let i = offsetAfterLengths(flags); i < valueAt; i++) rawBuffer[next++] = packedBuffer[i]!;
   return unpackValue(valueAt, end, reference, next);
 }
 
 /** Unpacks the value that `searchBlock` found in the body at `at`. Returns false if malformed. */
-export function unpackFound(found: LookupResult, bytes: Uint8Array, at: number): boolean {
+export function unpackLookupResult(found: LookupResult, bytes: Uint8Array, at: number): boolean {
   if (!isPacked(bytes, at) || found.length > packableBytesMax) return false;
   let length = 0;
-  if ((found.kind & referringBit) !== 0) {
+  if ((found.kind & usesReferenceBit) !== 0) {
     const first = entryAt(bytes, at, readU32(bytes, at), 0);
     const firstEnd = readEntry(bytes, first, bytes[at + 6]!, entry);
     length = entry.valueLength;
     if (!(firstEnd <= bytes.length && length + found.length <= packableBytesMax)) return false;
-    plain.set(new Uint8Array(bytes.buffer, bytes.byteOffset + entry.valueAt, length));
+    rawBuffer.set(new Uint8Array(bytes.buffer, bytes.byteOffset + entry.valueAt, length));
   }
-  packed.set(new Uint8Array(bytes.buffer, bytes.byteOffset + found.at, found.length));
+  packedBuffer.set(new Uint8Array(bytes.buffer, bytes.byteOffset + found.at, found.length));
   reference.at = 0;
   reference.end = length;
   const end = unpackValue(0, found.length, reference, length);
-  found.bytes = plain;
+  found.bytes = rawBuffer;
   found.at = length;
   found.length = end - length;
   found.kind &= kindBits;
-  return end !== damaged;
+  return end !== malformed;
 }
 
 /** Returns the offset just after the two length varints of `entry`. */
-function behindLengths(flags: number): number {
+function offsetAfterLengths(flags: number): number {
   const sequenceBytes = (flags & flagSequences) === 0 ? 0 : 6;
   const expiryBytes = (entry.kind & kindBits) === kindExpiring ? 6 : 0;
   return entry.suffixAt - sequenceBytes - expiryBytes;

@@ -3,9 +3,9 @@
  * There is no creation timestamp, so identical inputs produce identical files.
  */
 import { tableVersion } from "./format.ts";
-import type { TableMeta } from "./table-info.ts";
+import type { TableInfo } from "./table-info.ts";
 
-export interface Properties {
+export interface TableProperties {
   /** The level that the table was written for. A trivial move does not update it. */
   readonly level: number;
   readonly entries: number;
@@ -24,7 +24,7 @@ export interface Properties {
   readonly rawBytes: number;
 }
 
-const numbers = [
+const numericFields = [
   "level",
   "entries",
   "tombstones",
@@ -39,9 +39,9 @@ const numbers = [
   "rawBytes",
 ] as const;
 
-export function encodeProperties(properties: Properties): Uint8Array {
+export function encodeProperties(properties: TableProperties): Uint8Array {
   const fields: Record<string, number | string> = { formatVersion: tableVersion };
-  for (const name of numbers) fields[name] = properties[name];
+  for (const name of numericFields) fields[name] = properties[name];
   fields["smallest"] = base64(properties.smallest);
   fields["largest"] = base64(properties.largest);
   return new Uint8Array(Buffer.from(JSON.stringify(fields), "latin1"));
@@ -52,7 +52,7 @@ export function decodeProperties(
   bytes: Uint8Array,
   at: number,
   length: number,
-): Properties | string {
+): TableProperties | string {
   let parsed: unknown;
   try {
     const view = Buffer.from(bytes.buffer, bytes.byteOffset + at, length);
@@ -62,7 +62,7 @@ export function decodeProperties(
   }
   if (typeof parsed !== "object" || parsed === null) return "properties are not an object";
   const fields = new Map<string, unknown>(Object.entries(parsed));
-  for (const name of numbers) {
+  for (const name of numericFields) {
     const value = fields.get(name);
     if (!Number.isSafeInteger(value) || (value as number) < 0)
       return `property ${name} is not a non-negative integer`;
@@ -71,7 +71,7 @@ export function decodeProperties(
   const largest = fields.get("largest");
   if (typeof smallest !== "string" || typeof largest !== "string")
     return "property smallest or largest is missing";
-  const count = (name: (typeof numbers)[number]): number => fields.get(name) as number;
+  const count = (name: (typeof numericFields)[number]): number => fields.get(name) as number;
   return {
     level: count("level"),
     entries: count("entries"),
@@ -91,10 +91,10 @@ export function decodeProperties(
 }
 
 /** Builds a table's manifest entry from its properties. */
-export function metaOf(
-  properties: Properties,
+export function toTableInfo(
+  properties: TableProperties,
   file: { readonly number: number; readonly bytes: number },
-): TableMeta {
+): TableInfo {
   const { rawBytes } = properties;
   return {
     number: file.number,

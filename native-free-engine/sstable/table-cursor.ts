@@ -6,12 +6,12 @@
 import { atEnd, atEntry, blocked, type Cursor } from "../base/cursor.ts";
 import { newLookupResult } from "../base/lookup-result.ts";
 import type { EngineError } from "../errors.ts";
-import { damaged, packedBit } from "./block.ts";
-import { addToOwn, type Body, ownBody } from "./block-body.ts";
+import { malformed, packedBit } from "./block.ts";
+import { appendToSlab, type BlockBody, copyBody } from "./block-body.ts";
 import { BlockColumns } from "./block-columns.ts";
-import type { BlockReader, Run } from "./block-reader.ts";
+import type { BlockRange, BlockReader } from "./block-reader.ts";
 import type { KeyIndex } from "./key-index.ts";
-import { isPacked, unpackFound } from "./packed-block.ts";
+import { isPacked, unpackLookupResult } from "./packed-block.ts";
 
 const readAheadBytes = 128 << 10;
 /**
@@ -24,11 +24,11 @@ const spareColumnsMax = 256;
 const noColumns = new BlockColumns();
 const noBytes = new Uint8Array(0);
 /** Reused when decompressing a single value. */
-const lone = newLookupResult();
-const aheadMax = 1 << 16;
+const scratchValue = newLookupResult();
+const readAheadBlocksMax = 1 << 16;
 
 /** How to position the cursor within a block. */
-type Target = "first" | "last" | "seek" | "below" | "belowOrEqual";
+type SeekTarget = "first" | "last" | "seek" | "below" | "belowOrEqual";
 
 export interface TableCursorOptions {
   /** All keys that will be compared share this many leading bytes. */
@@ -55,16 +55,16 @@ export class TableCursor implements Cursor {
   readonly #skip: number;
   readonly #mayRead: () => boolean;
   #columns = noColumns;
-  #i = 0;
+  #entryIndex = 0;
   /** Index of the block in `#columns`, or -1. */
   #block = -1;
   /** Offset of the current block's body if its values are packed, otherwise -1. */
   #packedAt = -1;
-  #run: Run | undefined;
-  #ahead = 1;
+  #bufferedRange: BlockRange | undefined;
+  #readAheadBlocks = 1;
   /** The seek in progress, saved so that `load` can resume it. */
-  #goal = 0;
-  #target: Target = "first";
+  #targetBlock = 0;
+  #target: SeekTarget = "first";
   #key: Uint8Array = noBytes;
   #keyAt = 0;
   #keyLength = 0;
@@ -79,58 +79,58 @@ export class TableCursor implements Cursor {
   }
 
   first(): void {
-    this.#jump(0, "first");
+    this.#seekToBlock(0, "first");
   }
 
   last(): void {
-    this.#jump(this.#reader.count - 1, "last");
+    this.#seekToBlock(this.#reader.count - 1, "last");
   }
 
   seek(key: Uint8Array, at: number, length: number): void {
-    this.#note(key, at, length);
-    this.#jump(Math.max(0, this.#index.floor(key, at, length)), "seek");
+    this.#setSeekKey(key, at, length);
+    this.#seekToBlock(Math.max(0, this.#index.floor(key, at, length)), "seek");
   }
 
   seekBelow(key: Uint8Array, at: number, length: number, orEqual: boolean): void {
-    this.#note(key, at, length);
-    this.#jump(this.#index.floor(key, at, length), orEqual ? "belowOrEqual" : "below");
+    this.#setSeekKey(key, at, length);
+    this.#seekToBlock(this.#index.floor(key, at, length), orEqual ? "belowOrEqual" : "below");
   }
 
   next(): void {
     if (this.state !== atEntry) return;
-    const i = this.#i + 1;
+    const i = this.#entryIndex + 1;
     if (i < this.#columns.n) {
-      if (this.#packedAt >= 0) this.#unpack();
-      this.#show(i);
+      if (this.#packedAt >= 0) this.#unpackCurrentBlock();
+      this.#setCurrentEntry(i);
     } else {
-      this.#go(this.#block + 1, "first");
+      this.#moveTo(this.#block + 1, "first");
     }
   }
 
   previous(): void {
     if (this.state !== atEntry) return;
-    const i = this.#i - 1;
+    const i = this.#entryIndex - 1;
     if (i >= 0) {
-      if (this.#packedAt >= 0) this.#unpack();
-      this.#show(i);
+      if (this.#packedAt >= 0) this.#unpackCurrentBlock();
+      this.#setCurrentEntry(i);
     } else {
-      this.#go(this.#block - 1, "last");
+      this.#moveTo(this.#block - 1, "last");
     }
   }
 
   async load(): Promise<void> {
     while (this.state === blocked && !this.#closed) {
-      const block = this.#goal;
-      if (this.#ahead === 1) {
-        const body = await this.#reader.load(block);
-        if (!this.#closed) this.#decode(block, this.#whole(body, block));
+      const block = this.#targetBlock;
+      if (this.#readAheadBlocks === 1) {
+        const body = await this.#reader.fetchAsync(block);
+        if (!this.#closed) this.#decode(block, this.#ensureUnpacked(body, block));
       } else {
-        const { first, end } = this.#stretch(block);
-        const run = await this.#reader.loadRun(first, end);
-        if (!this.#closed) this.#run = run;
+        const { first, end } = this.#readAheadRange(block);
+        const range = await this.#reader.readRangeAsync(first, end);
+        if (!this.#closed) this.#bufferedRange = range;
       }
-      this.#ahead = Math.min(2 * this.#ahead, aheadMax);
-      this.#go(block, this.#target);
+      this.#readAheadBlocks = Math.min(2 * this.#readAheadBlocks, readAheadBlocksMax);
+      this.#moveTo(block, this.#target);
     }
   }
 
@@ -138,37 +138,37 @@ export class TableCursor implements Cursor {
     if (this.#closed) return;
     this.#closed = true;
     this.state = atEnd;
-    this.#run = undefined;
-    this.#dropColumns();
+    this.#bufferedRange = undefined;
+    this.#releaseColumns();
     this.#reader.release();
   }
 
-  #note(key: Uint8Array, at: number, length: number): void {
+  #setSeekKey(key: Uint8Array, at: number, length: number): void {
     this.#key = key;
     this.#keyAt = at;
     this.#keyLength = length;
   }
 
   /** Seeks non-sequentially, which resets read-ahead. */
-  #jump(block: number, target: Target): void {
-    this.#ahead = 1;
-    this.#go(block, target);
+  #seekToBlock(block: number, target: SeekTarget): void {
+    this.#readAheadBlocks = 1;
+    this.#moveTo(block, target);
   }
 
-  #go(from: number, to: Target): void {
+  #moveTo(from: number, to: SeekTarget): void {
     let block = from;
     let target = to;
     while (!this.#closed && block >= 0 && block < this.#reader.count) {
-      this.#goal = block;
+      this.#targetBlock = block;
       this.#target = target;
-      if (!this.#enter(block)) {
-        this.#wait();
+      if (!this.#tryLoadBlock(block)) {
+        this.#suspendSeek();
         return;
       }
-      const i = this.#place(target);
+      const i = this.#findEntryIndex(target);
       if (i >= 0 && i < this.#columns.n) {
-        this.#show(i);
-        if (this.kind >= packedBit) this.#showValue(i);
+        this.#setCurrentEntry(i);
+        if (this.kind >= packedBit) this.#unpackCurrentValue(i);
         return;
       }
       block += i < 0 ? -1 : 1;
@@ -178,109 +178,113 @@ export class TableCursor implements Cursor {
   }
 
   /** Blocks the cursor until `load`. Copies the seek key, since the caller may reuse its buffer. */
-  #wait(): void {
+  #suspendSeek(): void {
     this.state = blocked;
     if (this.#target === "first" || this.#target === "last") return;
     const at = this.#keyAt;
-    this.#note(this.#key.slice(at, at + this.#keyLength), 0, this.#keyLength);
+    this.#setSeekKey(this.#key.slice(at, at + this.#keyLength), 0, this.#keyLength);
   }
 
   /** Returns the target's entry index: -1 if it precedes this block, `n` if it follows. */
-  #place(target: Target): number {
+  #findEntryIndex(target: SeekTarget): number {
     const columns = this.#columns;
     if (target === "first") return 0;
     if (target === "last") return columns.n - 1;
     const order = target === "belowOrEqual" ? 1 : 0;
     const bound = columns.lowerBound(this.#key, this.#keyAt, this.#keyLength, order);
-    if (bound === damaged) throw this.#damage("an entry extends past the end of its block");
+    if (bound === malformed)
+      throw this.#corruptionError("an entry extends past the end of its block");
     return target === "seek" ? bound : bound - 1;
   }
 
   /** Makes `block` the current block. Returns false if that needs an asynchronous read. */
-  #enter(block: number): boolean {
+  #tryLoadBlock(block: number): boolean {
     if (block === this.#block) return true;
     const reader = this.#reader;
-    const run = this.#run;
-    if (run !== undefined && block >= run.first && block < run.end) {
-      this.#decode(block, reader.unpack(run, block));
+    const range = this.#bufferedRange;
+    if (range !== undefined && block >= range.first && block < range.end) {
+      this.#decode(block, reader.unpack(range, block));
       return true;
     }
-    if (reader.use(block, false)) {
-      this.#decode(block, this.#own(reader, block));
+    if (reader.fetchSync(block, false)) {
+      this.#decode(block, this.#copyFromCache(reader, block));
       return true;
     }
     if (!this.#mayRead()) return false;
-    if (this.#ahead === 1) {
-      reader.use(block, true);
-      this.#decode(block, this.#own(reader, block));
+    if (this.#readAheadBlocks === 1) {
+      reader.fetchSync(block, true);
+      this.#decode(block, this.#copyFromCache(reader, block));
     } else {
-      const { first, end } = this.#stretch(block);
-      const read = reader.readRun(first, end);
-      this.#run = read;
+      const { first, end } = this.#readAheadRange(block);
+      const read = reader.readRange(first, end);
+      this.#bufferedRange = read;
       this.#decode(block, reader.unpack(read, block));
     }
-    this.#ahead = Math.min(2 * this.#ahead, aheadMax);
+    this.#readAheadBlocks = Math.min(2 * this.#readAheadBlocks, readAheadBlocksMax);
     return true;
   }
 
-  #decode(block: number, body: Body): void {
+  #decode(block: number, body: BlockBody): void {
     this.#block = -1;
     if (this.#columns === noColumns) this.#columns = spareColumns.pop() ?? new BlockColumns();
-    const what = this.#columns.open(body.bytes, body.at, body.end, this.#skip);
-    if (what !== undefined) throw this.#reader.damage(block, what);
+    const problem = this.#columns.open(body.bytes, body.at, body.end, this.#skip);
+    if (problem !== undefined) throw this.#reader.corruptionError(block, problem);
     this.#block = block;
     this.#packedAt = isPacked(body.bytes, body.at) ? body.at : -1;
   }
 
-  #reach(i: number): void {
-    const isSought = this.#target !== "first" && this.#target !== "last";
-    const what = this.#columns.reach(i, isSought);
-    if (what !== undefined) throw this.#damage(what);
+  #decodeFrom(i: number): void {
+    const isSeek = this.#target !== "first" && this.#target !== "last";
+    const problem = this.#columns.decodeFrom(i, isSeek);
+    if (problem !== undefined) throw this.#corruptionError(problem);
   }
 
-  #damage(what: string): EngineError {
-    return this.#reader.damage(this.#block, what);
+  #corruptionError(problem: string): EngineError {
+    return this.#reader.corruptionError(this.#block, problem);
   }
 
   /**
    * Copies a body out of the cache. After a seek its values stay packed, because often only one
    * entry is read.
    */
-  #own(body: Body, block: number): Body {
+  #copyFromCache(body: BlockBody, block: number): BlockBody {
     const { bytes, at, end } = body;
-    const isSought = this.#target !== "first" && this.#target !== "last";
-    return isSought || !isPacked(bytes, at) ? ownBody(bytes, at, end) : this.#whole(body, block);
+    const isSeek = this.#target !== "first" && this.#target !== "last";
+    return isSeek || !isPacked(bytes, at)
+      ? copyBody(bytes, at, end)
+      : this.#ensureUnpacked(body, block);
   }
 
-  #showValue(i: number): void {
+  #unpackCurrentValue(i: number): void {
     const { bytes } = this;
-    lone.kind = this.kind;
-    lone.at = this.valueAt;
-    lone.length = this.valueLength;
-    if (!unpackFound(lone, bytes, this.#packedAt)) throw this.#damage("cannot decompress value");
-    const at = addToOwn(bytes, lone.bytes, lone.at, lone.length);
+    scratchValue.kind = this.kind;
+    scratchValue.at = this.valueAt;
+    scratchValue.length = this.valueLength;
+    if (!unpackLookupResult(scratchValue, bytes, this.#packedAt))
+      throw this.#corruptionError("cannot decompress value");
+    const at = appendToSlab(bytes, scratchValue.bytes, scratchValue.at, scratchValue.length);
     if (at === -1) {
-      this.#unpack();
-      this.#show(i);
+      this.#unpackCurrentBlock();
+      this.#setCurrentEntry(i);
       return;
     }
-    this.kind = lone.kind;
+    this.kind = scratchValue.kind;
     this.valueAt = at;
-    this.valueLength = lone.length;
+    this.valueLength = scratchValue.length;
   }
 
-  #unpack(): void {
+  #unpackCurrentBlock(): void {
     const { bytes } = this.#columns;
     const at = this.#packedAt;
     const block = this.#block;
     this.#decode(block, this.#reader.unpackValues({ bytes, at, end: this.#columns.end }, block));
   }
 
-  #whole(body: Body, block: number): Body {
+  #ensureUnpacked(body: BlockBody, block: number): BlockBody {
     return isPacked(body.bytes, body.at) ? this.#reader.unpackValues(body, block) : body;
   }
 
-  #dropColumns(): void {
+  #releaseColumns(): void {
     const columns = this.#columns;
     if (columns === noColumns) return;
     this.#columns = noColumns;
@@ -290,20 +294,20 @@ export class TableCursor implements Cursor {
   }
 
   /** Returns the block range to read ahead from `block`, in the direction of iteration. */
-  #stretch(block: number): { readonly first: number; readonly end: number } {
+  #readAheadRange(block: number): { readonly first: number; readonly end: number } {
     const reader = this.#reader;
     const { offsets } = reader;
     let first = block;
     let end = block + 1;
     if (this.#target === "last") {
       const from = offsets[end]! - readAheadBytes;
-      while (end - first < this.#ahead && first > 0 && offsets[first - 1]! >= from) {
+      while (end - first < this.#readAheadBlocks && first > 0 && offsets[first - 1]! >= from) {
         if (reader.isCached(first - 1)) break;
         first--;
       }
     } else {
       const to = offsets[first]! + readAheadBytes;
-      while (end - first < this.#ahead && end < reader.count && offsets[end + 1]! <= to) {
+      while (end - first < this.#readAheadBlocks && end < reader.count && offsets[end + 1]! <= to) {
         if (reader.isCached(end)) break;
         end++;
       }
@@ -311,10 +315,10 @@ export class TableCursor implements Cursor {
     return { first, end };
   }
 
-  #show(i: number): void {
+  #setCurrentEntry(i: number): void {
     const columns = this.#columns;
-    if (i < columns.from || i >= columns.to) this.#reach(i);
-    this.#i = i;
+    if (i < columns.from || i >= columns.to) this.#decodeFrom(i);
+    this.#entryIndex = i;
     this.bytes = columns.bytes;
     this.prefixAt = columns.prefixAt;
     this.prefixLength = columns.prefixLength;

@@ -1,6 +1,6 @@
 /** A table's entry in the manifest. */
 
-export interface TableMeta {
+export interface TableInfo {
   /** File number. Tables, WAL files and manifests share one counter. */
   readonly number: number;
   readonly bytes: number;

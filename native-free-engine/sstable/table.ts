@@ -8,24 +8,24 @@ import { absent, type LookupResult, needsDisk, present } from "../base/lookup-re
 import type { Disk, DiskFile } from "../env/disk.ts";
 import type { ReadLatencyMonitor } from "../env/read-latency.ts";
 import { corruptionError } from "../errors.ts";
-import { damaged, searchBlock } from "./block.ts";
-import type { Body } from "./block-body.ts";
+import { malformed, searchBlock } from "./block.ts";
+import type { BlockBody } from "./block-body.ts";
 import type { BlockCache } from "./block-cache.ts";
 import { BlockReader } from "./block-reader.ts";
 import { BlockStream, type BlockStreamOptions } from "./block-stream.ts";
-import { type Filter, mayContain } from "./bloom-filter.ts";
+import { mayContain, type TableFilter } from "./bloom-filter.ts";
 import { KeyIndex } from "./key-index.ts";
 import {
+  type CloneableMetadata,
   openTableFile,
-  type PlainTail,
-  readFailure,
-  readTail,
-  readTailSlowly,
-  type Tail,
+  readMetadata,
+  readMetadataAsync,
+  type TableMetadata,
+  tableReadError,
 } from "./metadata.ts";
-import { unpackFound } from "./packed-block.ts";
+import { unpackLookupResult } from "./packed-block.ts";
 import { TableCursor, type TableCursorOptions } from "./table-cursor.ts";
-import type { TableMeta } from "./table-info.ts";
+import type { TableInfo } from "./table-info.ts";
 import { verifyTable } from "./verify.ts";
 
 export {
@@ -39,7 +39,7 @@ export {
 export interface TableOptions {
   readonly disk: Disk;
   readonly path: string;
-  readonly meta: TableMeta;
+  readonly meta: TableInfo;
   readonly hashSeed: number;
   readonly cache: BlockCache;
   /** Receives the duration of each read. */
@@ -47,72 +47,76 @@ export interface TableOptions {
 }
 
 export class Table {
-  readonly meta: TableMeta;
+  readonly meta: TableInfo;
   /** Exposed so that callers can probe the filters of several tables directly. */
-  readonly filter: Filter;
-  readonly #tail: Tail;
+  readonly filter: TableFilter;
+  readonly #metadata: TableMetadata;
   readonly #reader: BlockReader;
   readonly #cache: BlockCache;
   readonly #bits: Uint8Array;
   readonly #bitCount: number;
   readonly #probes: number;
 
-  private constructor(options: TableOptions, tail: Tail, reader: BlockReader) {
+  private constructor(options: TableOptions, metadata: TableMetadata, reader: BlockReader) {
     this.meta = options.meta;
-    this.filter = tail.filter;
-    this.#tail = tail;
+    this.filter = metadata.filter;
+    this.#metadata = metadata;
     this.#reader = reader;
     this.#cache = options.cache;
-    this.#bits = tail.filter.bits;
-    this.#bitCount = tail.filter.bitCount;
-    this.#probes = tail.filter.probes;
+    this.#bits = metadata.filter.bits;
+    this.#bitCount = metadata.filter.bitCount;
+    this.#probes = metadata.filter.probes;
   }
 
   /** Opens the file, reads its metadata and checks it against the manifest entry. */
   static open(options: TableOptions): Table {
     const { disk, path, meta, pace } = options;
     const file = openTableFile(disk, path, meta.number);
-    const begun = pace?.beginSyncRead() ?? 0;
+    const startTime = pace?.beginSyncRead() ?? 0;
     try {
-      return Table.#over(options, readTail(file, meta), file);
+      return Table.#fromOpenFile(options, readMetadata(file, meta), file);
     } catch (cause) {
       file.closeSync();
-      throw readFailure(meta.number, 0, cause);
+      throw tableReadError(meta.number, 0, cause);
     } finally {
-      pace?.endSyncRead(begun);
+      pace?.endSyncRead(startTime);
     }
   }
 
   /** Like `open`, but reads without blocking the event loop. */
-  static async openSlowly(options: TableOptions): Promise<Table> {
+  static async openAsync(options: TableOptions): Promise<Table> {
     const { disk, path, meta, pace } = options;
     const file = openTableFile(disk, path, meta.number);
     try {
-      const read = () => readTailSlowly(file, meta);
-      return Table.#over(
+      const read = () => readMetadataAsync(file, meta);
+      return Table.#fromOpenFile(
         options,
         await (pace === undefined ? read() : pace.timeAsyncRead(read)),
         file,
       );
     } catch (cause) {
       file.closeSync();
-      throw readFailure(meta.number, 0, cause);
+      throw tableReadError(meta.number, 0, cause);
     }
   }
 
-  static #over(options: TableOptions, tail: Tail, file: DiskFile): Table {
-    checkMeta(tail, options);
-    return new Table(options, tail, new BlockReader(readerOptions(options), tail.offsets, file));
+  static #fromOpenFile(options: TableOptions, metadata: TableMetadata, file: DiskFile): Table {
+    checkAgainstManifest(metadata, options);
+    return new Table(
+      options,
+      metadata,
+      new BlockReader(readerOptions(options), metadata.offsets, file),
+    );
   }
 
   /** Wraps a newly written table using its in-memory metadata. The first read opens the file. */
-  static adopt(options: TableOptions, plain: PlainTail): Table {
-    const { offsets, filter, properties, hashSeed, footerAt, bytes } = plain;
-    const index = new KeyIndex(plain.index);
-    const tail = { index, offsets, filter, properties, hashSeed, footerAt, bytes };
-    checkMeta(tail, options);
-    const reader = new BlockReader(readerOptions(options), tail.offsets, undefined);
-    return new Table(options, tail, reader);
+  static adopt(options: TableOptions, cloned: CloneableMetadata): Table {
+    const { offsets, filter, properties, hashSeed, footerAt, bytes } = cloned;
+    const index = new KeyIndex(cloned.index);
+    const metadata = { index, offsets, filter, properties, hashSeed, footerAt, bytes };
+    checkAgainstManifest(metadata, options);
+    const reader = new BlockReader(readerOptions(options), metadata.offsets, undefined);
+    return new Table(options, metadata, reader);
   }
 
   /**
@@ -132,20 +136,20 @@ export class Table {
       this.#cache.filterSkips++;
       return absent;
     }
-    const block = this.#tail.index.floor(key, at, length);
+    const block = this.#metadata.index.floor(key, at, length);
     if (block < 0) return absent;
     const reader = this.#reader;
-    if (!reader.use(block, mayRead)) return needsDisk;
+    if (!reader.fetchSync(block, mayRead)) return needsDisk;
     const { bytes, end } = reader;
-    const answer = searchBlock(bytes, reader.at, end, key, at, length, hash, sequence, found);
-    if (answer === damaged)
-      throw reader.damage(block, "an entry extends past the end of its block");
-    if (answer === present && found.kind > kindExpiring) this.#unpack(found, reader, block);
-    return answer;
+    const status = searchBlock(bytes, reader.at, end, key, at, length, hash, sequence, found);
+    if (status === malformed)
+      throw reader.corruptionError(block, "an entry extends past the end of its block");
+    if (status === present && found.kind > kindExpiring) this.#unpack(found, reader, block);
+    return status;
   }
 
   /** Like `find`, but reads asynchronously. `key` must not change until the promise settles. */
-  async findSlow(
+  async findAsync(
     key: Uint8Array,
     at: number,
     length: number,
@@ -157,32 +161,34 @@ export class Table {
       this.#cache.filterSkips++;
       return absent;
     }
-    const block = this.#tail.index.floor(key, at, length);
+    const block = this.#metadata.index.floor(key, at, length);
     if (block < 0) return absent;
     const reader = this.#reader;
-    const body = reader.use(block, false) ? ownBody(reader) : await reader.load(block);
+    const body = reader.fetchSync(block, false)
+      ? copyCurrentBody(reader)
+      : await reader.fetchAsync(block);
     const { bytes, end } = body;
-    const answer = searchBlock(bytes, body.at, end, key, at, length, hash, sequence, found);
-    if (answer === damaged)
-      throw reader.damage(block, "an entry extends past the end of its block");
-    if (answer === present && found.kind > kindExpiring) {
+    const status = searchBlock(bytes, body.at, end, key, at, length, hash, sequence, found);
+    if (status === malformed)
+      throw reader.corruptionError(block, "an entry extends past the end of its block");
+    if (status === present && found.kind > kindExpiring) {
       this.#unpack(found, body, block);
       // Copy the value: another lookup may reuse the decompression buffer before the caller
       // resumes.
       found.bytes = found.bytes.slice(found.at, found.at + found.length);
       found.at = 0;
     }
-    return answer;
+    return status;
   }
 
-  #unpack(found: LookupResult, { bytes, at }: Body, block: number): void {
-    if (unpackFound(found, bytes, at)) return;
-    throw this.#reader.damage(block, "cannot decompress value");
+  #unpack(found: LookupResult, { bytes, at }: BlockBody, block: number): void {
+    if (unpackLookupResult(found, bytes, at)) return;
+    throw this.#reader.corruptionError(block, "cannot decompress value");
   }
 
   /** Whether the table contains overwritten versions that were kept for snapshots. */
   get holdsOld(): boolean {
-    return this.#tail.properties.entries > this.#tail.properties.keys;
+    return this.#metadata.properties.entries > this.#metadata.properties.keys;
   }
 
   mayContain(hash: number): boolean {
@@ -191,23 +197,23 @@ export class Table {
 
   /** Returns a cursor over all versions. The table stays open until the cursor is closed. */
   cursor(options: TableCursorOptions): Cursor {
-    return new TableCursor(this.#reader, this.#tail.index, options);
+    return new TableCursor(this.#reader, this.#metadata.index, options);
   }
 
   /** Streams a key range for compaction. The table stays open until the stream is closed. */
   blocks(options: BlockStreamOptions): BlockStream {
-    return new BlockStream(this.#reader, this.#tail.index, options);
+    return new BlockStream(this.#reader, this.#metadata.index, options);
   }
 
   /** Returns the key at about `fraction` (0 to 1) of the way through the table. */
-  keyAt(share: number): Uint8Array {
-    const { index } = this.#tail;
-    return index.key(Math.min(index.count - 1, Math.floor(share * index.count)));
+  keyAtFraction(fraction: number): Uint8Array {
+    const { index } = this.#metadata;
+    return index.key(Math.min(index.count - 1, Math.floor(fraction * index.count)));
   }
 
-  offsetOf(key: Uint8Array, at: number, length: number): number {
-    const block = this.#tail.index.floor(key, at, length);
-    return block < 0 ? 0 : this.#tail.offsets[block]!;
+  approximateOffsetOf(key: Uint8Array, at: number, length: number): number {
+    const block = this.#metadata.index.floor(key, at, length);
+    return block < 0 ? 0 : this.#metadata.offsets[block]!;
   }
 
   /** Reads and verifies the whole table. Throws CORRUPTION on the first problem. */
@@ -221,7 +227,7 @@ export class Table {
 
   /** Like `verify`, but yields about every 256 KiB. */
   verifySteps(): Generator<void, { entries: number }> {
-    return verifyTable(this.#tail, this.#reader, this.meta.number);
+    return verifyTable(this.#metadata, this.#reader, this.meta.number);
   }
 
   retain(): void {
@@ -234,7 +240,7 @@ export class Table {
 }
 
 /** Copies the current body, because the cache may evict it before an async caller resumes. */
-function ownBody(reader: BlockReader) {
+function copyCurrentBody(reader: BlockReader) {
   return { bytes: reader.bytes.slice(reader.at, reader.end), at: 0, end: reader.end - reader.at };
 }
 
@@ -243,19 +249,19 @@ function readerOptions(options: TableOptions) {
   return { disk, path, number: meta.number, cache, pace };
 }
 
-function checkMeta(tail: Tail, options: TableOptions): void {
+function checkAgainstManifest(metadata: TableMetadata, options: TableOptions): void {
   const { meta, hashSeed } = options;
-  const refuse = (what: string) =>
-    corruptionError({ file: tableName(meta.number), offset: tail.footerAt }, what);
-  if (tail.hashSeed !== hashSeed) {
-    throw refuse("hash seed mismatch: the table belongs to another database");
+  const mismatchError = (problem: string) =>
+    corruptionError({ file: tableName(meta.number), offset: metadata.footerAt }, problem);
+  if (metadata.hashSeed !== hashSeed) {
+    throw mismatchError("hash seed mismatch: the table belongs to another database");
   }
-  if (tail.bytes !== meta.bytes) {
-    const what = `the table has ${tail.bytes} bytes, but the manifest records ${meta.bytes}`;
-    throw refuse(what);
+  if (metadata.bytes !== meta.bytes) {
+    const problem = `the table has ${metadata.bytes} bytes, but the manifest records ${meta.bytes}`;
+    throw mismatchError(problem);
   }
-  const { entries, maxSequence } = tail.properties;
+  const { entries, maxSequence } = metadata.properties;
   if (entries !== meta.entries || maxSequence !== meta.maxSequence) {
-    throw refuse("the table's entry count or sequence range does not match the manifest");
+    throw mismatchError("the table's entry count or sequence range does not match the manifest");
   }
 }

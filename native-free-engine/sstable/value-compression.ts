@@ -10,24 +10,24 @@ import { readVarint, skipVarint, varintBytes, writeVarint } from "../base/bytes.
 import { packableBytesMax } from "./format.ts";
 
 /** Padding for copy loops, which move 4 bytes at a time and may overrun their end. */
-const slack = 16;
+const overrunBytes = 16;
 /** Uncompressed data: a block body, or one value and its reference. */
-export const plain = new Uint8Array(packableBytesMax + slack);
-const plainView = new DataView(plain.buffer);
+export const rawBuffer = new Uint8Array(packableBytesMax + overrunBytes);
+const rawView = new DataView(rawBuffer.buffer);
 /** Compressed data, followed by scratch space for one value. */
-export const packed = new Uint8Array(2 * packableBytesMax + slack);
-const packedView = new DataView(packed.buffer);
+export const packedBuffer = new Uint8Array(2 * packableBytesMax + overrunBytes);
+const packedView = new DataView(packedBuffer.buffer);
 
 /** A shorter match takes as many bytes to encode as it saves. */
-const copyBytesMin = 4;
+const matchBytesMin = 4;
 const nibbleMax = 15;
 /** Maximum size of a sequence's token and varints. */
-const sequenceBytesMax = 10;
+const sequenceOverheadMax = 10;
 /** The search step grows by 1 for every 32 bytes without a match, to skip incompressible data. */
-const patienceBits = 5;
+const skipShift = 5;
 
 /** The dictionary range in `rawBuffer`, and whether the last packed value had a match in it. */
-export interface Reference {
+export interface ReferenceValue {
   at: number;
   end: number;
   isUsed: boolean;
@@ -38,79 +38,88 @@ export interface Reference {
  * invalidates all entries without clearing the tables.
  */
 const slotBits = 11;
-const inReference = new Int32Array(1 << slotBits);
-const inValues = new Int32Array(1 << slotBits);
+const referenceHashTable = new Int32Array(1 << slotBits);
+const valueHashTable = new Int32Array(1 << slotBits);
 const baseMax = 2 ** 30;
 let base = 0;
 
 /** Starts a new block: invalidates the hash tables and indexes the block's reference value. */
-export function learnReference({ at, end }: Reference): void {
+export function indexReference({ at, end }: ReferenceValue): void {
   base += packableBytesMax;
   if (base > baseMax) {
-    inReference.fill(0);
-    inValues.fill(0);
+    referenceHashTable.fill(0);
+    valueHashTable.fill(0);
     base = packableBytesMax;
   }
-  for (let i = at; i + copyBytesMin <= end; i++) inReference[slotAt(i)] = base + i;
+  for (let i = at; i + matchBytesMin <= end; i++) referenceHashTable[hashAt(i)] = base + i;
 }
 
 /**
  * Compresses `rawBuffer[from, end)` to `packedBuffer` at `to`. Returns the end offset, or `to` if
  * the value does not shrink.
  */
-export function packValue(from: number, end: number, reference: Reference, to: number): number {
+export function packValue(
+  from: number,
+  end: number,
+  reference: ReferenceValue,
+  to: number,
+): number {
   const limit = to + end - from;
-  const last = end - copyBytesMin;
-  const earlier = base | 0;
+  const last = end - matchBytesMin;
+  const tableBase = base | 0;
   const referenceAt = reference.at;
   const referenceEnd = reference.end;
-  let next = writeVarint(packed, to, end - from);
-  let unwritten = from | 0;
+  let next = writeVarint(packedBuffer, to, end - from);
+  let literalStart = from | 0;
   let at = from | 0;
   reference.isUsed = false;
   while (at <= last) {
-    const slot = slotAt(at);
-    const known = (inReference[slot]! - earlier) | 0;
-    const own = (inValues[slot]! - earlier) | 0;
-    inValues[slot] = (earlier + at) | 0;
-    let copied = 0;
+    const slot = hashAt(at);
+    const referenceMatch = (referenceHashTable[slot]! - tableBase) | 0;
+    const selfMatch = (valueHashTable[slot]! - tableBase) | 0;
+    valueHashTable[slot] = (tableBase + at) | 0;
+    let matchLength = 0;
     let distance = 0;
-    if (known >= referenceAt) {
-      copied = sharedBytes(known, at, Math.min(referenceEnd - known, end - at));
-      distance = at - from + referenceEnd - known;
+    if (referenceMatch >= referenceAt) {
+      matchLength = countMatchingBytes(
+        referenceMatch,
+        at,
+        Math.min(referenceEnd - referenceMatch, end - at),
+      );
+      distance = at - from + referenceEnd - referenceMatch;
     }
-    if (own >= from) {
-      const again = sharedBytes(own, at, end - at);
-      if (again > copied) {
-        copied = again;
-        distance = at - own;
+    if (selfMatch >= from) {
+      const selfLength = countMatchingBytes(selfMatch, at, end - at);
+      if (selfLength > matchLength) {
+        matchLength = selfLength;
+        distance = at - selfMatch;
       }
     }
-    if (copied < copyBytesMin) {
-      at = (at + 1 + ((at - unwritten) >>> patienceBits)) | 0;
+    if (matchLength < matchBytesMin) {
+      at = (at + 1 + ((at - literalStart) >>> skipShift)) | 0;
       continue;
     }
-    if (next + at - unwritten + sequenceBytesMax > limit) return to;
-    next = writeSequence(next, unwritten, at - unwritten, copied - copyBytesMin);
-    next = writeVarint(packed, next, distance);
-    const more = copied - copyBytesMin - nibbleMax;
-    if (more >= 0) next = writeVarint(packed, next, more);
+    if (next + at - literalStart + sequenceOverheadMax > limit) return to;
+    next = writeSequence(next, literalStart, at - literalStart, matchLength - matchBytesMin);
+    next = writeVarint(packedBuffer, next, distance);
+    const extraLength = matchLength - matchBytesMin - nibbleMax;
+    if (extraLength >= 0) next = writeVarint(packedBuffer, next, extraLength);
     if (distance > at - from) reference.isUsed = true;
-    at = (at + copied) | 0;
-    unwritten = at;
+    at = (at + matchLength) | 0;
+    literalStart = at;
   }
-  const rest = end - unwritten;
+  const rest = end - literalStart;
   if (rest === 0) return next < limit ? next : to;
   if (next + 1 + varintBytes(rest) + rest >= limit) return to;
-  return writeSequence(next, unwritten, rest, 0);
+  return writeSequence(next, literalStart, rest, 0);
 }
 
 /** Writes a sequence's token and literal bytes. */
-function writeSequence(to: number, from: number, length: number, more: number): number {
-  packed[to] = (Math.min(length, nibbleMax) << 4) | Math.min(more, nibbleMax);
+function writeSequence(to: number, from: number, length: number, extraLength: number): number {
+  packedBuffer[to] = (Math.min(length, nibbleMax) << 4) | Math.min(extraLength, nibbleMax);
   let next = to + 1;
-  if (length >= nibbleMax) next = writeVarint(packed, next, length - nibbleMax);
-  pack(from, next, length);
+  if (length >= nibbleMax) next = writeVarint(packedBuffer, next, length - nibbleMax);
+  copyToPacked(from, next, length);
   return next + length;
 }
 
@@ -118,72 +127,77 @@ function writeSequence(to: number, from: number, length: number, more: number): 
  * Decompresses `packedBuffer[from, end)` to `rawBuffer` at `to`. Returns the end offset, or -1 if
  * the data is malformed. The reference must end at or before `to`.
  */
-export function unpackValue(from: number, end: number, reference: Reference, to: number): number {
+export function unpackValue(
+  from: number,
+  end: number,
+  reference: ReferenceValue,
+  to: number,
+): number {
   const { at: referenceAt, end: referenceEnd } = reference;
-  let at = skipVarint(packed, from);
-  const limit = to + readVarint(packed, from);
+  let at = skipVarint(packedBuffer, from);
+  const limit = to + readVarint(packedBuffer, from);
   if (limit > packableBytesMax) return -1;
   let next = to;
   while (next < limit) {
-    const head = packed[at++]!;
-    let length = head >>> 4;
+    const token = packedBuffer[at++]!;
+    let length = token >>> 4;
     if (length === nibbleMax) {
-      length += readVarint(packed, at);
-      at = skipVarint(packed, at);
+      length += readVarint(packedBuffer, at);
+      at = skipVarint(packedBuffer, at);
     }
     if (length > limit - next || length > end - at) return -1;
-    unpack(at, next, length);
+    copyToRaw(at, next, length);
     next += length;
     at += length;
     if (next === limit) break;
-    const distance = readVarint(packed, at);
-    at = skipVarint(packed, at);
-    let copied = (head & nibbleMax) + copyBytesMin;
-    if (copied === nibbleMax + copyBytesMin) {
-      copied += readVarint(packed, at);
-      at = skipVarint(packed, at);
+    const distance = readVarint(packedBuffer, at);
+    at = skipVarint(packedBuffer, at);
+    let matchLength = (token & nibbleMax) + matchBytesMin;
+    if (matchLength === nibbleMax + matchBytesMin) {
+      matchLength += readVarint(packedBuffer, at);
+      at = skipVarint(packedBuffer, at);
     }
-    if (at > end || copied > limit - next) return -1;
+    if (at > end || matchLength > limit - next) return -1;
     let source = next - distance;
     if (source < to) {
       source += referenceEnd - to;
-      if (source < referenceAt || source + copied > referenceEnd) return -1;
+      if (source < referenceAt || source + matchLength > referenceEnd) return -1;
     }
     if (source + 4 > next) {
       if (source === next) return -1;
-      for (let i = 0; i < copied; i++) plain[next + i] = plain[source + i]!;
+      for (let i = 0; i < matchLength; i++) rawBuffer[next + i] = rawBuffer[source + i]!;
     } else {
-      for (let i = 0; i < copied; i += 4) {
-        plainView.setInt32(next + i, plainView.getInt32(source + i, true), true);
+      for (let i = 0; i < matchLength; i += 4) {
+        rawView.setInt32(next + i, rawView.getInt32(source + i, true), true);
       }
     }
-    next += copied;
+    next += matchLength;
   }
   return at === end ? limit : -1;
 }
 
 /** Copies from `rawBuffer` to `packedBuffer`. May write up to 3 extra bytes. */
-export function pack(from: number, to: number, length: number): void {
+export function copyToPacked(from: number, to: number, length: number): void {
   for (let i = 0; i < length; i += 4) {
-    packedView.setInt32(to + i, plainView.getInt32(from + i, true), true);
+    packedView.setInt32(to + i, rawView.getInt32(from + i, true), true);
   }
 }
 
 /** Copies from `packedBuffer` to `rawBuffer`. May write up to 3 extra bytes. */
-export function unpack(from: number, to: number, length: number): void {
+export function copyToRaw(from: number, to: number, length: number): void {
   for (let i = 0; i < length; i += 4) {
-    plainView.setInt32(to + i, packedView.getInt32(from + i, true), true);
+    rawView.setInt32(to + i, packedView.getInt32(from + i, true), true);
   }
 }
 
-function slotAt(at: number): number {
-  return Math.imul(plainView.getInt32(at, true), 0x9e3779b1) >>> (32 - slotBits);
+function hashAt(at: number): number {
+  return Math.imul(rawView.getInt32(at, true), 0x9e3779b1) >>> (32 - slotBits);
 }
 
 /** Counts the matching bytes at offsets `a` and `b` of `rawBuffer`, up to `lengthMax`. */
-function sharedBytes(a: number, b: number, most: number): number {
+function countMatchingBytes(a: number, b: number, lengthMax: number): number {
   let i = 0;
-  while (i < most && plainView.getInt32(a + i, true) === plainView.getInt32(b + i, true)) i += 4;
-  while (i < most && plain[a + i] === plain[b + i]) i++;
-  return i < most ? i : most;
+  while (i < lengthMax && rawView.getInt32(a + i, true) === rawView.getInt32(b + i, true)) i += 4;
+  while (i < lengthMax && rawBuffer[a + i] === rawBuffer[b + i]) i++;
+  return i < lengthMax ? i : lengthMax;
 }

@@ -8,10 +8,10 @@ import { BlockColumns } from "./block-columns.ts";
 import type { BlockReader } from "./block-reader.ts";
 import { mayContain } from "./bloom-filter.ts";
 import { codecDeflate } from "./format.ts";
-import type { Tail } from "./metadata.ts";
+import type { TableMetadata } from "./metadata.ts";
 
 const stepBytes = 256 << 10;
-const none = new Uint8Array(0);
+const emptyKey = new Uint8Array(0);
 
 /** Totals to compare with the table properties of the same names. */
 interface Counts {
@@ -28,7 +28,7 @@ interface Counts {
 
 /** Throws CORRUPTION on the first problem. Yields about every 256 KiB. */
 export function* verifyTable(
-  tail: Tail,
+  metadata: TableMetadata,
   reader: BlockReader,
   number: number,
 ): Generator<void, { entries: number }> {
@@ -43,88 +43,93 @@ export function* verifyTable(
     deflatedBlocks: 0,
     blocks: 0,
   };
-  const check = new TableCheck(tail, reader, counts);
+  const verifier = new BlockVerifier(metadata, reader, counts);
   for (let first = 0; first < reader.count; ) {
     let end = first + 1;
     while (end < reader.count && reader.offsets[end + 1]! - reader.offsets[first]! <= stepBytes) {
       end++;
     }
-    const run = reader.readRun(first, end);
-    for (let block = first; block < end; block++) check.block(run, block);
+    const range = reader.readRange(first, end);
+    for (let block = first; block < end; block++) verifier.block(range, block);
     first = end;
     yield;
   }
-  const { properties } = tail;
+  const { properties } = metadata;
   // Every block was valid, so report a mismatch at the offset of the table metadata.
-  const offset = tail.offsets.at(-1);
-  const refuse = (what: string) =>
-    corruptionError({ file: tableName(number), ...(offset === undefined ? {} : { offset }) }, what);
+  const offset = metadata.offsets.at(-1);
+  const mismatchError = (problem: string) =>
+    corruptionError(
+      { file: tableName(number), ...(offset === undefined ? {} : { offset }) },
+      problem,
+    );
   for (const name of Object.keys(counts) as (keyof Counts)[]) {
     if (counts[name] === properties[name]) continue;
-    throw refuse(`property ${name} is ${properties[name]}, but the blocks give ${counts[name]}`);
+    throw mismatchError(
+      `property ${name} is ${properties[name]}, but the blocks give ${counts[name]}`,
+    );
   }
-  if (tail.filter.keys !== counts.keys)
-    throw refuse("the Bloom filter's key count does not match the table");
-  if (compare(tail.index.key(0), properties.smallest) !== 0)
-    throw refuse("smallest key does not match the table properties");
-  if (compare(check.lastKey, properties.largest) !== 0)
-    throw refuse("largest key does not match the table properties");
+  if (metadata.filter.keys !== counts.keys)
+    throw mismatchError("the Bloom filter's key count does not match the table");
+  if (compare(metadata.index.key(0), properties.smallest) !== 0)
+    throw mismatchError("smallest key does not match the table properties");
+  if (compare(verifier.lastKey, properties.largest) !== 0)
+    throw mismatchError("largest key does not match the table properties");
   return { entries: counts.entries };
 }
 
-class TableCheck {
-  lastKey: Uint8Array = none;
-  readonly #tail: Tail;
+class BlockVerifier {
+  lastKey: Uint8Array = emptyKey;
+  readonly #metadata: TableMetadata;
   readonly #reader: BlockReader;
   readonly #counts: Counts;
   readonly #columns = new BlockColumns();
   #lastSequence = 0;
 
-  constructor(tail: Tail, reader: BlockReader, counts: Counts) {
-    this.#tail = tail;
+  constructor(metadata: TableMetadata, reader: BlockReader, counts: Counts) {
+    this.#metadata = metadata;
     this.#reader = reader;
     this.#counts = counts;
   }
 
-  block(run: Parameters<BlockReader["unpack"]>[0], block: number): void {
+  block(range: Parameters<BlockReader["unpack"]>[0], block: number): void {
     const columns = this.#columns;
     const counts = this.#counts;
-    const body = this.#reader.unpack(run, block);
-    const what = columns.decode(body.bytes, body.at, body.end, 0);
-    if (what !== undefined) throw this.#reader.damage(block, what);
+    const body = this.#reader.unpack(range, block);
+    const problem = columns.decode(body.bytes, body.at, body.end, 0);
+    if (problem !== undefined) throw this.#reader.corruptionError(block, problem);
     counts.blocks++;
     counts.rawBytes += body.end - body.at;
-    if (this.#reader.codecOf(run, block) === codecDeflate) counts.deflatedBlocks++;
+    if (this.#reader.codecOf(range, block) === codecDeflate) counts.deflatedBlocks++;
     for (let i = 0; i < columns.n; i++) {
-      const key = keyOf(columns, i);
-      if (i === 0 && compare(key, this.#tail.index.key(block)) !== 0) {
-        throw this.#reader.damage(block, "the block's first key does not match the index");
+      const key = copyKey(columns, i);
+      if (i === 0 && compare(key, this.#metadata.index.key(block)) !== 0) {
+        throw this.#reader.corruptionError(block, "the block's first key does not match the index");
       }
-      const side = counts.entries === 0 ? 1 : compare(key, this.lastKey);
+      const order = counts.entries === 0 ? 1 : compare(key, this.lastKey);
       const sequence = columns.sequence[i]!;
-      if (side < 0) throw this.#reader.damage(block, `key ${i} is not in order`);
-      if (side === 0 && (i === 0 || sequence >= this.#lastSequence)) {
-        throw this.#reader.damage(block, `version ${i} is not in order`);
+      if (order < 0) throw this.#reader.corruptionError(block, `key ${i} is not in order`);
+      if (order === 0 && (i === 0 || sequence >= this.#lastSequence)) {
+        throw this.#reader.corruptionError(block, `version ${i} is not in order`);
       }
-      if (side > 0) counts.keys++;
+      if (order > 0) counts.keys++;
       this.#checkHash(block, key, columns.tag(body.at, i));
-      this.#count(columns, i, key.length);
+      this.#countEntry(columns, i, key.length);
       this.lastKey = key;
       this.#lastSequence = sequence;
     }
   }
 
   #checkHash(block: number, key: Uint8Array, tag: number): void {
-    const { filter, hashSeed } = this.#tail;
+    const { filter, hashSeed } = this.#metadata;
     const hash = hash32(key, 0, key.length, hashSeed);
     if (tag !== hash >>> 24)
-      throw this.#reader.damage(block, "an entry's hash tag does not match its key");
+      throw this.#reader.corruptionError(block, "an entry's hash tag does not match its key");
     if (!mayContain(filter.bits, filter.bitCount, filter.probes, hash)) {
-      throw this.#reader.damage(block, "a stored key is missing from the Bloom filter");
+      throw this.#reader.corruptionError(block, "a stored key is missing from the Bloom filter");
     }
   }
 
-  #count(columns: BlockColumns, i: number, keyLength: number): void {
+  #countEntry(columns: BlockColumns, i: number, keyLength: number): void {
     const counts = this.#counts;
     const kind = columns.kind[i]!;
     const expiry = columns.expiry[i]!;
@@ -138,7 +143,7 @@ class TableCheck {
   }
 }
 
-function keyOf(columns: BlockColumns, i: number): Uint8Array {
+function copyKey(columns: BlockColumns, i: number): Uint8Array {
   const { bytes, prefixAt, prefixLength } = columns;
   const key = new Uint8Array(prefixLength + columns.suffixLength[i]!);
   const at = columns.suffixAt[i]!;

@@ -18,13 +18,13 @@ import {
   codecValues,
   dataBytesMax,
   footerBytes,
-  sealBlock,
   trailerBytes,
+  writeBlockTrailer,
 } from "./format.ts";
-import { type BuiltTable, decodeTail, encodeTail } from "./metadata.ts";
-import { metaOf, type Properties } from "./properties.ts";
+import { type BuiltTable, decodeMetadata, encodeMetadata } from "./metadata.ts";
+import { type TableProperties, toTableInfo } from "./properties.ts";
 
-export interface TableShape {
+export interface TableFormat {
   readonly hashSeed: number;
   readonly blockBytes: number;
   readonly compression: Codec;
@@ -33,9 +33,9 @@ export interface TableShape {
 }
 
 /** Blocks are buffered into writes of about this size. */
-const writeBytes = 256 << 10;
+const writeBufferBytes = 256 << 10;
 /** Estimate: 10 Bloom filter bits per key, plus a share of the index. */
-const tailBytesPerKey = 2;
+const metadataBytesPerKey = 2;
 
 export type WriterEntry = Pick<
   Cursor,
@@ -55,12 +55,12 @@ export class TableWriter {
   readonly #disk: Disk;
   readonly #path: string;
   readonly #number: number;
-  readonly #shape: TableShape;
+  readonly #shape: TableFormat;
   readonly #file: DiskFile;
   readonly #builder: BlockBuilder;
   readonly #key = new Uint8Array(keyBytesMax);
-  #out = new Uint8Array(writeBytes);
-  #outEnd = 0;
+  #buffer = new Uint8Array(writeBufferBytes);
+  #bufferEnd = 0;
   /** Bytes written to the file, excluding those still in `#buffer`. */
   #written = 0;
   #hashes = new Int32Array(1024);
@@ -83,7 +83,7 @@ export class TableWriter {
     readonly disk: Disk;
     readonly path: string;
     readonly number: number;
-    readonly shape: TableShape;
+    readonly shape: TableFormat;
   }) {
     this.#disk = options.disk;
     this.#path = options.path;
@@ -95,8 +95,8 @@ export class TableWriter {
 
   /** Estimated file size if the table were finished now. */
   get bytes(): number {
-    const data = this.#written + this.#outEnd + this.#builder.bound;
-    return data + tailBytesPerKey * this.#keys + footerBytes;
+    const data = this.#written + this.#bufferEnd + this.#builder.sizeBound;
+    return data + metadataBytesPerKey * this.#keys + footerBytes;
   }
 
   get blocks(): number {
@@ -119,10 +119,10 @@ export class TableWriter {
     for (let i = 0; i < prefixLength; i++) key[i] = bytes[prefixAt + i]!;
     for (let i = 0; i < suffixLength; i++) key[prefixLength + i] = bytes[suffixAt + i]!;
     const length = prefixLength + suffixLength;
-    this.addParts(key, 0, length, bytes, valueAt, valueLength, kind, sequence, expiry);
+    this.addFields(key, 0, length, bytes, valueAt, valueLength, kind, sequence, expiry);
   }
 
-  addParts(
+  addFields(
     key: Uint8Array,
     keyAt: number,
     keyLength: number,
@@ -139,13 +139,13 @@ export class TableWriter {
     );
     const builder = this.#builder;
     const shared = this.#entries === 0 ? 0 : builder.sharedWithLast(key, keyAt, keyLength);
-    const side = this.#entries === 0 ? -1 : builder.compareLast(key, keyAt, keyLength, shared);
-    if (side < 0) {
+    const order = this.#entries === 0 ? -1 : builder.compareLast(key, keyAt, keyLength, shared);
+    if (order < 0) {
       this.#lastHash = hash32(key, keyAt, keyLength, this.#shape.hashSeed);
-      this.#noteHash(this.#lastHash);
-      if (!builder.fits(shared, keyLength, valueLength, kind, sequence)) this.#endBlock();
+      this.#addKeyHash(this.#lastHash);
+      if (!builder.fits(shared, keyLength, valueLength, kind, sequence)) this.#finishBlock();
     } else {
-      assert(side === 0, "table keys must ascend");
+      assert(order === 0, "table keys must ascend");
       assert(sequence < this.#lastSequence, "versions of a key must descend by sequence");
     }
     this.#lastSequence = sequence;
@@ -179,10 +179,10 @@ export class TableWriter {
   /** Writes the metadata, syncs and closes. `sequences` is the entries' original sequence range. */
   finish(sequences: { readonly min: number; readonly max: number }): BuiltTable {
     assert(this.#entries > 0, "cannot finish an empty table");
-    this.#endBlock();
-    const tailAt = this.#written + this.#outEnd;
+    this.#finishBlock();
+    const metadataAt = this.#written + this.#bufferEnd;
     const properties = this.#properties(sequences);
-    const tail = encodeTail(tailAt, {
+    const encoded = encodeMetadata(metadataAt, {
       number: this.#number,
       hashSeed: this.#shape.hashSeed,
       offsets: this.#offsets,
@@ -191,12 +191,12 @@ export class TableWriter {
       properties,
     });
     this.#flush();
-    writeFullySync(this.#file, tail, 0, tail.length, tailAt);
+    writeFullySync(this.#file, encoded, 0, encoded.length, metadataAt);
     this.#file.syncSync();
     this.#file.closeSync();
-    const file = { number: this.#number, bytes: tailAt + tail.length };
-    const { index, ...rest } = decodeTail(tail, tailAt, { number: this.#number });
-    return { meta: metaOf(properties, file), tail: { ...rest, index: index.parts } };
+    const file = { number: this.#number, bytes: metadataAt + encoded.length };
+    const { index, ...rest } = decodeMetadata(encoded, metadataAt, { number: this.#number });
+    return { meta: toTableInfo(properties, file), metadata: { ...rest, index: index.data } };
   }
 
   /** Closes and deletes the file. Never throws. */
@@ -209,7 +209,7 @@ export class TableWriter {
     }
   }
 
-  #properties(sequences: { readonly min: number; readonly max: number }): Properties {
+  #properties(sequences: { readonly min: number; readonly max: number }): TableProperties {
     return {
       level: this.#shape.level ?? 0,
       entries: this.#entries,
@@ -228,39 +228,42 @@ export class TableWriter {
     };
   }
 
-  #endBlock(): void {
+  #finishBlock(): void {
     const builder = this.#builder;
-    const bound = builder.bound + trailerBytes;
-    if (this.#outEnd + bound > this.#out.length) this.#flush();
-    if (bound > this.#out.length) this.#out = new Uint8Array(bound);
-    const at = this.#outEnd;
+    const bound = builder.sizeBound + trailerBytes;
+    if (this.#bufferEnd + bound > this.#buffer.length) this.#flush();
+    if (bound > this.#buffer.length) this.#buffer = new Uint8Array(bound);
+    const at = this.#bufferEnd;
     const offset = this.#written + at;
     this.#offsets.push(offset);
     this.#firstKeys.push(builder.firstKey());
-    const length = builder.encode(this.#out, at) - at;
+    const length = builder.encode(this.#buffer, at) - at;
     const { compression } = this.#shape;
-    const { codec, storedBytes, rawBytes } = compress(this.#out, at, length, compression);
+    const { codec, storedBytes, rawBytes } = compress(this.#buffer, at, length, compression);
     this.#rawBytes += rawBytes;
     // Readers only decompress values in blocks that use the `values` codec.
     assert(!this.#hasPacked || codec === codecValues, "packed values require a packed block");
     this.#hasPacked = false;
     if (codec === codecDeflate) this.#deflatedBlocks++;
-    this.#outEnd += sealBlock(this.#out, at, storedBytes, {
+    this.#bufferEnd += writeBlockTrailer(this.#buffer, at, storedBytes, {
       codec,
       rawBytes,
       number: this.#number,
       offset,
     });
-    assert(this.#written + this.#outEnd <= dataBytesMax, "table data must be smaller than 4 GiB");
+    assert(
+      this.#written + this.#bufferEnd <= dataBytesMax,
+      "table data must be smaller than 4 GiB",
+    );
   }
 
   #flush(): void {
-    writeFullySync(this.#file, this.#out, 0, this.#outEnd, this.#written);
-    this.#written += this.#outEnd;
-    this.#outEnd = 0;
+    writeFullySync(this.#file, this.#buffer, 0, this.#bufferEnd, this.#written);
+    this.#written += this.#bufferEnd;
+    this.#bufferEnd = 0;
   }
 
-  #noteHash(hash: number): void {
+  #addKeyHash(hash: number): void {
     if (this.#keys === this.#hashes.length) {
       const grown = new Int32Array(2 * this.#hashes.length);
       grown.set(this.#hashes);

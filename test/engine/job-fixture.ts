@@ -19,7 +19,7 @@ import { runJob } from "../../native-free-engine/compaction/workers.ts";
 import { Memtable } from "../../native-free-engine/memtable/memtable.ts";
 import { BlockCache } from "../../native-free-engine/sstable/block-cache.ts";
 import { Table } from "../../native-free-engine/sstable/table.ts";
-import type { TableMeta } from "../../native-free-engine/sstable/table-info.ts";
+import type { TableInfo } from "../../native-free-engine/sstable/table-info.ts";
 import { recordTypeGroup, writeRecordHeader } from "../../native-free-engine/wal/record.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { keyAt, valueAt } from "./array-cursor.ts";
@@ -116,7 +116,7 @@ export function flushJob(
 }
 
 export function compactionJob(
-  runs: readonly (readonly TableMeta[])[],
+  runs: readonly (readonly TableInfo[])[],
   fields: Partial<CompactionJob> = {},
 ): CompactionJob {
   const numbers = Array.from({ length: 100 }, (_, i) => 100 + i);
@@ -131,11 +131,11 @@ export function compactionJob(
   };
 }
 
-function pathOf({ number }: TableMeta): string {
+function pathOf({ number }: TableInfo): string {
   return `${directory}/${String(number).padStart(6, "0")}.sst`;
 }
 
-export function openTable(disk: MemoryDisk, meta: TableMeta): Table {
+export function openTable(disk: MemoryDisk, meta: TableInfo): Table {
   const options = { disk, path: pathOf(meta), meta, hashSeed: shape.hashSeed };
   return Table.open({ ...options, cache: new BlockCache(0) });
 }
@@ -150,7 +150,7 @@ export function del(key: string): Operation {
 }
 
 /** Every entry of a table, versions and all. */
-export function entriesOf(disk: MemoryDisk, meta: TableMeta): Entry[] {
+export function entriesOf(disk: MemoryDisk, meta: TableInfo): Entry[] {
   const table = openTable(disk, meta);
   const cursor = table.cursor({ skip: 0, mayRead: () => true });
   const entries: Entry[] = [];

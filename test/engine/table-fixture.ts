@@ -7,8 +7,8 @@ import { kindExpiring, kindTombstone, kindValue } from "../../native-free-engine
 import { BlockCache } from "../../native-free-engine/sstable/block-cache.ts";
 import type { BuiltTable } from "../../native-free-engine/sstable/metadata.ts";
 import { Table, type TableOptions } from "../../native-free-engine/sstable/table.ts";
-import type { TableMeta } from "../../native-free-engine/sstable/table-info.ts";
-import { type TableShape, TableWriter } from "../../native-free-engine/sstable/writer.ts";
+import type { TableInfo } from "../../native-free-engine/sstable/table-info.ts";
+import { type TableFormat, TableWriter } from "../../native-free-engine/sstable/writer.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 
 export interface Entry {
@@ -21,7 +21,7 @@ export interface Entry {
 
 export const path = "/db/000007.sst";
 export const number = 7;
-export const shape: TableShape = { hashSeed: 0x5eed, blockBytes: 512, compression: "none" };
+export const shape: TableFormat = { hashSeed: 0x5eed, blockBytes: 512, compression: "none" };
 export const everything = Number.MAX_SAFE_INTEGER;
 
 export function text(string: string): Uint8Array {
@@ -44,24 +44,24 @@ export function newDisk(): MemoryDisk {
   return disk;
 }
 
-export type Built = TableMeta & Pick<BuiltTable, "tail">;
+export type Built = TableInfo & Pick<BuiltTable, "tail">;
 
 export function build(
   disk: MemoryDisk,
   entries: readonly Entry[],
-  shaped: Partial<TableShape> = {},
+  shaped: Partial<TableFormat> = {},
 ): Built {
   const writer = new TableWriter({ disk, path, number, shape: { ...shape, ...shaped } });
   for (const { key, value, kind, sequence, expiry } of entries) {
-    writer.addParts(key, 0, key.length, value, 0, value.length, kind, sequence, expiry);
+    writer.addFields(key, 0, key.length, value, 0, value.length, kind, sequence, expiry);
   }
-  const { meta, tail } = writer.finish({ min: 3, max: 900 });
-  return { ...meta, tail };
+  const { meta, metadata } = writer.finish({ min: 3, max: 900 });
+  return { ...meta, metadata };
 }
 
 /** Where the blocks end and the tail begins. */
 export function dataBytesOf(built: Built): number {
-  return built.tail.offsets.at(-1)!;
+  return built.metadata.offsets.at(-1)!;
 }
 
 export function optionsFor(disk: MemoryDisk, built: Built, cacheBytes = 1 << 20) {

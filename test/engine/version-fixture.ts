@@ -7,7 +7,7 @@ import {
   applyEdit,
   emptyVersion,
 } from "../../native-free-engine/manifest/version.ts";
-import type { TableMeta } from "../../native-free-engine/sstable/table-info.ts";
+import type { TableInfo } from "../../native-free-engine/sstable/table-info.ts";
 
 export function key(text: string): Uint8Array {
   return new TextEncoder().encode(text);
@@ -17,8 +17,8 @@ export function paperTable(
   number: number,
   smallest: string,
   largest: string,
-  fields: Partial<TableMeta> = {},
-): TableMeta {
+  fields: Partial<TableInfo> = {},
+): TableInfo {
   return {
     number,
     bytes: 1000,
@@ -34,13 +34,13 @@ export function paperTable(
 }
 
 /** A version with these tables, by level. */
-export function versionOf(...levels: readonly (readonly TableMeta[])[]) {
+export function versionOf(...levels: readonly (readonly TableInfo[])[]) {
   const added: AddedTable[] = levels.flatMap((tables, level) =>
     tables.map((table) => ({ level, table })),
   );
   return applyEdit(emptyVersion, { added, removed: [] });
 }
 
-export function numbersOf(tables: readonly TableMeta[]): number[] {
+export function numbersOf(tables: readonly TableInfo[]): number[] {
   return tables.map((table) => table.number);
 }

@@ -19,20 +19,20 @@ import { Memtable } from "../../native-free-engine/memtable/memtable.ts";
 import { describeRecords } from "../../native-free-engine/repair/inspect-records.ts";
 import { describeTableFile } from "../../native-free-engine/repair/inspect-table.ts";
 import { salvageLog } from "../../native-free-engine/repair/salvage-log.ts";
-import { verifyOn } from "../../native-free-engine/repair/verify.ts";
+import { verifyDatabase } from "../../native-free-engine/repair/verify.ts";
 import {
-  damaged,
-  entriesAt,
+  firstEntryOffset,
+  malformed,
   packedBit,
   searchBlock,
 } from "../../native-free-engine/sstable/block.ts";
 import { BlockColumns } from "../../native-free-engine/sstable/block-columns.ts";
 import { codecDeflate, trailerBytes } from "../../native-free-engine/sstable/format.ts";
-import { decodeWholeTable } from "../../native-free-engine/sstable/metadata.ts";
+import { decodeMetadataFromFile } from "../../native-free-engine/sstable/metadata.ts";
 import {
   isPacked,
   unpackBody,
-  unpackFound,
+  unpackLookupResult,
 } from "../../native-free-engine/sstable/packed-block.ts";
 import { decodeProperties } from "../../native-free-engine/sstable/properties.ts";
 import { forEachOperation } from "../../native-free-engine/wal/operation.ts";
@@ -133,7 +133,7 @@ function checkManifest(bytes: Uint8Array, { file, number }: SampleFile): void {
 
 function checkTable(bytes: Uint8Array, { file, number }: SampleFile): void {
   describeTableFile(bytes, { name: file, number }, 100);
-  const { index, offsets } = decodeWholeTable(bytes, { number });
+  const { index, offsets } = decodeMetadataFromFile(bytes, { number });
   for (let block = 0; block < index.count; block++) {
     const key = index.key(block);
     const found = index.floor(key, 0, key.length);
@@ -157,7 +157,7 @@ async function blockCases(): Promise<CaseGenerator> {
     const key = Buffer.from(`deep/${pick(random, 12)}`);
     return bytesCase(bytes, () => {
       const problem = columns.decode(bytes, 0, bytes.length, floor);
-      if (entriesAt(bytes, 0, bytes.length) === damaged) {
+      if (firstEntryOffset(bytes, 0, bytes.length) === malformed) {
         if (problem === undefined) throw new Error("the two block readers disagree on validity");
         return false;
       }
@@ -166,7 +166,7 @@ async function blockCases(): Promise<CaseGenerator> {
       if (answer === present && !(found.at + found.length <= bytes.length)) {
         throw new Error(`value of ${found.length} bytes at offset ${found.at} overruns the block`);
       }
-      if (answer === present && found.kind >= packedBit) unpackFound(found, bytes, 0);
+      if (answer === present && found.kind >= packedBit) unpackLookupResult(found, bytes, 0);
       if (isPacked(bytes, 0)) return checkPackedBlock(bytes, columns);
       return problem === undefined;
     });
@@ -209,7 +209,7 @@ async function checkDatabase(
   const disk = original.clone();
   disk.replace(`${directory}/${changed.file}`, changed.bytes);
   try {
-    const { ok } = await verifyOn(disk, directory);
+    const { ok } = await verifyDatabase(disk, directory);
     const engine = await openStill(disk, { readOnly: true, cacheBytes: 1 << 16 });
     try {
       for await (const [key] of engine.scan()) await engine.get(key);
@@ -305,7 +305,7 @@ function diskWith(file: string, bytes: Uint8Array): MemoryDisk {
 }
 
 function blockBodiesOf({ bytes, number }: SampleFile): Uint8Array[] {
-  const { offsets } = decodeWholeTable(bytes, { number });
+  const { offsets } = decodeMetadataFromFile(bytes, { number });
   return [...offsets.slice(0, -1)].flatMap((from, i) => {
     const end = (offsets[i + 1] ?? 0) - trailerBytes;
     return bytes[end] !== codecDeflate ? [bytes.slice(from, end)] : [];

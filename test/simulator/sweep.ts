@@ -6,7 +6,7 @@
 
 import { isEngineError } from "../../native-free-engine/errors.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
-import { salvageOn } from "../../native-free-engine/repair/salvage.ts";
+import { salvageDatabase } from "../../native-free-engine/repair/salvage.ts";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import { distrust } from "../../src/store/mark-incomplete.ts";
@@ -173,7 +173,12 @@ export class Sweep {
   /** As `kvctl salvage` does. */
   async #salvage(): Promise<void> {
     const clock = this.#clockOf(victim);
-    const salvaging = salvageOn(this.#world.diskOf(victim), clock, databaseDirectory, newIdentity);
+    const salvaging = salvageDatabase(
+      this.#world.diskOf(victim),
+      clock,
+      databaseDirectory,
+      newIdentity,
+    );
     await this.#ended(salvaging);
     await this.#offline(victim, distrust);
   }

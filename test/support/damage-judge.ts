@@ -6,7 +6,7 @@
 import { parseFileName } from "../../native-free-engine/base/file-names.ts";
 import type { LsmEngine } from "../../native-free-engine/engine.ts";
 import { type EngineError, isEngineError } from "../../native-free-engine/errors.ts";
-import { verifyOn } from "../../native-free-engine/repair/verify.ts";
+import { verifyDatabase } from "../../native-free-engine/repair/verify.ts";
 import { type Contents, type LogRecord, pairsOf, type Sample } from "./damage-samples.ts";
 import type { MemoryDisk } from "./memory-disk/disk.ts";
 import { directory, openStill } from "./still-world.ts";
@@ -50,7 +50,7 @@ export async function judge(
 
 /** Whether verifying finds nothing. What it finds must have a place, and damage to tables. */
 async function verify(disk: MemoryDisk, damage: Damage, findings: string[]): Promise<boolean> {
-  const report = await verifyOn(disk, directory);
+  const report = await verifyDatabase(disk, directory);
   for (const { file, offset, what } of report.problems) {
     if (!isPlace(file, offset, what)) findings.push(`verify: no place in ${file}: ${what}`);
   }

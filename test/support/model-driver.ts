@@ -5,7 +5,7 @@
 import type { Engine, Pair, Scan, Snapshot } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
-import { verifyOn } from "../../native-free-engine/repair/verify.ts";
+import { verifyDatabase } from "../../native-free-engine/repair/verify.ts";
 import { MemoryDisk } from "./memory-disk/disk.ts";
 import { ModelClock } from "./model-clock.ts";
 import {
@@ -219,7 +219,7 @@ export class ModelDriver {
   }
 
   async verify(): Promise<void> {
-    const report = await verifyOn(this.disk, home);
+    const report = await verifyDatabase(this.disk, home);
     if (!report.ok) throw new Error(`verify: ${JSON.stringify(report.problems)}`);
   }
 

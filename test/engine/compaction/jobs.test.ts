@@ -22,7 +22,7 @@ import {
 import type { SnapshotMark } from "../../../native-free-engine/iterator/visibility.ts";
 import { loadFilterPackage } from "../../../native-free-engine/sstable/bloom-filter.ts";
 import type { Table } from "../../../native-free-engine/sstable/table.ts";
-import type { TableMeta } from "../../../native-free-engine/sstable/table-info.ts";
+import type { TableInfo } from "../../../native-free-engine/sstable/table-info.ts";
 import type { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { pick, randomBytes, randomFrom, seed } from "../../support/random.ts";
 import { keyAt, valueAt } from "../array-cursor.ts";
@@ -49,10 +49,10 @@ beforeAll(async () => {
 function shownTo(
   viewer: SnapshotMark,
   disk: MemoryDisk,
-  runs: readonly (readonly TableMeta[])[],
+  runs: readonly (readonly TableInfo[])[],
 ): string[] {
   const opened: Table[] = [];
-  const openOne = (meta: TableMeta): Table => {
+  const openOne = (meta: TableInfo): Table => {
     opened.push(openTable(disk, meta));
     return opened.at(-1)!;
   };
@@ -158,7 +158,7 @@ describe("a flush", () => {
 /** A random past: a few flushes under snapshots, newest first, and who looks at them. */
 function randomPast(random: () => number, disk: MemoryDisk) {
   const snapshots: SnapshotMark[] = [];
-  const runs: TableMeta[][] = [];
+  const runs: TableInfo[][] = [];
   let firstSequence = 1000;
   const count = 2 + pick(random, 4);
   for (let i = 0; i < count; i++) {
@@ -226,7 +226,7 @@ describe("a compaction", () => {
         const numbers = Array.from({ length: 100 }, (_, i) => 1000 * (1 + index) + i);
         return run(disk, compactionJob(runs, { ...state, numbers, part: { index, count } }));
       });
-      const all = (tables: readonly TableMeta[]) => tables.flatMap((one) => entriesOf(disk, one));
+      const all = (tables: readonly TableInfo[]) => tables.flatMap((one) => entriesOf(disk, one));
       const got = all(parts.flatMap(({ tables }) => tables));
       expect(got, `seed ${start}`).toEqual(all(whole.tables));
       expect(parts.reduce((sum, part) => sum + part.entriesIn, 0)).toBe(whole.entriesIn);

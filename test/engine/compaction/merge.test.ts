@@ -135,7 +135,7 @@ function blocksOf(entries: readonly Entry[], skip: number, entriesMax: number): 
         ...([kind, sequence, expiry, tag] as const),
       );
     }
-    const bytes = new Uint8Array(builder.bound);
+    const bytes = new Uint8Array(builder.sizeBound);
     expect(columns.decode(bytes, 0, builder.encode(bytes, 0), skip)).toBeUndefined();
     return true;
   };

@@ -21,7 +21,7 @@ import {
   type VersionEdit,
 } from "../../../native-free-engine/manifest/version.ts";
 import type { LevelLimits } from "../../../native-free-engine/options.ts";
-import type { TableMeta } from "../../../native-free-engine/sstable/table-info.ts";
+import type { TableInfo } from "../../../native-free-engine/sstable/table-info.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { key } from "../version-fixture.ts";
 
@@ -74,7 +74,7 @@ class PaperTree {
     const kept = [...merged]
       .sort(byName)
       .filter(([name, value]) => value !== undefined || isWithin(name, plan.deeper));
-    const added: { level: number; table: TableMeta }[] = [];
+    const added: { level: number; table: TableInfo }[] = [];
     for (let at = 0; at < kept.length; at += limits.tableBytes / entryBytes) {
       const table = this.#table(kept.slice(at, at + limits.tableBytes / entryBytes));
       added.push({ level: plan.to, table });
@@ -98,7 +98,7 @@ class PaperTree {
     return this.version.levels.flat().reduce((sum, table) => sum + table.tombstones, 0);
   }
 
-  #table(entries: readonly (readonly [string, number | undefined])[]): TableMeta {
+  #table(entries: readonly (readonly [string, number | undefined])[]): TableInfo {
     const number = this.nextFile++;
     this.#contents.set(number, new Map(entries));
     return {
@@ -216,7 +216,7 @@ test("compacting a range that holds nothing does nothing", () => {
 test("an output that kept deletions is read again on its way to the bottom, not moved", () => {
   const table = { ...blank, number: 200, smallest: key("a"), largest: key("b"), entries: 9 };
   const lowest = { ...table, number: 1, smallest: key("x"), largest: key("z") };
-  const plan = (fields: Partial<TableMeta>) => {
+  const plan = (fields: Partial<TableInfo>) => {
     const levels = [[], [{ ...table, ...fields }], [lowest], [], [], [], []];
     return pickRange({ levels }, everything, { now: 0, before: 99 })?.kind;
   };

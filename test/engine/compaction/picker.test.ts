@@ -17,7 +17,7 @@ import {
 } from "../../../native-free-engine/compaction/picker.ts";
 import { applyEdit, overlaps, type Version } from "../../../native-free-engine/manifest/version.ts";
 import type { LevelLimits } from "../../../native-free-engine/options.ts";
-import type { TableMeta } from "../../../native-free-engine/sstable/table-info.ts";
+import type { TableInfo } from "../../../native-free-engine/sstable/table-info.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { key, numbersOf, paperTable, versionOf } from "../version-fixture.ts";
 
@@ -43,9 +43,9 @@ describe("a plan on any tree", () => {
   /** A sound tree with no meaning: full or empty levels, wide and narrow tables. */
   function randomTree(random: () => number): Version {
     let number = 0;
-    const levels: TableMeta[][] = [];
+    const levels: TableInfo[][] = [];
     for (let level = levelCount - 1; level >= 0; level--) {
-      const tables: TableMeta[] = [];
+      const tables: TableInfo[] = [];
       const width = 1 + pick(random, 300);
       const count = pick(random, 3) === 0 ? 0 : pick(random, level === 0 ? 10 : 40);
       for (let i = 0, at = pick(random, 500); i < count && at < 9000; i++) {
@@ -141,7 +141,7 @@ describe("a plan on any tree", () => {
           expect(compare(run[i - 1]!.largest, run[i]!.smallest)).toBeLessThan(0);
         }
       }
-      const levelOf = (table: TableMeta) =>
+      const levelOf = (table: TableInfo) =>
         version.levels.findIndex((tables) => tables.includes(table));
       const ages = plan.runs.map((run) => ({ level: levelOf(run[0]!), number: run[0]!.number }));
       for (let i = 1; i < ages.length; i++) {
@@ -330,7 +330,7 @@ test("scores say what is out of shape", () => {
 });
 
 /** One table over all that a plan reads: no output can reach further. */
-function widest(plan: CompactionPlan): { readonly table: TableMeta } {
+function widest(plan: CompactionPlan): { readonly table: TableInfo } {
   const tables = plan.kind === "move" ? [plan.table] : plan.runs.flat();
   let table = tables[0]!;
   for (const { smallest, largest } of tables) {

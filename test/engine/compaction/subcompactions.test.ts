@@ -6,12 +6,12 @@ import {
   splitCompaction,
 } from "../../../native-free-engine/compaction/subcompactions.ts";
 import { isEngineError } from "../../../native-free-engine/errors.ts";
-import type { TableMeta } from "../../../native-free-engine/sstable/table-info.ts";
+import type { TableInfo } from "../../../native-free-engine/sstable/table-info.ts";
 import { shape } from "../table-fixture.ts";
 
 const tableBytes = 1000;
 
-function metaOf(number: number, bytes: number): TableMeta {
+function metaOf(number: number, bytes: number): TableInfo {
   const [smallest, largest] = [Uint8Array.of(1), Uint8Array.of(2)];
   const counts = { entries: bytes, tombstones: 0, firstExpiry: 0 };
   return { number, bytes, ...counts, smallest, largest, minSequence: 0, maxSequence: 1 };

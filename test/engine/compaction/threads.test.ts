@@ -28,7 +28,7 @@ import { inlineWorkers, type Workers } from "../../../native-free-engine/compact
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { systemClock } from "../../../native-free-engine/env/system-clock.ts";
 import { ioError, isEngineError } from "../../../native-free-engine/errors.ts";
-import type { TableMeta } from "../../../native-free-engine/sstable/table-info.ts";
+import type { TableInfo } from "../../../native-free-engine/sstable/table-info.ts";
 import { compactionJob, flushJob, put } from "../job-fixture.ts";
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));
@@ -88,7 +88,7 @@ function flushInto(number: number, fields: Partial<FlushJob> = {}): FlushJob {
 }
 
 /** A compaction of those tables; its outputs are numbered from there on. */
-function mergeInto(from: number, tables: readonly TableMeta[]): CompactionJob {
+function mergeInto(from: number, tables: readonly TableInfo[]): CompactionJob {
   const numbers = Array.from({ length: 10 }, (_, i) => from + i);
   return compactionJob([tables], { directory, numbers });
 }

@@ -13,7 +13,7 @@ import {
   tryApplyEdit,
   type VersionEdit,
 } from "../../../native-free-engine/manifest/version.ts";
-import type { TableMeta } from "../../../native-free-engine/sstable/table-info.ts";
+import type { TableInfo } from "../../../native-free-engine/sstable/table-info.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { key, numbersOf, paperTable, versionOf } from "../version-fixture.ts";
 
@@ -99,8 +99,8 @@ describe("an edit", () => {
 
 describe("ranges", () => {
   /** Disjoint tables over three-digit keys, some of them of one key. */
-  function randomLevel(random: () => number): TableMeta[] {
-    const tables: TableMeta[] = [];
+  function randomLevel(random: () => number): TableInfo[] {
+    const tables: TableInfo[] = [];
     for (let at = pick(random, 30); at < 970; at += 1 + pick(random, 40)) {
       const end = at + pick(random, 25);
       tables.push(paperTable(tables.length + 1, digits(at), digits(end)));

@@ -1,8 +1,8 @@
 /** A database of LevelDB is refused by all that would read, repair or remove it, and stays. */
 import { expect, test } from "vitest";
 import { destroyDatabase } from "../../../native-free-engine/destroy.ts";
-import { salvageOn } from "../../../native-free-engine/repair/salvage.ts";
-import { verifyOn } from "../../../native-free-engine/repair/verify.ts";
+import { salvageDatabase } from "../../../native-free-engine/repair/salvage.ts";
+import { verifyDatabase } from "../../../native-free-engine/repair/verify.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { directory, newIdentity, openStill, stillClock } from "../../support/still-world.ts";
 
@@ -19,8 +19,8 @@ const files = {
 const attempts: Readonly<Record<string, (disk: MemoryDisk) => Promise<unknown>>> = {
   opening: (disk) => openStill(disk),
   "opening to read": (disk) => openStill(disk, { readOnly: true }),
-  verify: (disk) => verifyOn(disk, directory),
-  salvage: (disk) => salvageOn(disk, stillClock, directory, newIdentity),
+  verify: (disk) => verifyDatabase(disk, directory),
+  salvage: (disk) => salvageDatabase(disk, stillClock, directory, newIdentity),
   destroy: (disk) => destroyDatabase(disk, directory),
 };
 
@@ -49,7 +49,7 @@ test("a database of ours is not taken for one, whatever its CURRENT says", async
   const [name = ""] = Buffer.from(disk.bytesOf(path)).toString().split(" ");
   disk.replace(path, Buffer.from(`${name}\n`));
   await expect(openStill(disk)).rejects.toMatchObject({ code: "CORRUPTION" });
-  await salvageOn(disk, stillClock, directory, newIdentity);
+  await salvageDatabase(disk, stillClock, directory, newIdentity);
   const again = await openStill(disk);
   expect(Buffer.from(again.getSync("key") ?? []).toString()).toBe("value");
   await again.close();

@@ -5,7 +5,7 @@
  */
 import { expect, test } from "vitest";
 import type { LsmEngine } from "../../../native-free-engine/engine.ts";
-import { salvageOn } from "../../../native-free-engine/repair/salvage.ts";
+import { salvageDatabase } from "../../../native-free-engine/repair/salvage.ts";
 import { orderByAge, type TableAge } from "../../../native-free-engine/repair/salvage-order.ts";
 import { filesOf } from "../../support/damage-samples.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
@@ -24,7 +24,7 @@ test("contents survive the loss of every manifest, as long as no order was infer
     for (const { file, kind } of filesOf(left)) {
       if (kind === "manifest" || kind === "current") left.removeSync(`${directory}/${file}`);
     }
-    const { orderInferred } = await salvageOn(left, stillClock, directory, newIdentity);
+    const { orderInferred } = await salvageDatabase(left, stillClock, directory, newIdentity);
     if (orderInferred) continue;
     certain += 1;
     expect(await contentsOf(left), `SEED=${seed + run}`).toEqual(contents);

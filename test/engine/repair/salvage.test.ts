@@ -4,8 +4,8 @@
  */
 import { expect, test } from "vitest";
 import { loadHash } from "../../../native-free-engine/base/hash.ts";
-import { type SalvageReport, salvageOn } from "../../../native-free-engine/repair/salvage.ts";
-import { verifyOn } from "../../../native-free-engine/repair/verify.ts";
+import { type SalvageReport, salvageDatabase } from "../../../native-free-engine/repair/salvage.ts";
+import { verifyDatabase } from "../../../native-free-engine/repair/verify.ts";
 import { buildSample, type Contents, filesOf, type Sample } from "../../support/damage-samples.ts";
 import { DiskCrashed, type MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { randomFrom, seed } from "../../support/random.ts";
@@ -159,11 +159,11 @@ function forManifests(disk: MemoryDisk, change: (path: string) => void): void {
 }
 
 function salvage(disk: MemoryDisk): Promise<SalvageReport> {
-  return salvageOn(disk, stillClock, directory, newIdentity);
+  return salvageDatabase(disk, stillClock, directory, newIdentity);
 }
 
 async function contentsOf(disk: MemoryDisk): Promise<Contents> {
-  const report = await verifyOn(disk, directory);
+  const report = await verifyDatabase(disk, directory);
   if (!report.ok) throw new Error(`verify: ${JSON.stringify(report.problems)}`);
   const engine = await openStill(disk);
   const found = new Map<string, string>();

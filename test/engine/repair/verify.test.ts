@@ -1,7 +1,7 @@
 /** Verification finds all that is wrong, by file and offset, and nothing where all is well. */
 import { expect, test, vi } from "vitest";
 import { describeFileOn } from "../../../native-free-engine/inspect.ts";
-import { verifyOn } from "../../../native-free-engine/repair/verify.ts";
+import { verifyDatabase } from "../../../native-free-engine/repair/verify.ts";
 import { buildSample, filesOf, recordsOf } from "../../support/damage-samples.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { directory, openStill } from "../../support/still-world.ts";
@@ -14,7 +14,7 @@ test("a whole database is counted, and left as it is", async () => {
     const { disk } = await buildSample(shape);
     const before = filesOf(disk);
     const files = (kind: string) => before.filter((file) => file.kind === kind).length;
-    const report = await verifyOn(disk, directory);
+    const report = await verifyDatabase(disk, directory);
     expect(report).toMatchObject({ ok: true, tables: files("table"), logs: files("log") });
     expect(report).toMatchObject({ problems: [], droppedBytes: 0 });
     expect(filesOf(disk)).toEqual(before);
@@ -33,7 +33,7 @@ test("every damaged block of every table is named", async () => {
       places.push(`${file} at ${offset}`);
     }
   }
-  const report = await verifyOn(disk, directory);
+  const report = await verifyDatabase(disk, directory);
   expect(report.ok).toBe(false);
   expect(report.problems.map(({ file, offset }) => `${file} at ${offset}`).sort()).toEqual(
     places.sort(),
@@ -47,7 +47,7 @@ test("damage to tables does not hide damage to logs", async () => {
   if (first === undefined || table === undefined) throw new Error("the sample has both");
   flip(disk, first.file, first.start + 40);
   flip(disk, table.file, table.bytes.length - 3);
-  const { problems } = await verifyOn(disk, directory);
+  const { problems } = await verifyDatabase(disk, directory);
   expect(problems.map(({ file }) => file)).toEqual([table.file, first.file]);
   expect(problems[1]).toMatchObject({ offset: first.start });
 });
@@ -56,7 +56,7 @@ test("a table that is missing is named", async () => {
   const { disk } = await buildSample(closed);
   const table = filesOf(disk).find(({ kind }) => kind === "table");
   disk.removeSync(`${directory}/${table?.file}`);
-  const { problems } = await verifyOn(disk, directory);
+  const { problems } = await verifyDatabase(disk, directory);
   expect(problems).toMatchObject([{ file: table?.file, what: expect.stringContaining("missing") }]);
 });
 
@@ -66,7 +66,7 @@ test("the torn tail of a killed process is no problem, and is measured", async (
   if (last === undefined) throw new Error("the sample has records");
   const path = `${directory}/${last.file}`;
   disk.replace(path, disk.bytesOf(path).slice(0, last.next - 8));
-  const report = await verifyOn(disk, directory);
+  const report = await verifyDatabase(disk, directory);
   expect(report).toMatchObject({ ok: true, problems: [] });
   expect(report.droppedAt).toEqual({ file: last.file, offset: last.start });
   expect(report.droppedBytes).toBeGreaterThan(0);
@@ -82,7 +82,7 @@ test("what a writer does while it looks is no damage", async () => {
   await writer.close();
   // All of that happens between the first listing of the directory and the next look at anything.
   vi.spyOn(disk, "listSync").mockImplementationOnce((path) => before.listSync(path));
-  expect(await verifyOn(disk, directory)).toMatchObject({ ok: true, problems: [] });
+  expect(await verifyDatabase(disk, directory)).toMatchObject({ ok: true, problems: [] });
 });
 
 test("nor is it where a writer is faster than who looks, many times on end", async () => {
@@ -95,7 +95,10 @@ test("nor is it where a writer is faster than who looks, many times on end", asy
     await writer.flush();
   }
   await writer.close();
-  expect(await verifyOn(hurried(moments), directory)).toMatchObject({ ok: true, problems: [] });
+  expect(await verifyDatabase(hurried(moments), directory)).toMatchObject({
+    ok: true,
+    problems: [],
+  });
   const reader = await openStill(hurried(moments), { readOnly: true });
   expect(await reader.has("key-14")).toBe(true);
   await reader.close();

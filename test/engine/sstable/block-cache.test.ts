@@ -39,7 +39,7 @@ describe("random use agrees with a map", () => {
           const wanted = body(table, block, length);
           expect(Buffer.compare(bytes.subarray(at, at + length), wanted), name).toBe(0);
         } else if (random(300) === 0) {
-          cache.forget(slots);
+          cache.evictTable(slots);
           expect(slots.every((one) => one === 0)).toBe(true);
         } else {
           const length = 1 + random(random(10) === 0 ? Math.floor(largest) : 5000);
@@ -50,7 +50,7 @@ describe("random use agrees with a map", () => {
       }
       if (bytesMax < 512)
         expect(tables.flatMap((slots) => [...slots]).some((s) => s > 0)).toBe(false);
-      for (const slots of tables) cache.forget(slots);
+      for (const slots of tables) cache.evictTable(slots);
       expect(cache.bytes).toBe(0);
     });
   }
@@ -94,7 +94,7 @@ test("once full, it takes a block that is missed again soon", () => {
   const slots = new Int32Array(100);
   const miss = (block: number): boolean => {
     cache.misses++;
-    return cache.admits(slots, block);
+    return cache.shouldAdmit(slots, block);
   };
   expect([miss(50), miss(51)]).toEqual([true, true]);
   for (let block = 0; block < 9; block++) put(cache, slots, block, 4096);

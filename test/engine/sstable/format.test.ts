@@ -33,7 +33,7 @@ test("the code writes the table of the page", () => {
   const shape = { hashSeed, blockBytes: 64, compression: "none" } as const;
   const writer = new TableWriter({ disk, path, number, shape });
   for (const { key, value, kind, sequence, expiry } of entries) {
-    writer.addParts(key, 0, key.length, value, 0, value.length, kind, sequence, expiry);
+    writer.addFields(key, 0, key.length, value, 0, value.length, kind, sequence, expiry);
   }
   writer.finish({ min: 0x100, max: 0x105 });
   expect(hex(disk.bytesOf(path))).toBe(hex(bytesInPage("table-33")));

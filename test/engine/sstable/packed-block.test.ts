@@ -11,8 +11,8 @@ import {
   flagPacked,
   kindBits,
   packedBit,
-  referringBit,
   searchBlock,
+  usesReferenceBit,
 } from "../../../native-free-engine/sstable/block.ts";
 import { BlockBuilder } from "../../../native-free-engine/sstable/block-builder.ts";
 import { BlockColumns } from "../../../native-free-engine/sstable/block-columns.ts";
@@ -22,7 +22,7 @@ import {
   isPacked,
   packBody,
   unpackBody,
-  unpackFound,
+  unpackLookupResult,
 } from "../../../native-free-engine/sstable/packed-block.ts";
 import { bytesInPage, hex } from "../../support/format-page.ts";
 import { sized } from "../../support/test-size.ts";
@@ -40,7 +40,7 @@ function bodyOf(entries: readonly Entry[]): Uint8Array {
     const { length } = value;
     builder.add(key, 0, key.length, shared, value, 0, length, kind, sequence, expiry, tag);
   }
-  const bytes = new Uint8Array(builder.bound);
+  const bytes = new Uint8Array(builder.sizeBound);
   return bytes.slice(0, builder.encode(bytes, 0));
 }
 
@@ -58,7 +58,7 @@ function find(bytes: Uint8Array, key: Uint8Array, sequence = everything): Uint8A
   const end = bytes.length;
   const answer = searchBlock(bytes, 0, end, key, 0, key.length, hash, sequence, found);
   expect(answer).toBe(present);
-  if (found.kind >= packedBit) expect(unpackFound(found, bytes, 0)).toBe(true);
+  if (found.kind >= packedBit) expect(unpackLookupResult(found, bytes, 0)).toBe(true);
   return found.bytes.slice(found.at, found.at + found.length);
 }
 
@@ -153,7 +153,9 @@ describe("a packed body", () => {
       const at = columns.valueAt[i]!;
       expect(hex(kept.slice(at, at + columns.valueLength[i]!))).toBe(hex(value));
     }
-    expect(columns.kind.slice(0, 30).filter((kind) => (kind & referringBit) !== 0)).toHaveLength(0);
+    expect(
+      columns.kind.slice(0, 30).filter((kind) => (kind & usesReferenceBit) !== 0),
+    ).toHaveLength(0);
   });
 
   test("is refused where a kind says so and the block does not", () => {
@@ -163,7 +165,7 @@ describe("a packed body", () => {
     const hash = hash32(key, 0, 1, hashSeed);
     const answer = searchBlock(body, 0, body.length, key, 0, 1, hash, everything, found);
     expect(answer).toBe(present);
-    expect(unpackFound(found, body, 0)).toBe(false);
+    expect(unpackLookupResult(found, body, 0)).toBe(false);
   });
 
   test("is refused where its trailer says that it is stored as it was", () => {

@@ -8,7 +8,7 @@ import { isEngineError } from "../../../native-free-engine/errors.ts";
 import { BlockCache } from "../../../native-free-engine/sstable/block-cache.ts";
 import { loadFilterPackage } from "../../../native-free-engine/sstable/bloom-filter.ts";
 import { footerBytes, writeFooter } from "../../../native-free-engine/sstable/format.ts";
-import { describeTable, readTail } from "../../../native-free-engine/sstable/metadata.ts";
+import { describeTable, readMetadata } from "../../../native-free-engine/sstable/metadata.ts";
 import {
   absent,
   emptyFound,
@@ -114,10 +114,10 @@ describe("a lookup", () => {
     const hash = hash32(key, 0, 1, shape.hashSeed);
     const found = emptyFound();
     expect(table.find(key, 0, 1, hash, everything, found, false)).toBe(needsDisk);
-    expect(await table.findSlow(key, 0, 1, hash, everything, found)).toBe(present);
+    expect(await table.findAsync(key, 0, 1, hash, everything, found)).toBe(present);
     expect(Buffer.from(found.bytes.slice(found.at, found.at + found.length)).toString()).toBe("2");
     expect(table.find(key, 0, 1, hash, everything, found, false)).toBe(present);
-    expect(await table.findSlow(key, 0, 1, hash, everything, found)).toBe(present);
+    expect(await table.findAsync(key, 0, 1, hash, everything, found)).toBe(present);
     table.release();
   });
 });
@@ -186,16 +186,16 @@ describe("a table that was just built", () => {
     const entries = randomEntries(seeded(3), { count: 200, versions: true });
     const built = build(disk, entries);
     disk.failReadAt(disk.reads + 1, "EIO");
-    const table = Table.adopt(optionsFor(disk, built), built.tail);
+    const table = Table.adopt(optionsFor(disk, built), built.metadata);
     disk.heal();
     for (const wanted of entries)
       expect(lookup(table, wanted.key, wanted.sequence)).toEqual(wanted);
     const described = describeTable({ disk, path, number });
-    const { tail, ...meta } = built;
+    const { metadata, ...meta } = built;
     expect(described.meta).toEqual(meta);
-    expect(tail.filter.bits.buffer).toBeInstanceOf(SharedArrayBuffer);
-    const { index, ...rest } = readTail(disk.openSync(path, "read"), { number });
-    expect(tail).toEqual({ ...rest, index: index.parts });
+    expect(metadata.filter.bits.buffer).toBeInstanceOf(SharedArrayBuffer);
+    const { index, ...rest } = readMetadata(disk.openSync(path, "read"), { number });
+    expect(metadata).toEqual({ ...rest, index: index.data });
     table.release();
   });
 
@@ -205,7 +205,7 @@ describe("a table that was just built", () => {
     const value = new Uint8Array(100);
     for (let i = 0; i < 5000; i++) {
       const key = text(String(i).padStart(16, "0"));
-      writer.addParts(key, 0, 16, value, 0, 100, 1, 0, 0);
+      writer.addFields(key, 0, 16, value, 0, 100, 1, 0, 0);
     }
     const estimate = writer.bytes;
     const built = writer.finish({ min: 1, max: 1 }).meta;
@@ -216,7 +216,7 @@ describe("a table that was just built", () => {
   test("leaves no file behind when it is abandoned", () => {
     const disk = newDisk();
     const writer = new TableWriter({ disk, path, number, shape });
-    writer.addParts(text("k"), 0, 1, text("v"), 0, 1, 1, 0, 0);
+    writer.addFields(text("k"), 0, 1, text("v"), 0, 1, 1, 0, 0);
     writer.abandon();
     writer.abandon();
     expect(disk.files()).toEqual([]);
@@ -309,7 +309,7 @@ describe("damage", () => {
     const code = { code: "IO", cause: expect.objectContaining({ code: "EIO" }) };
     expect(() => lookup(table, text("a"))).toThrow(expect.objectContaining(code));
     disk.failReadAt(disk.reads + 1, "EIO");
-    const slow = table.findSlow(text("a"), 0, 1, hash, everything, emptyFound());
+    const slow = table.findAsync(text("a"), 0, 1, hash, everything, emptyFound());
     await expect(slow).rejects.toMatchObject({ code: "IO" });
     table.release();
   });
@@ -334,7 +334,7 @@ test("offsets grow with keys, up to the size of the data", () => {
   const table = open(disk, built);
   let last = 0;
   for (const { key } of entries) {
-    const offset = table.offsetOf(key, 0, key.length);
+    const offset = table.approximateOffsetOf(key, 0, key.length);
     expect(offset).toBeGreaterThanOrEqual(last);
     last = offset;
   }
