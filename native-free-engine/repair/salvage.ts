@@ -35,9 +35,9 @@ import { describeTable } from "../sstable/metadata.ts";
 import { Table } from "../sstable/table.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 import type { TableFormat } from "../sstable/writer.ts";
+import { lostDirectory, type SalvageInventory, takeInventory } from "./salvage-inventory.ts";
 import { type SalvagedLog, salvageLog } from "./salvage-log.ts";
 import { orderByAge, type TableAge } from "./salvage-order.ts";
-import { lostDirectory, type SalvageInventory, takeInventory } from "./salvage-survey.ts";
 import { copyIntactBlocks, type LostRegion } from "./salvage-table.ts";
 
 export interface SalvageReport {
