@@ -23,7 +23,7 @@ test("a misspelt option is refused", async () => {
   const given = (options: object) => options as never;
   const refused = expect.objectContaining({
     code: "OPTION_INVALID",
-    message: expect.stringMatching(/^there is no option pre.*; there are /),
+    message: expect.stringMatching(/^unknown option pre.*; valid options: /),
   });
   expect(() => engine.scan(given({ prefix: "a" }))).toThrow(refused);
   expect(() => engine.approximateBytes(given({ prefix: "a" }))).toThrow(refused);

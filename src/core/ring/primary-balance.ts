@@ -85,7 +85,7 @@ class Leads {
         }
       }
     }
-    throw new Error("broken assertion: leads within the bounds always exist");
+    throw new Error("assertion failed: leads within the bounds always exist");
   }
 
   #ends(node: NodeId, to: Direction): boolean {

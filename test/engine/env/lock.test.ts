@@ -59,7 +59,7 @@ describe("in one process", () => {
     fs.symlinkSync(directory, alias);
     for (const path of [directory, `${directory}/`, alias]) {
       await expect(lockDirectory(path)).rejects.toThrow(coded("LOCKED"));
-      await expect(lockDirectory(path)).rejects.toThrow(`this very process (${process.pid})`);
+      await expect(lockDirectory(path)).rejects.toThrow(`this process (${process.pid})`);
     }
     await lock.release();
     await expectLockable();
@@ -210,7 +210,7 @@ describe("between processes and threads", () => {
     cleanups.push(() => worker.terminate());
     worker.postMessage(["open", directory]);
     expect(await once(worker, "message")).toMatchObject([{ code: "OK" }]);
-    await expect(lockDirectory(directory)).rejects.toThrow(`this very process (${process.pid})`);
+    await expect(lockDirectory(directory)).rejects.toThrow(`this process (${process.pid})`);
     await worker.terminate();
     await expectLockable();
   });

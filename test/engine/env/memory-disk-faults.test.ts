@@ -246,7 +246,7 @@ describe("time and turns", () => {
   test("the lock has one holder, is free after release, and dies with the power", async () => {
     const lock = await disk.lock("/db");
     await expect(disk.lock("/db/")).rejects.toThrow(coded("LOCKED"));
-    await expect(disk.lock("/db")).rejects.toThrow(`this very process (${process.pid})`);
+    await expect(disk.lock("/db")).rejects.toThrow(`this process (${process.pid})`);
     await (await disk.crash(nothing).lock("/db")).release();
     await lock.release();
     const next = await disk.lock("/db");

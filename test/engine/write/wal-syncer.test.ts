@@ -8,7 +8,7 @@ import { type Deferred, defer, WalSyncer } from "../../../native-free-engine/wri
 function slowSegment(firstSequence: number) {
   const running: Deferred[] = [];
   const log = {
-    written: 0,
+    writtenBytes: 0,
     sync: (): Promise<void> => {
       const deferred = defer();
       running.push(deferred);
@@ -29,17 +29,17 @@ function world() {
       durableSequence: () => durable,
     },
     clock: { elapsed: () => 0 } as never,
-    turn: { isOver: () => false } as never,
-    syncLatency: { isQuick: () => false, note: () => {} } as never,
+    turn: { shouldYield: () => false } as never,
+    syncLatency: { isFast: () => false, record: () => {} } as never,
     onFailure: (error) => {
       throw error;
     },
   });
   const write = (of: ReturnType<typeof slowSegment>, bytes: number): Promise<void> => {
-    of.log.written += bytes;
+    of.log.writtenBytes += bytes;
     syncs.markUnsynced(of.segment);
     const deferred = defer();
-    syncs.requestSync(of.segment.memtable.firstSequence + of.log.written, deferred);
+    syncs.requestSync(of.segment.memtable.firstSequence + of.log.writtenBytes, deferred);
     return deferred.promise;
   };
   return { syncs, write, durable: () => durable };
