@@ -26,6 +26,7 @@ export type Codec = "none" | "values" | "deflate";
  */
 export type Compression = "auto" | Codec | readonly Codec[];
 
+/** Options of `openEngine`. An unknown or invalid option causes OPTION_INVALID. */
 export interface EngineOptions {
   /** Creates the database if needed; if false, fails with DATABASE_MISSING. Default true. */
   readonly createIfMissing?: boolean;
@@ -33,6 +34,7 @@ export interface EngineOptions {
   readonly errorIfExists?: boolean;
   /** Opens a fixed, read-only view without locking, even while a writer runs. Default false. */
   readonly readOnly?: boolean;
+  /** When writes are acknowledged. Default `os`. */
   readonly durability?: Durability;
   /** Size of one memtable and its WAL file, from 1 KiB to 128 MiB. Default 16 MiB. */
   readonly memtableBytes?: number;
@@ -72,11 +74,13 @@ export interface PutOptions extends WriteOptions {
   readonly ttlMs?: number | undefined;
 }
 
+/** One put or delete of an atomic batch. */
 export type BatchOperation =
   | {
       readonly type: "put";
       readonly key: BytesInput;
       readonly value: BytesInput;
+      /** Time to live in milliseconds: above 0, at most ten years. Default: no expiry. */
       readonly ttlMs?: number | undefined;
       /** Absolute expiry time in Unix milliseconds, instead of `ttlMs`. May be in the past. */
       readonly expiresAtMs?: number | undefined;
@@ -85,13 +89,18 @@ export type BatchOperation =
 
 /** A key range in bytewise order. An omitted bound leaves that side unbounded. */
 export interface Range {
+  /** Exclusive lower bound. */
   readonly gt?: BytesInput | undefined;
+  /** Inclusive lower bound. Takes precedence over `gt`. */
   readonly gte?: BytesInput | undefined;
+  /** Exclusive upper bound. */
   readonly lt?: BytesInput | undefined;
+  /** Inclusive upper bound. Takes precedence over `lt`. */
   readonly lte?: BytesInput | undefined;
 }
 
 export interface ScanOptions extends Range, ReadOptions {
+  /** Scans in descending key order. Default false. */
   readonly reverse?: boolean | undefined;
   /** Maximum number of entries. Default -1, which means no limit. */
   readonly limit?: number | undefined;
@@ -106,6 +115,7 @@ export interface ScanOptions extends Range, ReadOptions {
   readonly patient?: boolean | undefined;
 }
 
+/** One entry of a scan. */
 export type Pair = [key: Uint8Array, value: Uint8Array] & {
   /** Expiry time in Unix milliseconds. Set only by scans with `expiries: true`. */
   expiresAtMs?: number;
@@ -134,6 +144,7 @@ export interface Snapshot extends AsyncDisposable {
   close(): Promise<void>;
 }
 
+/** Totals for the SSTables of one level. */
 export interface LevelStats {
   readonly level: number;
   readonly tables: number;
@@ -142,11 +153,14 @@ export interface LevelStats {
   readonly tombstones: number;
 }
 
+/** Current sizes, and counters since the engine was opened. */
 export interface EngineStats {
   readonly levels: readonly LevelStats[];
   /** Bytes in the active memtable. */
   readonly memtableBytes: number;
+  /** Bytes in the memtables waiting to be flushed. */
   readonly flushQueueBytes: number;
+  /** Bytes in the live WAL files. */
   readonly logBytes: number;
   /** Bytes written by the application since opening, including per-operation headers. */
   readonly userBytes: number;
@@ -158,6 +172,7 @@ export interface EngineStats {
   readonly writeAmplification: number;
   readonly flushes: number;
   readonly compactions: number;
+  /** Compactions that moved tables to the next level without rewriting them. */
   readonly trivialMoves: number;
   /** Number of running or pending flushes and compactions. */
   readonly backgroundJobs: number;
@@ -184,11 +199,15 @@ export interface EngineStats {
   };
 }
 
+/** An open database. Reads fail with CORRUPTION instead of returning damaged data. */
 export interface Engine extends AsyncDisposable {
+  /** Returns the value of `key`, or `undefined` if it is missing or expired. */
   get(key: BytesInput, options?: ReadOptions): Promise<Uint8Array | undefined>;
+  /** Synchronous `get`. Blocks the event loop if it has to read from disk. */
   getSync(key: BytesInput, options?: ReadOptions): Uint8Array | undefined;
   /** Reads all keys from one consistent state. Returns the values in the order of `keys`. */
   getMany(keys: readonly BytesInput[], options?: ReadOptions): Promise<(Uint8Array | undefined)[]>;
+  /** Returns whether `key` exists and has not expired. */
   has(key: BytesInput, options?: ReadOptions): Promise<boolean>;
   /**
    * Stores a value of up to 16 MiB under a key of up to 64 KiB, and resolves once the requested
@@ -203,7 +222,9 @@ export interface Engine extends AsyncDisposable {
    * or with BATCH_TOO_LARGE if the batch exceeds 128 MiB.
    */
   batch(operations: readonly BatchOperation[], options?: WriteOptions): Promise<void>;
+  /** Opens an iterator over a key range, by default over all keys. */
   scan(options?: ScanOptions): Scan;
+  /** Captures the current state for use as the `snapshot` option. Close it after use. */
   snapshot(): Snapshot;
   /** Flushes all memtables to SSTables, and resolves when the tables are durable. */
   flush(): Promise<void>;
@@ -216,6 +237,7 @@ export interface Engine extends AsyncDisposable {
   checkpoint(directory: string): Promise<void>;
   /** Estimates the bytes that `range` (default: all keys) occupies in tables and memtables. */
   approximateBytes(range?: Range): number;
+  /** Returns current sizes and counters. */
   stats(): EngineStats;
   /**
    * Waits for running calls, syncs the WAL and releases the lock. A running `compact` stops after

@@ -66,8 +66,11 @@ export interface EngineErrorOptions {
 /** An engine failure with a stable code. Arguments of the wrong type cause a `TypeError`. */
 export class EngineError extends Error {
   override readonly name = "EngineError";
+  /** Stable identifier of the failure; see `engineCodes`. */
   readonly code: EngineCode;
+  /** Whether the failed operation took effect. */
   readonly applied: Applied;
+  /** The affected file and byte offset, if known. */
   readonly place: Place | undefined;
 
   constructor(code: EngineCode, message: string, options: EngineErrorOptions = {}) {
@@ -83,6 +86,7 @@ export function corruptionError(place: Place, problem: string): EngineError {
   return new EngineError("CORRUPTION", `${place.file}${at}: ${problem}`, { place });
 }
 
+/** Returns whether `error` is an `EngineError` and, if `code` is given, has that code. */
 export function isEngineError(error: unknown, code?: EngineCode): error is EngineError {
   return error instanceof EngineError && (code === undefined || error.code === code);
 }

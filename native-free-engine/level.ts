@@ -132,6 +132,7 @@ export class EverwriteLevel<KDefault = string, VDefault = string> extends Abstra
   /** Multi-step operations that close() waits for. */
   readonly #running = new Set<Promise<unknown>>();
 
+  /** Creates a database handle for the directory `location` and starts opening it. */
   constructor(location: string, options?: DatabaseOptions<KDefault, VDefault> | undefined) {
     validateLocation(location);
     const directory = absolutePath(location);

@@ -24,6 +24,7 @@ const levelCodes = {
 
 export type LevelCode = (typeof levelCodes)[EngineCode] | "LEVEL_ABORTED";
 
+/** An error with an abstract-level code. For engine failures, `cause` is the `EngineError`. */
 export class LevelError extends Error {
   readonly code: LevelCode;
 

@@ -47,7 +47,9 @@ export interface OpenOptions extends AbstractOpenOptions {
   maxOpenFiles?: number | undefined;
   /** Ignored. Accepted for compatibility with classic-level. */
   blockSize?: number | undefined;
+  /** Ignored. Accepted for compatibility with classic-level. */
   blockRestartInterval?: number | undefined;
+  /** Ignored. Accepted for compatibility with classic-level. */
   maxFileSize?: number | undefined;
 }
 

@@ -36,6 +36,7 @@ export interface Cursor {
   head: number;
   first(): void;
   last(): void;
+  /** Moves to the first entry at or after `key`. */
   seek(key: Uint8Array, at: number, length: number): void;
   /** Moves to the last entry with a key less than `key`, or equal to it if `orEqual` is set. */
   seekBelow(key: Uint8Array, at: number, length: number, orEqual: boolean): void;
