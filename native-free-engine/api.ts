@@ -66,6 +66,8 @@ export interface WriteOptions {
    * Lets the write use the disk space reserved for deletes when the disk is nearly full. Intended
    * for small, essential writes and those that free space. Default: true only for deletes.
    */
+  readonly useReservedSpace?: boolean | undefined;
+  /** Alias of `useReservedSpace`. */
   readonly frees?: boolean | undefined;
 }
 
@@ -112,6 +114,8 @@ export interface ScanOptions extends Range, ReadOptions {
    * For background scans. The first scan after many writes sorts the memtable, which takes up to 40
    * ms. `true` spreads that work out, and may delay the scan by a second. Default false.
    */
+  readonly lowPriority?: boolean | undefined;
+  /** Alias of `lowPriority`. */
   readonly patient?: boolean | undefined;
 }
 

@@ -88,7 +88,8 @@ export class LsmEngine implements Engine {
   put(key: BytesInput, value: BytesInput, options: PutOptions = noOptions): Promise<void> {
     try {
       this.#checkWritable();
-      this.#components.space.checkWriteAllowed(options.frees === true ? "frees" : "fills");
+      const usesReserve = (options.useReservedSpace ?? options.frees) === true;
+      this.#components.space.checkWriteAllowed(usesReserve ? "reserved" : "normal");
       if (options !== noOptions) rejectUnknownOptions(options, putOptionNames);
       const sync = options.sync ?? this.#syncByDefault;
       const { ttlMs } = options;
@@ -103,7 +104,7 @@ export class LsmEngine implements Engine {
   delete(key: BytesInput, options: WriteOptions = noOptions): Promise<void> {
     try {
       this.#checkWritable();
-      this.#components.space.checkWriteAllowed("frees");
+      this.#components.space.checkWriteAllowed("reserved");
       if (options !== noOptions) rejectUnknownOptions(options, writeOptionNames);
       const sync = options.sync ?? this.#syncByDefault;
       return this.#components.commit.write(kindTombstone, key, emptyValue, 0, sync);
@@ -118,8 +119,11 @@ export class LsmEngine implements Engine {
       if (!Array.isArray(operations)) {
         throw new TypeError(`operations must be an array, got ${describeType(operations)}`);
       }
-      const frees = options.frees ?? operations.every((operation) => operation?.type === "del");
-      this.#components.space.checkWriteAllowed(frees ? "frees" : "fills");
+      const usesReserve =
+        options.useReservedSpace ??
+        options.frees ??
+        operations.every((operation) => operation?.type === "del");
+      this.#components.space.checkWriteAllowed(usesReserve ? "reserved" : "normal");
       if (options !== noOptions) rejectUnknownOptions(options, writeOptionNames);
       const sync = options.sync ?? this.#syncByDefault;
       return this.#components.commit.writeBatch(operations, this.#components.clock.now(), sync);
@@ -179,7 +183,7 @@ export class LsmEngine implements Engine {
 
   async #flush(): Promise<void> {
     this.#checkWritable();
-    this.#components.space.checkWriteAllowed("frees");
+    this.#components.space.checkWriteAllowed("reserved");
     const { commit, tree, segments, background } = this.#components;
     while (!commit.flushGroup()) await commit.waitForWrites();
     if (commit.failure !== undefined) throw commit.failure;
@@ -223,7 +227,7 @@ export class LsmEngine implements Engine {
       throw new TypeError(`directory must be a path, got ${describeType(directory)}`);
     }
     this.#checkWritable();
-    this.#components.space.checkWriteAllowed("fills");
+    this.#components.space.checkWriteAllowed("normal");
     try {
       await createCheckpoint(this.#components, absolutePath(directory));
     } catch (error) {

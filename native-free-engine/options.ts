@@ -203,7 +203,11 @@ function invalidOptionError(name: string, value: unknown, rule: string): EngineE
 type OptionNames<T> = Readonly<Record<keyof T, true>>;
 
 export const readOptionNames: OptionNames<ReadOptions> = { snapshot: true };
-export const writeOptionNames: OptionNames<WriteOptions> = { sync: true, frees: true };
+export const writeOptionNames: OptionNames<WriteOptions> = {
+  sync: true,
+  useReservedSpace: true,
+  frees: true,
+};
 export const putOptionNames: OptionNames<PutOptions> = { ...writeOptionNames, ttlMs: true };
 export const rangeOptionNames: OptionNames<Range> = { gt: true, gte: true, lt: true, lte: true };
 export const scanOptionNames: OptionNames<ScanOptions> = {
@@ -213,6 +217,7 @@ export const scanOptionNames: OptionNames<ScanOptions> = {
   limit: true,
   values: true,
   expiries: true,
+  lowPriority: true,
   patient: true,
 };
 

@@ -41,12 +41,12 @@ export class DiskSpaceMonitor {
     this.#budget = deps.turn;
   }
 
-  /** Throws DISK_FULL if there is too little free space for this kind of write. */
-  checkWriteAllowed(work: "fills" | "frees"): void {
+  /** Throws DISK_FULL if space is too low. A "reserved" write may use half of the reserve. */
+  checkWriteAllowed(kind: "normal" | "reserved"): void {
     const error = this.#fullError;
     if (error === undefined) return;
     this.#refreshIfStale();
-    if (work === "fills" || this.#rejectsDeletes) throw error;
+    if (kind === "normal" || this.#rejectsDeletes) throw error;
   }
 
   /** True while puts are rejected. Also refreshes a stale reading in the background. */

@@ -55,7 +55,7 @@ export function openScan(
     values: options.values !== false,
     expiries: options.expiries === true,
     budget: deps.turn,
-    isPatient: options.patient === true,
+    isPatient: (options.lowPriority ?? options.patient) === true,
     onClose: () => {
       for (const cursor of cursors) cursor.close();
       view.release();

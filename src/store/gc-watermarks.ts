@@ -93,7 +93,7 @@ export class Floors {
     const lines: BatchOperation[] = named.map((index) => actors.lineOf(index));
     const record: BatchOperation = { type: "put", key: metaKey(nameOf(partition)), value };
     // Clean-up makes room.
-    await this.#engine.batch([...lines, record], { sync: true, frees: true });
+    await this.#engine.batch([...lines, record], { sync: true, useReservedSpace: true });
     actors.saved(named);
   }
 

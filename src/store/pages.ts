@@ -101,7 +101,7 @@ export class Pages {
     onEntry: OnEntry,
     { isAwaited = false }: { readonly isAwaited?: boolean | undefined } = {},
   ): Promise<boolean> {
-    const scan = this.#parts.engine.scan({ ...range, patient: !isAwaited });
+    const scan = this.#parts.engine.scan({ ...range, lowPriority: !isAwaited });
     try {
       return await this.#read(scan, { first: pairsAtOnce }, onEntry);
     } finally {
@@ -119,7 +119,7 @@ export class Pages {
     onEntry: OnEntry,
   ): Promise<boolean> {
     const { engine, partitions } = this.#parts;
-    const scan = engine.scan({ ...rangeOfPartition(partition, partitions), patient: true });
+    const scan = engine.scan({ ...rangeOfPartition(partition, partitions), lowPriority: true });
     try {
       for (const { gte, lt } of ranges) {
         scan.seek(gte);

@@ -24,7 +24,7 @@ export interface CopiesParts extends StoreContext {
 }
 
 /** What deletes, or takes less than before, is taken on a full disk, too: it makes room. */
-const freeing: WriteOptions = { frees: true };
+const freeing: WriteOptions = { useReservedSpace: true };
 const absent: Loaded = { versions: noVersions, digest: undefined, bytes: 0 };
 
 export class Copies {

@@ -289,7 +289,7 @@ export class Store {
    */
   async #saveMeta({ name, bytes }: StoreWorkOf<"save-meta">): Promise<StoreOutcome> {
     try {
-      const options = { sync: true, frees: true };
+      const options = { sync: true, useReservedSpace: true };
       if (name === "ring") await this.#context.engine.batch(ringWrites(bytes), options);
       else await this.#context.engine.put(metaKey(name), bytes, options);
     } catch (error) {

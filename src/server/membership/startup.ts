@@ -120,7 +120,7 @@ export async function resume(parts: MembershipParts, known: Identity): Promise<M
   await checkSeeds(settings.join, { clusterId, belongs, gate });
   const identity = { ...known, started: Math.max(Math.floor(now()), known.started + 1) };
   // On a full disk it starts as well, for reads and deletions.
-  const options = { sync: true, frees: true };
+  const options = { sync: true, useReservedSpace: true };
   await engine.put(metaKey(identityName), encodeIdentity(identity), options);
   return { identity, ring };
 }

@@ -185,7 +185,9 @@ test("patient scans rest between the slices of that work, one after the other", 
   const { fresh, clock } = await filledEngine();
   const tookMs = async (): Promise<number> => {
     const before = clock.elapsed();
-    const scans = [0, 1, 2, 3].map((i) => fresh.scan({ gte: nameOf(i * 100), patient: true }));
+    const scans = [0, 1, 2, 3].map((i) =>
+      fresh.scan({ gte: nameOf(i * 100), [i < 2 ? "lowPriority" : "patient"]: true }),
+    );
     const firsts = await Promise.all(scans.map((scan) => scan.nextMany(1)));
     expect(firsts.flat().map(([key]) => Buffer.from(key).toString())).toEqual(
       [0, 1, 2, 3].map((i) => nameOf(i * 100)),

@@ -124,6 +124,8 @@ test("on a full disk small writes that free space are taken, and so is an openin
   expect(engine.stats().diskFull).toBe(true);
   const full = { code: "DISK_FULL" };
   await expect(engine.put("key", "value")).rejects.toMatchObject(full);
+  await engine.put("key", "first", { useReservedSpace: true });
+  await engine.batch([{ type: "put", key: "key", value: "next" }], { useReservedSpace: true });
   await engine.put("key", "deleted", { frees: true });
   await engine.batch([{ type: "put", key: "key", value: "gone" }], { frees: true });
   leave(500 << 10);
