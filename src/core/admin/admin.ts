@@ -1,6 +1,6 @@
 /**
- * The commands of operators: each takes JSON and answers JSON. What concerns the whole cluster is
- * asked of every live node at that moment (survey.ts); what changes the ring goes through an epoch.
+ * Dispatches admin commands, which take and return JSON. Cluster-wide queries survey every live
+ * node (survey.ts). Ring changes go through consensus.
  */
 
 import { type Failed, failed } from "../base/failure.ts";
@@ -36,7 +36,7 @@ import {
 
 type AdminCommand = Command & { readonly kind: "admin" };
 
-/** Acts that change something, or make the cluster work for it. */
+/** Commands that change state or start cluster-wide work are written to the audit log. */
 const changing: ReadonlySet<string> = new Set([
   "join",
   "leave",
@@ -52,23 +52,22 @@ const changing: ReadonlySet<string> = new Set([
   "rotate-context-key",
 ]);
 const auditCharactersMax = 500;
-/** A node that has not got an epoch by then is slow to all the world, and not waited for. */
 const everywhereMsMax = 1_000;
-/** Of the time that a change has: to find out why it was not agreed on. */
+/** Fraction of a proposal's timeout that is reserved for diagnosing a missing voter quorum. */
 const explainPart = 0.2;
 
 export interface AdminParts extends Omit<MembershipParts, "reports" | "announce"> {
   readonly r: number;
   readonly w: number;
   readonly standing: ReplicaStateView;
-  /** It was put back from an old copy, and waits for others to tell it its votes. */
+  /** True while this node is in vote recovery. */
   hasForgottenVotes(): boolean;
-  /** A ring of this generation will be forced: in it this node may vote, whatever it forgot. */
+  /** Announces a forced generation, in which this node may vote without vote recovery. */
   expectForced(generation: number): void;
   transfers(): readonly TransferReport[];
   cleanup(): CleanupReport;
   scan(now: Millis, command: ScanCommand, answer: ResultCallback): void;
-  /** Compares every partition that this node holds with its other holders, now. */
+  /** Runs anti-entropy on every local partition with all live replicas. */
   repair(done: (outcome: Repaired) => void): void;
 }
 
@@ -127,13 +126,12 @@ export class Admin {
     };
   }
 
-  /** `by` is whoever the edge has let in, for the record of what was changed. */
   request(now: Millis, command: AdminCommand, by: string, reply: ResultCallback): void {
     this.#now = now;
     const answer = this.#recorded(command, by, reply);
     const given = tryParseJson(command.arguments || "{}");
     if (!isObject(given)) {
-      answer(failed("INVALID_ARGUMENT", `the arguments of ${command.name} are not a JSON object`));
+      answer(failed("INVALID_ARGUMENT", `the arguments of ${command.name} must be a JSON object`));
       return;
     }
     const run = Object.hasOwn(this.#commands, command.name)
@@ -143,7 +141,6 @@ export class Admin {
     else answer(failed("INVALID_ARGUMENT", `there is no command ${JSON.stringify(command.name)}`));
   }
 
-  /** What changes something is told when it has ended, however it did. */
   #recorded(
     { name, arguments: detail }: AdminCommand,
     by: string,
@@ -170,7 +167,7 @@ export class Admin {
     this.#protocolUpgrade.tick(now);
   }
 
-  /** Until every live node has answered, or taken too long. */
+  /** Calls `done` when every live node has replied, or after `broadcastTimeoutMs`. */
   #tellAll<Answer>(
     question: AnyQuestion,
     isAnswer: (value: unknown) => value is Answer,
@@ -202,7 +199,7 @@ export class Admin {
 
   #locate(given: Given): Result {
     const key = keyOfArguments(given);
-    if (key === undefined) return failed("INVALID_ARGUMENT", "locate needs a key in hex");
+    if (key === undefined) return failed("INVALID_ARGUMENT", "locate requires a hex-encoded key");
     const ring = this.#parts.ring();
     const partition = ring.partitionOf(key);
     const place = (id: NodeId) => ({
@@ -226,7 +223,7 @@ export class Admin {
   #versions({ now, deadlineMs, given, answer }: AdminRequest): void {
     const key = keyOfArguments(given);
     if (key === undefined) {
-      answer(failed("INVALID_ARGUMENT", "versions needs a key in hex"));
+      answer(failed("INVALID_ARGUMENT", "versions requires a hex-encoded key"));
       return;
     }
     const partition = this.#parts.ring().partitionOf(key);
@@ -275,7 +272,7 @@ export class Admin {
     this.#ask(this.#now, { ask: "state" }, timeoutMs, refused, done);
   };
 
-  /** Where too few agree it is said who is missing, and what to do about it. */
+  /** Proposes a ring change. A quorum error names the missing voters and the remedy. */
   #propose: Propose = (now, change, done, timeoutMs) => {
     const explained = (outcome: RingState | Failed): void => {
       if (!("kind" in outcome) || outcome.code !== "QUORUM_UNAVAILABLE") {
@@ -308,7 +305,8 @@ export class Admin {
       { question, timeoutMs: deadlineMs * 0.8, isAnswer },
       done,
     );
-    if (!isAsked) refused(failed("OVERLOADED", "too many operators' commands run; try again"));
+    if (!isAsked)
+      refused(failed("OVERLOADED", "too many admin commands are running; try again later"));
   }
 
   #answer(question: AnyQuestion, then: (answer: unknown) => void): void {
@@ -323,7 +321,7 @@ export class Admin {
   }
 }
 
-/** A key as operators name it, and the same as nodes ask each other for it. */
+/** Returns the parsed key with its JSON form for surveys, or undefined if the key is invalid. */
 function keyOfArguments({ bucket = "", key }: Given) {
   if (!isBucket(bucket) || !isHexKey(key)) return undefined;
   return { ...keyFromHex(bucket, key), given: { bucket, key } };

@@ -1,7 +1,7 @@
 /**
- * The operators' commands for buckets: create, set and list. Each change is an epoch; the answer is
- * all buckets, as they are in the ring that the change is part of. It is given once every live node
- * has that ring: what is written after it, through whichever node, follows the change.
+ * Admin commands that create, update and list buckets. Each returns the full bucket list. A change
+ * waits until every live node has installed its epoch, so that later writes use the new properties
+ * on any coordinator.
  */
 
 import { type Failed, failed } from "../base/failure.ts";
@@ -16,7 +16,7 @@ import { type Given, json, type Run } from "./handler.ts";
 export interface BucketParts {
   ring(): RingView;
   readonly propose: Propose;
-  /** Calls back once every live node has the epoch in force, or has taken too long. */
+  /** Calls `done` when every live node has installed the epoch, or on timeout. */
   everywhere(epoch: number, done: () => void): void;
 }
 
@@ -46,18 +46,18 @@ function answerOf({ epoch, buckets }: RingState): Result {
   return json({ epoch, buckets });
 }
 
-/** Which numbers will do is judged by the change itself, which knows n. */
+/** Checks types only. The ring change checks the ranges, because they depend on n. */
 function wishIn({ name, r, w, resolver, ttlMs }: Given): BucketWish | Failed {
   const invalid = (why: string): Failed => failed("INVALID_ARGUMENT", why);
-  if (typeof name !== "string") return invalid("which bucket? its name is missing");
+  if (typeof name !== "string") return invalid("a bucket name is required");
   const fault = faultOfBucketName(name);
   if (fault !== undefined) return invalid(fault);
   if (!isNumber(r) || !isNumber(w) || !isNumber(ttlMs)) {
-    return invalid("r, w and ttlMs of a bucket are numbers");
+    return invalid("bucket properties r, w and ttlMs must be numbers");
   }
   const known = resolverNames.find((one) => one === resolver);
   if (resolver === undefined || known !== undefined) return { name, r, w, resolver: known, ttlMs };
-  return invalid(`a resolver is one of ${resolverNames.join(", ")}`);
+  return invalid(`resolver must be one of ${resolverNames.join(", ")}`);
 }
 
 function isNumber(value: unknown): value is number | undefined {

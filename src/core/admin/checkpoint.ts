@@ -1,7 +1,7 @@
 /**
- * The operators' command for checkpoints: every live node, or the one that is named, copies its
- * directory as it is at that moment, while it serves. Each node makes its own; they are of nearly
- * the same time, and what differs between them is what differs between replicas at any time.
+ * The `checkpoint` command: every live node, or one named node, copies its data directory while it
+ * serves requests. Nodes do not synchronize, so their checkpoints may differ as replicas normally
+ * do.
  */
 
 import { failed } from "../base/failure.ts";
@@ -14,11 +14,10 @@ import type { Run } from "./handler.ts";
 export interface CheckpointQuestion {
   readonly ask: "checkpoint";
   readonly name: string;
-  /** 0: every node. */
+  /** The node to checkpoint, or 0 for all nodes. */
   readonly node: NodeId;
 }
 
-/** What one node says of its own. */
 export type CheckpointReport =
   | { readonly kind: "made"; readonly path: string; readonly bytes: number; readonly keys: number }
   | { readonly kind: "refused"; readonly code: string; readonly message: string }
@@ -26,7 +25,7 @@ export type CheckpointReport =
 
 export interface CheckpointParts {
   ring(): RingView;
-  /** Asks every live node. */
+  /** Surveys every live node. */
   ask(
     now: Millis,
     question: CheckpointQuestion,
@@ -39,11 +38,11 @@ export interface CheckpointParts {
 export function checkpointCommands(parts: CheckpointParts): Readonly<Record<string, Run>> {
   return {
     checkpoint: ({ now, deadlineMs, given: { name, node = 0 }, answer }) => {
-      const fault = typeof name === "string" ? faultOfCheckpointName(name) : "it has no name";
+      const fault = typeof name === "string" ? faultOfCheckpointName(name) : "a name is required";
       if (typeof name !== "string" || fault !== undefined) {
-        answer(failed("INVALID_ARGUMENT", `a checkpoint cannot be made: ${fault}`));
+        answer(failed("INVALID_ARGUMENT", `cannot create checkpoint: ${fault}`));
       } else if (typeof node !== "number" || (node !== 0 && !parts.ring().isMember(node))) {
-        answer(failed("NODE_UNKNOWN", `node ${String(node)} is no member of the cluster`));
+        answer(failed("NODE_UNKNOWN", `node ${String(node)} is not a member of the cluster`));
       } else {
         const question = { ask: "checkpoint", name, node } as const;
         parts.ask(now, question, deadlineMs, answer, (answers) => {
@@ -54,10 +53,10 @@ export function checkpointCommands(parts: CheckpointParts): Readonly<Record<stri
   };
 }
 
-/** A name and never a path: nobody is to write outside of the directory that a node has for it. */
+/** Returns the problem, if any. Rejects paths, which could escape the checkpoint directory. */
 export function faultOfCheckpointName(name: string): string | undefined {
   if (/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(name)) return undefined;
-  return "its name is 1 to 64 letters, digits, '-', '_' or '.', and begins with a letter or digit";
+  return "the name must be 1 to 64 letters, digits, '-', '_' or '.', starting with a letter or digit";
 }
 
 export function answerCheckpoint(
@@ -94,7 +93,8 @@ function gathered(
       nodes.push({ node: id, path, bytes, keys });
     } else if (report?.kind === "refused") {
       missing.push({ node: id, code: report.code, message: report.message });
-    } else missing.push({ node: id, code: "NOT_READY", message: "it did not answer in time" });
+    } else
+      missing.push({ node: id, code: "NOT_READY", message: "the node did not answer in time" });
   }
   return { kind: "answer", json: JSON.stringify({ name, nodes, missing }) };
 }

@@ -1,17 +1,17 @@
-/** Versions in a form for people and JSON: what `kvctl versions` shows of each replica. */
+/** Converts a key's versions to the JSON that `kvctl versions` shows for each replica. */
 import { isTombstone, type Versions } from "../versions/versions.ts";
 
 export interface DescribedVersions {
-  /** Pairs of actor and counter: the version vector. */
+  /** The version vector, as pairs of actor and counter. */
   readonly vector: readonly (readonly [actor: string, counter: number])[];
-  /** Superseded events beyond the vector. */
+  /** Dots of superseded writes that the version vector does not cover. */
   readonly dots: readonly (readonly [actor: string, counter: number])[];
   readonly siblings: readonly {
     readonly dot: readonly [actor: string, counter: number];
     readonly time: number;
     readonly expiresAt: number;
     readonly bytes: number;
-    /** The value in hex, cut to its first 64 bytes. */
+    /** The first 64 bytes of the value, in hex. */
     readonly head: string;
   }[];
   readonly isTombstone: boolean;

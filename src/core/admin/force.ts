@@ -1,18 +1,20 @@
 /**
- * Where the members cannot agree on changes of the ring any more: why, the way out, and that way,
- * a ring that an administrator forces.
+ * Diagnoses a lost voter quorum and implements `ring force`, which starts a new generation without
+ * consensus.
  *
- * Two rings never both stay in force by it. Before it is made
- * - those that vote must be unable to agree: whoever forgot its votes counts as nobody, since it
- *   votes only once all others have told it theirs, and they will not from an older generation;
- * - those named as lost must be just those that do not answer: so two survivors that hear each
- *   other, and are told at once, make the same ring;
- * - all others must have said that they know no later ring. So if anybody ever made this generation
- *   before, only lost nodes know of it, and no vote that was forgotten can matter in it;
- * - all of them must have heard of the generation to come: it frees those that forgot (recall.ts).
- * Lost nodes that come back after all, and whatever they agreed on, are fenced off by it. All but
- * one that had forced a ring itself, and died before anybody heard: it keeps that one to itself,
- * and has to be emptied.
+ * These preconditions prevent two rings from staying in effect:
+ * - The voters have no quorum. A node in vote recovery does not count: it needs a reply from every
+ *   other voter, and the survivors will not reply for an older generation.
+ * - The nodes named as lost are exactly those that do not answer. Two connected survivors that run
+ *   the command concurrently therefore compute the same ring.
+ * - No survivor reports a newer ring. If this generation was created before, only lost nodes know
+ *   it, so no survivor can have lost a vote in it.
+ * - The new generation is announced to the survivors first, so that installing it ends their vote
+ *   recovery (consensus/vote-recovery.ts).
+ *
+ * The new generation fences off lost nodes that return, and any epochs they agreed on. The
+ * exception is a node that forced its own ring and crashed before sending it. That node keeps its
+ * ring and must be wiped.
  */
 
 import { type Failed, failed } from "../base/failure.ts";
@@ -23,13 +25,13 @@ import { presentIn, type RingState } from "../ring/ring-state.ts";
 import type { StateReport } from "./report.ts";
 
 export interface ForceParts extends NodeContext {
-  /** Asks every live node about itself; refused when too much is asked already. */
+  /** Collects a state report from every live node. Fails if too many surveys are running. */
   reports(
     timeoutMs: Millis,
     refused: (why: Failed) => void,
     done: (reports: Reports) => void,
   ): void;
-  /** Tells every live node which generation of rings comes next. */
+  /** Announces the next generation to every live node. */
   announce(generation: number, done: () => void): void;
   force(lost: readonly NodeId[], done: (outcome: RingState | Failed) => void): void;
 }
@@ -57,45 +59,48 @@ export function forceRing(
     }
     parts.announce(state.generation + 1, () => {
       if (parts.ring().state.epoch === state.epoch) parts.force(lost, done);
-      else done(failed("NOT_READY", "another ring has come into force; look at it, and try again"));
+      else done(failed("NOT_READY", "the ring changed during the command; check it and try again"));
     });
   });
 }
 
-/** What keeps the members from agreeing, and what to do; `null` while they can. */
+/** Returns the reason and the remedy if the voters have no quorum, otherwise null. */
 export function lockOf(council: Council): string | null {
   if (canAgree(council)) return null;
   const present = presentIn(council.state);
   const away = present.filter((node) => !council.isLive(node));
   const forgetful = present.filter((node) => council.isLive(node) && hasForgotten(council, node));
-  const forgotten = `votes forgotten by ${forgetful.join(", ")}`;
-  if (away.length === 0) return `${forgotten}: kvctl ring force lets them vote anew`;
-  const why = `away: ${away.join(", ")}${forgetful.length === 0 ? "" : `; ${forgotten}`}`;
-  return `${why}: bring back who is away, or, if lost for good, kvctl ring force --lost ${away}`;
+  const forgotten = `nodes in vote recovery: ${forgetful.join(", ")}`;
+  if (away.length === 0) return `${forgotten}; run kvctl ring force to let them vote again`;
+  const why = `nodes down: ${away.join(", ")}${forgetful.length === 0 ? "" : `; ${forgotten}`}`;
+  return `${why}; restart the down nodes or, if they are lost, run kvctl ring force --lost ${away}`;
 }
 
 function refusalOf(council: Council, lost: readonly NodeId[]): Failed | undefined {
   const { state, reports, isLive } = council;
   const present = lost.find((node) => reports.has(node));
   if (present !== undefined) {
-    return failed("INVALID_ARGUMENT", `node ${present} answers, so it is not lost: stop it first`);
+    return failed(
+      "INVALID_ARGUMENT",
+      `node ${present} is running; stop it before declaring it lost`,
+    );
   }
   if (canAgree(council)) {
     const live = votersOf(state).filter(isLive);
-    return failed("MAJORITY_LIVE", `nodes ${live.join(", ")} are live, and enough to agree`);
+    return failed("MAJORITY_LIVE", `nodes ${live.join(", ")} are live and form a voter quorum`);
   }
   const others = presentIn(state).filter((node) => !lost.includes(node));
   const silent = others.filter((node) => !reports.has(node));
   if (silent.length > 0) {
-    const message = `no answer from ${silent.join(", ")}: bring back who lives, name who is lost`;
+    const message = `no answer from nodes ${silent.join(", ")}; restart them or add them to --lost`;
     return failed("QUORUM_UNAVAILABLE", message);
   }
   const ahead = others.find((node) => (reports.get(node)?.epoch ?? 0) > state.epoch);
   if (ahead === undefined) return undefined;
-  return failed("NOT_READY", `node ${ahead} has a later ring, which is on its way; try again`);
+  return failed("NOT_READY", `node ${ahead} has a newer ring that is still propagating; try again`);
 }
 
-/** By a majority that knows its votes; or in a moment, where one has all others to tell it. */
+/** True if a majority can vote now, or if all voters are live and at most one must recover. */
 function canAgree(council: Council): boolean {
   const voters = votersOf(council.state);
   const live = voters.filter((node) => council.isLive(node));

@@ -1,7 +1,6 @@
 /**
- * The operators' commands that change who belongs to the cluster: looked at first (plan), made by
- * an epoch, taken back (abort), or forced where no majority is left. Each answers with the epoch
- * in which it is in force.
+ * Admin commands that plan, stage, commit, abort or force membership changes. Each change returns
+ * the epoch in which it took effect.
  */
 
 import { type Failed, failed } from "../base/failure.ts";
@@ -65,13 +64,13 @@ export function membershipCommands(parts: MembershipParts): Readonly<Record<stri
   };
 }
 
-const nothingToAbort = failed("NOTHING_STAGED", "nothing is staged or on the way to take back");
+const nothingToAbort = failed("NOTHING_STAGED", "there are no staged changes or moves to abort");
 
-/** Lets a node in: an epoch that knows it, and the moves that will give it its share. */
+/** Adds a node to the ring and plans the moves that give it its share of partitions. */
 function join(parts: MembershipParts, { now, deadlineMs, given, answer }: AdminRequest): void {
   const candidate = candidateIn(given);
   if (candidate === undefined) {
-    answer(failed("INVALID_ARGUMENT", "join needs address, dc, rack and weight"));
+    answer(failed("INVALID_ARGUMENT", "join requires address, dc, rack and a weight in (0, 100]"));
     return;
   }
   const { address } = candidate;
@@ -83,13 +82,13 @@ function join(parts: MembershipParts, { now, deadlineMs, given, answer }: AdminR
     if (mismatch !== undefined) return failed("PROTOCOL_UNSUPPORTED", mismatch);
     const holders = state.members.filter((one) => one.address === address && one.state !== "left");
     const owning = new Set(state.owners.flat());
-    // Let in before, and the answer did not reach it: it owns nothing, and never spoke.
+    // A member that owns nothing and is not live is retrying a join after a lost reply.
     const isWaited = (one: RingState["members"][number]): boolean =>
       one.state !== "leaving" && !owning.has(one.id) && !isLive(one.id);
     if (holders.some(isWaited)) return state;
     const [holder] = holders;
     if (holder !== undefined && (holders.length > 1 || isLive(holder.id))) {
-      const message = `${address} is the address of node ${holders.at(-1)?.id}, which is live`;
+      const message = `address ${address} is in use by node ${holders.at(-1)?.id}, which is live`;
       return failed("NODE_ID_IN_USE", message);
     }
     const make = given["stage"] === true ? stageJoin : admit;
@@ -106,7 +105,7 @@ function join(parts: MembershipParts, { now, deadlineMs, given, answer }: AdminR
   parts.propose(now, change, done, deadlineMs);
 }
 
-/** Of what is staged, or of the changes that are named, as if nothing else were. */
+/** Previews the changes in the arguments or, if none are given, the staged changes. */
 function plan(parts: MembershipParts, { deadlineMs, given, answer }: AdminRequest): void {
   const named = given["changes"];
   const { state } = parts.ring();
@@ -129,13 +128,13 @@ function plan(parts: MembershipParts, { deadlineMs, given, answer }: AdminReques
 
 function commit(state: RingState, id: unknown): RingState | Failed {
   if (state.staged.length === 0) {
-    return failed("NOTHING_STAGED", "no change waits to be committed");
+    return failed("NOTHING_STAGED", "there are no staged changes to commit");
   }
   const next = commitStaged(state);
   if ("kind" in next || id === undefined) return next;
   const now = planIdOf(next);
   if (now === id) return next;
-  return failed("PLAN_CHANGED", `the plan is ${now} by now, not ${String(id)}`);
+  return failed("PLAN_CHANGED", `the plan changed from ${String(id)} to ${now}; review it again`);
 }
 
 function force(parts: MembershipParts, { deadlineMs, given, answer }: AdminRequest): void {
@@ -144,7 +143,7 @@ function force(parts: MembershipParts, { deadlineMs, given, answer }: AdminReque
   const lost = Array.isArray(list) ? list.map((name: unknown) => nodeIn(name, state)) : [];
   const nodes = lost.filter((node) => node !== undefined);
   if (!Array.isArray(list) || nodes.length < lost.length) {
-    answer(failed("NODE_UNKNOWN", "name the nodes that are lost by their numbers or addresses"));
+    answer(failed("NODE_UNKNOWN", "lost nodes must be listed by member ID or address"));
     return;
   }
   const asked = { lost: nodes, timeoutMs: deadlineMs / 2 };
@@ -160,18 +159,19 @@ function answerOf(outcome: RingState | Failed): Result {
 function changeIn({ kind, node: name, weight }: Given, state: RingState): OperatorsChange | Failed {
   const node = nodeIn(name, state);
   if (node === undefined) {
-    // Anything else may be too deep to be printed.
+    // Other values may be nested too deeply to stringify.
     const isName = typeof name === "string" || typeof name === "number";
     const said = isName ? JSON.stringify(name).slice(0, 64) : "nobody";
-    return failed("NODE_UNKNOWN", `${said} is no member of the cluster`);
+    return failed("NODE_UNKNOWN", `${said} is not a member of the cluster`);
   }
   if (kind === "leave" || kind === "remove") return { kind, node };
-  if (kind !== "weight") return failed("INVALID_ARGUMENT", "a change is leave, remove or weight");
+  if (kind !== "weight")
+    return failed("INVALID_ARGUMENT", "change must be leave, remove or weight");
   if (typeof weight === "number") return { kind, node, weight };
-  return failed("INVALID_ARGUMENT", "a weight is a number");
+  return failed("INVALID_ARGUMENT", "weight must be a number");
 }
 
-/** By number or by address. */
+/** Looks up a member by node ID or address. */
 function nodeIn(name: unknown, { members }: RingState): NodeId | undefined {
   if (typeof name !== "number" && typeof name !== "string") return undefined;
   const isNumber = typeof name === "number" || /^\d{1,9}$/.test(name);

@@ -1,7 +1,6 @@
 /**
- * What a change of the ring would do, before it is made: which partitions move from whom to whom,
- * about how many bytes that is, who holds how much before and after, and what is unwise about it.
- * A pure function of the ring and of the sizes that nodes told.
+ * Previews a membership change: the moves, the estimated bytes, each node's share before and after,
+ * and warnings. A pure function of the ring and the sizes that nodes reported.
  */
 
 import type { Failed } from "../base/failure.ts";
@@ -28,21 +27,21 @@ export interface Share {
   readonly dc: string;
   readonly weight: number;
   readonly state: Member["state"];
-  /** Partitions that it owns now, and will own. */
+  /** Number of partitions that the node owns before and after the change. */
   readonly before: number;
   readonly after: number;
 }
 
 export interface Plan {
-  /** Names what will be: the same ring has the same id, whatever has moved already. */
+  /** Hash of the resulting ring. It does not change as moves complete. */
   readonly id: string;
   readonly epoch: number;
   readonly changes: readonly StagedChange[];
   readonly moves: readonly PlannedMove[];
-  /** Copies of partitions that have to be sent, and the fewest that any plan could do with. */
+  /** Number of replicas to transfer. `copiesMin` is the lower bound for any plan. */
   readonly copies: number;
   readonly copiesMin: number;
-  /** About; null where no owner told what it holds. */
+  /** Estimated bytes to transfer; null if no owner of a moving partition reported its size. */
   readonly bytes: number | null;
   readonly balance: readonly Share[];
   readonly warnings: readonly string[];
@@ -51,14 +50,14 @@ export interface Plan {
 export interface PlanInput {
   readonly state: RingState;
   readonly changes: readonly StagedChange[];
-  /** About how many bytes one copy of the partition has. */
+  /** Returns the estimated size of one replica of the partition. */
   bytesOf(partition: Partition): number | undefined;
   isLive(node: NodeId): boolean;
-  /** Copies of partitions, over all nodes, that are not complete yet. */
+  /** Number of rebuilding replicas in the cluster. */
   readonly filling: number;
 }
 
-/** A copy of a partition as an owner has it, on the average of all that it owns. */
+/** Estimates a partition's size as the largest mean replica size among its owners. */
 export function sizesOf(
   ring: RingView,
   reports: ReadonlyMap<NodeId, StateReport>,
@@ -101,7 +100,7 @@ export function planOf(input: PlanInput): Plan | Failed {
   };
 }
 
-/** Of a ring in which the changes are made. */
+/** Computes `Plan.id` from a ring that already has the changes applied. */
 export function planIdOf(next: RingState): string {
   const owners = goalOf(next).map((row) => [...row].sort((a, b) => a - b));
   const outcome = settled({ ...next, owners, moves: [] });
@@ -109,7 +108,7 @@ export function planIdOf(next: RingState): string {
   return md5Hex(encodeRing(timeless)).slice(0, 8);
 }
 
-/** The owners once nothing moves any more. */
+/** Returns the owners after all moves have completed. */
 export function goalOf({ owners, moves }: RingState): Owners {
   const targets = new Map(moves.map(({ partition, to }) => [partition, to]));
   return owners.map((row, partition) => targets.get(partition) ?? row);
@@ -156,27 +155,27 @@ function warningsOf(input: PlanInput, next: RingState, goal: Owners): readonly s
   const warnings: string[] = [];
   const present = new Set(next.members.flatMap((one) => (one.state === "left" ? [] : [one.id])));
   const lost = state.owners.filter((row) => !row.some((node) => present.has(node))).length;
-  if (lost > 0) warnings.push(`${lost} partitions lose every copy that they have`);
+  if (lost > 0) warnings.push(`${lost} partitions will lose all their replicas`);
   for (const { kind, node } of changes) {
     if (kind !== "remove" || !isLive(node)) continue;
-    warnings.push(`node ${node} is live: leave lets it hand over what it holds, remove does not`);
+    warnings.push(`node ${node} is live; use leave to transfer its data, which remove does not do`);
   }
   if (filling > 0 && changes.some(({ kind }) => kind === "remove")) {
-    warnings.push(`${filling} copies are not complete yet: what is struck out may be missed`);
+    warnings.push(`${filling} replicas are still rebuilding; removing a node now may lose data`);
   }
   const newcomersOf = (to: readonly NodeId[], partition: number): readonly NodeId[] =>
     to.filter((node) => !state.owners[partition]?.includes(node));
   for (const [node, copies] of countOf(goal.map(newcomersOf))) {
     if (isLive(node)) continue;
-    warnings.push(`node ${node} is down, and is to get ${copies} copies: start or remove it first`);
+    warnings.push(`node ${node} is down but must receive ${copies} replicas; start or remove it`);
   }
   const staying = next.members.filter((member) => member.state === "member");
   for (const dc of new Set(staying.map((member) => member.dc))) {
     const count = staying.filter((member) => member.dc === dc).length;
     if (count >= next.n) continue;
-    warnings.push(`${dc} has ${count} of the ${next.n} nodes that ${next.n} copies need`);
+    warnings.push(`data centre ${dc} has ${count} of the ${next.n} nodes needed for n = ${next.n}`);
   }
   const crowded = crowdedPartitions(next.members, goal).length;
-  if (crowded > 0) warnings.push(`${crowded} partitions have two copies in one rack`);
+  if (crowded > 0) warnings.push(`${crowded} partitions will have two replicas in one rack`);
   return warnings;
 }

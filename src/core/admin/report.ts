@@ -1,6 +1,6 @@
 /**
- * What one node says of itself when an operator's command asks (survey): small, plain JSON, put
- * together from its own data at that moment and never from gossip, so that "all agree" is true.
+ * Builds a node's JSON replies to surveys. Reports come from current local state, because gossip
+ * may be stale.
  */
 
 import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
@@ -14,9 +14,8 @@ import { movesUnderWay } from "../ring/active-moves.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { type DescribedVersions, describeVersions } from "./describe.ts";
 
-/** What can be asked of a node. */
 export type Question =
-  /** With partitions, the roots of those alone: all the rest is known well enough. */
+  /** `partitions` limits the Merkle roots in the report. The default is all local partitions. */
   | { readonly ask: "state"; readonly partitions?: readonly Partition[] | undefined }
   | { readonly ask: "transfers" }
   | { readonly ask: "versions"; readonly bucket: string; readonly key: string };
@@ -26,19 +25,19 @@ export interface StateReport {
   readonly version?: string;
   readonly protocol?: number;
   readonly epoch: number;
-  /** It was put back from an old copy, and has no vote until all others have told it theirs. */
+  /** True while the node is in vote recovery and cannot vote. */
   readonly hasForgottenVotes: boolean;
   readonly hints: readonly { readonly target: NodeId; readonly keys: number }[];
-  /** Partitions whose data it lost or has not received yet. */
+  /** Number of partitions with data that the node has lost or has not yet received. */
   readonly rebuilding: number;
   readonly catchingUp: number;
-  /** About how many bytes its copies take on its disk. */
+  /** Estimated size of the node's data on disk. */
   readonly bytes: number;
-  /** It refuses to store anything more, for now. */
+  /** True while the node rejects writes for lack of disk space. */
   readonly diskFull: boolean;
-  /** Until all that is on the way to it has come; null when that cannot be told yet. */
+  /** Estimated time until all inbound transfers finish; null if there is no estimate yet. */
   readonly timeLeftMs: Millis | null;
-  /** The root of the tree of each partition that was asked for; `null` while it is being made. */
+  /** Merkle root of each requested partition; null while the tree is being built. */
   readonly roots: Readonly<Record<string, string | null>>;
 }
 
@@ -57,7 +56,6 @@ export interface ReportParts extends NodeContext {
   transfers(): readonly TransferReport[];
 }
 
-/** Answers once all that the question needs was read. */
 export function answerQuestion(
   parts: ReportParts,
   question: Question,
@@ -117,7 +115,7 @@ function reportState(
   }
 }
 
-/** As long for each partition that waits as for those that stream, so many at a time. */
+/** Assumes that queued transfers take as long as the running ones, at the same concurrency. */
 export function timeLeftOf(transfers: readonly TransferReport[]): Millis | null {
   if (transfers.length === 0) return 0;
   const running = transfers.filter(({ phase }) => phase === "streaming");
@@ -133,12 +131,12 @@ export function timeLeftOf(transfers: readonly TransferReport[]): Millis | null 
   return Math.round(lastMs + (wholeMs * waiting) / running.length);
 }
 
-/** Of all moves of a ring, by what its members say of those that are under way. */
+/** Extrapolates the nodes' estimates for the active moves to all planned moves. */
 export function timeLeftIn(ring: RingState, lefts: readonly (Millis | null)[]): Millis | null {
   if (lefts.includes(null)) return null;
   const leftMs = Math.max(0, ...lefts.map(Number));
   if (ring.moves.length === 0) return leftMs;
-  // They have yet to find out.
+  // The nodes have not started their transfers yet.
   if (leftMs === 0) return null;
   return Math.round((leftMs * ring.moves.length) / movesUnderWay(ring).length);
 }
@@ -173,7 +171,6 @@ export function hashText({ high, low }: Hash): string {
   return high.toString(16).padStart(8, "0") + low.toString(16).padStart(8, "0");
 }
 
-/** Keys cross in hex: JSON has no bytes. */
 export function keyFromHex(bucket: string, hex: string): Key {
   const bytes = new Uint8Array(hex.length / 2);
   for (let i = 0; i < bytes.length; i++) {

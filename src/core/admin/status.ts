@@ -1,6 +1,6 @@
 /**
- * `kvctl status` as data: a contract with other programs. It is computed from what every live node
- * said of itself just now, so `rootsAgree` compares real roots and not rumours.
+ * The result of `kvctl status`, a stable JSON format. It is computed from a fresh survey of the
+ * live nodes, so `rootsAgree` compares current Merkle roots.
  */
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { firstRelease } from "../base/protocol-version.ts";
@@ -22,11 +22,11 @@ export interface NodeStatus {
   readonly version: string | null;
   /** The newest protocol version that the node supports; null if the node did not answer. */
   readonly protocol: number | null;
-  /** It was put back from an old copy, and has no vote on members until others told it its own. */
+  /** True if the node lost its Paxos votes and cannot vote until it recovers them from peers. */
   readonly hasForgottenVotes: boolean;
-  /** Its disk is full: it serves reads and deletions, and takes no other write. */
+  /** True if the node's disk is full. It then serves reads and deletes but rejects other writes. */
   readonly diskFull: boolean;
-  /** Partitions that it owns now, and keys that are kept for it elsewhere. */
+  /** Number of partitions that the node owns. `hints` counts the keys that peers hold for it. */
   readonly partitions: number;
   readonly hints: number;
 }
@@ -40,30 +40,30 @@ export interface Status {
   readonly n: number;
   readonly r: number;
   readonly w: number;
-  /** Keys kept by some node for another. */
+  /** Number of keys awaiting hinted handoff in the cluster. */
   readonly hintsPending: number;
-  /** Partitions on their way to other owners. */
+  /** Number of partitions that have yet to move to new owners. */
   readonly transfers: number;
-  /** Until all partitions are where they shall be; null when that cannot be told yet. */
+  /** Estimated time until all transfers finish; null if there is no estimate yet. */
   readonly timeLeftMs: Millis | null;
-  /** What keeps the members from agreeing on changes, and the way out; null while they can. */
+  /** Why membership changes are blocked, and the remedy; null if the voters have a quorum. */
   readonly membershipLock: string | null;
-  /** Changes of membership that wait to be committed. */
+  /** Number of membership changes that are staged but not committed. */
   readonly staged: number;
-  /** Partitions with fewer than n live owners in some data centre. */
+  /** Number of partitions with fewer than n live owners in some data centre. */
   readonly underReplicated: number;
-  /** Copies of partitions that are not complete yet, over all nodes. */
+  /** Number of incomplete replicas in the cluster. */
   readonly rebuilding: number;
   /**
-   * Every member answered, and no partition differs. Where a look was told what had differed
-   * before, the others agreed at some moment since the first look, and need not agree now.
+   * True if every member answered and `differing` is empty. If the request passed an earlier
+   * `differing` list, the other partitions matched in an earlier call and may differ again by now.
    */
   readonly rootsAgree: boolean;
-  /** Partitions, of those compared, whose holders have not all the same tree. */
+  /** The compared partitions for which the replicas did not all report the same Merkle root. */
   readonly differing: readonly Partition[];
 }
 
-/** What had differed in an earlier look: these partitions are compared, and no others. */
+/** The result of an earlier status call. Only its differing partitions are compared again. */
 export interface Earlier {
   readonly epoch: number;
   readonly differing: readonly Partition[];
@@ -128,7 +128,7 @@ function versionsIn(report: StateReport | undefined): Pick<NodeStatus, "version"
   return { version, protocol };
 }
 
-/** A data centre has to have n live owners of each partition as soon as it has a member. */
+/** Every data centre that owns any partition needs n live owners for each partition. */
 function underReplicated(state: RingState, isLive: (node: NodeId) => boolean): number {
   const dcs = new Map(state.members.map(({ id, dc }) => [id, dc]));
   const used = new Set(state.owners.flatMap((row) => row.map((node) => dcs.get(node))));
@@ -137,7 +137,7 @@ function underReplicated(state: RingState, isLive: (node: NodeId) => boolean): n
   return state.owners.filter((row) => [...used].some((dc) => isShort(row, dc))).length;
 }
 
-/** Who holds what may have changed with the ring: then all partitions are compared anew. */
+/** Compares all partitions again after an epoch change, because the replicas may have changed. */
 function differingIn({ state, reports, earlier }: StatusInput): readonly Partition[] {
   const moving = new Map(movesUnderWay(state).map(({ partition, to }) => [partition, to]));
   const isSameRing = earlier?.epoch === state.epoch;
@@ -149,7 +149,7 @@ function differingIn({ state, reports, earlier }: StatusInput): readonly Partiti
   });
 }
 
-/** It owns nothing yet, and something is on its way to it. */
+/** True if the node owns no partition yet and is the target of a move. */
 function isJoining(state: RingState, id: NodeId, owned: ReadonlyMap<NodeId, number>): boolean {
   return !owned.has(id) && state.moves.some(({ to }) => to.includes(id));
 }

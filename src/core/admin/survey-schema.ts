@@ -1,7 +1,6 @@
 /**
- * What nodes ask each other for their operators, and what they answer: JSON of another process,
- * perhaps of another version. It is looked at before anybody relies on it; what is not of its form
- * counts as not asked, or not answered.
+ * Validates survey questions and answers. They are JSON from another process, which may run another
+ * release. An invalid question is rejected, and an invalid answer counts as no answer.
  */
 
 import type { Partition } from "../base/ids.ts";
@@ -24,14 +23,14 @@ export type AnyQuestion =
   | { readonly ask: "epoch"; readonly epoch: number }
   | { readonly ask: "force"; readonly generation: number };
 
-/** Comparisons that a node made because it was asked to. */
+/** Totals of the exchanges that a node ran for the `repair` command. */
 export interface Repaired {
   readonly partitions: number;
   readonly sent: number;
   readonly received: number;
 }
 
-/** What each question is answered with. */
+/** The answer type of each question. */
 export interface Answers {
   readonly state: StateReport;
   readonly transfers: TransfersReport;
@@ -59,7 +58,7 @@ export const isAnswerTo: {
   force: (value): value is Answers["force"] => haveCounts(value, ["generation"]),
 };
 
-/** Undefined for what is no question. */
+/** Returns undefined for an unknown or malformed question. */
 export function questionIn(value: unknown): AnyQuestion | undefined {
   if (!isObject(value)) return undefined;
   const { ask, bucket, key, epoch, generation, name, node, partitions } = value;
@@ -85,7 +84,6 @@ export function questionIn(value: unknown): AnyQuestion | undefined {
   }
 }
 
-/** What an operator's program remembers of its last look. */
 export function isEarlier(value: Fields): value is Fields & Earlier {
   return isCount(value["epoch"]) && isPartitions(value["differing"]);
 }

@@ -1,6 +1,6 @@
 /**
- * Asks every member the same question and gathers the answers: what the commands of operators
- * stand on. Who does not answer in time is simply missing from the outcome.
+ * Sends a question to every live member and collects the answers for an admin command. Nodes that
+ * do not answer in time are omitted from the result.
  */
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
@@ -9,7 +9,7 @@ import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import { tryParseJson } from "./handler.ts";
 
-/** So many surveys at a time; they are rare, and each asks every node. */
+/** Limit on concurrent surveys. Each one sends a message to every node. */
 const surveysMax = 64;
 
 interface Running {
@@ -22,12 +22,12 @@ interface Running {
 export interface Survey<Answer> {
   readonly question: object;
   readonly timeoutMs: Millis;
-  /** What is no answer to the question counts as none at all. */
+  /** Validates an answer. Invalid answers are discarded. */
   readonly isAnswer: (value: unknown) => value is Answer;
 }
 
 export interface SurveyParts extends NodeContext {
-  /** This node's own answer. */
+  /** Computes this node's answer to a question. */
   answer(question: unknown, then: (answer: unknown) => void): void;
 }
 
@@ -40,7 +40,7 @@ export class Surveys {
     this.#parts = parts;
   }
 
-  /** False when too many run already. */
+  /** Starts a survey. Returns false if `surveysMax` are already running. */
   ask<Answer>(
     now: Millis,
     { question, timeoutMs, isAnswer }: Survey<Answer>,
@@ -102,12 +102,7 @@ export class Surveys {
   }
 }
 
-/**
- * The answering half of waiting until an epoch is in force everywhere: a node that is asked answers
- * once it has the epoch, and whoever asked has all answers as soon as the last of them has it.
- */
-
-/** So many questions wait at a time; beyond it they are answered at once. */
+/** Limit on waiters in `EpochWaiters`. On overflow the oldest gets the current epoch at once. */
 const waitingMax = 64;
 
 interface Waiting {

@@ -1,7 +1,7 @@
 /**
- * What one comparison asks, of the peer and of this node's own store, one step at a time. Each
- * question to the peer has a number of its own and is asked again when no answer comes: late and
- * repeated answers find no question any more. Once it has ended, nothing happens any more.
+ * Runs the peer requests and store operations of one exchange, one at a time. Each request has a
+ * unique ID and is resent on timeout, so late and duplicate replies can be ignored. No callback
+ * runs after the exchange ends.
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
@@ -9,11 +9,14 @@ import type { EffectSink, StoreOutcome, StoreWork } from "../events.ts";
 import type { TreeMessage } from "../messages.ts";
 
 export type WalkEnd =
-  /** Both held the same at some moment of the walk. */
+  /** The replicas matched at some point during the exchange. */
   | { readonly kind: "equal" }
-  /** Unless the walk was thorough, leaves that kept changing were left for another time. */
+  /** Unless the exchange was exhaustive, it may have skipped leaves that kept changing. */
   | { readonly kind: "repaired"; readonly sent: number; readonly received: number }
-  /** `busy`: the peer, or this node's own tree, is not ready. `refused`: it holds no such thing. */
+  /**
+   * `busy`: the peer or the local tree is not ready. `refused`: the peer is not a replica, sent an
+   * invalid reply, or the exchange was cancelled.
+   */
   | { readonly kind: "failed"; readonly why: "busy" | "refused" | "silent" | "store" };
 
 export interface DialogueParts {
@@ -21,14 +24,13 @@ export interface DialogueParts {
   readonly partition: Partition;
   readonly out: EffectSink;
   readonly timeoutMs: Millis;
-  /** The number of the next question. */
   nextExchange(): number;
-  /** The part of the time that may be used. */
+  /** Returns the fraction of time that the exchange may spend working. */
   share(): number;
   onEnd(end: WalkEnd, now: Millis): void;
 }
 
-/** Its number and the partition are filled in when it is asked. */
+/** A message without its request ID and partition, which `requestAny` adds. */
 type Question = TreeMessage extends infer Each
   ? Each extends TreeMessage
     ? Omit<Each, "exchange" | "partition">
@@ -52,7 +54,6 @@ export class Dialogue {
   #asked: Asked | undefined;
   #wake: { readonly at: Millis; readonly then: (now: Millis) => void } | undefined;
   #hasEnded = false;
-  /** When the page of work in hand began. */
   #pageAt: Millis = 0;
 
   constructor(parts: DialogueParts) {
@@ -63,7 +64,7 @@ export class Dialogue {
     return this.#parts.partition;
   }
 
-  /** The answer to the question in hand: whoever numbers the questions has seen to that. */
+  /** Handles the reply to the pending request. The caller has already matched the request ID. */
   receive(now: Millis, message: TreeMessage): void {
     const asked = this.#asked;
     if (asked === undefined) return;
@@ -102,7 +103,7 @@ export class Dialogue {
     });
   }
 
-  /** For a question with more than one kind of answer. */
+  /** Sends a request that has more than one possible kind of reply. */
   askAny(now: Millis, question: Question, then: Asked["then"]): void {
     if (this.#hasEnded) return;
     const { peer, partition, out } = this.#parts;
@@ -127,7 +128,7 @@ export class Dialogue {
     this.#wake = { at: now + ms, then };
   }
 
-  /** Ends one page of work; the next begins after a pause in proportion to what it took. */
+  /** Throttles the exchange: pauses in proportion to the time that the last page took. */
   turnPage(now: Millis, then: (now: Millis) => void): void {
     const pause = (now - this.#pageAt) * (1 / this.#parts.share() - 1);
     this.#pageAt = now;

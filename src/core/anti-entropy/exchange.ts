@@ -1,11 +1,10 @@
 /**
- * Anti-entropy (Dynamo, section 4.7): this node's copies compared with those of other owners, in
- * the background without end, so that a replica that missed a write gets it even if hints and read
- * repair do not bring it. Partitions being filled come first, then an operator's wish, which alone
- * trades at full speed, then the rotation.
+ * Anti-entropy (Dynamo, section 4.7). Continuously compares local replicas with those of other
+ * owners, to deliver writes that hints and read repair missed. Rebuilding partitions have priority,
+ * then requested repairs, then periodic exchanges.
  *
- * Comparing is cheap, many partitions do it at a time, and no load slows it down; trading keys is
- * not, and one walk does it with each peer, at the pace that the budget leaves.
+ * Tree comparisons are cheap, so many run concurrently and unthrottled. Key syncs are expensive:
+ * one runs per peer, throttled by the background budget unless it is part of a requested repair.
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
@@ -19,46 +18,47 @@ import { type Pair, Rotation } from "./schedule.ts";
 import { Walk } from "./tree-comparison.ts";
 
 const tuning = {
-  /** Every pair of copies is compared once in this time when the node has nothing else to do. */
+  /** Interval between exchanges of each pair of replicas within a data centre. */
   roundMs: 10_000,
-  /** Every partition with one copy of each other data centre. */
+  /** Interval between exchanges of each partition with each other data centre. */
   farRoundMs: 60_000,
-  /** Leaves have to be unequal for so long before their keys are traded. */
+  /** A leaf must still differ after this delay before its keys are synced. */
   recheckMs: 500,
-  /** A question without an answer is asked again after this. */
+  /** Timeout after which a request is resent. */
   timeoutMs: 3_000,
-  /** A pair that could not be compared is left alone for about this. */
+  /** Mean backoff after a failed exchange. */
   retryMs: 500,
-  /** Walks with one peer, and of all walks those that trade keys. */
   walksPerPeerMax: 32,
   tradesMax: 4,
-  /** Filling trades keys for at most this part of the time, however idle the node is. */
+  /**
+   * Maximum fraction of time that a rebuild's key sync may work, even on an idle node. The pauses
+   * lower request latency during a join: without them, requests queue behind back-to-back merges.
+   */
   fillShareMax: 0.12,
 } as const;
 
-/** New walks are begun so often: what begins together travels in one frame. */
+/** Exchanges start in batches at this interval, so that their messages share frames. */
 const beginMs = 50;
-/** Of comparisons that fill: more at a time make requests wait for tens of milliseconds. */
+/** Limits latency spikes during a join: larger batches delay requests by tens of milliseconds. */
 const fillingsAtOnce = 8;
 const shareMin = 0.02;
 const howToFill = { isThorough: true, isFilling: true } as const;
 
 export interface ExchangeParts extends NodeContext {
   readonly standing: RebuildView;
-  /** The peer is in another clean-up round. */
+  /** Called when the peer is in a different tombstone GC round. */
   onRound(now: Millis, peer: NodeId, theirs: PartitionRound): void;
 }
 
 export interface Repaired {
-  /** Comparisons that came to an end: a partition counts once for each other holder. */
+  /** Number of successful exchanges. A partition counts once per peer. */
   readonly partitions: number;
   readonly sent: number;
   readonly received: number;
-  /** Comparisons that did not. */
+  /** Number of failed exchanges. */
   readonly failed: number;
 }
 
-/** An operator's wish: what is left of it, and what came of the rest. */
 interface Wish {
   readonly waiting: Set<string>;
   readonly counts: { -readonly [Name in keyof Repaired]: Repaired[Name] };
@@ -69,20 +69,18 @@ interface Running {
   readonly walk: Walk;
   readonly pair: Pair;
   readonly how: How;
-  /** The number of what it asked last. */
   question: number | undefined;
 }
 
 interface How {
   readonly isThorough: boolean;
-  /** Nobody waits for it: it leaves most of the time to requests. */
+  /** The exchange is part of a rebuild, and is throttled by `rebuildShareMax`. */
   readonly isFilling?: boolean;
-  /** Data that this node is not to hold any more: nothing is taken in. */
+  /** This node is a former owner, so it sends keys and pulls none. */
   readonly isGiving?: boolean;
   readonly done?: (end: WalkEnd) => void;
 }
 
-/** What waits for its turn; `missed` when the peer is gone. */
 interface Due {
   readonly pair: Pair;
   readonly how: How;
@@ -93,23 +91,21 @@ export class Exchanges {
   readonly #parts: ExchangeParts;
   readonly #responder: Responder;
   readonly #rotation = new Rotation();
-  /** At most one walk a pair. */
+  /** Running exchanges by `pairKey`, at most one per pair. */
   readonly #running = new Map<string, Running>();
-  /** By the number of the question that it waits for an answer to. */
   readonly #asking = new NumberTable<Walk>();
-  /** Walks that wait to trade, in order; and the peers with which one does. */
+  /** Exchanges that have found differing leaves and wait for a key sync slot. */
   #ready: Running[] = [];
   readonly #trading = new Map<NodeId, Running>();
   readonly #due: Due[] = [];
-  /** Pairs left alone until then. */
   readonly #restUntil = new Map<string, Millis>();
-  /** Numbers of questions, told apart by the last bit from those of the peer. */
+  /** Counter for request IDs. An ID's lowest bit identifies the sender (see `#parity`). */
   #lastExchange: number;
   #beginAt: Millis = 0;
 
   constructor(parts: ExchangeParts) {
     this.#parts = parts;
-    // Not from 0: an answer to an earlier process of this node must find no question.
+    // Start at random, so that replies to a previous incarnation match no request.
     this.#lastExchange = parts.random.below(2 ** 30);
     this.#responder = new Responder(parts);
   }
@@ -123,12 +119,12 @@ export class Exchanges {
     const walk = this.#asking.get(message.exchange);
     if (walk?.peer !== from || walk.partition !== message.partition) return;
     this.#asking.take(message.exchange);
-    // What came of a partition that the ring has taken away would stay for ever.
+    // Keys merged into a partition that this node no longer holds would never be deleted.
     if (this.#isWanted(walk)) walk.receive(now, message);
     else walk.stop(now);
   }
 
-  /** Compares what is asked for with every live holder, now. Calls `done` once. */
+  /** Runs an exhaustive exchange of each partition with every live replica, then calls `done`. */
   exchangeNow(
     done: (repaired: Repaired) => void,
     partitions: readonly Partition[] = this.#parts.ring().held(),
@@ -150,7 +146,7 @@ export class Exchanges {
     if (pairs.length === 0) done(counts);
   }
 
-  /** Brings what the peer lacks of a partition that this node holds no longer. */
+  /** Sends the peer the keys that it lacks from a partition that this node no longer holds. */
   give(pair: Pair, done: (isGiven: boolean) => void): void {
     const ended = ({ kind }: WalkEnd): void => done(kind !== "failed");
     const how = { isThorough: true, isGiving: true, done: ended };
@@ -184,8 +180,8 @@ export class Exchanges {
     let left = fillingsAtOnce;
     for (const { partition, peers } of this.#parts.standing.pendingRebuilds()) {
       if (left === 0) return;
-      // One peer after the other: what the first has brought, the next need not. Partitions begin
-      // with different peers, which share the work.
+      // Use one peer at a time, so that each key is fetched once. Vary the first peer by partition
+      // to spread the load.
       if (peers.some((peer) => this.#running.has(nameOf({ partition, peer })))) continue;
       const first = partition % Math.max(1, peers.length);
       const order = [...peers.slice(first), ...peers.slice(0, first)];
@@ -197,7 +193,7 @@ export class Exchanges {
 
   #beginDue(now: Millis): void {
     if (this.#due.length === 0) return;
-    // A pair that is walked already, or whose peer is busy, waits its turn in the list.
+    // Requeue exchanges that cannot start yet.
     for (const due of this.#due.splice(0)) {
       if (!this.#parts.liveness.isLive(due.pair.peer)) due.missed();
       else if (!this.#begin(now, due.pair, due.how)) this.#due.push(due);
@@ -215,7 +211,7 @@ export class Exchanges {
     }
   }
 
-  /** False when it cannot begin now. */
+  /** Returns false if the exchange cannot start now. */
   #begin(now: Millis, pair: Pair, how: How): boolean {
     const { out, random, liveness } = this.#parts;
     const { partition, peer } = pair;
@@ -250,7 +246,7 @@ export class Exchanges {
 
   #trade(now: Millis): void {
     if (this.#ready.length === 0) return;
-    // What is thorough is waited for.
+    // Exhaustive exchanges go first, because a rebuild or a caller is waiting for them.
     this.#ready.sort((a, b) => Number(b.how.isThorough) - Number(a.how.isThorough));
     this.#ready = this.#ready.filter((running) => {
       const { peer } = running.pair;
@@ -298,7 +294,7 @@ export class Exchanges {
     return exchange;
   }
 
-  /** Of two nodes the one with the lower number asks under even numbers. */
+  /** Between two nodes, the one with the lower ID uses even request IDs. */
   #parity(peer: NodeId): number {
     return this.#parts.self < peer ? 0 : 1;
   }

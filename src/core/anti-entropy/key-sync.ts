@@ -1,7 +1,7 @@
 /**
- * Trades the keys of unequal leaves, a page at a time: lists them on both sides, pulls what the
- * peer has differently and joins it in, then pushes what the peer lacks after that. Which side is
- * older is nobody's guess: the join knows.
+ * Syncs the keys of differing Merkle leaves, one page at a time. Lists key digests on both sides,
+ * pulls and merges the keys that differ, then pushes the versions that the peer still lacks. The
+ * merge determines which versions are newer.
  */
 
 import type { Hash, Millis, Partition } from "../base/ids.ts";
@@ -15,40 +15,42 @@ import type { Dialogue } from "./channel.ts";
 export interface TradeParts {
   readonly dialogue: Dialogue;
   readonly leaves: readonly number[];
-  /** Pulls nothing: what the peer has differently is pushed as it is here, and joined there. */
+  /** If true, pulls nothing and pushes the local versions of every differing key. */
   readonly isGiving: boolean;
   partitionOf(entry: Entry): Partition;
   onTraded(
     now: Millis,
     counts: {
-      /** Keys pushed to the peer, and keys that were news to this node. */
+      /** `sent` counts pushed keys. `received` counts pulled keys that changed local data. */
       readonly sent: number;
       readonly received: number;
     },
   ): void;
 }
 
-/** Keys listed at a time: what is done with so many in one turn takes about 1 ms. */
+/**
+ * Target number of keys per listing. Processing one listing blocks the event loop for about 1 ms.
+ */
 const keysListedAim = 1_024;
-/** Keys pulled or pushed at a time; merging takes 10 to 15 us each, and all are in one turn. */
+/** Keys per pull or push. A batch is merged in one event-loop turn, at 10 to 15 µs per key. */
 const keysTradedFirst = 64;
 const keysTradedMax = 128;
-/** Leaves listed at a time: first, and at most once their size is known. */
+/** Leaves per listing. The count adapts once the number of keys per leaf is known. */
 const leavesListedFirst = 8;
 const leavesListedMax = 256;
 
 export class Trade {
   readonly #parts: TradeParts;
   readonly #dialogue: Dialogue;
-  /** What is left to do: leaves to list, then tokens of those listed. */
+  /** Leaves that have not been listed yet. */
   readonly #leaves: number[];
   #pull: readonly Hash[] = [];
   #push: readonly Hash[] = [];
   #leavesAtATime = leavesListedFirst;
   #keysAtATime = keysTradedFirst;
-  /** The names of the tokens that both sides have. */
+  /** The differing tokens that exist on both sides, by `tokenName`. */
   #shared: ReadonlySet<string> = new Set();
-  /** By key what the peer had of it, so that it is not sent that again. */
+  /** The peer's digest of each pulled key, to avoid pushing back identical versions. */
   readonly #theirs = new Map<string, Hash>();
   #sent = 0;
   #received = 0;
@@ -102,7 +104,7 @@ export class Trade {
         return;
       }
       this.#pull = withoutPage(this.#pull, tokens.length, entries);
-      // As many as fill a page: tokens that do not fit would only cross again.
+      // Match the batch size to the page size, because tokens that do not fit must be resent.
       const isPage = entries.length < tokens.length;
       const fitting = isPage ? Math.max(1, entries.length) : 2 * this.#keysAtATime;
       this.#keysAtATime = Math.min(keysTradedMax, fitting);
@@ -115,7 +117,7 @@ export class Trade {
     const work = { kind: "merge", entries, round } as const;
     this.#dialogue.store(work, "merged", ({ changed }, now) => {
       this.#received += changed;
-      // Where this side had the key too, what it holds now may be news to the peer.
+      // If the key also existed locally, the merged result may have versions that the peer lacks.
       const shared = entries.filter(({ key }) => this.#shared.has(tokenName(key)));
       for (const { key, versions } of shared) this.#theirs.set(toMapKey(key), digestOf(versions));
       this.#push = [...this.#push, ...shared.map(({ key: { high, low } }) => ({ high, low }))];
@@ -152,8 +154,9 @@ export class Trade {
 }
 
 /**
- * What is left of a list once a page of its first `asked` tokens came. A page holds what fits, so
- * the rest is asked for again; of what no page even begins with, nothing is there any more.
+ * Removes the tokens that `page` returned. Pages have a size limit, so the other tokens are
+ * requested again. If the page has none of the requested tokens, their keys no longer exist and are
+ * skipped.
  */
 function withoutPage(
   tokens: readonly Hash[],
@@ -165,9 +168,6 @@ function withoutPage(
   return left.length < tokens.length ? left : tokens.slice(asked);
 }
 
-/** Where two trees differ, and two lists of keys: pure comparisons, the decisions of a walk. */
-
-/** The places at which two rows of hashes differ. */
 export function differingAt(mine: readonly Hash[], theirs: readonly Hash[]): number[] {
   const places: number[] = [];
   for (let at = 0; at < mine.length; at++) {
@@ -177,13 +177,12 @@ export function differingAt(mine: readonly Hash[], theirs: readonly Hash[]): num
   return places;
 }
 
-/** What to do about the keys of some leaves, by the heads of their tokens. */
 export interface KeyDifferences {
-  /** The peer has these differently, or alone. */
+  /** Tokens that differ or exist only on the peer. */
   readonly pull: readonly Hash[];
-  /** The names (tokenName) of those among them that this side has too. */
+  /** The tokens in `pull` that also exist locally, by `tokenName`. */
   readonly shared: ReadonlySet<string>;
-  /** The peer has nothing of these. */
+  /** Tokens that exist only locally. */
   readonly push: readonly Hash[];
 }
 
@@ -210,7 +209,7 @@ export function tokenName({ high, low }: Hash): string {
   return `${high}/${low}`;
 }
 
-/** Keys whose tokens begin alike (one pair in 2^64) stand for one: their digests are added up. */
+/** Keys with the same token (probability 2^-64 per pair) share an entry that sums their digests. */
 function summed(digests: readonly KeyDigest[]): Map<string, KeyDigest> {
   const byToken = new Map<string, KeyDigest>();
   for (const each of digests) {

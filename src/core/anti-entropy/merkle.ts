@@ -1,21 +1,20 @@
 /**
- * The Merkle tree of one partition (Dynamo, section 4.7): 1024 leaves over the ten bits of the
- * token that follow the partition's, under 32 children of the root. A leaf is the XOR over its
- * keys of a mix of token and hash of versions, and a node the XOR of what lies below. So one
- * write changes it in three places, in any order, and nothing is ever rebuilt for a new ring.
+ * The Merkle tree of one partition (Dynamo, section 4.7). The root has 32 children with 32 leaves
+ * each. The ten token bits after the partition bits select the leaf. A leaf is the XOR of
+ * hash(token, version digest) over its keys, and an inner node is the XOR of its children. A write
+ * therefore updates three hashes, updates commute, and a ring change never requires a rebuild.
  *
- * Two trees over the same keys with the same versions are equal; a difference goes unseen with
- * a chance of 2^-64. Hashes are two 32-bit lanes side by side, because V8 has no cheap 64 bits.
+ * A difference goes undetected with probability 2^-64. Each hash is stored as two 32-bit words,
+ * because 64-bit integers are slow in V8.
  */
 import { type Hash, type Partition, zeroHash } from "../base/ids.ts";
 
-/** Children of a node, on both levels. */
 export const fanOut = 32;
 export const leavesPerTree = fanOut * fanOut;
-/** A bit for each leaf. */
+/** Size of a bitmap with one bit per leaf. */
 export const leafMapBytes = leavesPerTree / 8;
 
-/** Inclusive bounds of the heads of tokens. */
+/** Both bounds are inclusive. */
 export interface TokenRange {
   readonly first: Hash;
   readonly last: Hash;
@@ -23,21 +22,21 @@ export interface TokenRange {
 
 export interface TreePlace {
   readonly partition: Partition;
-  /** How many parts the ring has: a power of two, at most 2^12. */
+  /** Number of partitions in the ring: a power of two, at most 2^12. */
   readonly partitions: number;
 }
 
 const leafBits = 10;
-/** Where the children of the root begin in the lanes, and the leaves; the root is first. */
+/** Offsets in the word array, which holds the root, then its children, then the leaves. */
 const childrenAt = 2;
 const leavesAt = childrenAt + 2 * fanOut;
 const lanesTotal = leavesAt + 2 * leavesPerTree;
 
 export class MerkleTree {
   readonly #partition: Partition;
-  /** Bits of the token's head below those that name the leaf. */
+  /** Number of bits in `token.high` below the leaf index. */
   readonly #shift: number;
-  /** Nothing until the first key: most partitions of a small cluster are empty. */
+  /** Allocated for the first key, because most partitions of a small cluster are empty. */
   #lanes: Int32Array | undefined;
 
   constructor({ partition, partitions }: TreePlace) {
@@ -45,12 +44,12 @@ export class MerkleTree {
     this.#shift = 32 - Math.log2(partitions) - leafBits;
   }
 
-  /** From 0 to 1023. A key itself will do: it holds the head of its token. */
+  /** Returns the leaf index, 0 to 1023. Also accepts a `Key`, which contains its token. */
   leafOf(token: Hash): number {
     return (token.high >>> this.#shift) & (leavesPerTree - 1);
   }
 
-  /** Every token of a leaf, so that its keys can be scanned. */
+  /** Returns the token range to scan for a leaf's keys. */
   rangeOf(leaf: number): TokenRange {
     const width = 2 ** this.#shift;
     const from = (this.#partition * leavesPerTree + leaf) * width;
@@ -60,7 +59,7 @@ export class MerkleTree {
     };
   }
 
-  /** One key went from one hash of versions to another; `undefined` is a key that is not there. */
+  /** Replaces a key's version digest. `undefined` means that the key is absent. */
   replace(token: Hash, before: Hash | undefined, after: Hash | undefined): void {
     this.#lanes ??= new Int32Array(lanesTotal);
     const leaf = this.leafOf(token);
@@ -72,19 +71,18 @@ export class MerkleTree {
     return this.#at(0);
   }
 
-  /** The 32 children of the root. */
   children(): Hash[] {
     return this.#below(childrenAt, []);
   }
 
-  /** The 32 leaves below each of these children of the root, one after the other. */
+  /** Returns the 32 leaf hashes under each of the given children of the root, concatenated. */
   leaves(parents: readonly number[]): Hash[] {
     const hashes: Hash[] = [];
     for (const parent of parents) this.#below(leavesAt + 2 * fanOut * parent, hashes);
     return hashes;
   }
 
-  /** One bit a leaf, the lowest first: set where there is something. */
+  /** Returns a bitmap of the non-empty leaves, least significant bit first. */
   occupied(): Uint8Array {
     const map = new Uint8Array(leafMapBytes);
     const lanes = this.#lanes;
@@ -108,9 +106,9 @@ export class MerkleTree {
   }
 }
 
-/** Puts the key in, or takes it out: XOR is its own inverse. */
+/** Adds or removes a key. The operations are the same, because XOR is its own inverse. */
 function toggle(lanes: Int32Array, leaf: number, token: Hash, digest: Hash): void {
-  // Each lane sees all four words, or half the hash would tell nothing of half the input.
+  // Both halves of the hash must depend on all four input words.
   const high = mixed(token.high, token.low, digest.high, digest.low, 0x9e3779b1);
   const low = mixed(digest.low, token.high, token.low, digest.high, 0x85ebca77);
   const child = childrenAt + 2 * (leaf >>> 5);
@@ -123,7 +121,7 @@ function toggle(lanes: Int32Array, leaf: number, token: Hash, digest: Hash): voi
   lanes[at + 1]! ^= low;
 }
 
-/** Four words into one, as XXH32 does it: every bit of each changes half the bits. */
+/** Hashes four words into one with the XXH32 rounds and avalanche. */
 function mixed(a: number, b: number, c: number, d: number, seed: number): number {
   let hash = absorbed(absorbed(absorbed(absorbed(seed | 0, a), b), c), d);
   hash = Math.imul(hash ^ (hash >>> 15), 0x85ebca77);

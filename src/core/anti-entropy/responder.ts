@@ -1,6 +1,6 @@
 /**
- * The answering side of a comparison. It keeps no state between messages: each question says all
- * that it needs, so that loss, repetition and a restart cost a question again and nothing else.
+ * Answers a peer's anti-entropy requests. Each request is self-contained, so a lost or duplicate
+ * message or a restart costs only a retry.
  */
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
@@ -12,18 +12,17 @@ import type { NodeContext } from "../node-context.ts";
 import { isSameHash } from "../versions/digest.ts";
 import { fanOut, leavesPerTree } from "./merkle.ts";
 
-/** Questions being worked on; beyond it the peer is told to come again. */
+/** Limit on concurrent store operations. Further requests get `busy`. */
 const worksMax = 64;
-/** More than any walk asks for at a time. */
+/** Limit on tokens per pull request, well above the batch size of `KeySync`. */
 const tokensMax = 1 << 12;
 
 export interface ResponderParts extends NodeContext {
-  /** A peer is in another clean-up round: first both must be in one. */
+  /** Called when the peer is in a different tombstone GC round. An exchange needs equal rounds. */
   onRound(now: Millis, peer: NodeId, theirs: PartitionRound): void;
 }
 
 type Close = TreeMessage & { readonly kind: "tree-close" };
-/** What the store is asked, and what its answer makes of the reply. */
 type Then = (outcome: StoreOutcome) => TreeMessage | Close["outcome"];
 
 export class Responder {
@@ -81,7 +80,7 @@ export class Responder {
         this.#takeIn(from, message);
         return;
       case "tree-close":
-        // An answer without a question: of a walk that ended long ago.
+        // A stale reply to an exchange that has ended.
         return;
       default:
         unreachable(message);
@@ -106,7 +105,7 @@ export class Responder {
     });
   }
 
-  /** The children of the root when no parents are named. */
+  /** Replies with the root's children for level 0, otherwise with the leaves under `parents`. */
   #tree(
     from: NodeId,
     message: TreeMessage & { readonly kind: "tree-nodes" },
@@ -124,7 +123,7 @@ export class Responder {
     );
   }
 
-  /** `repaired` says that the entries are durable here. */
+  /** Replies `repaired` once the entries are durable. */
   #takeIn(from: NodeId, message: TreeMessage & { readonly kind: "tree-push" }): void {
     const { partition, entries, round } = message;
     const ring = this.#parts.ring();

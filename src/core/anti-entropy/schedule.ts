@@ -1,10 +1,10 @@
 /**
- * Which comparisons are due when nothing presses: every partition with every other near owner, in
- * one circle that is gone round in a set time. One of the two begins it, the one with the lower
- * number; a newcomer begins its own, because an owner need not know how far it is.
+ * Schedules periodic exchanges. Within a data centre, each pair of owners compares each partition
+ * once per interval, started by the node with the lower ID. A pending owner starts its own
+ * exchanges, because the owners do not track its progress.
  *
- * A second circle, gone round more slowly, spans data centres: for each partition one owner here
- * is compared with one there, and what either lacks then spreads near by.
+ * Between data centres, one owner on each side compares the partition at a longer interval. Local
+ * exchanges then spread the repairs.
  */
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { RingView } from "../ring/ring.ts";
@@ -15,15 +15,15 @@ export interface Pair {
 }
 
 export interface Pace {
-  /** The near circle is gone round in this time, and the far one in that. */
+  /** Time for one pass over all partitions within the data centre. */
   readonly roundMs: Millis;
   readonly farRoundMs: Millis;
   isLive(node: NodeId): boolean;
 }
 
-/** At most so many partitions at once after a pause, so that a stall is not followed by a burst. */
+/** Limit on partitions per batch, which prevents a burst after a stall. */
 const creditMax = 32;
-/** Nor few at a time: they share frames, and at rest it is being woken that costs a node most. */
+/** Batching lets messages share frames and reduces wake-ups, the main CPU cost of an idle node. */
 const batch = 12;
 
 export class Rotation {
@@ -31,7 +31,6 @@ export class Rotation {
   readonly #far = new Circle();
   #lastAt: Millis | undefined;
 
-  /** The pairs whose turn it is. */
   take(now: Millis, ring: RingView, { roundMs, farRoundMs, isLive }: Pace): readonly Pair[] {
     const passed = now - (this.#lastAt ?? now);
     this.#lastAt = now;
@@ -45,9 +44,8 @@ export class Rotation {
 }
 
 /**
- * Partitions in turn, again and again. What is to be done for one is seen when its turn comes: to
- * list it for all of them whenever the ring changed cost each node some milliseconds, and all nodes
- * at the same time.
+ * Cycles through the partitions at a given rate. Peers are chosen when a partition is due, because
+ * precomputing them cost every node several milliseconds at each ring change.
  */
 class Circle {
   #next = 0;
@@ -75,14 +73,14 @@ function nearPairs(ring: RingView, partition: Partition): readonly Pair[] {
   return peers.map((peer) => ({ partition, peer }));
 }
 
-/** Of two data centres the one whose name comes first begins. */
+/** The data centre with the name that sorts first starts the exchange. */
 function farPairs(
   ring: RingView,
   partition: Partition,
   isLive: (node: NodeId) => boolean,
 ): readonly Pair[] {
   const here = ring.dcOf(ring.self) ?? "";
-  // The first that lives stands for the others: on both sides it is one and the same.
+  // The first live owner represents its data centre.
   if (ring.near(partition).find(isLive) !== ring.self) return [];
   const owners = ring.owners(partition);
   return ring.far(partition).flatMap((group) => {

@@ -1,9 +1,9 @@
 /**
- * One comparison of one partition with one peer, by the side that began it: the root, unequal
- * children, unequal leaves, and then (trade.ts) exactly the keys that differ in those.
+ * The initiating side of one exchange. Compares the Merkle roots, then the children, then the
+ * leaves, and syncs the keys of the differing leaves (key-sync.ts).
  *
- * Writes on their way make leaves unequal for a moment. So, unless the walk is thorough, leaves
- * are looked at twice, and only those that stood still count.
+ * In-flight writes make leaves differ briefly. A non-exhaustive exchange therefore compares leaves
+ * twice and syncs those that did not change in between.
  */
 
 import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
@@ -16,14 +16,14 @@ import { differingAt, Trade } from "./key-sync.ts";
 import { fanOut } from "./merkle.ts";
 
 export interface WalkParts extends DialogueParts {
-  /** Leaves nothing out: for filling, and for an operator's command. */
+  /** Syncs every differing leaf without a recheck. Set for all but periodic exchanges. */
   readonly isThorough: boolean;
-  /** The partition is not this node's any more: what it has is given, and nothing taken in. */
+  /** This node is a former owner, so it sends keys and pulls none. */
   readonly isGiving: boolean;
   readonly random: Random;
   readonly recheckMs: Millis;
   partitionOf(entry: Entry): Partition;
-  /** The walk knows which leaves differ and waits for `proceed` to trade their keys. */
+  /** Called when the differing leaves are known. The exchange then waits for `syncKeys`. */
   onReady(): void;
 }
 
@@ -33,14 +33,14 @@ interface UnequalLeaf {
   readonly theirs: Hash;
 }
 
-/** Of the leaves that keep changing one in so many is traded all the same. */
+/** A leaf that keeps changing is synced with probability 1 in 4, so hot leaves are repaired too. */
 const restlessOneIn = 4;
 
 export class Walk {
   readonly #parts: WalkParts;
   readonly #dialogue: Dialogue;
   begunAt: Millis = 0;
-  /** Unequal children of the root. */
+  /** Indexes of the root's children that differ. */
   #parents: readonly number[] = [];
   #unequal: readonly number[] = [];
 
@@ -84,7 +84,6 @@ export class Walk {
     this.#dialogue.tick(now);
   }
 
-  /** Trades the keys of the leaves found unequal. */
   proceed(now: Millis): void {
     const trade = new Trade({
       dialogue: this.#dialogue,
@@ -96,7 +95,7 @@ export class Walk {
     trade.start(now);
   }
 
-  /** The peer went down, or the ring no longer wants this: no fault of the peer's. */
+  /** Cancels the exchange without counting a timeout against the peer. */
   stop(now: Millis): void {
     this.#dialogue.fail(now, "refused");
   }
@@ -113,7 +112,6 @@ export class Walk {
     }
   }
 
-  /** Compares the leaves below the unequal children. */
   #look(now: Millis, then: (unequal: readonly UnequalLeaf[], now: Millis) => void): void {
     const parents = this.#parents;
     if (parents.length === 0) {
@@ -170,7 +168,6 @@ export class Walk {
     this.#parts.onReady();
   }
 
-  /** This side's own hashes. */
   #tree(
     level: "root" | "children" | "leaves",
     parents: readonly number[],

@@ -1,7 +1,6 @@
 /**
- * The voting half of consensus on epochs: promises to heed no earlier ballot, and accepts a state
- * unless a later ballot was promised. An answer is given only once the vote behind it is durable,
- * so a node that crashes and returns stands by all it said.
+ * The Paxos acceptor for epochs. It grants a promise or an accept only after the vote is durable,
+ * so the vote still holds after a crash.
  */
 
 import type { Millis } from "../base/ids.ts";
@@ -20,13 +19,13 @@ import {
 
 export interface AcceptorParts {
   readonly out: EffectSink;
-  /** The state in force; votes are for the epoch after it. */
+  /** Returns the installed ring. Votes apply to the next epoch. */
   state(): RingState;
-  /** The record cannot be read: it may hold a vote for this epoch. */
+  /** Called if the vote record is corrupt. The record may have held a vote for `epoch`. */
   onForgotten(epoch: number): void;
 }
 
-/** An answer, or the later ballot that stands against it. */
+/** A rejection carries the higher ballot that the acceptor has promised. */
 export type Answer =
   | { readonly kind: "granted"; readonly accepted: Accepted | undefined }
   | { readonly kind: "outdone"; readonly by: Ballot };
@@ -47,16 +46,20 @@ export class Acceptor {
     this.#parts.out.store({ kind: "load-meta", name: metaName }, (outcome) => {
       if (outcome.kind === "meta" && outcome.bytes === undefined) this.#isLoaded = true;
       else if (outcome.kind === "meta" && outcome.bytes !== undefined) this.#load(outcome.bytes);
-      else this.#parts.out.notice({ kind: "refused", what: "vote", why: "it cannot be read" });
+      else
+        this.#parts.out.notice({
+          kind: "refused",
+          what: "vote",
+          why: "cannot read the vote record",
+        });
     });
   }
 
-  /** It knows what it voted already, as far as its disk does. */
   get isLoaded(): boolean {
     return this.#isLoaded;
   }
 
-  /** The latest ballot promised for the next epoch. */
+  /** The highest ballot promised for the next epoch. */
   get promised(): Ballot {
     return this.#vote().promised;
   }
@@ -83,7 +86,7 @@ export class Acceptor {
     this.#save(next, (later) => then({ kind: "granted", accepted }, later));
   }
 
-  /** What other voters remember takes the place of what this one forgot (recall.ts). */
+  /** Saves the vote that was recovered from the other voters (vote-recovery.ts). */
   restore(
     ballot: Ballot,
     accepted: Accepted | undefined,
@@ -99,7 +102,7 @@ export class Acceptor {
     );
   }
 
-  /** What was voted for the next epoch. Votes for epochs that are decided are void. */
+  /** Returns the vote for the next epoch, ignoring a saved vote for a decided epoch. */
   #vote(): Vote {
     const { generation, epoch } = this.#parts.state();
     const saved = this.#saved;
@@ -108,8 +111,8 @@ export class Acceptor {
   }
 
   /**
-   * In memory at once, so that what is asked meanwhile is judged by it. A vote that could not be
-   * saved binds this node nevertheless, which costs nothing but a ballot.
+   * Updates memory first, so that requests during the write see the new vote. If the write fails,
+   * the node still honours the vote, which at worst wastes a ballot.
    */
   #save(vote: Vote, then: (now: Millis) => void, orElse: () => void = () => {}): void {
     const { out } = this.#parts;
@@ -130,7 +133,7 @@ export class Acceptor {
     this.#saved = vote;
     if (vote !== undefined) return;
     const epoch = this.#parts.state().epoch + 1;
-    const why = `its record is damaged; none is cast on epoch ${epoch} but with all other voters`;
+    const why = `the vote record is corrupt; voting on epoch ${epoch} must wait for vote recovery`;
     this.#parts.out.notice({ kind: "refused", what: "vote", why });
     this.#parts.onForgotten(epoch);
   }

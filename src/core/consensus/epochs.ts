@@ -1,14 +1,13 @@
 /**
- * Agreement on the ring, epoch by epoch: each epoch is one instance of single-decree consensus
- * among the members of the epoch before it. Ownership follows from nothing else. The data path
- * never waits for it.
+ * Consensus on the ring. Each epoch is one instance of single-decree Paxos among the voters of the
+ * previous epoch. Ownership changes only through epochs. Reads and writes never wait for consensus.
  *
- * A node may jump over epochs. Whoever sends a state has it in force, so it was decided: by a
- * majority of the voters of the epoch before it, which they in turn had in force. All decided
- * epochs of one generation therefore form one chain, and any later link says everything that is
- * true now. The node's votes for epochs it jumped over are void and can harm nobody: it answers
- * no question about a decided epoch but with the ring. A forced generation outranks any epoch of an
- * earlier one, because an administrator has declared those who might still agree there lost.
+ * A node may skip epochs. Peers announce only decided rings, the decided epochs of a generation
+ * form a single chain, and each ring is a complete state. Votes for skipped epochs are harmless,
+ * because the node answers any request about a decided epoch with its current ring.
+ *
+ * A forced generation supersedes every epoch of older generations, because an administrator has
+ * declared their remaining voters lost.
  */
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
@@ -27,17 +26,18 @@ import { Recall } from "./vote-recovery.ts";
 
 export interface EpochParts extends NodeContext {
   /**
-   * Whether as many voters as decide have told this node that it forgot nothing, or what: before,
-   * it might vote again where it voted. It waits for nobody whom a decision would not need.
+   * True once a majority of voters has answered this node's rollback check. Before that, the node
+   * could vote twice in one epoch. A decision needs a majority anyway, so the check does not reduce
+   * availability.
    */
   knowsItself(): boolean;
-  /** The state is durable: from the end of this call `ring()` must give it. */
+  /** Called once the ring is durable. `ring()` must return it after this call. */
   onDecided(state: RingState, now: Millis): void;
 }
 
 type Question = Extract<EpochMessage, { kind: "prepare" | "accept" }>;
 
-/** The same peer is told, or asked, of the ring no more often than this. */
+/** Minimum interval between sending the ring to, or requesting it from, the same peer. */
 const repeatMs = 200;
 
 export class Epochs {
@@ -70,15 +70,15 @@ export class Epochs {
     });
   }
 
-  /** Reads what this node has voted. It neither votes nor proposes before. */
+  /** Loads the saved votes. The node neither votes nor proposes until they are loaded. */
   start(): void {
     this.#acceptor.start();
     this.#recall.start();
   }
 
   /**
-   * The disk is older than what this node did with it: it may have voted on any epoch, and votes
-   * again only once every other voter has told it what it remembers (recall.ts).
+   * Called after a rollback of the data directory. The node may have voted on any epoch, so it
+   * abstains until every other voter has reported its vote.
    */
   forgetVotes(): void {
     this.#recall.begin(Number.POSITIVE_INFINITY);
@@ -89,7 +89,7 @@ export class Epochs {
     return !this.#recall.isOver;
   }
 
-  /** A ring of this generation is about to be forced: in it this node votes, whatever it forgot. */
+  /** Announces a forced generation, in which this node may vote without vote recovery. */
   expectForced(generation: number): void {
     this.#recall.expect(generation);
   }
@@ -100,8 +100,8 @@ export class Epochs {
   }
 
   /**
-   * `done` gets the state in which the change is in force; or why it is not, or that it is unknown
-   * (`applied: "maybe"`). A change may be made more than once, on different states.
+   * Calls `done` with the ring that contains the change, or with an error. `applied: "maybe"` means
+   * that the outcome is unknown. `change` may run several times, on different rings.
    */
   propose(
     now: Millis,
@@ -113,8 +113,8 @@ export class Epochs {
   }
 
   /**
-   * A new generation of this node's own making, without any vote: an administrator says that the
-   * lost nodes never come back. `done` gets it once it is in force here; survivors learn it.
+   * Starts a new generation without the `lost` nodes, bypassing consensus. Calls `done` once the
+   * ring is installed locally and sent to the survivors.
    */
   force(lost: readonly NodeId[], done: (outcome: RingState | Failed) => void): void {
     const next = forced(this.#parts.ring().state, lost);
@@ -123,10 +123,10 @@ export class Epochs {
     else if (fault === undefined) {
       this.#recall.expect(next.generation);
       this.#save(next, "decided", done);
-    } else done(failed("INTERNAL", `the ring would not be sound: ${fault}`));
+    } else done(failed("INTERNAL", `the forced ring would be invalid: ${fault}`));
   }
 
-  /** A member says which epoch it is in. Whoever is behind gets the newest, and that is all. */
+  /** Sends the ring to a peer that is behind, or requests it from a peer that is ahead. */
   seen(now: Millis, node: NodeId, epoch: number): void {
     const { state } = this.#parts.ring();
     if (epoch < state.epoch) this.#tell(now, node);
@@ -161,7 +161,7 @@ export class Epochs {
     }
   }
 
-  /** Only a voter of this epoch may ask, and only about the next one. */
+  /** The sender must be a current voter, and the request must be for the next epoch. */
   #mayAnswer(now: Millis, from: NodeId, { epoch, ballot }: Question): boolean {
     const { state } = this.#parts.ring();
     if (epoch > state.epoch + 1) this.#ask(now, from);
@@ -170,7 +170,6 @@ export class Epochs {
     return false;
   }
 
-  /** Not before it knows what it voted already. */
   #mayVote(): boolean {
     return this.#acceptor.isLoaded && this.#recall.isOver && this.#parts.knowsItself();
   }
@@ -200,7 +199,6 @@ export class Epochs {
     });
   }
 
-  /** A ring that another node has in force. */
   #learn(now: Millis, from: NodeId, state: RingState): void {
     const known = this.#parts.ring().state;
     const order = compareRings(state, known);
@@ -211,24 +209,24 @@ export class Epochs {
   }
 
   #faultOf(state: RingState, known: RingState): string | undefined {
-    if (state.clusterId !== known.clusterId) return `it is of cluster ${state.clusterId}`;
-    if (state.generation < known.generation) return `its generation ${state.generation} is fenced`;
+    if (state.clusterId !== known.clusterId) return `the ring is from cluster ${state.clusterId}`;
+    if (state.generation < known.generation) return `generation ${state.generation} is fenced off`;
     if (compareRings(state, known) === 0) {
       const isSame = compare(encodeRing(state), encodeRing(known)) === 0;
-      return isSame ? undefined : `there are two states for epoch ${state.epoch}`;
+      return isSame ? undefined : `two different rings exist for epoch ${state.epoch}`;
     }
-    if (state.n !== known.n) return `n would become ${state.n}`;
-    if (state.owners.length !== known.owners.length) return "it has other partitions";
+    if (state.n !== known.n) return `n cannot change from ${known.n} to ${state.n}`;
+    if (state.owners.length !== known.owners.length) return "the number of partitions differs";
     return checkRing(state)[0];
   }
 
-  /** Durable before it takes force: a node never forgets an epoch that it acted on. */
+  /** Persists the ring before installing it, so that a crash cannot undo an epoch that was used. */
   #save(
     state: RingState,
     how: "decided" | "learnt",
     done: (outcome: RingState | Failed) => void = () => {},
   ): void {
-    // What is being saved already is this very state, or a later one that says all it says.
+    // The write in progress has the same ring or a newer one.
     if (this.#saving !== undefined && compareRings(state, this.#saving) <= 0) {
       done(failed("OVERLOADED", "another ring is being saved; try again"));
       return;
@@ -240,10 +238,9 @@ export class Epochs {
       if (outcome.kind === "failed") {
         this.#parts.out.notice({ kind: "refused", what: "ring", why: outcome.message });
         this.#proposer.undecided(later);
-        done(failed("LOG_FAILED", `the ring cannot be saved: ${outcome.message}`));
+        done(failed("LOG_FAILED", `cannot save the ring: ${outcome.message}`));
       } else {
-        // Read again, it is built as every other ring is: code that was compiled for those serves
-        // this one, too.
+        // Decoding gives every ring the same V8 object shapes, which avoids deoptimization.
         this.#install(later, decodeRing(bytes) ?? state, how);
         done(this.#parts.ring().state);
       }
@@ -253,7 +250,7 @@ export class Epochs {
   #install(now: Millis, state: RingState, how: "decided" | "learnt"): void {
     const before = this.#parts.ring().state;
     if (compareRings(state, before) <= 0) return;
-    // Who leaves by this epoch is told before it is in force: after that nobody is connected to it.
+    // Notify departing members first, because installing the ring closes their connections.
     const gone = new Set(presentIn(before));
     for (const node of presentIn(state)) gone.delete(node);
     if (how === "decided") for (const node of gone) this.#send(node, state);
@@ -261,7 +258,7 @@ export class Epochs {
     this.#recall.entered(state.generation);
     this.#toldAt.clear();
     this.#askedAt.clear();
-    // Who misses it hears by the heartbeats.
+    // Peers that miss the broadcast catch up through gossip.
     if (how === "decided") for (const node of presentIn(state)) this.#tell(now, node);
     this.#proposer.installed(now, before);
   }
@@ -283,7 +280,6 @@ export class Epochs {
   }
 }
 
-/** By generation, then by epoch. */
 function compareRings(a: RingState, b: RingState): number {
   return a.generation - b.generation || a.epoch - b.epoch;
 }

@@ -1,8 +1,8 @@
 /**
- * The proposing half of consensus on epochs. Any voter may propose at any time; there is no
- * leader. A proposal is a change of whatever state is in force, not a state: when another one wins
- * the epoch, the change is made again on top of it, so two nodes that join at once both get in.
- * Proposals of a node go one at a time, each in an epoch of its own.
+ * The Paxos proposer for epochs. There is no leader: any voter may propose. A proposal is a
+ * function of the current ring. If another proposal wins the epoch, the function is applied again
+ * to the winning ring, so concurrent joins both succeed. A node runs its proposals one at a time,
+ * one per epoch.
  */
 
 import { compare } from "../../../native-free-engine/base/bytes.ts";
@@ -16,17 +16,17 @@ import { presentIn, type RingState } from "../ring/ring-state.ts";
 import type { Acceptor } from "./acceptor.ts";
 import { type Accepted, compareBallots, latestAccepted } from "./vote.ts";
 
-/** The next state, the same one when nothing is left to do, or why it cannot be. */
+/** Returns the next ring, the same object if there is nothing to change, or an error. */
 export type Change = (state: RingState) => RingState | Failed;
 type Done = (outcome: RingState | Failed) => void;
 export type ProposerMessage = Extract<EpochMessage, { kind: "promise" | "accepted" | "rejected" }>;
 
 export interface ProposerParts extends NodeContext {
   readonly acceptor: Acceptor;
-  /** Whether this node knows what it voted on the next epoch already. */
+  /** False while this node may have votes for the next epoch that it does not know of. */
   mayVote(): boolean;
   state(): RingState;
-  /** A majority has accepted it. Ends in `installed`, or in `undecided` when it cannot be saved. */
+  /** Saves a ring that a majority accepted. Leads to `onInstalled` or `onSaveFailed`. */
   decide(state: RingState): void;
 }
 
@@ -34,7 +34,7 @@ interface Proposal {
   readonly change: Change;
   readonly done: Done;
   readonly until: Millis;
-  /** What was put to the vote for it in the present epoch: any of these may yet be decided. */
+  /** Encoded rings sent for this proposal in the current epoch. Any of them may still be chosen. */
   offered: Uint8Array[];
 }
 
@@ -44,25 +44,25 @@ interface Attempt {
   readonly promises: Map<NodeId, Accepted | undefined>;
   readonly accepts: Set<NodeId>;
   phase: "reserving" | "promising" | "accepting" | "deciding";
-  /** Put to the vote: this node's own, or what an earlier attempt may have decided already. */
+  /** The ring for phase 2: this node's proposal, or a ring accepted under an earlier ballot. */
   value: RingState | undefined;
   resendAt: Millis;
 }
 
 const proposalsMax = 64;
 const resendMs = 250;
-/** Beyond this one's own vote was not saved, and another ballot is tried. */
+/** Timeout for saving the local promise, after which the proposer tries a new ballot. */
 const reserveMsMax = 5_000;
 const pauseMsMin = 50;
 const pauseMsMax = 1_600;
-/** Asked for at every tick: worked out anew each time it took 6 % of what a node of 40 does. */
+/** `votersOf` runs on every tick. Uncached, it took 6 % of a node's CPU in a 40-node cluster. */
 const votersIn = new WeakMap<RingState, readonly NodeId[]>();
 
 export class Proposer {
   readonly #parts: ProposerParts;
   readonly #queue: Proposal[] = [];
   #attempt: Attempt | undefined;
-  /** The latest round heard of, and how often in a row an attempt was outdone. */
+  /** The highest ballot round seen in a rejection. */
   #round = 0;
   #losses = 0;
   #pausedUntil: Millis = 0;
@@ -73,7 +73,9 @@ export class Proposer {
 
   propose(now: Millis, change: Change, done: Done, timeoutMs: Millis): void {
     if (this.#queue.length >= proposalsMax) {
-      done(failed("OVERLOADED", `${proposalsMax} changes of the ring wait already; try again`));
+      done(
+        failed("OVERLOADED", `${proposalsMax} ring changes are already queued; try again later`),
+      );
       return;
     }
     this.#queue.push({ change, done, until: now + timeoutMs, offered: [] });
@@ -105,7 +107,7 @@ export class Proposer {
     else this.#send(now, attempt);
   }
 
-  /** A new state is in force, whoever proposed it. */
+  /** Called for every installed ring, including those that other nodes proposed. */
   installed(now: Millis, before: RingState): void {
     this.#attempt = undefined;
     this.#round = 0;
@@ -115,13 +117,13 @@ export class Proposer {
     this.#advance(now);
   }
 
-  /** The attempt failed on this node's own disk. What may be decided is found by the next one. */
+  /** Abandons the attempt. Phase 1 of the next attempt finds any ring that was already chosen. */
   undecided(now: Millis): void {
     this.#attempt = undefined;
     this.#pause(now);
   }
 
-  /** This node's own votes in the attempt may hide earlier ones. */
+  /** Abandons the attempt, because its local vote may conflict with a vote that was lost. */
   votesForgotten(): void {
     if (this.#attempt?.phase !== "deciding") this.#attempt = undefined;
   }
@@ -132,7 +134,7 @@ export class Proposer {
     if (proposal === undefined || this.#attempt !== undefined || now < this.#pausedUntil) return;
     const voters = this.#voters();
     if (!voters.includes(self)) {
-      this.#end(proposal, failed("NOT_READY", `node ${self} is no member that could propose`));
+      this.#end(proposal, failed("NOT_READY", `node ${self} is not a voter; use another node`));
       this.#advance(now);
       return;
     }
@@ -153,8 +155,8 @@ export class Proposer {
   }
 
   /**
-   * One's own promise is durable before anybody else hears of the ballot: after a crash it is not
-   * used a second time, perhaps for another state.
+   * Persists the local promise before sending the ballot, so that a restarted node cannot reuse the
+   * ballot for a different ring.
    */
   #reserve(now: Millis, attempt: Attempt): void {
     const { self, acceptor } = this.#parts;
@@ -177,7 +179,7 @@ export class Proposer {
     if (this.#isMajority(attempt.promises.size)) this.#choose(now, attempt);
   }
 
-  /** With a majority of promises: what may have been decided already, or else one's own. */
+  /** Picks the accepted ring with the highest ballot or, if there is none, this node's proposal. */
   #choose(now: Millis, attempt: Attempt): void {
     const state = this.#parts.state();
     const earlier = latestAccepted([...attempt.promises.values()]);
@@ -190,7 +192,7 @@ export class Proposer {
       this.#attempt = undefined;
       this.#pause(now);
       const [proposal] = this.#queue;
-      const message = `the change would make a ring that is not sound: ${fault}`;
+      const message = `the change would produce an invalid ring: ${fault}`;
       if (earlier === undefined && proposal !== undefined) {
         this.#end(proposal, failed("INTERNAL", message));
       }
@@ -202,7 +204,7 @@ export class Proposer {
     else this.#ask(now, attempt, next);
   }
 
-  /** The change made now, at the latest moment; `undefined` when that ended the proposal. */
+  /** Returns undefined and finishes the proposal if the change fails or has no effect. */
   #make(now: Millis, state: RingState): RingState | undefined {
     const [proposal] = this.#queue;
     const outcome = proposal?.change(state);
@@ -237,7 +239,7 @@ export class Proposer {
     if (attempt.value !== undefined) this.#parts.decide(attempt.value);
   }
 
-  /** To those who have not answered yet; again and again, since messages get lost. */
+  /** Sends the current phase's request to the voters that have not replied. */
   #send(now: Millis, attempt: Attempt): void {
     const { epoch, ballot, phase, value, promises, accepts } = attempt;
     attempt.resendAt = now + resendMs;
@@ -260,13 +262,15 @@ export class Proposer {
     this.#pause(now);
   }
 
-  /** For a time left to chance, and longer each time, so that rivals do not outdo each other on. */
+  /**
+   * Randomized exponential backoff keeps competing proposers from preempting each other forever.
+   */
   #pause(now: Millis): void {
     const ceiling = Math.min(pauseMsMax, pauseMsMin * 2 ** Math.min(this.#losses, 10));
     this.#pausedUntil = now + 1 + this.#parts.random.below(ceiling);
   }
 
-  /** Whether the state now in force is what became of the proposal. */
+  /** Finishes the proposal if the newly installed ring determines its outcome. */
   #settle(proposal: Proposal, before: RingState): void {
     const state = this.#parts.state();
     const { offered } = proposal;
@@ -278,15 +282,15 @@ export class Proposer {
       if (offered.some((other) => compare(other, bytes) === 0)) this.#end(proposal, state);
       return;
     }
-    // Epochs were missed, and one of them may have been ours. If nothing is left to do, it was. If
-    // the change has become impossible, perhaps so because it was made. Else it is made (again).
+    // A skipped epoch may have contained this proposal. If the change is now a no-op, it succeeded.
+    // If it now fails, the outcome is unknown. Otherwise it is proposed again.
     const outcome = proposal.change(state);
     if (outcome === state) this.#end(proposal, state);
     else if ("kind" in outcome) this.#end(proposal, { ...outcome, applied: "maybe" });
   }
 
   #unavailable({ offered }: Proposal): Failed {
-    const message = "too few members answer to agree on a change of the ring";
+    const message = "cannot change the ring: no voter quorum";
     const applied = offered.length > 0 ? "maybe" : "no";
     return failed("QUORUM_UNAVAILABLE", message, { applied });
   }
@@ -308,8 +312,8 @@ export class Proposer {
 }
 
 /**
- * Who decides on the epoch after this state: members that own something of it. A newcomer that was
- * let in and never started must not be waited for.
+ * Returns the voters for the next epoch: the members that own a partition. A node that joined but
+ * never started therefore cannot block a quorum.
  */
 export function votersOf(ring: RingState): readonly NodeId[] {
   let voters = votersIn.get(ring);

@@ -1,15 +1,15 @@
 /**
- * A voter that may have forgotten votes (its record is damaged, or its disk is older than what it
- * did) must not vote again where it voted: two states could be decided for one epoch. It keeps
- * silent until every other voter has promised it a ballot. Whatever it promised or accepted and
- * mattered, one of them knows: no earlier ballot can be decided any more without them, and what
- * may have been decided is among what they accepted. With two voters the other one is enough, so
- * such a cluster does not lock up; when another voter is gone for good, strike it out while a
- * majority votes without this node. Where no majority does, or where several have forgotten and
- * wait for each other, a forced ring ends it: nobody has voted in a generation that is yet to be
- * made, and whoever forces one has all survivors take note of that first (admin/force.ts).
+ * Recovers Paxos votes after the vote record was corrupted or the data directory was rolled back.
  *
- * As saved: a version byte, then the last epoch concerned as a varint; 0 for "unknown".
+ * Voting twice could decide two rings for one epoch, so the node abstains until every other voter
+ * has promised it a new ballot. The promises block all lower ballots and carry any ring that may
+ * have been chosen. This also works with only two voters.
+ *
+ * If another voter is permanently lost, remove it while the rest still form a majority. Without a
+ * majority, or if several recovering nodes wait for each other, use `ring force`. It announces a
+ * new generation, in which no node can have voted yet (admin/force.ts).
+ *
+ * Record format: a version byte, then the last affected epoch as a varint (0 if unknown).
  */
 
 import type { Millis, NodeId } from "../base/ids.ts";
@@ -21,10 +21,9 @@ import { Writer } from "../protocol/writer.ts";
 import { type Accepted, compareBallots, latestAccepted } from "./vote.ts";
 
 export interface RecallParts extends NodeContext {
-  /** The epoch that would be voted on next. */
   nextEpoch(): number;
   voters(): readonly NodeId[];
-  /** Makes what was recalled this node's vote; `then` once that is durable. */
+  /** Saves the recovered vote and reports whether the write succeeded. */
   restore(ballot: Ballot, accepted: Accepted | undefined, then: (isDurable: boolean) => void): void;
 }
 
@@ -37,24 +36,23 @@ interface Round {
   readonly promises: Map<NodeId, Accepted | undefined>;
 }
 
-/** The name of its record. */
 export const recallName = "recall";
 const recordVersion = 1;
 const unknown = 0;
-/** The record of a node whose votes are forgotten, whatever they were on. */
+/** A record that forces vote recovery, whatever the epoch. */
 export const forgottenVotes = Uint8Array.of(recordVersion, unknown);
-/** Nobody votes on the first epoch: none is concerned. */
+/** Epoch 1 is created without a vote, so it serves as the value for "no votes lost". */
 const over = 1;
 const repeatMs = 1_000;
-/** Ballots of the life that was forgotten are not met by chance. */
+/** Rounds are drawn at random below this bound, which makes reusing a lost ballot unlikely. */
 const roundsMax = 1 << 30;
 
 export class Recall {
   readonly #parts: RecallParts;
   #isLoaded = false;
-  /** A generation of rings that was not made yet when this process ran already. */
+  /** A generation that was announced to this process before being created. */
   #unborn: number | undefined;
-  /** The last epoch that it may have voted on; Infinity when that is unknown. */
+  /** The last epoch for which a vote may be lost; Infinity if unknown. */
   #until = over;
   #round: Round | undefined;
   #isRestoring = false;
@@ -71,12 +69,12 @@ export class Recall {
     });
   }
 
-  /** Whether this node remembers all that it voted on the next epoch. */
+  /** True if no vote for the next epoch can have been lost. */
   get isOver(): boolean {
     return this.#isLoaded && this.#parts.nextEpoch() > this.#until;
   }
 
-  /** From now on it does not vote on epochs up to this one. */
+  /** Abstains from epochs up to and including `lastEpoch` until recovery completes. */
   begin(until: number): void {
     if (until <= this.#until) return;
     this.#until = until;
@@ -84,17 +82,15 @@ export class Recall {
     this.#save();
   }
 
-  /** Whatever was forgotten was voted before this process began, so not in this generation. */
+  /** Lost votes predate this process, so none can belong to a generation that is created later. */
   expect(generation: number): void {
     this.#unborn = generation;
   }
 
-  /** A ring of this generation is in force. */
   entered(generation: number): void {
     if (generation === this.#unborn) this.#end();
   }
 
-  /** Nothing that was forgotten concerns epochs to come. */
   #end(): void {
     if (this.#until === over) return;
     this.#until = over;
@@ -125,7 +121,7 @@ export class Recall {
     this.#judge(round);
   }
 
-  /** A rival's ballot is higher: another one is tried. */
+  /** Retries with a ballot above the competing one. */
   rejected({ epoch, ballot: by }: Rejected): void {
     const round = this.#round;
     if (round?.epoch !== epoch || compareBallots(by, round.ballot) <= 0) return;
@@ -154,7 +150,7 @@ export class Recall {
     return this.#parts.voters().filter((node) => node !== this.#parts.self);
   }
 
-  /** If this fails, the next start recalls once more than it would have to. */
+  /** Ignores write errors. If the end of recovery is not saved, the next start repeats it. */
   #save(): void {
     const writer = new Writer(16);
     writer.u8(recordVersion);
@@ -164,7 +160,7 @@ export class Recall {
   }
 }
 
-/** What cannot be read may say that votes are forgotten. */
+/** Treats an unreadable record as votes lost for every epoch, which is the safe assumption. */
 function untilIn(outcome: StoreOutcome): number {
   if (outcome.kind !== "meta") return Number.POSITIVE_INFINITY;
   if (outcome.bytes === undefined) return over;

@@ -1,9 +1,9 @@
 /**
- * What one voter has promised and accepted for one epoch: the memory that single-decree consensus
- * (Lamport, "Paxos made simple") rests on. It is durable before anything of it is told to others.
+ * The durable state of a Paxos acceptor for one epoch (Lamport, "Paxos Made Simple").
  *
- * As saved: a version byte, then as varints the generation, the epoch, the round and node of the
- * ballot promised, 0 or 1, and for 1 the ballot accepted, followed by the state to the end.
+ * Record format: a version byte, then varints for the generation, the epoch and the promised ballot
+ * (round, node), then a flag byte. If the flag is 1, the accepted ballot and the encoded ring
+ * follow.
  */
 
 import type { Ballot } from "../messages.ts";
@@ -27,12 +27,12 @@ export interface Vote {
 export const noBallot: Ballot = { round: 0, node: 0 };
 const recordVersion = 1;
 
-/** Negative when `a` came before `b`. No two nodes ever have the same ballot. */
+/** Orders ballots by round, then by node ID, so ballots of different nodes never tie. */
 export function compareBallots(a: Ballot, b: Ballot): number {
   return a.round - b.round || a.node - b.node;
 }
 
-/** Of what voters accepted, that which may have been decided. */
+/** Returns the accepted value with the highest ballot, the only one that may have been chosen. */
 export function latestAccepted(accepted: readonly (Accepted | undefined)[]): Accepted | undefined {
   return accepted.reduce(
     (best, one) =>
@@ -57,7 +57,7 @@ export function encodeVote(vote: Vote): Uint8Array {
   return writer.bytes.slice(0, writer.at);
 }
 
-/** `undefined` for bytes that are no vote. */
+/** Returns undefined for a malformed record. */
 export function decodeVote(bytes: Uint8Array): Vote | undefined {
   const reader = new Reader(bytes);
   try {

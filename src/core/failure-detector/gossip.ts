@@ -1,8 +1,7 @@
 /**
- * The gossip machine: once a second it raises its own heartbeat, tells one random peer what it
- * knows and is told what it lacks (push-pull; heartbeats.ts says how much), and probes some peers
- * directly: a few always the same, a few by chance, and everybody of whom there is a doubt. From
- * that come the epochs that others are in, how many hints they hold, and whom they cannot reach.
+ * Gossip and probing. Once a second, a node increments its heartbeat and runs a push-pull exchange
+ * with a random peer. Heartbeats carry each member's epoch, hint count and suspects. The node also
+ * pings its neighbours, a few random peers and every suspect.
  */
 
 import type { Millis, NodeId } from "../base/ids.ts";
@@ -15,31 +14,30 @@ import type { Liveness } from "./liveness.ts";
 export const gossipDefaults = {
   gossipMs: 1_000,
   probeMs: 1_000,
-  /** Peers probed for good, next in the order of numbers; then some at random. */
+  /** Number of peers that are always probed: those that follow this node in ID order. */
   neighbours: 4,
   strangers: 2,
-  /** What one message tells at most: of so many nodes. */
+  /** Limit on heartbeats per message. */
   heartbeatsMax: 128,
-  /** Helpers asked to probe a peer that does not answer. */
+  /** Number of peers that are asked whether they can reach a suspect. */
   helpers: 2,
-  /** A gap between ticks beyond this is a stall of one's own: nobody is accused for it. */
+  /** A longer gap between ticks is a local stall and does not count against peers. */
   stallMs: 500,
 } as const;
 
-/** Unanswered probes of a peer that are remembered. */
+/** Limit on unanswered probes tracked per peer. */
 const probesMax = 8;
 
 export interface GossipParts extends NodeContext {
   readonly liveness: Liveness;
-  /** What this node says of itself. */
+  /** Returns the hint and rebuild counts for this node's heartbeat. */
   report(): { readonly hints: number; readonly filling: number };
-  /** Heartbeats above this must not be told; at 0 nothing of this node may be. */
+  /** Returns the highest heartbeat that may be sent, or 0 if none may be sent yet. */
   heartbeatMax(): number;
-  /** News of a member, from itself or by hearsay. */
+  /** Called for each newer heartbeat of a member, whether direct or relayed. */
   onHeartbeat(heartbeat: Heartbeat, now: Millis): void;
 }
 
-/** Probes by helpers for one suspect, in one round. */
 interface Inquiry {
   readonly since: Millis;
   answered: boolean;
@@ -48,10 +46,10 @@ interface Inquiry {
 export class Gossip {
   readonly #parts: GossipParts;
   readonly #known: Heartbeats;
-  /** Probes without an answer yet: over a long way the next goes out before it comes. */
+  /** Unanswered probes by peer. Several can be in flight on a slow link. */
   readonly #sentAt = new Map<NodeId, { sequence: number; at: Millis }[]>();
   readonly #inquiries = new Map<NodeId, Inquiry>();
-  /** The ring whose members are known to the judge of liveness. */
+  /** The last ring from which members were registered with `Liveness`. */
   #expected: RingState | undefined;
   #sequence = 0;
   #heartbeat = 0;
@@ -64,7 +62,6 @@ export class Gossip {
     this.#known = new Heartbeats(gossipDefaults.heartbeatsMax);
   }
 
-  /** The latest that this node told of itself. */
   get heartbeat(): number {
     return this.#heartbeat;
   }
@@ -92,7 +89,7 @@ export class Gossip {
         this.#ponged(from, message.sequence, now);
         return;
       case "ping-for":
-        // The helper answers from what it knows at first hand, which is at most a probe old.
+        // Reply from local liveness state instead of sending another probe.
         if (message.target === self || this.#parts.liveness.isLive(message.target)) {
           out.send(from, { ...message, kind: "pong-for" });
         }
@@ -106,7 +103,7 @@ export class Gossip {
     }
   }
 
-  /** Counts members that were never heard of as live, for a while. */
+  /** Registers new members with `Liveness`, which initially treats them as live. */
   expectPeers(now: Millis): void {
     const { state } = this.#parts.ring();
     if (state === this.#expected) return;
@@ -134,7 +131,7 @@ export class Gossip {
     }
   }
 
-  /** Says at once what changed, instead of at the next round. */
+  /** Gossips to up to three live peers without waiting for the next round. */
   spread(): void {
     this.#beat();
     const live = this.#peers().filter((peer) => this.#parts.liveness.isLive(peer));
@@ -149,7 +146,6 @@ export class Gossip {
     this.#parts.out.send(peer, { kind: "gossip", heartbeats: this.#known.toTell(this.#told()) });
   }
 
-  /** What this node may tell of itself. */
   #told(): Heartbeat | undefined {
     return this.#parts.heartbeatMax() > 0 ? this.#own() : undefined;
   }
@@ -169,7 +165,7 @@ export class Gossip {
     }
   }
 
-  /** One live peer; now and then one that does not answer, in case it does again. */
+  /** Picks one live peer, and occasionally an unreachable one in case it has recovered. */
   #partners(): readonly NodeId[] {
     const { liveness, random } = this.#parts;
     const peers = this.#peers();
@@ -205,7 +201,7 @@ export class Gossip {
     }
   }
 
-  /** What somebody said before it died, or left, is nobody's word any more. */
+  /** Ignores reports from peers that are not live, because those reports are stale. */
   #suspectsOfOthers(): ReadonlySet<NodeId> {
     const { liveness } = this.#parts;
     const doubted = new Set<NodeId>();
@@ -226,7 +222,7 @@ export class Gossip {
     this.#parts.liveness.probed(from, now, now - probe.at);
   }
 
-  /** Makes a suspicion a verdict once a second observer shares it. */
+  /** Marks a suspect as down once a second observer cannot reach it either. */
   #judge(now: Millis): void {
     const { liveness, out } = this.#parts;
     const suspects = liveness.suspects();

@@ -1,26 +1,25 @@
 /**
- * What a node has heard of the others, and what of it it tells: all of it, while that is little. In
- * a large cluster what changed lately (another life, another epoch, a suspicion) goes first, for as
- * many rounds as it takes to reach everybody. The rest, whose beat alone has gone up, is told in
- * turn. So what gossip costs a node does not grow with the cluster.
+ * Stores the latest heartbeat of each member and selects the heartbeats for a gossip message. If
+ * they do not all fit, recent changes (a restart, an epoch, a suspicion) have priority for enough
+ * rounds to reach every node. The rest are sent round-robin. Message size is therefore bounded in a
+ * cluster of any size.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Heartbeat } from "../messages.ts";
 
-/** Beyond the doublings that a cluster needs: chance tells some twice, and others late. */
+/** Rounds added to log2(cluster size), because random gossip reaches some nodes late. */
 const extraRounds = 4;
-/** Lives of one node that are remembered as over; a node has few that it does not know itself. */
+/** Limit on superseded incarnations remembered per node. */
 const endedMax = 8;
 
 export class Heartbeats {
-  /** Heartbeats of one message. */
   readonly #max: number;
   readonly #known = new Map<NodeId, Heartbeat>();
-  /** Lives that began later than the present one, by a clock that was ahead, and are over. */
+  /** Start times of past incarnations that look newer than the current one after a clock jump. */
   readonly #ended = new Map<NodeId, readonly Millis[]>();
-  /** Whose news go first, and for how many rounds yet; the latest last. */
+  /** Remaining priority rounds for each recently changed node, oldest change first. */
   readonly #news = new Map<NodeId, number>();
-  /** How many were told in turn, of the news and of the rest. */
+  /** Round-robin positions in the changed and the unchanged heartbeats. */
   readonly #turns = { news: 0, rest: 0 };
 
   constructor(max: number) {
@@ -36,9 +35,9 @@ export class Heartbeats {
   }
 
   /**
-   * False for what is no news. `teller` is who says it: what a node says of its own life is so,
-   * also when an earlier life is remembered with a later start. Such a node has lost its clock and
-   * the record of that life, and would else never be heard again.
+   * Stores a heartbeat, or returns false if it is stale. A node's own report overrides an
+   * incarnation with a later start time. Otherwise, a node that lost its incarnation record and had
+   * its clock set back would be ignored.
    */
   learn(heartbeat: Heartbeat, teller: NodeId): boolean {
     const { node, started } = heartbeat;
@@ -59,7 +58,6 @@ export class Heartbeats {
     return true;
   }
 
-  /** A round is over. */
   age(): void {
     for (const [node, rounds] of this.#news) {
       if (rounds > 1) this.#news.set(node, rounds - 1);
@@ -67,12 +65,12 @@ export class Heartbeats {
     }
   }
 
-  /** What to tell a peer; `own` is left out while nothing may be said of it. */
+  /** `own` is undefined until this node may publish its heartbeat. */
   toTell(own: Heartbeat | undefined): readonly Heartbeat[] {
     return this.#bounded(this.#with(own), own);
   }
 
-  /** What somebody who told this lacks. Whoever told less than could be told, told all. */
+  /** Returns the heartbeats that the peer lacks. A list below the size limit is its full set. */
   lackedBy(theirs: readonly Heartbeat[], own: Heartbeat | undefined): readonly Heartbeat[] {
     const told = new Map(theirs.map((heartbeat) => [heartbeat.node, heartbeat]));
     const isAll = theirs.length < this.#max;
@@ -91,7 +89,7 @@ export class Heartbeats {
     if (all.length <= this.#max) return all;
     const isNews = ({ node }: Heartbeat): boolean => node !== own?.node && this.#news.has(node);
     const first = all.filter(({ node }) => node === own?.node);
-    // Some room is left to the others, however much is new.
+    // Reserve a quarter of the message for unchanged heartbeats.
     const newsMax = this.#max - (this.#max >> 2) - first.length;
     const news = this.#someOf("news", all.filter(isNews), newsMax);
     const rest = all.filter((heartbeat) => heartbeat.node !== own?.node && !isNews(heartbeat));
@@ -99,7 +97,6 @@ export class Heartbeats {
     return [...first, ...news, ...this.#someOf("rest", rest, room)];
   }
 
-  /** The next in turn, after those that were told last. */
   #someOf(which: "news" | "rest", list: readonly Heartbeat[], count: number): readonly Heartbeat[] {
     if (list.length <= count) return list;
     const from = this.#turns[which] % list.length;
@@ -108,12 +105,12 @@ export class Heartbeats {
   }
 }
 
-/** A later start of the process outdoes any heartbeat of an earlier one. */
+/** Compares by process start time, then by heartbeat counter. */
 function isNewer(a: Heartbeat, b: Heartbeat): boolean {
   return a.started !== b.started ? a.started > b.started : a.heartbeat > b.heartbeat;
 }
 
-/** But for the beat, and for how much is left of what goes on for a while. */
+/** Ignores the heartbeat counter, and compares hint and rebuild counts only with zero. */
 function saysTheSame(a: Heartbeat, b: Heartbeat): boolean {
   return (
     a.started === b.started &&

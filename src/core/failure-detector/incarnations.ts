@@ -1,18 +1,21 @@
 /**
- * Tells a disk that is older than what its node did: a directory copied back, a snapshot of a
- * machine put back. Such a node has forgotten what it acknowledged and voted since, and would not
- * know it by itself; but others remember.
+ * Detects a data directory that was rolled back, for example to a backup or a VM snapshot. Such a
+ * node has lost acknowledged writes and votes, and only its peers can tell.
  *
- * Each process on a directory is a *life*, by its start. A directory records its lives, each with a
- * ceiling for its heartbeats, and nothing of a life, nor a heartbeat above the ceiling, is told to
- * anybody before that is durable. So each life and heartbeat that another member has heard of is
- * covered by the record, unless the disk is older. Members record the lives they hear of. After its
- * start a node shows its record to every member, and each answers with the lives that it does not
- * cover; whenever the answer comes, also days later, the node learns what it forgot.
+ * An incarnation is one run of the process, identified by its start time. A node durably records
+ * each incarnation with a heartbeat ceiling before it publishes any heartbeat up to that ceiling.
+ * Peers record the incarnations that they see. After starting, the node sends its record to every
+ * member, and each replies with the incarnations that the record does not cover. Any such
+ * incarnation proves a rollback, even if the reply arrives days later.
  *
- * A forgotten life is recorded, and so accounted for, only when everything that the node holds has
- * been compared with others: until then each start learns of it anew. What stays hidden: a disk put
- * back within a block of heartbeats (a minute or two), while the same process ran.
+ * The node adds lost incarnations to its record only after rebuilding all its replicas, so a
+ * restart during the rebuild detects the rollback again. A rollback within one heartbeat
+ * reservation (one to two minutes) of the same incarnation is not detected.
+ *
+ * Both records are a version byte followed by varints:
+ * - `lives`: a count, then the start time and heartbeat ceiling of each local incarnation.
+ * - `lives-seen`: a node count, then each node's ID and its incarnations in the same form, with the
+ *   last heartbeat seen in place of the ceiling.
  */
 
 import type { Millis, NodeId } from "../base/ids.ts";
@@ -25,49 +28,44 @@ import { Writer } from "../protocol/writer.ts";
 import type { RingView } from "../ring/ring.ts";
 
 const tuning = {
-  /** Heartbeats that are covered ahead; more are when half of them are used. */
+  /** Heartbeats reserved per write. The reservation is renewed when half is used. */
   block: 120,
-  /** How often a member that has not answered is asked. */
+  /** Retry interval for unanswered queries and failed writes. */
   askMs: 250,
-  /** How often what others' heartbeats are is saved; a new life at once. */
+  /** Interval between saves of peers' heartbeats. A new incarnation is saved on the next tick. */
   saveMs: 60_000,
 } as const;
 
 export interface LivesParts extends NodeContext {
-  /** The latest that this node told of itself. */
+  /** Returns this node's current heartbeat counter. */
   heartbeat(): number;
-  /** Everything that this node holds has been compared with others. */
+  /** True if no local replica is rebuilding. */
   isFilled(): boolean;
-  /** The disk is older than what this node did with it. */
   onForgotten(now: Millis): void;
 }
 
-/** The names of its records. */
 export const ownName = "lives";
 export const seenName = "lives-seen";
-/** Members asked at a time; in a large cluster the others in later turns. */
+/** Limit on members queried per retry interval. */
 const asksMax = 32;
 
 export class Lives {
   readonly #parts: LivesParts;
-  /** Of this directory; the last is the present one. Undefined until it was read. */
+  /** This directory's incarnations, ordered by start time. Undefined until loaded. */
   #own: readonly Incarnation[] | undefined;
   #seen: Map<NodeId, readonly Incarnation[]> | undefined;
-  /** Heartbeats up to this one may be told. */
   #ceiling = 0;
   readonly #answered = new Set<NodeId>();
-  /** Lives that this directory does not know, until they are accounted for. */
+  /** Incarnations that peers reported and the local record lacks. Cleared after the rebuild. */
   #forgotten: readonly Incarnation[] = [];
-  /** Everything held is compared with others in this life, or was. */
   #isForgetful = false;
   #isSavingOwn = false;
   #isSavingSeen = false;
-  /** A life is not saved yet; or only a heartbeat. */
   #hasNewLife = false;
   #hasNewHeartbeat = false;
   #askAt: Millis = 0;
   #saveAt: Millis = 0;
-  /** When the own record is saved again after it could not be. */
+  /** Earliest time to retry a failed write of the local record. */
   #retryAt: Millis = 0;
 
   constructor(parts: LivesParts) {
@@ -85,19 +83,18 @@ export class Lives {
     });
   }
 
-  /** Heartbeats that may be told; 0 while nothing may be. */
+  /** The highest heartbeat that may be published; 0 until the first reservation is durable. */
   get heartbeatMax(): number {
     return this.#ceiling;
   }
 
-  /** Whether a majority of these, this node among them, has told it what it may have forgotten. */
+  /** True once a majority of `voters`, counting this node, has answered the rollback check. */
   isTold(voters: readonly NodeId[]): boolean {
     const { self } = this.#parts;
     const told = voters.filter((node) => node === self || this.#answered.has(node));
     return 2 * told.length > voters.length;
   }
 
-  /** What another member says of itself, or is said of it. */
   heard({ node, started, heartbeat }: Pick<Heartbeat, "node" | "started" | "heartbeat">): void {
     if (this.#seen === undefined || node === this.#parts.self) return;
     const lives = this.#seen.get(node) ?? [];
@@ -137,7 +134,7 @@ export class Lives {
     }
   }
 
-  /** Tells whoever asks of the lives that its record does not cover, and forgets the others. */
+  /** Replies with the incarnations that the sender's record lacks, and prunes those it covers. */
   #answer(
     from: NodeId,
     { started, lives }: IncarnationMessage & { readonly kind: "lives-ask" },
@@ -164,13 +161,13 @@ export class Lives {
     if (first === undefined) return;
     for (const life of news) this.#forgotten = withLife(this.#forgotten, life, ownIncarnationsMax);
     this.#parts.out.notice({ kind: "forgotten", teller: from, started: first.started });
-    // Whatever was forgotten was done before this start, so one comparison of all is enough.
+    // All lost data predates this process, so one rebuild covers later reports too.
     if (this.#isForgetful) return;
     this.#isForgetful = true;
     this.#parts.onForgotten(now);
   }
 
-  /** Whatever was forgotten, everything held has been compared since. */
+  /** Adds the lost incarnations to the local record once the rebuild is complete. */
   #account(): void {
     for (const life of this.#forgotten) {
       this.#own = withLife(this.#own ?? [], life, ownIncarnationsMax);
@@ -179,7 +176,7 @@ export class Lives {
     this.#saveOwn();
   }
 
-  /** The present life with a higher ceiling, which holds once it is durable. */
+  /** Raises the heartbeat ceiling. The new ceiling applies once it is durable. */
   #saveOwn(): void {
     if (this.#own === undefined || this.#isSavingOwn) return;
     const { started, out } = this.#parts;
@@ -214,15 +211,6 @@ function isThere({ state }: RingView, node: NodeId): boolean {
   return state.members.some((member) => member.id === node && member.state !== "left");
 }
 
-/**
- * Two small records of meta by which a disk that is older than its node's deeds is told. `lives`:
- * the processes that ran on this directory, each with a ceiling that its heartbeats never passed.
- * `lives-seen`: processes of other members, each with the last heartbeat heard of it.
- *
- * As saved: a version byte, then varints. `lives`: a count, then for each life the start and the
- * ceiling. `lives-seen`: a count of nodes, then for each its number and its lives in that form.
- */
-
 const recordVersion = 1;
 const nodeBytesMin = 2;
 
@@ -233,7 +221,7 @@ export function encodeLives(lives: readonly Incarnation[]): Uint8Array {
   return writer.bytes.slice(0, writer.at);
 }
 
-/** None where the bytes are no such record: a node without a past finds all that others know. */
+/** Returns an empty list for a missing or corrupt record, so peers will report a rollback. */
 export function decodeLives(bytes: Uint8Array | undefined): readonly Incarnation[] {
   return decoded(bytes, (reader) => readLives(reader, ownIncarnationsMax)) ?? [];
 }
@@ -261,8 +249,8 @@ export function decodeSeen(bytes: Uint8Array | undefined): Map<NodeId, readonly 
 }
 
 /**
- * Whether the directory with this past knows that life. What ran before all that it remembers
- * cannot be told any more, and is taken for known.
+ * True if `past` covers the incarnation and its heartbeat. An incarnation older than every entry of
+ * a full record may have been evicted, so it counts as covered.
  */
 export function isKnown(
   { started, heartbeat }: Incarnation,
@@ -274,7 +262,7 @@ export function isKnown(
   return oldest !== undefined && past.length >= ownIncarnationsMax && started < oldest.started;
 }
 
-/** With one more, in the order of their starts; the oldest give way. */
+/** Adds or updates an incarnation, and keeps the newest `max` in order of start time. */
 export function withLife(
   lives: readonly Incarnation[],
   life: Incarnation,

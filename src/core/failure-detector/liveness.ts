@@ -1,51 +1,50 @@
 /**
- * Who answers. A node trusts what it saw itself: its own probes, its own requests, its own
- * connections. That decides whom requests go to. Only silence after a question counts: in a large
- * cluster most nodes have nothing to say to each other. Only when a second observer agrees is a
- * node called down for everyone (the seeds ask for two sources). Ownership never follows from it.
+ * Tracks which peers are reachable, from this node's own probes, requests and connections. Liveness
+ * affects request routing, never ownership. Silence counts only after a request, because most pairs
+ * of nodes in a large cluster rarely talk. A suspect is marked down once a second observer agrees.
  */
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { LivenessView } from "../node-context.ts";
 import { Phi } from "./phi-accrual.ts";
 
 const tuning = {
-  /** Beyond this phi a silence is held against a peer … */
+  /** A peer becomes suspect when phi exceeds this value and its silence exceeds `silenceMs`. */
   phiMax: 8,
   /**
-   * … if it also lasted so long: a stall of the peer's event loop is no death. Where answers take
-   * long, as between data centres, so many times that long more, at most as much again.
+   * Minimum silence, long enough to tolerate an event-loop stall on the peer. For slow links it is
+   * extended by `latencyFactor` times the mean latency, to at most twice its value.
    */
   silenceMs: 3_000,
   latencies: 4,
-  /** A silence counts from the last word on, but no longer than so before the first question. */
+  /** Limit on how much silence before the first unanswered request counts against the peer. */
   unaskedMs: 1_000,
-  /** Or so, where others have waited already. */
+  /** Replaces `priorSilenceMs` if other nodes already suspect the peer. */
   doubtedMs: 2_000,
-  /** So many requests in a row without an answer are as good as a silence. */
+  /** After this many consecutive timeouts, a third of the usual silence makes a peer suspect. */
   missesMax: 8,
-  /** A node that went away so often within a minute is believed again only after a pause. */
+  /** A peer that failed this many times in a minute stays suspect for at least `flapPauseMs`. */
   flapsMax: 6,
   flapPauseMs: 3_000,
 } as const;
 
-/** `suspect`: this node gets no answer. `down`: and somebody else gets none either. */
+/** `suspect`: unreachable from this node. `down`: a second observer cannot reach it either. */
 export type PeerState = "live" | "suspect" | "down";
 
 const minuteMs = 60_000;
-/** Weight of the newest latency in the running mean. */
+/** Weight of the newest sample in the moving average of latency. */
 const latencyShare = 0.1;
-/** Of a peer that is silent for now: longer than any other takes. */
+/** Minimum latency reported for a stalled peer, so that it is queried last. */
 const muteLatencyMs = 1_000;
-/** So much longer a node counts as taking while it is filled: whoever has all comes before it. */
+/** Added to the latency of a rebuilding node, so that complete replicas are queried first. */
 const fillingMs = 500;
 
 class Peer {
   state: PeerState = "suspect";
   heardAt: Millis = 0;
-  /** Since when it owes an answer: of whom nobody asks anything, nobody hears. */
+  /** Start of the current silence; undefined if no reply is outstanding. */
   silentSince: Millis | undefined;
   misses = 0;
-  /** An answer is late, and nothing else came since it was asked for. */
+  /** A reply is overdue, and the peer has sent nothing since the request. */
   isMute = false;
   latencyMs = 1;
   readonly phi = new Phi();
@@ -55,9 +54,8 @@ class Peer {
 export class Liveness implements LivenessView {
   readonly #self: NodeId;
   readonly #peers = new Map<NodeId, Peer>();
-  /** Those that lacked most of what they should hold, as they say, until they have nearly all. */
+  /** Nodes that are queried last because they are rebuilding. See `updateRebuilding`. */
   readonly #filling = new Set<NodeId>();
-  /** Whether a peer changed between live and not since the last look. */
   #changed = false;
 
   constructor(self: NodeId) {
@@ -65,8 +63,8 @@ export class Liveness implements LivenessView {
   }
 
   /**
-   * Members that nothing is known of yet get the benefit of the doubt: a node that has just started
-   * must not refuse what its peers would gladly take. A connection that fails ends it at once.
+   * Treats new members as live, so that a node can serve requests right after it starts. A failed
+   * connection makes the peer suspect immediately.
    */
   expect(nodes: readonly NodeId[], now: Millis): void {
     for (const node of nodes) {
@@ -88,7 +86,7 @@ export class Liveness implements LivenessView {
 
   latencyMs(node: NodeId): number {
     const peer = this.#peers.get(node);
-    // The node itself answers without a network; anything else ties at one millisecond.
+    // The local node needs no network round trip. Unknown peers tie at 1 ms.
     if (peer === undefined) return node === this.#self ? 0 : 1;
     const isFilling = node !== this.#self && this.#filling.has(node);
     const usual = isFilling ? peer.latencyMs + fillingMs : peer.latencyMs;
@@ -96,9 +94,14 @@ export class Liveness implements LivenessView {
   }
 
   /**
-   * A node has said how many of the partitions that it is to hold have yet to be filled. Who takes
-   * over a few, because another leaves, serves as before: if all did so and were asked last, the
-   * one that leaves would have to answer everything. Tells whether there is news of who is filled.
+   * Marks a node as rebuilding when it lacks more than half of its partitions, and clears the mark
+   * below one eighth. Returns true if the mark changed.
+   *
+   * Coordinators and clients query marked nodes last. This lowers latency during a join: requests
+   * avoid a node that is busy with transfers, and the extra round trip to a complete replica.
+   *
+   * The threshold excludes nodes that take over a few partitions during a leave. Marking them all
+   * would send every request to the leaving node.
    */
   fills(node: NodeId, lacking: number, held: () => number): boolean {
     if (lacking === 0 || 8 * lacking < held()) return this.#filling.delete(node);
@@ -107,7 +110,6 @@ export class Liveness implements LivenessView {
     return true;
   }
 
-  /** Nodes that lacked more than half of what they hold, and still lack more than a little. */
   filling(): readonly NodeId[] {
     return [...this.#filling].sort((a, b) => a - b);
   }
@@ -121,7 +123,7 @@ export class Liveness implements LivenessView {
   recordSlowRequest(node: NodeId, askedAt: Millis): boolean {
     if (node === this.#self) return false;
     const peer = this.#peer(node);
-    // It only stands still, or is frozen. Whoever speaks and is slow has its latency for that.
+    // A peer that is slow but still sends messages is not stalled. Its mean latency ranks it.
     peer.isMute = peer.heardAt < askedAt;
     return peer.isMute;
   }
@@ -132,31 +134,31 @@ export class Liveness implements LivenessView {
     this.#peer(node).misses += 1;
   }
 
-  /** A probe is on its way, or a request was. */
+  /** Starts timing the peer's silence, unless a reply is already outstanding. */
   asked(node: NodeId, now: Millis): void {
     const peer = this.#peer(node);
     if (peer.silentSince !== undefined) return;
     const { unaskedMs } = tuning;
     peer.silentSince = Math.max(peer.heardAt, now - unaskedMs);
-    // Answers are as regular as the questions: whoever is seldom asked is judged as all others.
+    // Idle time must not raise phi, or rarely probed peers would be suspected sooner.
     peer.phi.forgive(now - unaskedMs);
   }
 
-  /** Others get no answer from it: to ask once oneself, and wait a little, is enough. */
+  /** Shortens the wait for a peer that other nodes already suspect. */
   doubted(node: NodeId, now: Millis): void {
     const peer = this.#peer(node);
     const since = Math.max(peer.heardAt, now - tuning.doubtedMs);
     peer.silentSince = Math.min(peer.silentSince ?? since, since);
   }
 
-  /** Whoever was asked something, and has said nothing since. */
+  /** Returns the peers that have sent nothing since a probe or request to them. */
   owing(): readonly NodeId[] {
     const found: NodeId[] = [];
     for (const [node, peer] of this.#peers) if (peer.silentSince !== undefined) found.push(node);
     return found;
   }
 
-  /** Any message from the peer itself. */
+  /** Records a message received directly from the peer. */
   heard(node: NodeId, now: Millis): void {
     const peer = this.#peer(node);
     peer.heardAt = now;
@@ -166,7 +168,7 @@ export class Liveness implements LivenessView {
     if (peer.state !== "live") this.#revive(peer, now);
   }
 
-  /** The answer to a probe: what regularity is learnt from. */
+  /** Only probe replies feed the phi detector, because they arrive at regular intervals. */
   probed(node: NodeId, now: Millis, tookMs: number): void {
     this.#peer(node).phi.arrived(now);
     this.recordReply(node, now, tookMs);
@@ -182,7 +184,6 @@ export class Liveness implements LivenessView {
     } else if (peer.state === "live") this.#suspect(peer, now);
   }
 
-  /** Judges the silences. */
   tick(now: Millis): void {
     for (const peer of this.#peers.values()) {
       if (peer.state !== "live" || peer.silentSince === undefined) continue;
@@ -195,7 +196,7 @@ export class Liveness implements LivenessView {
     }
   }
 
-  /** This node itself stood still: whatever seems silent now may only not have been read yet. */
+  /** Called after a local stall, when replies may have arrived but not yet been read. */
   forgive(now: Millis): void {
     for (const peer of this.#peers.values()) {
       peer.heardAt = Math.max(peer.heardAt, now);
@@ -206,7 +207,7 @@ export class Liveness implements LivenessView {
     }
   }
 
-  /** A second observer agrees, or nobody is left to ask. */
+  /** Called when a second observer cannot reach the suspect, or when no observer is available. */
   confirmDown(node: NodeId): void {
     const peer = this.#peer(node);
     if (peer.state !== "suspect") return;
@@ -214,7 +215,7 @@ export class Liveness implements LivenessView {
     this.#changed = true;
   }
 
-  /** Others reach it, although this node does not. */
+  /** Reverts `down` to `suspect` because another node can reach the peer. */
   doubtDown(node: NodeId): void {
     const peer = this.#peer(node);
     if (peer.state !== "down") return;
@@ -233,7 +234,7 @@ export class Liveness implements LivenessView {
     this.#filling.delete(node);
   }
 
-  /** True once after each change of anybody's state. */
+  /** Returns true if any peer's state changed since the last call. */
   takeChanged(): boolean {
     const changed = this.#changed;
     this.#changed = false;

@@ -1,10 +1,11 @@
 /**
- * The phi accrual failure detector (Hayashibara and others, 2004): how surprising a silence is,
- * given how regularly answers came before. Phi 1 errs once in ten times, phi 8 once in 10^8.
+ * The phi accrual failure detector (Hayashibara et al., 2004). Phi measures how unlikely the
+ * current silence is, given past reply intervals. The false positive rate is 1 in 10 at phi 1, and
+ * 1 in 10^8 at phi 8.
  */
 
 const windowLength = 64;
-/** Regular traffic must not make a short delay look like death. */
+/** Lower bound on the standard deviation, so that very regular replies still tolerate jitter. */
 const deviationMsMin = 100;
 
 export class Phi {
@@ -14,23 +15,21 @@ export class Phi {
   #squares = 0;
   #last: number | undefined;
 
-  /** An answer came. */
   arrived(now: number): void {
     if (this.#last !== undefined) this.#add(now - this.#last);
     this.#last = now;
   }
 
-  /** Forgets the present silence, not what was learnt: after a pause of one's own. */
+  /** Restarts the current interval without recording a sample, for example after a local stall. */
   forgive(now: number): void {
     if (this.#last !== undefined) this.#last = now;
   }
 
-  /** Whether it can judge a silence at all. */
   get hasLearnt(): boolean {
     return this.#intervals.length >= 2;
   }
 
-  /** 0 while nothing is known. */
+  /** Returns phi, or 0 with fewer than two samples. */
   at(now: number): number {
     const count = this.#intervals.length;
     if (this.#last === undefined || count < 2) return 0;
@@ -53,9 +52,9 @@ export class Phi {
   }
 }
 
-/** -log10 of the chance that a normal variable lies beyond so many deviations above its mean. */
+/** Returns -log10 P(X > deviations) for a standard normal variable X. */
 function phiOf(deviations: number): number {
-  // The logistic approximation of the normal distribution, kept apart where exp would overflow.
+  // Logistic approximation of the normal CDF. The far tail skips exp, which could underflow.
   const exponent = -deviations * (1.5976 + 0.070566 * deviations * deviations);
   if (exponent < -200) return -exponent / Math.LN10;
   const e = Math.exp(exponent);
