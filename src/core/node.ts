@@ -16,7 +16,7 @@ import { Epochs } from "./consensus/epochs.ts";
 import { votersOf } from "./consensus/proposer.ts";
 import type { Effect, EffectSink, Event, Notice, StoreOutcome, StoreWork } from "./events.ts";
 import { Gossip } from "./failure-detector/gossip.ts";
-import { Lives } from "./failure-detector/incarnations.ts";
+import { Incarnations } from "./failure-detector/incarnations.ts";
 import { Liveness } from "./failure-detector/liveness.ts";
 import { HintedHandoff } from "./hinted-handoff/handoff.ts";
 import type { GcMessage, Heartbeat, Message, TransferMessage } from "./messages.ts";
@@ -60,7 +60,7 @@ export class Node implements EffectSink {
   #lastTicket = 0;
   readonly #liveness: Liveness;
   readonly #gossip: Gossip;
-  readonly #incarnations: Lives;
+  readonly #incarnations: Incarnations;
   readonly #epochs: Epochs;
   readonly #rebalancer: Relocation;
   readonly #replicaState: Standing;
@@ -88,7 +88,7 @@ export class Node implements EffectSink {
     } satisfies NodeContext;
     const propose: Propose = (...args) => this.#epochs.propose(...args);
     // Spread the context last: V8 gives each object that starts with a spread its own hidden class.
-    const standing = new Standing({
+    const replicaState = new Standing({
       members: {
         epochOf: (node) => this.#gossip.heartbeatOf(node)?.epoch,
         isFilled: (now, node, partition) => this.#rebalancer.filled.isFilled(now, node, partition),
@@ -96,49 +96,49 @@ export class Node implements EffectSink {
       },
       ...context,
     });
-    this.#replicaState = standing;
+    this.#replicaState = replicaState;
     this.#gossip = new Gossip({
-      report: () => ({ hints: this.#handoff.pending(), filling: standing.filling() }),
+      report: () => ({ hints: this.#handoff.pending(), filling: replicaState.filling() }),
       heartbeatMax: () => this.#incarnations.heartbeatMax,
       onHeartbeat: (heartbeat, now) => this.#onHeartbeat(heartbeat, now),
       ...context,
     });
-    this.#incarnations = new Lives({
+    this.#incarnations = new Incarnations({
       heartbeat: () => this.#gossip.heartbeat,
-      isFilled: () => standing.filling() === 0,
-      onForgotten: (now) => this.#onRollbackDetected(now),
+      isRebuilt: () => replicaState.filling() === 0,
+      onRollback: (now) => this.#onRollbackDetected(now),
       ...context,
     });
     this.#epochs = new Epochs({
-      knowsItself: () => this.#incarnations.isTold(votersOf(this.#ring.state)),
+      isRollbackChecked: () => this.#incarnations.isCheckedByMajority(votersOf(this.#ring.state)),
       onDecided: (state, now) => this.#installRing(state, now),
       ...context,
     });
     this.#rebalancer = new Relocation({
       propose,
-      give: (pair, done) => this.#antiEntropy.give(pair, done),
+      give: (pair, done) => this.#antiEntropy.handOver(pair, done),
       keepsNone: () => this.#handoff.hasNoHints,
-      standing,
+      standing: replicaState,
       ...context,
     });
     this.#handoff = new HintedHandoff({
-      onNoHints: (now, from, since) => standing.noHints(now, from, since),
+      onNoHints: (now, from, since) => replicaState.noHints(now, from, since),
       ...context,
     });
     this.#antiEntropy = new Exchanges({
-      standing: this.#rebalancer.filling,
-      onRound: (now, peer, theirs) => this.#tombstoneGc.met(now, peer, theirs),
+      replicaState: this.#rebalancer.filling,
+      onRoundMismatch: (now, peer, theirs) => this.#tombstoneGc.met(now, peer, theirs),
       ...context,
     });
     this.#tombstoneGc = new Cleanup({
       departed: this.#rebalancer.departed,
       exchanges: this.#antiEntropy,
       tuning: { ...cleanupDefaults, ...cleanup },
-      standing,
+      standing: replicaState,
       ...context,
     });
-    this.#coordinator = new Coordinator({ standing, r, w, ...context });
-    this.#replica = new Replica({ cleanup: this.#tombstoneGc, standing, ...context });
+    this.#coordinator = new Coordinator({ standing: replicaState, r, w, ...context });
+    this.#replica = new Replica({ cleanup: this.#tombstoneGc, standing: replicaState, ...context });
     this.#admin = new Admin({
       r,
       w,
@@ -150,7 +150,7 @@ export class Node implements EffectSink {
       cleanup: () => this.#tombstoneGc.report(),
       scan: (now, command, answer) => this.#coordinator.request(now, command, answer),
       repair: (done) => this.#antiEntropy.exchangeNow(done),
-      standing,
+      replicaState,
       ...context,
     });
   }
@@ -162,7 +162,7 @@ export class Node implements EffectSink {
   /** Loads persistent state. Call once, before the first event. */
   start(now: Millis): readonly Effect[] {
     this.#effects.push({ kind: "ring", state: this.#ring.state });
-    this.#gossip.expectPeers(now);
+    this.#gossip.registerPeers(now);
     this.#epochs.start();
     this.#replicaState.start(now);
     this.#incarnations.start();
@@ -241,10 +241,10 @@ export class Node implements EffectSink {
     if (!this.#ring.isMember(from) && !isEpoch) {
       this.notice({ kind: "refused", what: message.kind, why: `node ${from} is not a member` });
       // Send the ring, because the sender may not know that it was removed.
-      this.#epochs.seen(now, from, 0);
+      this.#epochs.onPeerEpoch(now, from, 0);
       return;
     }
-    if (from !== this.#self) this.#liveness.heard(from, now);
+    if (from !== this.#self) this.#liveness.onMessage(from, now);
     if (isCleanup(message)) this.#tombstoneGc.receive(now, from, message);
     else if (isTransfer(message)) this.#rebalancer.receive(now, from, message);
     else this.#dispatch(now, from, message, epoch);
@@ -264,7 +264,8 @@ export class Node implements EffectSink {
       case "read-reply":
       case "write-reply":
         // A strict request cannot count this reply until the sender's ring is installed here.
-        if (this.#coordinator.defer({ from, epoch, message })) this.#epochs.seen(now, from, epoch);
+        if (this.#coordinator.defer({ from, epoch, message }))
+          this.#epochs.onPeerEpoch(now, from, epoch);
         else this.#coordinator.receive(now, from, message);
         return;
       case "list-reply":
@@ -350,7 +351,7 @@ export class Node implements EffectSink {
 
   /** Notifies peers and clients immediately, so that they can reroute requests. */
   #onLivenessChange(): void {
-    this.#gossip.spread();
+    this.#gossip.gossipNow();
     this.#publishDownNodes();
   }
 
@@ -358,7 +359,7 @@ export class Node implements EffectSink {
     const isMember = (node: NodeId): boolean => this.#ring.isMember(node);
     const nodes = this.#liveness.suspects().filter(isMember);
     const isUp = (node: NodeId): boolean => isMember(node) && !nodes.includes(node);
-    const filling = this.#liveness.filling().filter(isUp);
+    const filling = this.#liveness.rebuildingNodes().filter(isUp);
     this.#effects.push({ kind: "down", nodes, filling });
   }
 
@@ -368,7 +369,9 @@ export class Node implements EffectSink {
   }
 
   #updateRebuildCount(node: NodeId, rebuildingPartitions: number): boolean {
-    return this.#liveness.fills(node, rebuildingPartitions, () => this.#ring.heldBy(node));
+    return this.#liveness.updateRebuilding(node, rebuildingPartitions, () =>
+      this.#ring.heldBy(node),
+    );
   }
 
   /** After a rollback of the data directory, any partition may lack data and votes may be lost. */
@@ -377,21 +380,21 @@ export class Node implements EffectSink {
       this.#replicaState.lost(now, partition);
       this.#renewActor(partition);
     }
-    this.#epochs.forgetVotes();
+    this.#epochs.startVoteRecovery();
   }
 
   #onHeartbeat(heartbeat: Heartbeat, now: Millis): void {
-    this.#incarnations.heard(heartbeat);
+    this.#incarnations.onHeartbeat(heartbeat);
     const { node, filling } = heartbeat;
     if (this.#updateRebuildCount(node, filling)) this.#publishDownNodes();
-    this.#epochs.seen(now, heartbeat.node, heartbeat.epoch);
+    this.#epochs.onPeerEpoch(now, heartbeat.node, heartbeat.epoch);
   }
 
   #installRing(state: RingState, now: Millis): void {
     const before = new Set(this.#ring.held());
     this.#ring = new Ring(state, this.#self);
     // The next write may need a new member as a replica, so treat new members as live.
-    this.#gossip.expectPeers(now);
+    this.#gossip.registerPeers(now);
     for (const partition of this.#ring.held()) {
       if (!before.has(partition)) this.#renewActor(partition);
     }

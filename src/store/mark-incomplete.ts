@@ -6,8 +6,8 @@
  * forgotten (core/members/recall.ts).
  */
 import type { Engine } from "../../native-free-engine/index.ts";
-import { forgottenVotes, recallName } from "../core/consensus/vote-recovery.ts";
-import { ownName } from "../core/failure-detector/incarnations.ts";
+import { allVotesLostRecord, voteRecoveryRecordName } from "../core/consensus/vote-recovery.ts";
+import { ownIncarnationsRecordName } from "../core/failure-detector/incarnations.ts";
 import { standingName } from "../core/rebalance/replica-state.ts";
 import { metaKey } from "./keyspace.ts";
 
@@ -15,8 +15,8 @@ export async function distrust(engine: Engine): Promise<void> {
   await engine.batch(
     [
       { type: "del", key: metaKey(standingName) },
-      { type: "del", key: metaKey(ownName) },
-      { type: "put", key: metaKey(recallName), value: forgottenVotes },
+      { type: "del", key: metaKey(ownIncarnationsRecordName) },
+      { type: "put", key: metaKey(voteRecoveryRecordName), value: allVotesLostRecord },
     ],
     { sync: true },
   );

@@ -63,7 +63,7 @@ export class Trees {
     const tree = this.#trees[partition];
     const ready = tree !== undefined && this.#isReady(partition);
     if (!ready) return { kind: "occupied", ready, root: zeroHash, leaves: noLeaves };
-    return { kind: "occupied", ready, root: tree.root(), leaves: tree.occupied() };
+    return { kind: "occupied", ready, root: tree.root(), leaves: tree.occupiedLeaves() };
   }
 
   answer({ partition, level, parents }: StoreWorkOf<"tree">, round: number): StoreOutcome {

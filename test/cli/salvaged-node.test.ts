@@ -6,7 +6,7 @@ import { afterEach, expect, test } from "vitest";
 import { salvageCommand } from "../../bin/commands/salvage.ts";
 import type { Invocation } from "../../bin/lib/command.ts";
 import { openEngine } from "../../native-free-engine/index.ts";
-import { forgottenVotes } from "../../src/core/consensus/vote-recovery.ts";
+import { allVotesLostRecord } from "../../src/core/consensus/vote-recovery.ts";
 import { metaKey } from "../../src/store/keyspace.ts";
 import { checkFormat } from "../../src/store/store-format.ts";
 
@@ -59,7 +59,7 @@ const kept = { standing: "as it was", lives: "as it was", vote: "as it was", rec
 test("of which something is lost: it fills up and asks for its votes first", async () => {
   const directory = await directoryOf({ isNode: true });
   damage(directory);
-  const gone = { standing: undefined, lives: undefined, recall: [...forgottenVotes] };
+  const gone = { standing: undefined, lives: undefined, recall: [...allVotesLostRecord] };
   expect(await salvaged(directory)).toEqual({ ...kept, ...gone, code: 9 });
 });
 

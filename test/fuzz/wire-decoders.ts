@@ -6,9 +6,9 @@ import fc from "fast-check";
 import { readU32, writeU32 } from "../../native-free-engine/base/bytes.ts";
 import { decodeVote, encodeVote } from "../../src/core/consensus/vote.ts";
 import {
-  decodeLives,
-  decodeSeen,
-  encodeLives,
+  decodeIncarnations,
+  decodePeerIncarnations,
+  encodeIncarnations,
 } from "../../src/core/failure-detector/incarnations.ts";
 import type { Message } from "../../src/core/messages.ts";
 import { decodeFrame, FrameWriter, type Mark } from "../../src/core/protocol/codec.ts";
@@ -175,16 +175,16 @@ function incarnationCases(): CaseGenerator {
     Array.from({ length }, (_, i) => ({ started: 1_700_000_000_000 + i, heartbeat: 200 * i })),
   );
   const samples = lists.map((incarnations) => {
-    const bytes = encodeLives(incarnations);
-    return annotateSample(bytes, () => decodeLives(bytes));
+    const bytes = encodeIncarnations(incarnations);
+    return annotateSample(bytes, () => decodeIncarnations(bytes));
   });
   return (random) => {
     const bytes = mutateSample(random, samples);
     return bytesCase(bytes, () => {
-      decodeSeen(bytes);
-      const incarnations = decodeLives(bytes);
+      decodePeerIncarnations(bytes);
+      const incarnations = decodeIncarnations(bytes);
       if (incarnations.length === 0) return false;
-      expectSameBytes(encodeLives(incarnations), bytes);
+      expectSameBytes(encodeIncarnations(incarnations), bytes);
       return true;
     });
   };

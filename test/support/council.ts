@@ -7,7 +7,7 @@
 import type { Failed } from "../../src/core/base/failure.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import { Epochs } from "../../src/core/consensus/epochs.ts";
-import { type Change, votersOf } from "../../src/core/consensus/proposer.ts";
+import { type ProposedChange, votersOf } from "../../src/core/consensus/proposer.ts";
 import { compareBallots, decodeVote } from "../../src/core/consensus/vote.ts";
 import type { EffectSink, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import type { EpochMessage, Message } from "../../src/core/messages.ts";
@@ -117,7 +117,7 @@ export class Council {
     seat.savedUntil = this.now;
     seat.epochs = new Epochs({
       ...stubContext(),
-      knowsItself: () => true,
+      isRollbackChecked: () => true,
       self: id,
       out: this.#outOf(seat),
       random: seededRandom(this.#options.seed * 1_000 + id * 10 + seat.life),
@@ -134,7 +134,7 @@ export class Council {
   }
 
   /** What became of it; nothing when the node crashes before it knows. */
-  propose(id: number, change: Change, timeoutMs = 5_000): { outcome?: RingState | Failed } {
+  propose(id: number, change: ProposedChange, timeoutMs = 5_000): { outcome?: RingState | Failed } {
     const box: { outcome?: RingState | Failed } = {};
     const done = (outcome: RingState | Failed): void => {
       if (box.outcome !== undefined) this.faults.push("a proposal ended twice");
@@ -167,7 +167,7 @@ export class Council {
     for (const { id: from, state } of this.live) {
       for (const { id: to, epochs } of this.live) {
         if (from === to || this.isCut(from, to) || this.#happens(this.loss)) continue;
-        epochs?.seen(this.now, from, state.epoch);
+        epochs?.onPeerEpoch(this.now, from, state.epoch);
       }
     }
   }

@@ -131,7 +131,7 @@ export class MemoryStore {
   #occupied(partition: Partition): StoreOutcome {
     const tree = this.#treeOf(partition);
     const ready = !this.isMakingTrees;
-    return { kind: "occupied", ready, root: tree.root(), leaves: tree.occupied() };
+    return { kind: "occupied", ready, root: tree.root(), leaves: tree.occupiedLeaves() };
   }
 
   #leaf(partition: Partition, leaves: ReadonlySet<number>) {

@@ -238,8 +238,8 @@ export class Town {
     const exchanges = new Exchanges({
       ...common,
       share,
-      standing: filling,
-      onRound: () => {},
+      replicaState: filling,
+      onRoundMismatch: () => {},
     });
     const filled: Filled = new Filled({ ...common, standing, isGiven: (p) => departed.isGiven(p) });
     const departed: Departed = new Departed({
@@ -247,7 +247,7 @@ export class Town {
       tuning: departedDefaults,
       isFilled: (now, node, partition) => filled.isFilled(now, node, partition),
       askFilled: (node, partitions) => filled.ask(node, partitions),
-      give: (pair, done) => exchanges.give(pair, done),
+      give: (pair, done) => exchanges.handOver(pair, done),
     });
     const handoff = new HintedHandoff({
       ...common,

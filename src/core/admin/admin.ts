@@ -14,30 +14,41 @@ import type { RingState } from "../ring/ring-state.ts";
 import type { CleanupReport } from "../tombstone-gc/collector.ts";
 import { bucketCommands } from "./buckets.ts";
 import { answerCheckpoint, checkpointCommands } from "./checkpoint.ts";
-import { lockOf } from "./force.ts";
-import { type AdminRequest, type Given, json, type Run, tryParseJson } from "./handler.ts";
-import { type MembershipParts, membershipCommands } from "./membership.ts";
-import { ProtocolUpgrade } from "./protocol-upgrade.ts";
-import { answerQuestion, keyFromHex, timeLeftIn, timeLeftOf } from "./report.ts";
-import { scanBuckets } from "./scan-buckets.ts";
-import { statusOf } from "./status.ts";
-import { EpochWaits, Surveys } from "./survey.ts";
+import { diagnoseQuorumLoss } from "./force.ts";
 import {
-  type Answers,
-  type AnyQuestion,
+  type AdminArguments,
+  type AdminHandler,
+  type AdminRequest,
+  json,
+  tryParseJson,
+} from "./handler.ts";
+import { type MembershipDeps, membershipCommands } from "./membership.ts";
+import { ProtocolUpgrade } from "./protocol-upgrade.ts";
+import {
+  answerQuestion,
+  estimateRebalanceTime,
+  estimateTransferTime,
+  keyFromHex,
+} from "./report.ts";
+import { scanBuckets } from "./scan-buckets.ts";
+import { buildStatus } from "./status.ts";
+import { EpochWaiters, Surveys } from "./survey.ts";
+import {
   isAnswerTo,
   isBucket,
-  isEarlier,
   isHexKey,
   isObject,
-  questionIn,
-  type Repaired,
+  isPreviousStatus,
+  parseQuestion,
+  type RepairReport,
+  type SurveyAnswers,
+  type SurveyQuestion,
 } from "./survey-schema.ts";
 
 type AdminCommand = Command & { readonly kind: "admin" };
 
 /** Commands that change state or start cluster-wide work are written to the audit log. */
-const changing: ReadonlySet<string> = new Set([
+const auditedCommands: ReadonlySet<string> = new Set([
   "join",
   "leave",
   "remove",
@@ -52,14 +63,14 @@ const changing: ReadonlySet<string> = new Set([
   "rotate-context-key",
 ]);
 const auditCharactersMax = 500;
-const everywhereMsMax = 1_000;
+const broadcastTimeoutMs = 1_000;
 /** Fraction of a proposal's timeout that is reserved for diagnosing a missing voter quorum. */
-const explainPart = 0.2;
+const diagnosisTimeFraction = 0.2;
 
-export interface AdminParts extends Omit<MembershipParts, "reports" | "announce"> {
+export interface AdminDeps extends Omit<MembershipDeps, "reports" | "announce"> {
   readonly r: number;
   readonly w: number;
-  readonly standing: ReplicaStateView;
+  readonly replicaState: ReplicaStateView;
   /** True while this node is in vote recovery. */
   hasForgottenVotes(): boolean;
   /** Announces a forced generation, in which this node may vote without vote recovery. */
@@ -68,89 +79,95 @@ export interface AdminParts extends Omit<MembershipParts, "reports" | "announce"
   cleanup(): CleanupReport;
   scan(now: Millis, command: ScanCommand, answer: ResultCallback): void;
   /** Runs anti-entropy on every local partition with all live replicas. */
-  repair(done: (outcome: Repaired) => void): void;
+  repair(done: (outcome: RepairReport) => void): void;
 }
 
 export class Admin {
-  readonly #parts: AdminParts;
+  readonly #deps: AdminDeps;
   readonly #surveys: Surveys;
   readonly #protocolUpgrade: ProtocolUpgrade;
-  readonly #epochWaits: EpochWaits;
-  readonly #commands: Readonly<Record<string, Run>>;
+  readonly #epochWaiters: EpochWaiters;
+  readonly #commands: Readonly<Record<string, AdminHandler>>;
   #now: Millis = 0;
 
-  constructor(parts: AdminParts) {
-    this.#parts = parts;
-    this.#epochWaits = new EpochWaits(parts.ring);
+  constructor(deps: AdminDeps) {
+    this.#deps = deps;
+    this.#epochWaiters = new EpochWaiters(deps.ring);
     this.#surveys = new Surveys({
-      ...parts,
-      answer: (asked, then) => {
-        const question = questionIn(asked);
-        if (question === undefined) then({ failure: "unknown question" });
-        else this.#answer(question, then);
+      ...deps,
+      answer: (rawQuestion, reply) => {
+        const question = parseQuestion(rawQuestion);
+        if (question === undefined) reply({ failure: "unknown question" });
+        else this.#answer(question, reply);
       },
     });
-    this.#protocolUpgrade = new ProtocolUpgrade(parts, this.#surveys);
+    this.#protocolUpgrade = new ProtocolUpgrade(deps, this.#surveys);
     const membership = {
-      ...parts,
+      ...deps,
       propose: this.#propose,
-      reports: this.#reports,
+      reports: this.#collectReports,
       announce: (generation: number, done: () => void) => {
-        this.#tellAll({ ask: "force", generation }, isAnswerTo.force, done);
+        this.#broadcast({ ask: "force", generation }, isAnswerTo.force, done);
       },
     };
     this.#commands = {
       status: (request) => this.#status(request),
-      ring: ({ answer }) => answer(json(parts.ring().state)),
-      locate: ({ given, answer }) => answer(this.#locate(given)),
+      ring: ({ answer }) => answer(json(deps.ring().state)),
+      locate: ({ args, answer }) => answer(this.#locate(args)),
       versions: (request) => this.#versions(request),
       hints: (request) => this.#hints(request),
       repair: (request) => this.#repair(request),
-      sizes: (request) => this.#tellSizes(request),
+      sizes: (request) => this.#sizes(request),
       transfers: (request) => this.#transfers(request),
       cleanup: (request) => this.#cleanup(request),
-      "scan-buckets": ({ now, deadlineMs, given, answer }) =>
-        scanBuckets(given, deadlineMs, (command, done) => parts.scan(now, command, done), answer),
+      "scan-buckets": ({ now, deadlineMs, args, answer }) =>
+        scanBuckets(args, deadlineMs, (command, done) => deps.scan(now, command, done), answer),
       ...membershipCommands(membership),
       ...bucketCommands({
         ...membership,
-        everywhere: (epoch, done) => {
-          this.#tellAll({ ask: "epoch", epoch }, isAnswerTo.epoch, done);
+        waitForEpoch: (epoch, done) => {
+          this.#broadcast({ ask: "epoch", epoch }, isAnswerTo.epoch, done);
         },
       }),
       ...checkpointCommands({
-        ring: parts.ring,
+        ring: deps.ring,
         ask: (now, question, deadlineMs, answer, done) =>
-          this.#ask(now, question, deadlineMs, answer, done),
+          this.#survey(now, question, deadlineMs, answer, done),
       }),
     };
   }
 
-  request(now: Millis, command: AdminCommand, by: string, reply: ResultCallback): void {
+  request(now: Millis, command: AdminCommand, principal: string, reply: ResultCallback): void {
     this.#now = now;
-    const answer = this.#recorded(command, by, reply);
-    const given = tryParseJson(command.arguments || "{}");
-    if (!isObject(given)) {
+    const answer = this.#withAuditLog(command, principal, reply);
+    const args = tryParseJson(command.arguments || "{}");
+    if (!isObject(args)) {
       answer(failed("INVALID_ARGUMENT", `the arguments of ${command.name} must be a JSON object`));
       return;
     }
-    const run = Object.hasOwn(this.#commands, command.name)
+    const handler = Object.hasOwn(this.#commands, command.name)
       ? this.#commands[command.name]
       : undefined;
-    if (run !== undefined) run({ now, deadlineMs: command.deadlineMs, given, answer });
+    if (handler !== undefined) handler({ now, deadlineMs: command.deadlineMs, args, answer });
     else answer(failed("INVALID_ARGUMENT", `there is no command ${JSON.stringify(command.name)}`));
   }
 
-  #recorded(
+  #withAuditLog(
     { name, arguments: detail }: AdminCommand,
-    by: string,
+    principal: string,
     reply: ResultCallback,
   ): ResultCallback {
-    if (!changing.has(name)) return reply;
+    if (!auditedCommands.has(name)) return reply;
     return (result) => {
       const outcome = result.kind === "failed" ? result.code : "ok";
-      const cut = detail.slice(0, auditCharactersMax);
-      this.#parts.out.notice({ kind: "audit", act: name, by, outcome, detail: cut });
+      const truncated = detail.slice(0, auditCharactersMax);
+      this.#deps.out.notice({
+        kind: "audit",
+        act: name,
+        by: principal,
+        outcome,
+        detail: truncated,
+      });
       reply(result);
     };
   }
@@ -163,33 +180,33 @@ export class Admin {
   tick(now: Millis): void {
     this.#now = now;
     this.#surveys.tick(now);
-    this.#epochWaits.tick();
+    this.#epochWaiters.tick();
     this.#protocolUpgrade.tick(now);
   }
 
   /** Calls `done` when every live node has replied, or after `broadcastTimeoutMs`. */
-  #tellAll<Answer>(
-    question: AnyQuestion,
+  #broadcast<Answer>(
+    question: SurveyQuestion,
     isAnswer: (value: unknown) => value is Answer,
     done: () => void,
   ): void {
-    const survey = { question, timeoutMs: everywhereMsMax, isAnswer };
+    const survey = { question, timeoutMs: broadcastTimeoutMs, isAnswer };
     if (!this.#surveys.ask(this.#now, survey, () => done())) done();
   }
 
-  #status({ now, deadlineMs, given, answer }: AdminRequest): void {
-    const { r, w, liveness } = this.#parts;
-    const earlier = isEarlier(given) ? given : undefined;
+  #status({ now, deadlineMs, args, answer }: AdminRequest): void {
+    const { r, w, liveness } = this.#deps;
+    const earlier = isPreviousStatus(args) ? args : undefined;
     const question = { ask: "state", partitions: earlier?.differing } as const;
-    this.#ask(now, question, deadlineMs, answer, (reports) => {
-      const { state } = this.#parts.ring();
+    this.#survey(now, question, deadlineMs, answer, (reports) => {
+      const { state } = this.#deps.ring();
       const isLive = (node: NodeId): boolean => liveness.isLive(node);
-      answer(json(statusOf({ state, r, w, reports, earlier, isLive })));
+      answer(json(buildStatus({ state, r, w, reports, earlier, isLive })));
     });
   }
 
   #hints({ now, deadlineMs, answer }: AdminRequest): void {
-    this.#ask(now, { ask: "state" }, deadlineMs, answer, (reports) => {
+    this.#survey(now, { ask: "state" }, deadlineMs, answer, (reports) => {
       const hints = [...reports].flatMap(([holder, report]) =>
         report.hints.map(({ target, keys }) => ({ holder, target, keys })),
       );
@@ -197,39 +214,39 @@ export class Admin {
     });
   }
 
-  #locate(given: Given): Result {
-    const key = keyOfArguments(given);
+  #locate(given: AdminArguments): Result {
+    const key = parseKeyArguments(given);
     if (key === undefined) return failed("INVALID_ARGUMENT", "locate requires a hex-encoded key");
-    const ring = this.#parts.ring();
+    const ring = this.#deps.ring();
     const partition = ring.partitionOf(key);
-    const place = (id: NodeId) => ({
+    const describeNode = (id: NodeId) => ({
       id,
       address: ring.state.members.find((member) => member.id === id)?.address ?? "",
-      live: this.#parts.liveness.isLive(id),
+      live: this.#deps.liveness.isLive(id),
     });
     const owners = ring.owners(partition);
-    const rest = ring.preference(partition).filter((id) => !owners.includes(id));
+    const fallbacks = ring.preference(partition).filter((id) => !owners.includes(id));
     const token = [key.high, key.low].map((word) => word.toString(16).padStart(8, "0")).join("");
     return json({
       token,
       partition,
       partitions: ring.partitions,
-      owners: owners.map(place),
-      standIns: rest.map(place),
-      future: ring.future(partition)?.map(place) ?? null,
+      owners: owners.map(describeNode),
+      standIns: fallbacks.map(describeNode),
+      future: ring.future(partition)?.map(describeNode) ?? null,
     });
   }
 
-  #versions({ now, deadlineMs, given, answer }: AdminRequest): void {
-    const key = keyOfArguments(given);
+  #versions({ now, deadlineMs, args, answer }: AdminRequest): void {
+    const key = parseKeyArguments(args);
     if (key === undefined) {
       answer(failed("INVALID_ARGUMENT", "versions requires a hex-encoded key"));
       return;
     }
-    const partition = this.#parts.ring().partitionOf(key);
+    const partition = this.#deps.ring().partitionOf(key);
     const question = { ask: "versions", ...key.given } as const;
-    this.#ask(now, question, deadlineMs, answer, (reports) => {
-      const owners = this.#parts.ring().owners(partition);
+    this.#survey(now, question, deadlineMs, answer, (reports) => {
+      const owners = this.#deps.ring().owners(partition);
       const replicas = [...reports]
         .map(([node, report]) => ({ node, isOwner: owners.includes(node), ...report }))
         .sort((a, b) => Number(b.isOwner) - Number(a.isOwner) || a.node - b.node);
@@ -238,91 +255,93 @@ export class Admin {
   }
 
   #repair({ now, deadlineMs, answer }: AdminRequest): void {
-    this.#ask(now, { ask: "repair" }, deadlineMs, answer, (reports) => {
+    this.#survey(now, { ask: "repair" }, deadlineMs, answer, (reports) => {
       const nodes = [...reports].map(([node, repaired]) => ({ node, ...repaired }));
       answer(json({ nodes: nodes.sort((a, b) => a.node - b.node) }));
     });
   }
 
   #transfers({ now, deadlineMs, answer }: AdminRequest): void {
-    this.#ask(now, { ask: "transfers" }, deadlineMs, answer, (reports) => {
+    this.#survey(now, { ask: "transfers" }, deadlineMs, answer, (reports) => {
       const transfers = [...reports.values()].flatMap((report) => report.transfers);
-      const lefts = [...reports.values()].map((report) => timeLeftOf(report.transfers));
-      const { state } = this.#parts.ring();
-      const timeLeftMs = timeLeftIn(state, lefts);
+      const estimates = [...reports.values()].map((report) =>
+        estimateTransferTime(report.transfers),
+      );
+      const { state } = this.#deps.ring();
+      const timeLeftMs = estimateRebalanceTime(state, estimates);
       answer(json({ moves: state.moves.length, timeLeftMs, transfers }));
     });
   }
 
   #cleanup({ now, deadlineMs, answer }: AdminRequest): void {
-    this.#ask(now, { ask: "cleanup" }, deadlineMs, answer, (reports) => {
+    this.#survey(now, { ask: "cleanup" }, deadlineMs, answer, (reports) => {
       const nodes = [...reports].map(([node, report]) => ({ node, ...report }));
       answer(json({ nodes: nodes.sort((a, b) => a.node - b.node) }));
     });
   }
 
-  #tellSizes({ now, deadlineMs, answer }: AdminRequest): void {
-    this.#ask(now, { ask: "state" }, deadlineMs, answer, (reports) => {
+  #sizes({ now, deadlineMs, answer }: AdminRequest): void {
+    this.#survey(now, { ask: "state" }, deadlineMs, answer, (reports) => {
       const nodes = [...reports].map(([node, { bytes }]) => ({ node, bytes }));
       answer(json({ nodes: nodes.sort((a, b) => a.node - b.node) }));
     });
   }
 
-  #reports: MembershipParts["reports"] = (timeoutMs, refused, done) => {
-    this.#ask(this.#now, { ask: "state" }, timeoutMs, refused, done);
+  #collectReports: MembershipDeps["collectReports"] = (timeoutMs, onError, done) => {
+    this.#survey(this.#now, { ask: "state" }, timeoutMs, onError, done);
   };
 
   /** Proposes a ring change. A quorum error names the missing voters and the remedy. */
   #propose: Propose = (now, change, done, timeoutMs) => {
-    const explained = (outcome: RingState | Failed): void => {
+    const onOutcome = (outcome: RingState | Failed): void => {
       if (!("kind" in outcome) || outcome.code !== "QUORUM_UNAVAILABLE") {
         done(outcome);
         return;
       }
-      const plain = (): void => done(outcome);
-      this.#reports(explainPart * timeoutMs, plain, (reports) => {
-        const { liveness } = this.#parts;
+      const failWithoutDetail = (): void => done(outcome);
+      this.#collectReports(diagnosisTimeFraction * timeoutMs, failWithoutDetail, (reports) => {
+        const { liveness } = this.#deps;
         const isLive = (node: NodeId): boolean => liveness.isLive(node);
-        const lock = lockOf({ state: this.#parts.ring().state, reports, isLive });
-        if (lock === null) plain();
-        else done({ ...outcome, message: `${outcome.message}; ${lock}` });
+        const diagnosis = diagnoseQuorumLoss({ state: this.#deps.ring().state, reports, isLive });
+        if (diagnosis === null) failWithoutDetail();
+        else done({ ...outcome, message: `${outcome.message}; ${diagnosis}` });
       });
     };
-    this.#parts.propose(now, change, explained, (1 - explainPart) * timeoutMs);
+    this.#deps.propose(now, change, onOutcome, (1 - diagnosisTimeFraction) * timeoutMs);
   };
 
-  #ask<Ask extends keyof Answers>(
+  #survey<Ask extends keyof SurveyAnswers>(
     now: Millis,
-    question: AnyQuestion & { readonly ask: Ask },
+    question: SurveyQuestion & { readonly ask: Ask },
     deadlineMs: Millis,
-    refused: (why: Failed) => void,
-    done: (reports: ReadonlyMap<NodeId, Answers[Ask]>) => void,
+    onError: (why: Failed) => void,
+    done: (reports: ReadonlyMap<NodeId, SurveyAnswers[Ask]>) => void,
   ): void {
     const { ask }: { readonly ask: Ask } = question;
-    const isAnswer: (value: unknown) => value is Answers[Ask] = isAnswerTo[ask];
-    const isAsked = this.#surveys.ask(
+    const isAnswer: (value: unknown) => value is SurveyAnswers[Ask] = isAnswerTo[ask];
+    const isStarted = this.#surveys.ask(
       now,
       { question, timeoutMs: deadlineMs * 0.8, isAnswer },
       done,
     );
-    if (!isAsked)
-      refused(failed("OVERLOADED", "too many admin commands are running; try again later"));
+    if (!isStarted)
+      onError(failed("OVERLOADED", "too many admin commands are running; try again later"));
   }
 
-  #answer(question: AnyQuestion, then: (answer: unknown) => void): void {
-    if (question.ask === "repair") this.#parts.repair(then);
-    else if (question.ask === "cleanup") then(this.#parts.cleanup());
-    else if (question.ask === "checkpoint") answerCheckpoint(this.#parts, question, then);
-    else if (question.ask === "epoch") this.#epochWaits.ask(question.epoch, then);
+  #answer(question: SurveyQuestion, reply: (answer: unknown) => void): void {
+    if (question.ask === "repair") this.#deps.repair(reply);
+    else if (question.ask === "cleanup") reply(this.#deps.cleanup());
+    else if (question.ask === "checkpoint") answerCheckpoint(this.#deps, question, reply);
+    else if (question.ask === "epoch") this.#epochWaiters.waitFor(question.epoch, reply);
     else if (question.ask === "force") {
-      this.#parts.expectForced(question.generation);
-      then({ generation: question.generation });
-    } else answerQuestion(this.#parts, question, then);
+      this.#deps.expectForced(question.generation);
+      reply({ generation: question.generation });
+    } else answerQuestion(this.#deps, question, reply);
   }
 }
 
 /** Returns the parsed key with its JSON form for surveys, or undefined if the key is invalid. */
-function keyOfArguments({ bucket = "", key }: Given) {
+function parseKeyArguments({ bucket = "", key }: AdminArguments) {
   if (!isBucket(bucket) || !isHexKey(key)) return undefined;
   return { ...keyFromHex(bucket, key), given: { bucket, key } };
 }

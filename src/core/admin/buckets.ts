@@ -11,48 +11,48 @@ import { type BucketWish, createBucket, setBucket } from "../ring/bucket-changes
 import { faultOfBucketName, resolverNames } from "../ring/buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
-import { type Given, json, type Run } from "./handler.ts";
+import { type AdminArguments, type AdminHandler, json } from "./handler.ts";
 
-export interface BucketParts {
+export interface BucketDeps {
   ring(): RingView;
   readonly propose: Propose;
   /** Calls `done` when every live node has installed the epoch, or on timeout. */
-  everywhere(epoch: number, done: () => void): void;
+  waitForEpoch(epoch: number, done: () => void): void;
 }
 
-export function bucketCommands(parts: BucketParts): Readonly<Record<string, Run>> {
-  const changing =
-    (make: (state: RingState, wish: BucketWish) => RingState | Failed): Run =>
-    ({ now, deadlineMs, given, answer }) => {
-      const wish = wishIn(given);
-      if ("kind" in wish) answer(wish);
+export function bucketCommands(deps: BucketDeps): Readonly<Record<string, AdminHandler>> {
+  const changeHandler =
+    (apply: (state: RingState, update: BucketWish) => RingState | Failed): AdminHandler =>
+    ({ now, deadlineMs, args, answer }) => {
+      const update = parseBucketUpdate(args);
+      if ("kind" in update) answer(update);
       else {
-        const change = (state: RingState): RingState | Failed => make(state, wish);
+        const change = (state: RingState): RingState | Failed => apply(state, update);
         const done = (outcome: RingState | Failed): void => {
           if ("kind" in outcome) answer(outcome);
-          else parts.everywhere(outcome.epoch, () => answer(answerOf(outcome)));
+          else deps.waitForEpoch(outcome.epoch, () => answer(bucketListResult(outcome)));
         };
-        parts.propose(now, change, done, deadlineMs);
+        deps.propose(now, change, done, deadlineMs);
       }
     };
   return {
-    "bucket-create": changing(createBucket),
-    "bucket-set": changing(setBucket),
-    "bucket-list": ({ answer }) => answer(answerOf(parts.ring().state)),
+    "bucket-create": changeHandler(createBucket),
+    "bucket-set": changeHandler(setBucket),
+    "bucket-list": ({ answer }) => answer(bucketListResult(deps.ring().state)),
   };
 }
 
-function answerOf({ epoch, buckets }: RingState): Result {
+function bucketListResult({ epoch, buckets }: RingState): Result {
   return json({ epoch, buckets });
 }
 
 /** Checks types only. The ring change checks the ranges, because they depend on n. */
-function wishIn({ name, r, w, resolver, ttlMs }: Given): BucketWish | Failed {
+function parseBucketUpdate({ name, r, w, resolver, ttlMs }: AdminArguments): BucketWish | Failed {
   const invalid = (why: string): Failed => failed("INVALID_ARGUMENT", why);
   if (typeof name !== "string") return invalid("a bucket name is required");
-  const fault = faultOfBucketName(name);
-  if (fault !== undefined) return invalid(fault);
-  if (!isNumber(r) || !isNumber(w) || !isNumber(ttlMs)) {
+  const problem = faultOfBucketName(name);
+  if (problem !== undefined) return invalid(problem);
+  if (!isOptionalNumber(r) || !isOptionalNumber(w) || !isOptionalNumber(ttlMs)) {
     return invalid("bucket properties r, w and ttlMs must be numbers");
   }
   const known = resolverNames.find((one) => one === resolver);
@@ -60,6 +60,6 @@ function wishIn({ name, r, w, resolver, ttlMs }: Given): BucketWish | Failed {
   return invalid(`resolver must be one of ${resolverNames.join(", ")}`);
 }
 
-function isNumber(value: unknown): value is number | undefined {
+function isOptionalNumber(value: unknown): value is number | undefined {
   return value === undefined || typeof value === "number";
 }

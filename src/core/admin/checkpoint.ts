@@ -9,7 +9,7 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import type { Result } from "../commands.ts";
 import type { EffectSink, StoreOutcome } from "../events.ts";
 import type { RingView } from "../ring/ring.ts";
-import type { Run } from "./handler.ts";
+import type { AdminHandler } from "./handler.ts";
 
 export interface CheckpointQuestion {
   readonly ask: "checkpoint";
@@ -23,7 +23,7 @@ export type CheckpointReport =
   | { readonly kind: "refused"; readonly code: string; readonly message: string }
   | { readonly kind: "not-asked" };
 
-export interface CheckpointParts {
+export interface CheckpointDeps {
   ring(): RingView;
   /** Surveys every live node. */
   ask(
@@ -35,18 +35,19 @@ export interface CheckpointParts {
   ): void;
 }
 
-export function checkpointCommands(parts: CheckpointParts): Readonly<Record<string, Run>> {
+export function checkpointCommands(deps: CheckpointDeps): Readonly<Record<string, AdminHandler>> {
   return {
-    checkpoint: ({ now, deadlineMs, given: { name, node = 0 }, answer }) => {
-      const fault = typeof name === "string" ? faultOfCheckpointName(name) : "a name is required";
-      if (typeof name !== "string" || fault !== undefined) {
-        answer(failed("INVALID_ARGUMENT", `cannot create checkpoint: ${fault}`));
-      } else if (typeof node !== "number" || (node !== 0 && !parts.ring().isMember(node))) {
+    checkpoint: ({ now, deadlineMs, args: { name, node = 0 }, answer }) => {
+      const problem =
+        typeof name === "string" ? validateCheckpointName(name) : "a name is required";
+      if (typeof name !== "string" || problem !== undefined) {
+        answer(failed("INVALID_ARGUMENT", `cannot create checkpoint: ${problem}`));
+      } else if (typeof node !== "number" || (node !== 0 && !deps.ring().isMember(node))) {
         answer(failed("NODE_UNKNOWN", `node ${String(node)} is not a member of the cluster`));
       } else {
         const question = { ask: "checkpoint", name, node } as const;
-        parts.ask(now, question, deadlineMs, answer, (answers) => {
-          answer(gathered(question, parts.ring(), answers));
+        deps.ask(now, question, deadlineMs, answer, (answers) => {
+          answer(combineReports(question, deps.ring(), answers));
         });
       }
     },
@@ -54,7 +55,7 @@ export function checkpointCommands(parts: CheckpointParts): Readonly<Record<stri
 }
 
 /** Returns the problem, if any. Rejects paths, which could escape the checkpoint directory. */
-export function faultOfCheckpointName(name: string): string | undefined {
+export function validateCheckpointName(name: string): string | undefined {
   if (/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(name)) return undefined;
   return "the name must be 1 to 64 letters, digits, '-', '_' or '.', starting with a letter or digit";
 }
@@ -65,10 +66,10 @@ export function answerCheckpoint(
   answer: (report: CheckpointReport) => void,
 ): void {
   if (node !== 0 && node !== self) answer({ kind: "not-asked" });
-  else out.store({ kind: "checkpoint", name }, (outcome) => answer(reportOf(outcome)));
+  else out.store({ kind: "checkpoint", name }, (outcome) => answer(toReport(outcome)));
 }
 
-function reportOf(outcome: StoreOutcome): CheckpointReport {
+function toReport(outcome: StoreOutcome): CheckpointReport {
   if (outcome.kind === "checkpointed") {
     const { path, bytes, keys } = outcome;
     return { kind: "made", path, bytes, keys };
@@ -78,7 +79,7 @@ function reportOf(outcome: StoreOutcome): CheckpointReport {
   return { kind: "refused", code, message };
 }
 
-function gathered(
+function combineReports(
   { name, node }: CheckpointQuestion,
   { state }: RingView,
   answers: ReadonlyMap<NodeId, CheckpointReport>,

@@ -24,91 +24,96 @@ import type { NodeContext } from "../node-context.ts";
 import { presentIn, type RingState } from "../ring/ring-state.ts";
 import type { StateReport } from "./report.ts";
 
-export interface ForceParts extends NodeContext {
+export interface ForceDeps extends NodeContext {
   /** Collects a state report from every live node. Fails if too many surveys are running. */
-  reports(
+  collectReports(
     timeoutMs: Millis,
-    refused: (why: Failed) => void,
-    done: (reports: Reports) => void,
+    onError: (why: Failed) => void,
+    done: (collectReports: Reports) => void,
   ): void;
   /** Announces the next generation to every live node. */
-  announce(generation: number, done: () => void): void;
+  announceGeneration(generation: number, done: () => void): void;
   force(lost: readonly NodeId[], done: (outcome: RingState | Failed) => void): void;
 }
 
 type Reports = ReadonlyMap<NodeId, StateReport>;
 
-interface Council {
+interface ClusterView {
   readonly state: RingState;
   readonly reports: Reports;
   isLive(node: NodeId): boolean;
 }
 
 export function forceRing(
-  parts: ForceParts,
+  deps: ForceDeps,
   { lost, timeoutMs }: { readonly lost: readonly NodeId[]; readonly timeoutMs: Millis },
   done: (outcome: RingState | Failed) => void,
 ): void {
-  parts.reports(timeoutMs, done, (reports) => {
-    const { state } = parts.ring();
-    const isLive = (node: NodeId): boolean => parts.liveness.isLive(node) && !lost.includes(node);
-    const refusal = refusalOf({ state, reports, isLive }, lost);
+  deps.collectReports(timeoutMs, done, (reports) => {
+    const { state } = deps.ring();
+    const isLive = (node: NodeId): boolean => deps.liveness.isLive(node) && !lost.includes(node);
+    const refusal = checkForcePreconditions({ state, reports, isLive }, lost);
     if (refusal !== undefined) {
       done(refusal);
       return;
     }
-    parts.announce(state.generation + 1, () => {
-      if (parts.ring().state.epoch === state.epoch) parts.force(lost, done);
+    deps.announceGeneration(state.generation + 1, () => {
+      if (deps.ring().state.epoch === state.epoch) deps.force(lost, done);
       else done(failed("NOT_READY", "the ring changed during the command; check it and try again"));
     });
   });
 }
 
 /** Returns the reason and the remedy if the voters have no quorum, otherwise null. */
-export function lockOf(council: Council): string | null {
-  if (canAgree(council)) return null;
-  const present = presentIn(council.state);
-  const away = present.filter((node) => !council.isLive(node));
-  const forgetful = present.filter((node) => council.isLive(node) && hasForgotten(council, node));
-  const forgotten = `nodes in vote recovery: ${forgetful.join(", ")}`;
-  if (away.length === 0) return `${forgotten}; run kvctl ring force to let them vote again`;
-  const why = `nodes down: ${away.join(", ")}${forgetful.length === 0 ? "" : `; ${forgotten}`}`;
-  return `${why}; restart the down nodes or, if they are lost, run kvctl ring force --lost ${away}`;
+export function diagnoseQuorumLoss(cluster: ClusterView): string | null {
+  if (hasVoterQuorum(cluster)) return null;
+  const present = presentIn(cluster.state);
+  const down = present.filter((node) => !cluster.isLive(node));
+  const recovering = present.filter(
+    (node) => cluster.isLive(node) && isRecoveringVotes(cluster, node),
+  );
+  const recoveryNote = `nodes in vote recovery: ${recovering.join(", ")}`;
+  if (down.length === 0) return `${recoveryNote}; run kvctl ring force to let them vote again`;
+  const why = `nodes down: ${down.join(", ")}${recovering.length === 0 ? "" : `; ${recoveryNote}`}`;
+  return `${why}; restart the down nodes or, if they are lost, run kvctl ring force --lost ${down}`;
 }
 
-function refusalOf(council: Council, lost: readonly NodeId[]): Failed | undefined {
-  const { state, reports, isLive } = council;
-  const present = lost.find((node) => reports.has(node));
-  if (present !== undefined) {
+function checkForcePreconditions(
+  cluster: ClusterView,
+  lost: readonly NodeId[],
+): Failed | undefined {
+  const { state, reports, isLive } = cluster;
+  const running = lost.find((node) => reports.has(node));
+  if (running !== undefined) {
     return failed(
       "INVALID_ARGUMENT",
-      `node ${present} is running; stop it before declaring it lost`,
+      `node ${running} is running; stop it before declaring it lost`,
     );
   }
-  if (canAgree(council)) {
+  if (hasVoterQuorum(cluster)) {
     const live = votersOf(state).filter(isLive);
     return failed("MAJORITY_LIVE", `nodes ${live.join(", ")} are live and form a voter quorum`);
   }
-  const others = presentIn(state).filter((node) => !lost.includes(node));
-  const silent = others.filter((node) => !reports.has(node));
-  if (silent.length > 0) {
-    const message = `no answer from nodes ${silent.join(", ")}; restart them or add them to --lost`;
+  const survivors = presentIn(state).filter((node) => !lost.includes(node));
+  const unresponsive = survivors.filter((node) => !reports.has(node));
+  if (unresponsive.length > 0) {
+    const message = `no answer from nodes ${unresponsive.join(", ")}; restart them or add them to --lost`;
     return failed("QUORUM_UNAVAILABLE", message);
   }
-  const ahead = others.find((node) => (reports.get(node)?.epoch ?? 0) > state.epoch);
+  const ahead = survivors.find((node) => (reports.get(node)?.epoch ?? 0) > state.epoch);
   if (ahead === undefined) return undefined;
   return failed("NOT_READY", `node ${ahead} has a newer ring that is still propagating; try again`);
 }
 
 /** True if a majority can vote now, or if all voters are live and at most one must recover. */
-function canAgree(council: Council): boolean {
-  const voters = votersOf(council.state);
-  const live = voters.filter((node) => council.isLive(node));
-  const forgetful = live.filter((node) => hasForgotten(council, node));
-  const isTold = live.length === voters.length && forgetful.length <= 1;
-  return isTold || live.length - forgetful.length > voters.length / 2;
+function hasVoterQuorum(cluster: ClusterView): boolean {
+  const voters = votersOf(cluster.state);
+  const live = voters.filter((node) => cluster.isLive(node));
+  const recovering = live.filter((node) => isRecoveringVotes(cluster, node));
+  const canRecover = live.length === voters.length && recovering.length <= 1;
+  return canRecover || live.length - recovering.length > voters.length / 2;
 }
 
-function hasForgotten({ reports }: Council, node: NodeId): boolean {
+function isRecoveringVotes({ reports }: ClusterView, node: NodeId): boolean {
   return reports.get(node)?.hasForgottenVotes === true;
 }

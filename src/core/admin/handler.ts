@@ -2,16 +2,16 @@
 import type { Millis } from "../base/ids.ts";
 import type { Result, ResultCallback } from "../commands.ts";
 
-export type Given = Readonly<Record<string, unknown>>;
+export type AdminArguments = Readonly<Record<string, unknown>>;
 
 export interface AdminRequest {
   readonly now: Millis;
   readonly deadlineMs: Millis;
-  readonly given: Given;
+  readonly args: AdminArguments;
   readonly answer: ResultCallback;
 }
 
-export type Run = (request: AdminRequest) => void;
+export type AdminHandler = (request: AdminRequest) => void;
 
 export function json(value: unknown): Result {
   return { kind: "answer", json: JSON.stringify(value) };

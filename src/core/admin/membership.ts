@@ -16,112 +16,116 @@ import {
   type StagedChange,
 } from "../ring/ring-state.ts";
 import { abort, commitStaged, stage, stageJoin } from "../ring/staging.ts";
-import { type ForceParts, forceRing } from "./force.ts";
-import { type AdminRequest, type Given, json, type Run } from "./handler.ts";
-import { planIdOf, planOf, sizesOf } from "./plan.ts";
+import { type ForceDeps, forceRing } from "./force.ts";
+import { type AdminArguments, type AdminHandler, type AdminRequest, json } from "./handler.ts";
+import { buildPlan, estimateSizes, planIdOf } from "./plan.ts";
 
-type OperatorsChange = Exclude<StagedChange, { readonly kind: "join" }>;
+type MemberChange = Exclude<StagedChange, { readonly kind: "join" }>;
 
-export interface MembershipParts extends ForceParts {
+export interface MembershipDeps extends ForceDeps {
   readonly propose: Propose;
 }
 
-export function membershipCommands(parts: MembershipParts): Readonly<Record<string, Run>> {
-  const changing =
-    (kind: OperatorsChange["kind"]): Run =>
-    ({ now, deadlineMs, given, answer }) => {
-      const change = changeIn({ ...given, kind }, parts.ring().state);
+export function membershipCommands(deps: MembershipDeps): Readonly<Record<string, AdminHandler>> {
+  const changeHandler =
+    (kind: MemberChange["kind"]): AdminHandler =>
+    ({ now, deadlineMs, args, answer }) => {
+      const change = parseChange({ ...args, kind }, deps.ring().state);
       if (change.kind === "failed") answer(change);
       else {
-        const isStaged = given["stage"] === true;
-        const make: RingChange = (state) =>
+        const isStaged = args["stage"] === true;
+        const apply: RingChange = (state) =>
           isStaged ? stage(state, change) : applied(state, [change]);
-        parts.propose(now, make, (outcome) => answer(answerOf(outcome)), deadlineMs);
+        deps.propose(now, apply, (outcome) => answer(toResult(outcome)), deadlineMs);
       }
     };
   return {
-    join: (request) => join(parts, request),
-    plan: (request) => plan(parts, request),
-    leave: changing("leave"),
-    remove: changing("remove"),
-    weight: changing("weight"),
-    commit: ({ now, deadlineMs, given, answer }) => {
-      const change: RingChange = (state) => commit(state, given["plan"]);
-      parts.propose(now, change, (outcome) => answer(answerOf(outcome)), deadlineMs);
+    join: (request) => join(deps, request),
+    plan: (request) => plan(deps, request),
+    leave: changeHandler("leave"),
+    remove: changeHandler("remove"),
+    weight: changeHandler("weight"),
+    commit: ({ now: currentId, deadlineMs, args, answer }) => {
+      const change: RingChange = (state) => commit(state, args["plan"]);
+      deps.propose(currentId, change, (outcome) => answer(toResult(outcome)), deadlineMs);
     },
     abort: ({ now, deadlineMs, answer }) => {
-      let isAnything = false;
+      let hasChanged = false;
       const change: RingChange = (state) => {
         const next = abort(state);
-        isAnything ||= next !== state;
+        hasChanged ||= next !== state;
         return next;
       };
       const done = (outcome: RingState | Failed): void =>
-        answer(isAnything || "kind" in outcome ? answerOf(outcome) : nothingToAbort);
-      parts.propose(now, change, done, deadlineMs);
+        answer(hasChanged || "kind" in outcome ? toResult(outcome) : nothingToAbort);
+      deps.propose(now, change, done, deadlineMs);
     },
-    "ring-force": (request) => force(parts, request),
+    "ring-force": (request) => force(deps, request),
   };
 }
 
 const nothingToAbort = failed("NOTHING_STAGED", "there are no staged changes or moves to abort");
 
 /** Adds a node to the ring and plans the moves that give it its share of partitions. */
-function join(parts: MembershipParts, { now, deadlineMs, given, answer }: AdminRequest): void {
-  const candidate = candidateIn(given);
+function join(deps: MembershipDeps, { now, deadlineMs, args, answer }: AdminRequest): void {
+  const candidate = parseCandidate(args);
   if (candidate === undefined) {
     answer(failed("INVALID_ARGUMENT", "join requires address, dc, rack and a weight in (0, 100]"));
     return;
   }
   const { address } = candidate;
-  const isLive = (node: NodeId): boolean => parts.liveness.isLive(node);
-  const { protocol } = given;
+  const isLive = (node: NodeId): boolean => deps.liveness.isLive(node);
+  const { protocol } = args;
   const change: RingChange = (state) => {
     // Checked inside the proposal, because the cluster protocol may rise during the join.
     const mismatch = protocolMismatch(state, typeof protocol === "number" ? protocol : 1);
     if (mismatch !== undefined) return failed("PROTOCOL_UNSUPPORTED", mismatch);
-    const holders = state.members.filter((one) => one.address === address && one.state !== "left");
+    const sameAddress = state.members.filter(
+      (entry) => entry.address === address && entry.state !== "left",
+    );
     const owning = new Set(state.owners.flat());
     // A member that owns nothing and is not live is retrying a join after a lost reply.
-    const isWaited = (one: RingState["members"][number]): boolean =>
-      one.state !== "leaving" && !owning.has(one.id) && !isLive(one.id);
-    if (holders.some(isWaited)) return state;
-    const [holder] = holders;
-    if (holder !== undefined && (holders.length > 1 || isLive(holder.id))) {
-      const message = `address ${address} is in use by node ${holders.at(-1)?.id}, which is live`;
+    const isRetriedJoin = (entry: RingState["members"][number]): boolean =>
+      entry.state !== "leaving" && !owning.has(entry.id) && !isLive(entry.id);
+    if (sameAddress.some(isRetriedJoin)) return state;
+    const [existing] = sameAddress;
+    if (existing !== undefined && (sameAddress.length > 1 || isLive(existing.id))) {
+      const message = `address ${address} is in use by node ${sameAddress.at(-1)?.id}, which is live`;
       return failed("NODE_ID_IN_USE", message);
     }
-    const make = given["stage"] === true ? stageJoin : admit;
-    return make(state, candidate, holder?.id);
+    const apply = args["stage"] === true ? stageJoin : admit;
+    return apply(state, candidate, existing?.id);
   };
   const done = (outcome: RingState | Failed): void => {
     if ("kind" in outcome) answer(outcome);
     else {
-      const isIt = ({ address: at, state }: RingState["members"][number]): boolean =>
+      const isJoiner = ({ address: at, state }: RingState["members"][number]): boolean =>
         at === address && (state === "member" || state === "joining");
-      answer(json({ id: outcome.members.findLast(isIt)?.id, ring: outcome }));
+      answer(json({ id: outcome.members.findLast(isJoiner)?.id, ring: outcome }));
     }
   };
-  parts.propose(now, change, done, deadlineMs);
+  deps.propose(now, change, done, deadlineMs);
 }
 
 /** Previews the changes in the arguments or, if none are given, the staged changes. */
-function plan(parts: MembershipParts, { deadlineMs, given, answer }: AdminRequest): void {
-  const named = given["changes"];
-  const { state } = parts.ring();
-  const changes = Array.isArray(named)
-    ? named.slice(0, stagedChangesMax).map((one: unknown) => changeIn((one ?? {}) as Given, state))
+function plan(deps: MembershipDeps, { deadlineMs, args, answer }: AdminRequest): void {
+  const requested = args["changes"];
+  const { state } = deps.ring();
+  const changes = Array.isArray(requested)
+    ? requested
+        .slice(0, stagedChangesMax)
+        .map((entry: unknown) => parseChange((entry ?? {}) as AdminArguments, state))
     : state.staged;
-  const wrong = changes.find((change) => change.kind === "failed");
-  if (wrong?.kind === "failed") {
-    answer(wrong);
+  const invalid = changes.find((change) => change.kind === "failed");
+  if (invalid?.kind === "failed") {
+    answer(invalid);
     return;
   }
-  parts.reports(deadlineMs, answer, (reports) => {
-    const sizes = sizesOf(parts.ring(), reports);
-    const isLive = (node: NodeId): boolean => parts.liveness.isLive(node);
-    const made = changes.filter((change) => change.kind !== "failed");
-    const found = planOf({ state: parts.ring().state, changes: made, ...sizes, isLive });
+  deps.collectReports(deadlineMs, answer, (reports) => {
+    const sizes = estimateSizes(deps.ring(), reports);
+    const isLive = (node: NodeId): boolean => deps.liveness.isLive(node);
+    const valid = changes.filter((change) => change.kind !== "failed");
+    const found = buildPlan({ state: deps.ring().state, changes: valid, ...sizes, isLive });
     answer("kind" in found ? found : json(found));
   });
 }
@@ -132,37 +136,43 @@ function commit(state: RingState, id: unknown): RingState | Failed {
   }
   const next = commitStaged(state);
   if ("kind" in next || id === undefined) return next;
-  const now = planIdOf(next);
-  if (now === id) return next;
-  return failed("PLAN_CHANGED", `the plan changed from ${String(id)} to ${now}; review it again`);
+  const currentId = planIdOf(next);
+  if (currentId === id) return next;
+  return failed(
+    "PLAN_CHANGED",
+    `the plan changed from ${String(id)} to ${currentId}; review it again`,
+  );
 }
 
-function force(parts: MembershipParts, { deadlineMs, given, answer }: AdminRequest): void {
-  const { state } = parts.ring();
-  const list: unknown = given["lost"];
-  const lost = Array.isArray(list) ? list.map((name: unknown) => nodeIn(name, state)) : [];
+function force(deps: MembershipDeps, { deadlineMs, args, answer }: AdminRequest): void {
+  const { state } = deps.ring();
+  const list: unknown = args["lost"];
+  const lost = Array.isArray(list) ? list.map((name: unknown) => resolveNode(name, state)) : [];
   const nodes = lost.filter((node) => node !== undefined);
   if (!Array.isArray(list) || nodes.length < lost.length) {
     answer(failed("NODE_UNKNOWN", "lost nodes must be listed by member ID or address"));
     return;
   }
-  const asked = { lost: nodes, timeoutMs: deadlineMs / 2 };
-  forceRing(parts, asked, (outcome) => answer(answerOf(outcome)));
+  const options = { lost: nodes, timeoutMs: deadlineMs / 2 };
+  forceRing(deps, options, (outcome) => answer(toResult(outcome)));
 }
 
-function answerOf(outcome: RingState | Failed): Result {
+function toResult(outcome: RingState | Failed): Result {
   if ("kind" in outcome) return outcome;
   const { epoch, generation, moves, staged } = outcome;
   return json({ epoch, generation, moves: moves.length, staged: staged.length });
 }
 
-function changeIn({ kind, node: name, weight }: Given, state: RingState): OperatorsChange | Failed {
-  const node = nodeIn(name, state);
+function parseChange(
+  { kind, node: name, weight }: AdminArguments,
+  state: RingState,
+): MemberChange | Failed {
+  const node = resolveNode(name, state);
   if (node === undefined) {
     // Other values may be nested too deeply to stringify.
     const isName = typeof name === "string" || typeof name === "number";
-    const said = isName ? JSON.stringify(name).slice(0, 64) : "nobody";
-    return failed("NODE_UNKNOWN", `${said} is not a member of the cluster`);
+    const label = isName ? JSON.stringify(name).slice(0, 64) : "nobody";
+    return failed("NODE_UNKNOWN", `${label} is not a member of the cluster`);
   }
   if (kind === "leave" || kind === "remove") return { kind, node };
   if (kind !== "weight")
@@ -172,7 +182,7 @@ function changeIn({ kind, node: name, weight }: Given, state: RingState): Operat
 }
 
 /** Looks up a member by node ID or address. */
-function nodeIn(name: unknown, { members }: RingState): NodeId | undefined {
+function resolveNode(name: unknown, { members }: RingState): NodeId | undefined {
   if (typeof name !== "number" && typeof name !== "string") return undefined;
   const isNumber = typeof name === "number" || /^\d{1,9}$/.test(name);
   const found = members.findLast(({ id, address, state }) =>
@@ -181,13 +191,13 @@ function nodeIn(name: unknown, { members }: RingState): NodeId | undefined {
   return found?.id;
 }
 
-function candidateIn({ address, dc, rack, weight }: Given): Candidate | undefined {
-  const isWhole =
+function parseCandidate({ address, dc, rack, weight }: AdminArguments): Candidate | undefined {
+  const isValid =
     typeof address === "string" &&
     typeof dc === "string" &&
     typeof rack === "string" &&
     typeof weight === "number" &&
     weight > 0 &&
     weight <= 100;
-  return isWhole ? { address, dc, rack, weight } : undefined;
+  return isValid ? { address, dc, rack, weight } : undefined;
 }

@@ -21,7 +21,7 @@ export interface PlannedMove {
   readonly to: readonly NodeId[];
 }
 
-export interface Share {
+export interface NodeShare {
   readonly node: NodeId;
   readonly address: string;
   readonly dc: string;
@@ -43,7 +43,7 @@ export interface Plan {
   readonly copiesMin: number;
   /** Estimated bytes to transfer; null if no owner of a moving partition reported its size. */
   readonly bytes: number | null;
-  readonly balance: readonly Share[];
+  readonly balance: readonly NodeShare[];
   readonly warnings: readonly string[];
 }
 
@@ -51,76 +51,76 @@ export interface PlanInput {
   readonly state: RingState;
   readonly changes: readonly StagedChange[];
   /** Returns the estimated size of one replica of the partition. */
-  bytesOf(partition: Partition): number | undefined;
+  replicaBytes(partition: Partition): number | undefined;
   isLive(node: NodeId): boolean;
   /** Number of rebuilding replicas in the cluster. */
-  readonly filling: number;
+  readonly rebuildingReplicas: number;
 }
 
 /** Estimates a partition's size as the largest mean replica size among its owners. */
-export function sizesOf(
+export function estimateSizes(
   ring: RingView,
   reports: ReadonlyMap<NodeId, StateReport>,
 ): Pick<PlanInput, "bytesOf" | "filling"> {
-  const owned = countOf(ring.state.owners);
-  let filling = 0;
-  for (const { rebuilding } of reports.values()) filling += rebuilding;
-  const bytesOf = (partition: Partition): number | undefined => {
-    const told = ring.owners(partition).flatMap((node) => {
+  const owned = countPartitionsByNode(ring.state.owners);
+  let rebuildingReplicas = 0;
+  for (const { rebuilding } of reports.values()) rebuildingReplicas += rebuilding;
+  const replicaBytes = (partition: Partition): number | undefined => {
+    const estimates = ring.owners(partition).flatMap((node) => {
       const bytes = reports.get(node)?.bytes;
       return bytes === undefined ? [] : [bytes / Math.max(1, owned.get(node) ?? 0)];
     });
-    return told.length === 0 ? undefined : Math.max(...told);
+    return estimates.length === 0 ? undefined : Math.max(...estimates);
   };
-  return { bytesOf, filling };
+  return { replicaBytes, rebuildingReplicas };
 }
 
-export function planOf(input: PlanInput): Plan | Failed {
+export function buildPlan(input: PlanInput): Plan | Failed {
   const { state, changes } = input;
   const next = applied(state, changes);
   if ("kind" in next) return next;
-  const goal = goalOf(next);
-  const rows = goal.map((to, partition) => ({
+  const target = targetOwners(next);
+  const rows = target.map((to, partition) => ({
     partition,
     from: state.owners[partition] ?? [],
     to,
   }));
   const moves = rows.filter(({ from, to }) => !isSameSet(from, to));
-  const balance = balanceOf(state, next, goal);
+  const balance = nodeShares(state, next, target);
   return {
     id: planIdOf(next),
     epoch: state.epoch,
     changes,
     moves,
-    copies: moves.reduce((sum, { from, to }) => sum + newcomers(from, to), 0),
+    copies: moves.reduce((sum, { from, to }) => sum + countNewOwners(from, to), 0),
     copiesMin: balance.reduce((sum, { before, after }) => sum + Math.max(0, after - before), 0),
-    bytes: bytesOfMoves(moves, input),
+    bytes: estimateTransferBytes(moves, input),
     balance,
-    warnings: warningsOf(input, next, goal),
+    warnings: collectWarnings(input, next, target),
   };
 }
 
 /** Computes `Plan.id` from a ring that already has the changes applied. */
 export function planIdOf(next: RingState): string {
-  const owners = goalOf(next).map((row) => [...row].sort((a, b) => a - b));
+  const owners = targetOwners(next).map((row) => [...row].sort((a, b) => a - b));
   const outcome = settled({ ...next, owners, moves: [] });
-  const timeless = { ...outcome, generation: 1, epoch: 1, buckets: [], staged: [] };
-  return md5Hex(encodeRing(timeless)).slice(0, 8);
+  const normalized = { ...outcome, generation: 1, epoch: 1, buckets: [], staged: [] };
+  return md5Hex(encodeRing(normalized)).slice(0, 8);
 }
 
 /** Returns the owners after all moves have completed. */
-export function goalOf({ owners, moves }: RingState): Owners {
+export function targetOwners({ owners, moves }: RingState): Owners {
   const targets = new Map(moves.map(({ partition, to }) => [partition, to]));
   return owners.map((row, partition) => targets.get(partition) ?? row);
 }
 
-function newcomers(from: readonly NodeId[], to: readonly NodeId[]): number {
+function countNewOwners(from: readonly NodeId[], to: readonly NodeId[]): number {
   return to.filter((node) => !from.includes(node)).length;
 }
 
-function balanceOf(state: RingState, next: RingState, goal: Owners): readonly Share[] {
-  const before = countOf(state.owners);
-  const after = countOf(goal);
+function nodeShares(state: RingState, next: RingState, target: Owners): readonly NodeShare[] {
+  const before = countPartitionsByNode(state.owners);
+  const after = countPartitionsByNode(target);
   return next.members
     .filter((member) => member.state !== "left" || (before.get(member.id) ?? 0) > 0)
     .map(({ id, address, dc, weight, state: role }) => ({
@@ -134,24 +134,27 @@ function balanceOf(state: RingState, next: RingState, goal: Owners): readonly Sh
     }));
 }
 
-export function countOf(owners: Owners): ReadonlyMap<NodeId, number> {
+export function countPartitionsByNode(owners: Owners): ReadonlyMap<NodeId, number> {
   const counts = new Map<NodeId, number>();
   for (const row of owners) for (const node of row) counts.set(node, (counts.get(node) ?? 0) + 1);
   return counts;
 }
 
-function bytesOfMoves(moves: readonly PlannedMove[], { bytesOf }: PlanInput): number | null {
+function estimateTransferBytes(
+  moves: readonly PlannedMove[],
+  { replicaBytes }: PlanInput,
+): number | null {
   let bytes = 0;
   for (const { partition, from, to } of moves) {
-    const size = bytesOf(partition);
+    const size = replicaBytes(partition);
     if (size === undefined) return null;
-    bytes += size * newcomers(from, to);
+    bytes += size * countNewOwners(from, to);
   }
   return Math.round(bytes);
 }
 
-function warningsOf(input: PlanInput, next: RingState, goal: Owners): readonly string[] {
-  const { state, changes, isLive, filling } = input;
+function collectWarnings(input: PlanInput, next: RingState, target: Owners): readonly string[] {
+  const { state, changes, isLive, rebuildingReplicas } = input;
   const warnings: string[] = [];
   const present = new Set(next.members.flatMap((one) => (one.state === "left" ? [] : [one.id])));
   const lost = state.owners.filter((row) => !row.some((node) => present.has(node))).length;
@@ -160,12 +163,14 @@ function warningsOf(input: PlanInput, next: RingState, goal: Owners): readonly s
     if (kind !== "remove" || !isLive(node)) continue;
     warnings.push(`node ${node} is live; use leave to transfer its data, which remove does not do`);
   }
-  if (filling > 0 && changes.some(({ kind }) => kind === "remove")) {
-    warnings.push(`${filling} replicas are still rebuilding; removing a node now may lose data`);
+  if (rebuildingReplicas > 0 && changes.some(({ kind }) => kind === "remove")) {
+    warnings.push(
+      `${rebuildingReplicas} replicas are still rebuilding; removing a node now may lose data`,
+    );
   }
-  const newcomersOf = (to: readonly NodeId[], partition: number): readonly NodeId[] =>
+  const newOwners = (to: readonly NodeId[], partition: number): readonly NodeId[] =>
     to.filter((node) => !state.owners[partition]?.includes(node));
-  for (const [node, copies] of countOf(goal.map(newcomersOf))) {
+  for (const [node, copies] of countPartitionsByNode(target.map(newOwners))) {
     if (isLive(node)) continue;
     warnings.push(`node ${node} is down but must receive ${copies} replicas; start or remove it`);
   }
@@ -175,7 +180,8 @@ function warningsOf(input: PlanInput, next: RingState, goal: Owners): readonly s
     if (count >= next.n) continue;
     warnings.push(`data centre ${dc} has ${count} of the ${next.n} nodes needed for n = ${next.n}`);
   }
-  const crowded = crowdedPartitions(next.members, goal).length;
-  if (crowded > 0) warnings.push(`${crowded} partitions will have two replicas in one rack`);
+  const rackConflicts = crowdedPartitions(next.members, target).length;
+  if (rackConflicts > 0)
+    warnings.push(`${rackConflicts} partitions will have two replicas in one rack`);
   return warnings;
 }

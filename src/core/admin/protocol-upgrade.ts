@@ -7,30 +7,30 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import { firstRelease, protocolVersionMax } from "../base/protocol-version.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import { clusterProtocolOf, presentIn, type RingState } from "../ring/ring-state.ts";
-import type { MembershipParts } from "./membership.ts";
+import type { MembershipDeps } from "./membership.ts";
 import type { StateReport } from "./report.ts";
 import type { Surveys } from "./survey.ts";
 import { isAnswerTo } from "./survey-schema.ts";
 
-type UpgradeParts = Pick<MembershipParts, "ring" | "propose">;
+type UpgradeDeps = Pick<MembershipDeps, "ring" | "propose">;
 
 /** Also the timeout of a poll and of a proposal, so an upgrade never rests on old reports. */
 const pollIntervalMs = 2_000;
 
 export class ProtocolUpgrade {
-  readonly #parts: UpgradeParts;
+  readonly #deps: UpgradeDeps;
   readonly #surveys: Surveys;
   #now: Millis = 0;
   #nextPollAt: Millis = 0;
 
-  constructor(parts: UpgradeParts, surveys: Surveys) {
-    this.#parts = parts;
+  constructor(deps: UpgradeDeps, surveys: Surveys) {
+    this.#deps = deps;
     this.#surveys = surveys;
   }
 
   tick(now: Millis): void {
     this.#now = now;
-    const { state, self } = this.#parts.ring();
+    const { state, self } = this.#deps.ring();
     if (clusterProtocolOf(state) >= protocolVersionMax || now < this.#nextPollAt) return;
     this.#nextPollAt = now + pollIntervalMs;
     if (self !== Math.min(...votersOf(state))) return;
@@ -39,7 +39,7 @@ export class ProtocolUpgrade {
     this.#surveys.ask(now, survey, (reports) => {
       const change = (current: RingState): RingState => withCommonProtocol(current, reports);
       // The next poll repeats a proposal that failed.
-      if (change(state) !== state) this.#parts.propose(this.#now, change, () => {}, pollIntervalMs);
+      if (change(state) !== state) this.#deps.propose(this.#now, change, () => {}, pollIntervalMs);
     });
   }
 }

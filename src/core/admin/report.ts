@@ -14,7 +14,7 @@ import { movesUnderWay } from "../ring/active-moves.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { type DescribedVersions, describeVersions } from "./describe.ts";
 
-export type Question =
+export type ReportQuestion =
   /** `partitions` limits the Merkle roots in the report. The default is all local partitions. */
   | { readonly ask: "state"; readonly partitions?: readonly Partition[] | undefined }
   | { readonly ask: "transfers" }
@@ -50,38 +50,38 @@ export interface TransfersReport {
   readonly transfers: readonly TransferReport[];
 }
 
-export interface ReportParts extends NodeContext {
-  readonly standing: ReplicaStateView;
+export interface ReportDeps extends NodeContext {
+  readonly replicaState: ReplicaStateView;
   hasForgottenVotes(): boolean;
   transfers(): readonly TransferReport[];
 }
 
 export function answerQuestion(
-  parts: ReportParts,
-  question: Question,
+  deps: ReportDeps,
+  question: ReportQuestion,
   answer: (
     report: StateReport | VersionsReport | TransfersReport | { readonly failure: string },
   ) => void,
 ): void {
-  if (question.ask === "state") reportState(parts, question.partitions, answer);
-  else if (question.ask === "transfers") answer({ transfers: parts.transfers() });
-  else reportVersions(parts, keyFromHex(question.bucket, question.key), answer);
+  if (question.ask === "state") reportState(deps, question.partitions, answer);
+  else if (question.ask === "transfers") answer({ transfers: deps.transfers() });
+  else reportVersions(deps, keyFromHex(question.bucket, question.key), answer);
 }
 
 function reportState(
-  parts: ReportParts,
+  deps: ReportDeps,
   partitions: readonly Partition[] | undefined,
   answer: (report: StateReport) => void,
 ): void {
-  const ring = parts.ring();
+  const ring = deps.ring();
   const held = ring.held();
   const wanted = new Set(partitions ?? held);
-  const rooted = held.filter((partition) => wanted.has(partition));
-  const standings = held.map((partition) => parts.standing.of(partition));
+  const reported = held.filter((partition) => wanted.has(partition));
+  const states = held.map((partition) => deps.replicaState.of(partition));
   const roots: Record<string, string | null> = {};
   let hints: StateReport["hints"] = [];
   let measured = { bytes: 0, diskFull: false };
-  let waiting = rooted.length + 2;
+  let waiting = reported.length + 2;
   const done = (): void => {
     waiting -= 1;
     if (waiting > 0) return;
@@ -89,52 +89,55 @@ function reportState(
       version: releaseVersion,
       protocol: protocolVersionMax,
       epoch: ring.state.epoch,
-      hasForgottenVotes: parts.hasForgottenVotes(),
+      hasForgottenVotes: deps.hasForgottenVotes(),
       hints,
-      rebuilding: standings.filter((standing) => standing === "rebuilding").length,
-      catchingUp: standings.filter((standing) => standing === "catching-up").length,
+      rebuilding: states.filter((standing) => standing === "rebuilding").length,
+      catchingUp: states.filter((standing) => standing === "catching-up").length,
       bytes: measured.bytes,
       diskFull: measured.diskFull,
-      timeLeftMs: timeLeftOf(parts.transfers()),
+      timeLeftMs: estimateTransferTime(deps.transfers()),
       roots,
     });
   };
-  parts.out.store({ kind: "count-hints" }, (outcome) => {
+  deps.out.store({ kind: "count-hints" }, (outcome) => {
     if (outcome.kind === "counts") hints = outcome.hints;
     done();
   });
-  parts.out.store({ kind: "measure" }, (outcome) => {
+  deps.out.store({ kind: "measure" }, (outcome) => {
     if (outcome.kind === "measured") measured = outcome;
     done();
   });
-  for (const partition of rooted) {
-    parts.out.store(rootOf(partition), (outcome) => {
-      roots[partition] = rootText(outcome);
+  for (const partition of reported) {
+    deps.out.store(rootQuery(partition), (outcome) => {
+      roots[partition] = formatRoot(outcome);
       done();
     });
   }
 }
 
 /** Assumes that queued transfers take as long as the running ones, at the same concurrency. */
-export function timeLeftOf(transfers: readonly TransferReport[]): Millis | null {
+export function estimateTransferTime(transfers: readonly TransferReport[]): Millis | null {
   if (transfers.length === 0) return 0;
   const running = transfers.filter(({ phase }) => phase === "streaming");
-  const told = running.flatMap(({ etaMs, keysDone, keysTotal }) =>
+  const estimates = running.flatMap(({ etaMs, keysDone, keysTotal }) =>
     etaMs === undefined || keysTotal === undefined || keysTotal <= keysDone
       ? []
       : [{ etaMs, wholeMs: (etaMs * keysTotal) / (keysTotal - keysDone) }],
   );
-  if (told.length === 0) return null;
+  if (estimates.length === 0) return null;
   const waiting = transfers.filter(({ phase }) => phase === "waiting").length;
-  const wholeMs = told.reduce((sum, one) => sum + one.wholeMs, 0) / told.length;
-  const lastMs = Math.max(...told.map(({ etaMs }) => etaMs));
-  return Math.round(lastMs + (wholeMs * waiting) / running.length);
+  const totalMs = estimates.reduce((sum, one) => sum + one.wholeMs, 0) / estimates.length;
+  const lastMs = Math.max(...estimates.map(({ etaMs }) => etaMs));
+  return Math.round(lastMs + (totalMs * waiting) / running.length);
 }
 
 /** Extrapolates the nodes' estimates for the active moves to all planned moves. */
-export function timeLeftIn(ring: RingState, lefts: readonly (Millis | null)[]): Millis | null {
-  if (lefts.includes(null)) return null;
-  const leftMs = Math.max(0, ...lefts.map(Number));
+export function estimateRebalanceTime(
+  ring: RingState,
+  estimates: readonly (Millis | null)[],
+): Millis | null {
+  if (estimates.includes(null)) return null;
+  const leftMs = Math.max(0, ...estimates.map(Number));
   if (ring.moves.length === 0) return leftMs;
   // The nodes have not started their transfers yet.
   if (leftMs === 0) return null;
@@ -142,32 +145,32 @@ export function timeLeftIn(ring: RingState, lefts: readonly (Millis | null)[]): 
 }
 
 function reportVersions(
-  parts: ReportParts,
+  deps: ReportDeps,
   key: Key,
   answer: (report: VersionsReport | { readonly failure: string }) => void,
 ): void {
-  const ring = parts.ring();
+  const ring = deps.ring();
   const partition = ring.partitionOf(key);
-  const isHolder = ring.holders(partition).includes(ring.self);
-  const targets = isHolder ? [] : ring.owners(partition);
-  parts.out.store({ kind: "read", key, targets }, (outcome) => {
+  const isReplica = ring.holders(partition).includes(ring.self);
+  const targets = isReplica ? [] : ring.owners(partition);
+  deps.out.store({ kind: "read", key, targets }, (outcome) => {
     if (outcome.kind === "versions") {
-      const standing = parts.standing.of(partition);
+      const standing = deps.replicaState.of(partition);
       answer({ standing, versions: describeVersions(outcome.versions) });
     } else if (outcome.kind === "failed") answer({ failure: outcome.message });
   });
 }
 
-function rootOf(partition: Partition) {
+function rootQuery(partition: Partition) {
   return { kind: "tree", partition, level: "root", parents: [] } as const;
 }
 
-function rootText(outcome: StoreOutcome): string | null {
+function formatRoot(outcome: StoreOutcome): string | null {
   const root = outcome.kind === "tree" && outcome.ready ? outcome.hashes[0] : undefined;
-  return root === undefined ? null : hashText(root);
+  return root === undefined ? null : formatHash(root);
 }
 
-export function hashText({ high, low }: Hash): string {
+export function formatHash({ high, low }: Hash): string {
   return high.toString(16).padStart(8, "0") + low.toString(16).padStart(8, "0");
 }
 

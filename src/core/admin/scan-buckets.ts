@@ -9,13 +9,13 @@ import type { Millis } from "../base/ids.ts";
 import type { ResultCallback } from "../commands.ts";
 import type { ScanCommand } from "../requests/scan.ts";
 import { type Entry, noVersions } from "../versions/versions.ts";
-import type { Given } from "./handler.ts";
+import type { AdminArguments } from "./handler.ts";
 import { keyFromHex } from "./report.ts";
 import { isBucket, isHexKey, isObject } from "./survey-schema.ts";
 
 /** Runs the scan. With `namesOnly` the page has one entry per bucket and no values. */
 export function scanBuckets(
-  { partition, limit, after, prefix = "", namesOnly }: Given,
+  { partition, limit, after, prefix = "", namesOnly }: AdminArguments,
   deadlineMs: Millis,
   scan: (command: ScanCommand, answer: ResultCallback) => void,
   answer: ResultCallback,

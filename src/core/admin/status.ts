@@ -6,9 +6,9 @@ import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { firstRelease } from "../base/protocol-version.ts";
 import { movesUnderWay } from "../ring/active-moves.ts";
 import { clusterProtocolOf, type Member, type RingState } from "../ring/ring-state.ts";
-import { lockOf } from "./force.ts";
-import { countOf } from "./plan.ts";
-import { type StateReport, timeLeftIn } from "./report.ts";
+import { diagnoseQuorumLoss } from "./force.ts";
+import { countPartitionsByNode } from "./plan.ts";
+import { estimateRebalanceTime, type StateReport } from "./report.ts";
 
 export interface NodeStatus {
   readonly id: NodeId;
@@ -64,7 +64,7 @@ export interface Status {
 }
 
 /** The result of an earlier status call. Only its differing partitions are compared again. */
-export interface Earlier {
+export interface PreviousStatus {
   readonly epoch: number;
   readonly differing: readonly Partition[];
 }
@@ -74,21 +74,21 @@ export interface StatusInput {
   readonly r: number;
   readonly w: number;
   readonly reports: ReadonlyMap<NodeId, StateReport>;
-  readonly earlier?: Earlier | undefined;
+  readonly earlier?: PreviousStatus | undefined;
   isLive(node: NodeId): boolean;
 }
 
-export function statusOf(input: StatusInput): Status {
+export function buildStatus(input: StatusInput): Status {
   const { state, r, w, reports, isLive } = input;
   const present = state.members.filter((member) => member.state !== "left");
   const owning = present.filter((member) => member.state !== "joining");
-  const owned = countOf(state.owners);
+  const owned = countPartitionsByNode(state.owners);
   const hintsFor = new Map<NodeId, number>();
   for (const { hints } of reports.values()) {
     for (const { target, keys } of hints) hintsFor.set(target, (hintsFor.get(target) ?? 0) + keys);
   }
-  const lefts = [...reports.values()].map((report) => report.timeLeftMs);
-  const differing = differingIn(input);
+  const estimates = [...reports.values()].map((report) => report.timeLeftMs);
+  const differing = findDifferingPartitions(input);
   return {
     clusterId: state.clusterId,
     epoch: state.epoch,
@@ -101,7 +101,7 @@ export function statusOf(input: StatusInput): Status {
       weight,
       state: role === "member" && isJoining(state, id, owned) ? "joining" : role,
       live: isLive(id),
-      ...versionsIn(reports.get(id)),
+      ...reportedVersions(reports.get(id)),
       hasForgottenVotes: reports.get(id)?.hasForgottenVotes === true,
       diskFull: reports.get(id)?.diskFull === true,
       partitions: owned.get(id) ?? 0,
@@ -112,8 +112,8 @@ export function statusOf(input: StatusInput): Status {
     w,
     hintsPending: sum(hintsFor.values()),
     transfers: state.moves.length,
-    timeLeftMs: timeLeftIn(state, lefts),
-    membershipLock: lockOf({ state, reports, isLive }),
+    timeLeftMs: estimateRebalanceTime(state, estimates),
+    membershipLock: diagnoseQuorumLoss({ state, reports, isLive }),
     staged: state.staged.length,
     underReplicated: underReplicated(state, isLive),
     rebuilding: sum([...reports.values()].map(({ rebuilding }) => rebuilding)),
@@ -122,7 +122,9 @@ export function statusOf(input: StatusInput): Status {
   };
 }
 
-function versionsIn(report: StateReport | undefined): Pick<NodeStatus, "version" | "protocol"> {
+function reportedVersions(
+  report: StateReport | undefined,
+): Pick<NodeStatus, "version" | "protocol"> {
   if (report === undefined) return { version: null, protocol: null };
   const { version = firstRelease.version, protocol = firstRelease.protocol } = report;
   return { version, protocol };
@@ -132,19 +134,19 @@ function versionsIn(report: StateReport | undefined): Pick<NodeStatus, "version"
 function underReplicated(state: RingState, isLive: (node: NodeId) => boolean): number {
   const dcs = new Map(state.members.map(({ id, dc }) => [id, dc]));
   const used = new Set(state.owners.flatMap((row) => row.map((node) => dcs.get(node))));
-  const isShort = (row: readonly NodeId[], dc: string | undefined): boolean =>
+  const hasTooFewOwners = (row: readonly NodeId[], dc: string | undefined): boolean =>
     row.filter((node) => dcs.get(node) === dc && isLive(node)).length < state.n;
-  return state.owners.filter((row) => [...used].some((dc) => isShort(row, dc))).length;
+  return state.owners.filter((row) => [...used].some((dc) => hasTooFewOwners(row, dc))).length;
 }
 
 /** Compares all partitions again after an epoch change, because the replicas may have changed. */
-function differingIn({ state, reports, earlier }: StatusInput): readonly Partition[] {
+function findDifferingPartitions({ state, reports, earlier }: StatusInput): readonly Partition[] {
   const moving = new Map(movesUnderWay(state).map(({ partition, to }) => [partition, to]));
   const isSameRing = earlier?.epoch === state.epoch;
   const compared = isSameRing ? earlier.differing : state.owners.map((_, partition) => partition);
   return compared.filter((partition) => {
-    const holders = [...(state.owners[partition] ?? []), ...(moving.get(partition) ?? [])];
-    const roots = holders.map((node) => reports.get(node)?.roots[partition]);
+    const replicas = [...(state.owners[partition] ?? []), ...(moving.get(partition) ?? [])];
+    const roots = replicas.map((node) => reports.get(node)?.roots[partition]);
     return !roots.every((root) => typeof root === "string" && root === roots[0]);
   });
 }

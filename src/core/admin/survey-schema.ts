@@ -10,13 +10,13 @@ import type { CleanupReport } from "../tombstone-gc/collector.ts";
 import {
   type CheckpointQuestion,
   type CheckpointReport,
-  faultOfCheckpointName,
+  validateCheckpointName,
 } from "./checkpoint.ts";
-import type { Question, StateReport, TransfersReport, VersionsReport } from "./report.ts";
-import type { Earlier } from "./status.ts";
+import type { ReportQuestion, StateReport, TransfersReport, VersionsReport } from "./report.ts";
+import type { PreviousStatus } from "./status.ts";
 
-export type AnyQuestion =
-  | Question
+export type SurveyQuestion =
+  | ReportQuestion
   | CheckpointQuestion
   | { readonly ask: "repair" }
   | { readonly ask: "cleanup" }
@@ -24,19 +24,19 @@ export type AnyQuestion =
   | { readonly ask: "force"; readonly generation: number };
 
 /** Totals of the exchanges that a node ran for the `repair` command. */
-export interface Repaired {
+export interface RepairReport {
   readonly partitions: number;
   readonly sent: number;
   readonly received: number;
 }
 
 /** The answer type of each question. */
-export interface Answers {
+export interface SurveyAnswers {
   readonly state: StateReport;
   readonly transfers: TransfersReport;
   readonly versions: VersionsReport | { readonly failure: string };
   readonly checkpoint: CheckpointReport;
-  readonly repair: Repaired;
+  readonly repair: RepairReport;
   readonly cleanup: CleanupReport;
   readonly epoch: { readonly epoch: number };
   readonly force: { readonly generation: number };
@@ -45,21 +45,22 @@ export interface Answers {
 type Fields = Readonly<Record<string, unknown>>;
 
 export const isAnswerTo: {
-  readonly [Ask in keyof Answers]: (value: unknown) => value is Answers[Ask];
+  readonly [Ask in keyof SurveyAnswers]: (value: unknown) => value is SurveyAnswers[Ask];
 } = {
   state: isStateReport,
   transfers: isTransfersReport,
   versions: isVersionsReport,
   checkpoint: isCheckpointReport,
-  repair: (value): value is Repaired => haveCounts(value, ["partitions", "sent", "received"]),
+  repair: (value): value is RepairReport =>
+    hasCountFields(value, ["partitions", "sent", "received"]),
   cleanup: (value): value is CleanupReport =>
-    haveCounts(value, ["reapable", "tombstones", "rounds", "running"]),
-  epoch: (value): value is Answers["epoch"] => haveCounts(value, ["epoch"]),
-  force: (value): value is Answers["force"] => haveCounts(value, ["generation"]),
+    hasCountFields(value, ["reapable", "tombstones", "rounds", "running"]),
+  epoch: (value): value is SurveyAnswers["epoch"] => hasCountFields(value, ["epoch"]),
+  force: (value): value is SurveyAnswers["force"] => hasCountFields(value, ["generation"]),
 };
 
 /** Returns undefined for an unknown or malformed question. */
-export function questionIn(value: unknown): AnyQuestion | undefined {
+export function parseQuestion(value: unknown): SurveyQuestion | undefined {
   if (!isObject(value)) return undefined;
   const { ask, bucket, key, epoch, generation, name, node, partitions } = value;
   switch (ask) {
@@ -76,15 +77,15 @@ export function questionIn(value: unknown): AnyQuestion | undefined {
     case "force":
       return isCount(generation) ? { ask, generation } : undefined;
     case "checkpoint": {
-      const isNamed = typeof name === "string" && faultOfCheckpointName(name) === undefined;
-      return isNamed && isCount(node) ? { ask, name, node } : undefined;
+      const isValidName = typeof name === "string" && validateCheckpointName(name) === undefined;
+      return isValidName && isCount(node) ? { ask, name, node } : undefined;
     }
     default:
       return undefined;
   }
 }
 
-export function isEarlier(value: Fields): value is Fields & Earlier {
+export function isPreviousStatus(value: Fields): value is Fields & PreviousStatus {
   return isCount(value["epoch"]) && isPartitions(value["differing"]);
 }
 
@@ -104,16 +105,16 @@ function isStateReport(value: unknown): value is StateReport {
     (version === undefined || (typeof version === "string" && /^[\w.+-]{1,64}$/.test(version))) &&
     (protocol === undefined || Number.isInteger(protocol)) &&
     typeof diskFull === "boolean" &&
-    haveCounts(value, ["epoch", "rebuilding", "catchingUp", "bytes"]) &&
+    hasCountFields(value, ["epoch", "rebuilding", "catchingUp", "bytes"]) &&
     typeof hasForgottenVotes === "boolean" &&
     (timeLeftMs === null || isCount(timeLeftMs)) &&
-    isListOf(hints, (hint) => haveCounts(hint, ["target", "keys"])) &&
+    isListOf(hints, (hint) => hasCountFields(hint, ["target", "keys"])) &&
     isObject(roots) &&
     Object.values(roots).every((root) => root === null || typeof root === "string")
   );
 }
 
-function isVersionsReport(value: unknown): value is Answers["versions"] {
+function isVersionsReport(value: unknown): value is SurveyAnswers["versions"] {
   if (!isObject(value)) return false;
   if (typeof value["failure"] === "string") return true;
   return typeof value["standing"] === "string" && isObject(value["versions"]);
@@ -122,19 +123,19 @@ function isVersionsReport(value: unknown): value is Answers["versions"] {
 function isTransfersReport(value: unknown): value is TransfersReport {
   return (
     isObject(value) &&
-    isListOf(value["transfers"], (one) => haveCounts(one, ["partition", "target", "keysDone"]))
+    isListOf(value["transfers"], (one) => hasCountFields(one, ["partition", "target", "keysDone"]))
   );
 }
 
 function isCheckpointReport(value: unknown): value is CheckpointReport {
   if (!isObject(value)) return false;
   const { kind, path, code, message } = value;
-  if (kind === "made") return typeof path === "string" && haveCounts(value, ["bytes", "keys"]);
+  if (kind === "made") return typeof path === "string" && hasCountFields(value, ["bytes", "keys"]);
   if (kind === "refused") return typeof code === "string" && typeof message === "string";
   return kind === "not-asked";
 }
 
-function haveCounts(value: unknown, names: readonly string[]): boolean {
+function hasCountFields(value: unknown, names: readonly string[]): boolean {
   return isObject(value) && names.every((name) => isCount(value[name]));
 }
 
@@ -142,8 +143,8 @@ function isPartitions(value: unknown): value is readonly Partition[] {
   return isListOf(value, isCount);
 }
 
-function isListOf(value: unknown, isOne: (item: unknown) => boolean): boolean {
-  return Array.isArray(value) && value.every(isOne);
+function isListOf(value: unknown, isItem: (item: unknown) => boolean): boolean {
+  return Array.isArray(value) && value.every(isItem);
 }
 
 export function isObject(value: unknown): value is Fields {

@@ -12,10 +12,10 @@ import { tryParseJson } from "./handler.ts";
 /** Limit on concurrent surveys. Each one sends a message to every node. */
 const surveysMax = 64;
 
-interface Running {
+interface PendingSurvey {
   readonly waiting: Set<NodeId>;
   readonly until: Millis;
-  take(from: NodeId, answer: unknown): void;
+  onAnswer(from: NodeId, answer: unknown): void;
   done(): void;
 }
 
@@ -26,18 +26,18 @@ export interface Survey<Answer> {
   readonly isAnswer: (value: unknown) => value is Answer;
 }
 
-export interface SurveyParts extends NodeContext {
+export interface SurveyDeps extends NodeContext {
   /** Computes this node's answer to a question. */
-  answer(question: unknown, then: (answer: unknown) => void): void;
+  answer(question: unknown, reply: (answer: unknown) => void): void;
 }
 
 export class Surveys {
-  readonly #parts: SurveyParts;
-  readonly #running = new Map<RequestId, Running>();
-  #last = 0;
+  readonly #deps: SurveyDeps;
+  readonly #pending = new Map<RequestId, PendingSurvey>();
+  #lastRequestId = 0;
 
-  constructor(parts: SurveyParts) {
-    this.#parts = parts;
+  constructor(deps: SurveyDeps) {
+    this.#deps = deps;
   }
 
   /** Starts a survey. Returns false if `surveysMax` are already running. */
@@ -46,17 +46,17 @@ export class Surveys {
     { question, timeoutMs, isAnswer }: Survey<Answer>,
     done: (answers: ReadonlyMap<NodeId, Answer>) => void,
   ): boolean {
-    if (this.#running.size >= surveysMax) return false;
-    const { out, liveness } = this.#parts;
-    const ring = this.#parts.ring();
+    if (this.#pending.size >= surveysMax) return false;
+    const { out, liveness } = this.#deps;
+    const ring = this.#deps.ring();
     const present = ring.state.members.filter(({ state }) => state !== "left").map(({ id }) => id);
     const waiting = new Set(present.filter((id) => liveness.isLive(id)));
-    const request = ++this.#last;
+    const request = ++this.#lastRequestId;
     const answers = new Map<NodeId, Answer>();
-    this.#running.set(request, {
+    this.#pending.set(request, {
       waiting,
       until: now + timeoutMs,
-      take: (from, answer) => {
+      onAnswer: (from, answer) => {
         if (isAnswer(answer)) answers.set(from, answer);
       },
       done: () => done(answers),
@@ -69,26 +69,26 @@ export class Surveys {
   receive(from: NodeId, message: SurveyMessage): void {
     if (message.kind === "survey") this.#answer(from, message);
     else {
-      const running = this.#running.get(message.request);
-      if (running === undefined || !running.waiting.delete(from)) return;
-      running.take(from, tryParseJson(message.answer));
-      if (running.waiting.size === 0) this.#finish(message.request, running);
+      const survey = this.#pending.get(message.request);
+      if (survey === undefined || !survey.waiting.delete(from)) return;
+      survey.onAnswer(from, tryParseJson(message.answer));
+      if (survey.waiting.size === 0) this.#finish(message.request, survey);
     }
   }
 
   tick(now: Millis): void {
-    for (const [request, running] of this.#running) {
-      const { waiting } = running;
-      for (const node of waiting) if (!this.#parts.liveness.isLive(node)) waiting.delete(node);
-      if (waiting.size === 0 || now >= running.until) this.#finish(request, running);
+    for (const [request, survey] of this.#pending) {
+      const { waiting } = survey;
+      for (const node of waiting) if (!this.#deps.liveness.isLive(node)) waiting.delete(node);
+      if (waiting.size === 0 || now >= survey.until) this.#finish(request, survey);
     }
   }
 
   #answer(from: NodeId, { request, question }: SurveyMessage & { kind: "survey" }): void {
-    const asked = tryParseJson(question);
-    if (asked === undefined) return;
-    this.#parts.answer(asked, (answer) => {
-      this.#parts.out.send(from, {
+    const parsed = tryParseJson(question);
+    if (parsed === undefined) return;
+    this.#deps.answer(parsed, (answer) => {
+      this.#deps.out.send(from, {
         kind: "survey-reply",
         request,
         answer: JSON.stringify(answer),
@@ -96,40 +96,41 @@ export class Surveys {
     });
   }
 
-  #finish(request: RequestId, running: Running): void {
-    this.#running.delete(request);
-    running.done();
+  #finish(request: RequestId, survey: PendingSurvey): void {
+    this.#pending.delete(request);
+    survey.done();
   }
 }
 
 /** Limit on waiters in `EpochWaiters`. On overflow the oldest gets the current epoch at once. */
-const waitingMax = 64;
+const epochWaitersMax = 64;
 
-interface Waiting {
+interface EpochWaiter {
   readonly epoch: number;
-  readonly then: (answer: { readonly epoch: number }) => void;
+  readonly reply: (answer: { readonly epoch: number }) => void;
 }
 
-export class EpochWaits {
+export class EpochWaiters {
   readonly #ring: () => RingView;
-  #waiting: Waiting[] = [];
+  #waiting: EpochWaiter[] = [];
 
   constructor(ring: () => RingView) {
     this.#ring = ring;
   }
 
-  ask(epoch: number, then: Waiting["then"]): void {
-    this.#waiting.push({ epoch, then });
-    if (this.#waiting.length > waitingMax) this.#waiting.shift()?.then({ epoch: this.#epoch });
+  waitFor(epoch: number, reply: EpochWaiter["reply"]): void {
+    this.#waiting.push({ epoch, reply });
+    if (this.#waiting.length > epochWaitersMax)
+      this.#waiting.shift()?.reply({ epoch: this.#epoch });
     this.tick();
   }
 
   tick(): void {
     if (this.#waiting.length === 0) return;
     const epoch = this.#epoch;
-    const reached = this.#waiting.filter((one) => one.epoch <= epoch);
-    this.#waiting = this.#waiting.filter((one) => one.epoch > epoch);
-    for (const { then } of reached) then({ epoch });
+    const reached = this.#waiting.filter((waiter) => waiter.epoch <= epoch);
+    this.#waiting = this.#waiting.filter((waiter) => waiter.epoch > epoch);
+    for (const { reply } of reached) reply({ epoch });
   }
 
   get #epoch(): number {

@@ -8,7 +8,7 @@ import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { EffectSink, StoreOutcome, StoreWork } from "../events.ts";
 import type { TreeMessage } from "../messages.ts";
 
-export type WalkEnd =
+export type ExchangeResult =
   /** The replicas matched at some point during the exchange. */
   | { readonly kind: "equal" }
   /** Unless the exchange was exhaustive, it may have skipped leaves that kept changing. */
@@ -19,19 +19,19 @@ export type WalkEnd =
    */
   | { readonly kind: "failed"; readonly why: "busy" | "refused" | "silent" | "store" };
 
-export interface DialogueParts {
+export interface ExchangeChannelDeps {
   readonly peer: NodeId;
   readonly partition: Partition;
   readonly out: EffectSink;
   readonly timeoutMs: Millis;
-  nextExchange(): number;
+  nextRequestId(): number;
   /** Returns the fraction of time that the exchange may spend working. */
   share(): number;
-  onEnd(end: WalkEnd, now: Millis): void;
+  onEnd(end: ExchangeResult, now: Millis): void;
 }
 
 /** A message without its request ID and partition, which `requestAny` adds. */
-type Question = TreeMessage extends infer Each
+type RequestBody = TreeMessage extends infer Each
   ? Each extends TreeMessage
     ? Omit<Each, "exchange" | "partition">
     : never
@@ -39,76 +39,76 @@ type Question = TreeMessage extends infer Each
 
 type OfKind<Union, Kind> = Union & { readonly kind: Kind };
 
-interface Asked {
+interface OutstandingRequest {
   readonly message: TreeMessage;
-  readonly then: (answer: TreeMessage, now: Millis) => void;
-  at: Millis;
-  tries: number;
+  readonly onReply: (reply: TreeMessage, now: Millis) => void;
+  sentAt: Millis;
+  attempts: number;
 }
 
-const triesMax = 3;
+const attemptsMax = 3;
 const pauseMsMax = 1_000;
 
-export class Dialogue {
-  readonly #parts: DialogueParts;
-  #asked: Asked | undefined;
-  #wake: { readonly at: Millis; readonly then: (now: Millis) => void } | undefined;
+export class ExchangeChannel {
+  readonly #deps: ExchangeChannelDeps;
+  #pending: OutstandingRequest | undefined;
+  #timer: { readonly at: Millis; readonly then: (now: Millis) => void } | undefined;
   #hasEnded = false;
-  #pageAt: Millis = 0;
+  #pageStartedAt: Millis = 0;
 
-  constructor(parts: DialogueParts) {
-    this.#parts = parts;
+  constructor(deps: ExchangeChannelDeps) {
+    this.#deps = deps;
   }
 
   get partition(): Partition {
-    return this.#parts.partition;
+    return this.#deps.partition;
   }
 
   /** Handles the reply to the pending request. The caller has already matched the request ID. */
   receive(now: Millis, message: TreeMessage): void {
-    const asked = this.#asked;
-    if (asked === undefined) return;
-    this.#asked = undefined;
+    const pending = this.#pending;
+    if (pending === undefined) return;
+    this.#pending = undefined;
     const isClose = message.kind === "tree-close";
     if (isClose && (message.outcome === "busy" || message.outcome === "refused")) {
       this.fail(now, message.outcome);
-    } else asked.then(message, now);
+    } else pending.onReply(message, now);
   }
 
   tick(now: Millis): void {
-    const wake = this.#wake;
-    if (wake !== undefined && now >= wake.at) {
-      this.#wake = undefined;
-      wake.then(now);
+    const timer = this.#timer;
+    if (timer !== undefined && now >= timer.at) {
+      this.#timer = undefined;
+      timer.then(now);
     }
-    const asked = this.#asked;
-    if (asked === undefined || now - asked.at < this.#parts.timeoutMs) return;
-    if (asked.tries >= triesMax) this.fail(now, "silent");
+    const pending = this.#pending;
+    if (pending === undefined || now - pending.sentAt < this.#deps.timeoutMs) return;
+    if (pending.attempts >= attemptsMax) this.fail(now, "silent");
     else {
-      asked.tries += 1;
-      asked.at = now;
-      this.#parts.out.send(this.#parts.peer, asked.message);
+      pending.attempts += 1;
+      pending.sentAt = now;
+      this.#deps.out.send(this.#deps.peer, pending.message);
     }
   }
 
-  ask<Kind extends TreeMessage["kind"]>(
+  request<Kind extends TreeMessage["kind"]>(
     now: Millis,
-    question: Question,
+    body: RequestBody,
     kind: Kind,
-    then: (answer: OfKind<TreeMessage, Kind>, now: Millis) => void,
+    then: (reply: OfKind<TreeMessage, Kind>, now: Millis) => void,
   ): void {
-    this.askAny(now, question, (answer, later) => {
-      if (isOfKind(answer, kind)) then(answer, later);
+    this.requestAny(now, body, (reply, later) => {
+      if (isOfKind(reply, kind)) then(reply, later);
       else this.fail(later, "refused");
     });
   }
 
   /** Sends a request that has more than one possible kind of reply. */
-  askAny(now: Millis, question: Question, then: Asked["then"]): void {
+  requestAny(now: Millis, body: RequestBody, onReply: OutstandingRequest["onReply"]): void {
     if (this.#hasEnded) return;
-    const { peer, partition, out } = this.#parts;
-    const message: TreeMessage = { exchange: this.#parts.nextExchange(), partition, ...question };
-    this.#asked = { message, then, at: now, tries: 1 };
+    const { peer, partition, out } = this.#deps;
+    const message: TreeMessage = { exchange: this.#deps.nextRequestId(), partition, ...body };
+    this.#pending = { message, onReply, sentAt: now, attempts: 1 };
     out.send(peer, message);
   }
 
@@ -117,7 +117,7 @@ export class Dialogue {
     kind: Kind,
     then: (outcome: OfKind<StoreOutcome, Kind>, now: Millis) => void,
   ): void {
-    this.#parts.out.store(work, (outcome, now) => {
+    this.#deps.out.store(work, (outcome, now) => {
       if (this.#hasEnded) return;
       if (isOfKind(outcome, kind)) then(outcome, now);
       else this.fail(now, "store");
@@ -125,36 +125,36 @@ export class Dialogue {
   }
 
   sleep(now: Millis, ms: Millis, then: (now: Millis) => void): void {
-    this.#wake = { at: now + ms, then };
+    this.#timer = { at: now + ms, then };
   }
 
   /** Throttles the exchange: pauses in proportion to the time that the last page took. */
-  turnPage(now: Millis, then: (now: Millis) => void): void {
-    const pause = (now - this.#pageAt) * (1 / this.#parts.share() - 1);
-    this.#pageAt = now;
+  endPage(now: Millis, then: (now: Millis) => void): void {
+    const pause = (now - this.#pageStartedAt) * (1 / this.#deps.share() - 1);
+    this.#pageStartedAt = now;
     if (pause < 1) then(now);
     else {
       this.sleep(now, Math.min(pause, pauseMsMax), (later) => {
-        this.#pageAt = later;
+        this.#pageStartedAt = later;
         then(later);
       });
     }
   }
 
   beginPage(now: Millis): void {
-    this.#pageAt = now;
+    this.#pageStartedAt = now;
   }
 
-  fail(now: Millis, why: OfKind<WalkEnd, "failed">["why"]): void {
+  fail(now: Millis, why: OfKind<ExchangeResult, "failed">["why"]): void {
     this.end(now, { kind: "failed", why });
   }
 
-  end(now: Millis, end: WalkEnd): void {
+  end(now: Millis, end: ExchangeResult): void {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
-    this.#asked = undefined;
-    this.#wake = undefined;
-    this.#parts.onEnd(end, now);
+    this.#pending = undefined;
+    this.#timer = undefined;
+    this.#deps.onEnd(end, now);
   }
 }
 

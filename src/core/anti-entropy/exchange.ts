@@ -12,45 +12,45 @@ import { NumberTable } from "../base/number-table.ts";
 import type { PartitionRound, TreeMessage } from "../messages.ts";
 import type { NodeContext, RebuildView } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
-import type { WalkEnd } from "./channel.ts";
+import type { ExchangeResult } from "./channel.ts";
 import { Responder } from "./responder.ts";
-import { type Pair, Rotation } from "./schedule.ts";
-import { Walk } from "./tree-comparison.ts";
+import { type ExchangePair, ExchangeSchedule } from "./schedule.ts";
+import { TreeComparison } from "./tree-comparison.ts";
 
 const tuning = {
   /** Interval between exchanges of each pair of replicas within a data centre. */
-  roundMs: 10_000,
+  localIntervalMs: 10_000,
   /** Interval between exchanges of each partition with each other data centre. */
-  farRoundMs: 60_000,
+  remoteIntervalMs: 60_000,
   /** A leaf must still differ after this delay before its keys are synced. */
   recheckMs: 500,
   /** Timeout after which a request is resent. */
   timeoutMs: 3_000,
   /** Mean backoff after a failed exchange. */
   retryMs: 500,
-  walksPerPeerMax: 32,
-  tradesMax: 4,
+  exchangesPerPeerMax: 32,
+  keySyncsMax: 4,
   /**
    * Maximum fraction of time that a rebuild's key sync may work, even on an idle node. The pauses
    * lower request latency during a join: without them, requests queue behind back-to-back merges.
    */
-  fillShareMax: 0.12,
+  rebuildShareMax: 0.12,
 } as const;
 
 /** Exchanges start in batches at this interval, so that their messages share frames. */
-const beginMs = 50;
+const startIntervalMs = 50;
 /** Limits latency spikes during a join: larger batches delay requests by tens of milliseconds. */
-const fillingsAtOnce = 8;
+const rebuildsPerBatchMax = 8;
 const shareMin = 0.02;
-const howToFill = { isThorough: true, isFilling: true } as const;
+const rebuildOptions = { isThorough: true, isFilling: true } as const;
 
-export interface ExchangeParts extends NodeContext {
-  readonly standing: RebuildView;
+export interface ExchangeDeps extends NodeContext {
+  readonly replicaState: RebuildView;
   /** Called when the peer is in a different tombstone GC round. */
-  onRound(now: Millis, peer: NodeId, theirs: PartitionRound): void;
+  onRoundMismatch(now: Millis, peer: NodeId, theirs: PartitionRound): void;
 }
 
-export interface Repaired {
+export interface RepairTotals {
   /** Number of successful exchanges. A partition counts once per peer. */
   readonly partitions: number;
   readonly sent: number;
@@ -59,249 +59,254 @@ export interface Repaired {
   readonly failed: number;
 }
 
-interface Wish {
+interface RepairRequest {
   readonly waiting: Set<string>;
-  readonly counts: { -readonly [Name in keyof Repaired]: Repaired[Name] };
-  readonly done: (repaired: Repaired) => void;
+  readonly counts: { -readonly [Name in keyof RepairTotals]: RepairTotals[Name] };
+  readonly done: (repaired: RepairTotals) => void;
 }
 
-interface Running {
-  readonly walk: Walk;
-  readonly pair: Pair;
-  readonly how: How;
-  question: number | undefined;
+interface RunningExchange {
+  readonly comparison: TreeComparison;
+  readonly pair: ExchangePair;
+  readonly options: ExchangeOptions;
+  requestId: number | undefined;
 }
 
-interface How {
-  readonly isThorough: boolean;
+interface ExchangeOptions {
+  readonly isExhaustive: boolean;
   /** The exchange is part of a rebuild, and is throttled by `rebuildShareMax`. */
-  readonly isFilling?: boolean;
+  readonly isRebuild?: boolean;
   /** This node is a former owner, so it sends keys and pulls none. */
-  readonly isGiving?: boolean;
-  readonly done?: (end: WalkEnd) => void;
+  readonly isPushOnly?: boolean;
+  readonly done?: (end: ExchangeResult) => void;
 }
 
-interface Due {
-  readonly pair: Pair;
-  readonly how: How;
-  readonly missed: () => void;
+interface QueuedExchange {
+  readonly pair: ExchangePair;
+  readonly options: ExchangeOptions;
+  readonly onPeerDown: () => void;
 }
 
 export class Exchanges {
-  readonly #parts: ExchangeParts;
+  readonly #deps: ExchangeDeps;
   readonly #responder: Responder;
-  readonly #rotation = new Rotation();
+  readonly #schedule = new ExchangeSchedule();
   /** Running exchanges by `pairKey`, at most one per pair. */
-  readonly #running = new Map<string, Running>();
-  readonly #asking = new NumberTable<Walk>();
+  readonly #running = new Map<string, RunningExchange>();
+  readonly #byRequestId = new NumberTable<TreeComparison>();
   /** Exchanges that have found differing leaves and wait for a key sync slot. */
-  #ready: Running[] = [];
-  readonly #trading = new Map<NodeId, Running>();
-  readonly #due: Due[] = [];
-  readonly #restUntil = new Map<string, Millis>();
+  #syncQueue: RunningExchange[] = [];
+  readonly #syncingByPeer = new Map<NodeId, RunningExchange>();
+  readonly #queue: QueuedExchange[] = [];
+  readonly #backoffUntil = new Map<string, Millis>();
   /** Counter for request IDs. An ID's lowest bit identifies the sender (see `#parity`). */
-  #lastExchange: number;
-  #beginAt: Millis = 0;
+  #requestCounter: number;
+  #nextStartAt: Millis = 0;
 
-  constructor(parts: ExchangeParts) {
-    this.#parts = parts;
+  constructor(deps: ExchangeDeps) {
+    this.#deps = deps;
     // Start at random, so that replies to a previous incarnation match no request.
-    this.#lastExchange = parts.random.below(2 ** 30);
-    this.#responder = new Responder(parts);
+    this.#requestCounter = deps.random.below(2 ** 30);
+    this.#responder = new Responder(deps);
   }
 
   receive(now: Millis, from: NodeId, message: TreeMessage): void {
-    const isAnswer = message.exchange % 2 === this.#parity(from);
-    if (!isAnswer) {
+    const isReply = message.exchange % 2 === this.#parity(from);
+    if (!isReply) {
       this.#responder.receive(from, message);
       return;
     }
-    const walk = this.#asking.get(message.exchange);
-    if (walk?.peer !== from || walk.partition !== message.partition) return;
-    this.#asking.take(message.exchange);
+    const comparison = this.#byRequestId.get(message.exchange);
+    if (comparison?.peer !== from || comparison.partition !== message.partition) return;
+    this.#byRequestId.take(message.exchange);
     // Keys merged into a partition that this node no longer holds would never be deleted.
-    if (this.#isWanted(walk)) walk.receive(now, message);
-    else walk.stop(now);
+    if (this.#shouldContinue(comparison)) comparison.receive(now, message);
+    else comparison.stop(now);
   }
 
   /** Runs an exhaustive exchange of each partition with every live replica, then calls `done`. */
   exchangeNow(
-    done: (repaired: Repaired) => void,
-    partitions: readonly Partition[] = this.#parts.ring().held(),
+    done: (repaired: RepairTotals) => void,
+    partitions: readonly Partition[] = this.#deps.ring().held(),
   ): void {
-    const ring = this.#parts.ring();
+    const ring = this.#deps.ring();
     const pairs = partitions.flatMap((partition) =>
       ring
         .holders(partition)
-        .filter((peer) => peer !== ring.self && this.#parts.liveness.isLive(peer))
+        .filter((peer) => peer !== ring.self && this.#deps.liveness.isLive(peer))
         .map((peer) => ({ partition, peer })),
     );
     const counts = { partitions: 0, sent: 0, received: 0, failed: 0 };
-    const wish: Wish = { waiting: new Set(pairs.map(nameOf)), counts, done };
+    const repair: RepairRequest = { waiting: new Set(pairs.map(pairKey)), counts, done };
     for (const pair of pairs) {
-      const count = (end?: WalkEnd): void => countEnd(wish, pair, end);
-      const how = { isThorough: true, done: count };
-      this.#due.push({ pair, how, missed: () => count() });
+      const count = (end?: ExchangeResult): void => recordResult(repair, pair, end);
+      const options = { isThorough: true, done: count };
+      this.#queue.push({ pair, options, onPeerDown: () => count() });
     }
     if (pairs.length === 0) done(counts);
   }
 
   /** Sends the peer the keys that it lacks from a partition that this node no longer holds. */
-  give(pair: Pair, done: (isGiven: boolean) => void): void {
-    const ended = ({ kind }: WalkEnd): void => done(kind !== "failed");
-    const how = { isThorough: true, isGiving: true, done: ended };
-    this.#due.push({ pair, how, missed: () => done(false) });
+  handOver(pair: ExchangePair, done: (succeeded: boolean) => void): void {
+    const ended = ({ kind }: ExchangeResult): void => done(kind !== "failed");
+    const options = { isThorough: true, isGiving: true, done: ended };
+    this.#queue.push({ pair, options, onPeerDown: () => done(false) });
   }
 
   tick(now: Millis): void {
-    const ring = this.#parts.ring();
-    for (const { walk } of this.#running.values()) {
-      if (this.#isWanted(walk)) walk.tick(now);
-      else walk.stop(now);
+    const ring = this.#deps.ring();
+    for (const { comparison } of this.#running.values()) {
+      if (this.#shouldContinue(comparison)) comparison.tick(now);
+      else comparison.stop(now);
     }
-    if (now >= this.#beginAt) {
-      this.#beginAt = now + beginMs;
-      for (const [name, until] of this.#restUntil) if (now >= until) this.#restUntil.delete(name);
-      this.#beginFillings(now);
-      this.#beginDue(now);
-      this.#beginRotation(now, ring);
+    if (now >= this.#nextStartAt) {
+      this.#nextStartAt = now + startIntervalMs;
+      for (const [name, until] of this.#backoffUntil)
+        if (now >= until) this.#backoffUntil.delete(name);
+      this.#startRebuilds(now);
+      this.#startQueued(now);
+      this.#startPeriodic(now, ring);
     }
-    this.#trade(now);
+    this.#startKeySyncs(now);
   }
 
-  #isWanted({ partition, peer, isGiving }: Walk): boolean {
-    const ring = this.#parts.ring();
+  #shouldContinue({ partition, peer, isPushOnly }: TreeComparison): boolean {
+    const ring = this.#deps.ring();
     if (partition >= ring.partitions || !ring.isMember(peer)) return false;
     const isHeld = ring.holders(partition).includes(ring.self);
-    return isHeld !== isGiving && this.#parts.liveness.isLive(peer);
+    return isHeld !== isPushOnly && this.#deps.liveness.isLive(peer);
   }
 
-  #beginFillings(now: Millis): void {
-    let left = fillingsAtOnce;
-    for (const { partition, peers } of this.#parts.standing.pendingRebuilds()) {
+  #startRebuilds(now: Millis): void {
+    let left = rebuildsPerBatchMax;
+    for (const { partition, peers } of this.#deps.replicaState.pendingRebuilds()) {
       if (left === 0) return;
       // Use one peer at a time, so that each key is fetched once. Vary the first peer by partition
       // to spread the load.
-      if (peers.some((peer) => this.#running.has(nameOf({ partition, peer })))) continue;
+      if (peers.some((peer) => this.#running.has(pairKey({ partition, peer })))) continue;
       const first = partition % Math.max(1, peers.length);
       const order = [...peers.slice(first), ...peers.slice(0, first)];
-      if (order.some((peer) => this.#begin(now, { partition, peer }, howToFill))) {
+      if (order.some((peer) => this.#tryStart(now, { partition, peer }, rebuildOptions))) {
         left -= 1;
       }
     }
   }
 
-  #beginDue(now: Millis): void {
-    if (this.#due.length === 0) return;
+  #startQueued(now: Millis): void {
+    if (this.#queue.length === 0) return;
     // Requeue exchanges that cannot start yet.
-    for (const due of this.#due.splice(0)) {
-      if (!this.#parts.liveness.isLive(due.pair.peer)) due.missed();
-      else if (!this.#begin(now, due.pair, due.how)) this.#due.push(due);
+    for (const queued of this.#queue.splice(0)) {
+      if (!this.#deps.liveness.isLive(queued.pair.peer)) queued.onPeerDown();
+      else if (!this.#tryStart(now, queued.pair, queued.options)) this.#queue.push(queued);
     }
   }
 
-  #beginRotation(now: Millis, ring: RingView): void {
-    const { standing, liveness } = this.#parts;
+  #startPeriodic(now: Millis, ring: RingView): void {
+    const { replicaState, liveness } = this.#deps;
     const isLive = (node: NodeId): boolean => liveness.isLive(node);
-    const { roundMs, farRoundMs } = tuning;
-    const pace = { roundMs, farRoundMs, isLive };
-    for (const pair of this.#rotation.take(now, ring, pace)) {
-      if (standing.of(pair.partition) === "rebuilding") continue;
-      this.#begin(now, pair, { isThorough: false });
+    const { localIntervalMs, remoteIntervalMs } = tuning;
+    const intervals = { roundMs: localIntervalMs, farRoundMs: remoteIntervalMs, isLive };
+    for (const pair of this.#schedule.takeDue(now, ring, intervals)) {
+      if (replicaState.of(pair.partition) === "rebuilding") continue;
+      this.#tryStart(now, pair, { isExhaustive: false });
     }
   }
 
   /** Returns false if the exchange cannot start now. */
-  #begin(now: Millis, pair: Pair, how: How): boolean {
-    const { out, random, liveness } = this.#parts;
+  #tryStart(now: Millis, pair: ExchangePair, options: ExchangeOptions): boolean {
+    const { out, random, liveness } = this.#deps;
     const { partition, peer } = pair;
-    const name = nameOf(pair);
-    if (!liveness.isLive(peer) || this.#running.has(name) || this.#restUntil.has(name)) {
+    const name = pairKey(pair);
+    if (!liveness.isLive(peer) || this.#running.has(name) || this.#backoffUntil.has(name)) {
       return false;
     }
-    if (this.#walksWith(peer) >= tuning.walksPerPeerMax) return false;
-    const { isThorough, isFilling = false, isGiving = false } = how;
-    const isAtOnce = isThorough && !isFilling && !isGiving;
-    const shareMax = isFilling ? tuning.fillShareMax : 1;
-    const walk: Walk = new Walk({
+    if (this.#countExchangesWith(peer) >= tuning.exchangesPerPeerMax) return false;
+    const { isExhaustive, isRebuild = false, isPushOnly = false } = options;
+    const isUnthrottled = isExhaustive && !isRebuild && !isPushOnly;
+    const shareMax = isRebuild ? tuning.rebuildShareMax : 1;
+    const comparison: TreeComparison = new TreeComparison({
       peer,
       partition,
-      isThorough,
-      isGiving,
+      isExhaustive,
+      isPushOnly,
       out,
       random,
       timeoutMs: tuning.timeoutMs,
       recheckMs: tuning.recheckMs,
-      nextExchange: () => this.#nextExchange(running),
-      share: () => (isAtOnce ? 1 : Math.max(shareMin, shareMax * this.#parts.share())),
-      partitionOf: ({ key }) => this.#parts.ring().partitionOf(key),
-      onReady: () => this.#ready.push(running),
-      onEnd: (end, later) => this.#ended(later, running, end),
+      nextRequestId: () => this.#nextRequestId(running),
+      share: () => (isUnthrottled ? 1 : Math.max(shareMin, shareMax * this.#deps.share())),
+      partitionOf: ({ key }) => this.#deps.ring().partitionOf(key),
+      onReady: () => this.#syncQueue.push(running),
+      onEnd: (end, later) => this.#onEnd(later, running, end),
     });
-    const running: Running = { walk, pair, how, question: undefined };
+    const running: RunningExchange = { comparison, pair, options, requestId: undefined };
     this.#running.set(name, running);
-    walk.start(now);
+    comparison.start(now);
     return true;
   }
 
-  #trade(now: Millis): void {
-    if (this.#ready.length === 0) return;
+  #startKeySyncs(now: Millis): void {
+    if (this.#syncQueue.length === 0) return;
     // Exhaustive exchanges go first, because a rebuild or a caller is waiting for them.
-    this.#ready.sort((a, b) => Number(b.how.isThorough) - Number(a.how.isThorough));
-    this.#ready = this.#ready.filter((running) => {
+    this.#syncQueue.sort((a, b) => Number(b.options.isExhaustive) - Number(a.options.isExhaustive));
+    this.#syncQueue = this.#syncQueue.filter((running) => {
       const { peer } = running.pair;
-      const isFull = this.#trading.size >= tuning.tradesMax;
-      if (isFull || this.#trading.has(peer)) return true;
-      this.#trading.set(peer, running);
-      running.walk.proceed(now);
+      const isFull = this.#syncingByPeer.size >= tuning.keySyncsMax;
+      if (isFull || this.#syncingByPeer.has(peer)) return true;
+      this.#syncingByPeer.set(peer, running);
+      running.comparison.syncKeys(now);
       return false;
     });
   }
 
-  #ended(now: Millis, running: Running, end: WalkEnd): void {
-    const { pair, walk, how } = running;
+  #onEnd(now: Millis, running: RunningExchange, end: ExchangeResult): void {
+    const { pair, comparison, options } = running;
     const { partition, peer } = pair;
-    const name = nameOf(pair);
+    const name = pairKey(pair);
     this.#running.delete(name);
-    this.#ready = this.#ready.filter((each) => each !== running);
-    if (this.#trading.get(peer) === running) this.#trading.delete(peer);
-    if (running.question !== undefined) this.#asking.take(running.question);
+    this.#syncQueue = this.#syncQueue.filter((each) => each !== running);
+    if (this.#syncingByPeer.get(peer) === running) this.#syncingByPeer.delete(peer);
+    if (running.requestId !== undefined) this.#byRequestId.take(running.requestId);
     if (end.kind === "failed") {
       const { retryMs } = tuning;
-      this.#restUntil.set(name, now + retryMs / 2 + this.#parts.random.below(retryMs));
-      if (end.why === "silent") this.#parts.liveness.recordTimeout(peer, now);
-    } else if (end.kind === "equal" || how.isThorough) {
-      this.#parts.standing.recordExchange(partition, peer, walk.begunAt);
+      this.#backoffUntil.set(name, now + retryMs / 2 + this.#deps.random.below(retryMs));
+      if (end.why === "silent") this.#deps.liveness.recordTimeout(peer, now);
+    } else if (end.kind === "equal" || options.isExhaustive) {
+      this.#deps.replicaState.recordExchange(partition, peer, comparison.startedAt);
     }
     if (end.kind === "repaired" && end.sent + end.received > 0) {
       const { sent, received } = end;
-      this.#parts.out.notice({ kind: "exchanged", partition, peer, sent, received });
+      this.#deps.out.notice({ kind: "exchanged", partition, peer, sent, received });
     }
-    how.done?.(end);
+    options.done?.(end);
   }
 
-  #walksWith(peer: NodeId): number {
-    let walks = 0;
-    for (const { pair } of this.#running.values()) if (pair.peer === peer) walks += 1;
-    return walks;
+  #countExchangesWith(peer: NodeId): number {
+    let count = 0;
+    for (const { pair } of this.#running.values()) if (pair.peer === peer) count += 1;
+    return count;
   }
 
-  #nextExchange(running: Running): number {
-    this.#lastExchange += 1;
-    const exchange = this.#lastExchange * 2 + this.#parity(running.pair.peer);
-    running.question = exchange;
-    this.#asking.add(exchange, running.walk);
+  #nextRequestId(running: RunningExchange): number {
+    this.#requestCounter += 1;
+    const exchange = this.#requestCounter * 2 + this.#parity(running.pair.peer);
+    running.requestId = exchange;
+    this.#byRequestId.add(exchange, running.comparison);
     return exchange;
   }
 
   /** Between two nodes, the one with the lower ID uses even request IDs. */
   #parity(peer: NodeId): number {
-    return this.#parts.self < peer ? 0 : 1;
+    return this.#deps.self < peer ? 0 : 1;
   }
 }
 
-function countEnd({ waiting, counts, done }: Wish, pair: Pair, end: WalkEnd | undefined): void {
-  waiting.delete(nameOf(pair));
+function recordResult(
+  { waiting, counts, done }: RepairRequest,
+  pair: ExchangePair,
+  end: ExchangeResult | undefined,
+): void {
+  waiting.delete(pairKey(pair));
   if (end === undefined || end.kind === "failed") counts.failed += 1;
   else counts.partitions += 1;
   if (end?.kind === "repaired") {
@@ -311,6 +316,6 @@ function countEnd({ waiting, counts, done }: Wish, pair: Pair, end: WalkEnd | un
   if (waiting.size === 0) done(counts);
 }
 
-function nameOf({ partition, peer }: Pair): string {
+function pairKey({ partition, peer }: ExchangePair): string {
   return `${partition}/${peer}`;
 }

@@ -10,15 +10,15 @@ import { pageBytesTarget } from "../base/limits.ts";
 import type { KeyDigest } from "../messages.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
 import type { Entry } from "../versions/versions.ts";
-import type { Dialogue } from "./channel.ts";
+import type { ExchangeChannel } from "./channel.ts";
 
-export interface TradeParts {
-  readonly dialogue: Dialogue;
+export interface KeySyncDeps {
+  readonly channel: ExchangeChannel;
   readonly leaves: readonly number[];
   /** If true, pulls nothing and pushes the local versions of every differing key. */
-  readonly isGiving: boolean;
+  readonly isPushOnly: boolean;
   partitionOf(entry: Entry): Partition;
-  onTraded(
+  onDone(
     now: Millis,
     counts: {
       /** `sent` counts pushed keys. `received` counts pulled keys that changed local data. */
@@ -31,124 +31,125 @@ export interface TradeParts {
 /**
  * Target number of keys per listing. Processing one listing blocks the event loop for about 1 ms.
  */
-const keysListedAim = 1_024;
+const keysPerListingTarget = 1_024;
 /** Keys per pull or push. A batch is merged in one event-loop turn, at 10 to 15 µs per key. */
-const keysTradedFirst = 64;
-const keysTradedMax = 128;
+const keysPerBatchInitial = 64;
+const keysPerBatchMax = 128;
 /** Leaves per listing. The count adapts once the number of keys per leaf is known. */
-const leavesListedFirst = 8;
-const leavesListedMax = 256;
+const leavesPerListingInitial = 8;
+const leavesPerListingMax = 256;
 
-export class Trade {
-  readonly #parts: TradeParts;
-  readonly #dialogue: Dialogue;
+export class KeySync {
+  readonly #deps: KeySyncDeps;
+  readonly #channel: ExchangeChannel;
   /** Leaves that have not been listed yet. */
   readonly #leaves: number[];
-  #pull: readonly Hash[] = [];
-  #push: readonly Hash[] = [];
-  #leavesAtATime = leavesListedFirst;
-  #keysAtATime = keysTradedFirst;
+  #toPull: readonly Hash[] = [];
+  #toPush: readonly Hash[] = [];
+  #leavesPerListing = leavesPerListingInitial;
+  #keysPerBatch = keysPerBatchInitial;
   /** The differing tokens that exist on both sides, by `tokenName`. */
   #shared: ReadonlySet<string> = new Set();
   /** The peer's digest of each pulled key, to avoid pushing back identical versions. */
-  readonly #theirs = new Map<string, Hash>();
+  readonly #peerDigests = new Map<string, Hash>();
   #sent = 0;
   #received = 0;
 
-  constructor(parts: TradeParts) {
-    this.#parts = parts;
-    this.#dialogue = parts.dialogue;
-    this.#leaves = [...parts.leaves];
+  constructor(deps: KeySyncDeps) {
+    this.#deps = deps;
+    this.#channel = deps.channel;
+    this.#leaves = [...deps.leaves];
   }
 
   start(now: Millis): void {
-    this.#dialogue.beginPage(now);
+    this.#channel.beginPage(now);
     this.#list(now);
   }
 
   #list(now: Millis): void {
-    const leaves = this.#leaves.splice(0, this.#leavesAtATime);
+    const leaves = this.#leaves.splice(0, this.#leavesPerListing);
     if (leaves.length === 0) {
-      this.#parts.onTraded(now, { sent: this.#sent, received: this.#received });
+      this.#deps.onDone(now, { sent: this.#sent, received: this.#received });
       return;
     }
-    const question = { kind: "tree-leaves", leaves, digests: [] } as const;
-    this.#dialogue.ask(now, question, "tree-leaves", ({ digests: theirs }) => {
-      const work = { kind: "leaf", partition: this.#dialogue.partition, leaves } as const;
-      this.#dialogue.store(work, "leaf", ({ digests: mine }, later) => {
-        const keysPerLeaf = Math.max(1, mine.length, theirs.length) / leaves.length;
-        const fitting = Math.max(1, Math.floor(keysListedAim / keysPerLeaf));
-        this.#leavesAtATime = Math.min(leavesListedMax, fitting);
-        const { pull, shared, push } = differingKeys(mine, theirs);
-        const { isGiving } = this.#parts;
-        const isOurs = (token: Hash): boolean => shared.has(tokenName(token));
-        this.#pull = isGiving ? [] : pull;
+    const request = { kind: "tree-leaves", leaves, digests: [] } as const;
+    this.#channel.request(now, request, "tree-leaves", ({ digests: remote }) => {
+      const work = { kind: "leaf", partition: this.#channel.partition, leaves } as const;
+      this.#channel.store(work, "leaf", ({ digests: local }, later) => {
+        const keysPerLeaf = Math.max(1, local.length, remote.length) / leaves.length;
+        const nextSize = Math.max(1, Math.floor(keysPerListingTarget / keysPerLeaf));
+        this.#leavesPerListing = Math.min(leavesPerListingMax, nextSize);
+        const { pull, shared, push } = differingKeys(local, remote);
+        const { isPushOnly } = this.#deps;
+        const existsLocally = (token: Hash): boolean => shared.has(tokenName(token));
+        this.#toPull = isPushOnly ? [] : pull;
         this.#shared = shared;
-        this.#push = isGiving ? [...pull.filter(isOurs), ...push] : push;
-        this.#theirs.clear();
+        this.#toPush = isPushOnly ? [...pull.filter(existsLocally), ...push] : push;
+        this.#peerDigests.clear();
         this.#pullNext(later);
       });
     });
   }
 
   #pullNext(now: Millis): void {
-    const tokens = this.#pull.slice(0, this.#keysAtATime);
+    const tokens = this.#toPull.slice(0, this.#keysPerBatch);
     if (tokens.length === 0) {
       this.#pushNext(now);
       return;
     }
-    this.#dialogue.ask(now, { kind: "tree-pull", tokens }, "tree-push", (answer, later) => {
+    this.#channel.request(now, { kind: "tree-pull", tokens }, "tree-push", (answer, later) => {
       const { entries, round } = answer;
-      if (!entries.every((each) => this.#parts.partitionOf(each) === this.#dialogue.partition)) {
-        this.#dialogue.fail(later, "refused");
+      if (!entries.every((each) => this.#deps.partitionOf(each) === this.#channel.partition)) {
+        this.#channel.fail(later, "refused");
         return;
       }
-      this.#pull = withoutPage(this.#pull, tokens.length, entries);
+      this.#toPull = remainingTokens(this.#toPull, tokens.length, entries);
       // Match the batch size to the page size, because tokens that do not fit must be resent.
-      const isPage = entries.length < tokens.length;
-      const fitting = isPage ? Math.max(1, entries.length) : 2 * this.#keysAtATime;
-      this.#keysAtATime = Math.min(keysTradedMax, fitting);
+      const isPageFull = entries.length < tokens.length;
+      const nextSize = isPageFull ? Math.max(1, entries.length) : 2 * this.#keysPerBatch;
+      this.#keysPerBatch = Math.min(keysPerBatchMax, nextSize);
       if (entries.length === 0) this.#pullNext(later);
-      else this.#takeIn(entries, round);
+      else this.#merge(entries, round);
     });
   }
 
-  #takeIn(entries: readonly Entry[], round: number): void {
+  #merge(entries: readonly Entry[], round: number): void {
     const work = { kind: "merge", entries, round } as const;
-    this.#dialogue.store(work, "merged", ({ changed }, now) => {
+    this.#channel.store(work, "merged", ({ changed }, now) => {
       this.#received += changed;
       // If the key also existed locally, the merged result may have versions that the peer lacks.
       const shared = entries.filter(({ key }) => this.#shared.has(tokenName(key)));
-      for (const { key, versions } of shared) this.#theirs.set(toMapKey(key), digestOf(versions));
-      this.#push = [...this.#push, ...shared.map(({ key: { high, low } }) => ({ high, low }))];
-      this.#dialogue.turnPage(now, (later) => this.#pullNext(later));
+      for (const { key, versions } of shared)
+        this.#peerDigests.set(toMapKey(key), digestOf(versions));
+      this.#toPush = [...this.#toPush, ...shared.map(({ key: { high, low } }) => ({ high, low }))];
+      this.#channel.endPage(now, (later) => this.#pullNext(later));
     });
   }
 
   #pushNext(now: Millis): void {
-    const tokens = this.#push.slice(0, this.#keysAtATime);
+    const tokens = this.#toPush.slice(0, this.#keysPerBatch);
     if (tokens.length === 0) {
-      this.#dialogue.turnPage(now, (later) => this.#list(later));
+      this.#channel.endPage(now, (later) => this.#list(later));
       return;
     }
-    const { partition } = this.#dialogue;
+    const { partition } = this.#channel;
     const work = { kind: "by-token", partition, tokens, bytes: pageBytesTarget } as const;
-    this.#dialogue.store(work, "entries", ({ entries, round }, later) => {
-      this.#push = withoutPage(this.#push, tokens.length, entries);
-      const news = entries.filter(({ key, versions }) => {
-        const theirs = this.#theirs.get(toMapKey(key));
-        return theirs === undefined || !isSameHash(theirs, digestOf(versions));
+    this.#channel.store(work, "entries", ({ entries, round }, later) => {
+      this.#toPush = remainingTokens(this.#toPush, tokens.length, entries);
+      const toSend = entries.filter(({ key, versions }) => {
+        const remote = this.#peerDigests.get(toMapKey(key));
+        return remote === undefined || !isSameHash(remote, digestOf(versions));
       });
-      if (news.length === 0) this.#dialogue.turnPage(later, (at) => this.#pushNext(at));
-      else this.#give(later, news, round);
+      if (toSend.length === 0) this.#channel.endPage(later, (at) => this.#pushNext(at));
+      else this.#send(later, toSend, round);
     });
   }
 
-  #give(now: Millis, entries: readonly Entry[], round: number): void {
-    const question = { kind: "tree-push", entries, round } as const;
-    this.#dialogue.ask(now, question, "tree-close", (_answer, later) => {
+  #send(now: Millis, entries: readonly Entry[], round: number): void {
+    const request = { kind: "tree-push", entries, round } as const;
+    this.#channel.request(now, request, "tree-close", (_answer, later) => {
       this.#sent += entries.length;
-      this.#dialogue.turnPage(later, (at) => this.#pushNext(at));
+      this.#channel.endPage(later, (at) => this.#pushNext(at));
     });
   }
 }
@@ -158,23 +159,23 @@ export class Trade {
  * requested again. If the page has none of the requested tokens, their keys no longer exist and are
  * skipped.
  */
-function withoutPage(
+function remainingTokens(
   tokens: readonly Hash[],
-  asked: number,
+  requestedCount: number,
   page: readonly Entry[],
 ): readonly Hash[] {
-  const came = new Set(page.map(({ key }) => tokenName(key)));
-  const left = tokens.filter((token) => !came.has(tokenName(token)));
-  return left.length < tokens.length ? left : tokens.slice(asked);
+  const returned = new Set(page.map(({ key }) => tokenName(key)));
+  const left = tokens.filter((token) => !returned.has(tokenName(token)));
+  return left.length < tokens.length ? left : tokens.slice(requestedCount);
 }
 
-export function differingAt(mine: readonly Hash[], theirs: readonly Hash[]): number[] {
-  const places: number[] = [];
-  for (let at = 0; at < mine.length; at++) {
-    const [left, right] = [mine[at], theirs[at]];
-    if (left === undefined || right === undefined || !isSameHash(left, right)) places.push(at);
+export function differingIndexes(local: readonly Hash[], remote: readonly Hash[]): number[] {
+  const indexes: number[] = [];
+  for (let at = 0; at < local.length; at++) {
+    const [left, right] = [local[at], remote[at]];
+    if (left === undefined || right === undefined || !isSameHash(left, right)) indexes.push(at);
   }
-  return places;
+  return indexes;
 }
 
 export interface KeyDifferences {
@@ -187,21 +188,21 @@ export interface KeyDifferences {
 }
 
 export function differingKeys(
-  mine: readonly KeyDigest[],
-  theirs: readonly KeyDigest[],
+  local: readonly KeyDigest[],
+  remote: readonly KeyDigest[],
 ): KeyDifferences {
-  const ours = summed(mine);
+  const localByToken = digestsByToken(local);
   const pull: Hash[] = [];
   const shared = new Set<string>();
-  const rest = summed(theirs);
-  for (const [name, { token, digest }] of rest) {
-    const own = ours.get(name);
+  const remoteByToken = digestsByToken(remote);
+  for (const [name, { token, digest }] of remoteByToken) {
+    const own = localByToken.get(name);
     if (own !== undefined && isSameHash(own.digest, digest)) continue;
     pull.push(token);
     if (own !== undefined) shared.add(name);
   }
   const push: Hash[] = [];
-  for (const [name, { token }] of ours) if (!rest.has(name)) push.push(token);
+  for (const [name, { token }] of localByToken) if (!remoteByToken.has(name)) push.push(token);
   return { pull, shared, push };
 }
 
@@ -210,12 +211,15 @@ export function tokenName({ high, low }: Hash): string {
 }
 
 /** Keys with the same token (probability 2^-64 per pair) share an entry that sums their digests. */
-function summed(digests: readonly KeyDigest[]): Map<string, KeyDigest> {
+function digestsByToken(digests: readonly KeyDigest[]): Map<string, KeyDigest> {
   const byToken = new Map<string, KeyDigest>();
   for (const each of digests) {
     const name = tokenName(each.token);
-    const twin = byToken.get(name);
-    byToken.set(name, twin === undefined ? each : { token: each.token, digest: sum(twin, each) });
+    const collision = byToken.get(name);
+    byToken.set(
+      name,
+      collision === undefined ? each : { token: each.token, digest: sum(collision, each) },
+    );
   }
   return byToken;
 }

@@ -20,7 +20,7 @@ export interface TokenRange {
   readonly last: Hash;
 }
 
-export interface TreePlace {
+export interface MerkleTreeOptions {
   readonly partition: Partition;
   /** Number of partitions in the ring: a power of two, at most 2^12. */
   readonly partitions: number;
@@ -28,18 +28,18 @@ export interface TreePlace {
 
 const leafBits = 10;
 /** Offsets in the word array, which holds the root, then its children, then the leaves. */
-const childrenAt = 2;
-const leavesAt = childrenAt + 2 * fanOut;
-const lanesTotal = leavesAt + 2 * leavesPerTree;
+const childrenOffset = 2;
+const leavesOffset = childrenOffset + 2 * fanOut;
+const wordCount = leavesOffset + 2 * leavesPerTree;
 
 export class MerkleTree {
   readonly #partition: Partition;
   /** Number of bits in `token.high` below the leaf index. */
   readonly #shift: number;
   /** Allocated for the first key, because most partitions of a small cluster are empty. */
-  #lanes: Int32Array | undefined;
+  #words: Int32Array | undefined;
 
-  constructor({ partition, partitions }: TreePlace) {
+  constructor({ partition, partitions }: MerkleTreeOptions) {
     this.#partition = partition;
     this.#shift = 32 - Math.log2(partitions) - leafBits;
   }
@@ -61,75 +61,75 @@ export class MerkleTree {
 
   /** Replaces a key's version digest. `undefined` means that the key is absent. */
   replace(token: Hash, before: Hash | undefined, after: Hash | undefined): void {
-    this.#lanes ??= new Int32Array(lanesTotal);
+    this.#words ??= new Int32Array(wordCount);
     const leaf = this.leafOf(token);
-    if (before !== undefined) toggle(this.#lanes, leaf, token, before);
-    if (after !== undefined) toggle(this.#lanes, leaf, token, after);
+    if (before !== undefined) toggle(this.#words, leaf, token, before);
+    if (after !== undefined) toggle(this.#words, leaf, token, after);
   }
 
   root(): Hash {
-    return this.#at(0);
+    return this.#hashAt(0);
   }
 
   children(): Hash[] {
-    return this.#below(childrenAt, []);
+    return this.#appendHashes(childrenOffset, []);
   }
 
   /** Returns the 32 leaf hashes under each of the given children of the root, concatenated. */
   leaves(parents: readonly number[]): Hash[] {
     const hashes: Hash[] = [];
-    for (const parent of parents) this.#below(leavesAt + 2 * fanOut * parent, hashes);
+    for (const parent of parents) this.#appendHashes(leavesOffset + 2 * fanOut * parent, hashes);
     return hashes;
   }
 
   /** Returns a bitmap of the non-empty leaves, least significant bit first. */
-  occupied(): Uint8Array {
+  occupiedLeaves(): Uint8Array {
     const map = new Uint8Array(leafMapBytes);
-    const lanes = this.#lanes;
-    if (lanes === undefined) return map;
+    const words = this.#words;
+    if (words === undefined) return map;
     for (let leaf = 0; leaf < leavesPerTree; leaf++) {
-      const at = leavesAt + 2 * leaf;
-      if (lanes[at] !== 0 || lanes[at + 1] !== 0) map[leaf >> 3]! |= 1 << (leaf & 7);
+      const offset = leavesOffset + 2 * leaf;
+      if (words[offset] !== 0 || words[offset + 1] !== 0) map[leaf >> 3]! |= 1 << (leaf & 7);
     }
     return map;
   }
 
-  #below(at: number, hashes: Hash[]): Hash[] {
-    for (let i = 0; i < fanOut; i++) hashes.push(this.#at(at + 2 * i));
+  #appendHashes(offset: number, hashes: Hash[]): Hash[] {
+    for (let i = 0; i < fanOut; i++) hashes.push(this.#hashAt(offset + 2 * i));
     return hashes;
   }
 
-  #at(at: number): Hash {
-    const lanes = this.#lanes;
-    if (lanes === undefined) return zeroHash;
-    return { high: (lanes[at] ?? 0) >>> 0, low: (lanes[at + 1] ?? 0) >>> 0 };
+  #hashAt(offset: number): Hash {
+    const words = this.#words;
+    if (words === undefined) return zeroHash;
+    return { high: (words[offset] ?? 0) >>> 0, low: (words[offset + 1] ?? 0) >>> 0 };
   }
 }
 
 /** Adds or removes a key. The operations are the same, because XOR is its own inverse. */
-function toggle(lanes: Int32Array, leaf: number, token: Hash, digest: Hash): void {
+function toggle(words: Int32Array, leaf: number, token: Hash, digest: Hash): void {
   // Both halves of the hash must depend on all four input words.
-  const high = mixed(token.high, token.low, digest.high, digest.low, 0x9e3779b1);
-  const low = mixed(digest.low, token.high, token.low, digest.high, 0x85ebca77);
-  const child = childrenAt + 2 * (leaf >>> 5);
-  const at = leavesAt + 2 * leaf;
-  lanes[0]! ^= high;
-  lanes[1]! ^= low;
-  lanes[child]! ^= high;
-  lanes[child + 1]! ^= low;
-  lanes[at]! ^= high;
-  lanes[at + 1]! ^= low;
+  const high = hashWords(token.high, token.low, digest.high, digest.low, 0x9e3779b1);
+  const low = hashWords(digest.low, token.high, token.low, digest.high, 0x85ebca77);
+  const child = childrenOffset + 2 * (leaf >>> 5);
+  const offset = leavesOffset + 2 * leaf;
+  words[0]! ^= high;
+  words[1]! ^= low;
+  words[child]! ^= high;
+  words[child + 1]! ^= low;
+  words[offset]! ^= high;
+  words[offset + 1]! ^= low;
 }
 
 /** Hashes four words into one with the XXH32 rounds and avalanche. */
-function mixed(a: number, b: number, c: number, d: number, seed: number): number {
-  let hash = absorbed(absorbed(absorbed(absorbed(seed | 0, a), b), c), d);
+function hashWords(a: number, b: number, c: number, d: number, seed: number): number {
+  let hash = hashRound(hashRound(hashRound(hashRound(seed | 0, a), b), c), d);
   hash = Math.imul(hash ^ (hash >>> 15), 0x85ebca77);
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae3d);
   return hash ^ (hash >>> 16);
 }
 
-function absorbed(hash: number, word: number): number {
+function hashRound(hash: number, word: number): number {
   const sum = (hash + Math.imul(word, 0xc2b2ae3d)) | 0;
   return Math.imul((sum << 17) | (sum >>> 15), 0x27d4eb2f);
 }

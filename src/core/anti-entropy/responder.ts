@@ -13,32 +13,32 @@ import { isSameHash } from "../versions/digest.ts";
 import { fanOut, leavesPerTree } from "./merkle.ts";
 
 /** Limit on concurrent store operations. Further requests get `busy`. */
-const worksMax = 64;
+const inFlightMax = 64;
 /** Limit on tokens per pull request, well above the batch size of `KeySync`. */
 const tokensMax = 1 << 12;
 
-export interface ResponderParts extends NodeContext {
+export interface ResponderDeps extends NodeContext {
   /** Called when the peer is in a different tombstone GC round. An exchange needs equal rounds. */
-  onRound(now: Millis, peer: NodeId, theirs: PartitionRound): void;
+  onRoundMismatch(now: Millis, peer: NodeId, theirs: PartitionRound): void;
 }
 
-type Close = TreeMessage & { readonly kind: "tree-close" };
-type Then = (outcome: StoreOutcome) => TreeMessage | Close["outcome"];
+type CloseMessage = TreeMessage & { readonly kind: "tree-close" };
+type ReplyBuilder = (outcome: StoreOutcome) => TreeMessage | CloseMessage["outcome"];
 
 export class Responder {
-  readonly #parts: ResponderParts;
-  #works = 0;
+  readonly #deps: ResponderDeps;
+  #inFlight = 0;
 
-  constructor(parts: ResponderParts) {
-    this.#parts = parts;
+  constructor(deps: ResponderDeps) {
+    this.#deps = deps;
   }
 
   receive(from: NodeId, message: TreeMessage): void {
     const { partition } = message;
-    const ring = this.#parts.ring();
+    const ring = this.#deps.ring();
     const isHeld = partition < ring.partitions && ring.holders(partition).includes(ring.self);
     if (!isHeld) this.#close(from, message, "refused");
-    else if (this.#works >= worksMax) this.#close(from, message, "busy");
+    else if (this.#inFlight >= inFlightMax) this.#close(from, message, "busy");
     else this.#answer(from, message);
   }
 
@@ -46,17 +46,17 @@ export class Responder {
     const { partition } = message;
     switch (message.kind) {
       case "tree-open":
-        this.#open(from, message);
+        this.#compareRoots(from, message);
         return;
       case "tree-nodes":
-        this.#tree(from, message, message.level === 0 ? [] : message.parents);
+        this.#sendHashes(from, message, message.level === 0 ? [] : message.parents);
         return;
       case "tree-leaves": {
         const { leaves } = message;
-        const isSound = leaves.length <= leavesPerTree && leaves.every((at) => at < leavesPerTree);
-        if (!isSound) this.#close(from, message, "refused");
+        const isValid = leaves.length <= leavesPerTree && leaves.every((at) => at < leavesPerTree);
+        if (!isValid) this.#close(from, message, "refused");
         else {
-          this.#work(from, message, { kind: "leaf", partition, leaves }, (outcome) =>
+          this.#replyFromStore(from, message, { kind: "leaf", partition, leaves }, (outcome) =>
             outcome.kind === "leaf" ? { ...message, digests: outcome.digests } : "busy",
           );
         }
@@ -69,7 +69,7 @@ export class Responder {
           return;
         }
         const work = { kind: "by-token", partition, tokens, bytes: pageBytesTarget } as const;
-        this.#work(from, message, work, (outcome) => {
+        this.#replyFromStore(from, message, work, (outcome) => {
           if (outcome.kind !== "entries") return "busy";
           const { entries, round } = outcome;
           return { kind: "tree-push", exchange, partition, entries, round };
@@ -77,7 +77,7 @@ export class Responder {
         return;
       }
       case "tree-push":
-        this.#takeIn(from, message);
+        this.#merge(from, message);
         return;
       case "tree-close":
         // A stale reply to an exchange that has ended.
@@ -87,26 +87,26 @@ export class Responder {
     }
   }
 
-  #open(from: NodeId, message: TreeMessage & { readonly kind: "tree-open" }): void {
+  #compareRoots(from: NodeId, message: TreeMessage & { readonly kind: "tree-open" }): void {
     const { partition, exchange, root, round } = message;
     const work = { kind: "tree", partition, level: "root", parents: [] } as const;
-    this.#works += 1;
-    this.#parts.out.store(work, (outcome, now) => {
-      this.#works -= 1;
-      const own = outcome.kind === "tree" && outcome.ready ? outcome.hashes[0] : undefined;
-      const isOther = outcome.kind === "tree" && outcome.round !== round;
-      if (isOther) this.#parts.onRound(now, from, { partition, round });
-      if (own === undefined || isOther) this.#close(from, message, "busy");
-      else if (isSameHash(own, root)) this.#close(from, message, "equal");
+    this.#inFlight += 1;
+    this.#deps.out.store(work, (outcome, now) => {
+      this.#inFlight -= 1;
+      const localRoot = outcome.kind === "tree" && outcome.ready ? outcome.hashes[0] : undefined;
+      const isRoundMismatch = outcome.kind === "tree" && outcome.round !== round;
+      if (isRoundMismatch) this.#deps.onRoundMismatch(now, from, { partition, round });
+      if (localRoot === undefined || isRoundMismatch) this.#close(from, message, "busy");
+      else if (isSameHash(localRoot, root)) this.#close(from, message, "equal");
       else {
-        const asked = { kind: "tree-nodes", exchange, partition, level: 0 } as const;
-        this.#tree(from, { ...asked, parents: [], hashes: [] }, []);
+        const header = { kind: "tree-nodes", exchange, partition, level: 0 } as const;
+        this.#sendHashes(from, { ...header, parents: [], hashes: [] }, []);
       }
     });
   }
 
   /** Replies with the root's children for level 0, otherwise with the leaves under `parents`. */
-  #tree(
+  #sendHashes(
     from: NodeId,
     message: TreeMessage & { readonly kind: "tree-nodes" },
     parents: readonly number[],
@@ -116,37 +116,42 @@ export class Responder {
       this.#close(from, message, "refused");
       return;
     }
-    const names = level === 0 ? "children" : "leaves";
-    const work = { kind: "tree", partition, level: names, parents } as const;
-    this.#work(from, message, work, (outcome) =>
+    const levelName = level === 0 ? "children" : "leaves";
+    const work = { kind: "tree", partition, level: levelName, parents } as const;
+    this.#replyFromStore(from, message, work, (outcome) =>
       outcome.kind === "tree" && outcome.ready ? { ...message, hashes: outcome.hashes } : "busy",
     );
   }
 
   /** Replies `repaired` once the entries are durable. */
-  #takeIn(from: NodeId, message: TreeMessage & { readonly kind: "tree-push" }): void {
+  #merge(from: NodeId, message: TreeMessage & { readonly kind: "tree-push" }): void {
     const { partition, entries, round } = message;
-    const ring = this.#parts.ring();
+    const ring = this.#deps.ring();
     if (!entries.every(({ key }) => ring.partitionOf(key) === partition)) {
       this.#close(from, message, "refused");
       return;
     }
-    this.#work(from, message, { kind: "merge", entries, round }, (outcome) =>
+    this.#replyFromStore(from, message, { kind: "merge", entries, round }, (outcome) =>
       outcome.kind === "merged" ? "repaired" : "busy",
     );
   }
 
-  #work(from: NodeId, message: TreeMessage, work: StoreWork, then: Then): void {
-    this.#works += 1;
-    this.#parts.out.store(work, (outcome) => {
-      this.#works -= 1;
-      const answer = then(outcome);
+  #replyFromStore(
+    from: NodeId,
+    message: TreeMessage,
+    work: StoreWork,
+    buildReply: ReplyBuilder,
+  ): void {
+    this.#inFlight += 1;
+    this.#deps.out.store(work, (outcome) => {
+      this.#inFlight -= 1;
+      const answer = buildReply(outcome);
       if (typeof answer === "string") this.#close(from, message, answer);
-      else this.#parts.out.send(from, answer);
+      else this.#deps.out.send(from, answer);
     });
   }
 
-  #close(to: NodeId, { exchange, partition }: TreeMessage, outcome: Close["outcome"]): void {
-    this.#parts.out.send(to, { kind: "tree-close", exchange, partition, outcome });
+  #close(to: NodeId, { exchange, partition }: TreeMessage, outcome: CloseMessage["outcome"]): void {
+    this.#deps.out.send(to, { kind: "tree-close", exchange, partition, outcome });
   }
 }

@@ -9,36 +9,40 @@
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { RingView } from "../ring/ring.ts";
 
-export interface Pair {
+export interface ExchangePair {
   readonly partition: Partition;
   readonly peer: NodeId;
 }
 
-export interface Pace {
+export interface ScheduleOptions {
   /** Time for one pass over all partitions within the data centre. */
-  readonly roundMs: Millis;
-  readonly farRoundMs: Millis;
+  readonly localIntervalMs: Millis;
+  readonly remoteIntervalMs: Millis;
   isLive(node: NodeId): boolean;
 }
 
 /** Limit on partitions per batch, which prevents a burst after a stall. */
 const creditMax = 32;
 /** Batching lets messages share frames and reduces wake-ups, the main CPU cost of an idle node. */
-const batch = 12;
+const batchMin = 12;
 
-export class Rotation {
-  readonly #near = new Circle();
-  readonly #far = new Circle();
+export class ExchangeSchedule {
+  readonly #local = new RoundRobin();
+  readonly #remote = new RoundRobin();
   #lastAt: Millis | undefined;
 
-  take(now: Millis, ring: RingView, { roundMs, farRoundMs, isLive }: Pace): readonly Pair[] {
-    const passed = now - (this.#lastAt ?? now);
+  takeDue(
+    now: Millis,
+    ring: RingView,
+    { localIntervalMs, remoteIntervalMs, isLive }: ScheduleOptions,
+  ): readonly ExchangePair[] {
+    const elapsedMs = now - (this.#lastAt ?? now);
     this.#lastAt = now;
-    const near = this.#near.take(ring.held(), passed / roundMs);
-    const far = this.#far.take(ring.held(), passed / farRoundMs);
+    const local = this.#local.takeDue(ring.held(), elapsedMs / localIntervalMs);
+    const remote = this.#remote.takeDue(ring.held(), elapsedMs / remoteIntervalMs);
     return [
-      ...near.flatMap((partition) => nearPairs(ring, partition)),
-      ...far.flatMap((partition) => farPairs(ring, partition, isLive)),
+      ...local.flatMap((partition) => localPairs(ring, partition)),
+      ...remote.flatMap((partition) => remotePairs(ring, partition, isLive)),
     ];
   }
 }
@@ -47,15 +51,15 @@ export class Rotation {
  * Cycles through the partitions at a given rate. Peers are chosen when a partition is due, because
  * precomputing them cost every node several milliseconds at each ring change.
  */
-class Circle {
+class RoundRobin {
   #next = 0;
   #credit = 0;
 
-  take(held: readonly Partition[], rounds: number): readonly Partition[] {
+  takeDue(held: readonly Partition[], passes: number): readonly Partition[] {
     if (held.length === 0) return [];
-    this.#credit = Math.min(creditMax, this.#credit + held.length * rounds);
+    this.#credit = Math.min(creditMax, this.#credit + held.length * passes);
     const taken: Partition[] = [];
-    if (this.#credit < Math.min(batch, held.length / 4)) return taken;
+    if (this.#credit < Math.min(batchMin, held.length / 4)) return taken;
     for (; this.#credit >= 1; this.#credit -= 1) {
       this.#next = (this.#next + 1) % held.length;
       const partition = held[this.#next];
@@ -65,7 +69,7 @@ class Circle {
   }
 }
 
-function nearPairs(ring: RingView, partition: Partition): readonly Pair[] {
+function localPairs(ring: RingView, partition: Partition): readonly ExchangePair[] {
   const { self } = ring;
   const owners = ring.near(partition);
   const isOwner = owners.includes(self);
@@ -74,19 +78,19 @@ function nearPairs(ring: RingView, partition: Partition): readonly Pair[] {
 }
 
 /** The data centre with the name that sorts first starts the exchange. */
-function farPairs(
+function remotePairs(
   ring: RingView,
   partition: Partition,
   isLive: (node: NodeId) => boolean,
-): readonly Pair[] {
-  const here = ring.dcOf(ring.self) ?? "";
+): readonly ExchangePair[] {
+  const localDc = ring.dcOf(ring.self) ?? "";
   // The first live owner represents its data centre.
   if (ring.near(partition).find(isLive) !== ring.self) return [];
   const owners = ring.owners(partition);
   return ring.far(partition).flatMap((group) => {
     const peers = group.filter((node) => owners.includes(node));
     const [first] = peers;
-    if (first === undefined || here >= (ring.dcOf(first) ?? "")) return [];
+    if (first === undefined || localDc >= (ring.dcOf(first) ?? "")) return [];
     const peer = peers.find(isLive);
     return peer === undefined ? [] : [{ partition, peer }];
   });

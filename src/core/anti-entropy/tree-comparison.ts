@@ -11,15 +11,15 @@ import type { Random } from "../base/random.ts";
 import type { TreeMessage } from "../messages.ts";
 import { isSameHash } from "../versions/digest.ts";
 import type { Entry } from "../versions/versions.ts";
-import { Dialogue, type DialogueParts } from "./channel.ts";
-import { differingAt, Trade } from "./key-sync.ts";
+import { ExchangeChannel, type ExchangeChannelDeps } from "./channel.ts";
+import { differingIndexes, KeySync } from "./key-sync.ts";
 import { fanOut } from "./merkle.ts";
 
-export interface WalkParts extends DialogueParts {
+export interface TreeComparisonDeps extends ExchangeChannelDeps {
   /** Syncs every differing leaf without a recheck. Set for all but periodic exchanges. */
-  readonly isThorough: boolean;
+  readonly isExhaustive: boolean;
   /** This node is a former owner, so it sends keys and pulls none. */
-  readonly isGiving: boolean;
+  readonly isPushOnly: boolean;
   readonly random: Random;
   readonly recheckMs: Millis;
   partitionOf(entry: Entry): Partition;
@@ -27,156 +27,159 @@ export interface WalkParts extends DialogueParts {
   onReady(): void;
 }
 
-interface UnequalLeaf {
+interface DifferingLeaf {
   readonly leaf: number;
-  readonly mine: Hash;
-  readonly theirs: Hash;
+  readonly local: Hash;
+  readonly remote: Hash;
 }
 
 /** A leaf that keeps changing is synced with probability 1 in 4, so hot leaves are repaired too. */
-const restlessOneIn = 4;
+const hotLeafSyncOneIn = 4;
 
-export class Walk {
-  readonly #parts: WalkParts;
-  readonly #dialogue: Dialogue;
-  begunAt: Millis = 0;
+export class TreeComparison {
+  readonly #deps: TreeComparisonDeps;
+  readonly #channel: ExchangeChannel;
+  startedAt: Millis = 0;
   /** Indexes of the root's children that differ. */
   #parents: readonly number[] = [];
-  #unequal: readonly number[] = [];
+  #differingLeaves: readonly number[] = [];
 
-  constructor(parts: WalkParts) {
-    this.#parts = parts;
-    this.#dialogue = new Dialogue({
-      ...parts,
-      nextExchange: () => parts.nextExchange(),
-      share: () => parts.share(),
-      onEnd: (end, now) => parts.onEnd(end, now),
+  constructor(deps: TreeComparisonDeps) {
+    this.#deps = deps;
+    this.#channel = new ExchangeChannel({
+      ...deps,
+      nextRequestId: () => deps.nextRequestId(),
+      share: () => deps.share(),
+      onEnd: (end, now) => deps.onEnd(end, now),
     });
   }
 
   get peer(): NodeId {
-    return this.#parts.peer;
+    return this.#deps.peer;
   }
 
   get partition(): Partition {
-    return this.#parts.partition;
+    return this.#deps.partition;
   }
 
-  get isGiving(): boolean {
-    return this.#parts.isGiving;
+  get isPushOnly(): boolean {
+    return this.#deps.isPushOnly;
   }
 
   start(now: Millis): void {
-    this.begunAt = now;
-    this.#tree("root", [], ([root], later, round) => {
+    this.startedAt = now;
+    this.#readLocalHashes("root", [], ([root], later, round) => {
       if (root === undefined) return;
-      this.#dialogue.askAny(later, { kind: "tree-open", round, root }, (answer, at) =>
-        this.#opened(at, answer),
+      this.#channel.requestAny(later, { kind: "tree-open", round, root }, (reply, at) =>
+        this.#onRootReply(at, reply),
       );
     });
   }
 
   receive(now: Millis, message: TreeMessage): void {
-    this.#dialogue.receive(now, message);
+    this.#channel.receive(now, message);
   }
 
   tick(now: Millis): void {
-    this.#dialogue.tick(now);
+    this.#channel.tick(now);
   }
 
-  proceed(now: Millis): void {
-    const trade = new Trade({
-      dialogue: this.#dialogue,
-      leaves: this.#unequal,
-      isGiving: this.#parts.isGiving,
-      partitionOf: (entry) => this.#parts.partitionOf(entry),
-      onTraded: (later, counts) => this.#dialogue.end(later, { kind: "repaired", ...counts }),
+  syncKeys(now: Millis): void {
+    const sync = new KeySync({
+      channel: this.#channel,
+      leaves: this.#differingLeaves,
+      isPushOnly: this.#deps.isPushOnly,
+      partitionOf: (entry) => this.#deps.partitionOf(entry),
+      onDone: (later, counts) => this.#channel.end(later, { kind: "repaired", ...counts }),
     });
-    trade.start(now);
+    sync.start(now);
   }
 
   /** Cancels the exchange without counting a timeout against the peer. */
   stop(now: Millis): void {
-    this.#dialogue.fail(now, "refused");
+    this.#channel.fail(now, "refused");
   }
 
-  #opened(now: Millis, answer: TreeMessage): void {
-    if (answer.kind === "tree-close") this.#dialogue.end(now, { kind: "equal" });
-    else if (answer.kind !== "tree-nodes" || answer.hashes.length !== fanOut) {
-      this.#dialogue.fail(now, "refused");
+  #onRootReply(now: Millis, reply: TreeMessage): void {
+    if (reply.kind === "tree-close") this.#channel.end(now, { kind: "equal" });
+    else if (reply.kind !== "tree-nodes" || reply.hashes.length !== fanOut) {
+      this.#channel.fail(now, "refused");
     } else {
-      this.#tree("children", [], (mine, later) => {
-        this.#parents = differingAt(mine, answer.hashes);
-        this.#look(later, (unequal, at) => this.#looked(at, unequal));
+      this.#readLocalHashes("children", [], (local, later) => {
+        this.#parents = differingIndexes(local, reply.hashes);
+        this.#compareLeaves(later, (differing, at) => this.#onLeavesCompared(at, differing));
       });
     }
   }
 
-  #look(now: Millis, then: (unequal: readonly UnequalLeaf[], now: Millis) => void): void {
+  #compareLeaves(
+    now: Millis,
+    done: (differing: readonly DifferingLeaf[], now: Millis) => void,
+  ): void {
     const parents = this.#parents;
     if (parents.length === 0) {
-      then([], now);
+      done([], now);
       return;
     }
-    const question = { kind: "tree-nodes", level: 1, parents, hashes: [] } as const;
-    this.#dialogue.ask(now, question, "tree-nodes", ({ hashes }, later) => {
+    const request = { kind: "tree-nodes", level: 1, parents, hashes: [] } as const;
+    this.#channel.request(now, request, "tree-nodes", ({ hashes }, later) => {
       if (hashes.length !== parents.length * fanOut) {
-        this.#dialogue.fail(later, "refused");
+        this.#channel.fail(later, "refused");
         return;
       }
-      this.#tree("leaves", parents, (mine, at) => {
-        const unequal = differingAt(mine, hashes).map((place) => ({
-          leaf: parents[Math.floor(place / fanOut)]! * fanOut + (place % fanOut),
-          mine: mine[place]!,
-          theirs: hashes[place]!,
+      this.#readLocalHashes("leaves", parents, (local, at) => {
+        const differing = differingIndexes(local, hashes).map((index) => ({
+          leaf: parents[Math.floor(index / fanOut)]! * fanOut + (index % fanOut),
+          mine: local[index]!,
+          theirs: hashes[index]!,
         }));
-        then(unequal, at);
+        done(differing, at);
       });
     });
   }
 
-  #looked(now: Millis, unequal: readonly UnequalLeaf[]): void {
-    if (unequal.length === 0) this.#dialogue.end(now, { kind: "equal" });
-    else if (this.#parts.isThorough) this.#found(unequal);
+  #onLeavesCompared(now: Millis, differing: readonly DifferingLeaf[]): void {
+    if (differing.length === 0) this.#channel.end(now, { kind: "equal" });
+    else if (this.#deps.isExhaustive) this.#queueKeySync(differing);
     else {
-      const before = new Map(unequal.map((each) => [each.leaf, each]));
-      this.#parents = [...new Set(unequal.map(({ leaf }) => Math.floor(leaf / fanOut)))];
-      this.#dialogue.sleep(now, this.#parts.recheckMs, (later) =>
-        this.#look(later, (again, at) => this.#lookedAgain(at, before, again)),
+      const before = new Map(differing.map((each) => [each.leaf, each]));
+      this.#parents = [...new Set(differing.map(({ leaf }) => Math.floor(leaf / fanOut)))];
+      this.#channel.sleep(now, this.#deps.recheckMs, (later) =>
+        this.#compareLeaves(later, (again, at) => this.#onLeavesRechecked(at, before, again)),
       );
     }
   }
 
-  #lookedAgain(
+  #onLeavesRechecked(
     now: Millis,
-    before: ReadonlyMap<number, UnequalLeaf>,
-    unequal: readonly UnequalLeaf[],
+    before: ReadonlyMap<number, DifferingLeaf>,
+    differing: readonly DifferingLeaf[],
   ): void {
-    const lasting = unequal.filter(({ leaf, mine, theirs }) => {
+    const toSync = differing.filter(({ leaf, local, remote }) => {
       const first = before.get(leaf);
       if (first === undefined) return false;
-      const stoodStill = isSameHash(first.mine, mine) && isSameHash(first.theirs, theirs);
-      return stoodStill || this.#parts.random.below(restlessOneIn) === 0;
+      const isUnchanged = isSameHash(first.local, local) && isSameHash(first.remote, remote);
+      return isUnchanged || this.#deps.random.below(hotLeafSyncOneIn) === 0;
     });
-    if (unequal.length === 0) this.#dialogue.end(now, { kind: "equal" });
-    else if (lasting.length > 0) this.#found(lasting);
-    else this.#dialogue.end(now, { kind: "repaired", sent: 0, received: 0 });
+    if (differing.length === 0) this.#channel.end(now, { kind: "equal" });
+    else if (toSync.length > 0) this.#queueKeySync(toSync);
+    else this.#channel.end(now, { kind: "repaired", sent: 0, received: 0 });
   }
 
-  #found(unequal: readonly UnequalLeaf[]): void {
-    this.#unequal = unequal.map(({ leaf }) => leaf);
-    this.#parts.onReady();
+  #queueKeySync(differing: readonly DifferingLeaf[]): void {
+    this.#differingLeaves = differing.map(({ leaf }) => leaf);
+    this.#deps.onReady();
   }
 
-  #tree(
+  #readLocalHashes(
     level: "root" | "children" | "leaves",
     parents: readonly number[],
-    then: (hashes: readonly Hash[], now: Millis, round: number) => void,
+    done: (hashes: readonly Hash[], now: Millis, round: number) => void,
   ): void {
     const work = { kind: "tree", partition: this.partition, level, parents } as const;
-    this.#dialogue.store(work, "tree", ({ ready, hashes, round }, now) => {
-      if (ready) then(hashes, now, round);
-      else this.#dialogue.fail(now, "busy");
+    this.#channel.store(work, "tree", ({ ready, hashes, round }, now) => {
+      if (ready) done(hashes, now, round);
+      else this.#channel.fail(now, "busy");
     });
   }
 }

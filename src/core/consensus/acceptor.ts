@@ -17,37 +17,37 @@ import {
   type Vote,
 } from "./vote.ts";
 
-export interface AcceptorParts {
+export interface AcceptorDeps {
   readonly out: EffectSink;
   /** Returns the installed ring. Votes apply to the next epoch. */
   state(): RingState;
   /** Called if the vote record is corrupt. The record may have held a vote for `epoch`. */
-  onForgotten(epoch: number): void;
+  onVotesLost(epoch: number): void;
 }
 
 /** A rejection carries the higher ballot that the acceptor has promised. */
-export type Answer =
+export type AcceptorReply =
   | { readonly kind: "granted"; readonly accepted: Accepted | undefined }
   | { readonly kind: "outdone"; readonly by: Ballot };
-type Then = (answer: Answer, now: Millis) => void;
+type ReplyCallback = (answer: AcceptorReply, now: Millis) => void;
 
-const metaName = "vote";
+const voteRecordName = "vote";
 
 export class Acceptor {
-  readonly #parts: AcceptorParts;
+  readonly #deps: AcceptorDeps;
   #saved: Vote | undefined;
   #isLoaded = false;
 
-  constructor(parts: AcceptorParts) {
-    this.#parts = parts;
+  constructor(deps: AcceptorDeps) {
+    this.#deps = deps;
   }
 
   start(): void {
-    this.#parts.out.store({ kind: "load-meta", name: metaName }, (outcome) => {
+    this.#deps.out.store({ kind: "load-meta", name: voteRecordName }, (outcome) => {
       if (outcome.kind === "meta" && outcome.bytes === undefined) this.#isLoaded = true;
       else if (outcome.kind === "meta" && outcome.bytes !== undefined) this.#load(outcome.bytes);
       else
-        this.#parts.out.notice({
+        this.#deps.out.notice({
           kind: "refused",
           what: "vote",
           why: "cannot read the vote record",
@@ -61,50 +61,50 @@ export class Acceptor {
 
   /** The highest ballot promised for the next epoch. */
   get promised(): Ballot {
-    return this.#vote().promised;
+    return this.#currentVote().promised;
   }
 
-  prepare(now: Millis, ballot: Ballot, then: Then): void {
-    const vote = this.#vote();
+  prepare(now: Millis, ballot: Ballot, done: ReplyCallback): void {
+    const vote = this.#currentVote();
     const order = compareBallots(ballot, vote.promised);
-    if (order < 0) then({ kind: "outdone", by: vote.promised }, now);
+    if (order < 0) done({ kind: "outdone", by: vote.promised }, now);
     else {
       const { accepted } = vote;
       const next = { ...vote, promised: ballot };
-      this.#save(next, (later) => then({ kind: "granted", accepted }, later));
+      this.#save(next, (later) => done({ kind: "granted", accepted }, later));
     }
   }
 
-  accept(now: Millis, { ballot, state }: Accepted, then: Then): void {
-    const vote = this.#vote();
+  accept(now: Millis, { ballot, state }: Accepted, done: ReplyCallback): void {
+    const vote = this.#currentVote();
     if (compareBallots(ballot, vote.promised) < 0) {
-      then({ kind: "outdone", by: vote.promised }, now);
+      done({ kind: "outdone", by: vote.promised }, now);
       return;
     }
     const accepted = { ballot, state };
     const next = { ...vote, promised: ballot, accepted };
-    this.#save(next, (later) => then({ kind: "granted", accepted }, later));
+    this.#save(next, (later) => done({ kind: "granted", accepted }, later));
   }
 
   /** Saves the vote that was recovered from the other voters (vote-recovery.ts). */
   restore(
     ballot: Ballot,
     accepted: Accepted | undefined,
-    then: (isDurable: boolean) => void,
+    done: (isDurable: boolean) => void,
   ): void {
-    const { generation, epoch } = this.#parts.state();
-    const known = latestAccepted([accepted, this.#vote().accepted]);
+    const { generation, epoch } = this.#deps.state();
+    const known = latestAccepted([accepted, this.#currentVote().accepted]);
     const vote = { generation, epoch: epoch + 1, promised: ballot, accepted: known };
     this.#save(
       vote,
-      () => then(true),
-      () => then(false),
+      () => done(true),
+      () => done(false),
     );
   }
 
   /** Returns the vote for the next epoch, ignoring a saved vote for a decided epoch. */
-  #vote(): Vote {
-    const { generation, epoch } = this.#parts.state();
+  #currentVote(): Vote {
+    const { generation, epoch } = this.#deps.state();
     const saved = this.#saved;
     if (saved?.generation === generation && saved.epoch === epoch + 1) return saved;
     return { generation, epoch: epoch + 1, promised: noBallot, accepted: undefined };
@@ -114,15 +114,15 @@ export class Acceptor {
    * Updates memory first, so that requests during the write see the new vote. If the write fails,
    * the node still honours the vote, which at worst wastes a ballot.
    */
-  #save(vote: Vote, then: (now: Millis) => void, orElse: () => void = () => {}): void {
-    const { out } = this.#parts;
+  #save(vote: Vote, done: (now: Millis) => void, onError: () => void = () => {}): void {
+    const { out } = this.#deps;
     this.#saved = vote;
     const bytes = encodeVote(vote);
-    out.store({ kind: "save-meta", name: metaName, bytes }, (outcome, now) => {
-      if (outcome.kind !== "failed") then(now);
+    out.store({ kind: "save-meta", name: voteRecordName, bytes }, (outcome, now) => {
+      if (outcome.kind !== "failed") done(now);
       else {
         out.notice({ kind: "refused", what: "vote", why: outcome.message });
-        orElse();
+        onError();
       }
     });
   }
@@ -132,9 +132,9 @@ export class Acceptor {
     this.#isLoaded = true;
     this.#saved = vote;
     if (vote !== undefined) return;
-    const epoch = this.#parts.state().epoch + 1;
+    const epoch = this.#deps.state().epoch + 1;
     const why = `the vote record is corrupt; voting on epoch ${epoch} must wait for vote recovery`;
-    this.#parts.out.notice({ kind: "refused", what: "vote", why });
-    this.#parts.onForgotten(epoch);
+    this.#deps.out.notice({ kind: "refused", what: "vote", why });
+    this.#deps.onVotesLost(epoch);
   }
 }

@@ -21,81 +21,81 @@ import { checkRing, checkSuccessor } from "../ring/check-ring.ts";
 import { forced } from "../ring/membership-changes.ts";
 import { presentIn, type RingState } from "../ring/ring-state.ts";
 import { Acceptor } from "./acceptor.ts";
-import { type Change, Proposer, votersOf } from "./proposer.ts";
-import { Recall } from "./vote-recovery.ts";
+import { type ProposedChange, Proposer, votersOf } from "./proposer.ts";
+import { VoteRecovery } from "./vote-recovery.ts";
 
-export interface EpochParts extends NodeContext {
+export interface EpochDeps extends NodeContext {
   /**
    * True once a majority of voters has answered this node's rollback check. Before that, the node
    * could vote twice in one epoch. A decision needs a majority anyway, so the check does not reduce
    * availability.
    */
-  knowsItself(): boolean;
+  isRollbackChecked(): boolean;
   /** Called once the ring is durable. `ring()` must return it after this call. */
   onDecided(state: RingState, now: Millis): void;
 }
 
-type Question = Extract<EpochMessage, { kind: "prepare" | "accept" }>;
+type VoteRequest = Extract<EpochMessage, { kind: "prepare" | "accept" }>;
 
 /** Minimum interval between sending the ring to, or requesting it from, the same peer. */
-const repeatMs = 200;
+const resendIntervalMs = 200;
 
 export class Epochs {
-  readonly #parts: EpochParts;
+  readonly #deps: EpochDeps;
   readonly #acceptor: Acceptor;
-  readonly #recall: Recall;
+  readonly #recovery: VoteRecovery;
   readonly #proposer: Proposer;
   /** The newest state that is being saved. */
   #saving: RingState | undefined;
-  readonly #toldAt = new Map<NodeId, Millis>();
-  readonly #askedAt = new Map<NodeId, Millis>();
+  readonly #ringSentAt = new Map<NodeId, Millis>();
+  readonly #ringRequestedAt = new Map<NodeId, Millis>();
 
-  constructor(parts: EpochParts) {
-    this.#parts = parts;
-    const state = (): RingState => parts.ring().state;
-    this.#recall = new Recall({
+  constructor(deps: EpochDeps) {
+    this.#deps = deps;
+    const state = (): RingState => deps.ring().state;
+    this.#recovery = new VoteRecovery({
       nextEpoch: () => state().epoch + 1,
       voters: () => votersOf(state()),
       restore: (ballot, accepted, then) => this.#acceptor.restore(ballot, accepted, then),
-      ...parts,
+      ...deps,
     });
-    const onForgotten = (epoch: number): void => this.#recall.begin(epoch);
-    this.#acceptor = new Acceptor({ out: parts.out, state, onForgotten });
+    const onVotesLost = (epoch: number): void => this.#recovery.begin(epoch);
+    this.#acceptor = new Acceptor({ out: deps.out, state, onVotesLost });
     this.#proposer = new Proposer({
       acceptor: this.#acceptor,
       state,
       mayVote: () => this.#mayVote(),
       decide: (ring) => this.#save(ring, "decided"),
-      ...parts,
+      ...deps,
     });
   }
 
   /** Loads the saved votes. The node neither votes nor proposes until they are loaded. */
   start(): void {
     this.#acceptor.start();
-    this.#recall.start();
+    this.#recovery.start();
   }
 
   /**
    * Called after a rollback of the data directory. The node may have voted on any epoch, so it
    * abstains until every other voter has reported its vote.
    */
-  forgetVotes(): void {
-    this.#recall.begin(Number.POSITIVE_INFINITY);
-    this.#proposer.votesForgotten();
+  startVoteRecovery(): void {
+    this.#recovery.begin(Number.POSITIVE_INFINITY);
+    this.#proposer.onVotesLost();
   }
 
   get hasForgottenVotes(): boolean {
-    return !this.#recall.isOver;
+    return !this.#recovery.isDone;
   }
 
   /** Announces a forced generation, in which this node may vote without vote recovery. */
   expectForced(generation: number): void {
-    this.#recall.expect(generation);
+    this.#recovery.expectGeneration(generation);
   }
 
   tick(now: Millis): void {
-    this.#recall.tick(now);
+    this.#recovery.tick(now);
     this.#proposer.tick(now);
   }
 
@@ -105,7 +105,7 @@ export class Epochs {
    */
   propose(
     now: Millis,
-    change: Change,
+    change: ProposedChange,
     done: (outcome: RingState | Failed) => void,
     timeoutMs: Millis,
   ): void {
@@ -117,44 +117,44 @@ export class Epochs {
    * ring is installed locally and sent to the survivors.
    */
   force(lost: readonly NodeId[], done: (outcome: RingState | Failed) => void): void {
-    const next = forced(this.#parts.ring().state, lost);
-    const fault = "kind" in next ? undefined : checkRing(next)[0];
+    const next = forced(this.#deps.ring().state, lost);
+    const problem = "kind" in next ? undefined : checkRing(next)[0];
     if ("kind" in next) done(next);
-    else if (fault === undefined) {
-      this.#recall.expect(next.generation);
+    else if (problem === undefined) {
+      this.#recovery.expectGeneration(next.generation);
       this.#save(next, "decided", done);
-    } else done(failed("INTERNAL", `the forced ring would be invalid: ${fault}`));
+    } else done(failed("INTERNAL", `the forced ring would be invalid: ${problem}`));
   }
 
   /** Sends the ring to a peer that is behind, or requests it from a peer that is ahead. */
-  seen(now: Millis, node: NodeId, epoch: number): void {
-    const { state } = this.#parts.ring();
-    if (epoch < state.epoch) this.#tell(now, node);
-    else if (epoch > state.epoch) this.#ask(now, node);
+  onPeerEpoch(now: Millis, node: NodeId, epoch: number): void {
+    const { state } = this.#deps.ring();
+    if (epoch < state.epoch) this.#sendCurrentRing(now, node);
+    else if (epoch > state.epoch) this.#requestRing(now, node);
   }
 
   receive(now: Millis, from: NodeId, message: EpochMessage): void {
     switch (message.kind) {
       case "prepare":
       case "accept":
-        if (this.#mayAnswer(now, from, message)) this.#answer(now, from, message);
+        if (this.#mayAnswer(now, from, message)) this.#handleVoteRequest(now, from, message);
         return;
       case "promise":
-        this.#recall.promised(from, message);
+        this.#recovery.onPromise(from, message);
         this.#proposer.receive(now, from, message);
         return;
       case "rejected":
-        this.#recall.rejected(message);
+        this.#recovery.onRejected(message);
         this.#proposer.receive(now, from, message);
         return;
       case "accepted":
         this.#proposer.receive(now, from, message);
         return;
       case "ring-ask":
-        this.#tell(now, from);
+        this.#sendCurrentRing(now, from);
         return;
       case "ring":
-        this.#learn(now, from, message.state);
+        this.#onPeerRing(now, from, message.state);
         return;
       default:
         unreachable(message);
@@ -162,21 +162,22 @@ export class Epochs {
   }
 
   /** The sender must be a current voter, and the request must be for the next epoch. */
-  #mayAnswer(now: Millis, from: NodeId, { epoch, ballot }: Question): boolean {
-    const { state } = this.#parts.ring();
-    if (epoch > state.epoch + 1) this.#ask(now, from);
-    else if (epoch <= state.epoch || !votersOf(state).includes(from)) this.#tell(now, from);
+  #mayAnswer(now: Millis, from: NodeId, { epoch, ballot }: VoteRequest): boolean {
+    const { state } = this.#deps.ring();
+    if (epoch > state.epoch + 1) this.#requestRing(now, from);
+    else if (epoch <= state.epoch || !votersOf(state).includes(from))
+      this.#sendCurrentRing(now, from);
     else return ballot.node === from && this.#mayVote();
     return false;
   }
 
   #mayVote(): boolean {
-    return this.#acceptor.isLoaded && this.#recall.isOver && this.#parts.knowsItself();
+    return this.#acceptor.isLoaded && this.#recovery.isDone && this.#deps.isRollbackChecked();
   }
 
-  #answer(now: Millis, from: NodeId, message: Question): void {
+  #handleVoteRequest(now: Millis, from: NodeId, message: VoteRequest): void {
     const { epoch, ballot } = message;
-    const { out } = this.#parts;
+    const { out } = this.#deps;
     if (message.kind === "prepare") {
       this.#acceptor.prepare(now, ballot, (answer) => {
         if (answer.kind === "outdone") {
@@ -186,10 +187,10 @@ export class Epochs {
       return;
     }
     const { state } = message;
-    const current = this.#parts.ring().state;
-    const [fault] = [...checkRing(state), ...checkSuccessor(current, state)];
-    if (fault !== undefined) {
-      this.#refuse("accept", from, fault);
+    const current = this.#deps.ring().state;
+    const [problem] = [...checkRing(state), ...checkSuccessor(current, state)];
+    if (problem !== undefined) {
+      this.#logRejection("accept", from, problem);
       return;
     }
     this.#acceptor.accept(now, { ballot, state }, (answer) => {
@@ -199,31 +200,33 @@ export class Epochs {
     });
   }
 
-  #learn(now: Millis, from: NodeId, state: RingState): void {
-    const known = this.#parts.ring().state;
-    const order = compareRings(state, known);
-    const fault = this.#faultOf(state, known);
-    if (fault !== undefined) this.#refuse("ring", from, fault);
+  #onPeerRing(now: Millis, from: NodeId, state: RingState): void {
+    const installed = this.#deps.ring().state;
+    const order = compareRings(state, installed);
+    const problem = this.#validatePeerRing(state, installed);
+    if (problem !== undefined) this.#logRejection("ring", from, problem);
     else if (order > 0) this.#save(state, "learnt");
-    if (order < 0 && state.clusterId === known.clusterId) this.#tell(now, from);
+    if (order < 0 && state.clusterId === installed.clusterId) this.#sendCurrentRing(now, from);
   }
 
-  #faultOf(state: RingState, known: RingState): string | undefined {
-    if (state.clusterId !== known.clusterId) return `the ring is from cluster ${state.clusterId}`;
-    if (state.generation < known.generation) return `generation ${state.generation} is fenced off`;
-    if (compareRings(state, known) === 0) {
-      const isSame = compare(encodeRing(state), encodeRing(known)) === 0;
+  #validatePeerRing(state: RingState, installed: RingState): string | undefined {
+    if (state.clusterId !== installed.clusterId)
+      return `the ring is from cluster ${state.clusterId}`;
+    if (state.generation < installed.generation)
+      return `generation ${state.generation} is fenced off`;
+    if (compareRings(state, installed) === 0) {
+      const isSame = compare(encodeRing(state), encodeRing(installed)) === 0;
       return isSame ? undefined : `two different rings exist for epoch ${state.epoch}`;
     }
-    if (state.n !== known.n) return `n cannot change from ${known.n} to ${state.n}`;
-    if (state.owners.length !== known.owners.length) return "the number of partitions differs";
+    if (state.n !== installed.n) return `n cannot change from ${installed.n} to ${state.n}`;
+    if (state.owners.length !== installed.owners.length) return "the number of partitions differs";
     return checkRing(state)[0];
   }
 
   /** Persists the ring before installing it, so that a crash cannot undo an epoch that was used. */
   #save(
     state: RingState,
-    how: "decided" | "learnt",
+    origin: "decided" | "learnt",
     done: (outcome: RingState | Failed) => void = () => {},
   ): void {
     // The write in progress has the same ring or a newer one.
@@ -233,50 +236,51 @@ export class Epochs {
     }
     this.#saving = state;
     const bytes = encodeRing(state);
-    this.#parts.out.store({ kind: "save-meta", name: "ring", bytes }, (outcome, later) => {
+    this.#deps.out.store({ kind: "save-meta", name: "ring", bytes }, (outcome, later) => {
       if (this.#saving === state) this.#saving = undefined;
       if (outcome.kind === "failed") {
-        this.#parts.out.notice({ kind: "refused", what: "ring", why: outcome.message });
-        this.#proposer.undecided(later);
+        this.#deps.out.notice({ kind: "refused", what: "ring", why: outcome.message });
+        this.#proposer.onSaveFailed(later);
         done(failed("LOG_FAILED", `cannot save the ring: ${outcome.message}`));
       } else {
         // Decoding gives every ring the same V8 object shapes, which avoids deoptimization.
-        this.#install(later, decodeRing(bytes) ?? state, how);
-        done(this.#parts.ring().state);
+        this.#install(later, decodeRing(bytes) ?? state, origin);
+        done(this.#deps.ring().state);
       }
     });
   }
 
-  #install(now: Millis, state: RingState, how: "decided" | "learnt"): void {
-    const before = this.#parts.ring().state;
+  #install(now: Millis, state: RingState, origin: "decided" | "learnt"): void {
+    const before = this.#deps.ring().state;
     if (compareRings(state, before) <= 0) return;
     // Notify departing members first, because installing the ring closes their connections.
-    const gone = new Set(presentIn(before));
-    for (const node of presentIn(state)) gone.delete(node);
-    if (how === "decided") for (const node of gone) this.#send(node, state);
-    this.#parts.onDecided(state, now);
-    this.#recall.entered(state.generation);
-    this.#toldAt.clear();
-    this.#askedAt.clear();
+    const departing = new Set(presentIn(before));
+    for (const node of presentIn(state)) departing.delete(node);
+    if (origin === "decided") for (const node of departing) this.#send(node, state);
+    this.#deps.onDecided(state, now);
+    this.#recovery.onGenerationInstalled(state.generation);
+    this.#ringSentAt.clear();
+    this.#ringRequestedAt.clear();
     // Peers that miss the broadcast catch up through gossip.
-    if (how === "decided") for (const node of presentIn(state)) this.#tell(now, node);
-    this.#proposer.installed(now, before);
+    if (origin === "decided") for (const node of presentIn(state)) this.#sendCurrentRing(now, node);
+    this.#proposer.onInstalled(now, before);
   }
 
-  #tell(now: Millis, node: NodeId): void {
-    if (isDue(this.#toldAt, node, now)) this.#send(node, this.#parts.ring().state);
+  #sendCurrentRing(now: Millis, node: NodeId): void {
+    if (passesRateLimit(this.#ringSentAt, node, now)) this.#send(node, this.#deps.ring().state);
   }
 
   #send(node: NodeId, state: RingState): void {
-    if (node !== this.#parts.self) this.#parts.out.send(node, { kind: "ring", state });
+    if (node !== this.#deps.self) this.#deps.out.send(node, { kind: "ring", state });
   }
 
-  #ask(now: Millis, node: NodeId): void {
-    if (isDue(this.#askedAt, node, now)) this.#parts.out.send(node, { kind: "ring-ask" });
+  #requestRing(now: Millis, node: NodeId): void {
+    if (passesRateLimit(this.#ringRequestedAt, node, now))
+      this.#deps.out.send(node, { kind: "ring-ask" });
   }
 
-  #refuse(what: string, from: NodeId, why: string): void {
-    this.#parts.out.notice({ kind: "refused", what: `${what} of node ${from}`, why });
+  #logRejection(what: string, from: NodeId, why: string): void {
+    this.#deps.out.notice({ kind: "refused", what: `${what} of node ${from}`, why });
   }
 }
 
@@ -284,9 +288,9 @@ function compareRings(a: RingState, b: RingState): number {
   return a.generation - b.generation || a.epoch - b.epoch;
 }
 
-function isDue(last: Map<NodeId, Millis>, node: NodeId, now: Millis): boolean {
+function passesRateLimit(last: Map<NodeId, Millis>, node: NodeId, now: Millis): boolean {
   const at = last.get(node);
-  if (at !== undefined && now - at < repeatMs) return false;
+  if (at !== undefined && now - at < resendIntervalMs) return false;
   last.set(node, now);
   return true;
 }

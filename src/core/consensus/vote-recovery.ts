@@ -20,156 +20,158 @@ import { Malformed, Reader } from "../protocol/reader.ts";
 import { Writer } from "../protocol/writer.ts";
 import { type Accepted, compareBallots, latestAccepted } from "./vote.ts";
 
-export interface RecallParts extends NodeContext {
+export interface VoteRecoveryDeps extends NodeContext {
   nextEpoch(): number;
   voters(): readonly NodeId[];
   /** Saves the recovered vote and reports whether the write succeeded. */
-  restore(ballot: Ballot, accepted: Accepted | undefined, then: (isDurable: boolean) => void): void;
+  restore(ballot: Ballot, accepted: Accepted | undefined, done: (isDurable: boolean) => void): void;
 }
 
-type Promised = Extract<EpochMessage, { kind: "promise" }>;
-type Rejected = Extract<EpochMessage, { kind: "rejected" }>;
+type PromiseMessage = Extract<EpochMessage, { kind: "promise" }>;
+type RejectedMessage = Extract<EpochMessage, { kind: "rejected" }>;
 
-interface Round {
+interface RecoveryRound {
   readonly epoch: number;
   readonly ballot: Ballot;
   readonly promises: Map<NodeId, Accepted | undefined>;
 }
 
-export const recallName = "recall";
+export const voteRecoveryRecordName = "recall";
 const recordVersion = 1;
-const unknown = 0;
+const unknownEpoch = 0;
 /** A record that forces vote recovery, whatever the epoch. */
-export const forgottenVotes = Uint8Array.of(recordVersion, unknown);
+export const allVotesLostRecord = Uint8Array.of(recordVersion, unknownEpoch);
 /** Epoch 1 is created without a vote, so it serves as the value for "no votes lost". */
-const over = 1;
-const repeatMs = 1_000;
+const noVotesLost = 1;
+const resendIntervalMs = 1_000;
 /** Rounds are drawn at random below this bound, which makes reusing a lost ballot unlikely. */
 const roundsMax = 1 << 30;
 
-export class Recall {
-  readonly #parts: RecallParts;
+export class VoteRecovery {
+  readonly #deps: VoteRecoveryDeps;
   #isLoaded = false;
   /** A generation that was announced to this process before being created. */
-  #unborn: number | undefined;
+  #announcedGeneration: number | undefined;
   /** The last epoch for which a vote may be lost; Infinity if unknown. */
-  #until = over;
-  #round: Round | undefined;
+  #lastAffectedEpoch = noVotesLost;
+  #round: RecoveryRound | undefined;
   #isRestoring = false;
-  #repeatAt: Millis = 0;
+  #resendAt: Millis = 0;
 
-  constructor(parts: RecallParts) {
-    this.#parts = parts;
+  constructor(deps: VoteRecoveryDeps) {
+    this.#deps = deps;
   }
 
   start(): void {
-    this.#parts.out.store({ kind: "load-meta", name: recallName }, (outcome) => {
-      this.#until = Math.max(this.#until, untilIn(outcome));
+    this.#deps.out.store({ kind: "load-meta", name: voteRecoveryRecordName }, (outcome) => {
+      this.#lastAffectedEpoch = Math.max(this.#lastAffectedEpoch, decodeLastAffectedEpoch(outcome));
       this.#isLoaded = true;
     });
   }
 
   /** True if no vote for the next epoch can have been lost. */
-  get isOver(): boolean {
-    return this.#isLoaded && this.#parts.nextEpoch() > this.#until;
+  get isDone(): boolean {
+    return this.#isLoaded && this.#deps.nextEpoch() > this.#lastAffectedEpoch;
   }
 
   /** Abstains from epochs up to and including `lastEpoch` until recovery completes. */
-  begin(until: number): void {
-    if (until <= this.#until) return;
-    this.#until = until;
+  begin(lastEpoch: number): void {
+    if (lastEpoch <= this.#lastAffectedEpoch) return;
+    this.#lastAffectedEpoch = lastEpoch;
     this.#round = undefined;
     this.#save();
   }
 
   /** Lost votes predate this process, so none can belong to a generation that is created later. */
-  expect(generation: number): void {
-    this.#unborn = generation;
+  expectGeneration(generation: number): void {
+    this.#announcedGeneration = generation;
   }
 
-  entered(generation: number): void {
-    if (generation === this.#unborn) this.#end();
+  onGenerationInstalled(generation: number): void {
+    if (generation === this.#announcedGeneration) this.#finish();
   }
 
-  #end(): void {
-    if (this.#until === over) return;
-    this.#until = over;
+  #finish(): void {
+    if (this.#lastAffectedEpoch === noVotesLost) return;
+    this.#lastAffectedEpoch = noVotesLost;
     this.#save();
   }
 
   tick(now: Millis): void {
-    if (!this.#isLoaded || this.isOver || this.#isRestoring || now < this.#repeatAt) return;
-    this.#repeatAt = now + repeatMs;
-    const { self, out, random } = this.#parts;
-    const epoch = this.#parts.nextEpoch();
-    if (!this.#parts.voters().includes(self)) return;
+    if (!this.#isLoaded || this.isDone || this.#isRestoring || now < this.#resendAt) return;
+    this.#resendAt = now + resendIntervalMs;
+    const { self, out, random } = this.#deps;
+    const epoch = this.#deps.nextEpoch();
+    if (!this.#deps.voters().includes(self)) return;
     if (this.#round?.epoch !== epoch) {
       const ballot = { round: 1 + random.below(roundsMax), node: self };
       this.#round = { epoch, ballot, promises: new Map() };
     }
     const { ballot, promises } = this.#round;
-    for (const node of this.#others()) {
+    for (const node of this.#otherVoters()) {
       if (!promises.has(node)) out.send(node, { kind: "prepare", epoch, ballot });
     }
-    this.#judge(this.#round);
+    this.#tryRestore(this.#round);
   }
 
-  promised(from: NodeId, { epoch, ballot, accepted }: Promised): void {
+  onPromise(from: NodeId, { epoch, ballot, accepted }: PromiseMessage): void {
     const round = this.#round;
     if (round?.epoch !== epoch || compareBallots(ballot, round.ballot) !== 0) return;
     round.promises.set(from, accepted);
-    this.#judge(round);
+    this.#tryRestore(round);
   }
 
   /** Retries with a ballot above the competing one. */
-  rejected({ epoch, ballot: by }: Rejected): void {
+  onRejected({ epoch, ballot: by }: RejectedMessage): void {
     const round = this.#round;
     if (round?.epoch !== epoch || compareBallots(by, round.ballot) <= 0) return;
-    const next = by.round + 1 + this.#parts.random.below(16);
+    const next = by.round + 1 + this.#deps.random.below(16);
     this.#round = {
       epoch,
-      ballot: { round: next, node: this.#parts.self },
+      ballot: { round: next, node: this.#deps.self },
       promises: new Map(),
     };
   }
 
-  #judge(round: Round): void {
+  #tryRestore(round: RecoveryRound): void {
     const { epoch, ballot, promises } = round;
-    if (this.#isRestoring || epoch !== this.#parts.nextEpoch()) return;
-    if (!this.#others().every((node) => promises.has(node))) return;
+    if (this.#isRestoring || epoch !== this.#deps.nextEpoch()) return;
+    if (!this.#otherVoters().every((node) => promises.has(node))) return;
     this.#isRestoring = true;
     const accepted = latestAccepted([...promises.values()]);
-    this.#parts.restore(ballot, accepted, (isDurable) => {
+    this.#deps.restore(ballot, accepted, (isDurable) => {
       this.#isRestoring = false;
       this.#round = undefined;
-      if (isDurable) this.#end();
+      if (isDurable) this.#finish();
     });
   }
 
-  #others(): readonly NodeId[] {
-    return this.#parts.voters().filter((node) => node !== this.#parts.self);
+  #otherVoters(): readonly NodeId[] {
+    return this.#deps.voters().filter((node) => node !== this.#deps.self);
   }
 
   /** Ignores write errors. If the end of recovery is not saved, the next start repeats it. */
   #save(): void {
     const writer = new Writer(16);
     writer.u8(recordVersion);
-    writer.varint(Number.isFinite(this.#until) ? this.#until : unknown);
+    writer.varint(
+      Number.isFinite(this.#lastAffectedEpoch) ? this.#lastAffectedEpoch : unknownEpoch,
+    );
     const bytes = writer.bytes.slice(0, writer.at);
-    this.#parts.out.store({ kind: "save-meta", name: recallName, bytes }, () => {});
+    this.#deps.out.store({ kind: "save-meta", name: voteRecoveryRecordName, bytes }, () => {});
   }
 }
 
 /** Treats an unreadable record as votes lost for every epoch, which is the safe assumption. */
-function untilIn(outcome: StoreOutcome): number {
+function decodeLastAffectedEpoch(outcome: StoreOutcome): number {
   if (outcome.kind !== "meta") return Number.POSITIVE_INFINITY;
-  if (outcome.bytes === undefined) return over;
+  if (outcome.bytes === undefined) return noVotesLost;
   const reader = new Reader(outcome.bytes);
   try {
     if (reader.u8() !== recordVersion) return Number.POSITIVE_INFINITY;
-    const until = reader.varint();
+    const lastEpoch = reader.varint();
     reader.finish();
-    return until === unknown ? Number.POSITIVE_INFINITY : until;
+    return lastEpoch === unknownEpoch ? Number.POSITIVE_INFINITY : lastEpoch;
   } catch (error) {
     if (error instanceof Malformed) return Number.POSITIVE_INFINITY;
     throw error;

@@ -29,221 +29,247 @@ import type { RingView } from "../ring/ring.ts";
 
 const tuning = {
   /** Heartbeats reserved per write. The reservation is renewed when half is used. */
-  block: 120,
+  heartbeatReservation: 120,
   /** Retry interval for unanswered queries and failed writes. */
-  askMs: 250,
+  retryMs: 250,
   /** Interval between saves of peers' heartbeats. A new incarnation is saved on the next tick. */
   saveMs: 60_000,
 } as const;
 
-export interface LivesParts extends NodeContext {
+export interface IncarnationsDeps extends NodeContext {
   /** Returns this node's current heartbeat counter. */
   heartbeat(): number;
   /** True if no local replica is rebuilding. */
-  isFilled(): boolean;
-  onForgotten(now: Millis): void;
+  isRebuilt(): boolean;
+  onRollback(now: Millis): void;
 }
 
-export const ownName = "lives";
-export const seenName = "lives-seen";
+export const ownIncarnationsRecordName = "lives";
+export const peerIncarnationsRecordName = "lives-seen";
 /** Limit on members queried per retry interval. */
-const asksMax = 32;
+const queriesMax = 32;
 
-export class Lives {
-  readonly #parts: LivesParts;
+export class Incarnations {
+  readonly #deps: IncarnationsDeps;
   /** This directory's incarnations, ordered by start time. Undefined until loaded. */
   #own: readonly Incarnation[] | undefined;
-  #seen: Map<NodeId, readonly Incarnation[]> | undefined;
-  #ceiling = 0;
+  #seenByNode: Map<NodeId, readonly Incarnation[]> | undefined;
+  #heartbeatCeiling = 0;
   readonly #answered = new Set<NodeId>();
   /** Incarnations that peers reported and the local record lacks. Cleared after the rebuild. */
-  #forgotten: readonly Incarnation[] = [];
-  #isForgetful = false;
+  #lost: readonly Incarnation[] = [];
+  #isRollbackDetected = false;
   #isSavingOwn = false;
   #isSavingSeen = false;
-  #hasNewLife = false;
-  #hasNewHeartbeat = false;
-  #askAt: Millis = 0;
+  #hasUnsavedIncarnation = false;
+  #hasUnsavedHeartbeat = false;
+  #nextQueryAt: Millis = 0;
   #saveAt: Millis = 0;
   /** Earliest time to retry a failed write of the local record. */
   #retryAt: Millis = 0;
 
-  constructor(parts: LivesParts) {
-    this.#parts = parts;
+  constructor(deps: IncarnationsDeps) {
+    this.#deps = deps;
   }
 
   start(): void {
-    const { out } = this.#parts;
-    out.store({ kind: "load-meta", name: ownName }, (outcome) => {
-      this.#own = decodeLives(outcome.kind === "meta" ? outcome.bytes : undefined);
+    const { out } = this.#deps;
+    out.store({ kind: "load-meta", name: ownIncarnationsRecordName }, (outcome) => {
+      this.#own = decodeIncarnations(outcome.kind === "meta" ? outcome.bytes : undefined);
       this.#saveOwn();
     });
-    out.store({ kind: "load-meta", name: seenName }, (outcome) => {
-      this.#seen = decodeSeen(outcome.kind === "meta" ? outcome.bytes : undefined);
+    out.store({ kind: "load-meta", name: peerIncarnationsRecordName }, (outcome) => {
+      this.#seenByNode = decodePeerIncarnations(
+        outcome.kind === "meta" ? outcome.bytes : undefined,
+      );
     });
   }
 
   /** The highest heartbeat that may be published; 0 until the first reservation is durable. */
   get heartbeatMax(): number {
-    return this.#ceiling;
+    return this.#heartbeatCeiling;
   }
 
   /** True once a majority of `voters`, counting this node, has answered the rollback check. */
-  isTold(voters: readonly NodeId[]): boolean {
-    const { self } = this.#parts;
-    const told = voters.filter((node) => node === self || this.#answered.has(node));
-    return 2 * told.length > voters.length;
+  isCheckedByMajority(voters: readonly NodeId[]): boolean {
+    const { self } = this.#deps;
+    const answered = voters.filter((node) => node === self || this.#answered.has(node));
+    return 2 * answered.length > voters.length;
   }
 
-  heard({ node, started, heartbeat }: Pick<Heartbeat, "node" | "started" | "heartbeat">): void {
-    if (this.#seen === undefined || node === this.#parts.self) return;
-    const lives = this.#seen.get(node) ?? [];
-    const known = lives.find((life) => life.started === started);
+  onHeartbeat({
+    node,
+    started,
+    heartbeat,
+  }: Pick<Heartbeat, "node" | "started" | "heartbeat">): void {
+    if (this.#seenByNode === undefined || node === this.#deps.self) return;
+    const incarnations = this.#seenByNode.get(node) ?? [];
+    const known = incarnations.find((incarnation) => incarnation.started === started);
     if (known !== undefined && known.heartbeat >= heartbeat) return;
-    this.#seen.set(node, withLife(lives, { started, heartbeat }, peerIncarnationsMax));
-    if (known === undefined) this.#hasNewLife = true;
-    else this.#hasNewHeartbeat = true;
+    this.#seenByNode.set(
+      node,
+      withIncarnation(incarnations, { started, heartbeat }, peerIncarnationsMax),
+    );
+    if (known === undefined) this.#hasUnsavedIncarnation = true;
+    else this.#hasUnsavedHeartbeat = true;
   }
 
   receive(now: Millis, from: NodeId, message: IncarnationMessage): void {
-    if (message.kind === "lives-ask") this.#answer(from, message);
-    else if (message.started === this.#parts.started) this.#learn(now, from, message.forgotten);
+    if (message.kind === "lives-ask") this.#onQuery(from, message);
+    else if (message.started === this.#deps.started) this.#onReply(now, from, message.forgotten);
   }
 
   tick(now: Millis): void {
-    const isLow = this.#ceiling - this.#parts.heartbeat() < tuning.block / 2;
+    const isLow = this.#heartbeatCeiling - this.#deps.heartbeat() < tuning.heartbeatReservation / 2;
     if (isLow && now >= this.#retryAt) this.#saveOwn();
-    if (this.#forgotten.length > 0 && this.#parts.isFilled()) this.#account();
-    if (now >= this.#askAt && this.#ceiling > 0) {
-      this.#askAt = now + tuning.askMs;
-      this.#ask();
+    if (this.#lost.length > 0 && this.#deps.isRebuilt()) this.#recordLost();
+    if (now >= this.#nextQueryAt && this.#heartbeatCeiling > 0) {
+      this.#nextQueryAt = now + tuning.retryMs;
+      this.#queryPeers();
     }
-    if (this.#hasNewLife || (this.#hasNewHeartbeat && now >= this.#saveAt)) this.#saveSeen(now);
+    if (this.#hasUnsavedIncarnation || (this.#hasUnsavedHeartbeat && now >= this.#saveAt))
+      this.#saveSeen(now);
   }
 
-  #ask(): void {
-    const { self, started, out, liveness } = this.#parts;
-    const members = this.#parts.ring().state.members;
-    let room = asksMax;
+  #queryPeers(): void {
+    const { self, started, out, liveness } = this.#deps;
+    const members = this.#deps.ring().state.members;
+    let remaining = queriesMax;
     for (const { id, state } of members) {
       const isDue = id !== self && state !== "left" && !this.#answered.has(id);
       if (!isDue || !liveness.isLive(id)) continue;
       out.send(id, { kind: "lives-ask", started, lives: this.#own ?? [] });
-      room -= 1;
-      if (room === 0) return;
+      remaining -= 1;
+      if (remaining === 0) return;
     }
   }
 
   /** Replies with the incarnations that the sender's record lacks, and prunes those it covers. */
-  #answer(
+  #onQuery(
     from: NodeId,
-    { started, lives }: IncarnationMessage & { readonly kind: "lives-ask" },
+    { started, lives: incarnations }: IncarnationMessage & { readonly kind: "lives-ask" },
   ): void {
-    if (this.#seen === undefined) return;
-    this.heard({ node: from, started, heartbeat: 0 });
-    const seen = this.#seen.get(from) ?? [];
-    const forgotten = seen.filter((life) => life.started !== started && !isKnown(life, lives));
-    const kept = seen.filter((life) => life.started >= started || forgotten.includes(life));
+    if (this.#seenByNode === undefined) return;
+    this.onHeartbeat({ node: from, started, heartbeat: 0 });
+    const seen = this.#seenByNode.get(from) ?? [];
+    const forgotten = seen.filter(
+      (incarnation) =>
+        incarnation.started !== started && !isIncarnationCovered(incarnation, incarnations),
+    );
+    const kept = seen.filter(
+      (incarnation) => incarnation.started >= started || forgotten.includes(incarnation),
+    );
     if (kept.length < seen.length) {
-      this.#seen.set(from, kept);
-      this.#hasNewHeartbeat = true;
+      this.#seenByNode.set(from, kept);
+      this.#hasUnsavedHeartbeat = true;
     }
-    this.#parts.out.send(from, { kind: "lives", started, forgotten });
+    this.#deps.out.send(from, { kind: "lives", started, forgotten });
   }
 
-  #learn(now: Millis, from: NodeId, forgotten: readonly Incarnation[]): void {
+  #onReply(now: Millis, from: NodeId, forgotten: readonly Incarnation[]): void {
     this.#answered.add(from);
     const own = this.#own ?? [];
-    const news = forgotten.filter((life) => {
-      return !isKnown(life, own) && !isKnown(life, this.#forgotten);
+    const newlyLost = forgotten.filter((incarnation) => {
+      return (
+        !isIncarnationCovered(incarnation, own) && !isIncarnationCovered(incarnation, this.#lost)
+      );
     });
-    const [first] = news;
+    const [first] = newlyLost;
     if (first === undefined) return;
-    for (const life of news) this.#forgotten = withLife(this.#forgotten, life, ownIncarnationsMax);
-    this.#parts.out.notice({ kind: "forgotten", teller: from, started: first.started });
+    for (const incarnation of newlyLost)
+      this.#lost = withIncarnation(this.#lost, incarnation, ownIncarnationsMax);
+    this.#deps.out.notice({ kind: "forgotten", teller: from, started: first.started });
     // All lost data predates this process, so one rebuild covers later reports too.
-    if (this.#isForgetful) return;
-    this.#isForgetful = true;
-    this.#parts.onForgotten(now);
+    if (this.#isRollbackDetected) return;
+    this.#isRollbackDetected = true;
+    this.#deps.onRollback(now);
   }
 
   /** Adds the lost incarnations to the local record once the rebuild is complete. */
-  #account(): void {
-    for (const life of this.#forgotten) {
-      this.#own = withLife(this.#own ?? [], life, ownIncarnationsMax);
+  #recordLost(): void {
+    for (const incarnation of this.#lost) {
+      this.#own = withIncarnation(this.#own ?? [], incarnation, ownIncarnationsMax);
     }
-    this.#forgotten = [];
+    this.#lost = [];
     this.#saveOwn();
   }
 
   /** Raises the heartbeat ceiling. The new ceiling applies once it is durable. */
   #saveOwn(): void {
     if (this.#own === undefined || this.#isSavingOwn) return;
-    const { started, out } = this.#parts;
-    const heartbeat = this.#parts.heartbeat() + tuning.block;
-    this.#own = withLife(this.#own, { started, heartbeat }, ownIncarnationsMax);
+    const { started, out } = this.#deps;
+    const heartbeat = this.#deps.heartbeat() + tuning.heartbeatReservation;
+    this.#own = withIncarnation(this.#own, { started, heartbeat }, ownIncarnationsMax);
     this.#isSavingOwn = true;
-    const bytes = encodeLives(this.#own);
-    out.store({ kind: "save-meta", name: ownName, bytes }, (outcome, later) => {
+    const bytes = encodeIncarnations(this.#own);
+    out.store({ kind: "save-meta", name: ownIncarnationsRecordName, bytes }, (outcome, later) => {
       this.#isSavingOwn = false;
-      if (outcome.kind === "failed") this.#retryAt = later + tuning.askMs;
-      else this.#ceiling = Math.max(this.#ceiling, heartbeat);
+      if (outcome.kind === "failed") this.#retryAt = later + tuning.retryMs;
+      else this.#heartbeatCeiling = Math.max(this.#heartbeatCeiling, heartbeat);
     });
   }
 
   #saveSeen(now: Millis): void {
-    if (this.#seen === undefined || this.#isSavingSeen) return;
-    const ring = this.#parts.ring();
-    for (const node of this.#seen.keys()) if (!isThere(ring, node)) this.#seen.delete(node);
-    this.#hasNewLife = false;
-    this.#hasNewHeartbeat = false;
+    if (this.#seenByNode === undefined || this.#isSavingSeen) return;
+    const ring = this.#deps.ring();
+    for (const node of this.#seenByNode.keys())
+      if (!isCurrentMember(ring, node)) this.#seenByNode.delete(node);
+    this.#hasUnsavedIncarnation = false;
+    this.#hasUnsavedHeartbeat = false;
     this.#isSavingSeen = true;
     this.#saveAt = now + tuning.saveMs;
-    const bytes = encodeSeen(this.#seen);
-    this.#parts.out.store({ kind: "save-meta", name: seenName, bytes }, (outcome) => {
-      this.#isSavingSeen = false;
-      if (outcome.kind === "failed") this.#hasNewHeartbeat = true;
-    });
+    const bytes = encodePeerIncarnations(this.#seenByNode);
+    this.#deps.out.store(
+      { kind: "save-meta", name: peerIncarnationsRecordName, bytes },
+      (outcome) => {
+        this.#isSavingSeen = false;
+        if (outcome.kind === "failed") this.#hasUnsavedHeartbeat = true;
+      },
+    );
   }
 }
 
-function isThere({ state }: RingView, node: NodeId): boolean {
+function isCurrentMember({ state }: RingView, node: NodeId): boolean {
   return state.members.some((member) => member.id === node && member.state !== "left");
 }
 
 const recordVersion = 1;
 const nodeBytesMin = 2;
 
-export function encodeLives(lives: readonly Incarnation[]): Uint8Array {
+export function encodeIncarnations(incarnations: readonly Incarnation[]): Uint8Array {
   const writer = new Writer(64);
   writer.u8(recordVersion);
-  writeLives(writer, lives);
+  writeLives(writer, incarnations);
   return writer.bytes.slice(0, writer.at);
 }
 
 /** Returns an empty list for a missing or corrupt record, so peers will report a rollback. */
-export function decodeLives(bytes: Uint8Array | undefined): readonly Incarnation[] {
-  return decoded(bytes, (reader) => readLives(reader, ownIncarnationsMax)) ?? [];
+export function decodeIncarnations(bytes: Uint8Array | undefined): readonly Incarnation[] {
+  return decodeRecord(bytes, (reader) => readLives(reader, ownIncarnationsMax)) ?? [];
 }
 
-export function encodeSeen(seen: ReadonlyMap<NodeId, readonly Incarnation[]>): Uint8Array {
+export function encodePeerIncarnations(
+  seen: ReadonlyMap<NodeId, readonly Incarnation[]>,
+): Uint8Array {
   const writer = new Writer(256);
   writer.u8(recordVersion);
   writer.count(seen.size);
-  for (const [node, lives] of seen) {
+  for (const [node, incarnations] of seen) {
     writer.varint(node);
-    writeLives(writer, lives);
+    writeLives(writer, incarnations);
   }
   return writer.bytes.slice(0, writer.at);
 }
 
-export function decodeSeen(bytes: Uint8Array | undefined): Map<NodeId, readonly Incarnation[]> {
-  const seen = decoded(bytes, (reader) => {
-    const lives = new Map<NodeId, readonly Incarnation[]>();
+export function decodePeerIncarnations(
+  bytes: Uint8Array | undefined,
+): Map<NodeId, readonly Incarnation[]> {
+  const seen = decodeRecord(bytes, (reader) => {
+    const incarnations = new Map<NodeId, readonly Incarnation[]>();
     for (let left = reader.count(nodeBytesMin, membersMax); left > 0; left--) {
-      lives.set(reader.varint(), readLives(reader, peerIncarnationsMax));
+      incarnations.set(reader.varint(), readLives(reader, peerIncarnationsMax));
     }
-    return lives;
+    return incarnations;
   });
   return seen ?? new Map();
 }
@@ -252,30 +278,33 @@ export function decodeSeen(bytes: Uint8Array | undefined): Map<NodeId, readonly 
  * True if `past` covers the incarnation and its heartbeat. An incarnation older than every entry of
  * a full record may have been evicted, so it counts as covered.
  */
-export function isKnown(
+export function isIncarnationCovered(
   { started, heartbeat }: Incarnation,
   past: readonly Incarnation[],
 ): boolean {
-  const own = past.find((life) => life.started === started);
+  const own = past.find((incarnation) => incarnation.started === started);
   if (own !== undefined) return heartbeat <= own.heartbeat;
   const [oldest] = past;
   return oldest !== undefined && past.length >= ownIncarnationsMax && started < oldest.started;
 }
 
 /** Adds or updates an incarnation, and keeps the newest `max` in order of start time. */
-export function withLife(
-  lives: readonly Incarnation[],
-  life: Incarnation,
+export function withIncarnation(
+  incarnations: readonly Incarnation[],
+  incarnation: Incarnation,
   max: number,
 ): readonly Incarnation[] {
-  const known = lives.find(({ started }) => started === life.started);
-  const heartbeat = Math.max(life.heartbeat, known?.heartbeat ?? 0);
-  const others = lives.filter((other) => other !== known);
-  const all = [...others, { started: life.started, heartbeat }];
+  const known = incarnations.find(({ started }) => started === incarnation.started);
+  const heartbeat = Math.max(incarnation.heartbeat, known?.heartbeat ?? 0);
+  const others = incarnations.filter((other) => other !== known);
+  const all = [...others, { started: incarnation.started, heartbeat }];
   return all.sort((a, b) => a.started - b.started).slice(-max);
 }
 
-function decoded<T>(bytes: Uint8Array | undefined, read: (reader: Reader) => T): T | undefined {
+function decodeRecord<T>(
+  bytes: Uint8Array | undefined,
+  read: (reader: Reader) => T,
+): T | undefined {
   if (bytes === undefined) return undefined;
   const reader = new Reader(bytes);
   try {

@@ -5,7 +5,7 @@
  * while all owners say that they are complete, the data is dropped.
  */
 
-import type { Pair } from "../anti-entropy/schedule.ts";
+import type { ExchangePair } from "../anti-entropy/schedule.ts";
 import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
@@ -24,7 +24,7 @@ export interface DepartedParts extends NodeContext {
   isFilled(now: Millis, node: NodeId, partition: Partition): boolean;
   askFilled(node: NodeId, partitions: readonly Partition[]): void;
   /** Brings over what the peer lacks of this node's data. */
-  give(pair: Pair, done: (isGiven: boolean) => void): void;
+  give(pair: ExchangePair, done: (isGiven: boolean) => void): void;
 }
 
 interface Foreign {

@@ -17,7 +17,10 @@ import { join, resolve } from "node:path";
 import { type Engine, openEngine, verifyEngine } from "../../../native-free-engine/index.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import { decodeVote, encodeVote } from "../../core/consensus/vote.ts";
-import { ownName, seenName } from "../../core/failure-detector/incarnations.ts";
+import {
+  ownIncarnationsRecordName,
+  peerIncarnationsRecordName,
+} from "../../core/failure-detector/incarnations.ts";
 import { decodeRing, encodeRing } from "../../core/protocol/ring.ts";
 import { checkRing } from "../../core/ring/check-ring.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
@@ -167,8 +170,8 @@ async function renew(
         ? { type: "del", key: metaKey("vote") }
         : { type: "put", key: metaKey("vote"), value: encodeVote(kept) },
       // They tell of each other's lives since their copies, which are of different moments.
-      { type: "del", key: metaKey(ownName) },
-      { type: "del", key: metaKey(seenName) },
+      { type: "del", key: metaKey(ownIncarnationsRecordName) },
+      { type: "del", key: metaKey(peerIncarnationsRecordName) },
     ],
     { sync: true },
   );

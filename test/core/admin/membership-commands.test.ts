@@ -1,8 +1,8 @@
 /** The operators' commands of membership: what they refuse, what they propose, what they answer. */
 
 import { describe, expect, test } from "vitest";
-import type { Given } from "../../../src/core/admin/handler.ts";
-import { type MembershipParts, membershipCommands } from "../../../src/core/admin/membership.ts";
+import type { AdminArguments } from "../../../src/core/admin/handler.ts";
+import { type MembershipDeps, membershipCommands } from "../../../src/core/admin/membership.ts";
 import type { StateReport } from "../../../src/core/admin/report.ts";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import type { Result } from "../../../src/core/commands.ts";
@@ -22,7 +22,7 @@ class Desk {
   /** Generations that were announced before they were forced. */
   readonly announced: number[] = [];
   whileAnnouncing = (): void => {};
-  readonly #parts: MembershipParts;
+  readonly #parts: MembershipDeps;
 
   constructor(state: RingState, self = 1) {
     this.state = state;
@@ -39,8 +39,8 @@ class Desk {
       },
       propose: (_now, change, done) => this.#decide(change(this.state), done),
       force: (lost, done) => this.#decide(forced(this.state, lost), done),
-      reports: (_timeout, _refused, done) => done(this.#reports()),
-      announce: (generation, done) => {
+      collectReports: (_timeout, _refused, done) => done(this.#reports()),
+      announceGeneration: (generation, done) => {
         this.announced.push(generation);
         this.whileAnnouncing();
         done();
@@ -48,14 +48,14 @@ class Desk {
     };
   }
 
-  ask(name: string, given: Given = {}): Record<string, unknown> & Partial<Failed> {
+  ask(name: string, args: AdminArguments = {}): Record<string, unknown> & Partial<Failed> {
     let said: Result | undefined;
     const run = membershipCommands(this.#parts)[name];
     if (run === undefined) throw new Error(`there is no ${name}`);
     run({
       now: 0,
       deadlineMs: 1_000,
-      given,
+      args,
       answer: (result) => {
         said = result;
       },
@@ -99,7 +99,7 @@ class Desk {
 
 const desk = (count: number): Desk =>
   new Desk(ringOf(Array.from({ length: count }, (_, i) => memberOf(i + 1))));
-const comer = (id: number, more: Given = {}): Given => ({
+const comer = (id: number, more: AdminArguments = {}): AdminArguments => ({
   address: `n${id}:7400`,
   dc: "dc1",
   rack: "r1",

@@ -37,7 +37,7 @@ function responder(hash = root) {
       notice: () => {},
     },
     ring: () => ring,
-    onRound: (_now, peer, theirs) => rounds.push({ peer, ...theirs }),
+    onRoundMismatch: (_now, peer, theirs) => rounds.push({ peer, ...theirs }),
   });
   const open = (round: number): void =>
     machine.receive(2, { kind: "tree-open", exchange: 1, partition: 0, root, round });

@@ -1,7 +1,7 @@
 /** Agreement on epochs: one state for each, whatever is lost, and every wish granted in the end. */
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
-import type { Change } from "../../../src/core/consensus/proposer.ts";
+import type { ProposedChange } from "../../../src/core/consensus/proposer.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { admit, forced } from "../../../src/core/ring/membership-changes.ts";
 import type { Candidate, RingState } from "../../../src/core/ring/ring-state.ts";
@@ -18,12 +18,12 @@ function candidateOf(address: string): Candidate {
 }
 
 const admitting =
-  (address: string): Change =>
+  (address: string): ProposedChange =>
   (state) =>
     admit(state, candidateOf(address));
 
 const weighing =
-  (node: number, weight: number): Change =>
+  (node: number, weight: number): ProposedChange =>
   (state) =>
     setWeight(state, node, weight);
 

@@ -1,7 +1,7 @@
 /** Votes that were forgotten, and members that are gone for good: nothing is decided twice. */
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
-import type { Change } from "../../../src/core/consensus/proposer.ts";
+import type { ProposedChange } from "../../../src/core/consensus/proposer.ts";
 import { admit } from "../../../src/core/ring/membership-changes.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { Council } from "../../support/council.ts";
@@ -11,7 +11,7 @@ const seed = Number(process.env["SEED"] ?? 1);
 const seeds = Number(process.env["SEEDS"] ?? 20);
 
 const weighing =
-  (node: number, weight: number): Change =>
+  (node: number, weight: number): ProposedChange =>
   (state) =>
     setWeight(state, node, weight);
 
@@ -68,7 +68,7 @@ describe("a voter whose disk is older than its deeds", () => {
   test("has no vote until all others have told it theirs; then what was decided stands", () => {
     const { council, rollBack } = decidedInSecret();
     rollBack();
-    council.seats.get(3)!.epochs!.forgetVotes();
+    council.seats.get(3)!.epochs!.startVoteRecovery();
     const rival = council.propose(2, weighing(1, 9), 3_000);
     council.run(4_000);
     expect(rival.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
@@ -93,7 +93,7 @@ describe("a voter whose disk is older than its deeds", () => {
     council.propose(1, weighing(1, 3));
     council.run(500);
     rollBack();
-    council.seats.get(2)!.epochs!.forgetVotes();
+    council.seats.get(2)!.epochs!.startVoteRecovery();
     council.run(3_000);
     const boxes = [1, 2].map((node) => council.propose(node, weighing(node, 7)));
     council.run(5_000);
@@ -105,7 +105,7 @@ describe("a voter whose disk is older than its deeds", () => {
   test("waits for ever for another such, until a ring is forced on one of them", () => {
     const council = new Council({ seed, members: 2, seatsNewcomers: false });
     council.run(20);
-    for (const node of [1, 2]) council.seats.get(node)!.epochs!.forgetVotes();
+    for (const node of [1, 2]) council.seats.get(node)!.epochs!.startVoteRecovery();
     const stuck = council.propose(1, weighing(1, 2), 5_000);
     council.run(6_000);
     expect(stuck.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
@@ -151,7 +151,7 @@ describe("disks put back at random, always noticed", () => {
         if (random.below(8) === 0) {
           // One of them: a majority that forgot its votes can promise nothing any more.
           copies[2]!();
-          council.seats.get(3)!.epochs!.forgetVotes();
+          council.seats.get(3)!.epochs!.startVoteRecovery();
         }
         if (random.below(10) === 0) {
           council.crash(node);

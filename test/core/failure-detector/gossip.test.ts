@@ -6,7 +6,7 @@ import { seededRandom } from "../../../src/core/base/random.ts";
 import type { EffectSink } from "../../../src/core/events.ts";
 import { Gossip, gossipDefaults } from "../../../src/core/failure-detector/gossip.ts";
 import { Liveness } from "../../../src/core/failure-detector/liveness.ts";
-import { Phi } from "../../../src/core/failure-detector/phi-accrual.ts";
+import { PhiAccrualDetector } from "../../../src/core/failure-detector/phi-accrual.ts";
 import type { GossipMessage, Message } from "../../../src/core/messages.ts";
 import type { RingView } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
@@ -86,7 +86,7 @@ class Town {
         if (node.stopped) continue;
         node.gossip.tick(this.now);
         if (node.liveness.takeChanged()) {
-          node.gossip.spread();
+          node.gossip.gossipNow();
           this.falls += node.liveness.suspects().length;
         }
       }
@@ -99,7 +99,7 @@ class Town {
   #deliver(letter: { at: number; from: NodeId; to: NodeId; message: Message }): void {
     const receiver = this.nodes[letter.to - 1];
     if (receiver === undefined || receiver.stopped || this.cut(letter.from, letter.to)) return;
-    receiver.liveness.heard(letter.from, this.now);
+    receiver.liveness.onMessage(letter.from, this.now);
     receiver.gossip.receive(this.now, letter.from, letter.message as GossipMessage);
   }
 
@@ -110,25 +110,25 @@ class Town {
 
 describe("phi", () => {
   test("grows with silence, and more slowly where answers were irregular", () => {
-    const regular = new Phi();
-    const irregular = new Phi();
+    const regular = new PhiAccrualDetector();
+    const irregular = new PhiAccrualDetector();
     for (let i = 0; i < 50; i++) {
-      regular.arrived(i * 1000);
-      irregular.arrived(i * 1000 + (i % 2) * 700);
+      regular.recordArrival(i * 1000);
+      irregular.recordArrival(i * 1000 + (i % 2) * 700);
     }
     const at = 49_000 + 2_500;
-    expect(regular.at(49_100)).toBeLessThan(0.1);
-    expect(regular.at(at)).toBeGreaterThan(8);
-    expect(irregular.at(at)).toBeLessThan(regular.at(at));
-    expect(irregular.at(at)).toBeGreaterThan(irregular.at(at - 500));
+    expect(regular.valueAt(49_100)).toBeLessThan(0.1);
+    expect(regular.valueAt(at)).toBeGreaterThan(8);
+    expect(irregular.valueAt(at)).toBeLessThan(regular.valueAt(at));
+    expect(irregular.valueAt(at)).toBeGreaterThan(irregular.valueAt(at - 500));
   });
 
   test("says nothing before it has learnt, and forgives", () => {
-    const phi = new Phi();
-    expect(phi.at(1e9)).toBe(0);
-    for (let i = 0; i < 10; i++) phi.arrived(i * 1000);
-    phi.forgive(20_000);
-    expect(phi.at(20_500)).toBeLessThan(1);
+    const phi = new PhiAccrualDetector();
+    expect(phi.valueAt(1e9)).toBe(0);
+    for (let i = 0; i < 10; i++) phi.recordArrival(i * 1000);
+    phi.resetSilence(20_000);
+    expect(phi.valueAt(20_500)).toBeLessThan(1);
   });
 });
 

@@ -5,10 +5,10 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { EffectSink, Notice } from "../../../src/core/events.ts";
 import {
-  decodeLives,
-  decodeSeen,
-  encodeLives,
-  Lives,
+  decodeIncarnations,
+  decodePeerIncarnations,
+  encodeIncarnations,
+  Incarnations,
 } from "../../../src/core/failure-detector/incarnations.ts";
 import type { IncarnationMessage, Message } from "../../../src/core/messages.ts";
 import type { RingView } from "../../../src/core/ring/ring.ts";
@@ -27,7 +27,7 @@ interface House {
 }
 
 interface Process {
-  readonly lives: Lives;
+  readonly lives: Incarnations;
   heartbeat: number;
   isFilled: boolean;
   readonly pending: (() => void)[];
@@ -79,7 +79,7 @@ class Town {
     };
     const members = this.houses.map((_, i) => ({ id: i + 1, state: "member" as const }));
     const life: Process = {
-      lives: new Lives({
+      lives: new Incarnations({
         ...stubContext(),
         self: id,
         started,
@@ -87,8 +87,8 @@ class Town {
         liveness: { isLive: (node: NodeId) => this.house(node).life !== undefined } as never,
         ring: () => ({ state: { members } }) as unknown as RingView,
         heartbeat: () => life.heartbeat,
-        isFilled: () => life.isFilled,
-        onForgotten: () => {
+        isRebuilt: () => life.isFilled,
+        onRollback: () => {
           house.forgotten += 1;
           life.isFilled = false;
         },
@@ -129,7 +129,7 @@ class Town {
       this.#mail = this.#mail.filter(({ at }) => at > this.now);
       for (const { from, to, message } of due) {
         const lives = this.house(to).life?.lives;
-        if ("node" in message) lives?.heard(message);
+        if ("node" in message) lives?.onHeartbeat(message);
         else lives?.receive(this.now, from, message as IncarnationMessage);
       }
     }
@@ -163,12 +163,12 @@ test("a node knows itself once a majority of the voters has told it", () => {
   const { life } = town.house(1);
   if (life === undefined) throw new Error("it runs");
   town.run(5_000);
-  expect(life.lives.isTold([1])).toBe(true);
-  expect(life.lives.isTold([1, 2, 3])).toBe(false);
+  expect(life.lives.isCheckedByMajority([1])).toBe(true);
+  expect(life.lives.isCheckedByMajority([1, 2, 3])).toBe(false);
   town.start(2);
   town.run(2_000);
-  expect(life.lives.isTold([1, 2, 3])).toBe(true);
-  expect(life.lives.isTold([1, 3])).toBe(false);
+  expect(life.lives.isCheckedByMajority([1, 2, 3])).toBe(true);
+  expect(life.lives.isCheckedByMajority([1, 3])).toBe(false);
 });
 
 describe("a directory put back from a copy", () => {
@@ -294,14 +294,14 @@ describe("the records", () => {
       { started: 1, heartbeat: 120 },
       { started: 1_700_000_000_000, heartbeat: 2 ** 40 },
     ];
-    const bytes = encodeLives(lives);
-    expect(decodeLives(bytes)).toEqual(lives);
+    const bytes = encodeIncarnations(lives);
+    expect(decodeIncarnations(bytes)).toEqual(lives);
     for (let cut = 0; cut < bytes.length; cut++) {
-      expect(decodeLives(bytes.subarray(0, cut))).toEqual([]);
+      expect(decodeIncarnations(bytes.subarray(0, cut))).toEqual([]);
     }
-    expect(decodeLives(undefined)).toEqual([]);
-    expect(decodeLives(Uint8Array.of(2, 0))).toEqual([]);
-    expect(decodeSeen(Uint8Array.of(1, 255))).toEqual(new Map());
+    expect(decodeIncarnations(undefined)).toEqual([]);
+    expect(decodeIncarnations(Uint8Array.of(2, 0))).toEqual([]);
+    expect(decodePeerIncarnations(Uint8Array.of(1, 255))).toEqual(new Map());
   });
 
   test("do not grow with the number of starts", () => {

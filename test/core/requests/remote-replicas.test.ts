@@ -3,7 +3,7 @@
  * centre, the slow comparison across, and what a node must have met before it is believed.
  */
 import { describe, expect, test } from "vitest";
-import { Rotation } from "../../../src/core/anti-entropy/schedule.ts";
+import { ExchangeSchedule } from "../../../src/core/anti-entropy/schedule.ts";
 import {
   hintRecipientsOf,
   localPeerReplicasOf,
@@ -191,10 +191,10 @@ describe("comparing in turn", () => {
   /** The pairs that a node takes in so long, by its peers. */
   function taken(self: number, ms: number, more: Partial<typeof pace> = {}): Map<number, number> {
     const ring = new Ring(stateOf([row, [2, 3, 1, 5, 6, 4], row, [3, 1, 2, 6, 4, 5]]), self);
-    const rotation = new Rotation();
+    const rotation = new ExchangeSchedule();
     const counts = new Map<number, number>();
     for (let now = 0; now <= ms; now += 10) {
-      for (const { peer } of rotation.take(now, ring, { ...pace, ...more })) {
+      for (const { peer } of rotation.takeDue(now, ring, { ...pace, ...more })) {
         counts.set(peer, (counts.get(peer) ?? 0) + 1);
       }
     }
@@ -214,11 +214,11 @@ describe("comparing in turn", () => {
     const ringWith = (owner: number): Ring =>
       new Ring(stateOf(Array.from({ length: 64 }, () => [owner, 2])), 1);
     const [nothing, something] = [ringWith(3), ringWith(1)];
-    const rotation = new Rotation();
+    const rotation = new ExchangeSchedule();
     const taken = (from: number, ring: Ring): number => {
       let count = 0;
       for (let now = from; now < from + 3_000; now += 10) {
-        count += rotation.take(now, ring, pace).length;
+        count += rotation.takeDue(now, ring, pace).length;
       }
       return count;
     };

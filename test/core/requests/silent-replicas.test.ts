@@ -64,8 +64,8 @@ describe("to a node that waits for it", () => {
 
   function waiting(): Liveness {
     const liveness = new Liveness(self);
-    liveness.expect([other], 0);
-    liveness.heard(other, 1_000);
+    liveness.registerPeers([other], 0);
+    liveness.onMessage(other, 1_000);
     return liveness;
   }
 
@@ -74,7 +74,7 @@ describe("to a node that waits for it", () => {
     expect(liveness.recordSlowRequest(other, 1_010)).toBe(true);
     expect(liveness.latencyMs(other)).toBe(1_000);
     expect(liveness.isLive(other)).toBe(true);
-    liveness.heard(other, 1_100);
+    liveness.onMessage(other, 1_100);
     expect(liveness.latencyMs(other)).toBe(1);
   });
 
@@ -88,7 +88,7 @@ describe("to a node that waits for it", () => {
     for (const change of ["linkChanged", "forgive"] as const) {
       const liveness = waiting();
       liveness.recordSlowRequest(other, 1_010);
-      if (change === "forgive") liveness.forgive(2_000);
+      if (change === "forgive") liveness.resetSilence(2_000);
       else liveness.linkChanged(other, true, 2_000);
       expect(liveness.latencyMs(other)).toBe(1);
     }
@@ -100,38 +100,38 @@ describe("to a node that waits for it", () => {
 
   test("it counts as slower than all that have what they should, and faster than the mute", () => {
     const liveness = waiting();
-    expect(liveness.fills(other, 7, () => 8)).toBe(true);
-    expect(liveness.fills(other, 1, () => 8)).toBe(false);
-    expect(liveness.filling()).toEqual([other]);
+    expect(liveness.updateRebuilding(other, 7, () => 8)).toBe(true);
+    expect(liveness.updateRebuilding(other, 1, () => 8)).toBe(false);
+    expect(liveness.rebuildingNodes()).toEqual([other]);
     const fillingMs = liveness.latencyMs(other);
     expect(fillingMs).toBeGreaterThan(100);
     liveness.recordSlowRequest(other, 1_010);
     expect(liveness.latencyMs(other)).toBeGreaterThan(fillingMs);
-    liveness.heard(other, 1_100);
-    expect(liveness.fills(other, 0, () => 8)).toBe(true);
+    liveness.onMessage(other, 1_100);
+    expect(liveness.updateRebuilding(other, 0, () => 8)).toBe(true);
     expect(liveness.latencyMs(other)).toBe(1);
   });
 
   test("it serves as before once it has nearly all", () => {
     const liveness = waiting();
-    liveness.fills(other, 16, () => 16);
-    expect(liveness.fills(other, 2, () => 16)).toBe(false);
-    expect(liveness.fills(other, 1, () => 16)).toBe(true);
-    expect(liveness.filling()).toEqual([]);
+    liveness.updateRebuilding(other, 16, () => 16);
+    expect(liveness.updateRebuilding(other, 2, () => 16)).toBe(false);
+    expect(liveness.updateRebuilding(other, 1, () => 16)).toBe(true);
+    expect(liveness.rebuildingNodes()).toEqual([]);
   });
 
   test("who takes over less than half of what it holds serves as before", () => {
     const liveness = waiting();
-    expect(liveness.fills(other, 4, () => 8)).toBe(false);
-    expect(liveness.filling()).toEqual([]);
+    expect(liveness.updateRebuilding(other, 4, () => 8)).toBe(false);
+    expect(liveness.rebuildingNodes()).toEqual([]);
     expect(liveness.latencyMs(other)).toBe(1);
   });
 
   test("what is said of a stranger makes it no peer", () => {
     const liveness = waiting();
-    expect(liveness.fills(9, 1, () => 1)).toBe(true);
+    expect(liveness.updateRebuilding(9, 1, () => 1)).toBe(true);
     expect(liveness.suspects()).toEqual([]);
-    liveness.expect([9], 2_000);
+    liveness.registerPeers([9], 2_000);
     expect(liveness.isLive(9)).toBe(true);
   });
 });

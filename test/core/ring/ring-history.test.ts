@@ -3,7 +3,7 @@
  * sound, nothing moves that need not, and data is lost only with the last node that has all of it.
  */
 import { expect, test } from "vitest";
-import { goalOf, planOf } from "../../../src/core/admin/plan.ts";
+import { buildPlan, targetOwners } from "../../../src/core/admin/plan.ts";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../../../src/core/ring/check-ring.ts";
@@ -62,7 +62,7 @@ class History {
     for (const [partition, full] of this.full.entries()) {
       const owners = this.state.owners[partition]!;
       const source = owners.some((node) => full.has(node));
-      const holders = [...owners, ...(goalOf(this.state)[partition] ?? [])];
+      const holders = [...owners, ...(targetOwners(this.state)[partition] ?? [])];
       for (const node of holders) if (source && this.random() < 0.6) full.add(node);
     }
   }
@@ -123,7 +123,7 @@ class History {
       const before = this.state.owners[partition]!.filter((node) => full.has(node));
       for (const node of full) if (gone.has(node)) full.delete(node);
       const owners = next.owners[partition]!;
-      const holders = [...owners, ...(goalOf(next)[partition] ?? [])];
+      const holders = [...owners, ...(targetOwners(next)[partition] ?? [])];
       for (const node of full) if (!holders.includes(node)) full.delete(node);
       if (owners.some((node) => full.has(node))) continue;
       // Nobody has it any more: then everybody who had it was struck out by this very change.
@@ -183,7 +183,7 @@ class History {
 function expectLeastMoves({ state, step }: History): void {
   const wish = { bytesOf: () => 1, isLive: () => true, filling: 0, state };
   for (const { id } of state.members.filter((one) => one.state === "member")) {
-    const plan = planOf({ ...wish, changes: [{ kind: "leave", node: id }] });
+    const plan = buildPlan({ ...wish, changes: [{ kind: "leave", node: id }] });
     if ("kind" in plan) continue;
     const swaps = plan.copies - plan.copiesMin;
     expect(swaps, `seed ${seed}, step ${step}, leave of ${id}`).toBeLessThanOrEqual(3);

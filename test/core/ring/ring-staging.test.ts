@@ -1,6 +1,6 @@
 /** Changes that wait, that are made together, taken back, or put one node in another's place. */
 import { describe, expect, test } from "vitest";
-import { planIdOf, planOf } from "../../../src/core/admin/plan.ts";
+import { buildPlan, planIdOf } from "../../../src/core/admin/plan.ts";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import { checkRing, checkSuccessor } from "../../../src/core/ring/check-ring.ts";
 import {
@@ -249,7 +249,7 @@ describe("a plan", () => {
 
   test("tells moves, copies, bytes and balance of what it would do", () => {
     const state = must(stageJoin(ringOf([1, 2, 3].map((id) => memberOf(id))), candidateOf(9)));
-    const plan = planOf({ ...input, state, changes: state.staged });
+    const plan = buildPlan({ ...input, state, changes: state.staged });
     if ("kind" in plan) throw new Error(plan.message);
     expect(plan).toMatchObject({ copies: 6, copiesMin: 6, bytes: 6_000, epoch: state.epoch });
     expect(plan.moves).toHaveLength(6);
@@ -263,7 +263,12 @@ describe("a plan", () => {
       [4, 0, 6],
     ]);
     expect(plan.warnings).toEqual([]);
-    const unknown = planOf({ ...input, state, changes: state.staged, bytesOf: () => undefined });
+    const unknown = buildPlan({
+      ...input,
+      state,
+      changes: state.staged,
+      replicaBytes: () => undefined,
+    });
     expect(unknown).toMatchObject({ bytes: null });
   });
 
@@ -285,7 +290,12 @@ describe("a plan", () => {
       8,
       1,
     );
-    const plan = planOf({ ...input, filling: 3, state, changes: [{ kind: "remove", node: 1 }] });
+    const plan = buildPlan({
+      ...input,
+      rebuildingReplicas: 3,
+      state,
+      changes: [{ kind: "remove", node: 1 }],
+    });
     if ("kind" in plan) throw new Error(plan.message);
     const said = plan.warnings.join("; ");
     expect(said).toMatch(/4 partitions lose every copy/);
