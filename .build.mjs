@@ -1,8 +1,8 @@
 /**
- * `npm run build` without the declarations, which are tsc's: makes of the sources what runs. It is
- * one graph in few files, because Node takes longer to find and read three hundred modules than to
- * run them. Packages stay imports. Every file stands one folder below dist/, so that
- * `new URL("../bin/kvctl.js", import.meta.url)` means the same in each.
+ * Bundles the sources into dist/; tsc writes the declarations. Node takes longer to resolve and
+ * read 300 modules than to run them, so the output is a few shared chunks. Dependencies stay
+ * external. Every output file is one folder below dist/, so `new URL("../bin/kvctl.js",
+ * import.meta.url)` resolves to the same path from each.
  */
 import { existsSync, readdirSync, rmSync } from "node:fs";
 import { basename, join, relative } from "node:path";
@@ -10,7 +10,7 @@ import { build } from "rolldown";
 
 const root = import.meta.dirname;
 
-/** What is started or imported by its name; what is deeper stands in the folder at the top. */
+/** Modules that are spawned or imported by path. */
 const entries = [
   ...["bin/kvctl", "bin/demo/writer"],
   ...["src/index", "native-free-engine/index", "native-free-engine/level"],
@@ -21,8 +21,8 @@ const entries = [
 ];
 
 /**
- * Files that are loaded as a whole: these sources with all that they import, less what is in a file
- * further up. Whatever is left is divided by who uses it.
+ * Each chunk holds the matching sources and their imports, except modules in an earlier chunk. The
+ * bundler splits the remaining modules by importer.
  */
 const wholes = {
   // The only library code that kvctl loads at startup.
@@ -41,10 +41,10 @@ const { output } = await build({
   cwd: root,
   input: Object.fromEntries(entries.map((path) => [placeOf(path), `${path}.ts`])),
   platform: "node",
-  // Packages, but for the one that stands in for syntax which Node 20 lacks.
+  // All packages are external, except the runtime helpers for syntax that Node 20 lacks.
   external: /^(?!@oxc-project\/)[@a-z]/,
   transform: { target: "es2023" },
-  // A limit keeps its name in what runs, and each source the line above it that tells its path.
+  // Keeps constant names and source path comments in the output.
   optimization: { inlineConst: false },
   output: {
     dir: "dist",
@@ -67,12 +67,12 @@ for (const { fileName, moduleIds = [] } of output) {
   }
 }
 
-// What an earlier build left behind would be published with this one.
+// Delete stale output, which would otherwise be published.
 const written = new Set(output.map(({ fileName }) => fileName));
 const dist = join(root, "dist");
 const stale = readdirSync(dist, { recursive: true, encoding: "utf8" }).filter(isStale);
 for (const path of stale) rmSync(join(dist, path));
-// Or tsc would take these declarations for written if their sources came back.
+// Otherwise an incremental tsc would not emit these declarations again if their sources return.
 if (stale.some(isDeclaration)) rmSync(join(dist, "tsconfig.tsbuildinfo"), { force: true });
 
 function isStale(path) {

@@ -1,7 +1,6 @@
 /**
- * What kvctl does with its arguments: turns the table of commands into a commander program, runs
- * the one that was asked for, and says with which exit code to end (exit.ts). Data goes to stdout,
- * messages to stderr; an interrupt ends the process with 130.
+ * Builds the commander program from the command table, runs the requested command and maps errors
+ * to exit codes (lib/exit.ts). SIGINT exits with code 130.
  */
 
 import { createRequire } from "node:module";
@@ -63,7 +62,7 @@ import { describeFailure, exits, usage } from "./lib/exit.ts";
 import { readText } from "./lib/files.ts";
 import { createOutput, type Output, type Streams } from "./lib/output.ts";
 
-/** In the order that help lists them. */
+/** All commands, in the order shown by --help. */
 export const commands: readonly CommandSpec[] = [
   getCommand,
   putCommand,
@@ -105,7 +104,7 @@ export const commands: readonly CommandSpec[] = [
 
 type Request = Omit<Invocation, "onInterrupt">;
 
-// Required, since Node searches all of an imported CommonJS file for what it exports: 6 ms.
+// require() saves 6 ms, because import scans a whole CommonJS file to detect its exports.
 const { Command, CommanderError, Option } = createRequire(import.meta.url)(
   "commander",
 ) as typeof Commander;
@@ -113,7 +112,7 @@ const { Command, CommanderError, Option } = createRequire(import.meta.url)(
 /** Resolves with the exit code. */
 export async function runProgram(argv: readonly string[], streams: Streams): Promise<number> {
   const line = tokenize(argv, commands);
-  // Before commander has looked at the options: it may have to print what is wrong with them.
+  // Detect --json before commander runs, because parse errors must also be printed as JSON.
   const output = createOutput({ json: hasOption(line, "--json"), streams });
   const end = { code: exits.ok as number };
   try {
@@ -140,16 +139,16 @@ interface ProgramContext {
 function makeProgram(context: ProgramContext): Commander.Command {
   const { output } = context;
   const program = new Command("kvctl")
-    .description("Everwrite on the command line: an embedded database, or a cluster")
+    .description("Command-line tool for Everwrite embedded databases and clusters")
     .usage("(--db DIR | -e HOST:PORT,…) <command> [arguments]")
-    .helpOption("-h, --help", "explain a command, with examples")
+    .helpOption("-h, --help", "show help and examples")
     .addHelpText("after", exitCodesText)
     .showSuggestionAfterError()
     .exitOverride()
     .configureOutput({
       writeOut: (text) => void output.write(text),
       writeErr: (text) => output.note(text.trimEnd()),
-      // With --json even a usage error is JSON, printed where all failures are.
+      // reportFailure prints usage errors, so that they respect --json.
       outputError: () => {},
     });
   for (const [flags, meaning] of globalOptions) {
@@ -185,7 +184,7 @@ function addCommand(
   });
 }
 
-/** What a flag names replaces what the environment names, also of the other kind. */
+/** A flag overrides both environment variables: --db also overrides KVCTL_ENDPOINTS. */
 function placeOf(program: Commander.Command): Pick<Request, "db" | "endpoints"> {
   const { db, endpoints } = program.opts();
   const [ofDb, ofEndpoints] = ["db", "endpoints"].map((name) => program.getOptionValueSource(name));
@@ -194,7 +193,7 @@ function placeOf(program: Commander.Command): Pick<Request, "db" | "endpoints"> 
   return { db, endpoints };
 }
 
-/** A command that reads its own arguments is the first word, or comes right behind -e NODES. */
+/** Matches a `parsesOwnArguments` command as the first argument, or directly after -e NODES. */
 function readerIn(
   argv: readonly string[],
 ): ({ readonly spec: CommandSpec } & Omit<Request, "output">) | undefined {
@@ -214,7 +213,7 @@ async function run(spec: CommandSpec, request: Request): Promise<number> {
     },
   };
   rejectInvalidUtf8(invocation);
-  // The engine is made to be killed at any moment, so most commands need no farewell.
+  // The engine is crash-safe, so most commands can exit without cleanup.
   const interrupt = (): void => {
     if (stop === undefined) process.exit(exits.interrupted);
     stop();
@@ -229,9 +228,9 @@ async function run(spec: CommandSpec, request: Request): Promise<number> {
 }
 
 async function finishFailed(error: unknown, output: Output): Promise<number> {
-  // Help was asked for, and is printed by now.
+  // Commander throws after printing the help for --help.
   if (error instanceof CommanderError && error.exitCode === 0) return exits.ok;
-  // No command: help was printed to stderr instead.
+  // No command was given, and commander has printed the help to stderr.
   if (error instanceof CommanderError && error.code === "commander.help") return exits.usage;
   const failure = describeFailure(fromCommander(error), await exitCodesOf(error));
   output.fail(failure);
@@ -239,7 +238,7 @@ async function finishFailed(error: unknown, output: Output): Promise<number> {
   return failure.exit;
 }
 
-/** The registry that knows the error's code; loaded only when something failed. */
+/** Returns the code registry for the error's type. The engine is loaded only if needed. */
 async function exitCodesOf(error: unknown): Promise<Readonly<Record<string, { exit: number }>>> {
   const name = error instanceof Error ? error.name : "";
   if (name === "EngineError") return (await import("../native-free-engine/index.ts")).engineCodes;
@@ -247,7 +246,7 @@ async function exitCodesOf(error: unknown): Promise<Readonly<Record<string, { ex
   return {};
 }
 
-/** "error: unknown option '--lmit'" and the like are mistakes in usage. */
+/** Converts commander's parse errors to USAGE errors. */
 function fromCommander(error: unknown): unknown {
   if (!(error instanceof CommanderError)) return error;
   const said = error.message.replace(/^error: /, "").replace(/\n\(Did (.*)\)$/s, "; did $1");

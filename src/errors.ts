@@ -1,10 +1,10 @@
 /**
- * Everything that can go wrong in the cluster, by code. The registry below is the one source of
- * `err.code`, of kvctl's exit code and of what a caller may assume about its write. Nodes send the
- * code and the message; clients get both back as a ClusterError. The engine is not loaded here.
+ * The registry of cluster error codes. It defines each `err.code`, kvctl's exit code for it, and
+ * whether the failed write was applied. Nodes send the code and message, which clients throw as a
+ * ClusterError. This module does not load the engine.
  */
 
-/** Whether the failed operation took effect: a later read may (not) show it. */
+/** Whether a failed operation took effect. After "maybe", a later read may or may not see it. */
 export type Applied = "no" | "maybe" | "yes";
 
 interface Code {
@@ -13,109 +13,137 @@ interface Code {
   readonly meaning: string;
 }
 
-/** What was asked cannot be done as it was asked. Nothing was sent to any replica. */
+/** Invalid or conflicting requests, rejected before replication. */
 const requests = {
-  KEY_EMPTY: { exit: 2, applied: "no", meaning: "a key of no bytes" },
-  KEY_TOO_LARGE: { exit: 2, applied: "no", meaning: "a key longer than keyBytesMax" },
-  KEY_ENCODING: { exit: 2, applied: "no", meaning: "text that has no UTF-8 form" },
-  INVALID_ARGUMENT: { exit: 2, applied: "no", meaning: "an argument of the wrong type or form" },
-  VALUE_TOO_LARGE: { exit: 2, applied: "no", meaning: "a value longer than valueBytesMax" },
-  QUORUM_INVALID: { exit: 2, applied: "no", meaning: "r or w that is not from 1 to n" },
-  DEADLINE_INVALID: { exit: 2, applied: "no", meaning: "a time-out outside its bounds" },
-  RANGE_INVALID: { exit: 2, applied: "no", meaning: "a scan that begins where nothing can be" },
-  TTL_INVALID: { exit: 2, applied: "no", meaning: "a time to live outside its bounds" },
-  CONTEXT_INVALID: { exit: 2, applied: "no", meaning: "a context that no node of ours sealed" },
-  CONTEXT_WRONG_KEY: { exit: 2, applied: "no", meaning: "a context of another key" },
-  CONTEXT_WRONG_CLUSTER: { exit: 2, applied: "no", meaning: "a context of another cluster" },
-  CONTEXT_TOO_LARGE: { exit: 2, applied: "no", meaning: "a context beyond contextBytesMax" },
-  TOO_MANY_SIBLINGS: { exit: 4, applied: "no", meaning: "read and resolve before writing more" },
-  NOTHING_STAGED: { exit: 4, applied: "no", meaning: "nothing to commit, or to take back" },
+  KEY_EMPTY: { exit: 2, applied: "no", meaning: "the key is empty" },
+  KEY_TOO_LARGE: { exit: 2, applied: "no", meaning: "the key exceeds keyBytesMax" },
+  KEY_ENCODING: { exit: 2, applied: "no", meaning: "the text cannot be encoded as UTF-8" },
+  INVALID_ARGUMENT: { exit: 2, applied: "no", meaning: "an argument has an invalid type or value" },
+  VALUE_TOO_LARGE: { exit: 2, applied: "no", meaning: "the value exceeds valueBytesMax" },
+  QUORUM_INVALID: { exit: 2, applied: "no", meaning: "r or w is not between 1 and n" },
+  DEADLINE_INVALID: { exit: 2, applied: "no", meaning: "the timeout is out of range" },
+  RANGE_INVALID: { exit: 2, applied: "no", meaning: "the scan start is out of range" },
+  TTL_INVALID: { exit: 2, applied: "no", meaning: "the TTL or expiry time is out of range" },
+  CONTEXT_INVALID: {
+    exit: 2,
+    applied: "no",
+    meaning: "the causal context is malformed or its signature does not match",
+  },
+  CONTEXT_WRONG_KEY: { exit: 2, applied: "no", meaning: "the context is for a different key" },
+  CONTEXT_WRONG_CLUSTER: { exit: 2, applied: "no", meaning: "the context is from another cluster" },
+  CONTEXT_TOO_LARGE: { exit: 2, applied: "no", meaning: "the context exceeds contextBytesMax" },
+  TOO_MANY_SIBLINGS: { exit: 4, applied: "no", meaning: "the write exceeds the sibling limit" },
+  NOTHING_STAGED: { exit: 4, applied: "no", meaning: "no membership change to commit or abort" },
   PLAN_CHANGED: {
     exit: 4,
     applied: "no",
-    meaning: "what was planned is not what would be done now",
+    meaning: "the membership plan changed after it was reviewed",
   },
   MAJORITY_LIVE: {
     exit: 4,
     applied: "no",
-    meaning: "enough members are live to agree without force",
+    meaning: "ring force was refused because a majority of members is live",
   },
-  CONFLICT: { exit: 4, applied: "no", meaning: "several values where one was asked for" },
-  BUCKET_EXISTS: { exit: 4, applied: "no", meaning: "a bucket of that name, but another one" },
-  BUCKET_UNKNOWN: { exit: 3, applied: "no", meaning: "a bucket that was not created" },
-  CHECKPOINT_EXISTS: { exit: 4, applied: "no", meaning: "a checkpoint of that name" },
+  CONFLICT: { exit: 4, applied: "no", meaning: "the key has unresolved siblings" },
+  BUCKET_EXISTS: { exit: 4, applied: "no", meaning: "the bucket exists with different settings" },
+  BUCKET_UNKNOWN: { exit: 3, applied: "no", meaning: "the bucket has not been created" },
+  CHECKPOINT_EXISTS: { exit: 4, applied: "no", meaning: "the checkpoint name is already in use" },
 } as const satisfies Record<string, Code>;
 
-/** The cluster could not do it now, or cannot tell whether it did. */
+/** The cluster is unavailable, or the outcome of the request is unknown. */
 const conditions = {
-  QUORUM_UNAVAILABLE: { exit: 6, applied: "no", meaning: "too few replicas can be reached" },
-  SESSION_NOT_SATISFIED: { exit: 6, applied: "no", meaning: "replicas are older than the session" },
-  OVERLOADED: { exit: 6, applied: "no", meaning: "too much at a time; try again a little later" },
+  QUORUM_UNAVAILABLE: { exit: 6, applied: "no", meaning: "too few replicas are reachable" },
+  SESSION_NOT_SATISFIED: {
+    exit: 6,
+    applied: "no",
+    meaning: "the reachable replicas lack writes that the session has seen",
+  },
+  OVERLOADED: { exit: 6, applied: "no", meaning: "too many concurrent requests" },
   NOT_READY: { exit: 6, applied: "no", meaning: "the node is starting, or not yet a member" },
-  HINTS_FULL: { exit: 6, applied: "no", meaning: "no room to keep writes for an absent owner" },
+  HINTS_FULL: { exit: 6, applied: "no", meaning: "no space for hints for an unreachable owner" },
   DISK_FULL: { exit: 6, applied: "no", meaning: "too little free space to accept writes safely" },
   WRITE_TIMEOUT: { exit: 7, applied: "maybe", meaning: "too few replicas acknowledged in time" },
   READ_TIMEOUT: { exit: 7, applied: "no", meaning: "too few replicas answered in time" },
-  CONNECTION_LOST: { exit: 7, applied: "maybe", meaning: "the node went away without an answer" },
+  CONNECTION_LOST: { exit: 7, applied: "maybe", meaning: "the connection closed before the reply" },
   NO_ENDPOINT: { exit: 5, applied: "no", meaning: "no node could be reached" },
   CLOSED: { exit: 1, applied: "no", meaning: "the client or node was closed" },
-  ABORTED: { exit: 130, applied: "maybe", meaning: "the caller gave up waiting" },
+  ABORTED: { exit: 130, applied: "maybe", meaning: "the caller aborted the request" },
 } as const satisfies Record<string, Code>;
 
-/** Why two programs do not talk to each other. */
+/** Protocol, authentication and admission failures. */
 const strangers = {
   PROTOCOL_UNSUPPORTED: {
     exit: 2,
     applied: "no",
-    meaning: "the other side speaks another version",
+    meaning: "the remote side does not support the required protocol version",
   },
-  FRAME_INVALID: { exit: 1, applied: "no", meaning: "bytes that are no frame of the protocol" },
-  ORIGIN_REFUSED: { exit: 8, applied: "no", meaning: "web pages may not connect" },
-  TLS_FAILED: { exit: 8, applied: "no", meaning: "one side does not believe the other in TLS" },
-  AUTH_REQUIRED: { exit: 8, applied: "no", meaning: "a node that wants a token or a certificate" },
-  AUTH_FAILED: { exit: 8, applied: "no", meaning: "a token or certificate that does not hold" },
-  FORBIDDEN: { exit: 8, applied: "no", meaning: "more than the role or its prefixes allow" },
-  PEER_AUTH_FAILED: { exit: 8, applied: "no", meaning: "a node that did not prove to be one" },
-  CLUSTER_MISMATCH: { exit: 2, applied: "no", meaning: "a node of another cluster" },
-  NODE_UNKNOWN: { exit: 2, applied: "no", meaning: "a node number that is no member's" },
+  FRAME_INVALID: { exit: 1, applied: "no", meaning: "a protocol frame is malformed" },
+  ORIGIN_REFUSED: { exit: 8, applied: "no", meaning: "connections from web pages are refused" },
+  TLS_FAILED: { exit: 8, applied: "no", meaning: "TLS handshake or certificate check failed" },
+  AUTH_REQUIRED: { exit: 8, applied: "no", meaning: "the node requires a token or certificate" },
+  AUTH_FAILED: {
+    exit: 8,
+    applied: "no",
+    meaning: "the token or certificate is invalid or expired",
+  },
+  FORBIDDEN: { exit: 8, applied: "no", meaning: "the client's role or key prefixes deny access" },
+  PEER_AUTH_FAILED: { exit: 8, applied: "no", meaning: "a peer failed to authenticate" },
+  CLUSTER_MISMATCH: { exit: 2, applied: "no", meaning: "the node belongs to a different cluster" },
+  NODE_UNKNOWN: { exit: 2, applied: "no", meaning: "the node is not a cluster member" },
   NODE_ID_IN_USE: {
     exit: 2,
     applied: "no",
-    meaning: "another live node has this number or address",
+    meaning: "another live node has this ID or address",
   },
-  JOIN_ABORTED: { exit: 2, applied: "no", meaning: "the plan to let this node in was taken back" },
-  CLOCK_SKEW: { exit: 2, applied: "no", meaning: "clocks that differ by more than a minute" },
+  JOIN_ABORTED: { exit: 2, applied: "no", meaning: "this node's join was aborted" },
+  CLOCK_SKEW: { exit: 2, applied: "no", meaning: "node clocks differ by more than a minute" },
 } as const satisfies Record<string, Code>;
 
-/** A node that cannot start. */
+/** Failures to start or restore a node. */
 const starts = {
-  CONFIG_INVALID: { exit: 2, applied: "no", meaning: "settings that are wrong; all are listed" },
-  INSECURE_PERMISSIONS: { exit: 2, applied: "no", meaning: "a secret that others may read" },
-  INSECURE_BIND: { exit: 2, applied: "no", meaning: "an open address without protection" },
-  ADDRESS_UNAVAILABLE: { exit: 2, applied: "no", meaning: "the address cannot be listened on" },
-  DATA_DIR_INVALID: { exit: 2, applied: "no", meaning: "a path that cannot hold a node's data" },
-  DATA_DIR_NOT_EMPTY: { exit: 2, applied: "no", meaning: "a directory that holds something" },
+  CONFIG_INVALID: { exit: 2, applied: "no", meaning: "one or more settings are invalid" },
+  INSECURE_PERMISSIONS: {
+    exit: 2,
+    applied: "no",
+    meaning: "a secret file or data directory is accessible to other users",
+  },
+  INSECURE_BIND: {
+    exit: 2,
+    applied: "no",
+    meaning: "a non-loopback address requires TLS and authentication",
+  },
+  ADDRESS_UNAVAILABLE: { exit: 2, applied: "no", meaning: "cannot listen on the address" },
+  DATA_DIR_INVALID: { exit: 2, applied: "no", meaning: "the path is not a usable data directory" },
+  DATA_DIR_NOT_EMPTY: { exit: 2, applied: "no", meaning: "the target directory is not empty" },
   CHECKPOINT_INVALID: {
     exit: 1,
     applied: "no",
-    meaning: "no checkpoint of a node, or a damaged one",
+    meaning: "the path is not a node checkpoint, or the checkpoint is corrupt",
   },
-  DATA_DIR_LOCKED: { exit: 2, applied: "no", meaning: "another process has the directory" },
-  IDENTITY_MISMATCH: { exit: 2, applied: "no", meaning: "the directory is another node's" },
-  FORMAT_TOO_NEW: { exit: 2, applied: "no", meaning: "written by a newer version of Everwrite" },
-  RESOURCE_EXHAUSTED: { exit: 2, applied: "no", meaning: "a limit of the system is too low" },
-  SEED_UNREACHABLE: { exit: 5, applied: "no", meaning: "none of the nodes to join answered" },
+  DATA_DIR_LOCKED: { exit: 2, applied: "no", meaning: "another process locked the data directory" },
+  IDENTITY_MISMATCH: {
+    exit: 2,
+    applied: "no",
+    meaning: "the data directory belongs to a different node or cluster",
+  },
+  FORMAT_TOO_NEW: {
+    exit: 2,
+    applied: "no",
+    meaning: "the data requires a newer Everwrite version",
+  },
+  RESOURCE_EXHAUSTED: { exit: 2, applied: "no", meaning: "an operating system limit is too low" },
+  SEED_UNREACHABLE: { exit: 5, applied: "no", meaning: "no seed node responded" },
 } as const satisfies Record<string, Code>;
 
-/** A node's own trouble. */
+/** Storage failures and bugs on a node. */
 const troubles = {
-  CORRUPTION: { exit: 1, applied: "no", meaning: "bytes on disk are not what was written" },
-  IO: { exit: 1, applied: "maybe", meaning: "the operating system refused a file operation" },
-  LOG_FAILED: { exit: 1, applied: "maybe", meaning: "a log write failed; the node must restart" },
-  INTERNAL: { exit: 1, applied: "maybe", meaning: "a bug of ours" },
+  CORRUPTION: { exit: 1, applied: "no", meaning: "data on disk is corrupt" },
+  IO: { exit: 1, applied: "maybe", meaning: "a file operation failed" },
+  LOG_FAILED: { exit: 1, applied: "maybe", meaning: "a WAL write failed; the node must restart" },
+  INTERNAL: { exit: 1, applied: "maybe", meaning: "internal error; this is a bug in Everwrite" },
 } as const satisfies Record<string, Code>;
 
-/** Each code: kvctl's exit code, and what is usually true of the operation. */
+/** Maps each error code to kvctl's exit code, the default `applied` value and a description. */
 export const clusterCodes = {
   ...requests,
   ...conditions,
@@ -131,7 +159,10 @@ export interface ClusterErrorOptions {
   readonly applied?: Applied;
 }
 
-/** Every failure of a client, a node or a cluster. */
+/**
+ * An error from a client or node. `code` is stable across releases. `applied` reports whether the
+ * operation took effect, and defaults to the value in `clusterCodes`.
+ */
 export class ClusterError extends Error {
   override readonly name = "ClusterError";
   readonly code: ClusterCode;
@@ -144,7 +175,7 @@ export class ClusterError extends Error {
   }
 }
 
-/** Codes also come from nodes of other versions, so they may be anything. */
+/** Returns true if this release knows `code`. Nodes of other releases may send unknown codes. */
 export function isClusterCode(code: string): code is ClusterCode {
   return Object.hasOwn(clusterCodes, code);
 }

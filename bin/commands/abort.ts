@@ -5,7 +5,7 @@ import { change } from "../lib/membership.ts";
 
 export const abortCommand: CommandSpec = {
   name: "abort",
-  summary: "take back what is staged, and all that has not moved yet",
+  summary: "cancel staged membership changes and unfinished moves",
   options: [flags.yes, flags.timeout],
   examples: ["kvctl -e localhost:7400 abort"],
   run: abort,
@@ -13,10 +13,10 @@ export const abortCommand: CommandSpec = {
 
 function abort(invocation: Invocation): Promise<number> {
   return change(invocation, {
-    question: "take back what is staged, and what has not moved yet?",
+    question: "cancel staged changes and unfinished moves?",
     planned: undefined,
     name: "abort",
     args: () => ({}),
-    done: ({ epoch }) => `taken back, in epoch ${epoch}; partitions that moved stay moved\n`,
+    done: ({ epoch }) => `aborted in epoch ${epoch}; completed moves are not reverted\n`,
   });
 }

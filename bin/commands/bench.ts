@@ -1,6 +1,6 @@
 /**
- * kvctl bench: the benchmark suite, which reads its own arguments. It measures engines in databases
- * that it makes and removes itself, so it takes no --db; with -e it drives a cluster that runs.
+ * bench: runs the benchmark suite, which parses its own arguments. Engine benchmarks use temporary
+ * databases, so --db is rejected. With -e, the suite benchmarks a running cluster.
  */
 
 import { parseArgs } from "node:util";
@@ -10,8 +10,8 @@ import { usage } from "../lib/exit.ts";
 
 export const benchCommand: CommandSpec = {
   name: "bench",
-  summary: "measure the engine beside others, or a cluster (-e); kvctl bench -h lists more",
-  arguments: [["[arguments...]", "which benchmark, and its options"]],
+  summary: "benchmark the engine or a cluster (-e); see kvctl bench -h",
+  arguments: [["[arguments...]", "benchmark name and options"]],
   examples: [
     "kvctl bench engine --n 100000 --rounds 3",
     "kvctl bench engine --peers none --workloads fillrandom,readrandom",
@@ -30,13 +30,16 @@ const credentialFlags = {
   "tls-key": text,
   tls: { type: "boolean" },
 } as const;
-/** Seen here, and left to the benchmark. */
+/** Parsed here and also passed on to the benchmark. */
 const endpointsFlag = { endpoints: { type: "string", short: "e" } } as const;
 
 async function bench(invocation: Invocation): Promise<number> {
   const { db, endpoints, args, output } = invocation;
   if (db !== undefined) {
-    throw usage("bench uses no database of yours", "put bench first, and a place behind --dir");
+    throw usage(
+      "bench does not accept --db; it creates temporary databases",
+      "use kvctl bench … --dir DIR to choose their location",
+    );
   }
   const named = endpoints === undefined ? [] : ["-e", endpoints];
   const { flags, rest } = withoutCredentials([...named, ...(args as readonly string[])]);
@@ -59,7 +62,7 @@ async function bench(invocation: Invocation): Promise<number> {
   return code;
 }
 
-/** What kvctl itself reads of the arguments, and all the others as they were. */
+/** Separates the credential flags from the benchmark's arguments. */
 function withoutCredentials(args: readonly string[]): {
   readonly flags: Readonly<Record<string, unknown>>;
   readonly rest: readonly string[];

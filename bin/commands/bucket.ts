@@ -10,16 +10,16 @@ import { parseDuration } from "../lib/units.ts";
 
 export const bucketCommand: CommandSpec = {
   name: "bucket",
-  summary: "named key spaces: bucket create NAME, bucket set NAME, bucket list",
+  summary: "manage buckets (named key spaces): create NAME, set NAME, list",
   arguments: [
     ["<verb>", "create, set or list"],
-    ["[name]", "the bucket"],
+    ["[name]", "bucket name"],
   ],
   options: [
-    ["--r <n>", "replicas that must answer a read (0: the cluster's)"],
-    ["--w <n>", "replicas that must have a write (0: the cluster's)"],
-    ["--resolver <name>", "makes one value of siblings: siblings (none), lww, union, counter"],
-    ["--ttl <time>", "how long values live that say nothing else: 30s, 7d …, never"],
+    ["--r <n>", "read quorum (0: cluster default)"],
+    ["--w <n>", "write quorum (0: cluster default)"],
+    ["--resolver <name>", "how to merge siblings: siblings (keep all), lww, union, counter"],
+    ["--ttl <time>", "default TTL of values, such as 30s, 7d or never"],
     flags.timeout,
   ],
   examples: [
@@ -41,10 +41,10 @@ async function bucket(invocation: Invocation): Promise<number> {
       return list(invocation);
     case "create":
     case "set":
-      if (name === undefined) throw usage(`which bucket? bucket ${verb} NAME`);
+      if (name === undefined) throw usage(`missing bucket name; use bucket ${verb} NAME`);
       return change(invocation, verb, name);
     default:
-      throw usage(`bucket create, bucket set or bucket list, not bucket ${verb}`);
+      throw usage(`unknown bucket action "${verb}"; use create, set or list`);
   }
 }
 
@@ -55,7 +55,7 @@ async function change(
 ): Promise<number> {
   const properties = propertiesOf(invocation);
   if (verb === "set" && Object.values(properties).every((value) => value === undefined)) {
-    throw usage("what is to change? name --r, --w, --resolver or --ttl");
+    throw usage("bucket set requires --r, --w, --resolver or --ttl");
   }
   const options = { timeoutMs: timeoutOf(invocation) };
   const made = await withClient(invocation, async (client) => {
@@ -78,7 +78,7 @@ function propertiesOf({ options }: Invocation): BucketProperties {
   const { resolver } = options;
   const known = resolvers.find((one) => one === resolver);
   if (resolver !== undefined && known === undefined) {
-    throw usage(`--resolver is one of ${resolvers.join(", ")}, got ${String(resolver)}`);
+    throw usage(`--resolver must be one of ${resolvers.join(", ")}, got ${String(resolver)}`);
   }
   const { ttl } = options;
   const ttlMs = typeof ttl !== "string" ? undefined : ttl === "never" ? 0 : parseDuration(ttl);
@@ -90,16 +90,16 @@ function propertiesOf({ options }: Invocation): BucketProperties {
   };
 }
 
-/** 0 takes the property back. */
+/** 0 resets the quorum to the cluster default. */
 function quorumOf(text: unknown, name: string): number | undefined {
   if (text === undefined) return undefined;
   if (/^\d+$/.test(String(text))) return Number(text);
-  const message = `${name} is 1 to n, or 0 for the cluster's own, got ${JSON.stringify(text)}`;
+  const message = `${name} must be 1 to n, or 0 for the cluster default, got ${JSON.stringify(text)}`;
   throw new CommandError("QUORUM_INVALID", message);
 }
 
 function textOf(buckets: readonly BucketRecord[]): string {
-  if (buckets.length === 0) return "no buckets were created\n";
+  if (buckets.length === 0) return "no buckets have been created\n";
   const own = (quorum: number): string => (quorum === 0 ? "cluster's" : String(quorum));
   const rows = buckets.map(({ name, r, w, resolver, ttlMs }) => [
     name,
@@ -108,10 +108,10 @@ function textOf(buckets: readonly BucketRecord[]): string {
     resolver,
     ttlMs === 0 ? "never" : lifeText(ttlMs),
   ]);
-  return table(["bucket", "r", "w", "resolver", "expires after"], rows);
+  return table(["bucket", "r", "w", "resolver", "ttl"], rows);
 }
 
-/** In the largest unit that says it exactly, as --ttl takes it. */
+/** Formats a TTL in --ttl syntax, using the largest unit that divides it exactly. */
 function lifeText(ms: number): string {
   const units: readonly (readonly [string, number])[] = [
     ["d", 86_400_000],

@@ -1,6 +1,6 @@
 /**
- * cert: certificates for a first cluster with TLS, in three commands. Each writes a certificate and
- * its key into one directory, and says what to type next. Nothing is ever written over.
+ * cert: creates a CA and the node and client certificates for a TLS cluster. Each action writes a
+ * certificate and its key, then prints the next command to run. Files are never overwritten.
  */
 
 import { join } from "node:path";
@@ -13,16 +13,16 @@ import { exists, makePrivateDirectory, readText, removeFile, writeNewFile } from
 
 export const certCommand: CommandSpec = {
   name: "cert",
-  summary: "make certificates: create-ca, create-node HOST,IP…, create-client NAME",
+  summary: "create TLS certificates: create-ca, create-node HOST,IP…, create-client NAME",
   arguments: [
     ["<action>", "create-ca, create-node or create-client"],
-    ["[subject]", "hosts and addresses of a node with commas, or the name of a client"],
+    ["[subject]", "a node's comma-separated host names and IP addresses, or a client name"],
   ],
   options: [
-    ["--dir <dir>", "where they are kept; made by create-ca (default certs)"],
-    ["--days <n>", "valid for so long (default 3650 of the authority, 825 of others)"],
-    ["--role <role>", "what a client may: read (default), write or admin"],
-    ["--name <name>", "what a node's files are called (default node)"],
+    ["--dir <dir>", "certificate directory, created by create-ca (default certs)"],
+    ["--days <n>", "validity in days (default 3650 for the CA, otherwise 825)"],
+    ["--role <role>", "client role: read (default), write or admin"],
+    ["--name <name>", "base name of the node's certificate and key files (default node)"],
   ],
   examples: [
     "kvctl cert create-ca --dir certs",
@@ -43,7 +43,7 @@ async function cert(invocation: Invocation): Promise<number> {
   if (action === "create-node") return createNode(invocation);
   if (action === "create-client") return createClient(invocation);
   throw usage(
-    `cert does not know ${JSON.stringify(action)}`,
+    `unknown cert action ${JSON.stringify(action)}`,
     "kvctl cert create-ca, create-node HOST,IP or create-client NAME",
   );
 }
@@ -60,8 +60,8 @@ async function createCa(invocation: Invocation): Promise<number> {
   const pair = createAuthority(validFor(days));
   await write(files, pair);
   return told(invocation, { files, pair }, [
-    `Keep ${files.key} offline: who has it makes nodes and clients of this cluster.`,
-    "next: a certificate for the nodes, with all names and addresses they are dialled by",
+    `Keep ${files.key} offline: it can issue node and client certificates for this cluster.`,
+    "next: create a node certificate with every host name and IP address of the nodes",
     `  kvctl cert create-node localhost,127.0.0.1 --dir ${directory}`,
   ]);
 }
@@ -70,7 +70,7 @@ async function createNode(invocation: Invocation): Promise<number> {
   refuseOptions(invocation, ["role"]);
   const [, list] = invocation.args;
   if (list === undefined) {
-    throw usage("which hosts?", "kvctl cert create-node node1.example.com,10.0.0.1");
+    throw usage("missing host names", "kvctl cert create-node node1.example.com,10.0.0.1");
   }
   const { checkName, parseHosts } = await import("../lib/certificates/authority.ts");
   const hosts = parseHosts(list);
@@ -80,7 +80,7 @@ async function createNode(invocation: Invocation): Promise<number> {
   const { files, pair } = await issueInto(invocation, name, { kind: "node", name, hosts });
   const tls = flagsOf(directory, files);
   return told(invocation, { files, pair }, [
-    "next: a certificate for whoever uses the cluster, then the nodes",
+    "next: create a client certificate, then start the nodes",
     `  kvctl cert create-client NAME --role admin --dir ${directory}`,
     `  kvctl serve --data n1 --listen ${hosts[0]}:7400 ${tls}`,
     `  kvctl serve --data n2 --listen ${hosts[0]}:7401 --join ${hosts[0]}:7400 ${tls}`,
@@ -90,7 +90,8 @@ async function createNode(invocation: Invocation): Promise<number> {
 async function createClient(invocation: Invocation): Promise<number> {
   refuseOptions(invocation, ["name"]);
   const [, given] = invocation.args;
-  if (given === undefined) throw usage("which name?", "kvctl cert create-client NAME --role read");
+  if (given === undefined)
+    throw usage("missing client name", "kvctl cert create-client NAME --role read");
   const { checkName } = await import("../lib/certificates/authority.ts");
   const name = checkName(given);
   const role = roleOf(invocation);
@@ -99,7 +100,7 @@ async function createClient(invocation: Invocation): Promise<number> {
   const { files, pair } = await issueInto(invocation, stem, { kind: "client", name, role });
   const tls = flagsOf(directory, files);
   return told(invocation, { files, pair }, [
-    `${name} may ${meanings[role]}. next:`,
+    `client ${name} has ${meanings[role]} access. next:`,
     `  kvctl -e HOST:7400 ${tls} ${role === "read" ? "get greeting" : "put greeting hello"}`,
   ]);
 }
@@ -107,7 +108,7 @@ async function createClient(invocation: Invocation): Promise<number> {
 const meanings: Readonly<Record<Role, string>> = {
   read: "read",
   write: "read and write",
-  admin: "read, write and administer",
+  admin: "read, write and admin",
 };
 
 function flagsOf(directory: string, { certificate, key }: Pair): string {
@@ -120,8 +121,8 @@ async function issueInto(invocation: Invocation, stem: string, holder: Holder) {
   const files = filesOf(directory, stem);
   const authority = filesOf(directory, "ca");
   if (!exists(authority.certificate) || !exists(authority.key)) {
-    throw new CommandError("FILE", `there is no authority in ${directory}: ca.crt and ca.key`, {
-      hint: `kvctl cert create-ca --dir ${directory} makes one`,
+    throw new CommandError("FILE", `no CA in ${directory}: ca.crt or ca.key is missing`, {
+      hint: `create one with kvctl cert create-ca --dir ${directory}`,
     });
   }
   await refuseExisting(files);
@@ -145,11 +146,11 @@ function filesOf(directory: string, stem: string): Pair {
 async function refuseExisting({ certificate, key }: Pair): Promise<void> {
   const there = [certificate, key].find(exists);
   if (there !== undefined) {
-    throw new CommandError("FILE_EXISTS", `${there} is there already, and is never written over`);
+    throw new CommandError("FILE_EXISTS", `${there} already exists and will not be overwritten`);
   }
 }
 
-/** A certificate without its key would be of no use, and in the way of the next attempt. */
+/** Writes both files or neither, because a leftover file would block a retry. */
 async function write(files: Pair, pair: Pair): Promise<void> {
   await writeNewFile(files.key, pair.key, { mode: 0o600 });
   try {
@@ -194,17 +195,17 @@ function daysOf({ options }: Invocation, otherwise: number): number {
   if (days === undefined) return otherwise;
   const count = /^\d+$/.test(String(days)) ? Number(days) : 0;
   if (count >= 1 && count <= daysMax) return count;
-  throw usage(`--days is a whole number from 1 to ${daysMax}, got ${JSON.stringify(days)}`);
+  throw usage(`--days must be an integer from 1 to ${daysMax}, got ${JSON.stringify(days)}`);
 }
 
 function roleOf({ options }: Invocation): Role {
   const { role = "read" } = options;
   const known = roles.find((name) => name === role);
   if (known !== undefined) return known;
-  throw usage(`--role is read, write or admin, got ${JSON.stringify(role)}`);
+  throw usage(`--role must be read, write or admin, got ${JSON.stringify(role)}`);
 }
 
 function refuseOptions({ options }: Invocation, names: readonly string[]): void {
   const misplaced = names.find((name) => options[name] !== undefined);
-  if (misplaced !== undefined) throw usage(`--${misplaced} means nothing here`);
+  if (misplaced !== undefined) throw usage(`--${misplaced} does not apply to this cert action`);
 }

@@ -10,9 +10,9 @@ import { count, plural, size } from "../lib/units.ts";
 
 export const checkpointCommand: CommandSpec = {
   name: "checkpoint",
-  summary: "make a consistent copy, with tables linked; of a cluster: one of each node",
-  arguments: [["<directory>", "the new directory, on the same file system; -e: a name"]],
-  options: [["--node <id>", "-e: of this node alone"], flags.timeout],
+  summary: "create a consistent backup of a database, or of each node, using hard links",
+  arguments: [["<directory>", "new directory on the same file system; -e: checkpoint name"]],
+  options: [["--node <id>", "-e: checkpoint only this node"], flags.timeout],
   examples: [
     "kvctl --db data checkpoint backup",
     "kvctl -e localhost:7400 checkpoint monday",
@@ -21,7 +21,7 @@ export const checkpointCommand: CommandSpec = {
   run: checkpoint,
 };
 
-/** The logs of all that is in memory are written out, which may take long on a slow disk. */
+/** A checkpoint writes out the WAL of every memtable, which can be slow. */
 const patienceMs = 60_000;
 
 interface Made {
@@ -34,9 +34,10 @@ async function checkpoint(invocation: Invocation): Promise<number> {
   if (isForCluster(invocation)) return checkpointCluster(invocation);
   const { args, output } = invocation;
   const directory = args[0] ?? "";
-  if (directory === "") throw usage("which directory?", "name one that is not there yet");
+  if (directory === "")
+    throw usage("missing checkpoint directory", "use a path that does not exist");
   await withDatabase(invocation, "write", (engine) => engine.checkpoint(directory));
-  await output.result({ checkpoint: directory }, `copied to ${directory}\n`);
+  await output.result({ checkpoint: directory }, `created checkpoint ${directory}\n`);
   return exits.ok;
 }
 
@@ -49,7 +50,7 @@ async function checkpointCluster(invocation: Invocation): Promise<number> {
     client.admin("checkpoint", { name, node }, { timeoutMs }),
   )) as Made;
   const [first] = made.missing;
-  // Nothing was made: what went wrong is the answer.
+  // If every node failed, report the first error instead of a partial result.
   if (made.nodes.length === 0 && first !== undefined) {
     const exit = isClusterCode(first.code) ? clusterCodes[first.code].exit : exits.failure;
     throw new CommandError(first.code, first.message, { exit });
@@ -61,7 +62,7 @@ async function checkpointCluster(invocation: Invocation): Promise<number> {
 function nodeOf(text: unknown): number | undefined {
   if (text === undefined) return undefined;
   if (/^[1-9]\d{0,8}$/.test(String(text))) return Number(text);
-  const message = `--node is the number of a node, got ${JSON.stringify(text)}`;
+  const message = `--node must be a node ID, got ${JSON.stringify(text)}`;
   throw new CommandError("NODE_UNKNOWN", message, { exit: exits.usage });
 }
 
@@ -73,8 +74,8 @@ function textOf({ nodes, missing }: Made): string {
     path,
   ]);
   const lines = missing.map(({ node, code, message }) => {
-    return `! node ${node} has none: ${message} (${code})\n`;
+    return `! checkpoint failed on node ${node}: ${message} (${code})\n`;
   });
-  const done = `${plural(nodes.length, "checkpoint")} made\n`;
-  return `${table(["node", "keys", "bytes", "path on its machine"], rows)}${lines.join("")}${done}`;
+  const done = `${plural(nodes.length, "checkpoint")} created\n`;
+  return `${table(["node", "keys", "bytes", "path on node"], rows)}${lines.join("")}${done}`;
 }

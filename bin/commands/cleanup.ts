@@ -7,7 +7,7 @@ import { count } from "../lib/units.ts";
 
 export const cleanupCommand: CommandSpec = {
   name: "cleanup",
-  summary: "what is left of deleted keys and of causal pasts, and how far its removal is",
+  summary: "show the progress of tombstone garbage collection",
   options: [flags.timeout],
   examples: ["kvctl -e localhost:7400 cleanup"],
   run: (invocation) => printAdminReply(invocation, "cleanup", cleanupText),
@@ -33,6 +33,6 @@ function cleanupText(found: Cleanup): string {
     count(running),
     lastFailure === "" ? "-" : lastFailure,
   ]);
-  const heads = ["node", "to clean", "tombstones", "rounds led", "running", "last failure"];
+  const heads = ["node", "keys awaiting GC", "tombstones", "rounds led", "running", "last failure"];
   return table(heads, rows);
 }

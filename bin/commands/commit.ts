@@ -5,8 +5,8 @@ import { change, movingText } from "../lib/membership.ts";
 
 export const commitCommand: CommandSpec = {
   name: "commit",
-  summary: "do what is staged, all of it in one epoch",
-  options: [["--plan <id>", "only if the plan is still this one"], flags.yes, flags.timeout],
+  summary: "apply all staged membership changes in one epoch",
+  options: [["--plan <id>", "fail unless the current plan has this ID"], flags.yes, flags.timeout],
   examples: ["kvctl -e localhost:7400 commit --plan 3f2a9c1b"],
   run: commit,
 };
@@ -17,7 +17,7 @@ function commit(invocation: Invocation): Promise<number> {
     question: "commit this plan?",
     planned: {},
     name: "commit",
-    // What others have staged since is not committed unseen.
+    // The plan ID makes the commit fail if more changes were staged after the preview.
     args: (shown) => ({ plan: options["plan"] ?? shown?.id }),
     done: (changed, copies) => movingText("committed", changed, copies),
   });

@@ -8,7 +8,7 @@ import { size } from "../lib/units.ts";
 
 export const compactCommand: CommandSpec = {
   name: "compact",
-  summary: "merge tables down, which frees what deleted entries held",
+  summary: "compact SSTables to reclaim the space of deleted entries",
   options: [...flags.range, ...flags.encodings],
   examples: ["kvctl --db data compact", "kvctl --db data compact --prefix log:"],
   run: compact,

@@ -9,7 +9,7 @@ import { exits } from "../lib/exit.ts";
 
 export const delCommand: CommandSpec = {
   name: "del",
-  summary: "delete a key; an absent one is fine",
+  summary: "delete a key; succeeds even if the key does not exist",
   arguments: [["<key>", "the key"]],
   options: [
     flags.sync,

@@ -1,16 +1,16 @@
-/** demo: the cluster's story, with --embedded that of the engine, with --cart that of a cart. */
+/** demo: runs the cluster, embedded (--embedded) or shopping cart (--cart) demo. */
 
 import type { CommandSpec, Invocation } from "../lib/command.ts";
 
 export const demoCommand: CommandSpec = {
   name: "demo",
-  summary: "a cluster of three processes loses one, goes on, and agrees again",
+  summary: "start a local cluster, kill a node under load and verify the recovery",
   options: [
-    ["--nodes <n>", "how many nodes (default 3)"],
-    ["--records <n>", "how many records to import (default 171,075)"],
-    ["--keep", "leave the directories of the nodes where they are"],
-    ["--cart", "show what siblings are for: a shopping cart on two devices"],
-    ["--embedded", "show the embedded database instead: load, kill, compare"],
+    ["--nodes <n>", "number of nodes (default 3)"],
+    ["--records <n>", "number of records to import (default 171,075)"],
+    ["--keep", "keep the data directories after the demo"],
+    ["--cart", "run the sibling demo: two devices edit one shopping cart"],
+    ["--embedded", "run the embedded database demo: import, crash, verify"],
   ],
   examples: [
     "kvctl demo",

@@ -1,4 +1,4 @@
-/** dump: what stands in one file of a database, without opening the database. */
+/** dump: prints the contents of one database file without opening the database. */
 
 import { join } from "node:path";
 import { limitOf } from "../lib/arguments.ts";
@@ -9,14 +9,14 @@ import { exists } from "../lib/files.ts";
 
 export const dumpCommand: CommandSpec = {
   name: "dump",
-  summary: "describe one log, table or manifest file",
-  arguments: [["<file>", "its path, or its name in --db"]],
-  options: [["--limit <n>", "list at most so many entries, blocks or records (default 1000)"]],
+  summary: "print the contents of a WAL, SSTable or manifest file",
+  arguments: [["<file>", "file path, or a file name inside --db"]],
+  options: [["--limit <n>", "maximum number of entries, blocks or records to list (default 1000)"]],
   examples: ["kvctl dump data/000012.log", "kvctl --db data dump MANIFEST-000001 --json"],
   run: dump,
 };
 
-/** Exits 1 where something is damaged, as `verify` does. */
+/** Exits 1 if the file is corrupt, like `verify`. */
 async function dump(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;
   const path = pathOf(invocation);
@@ -24,8 +24,8 @@ async function dump(invocation: Invocation): Promise<number> {
   const { describeFile } = await import("../../native-free-engine/inspect.ts");
   const description = await describeFile(path, limit === undefined ? {} : { limit });
   if (description.kind === "other") {
-    throw new CommandError("FILE", `${path} is no file of a database, by its name`, {
-      hint: "databases hold 000001.log, 000002.sst, MANIFEST-000003 and CURRENT",
+    throw new CommandError("FILE", `${path} is not a database file name`, {
+      hint: "expected a name such as 000001.log, 000002.sst, MANIFEST-000003 or CURRENT",
     });
   }
   await output.result(description, outline(description));
@@ -33,7 +33,7 @@ async function dump(invocation: Invocation): Promise<number> {
   return isDamaged ? exits.failure : exits.ok;
 }
 
-/** As given, or else in the directory of --db. */
+/** Tries the path as given, then relative to --db. */
 function pathOf({ args, db }: Invocation): string {
   const path = args[0] ?? "";
   if (exists(path)) return path;
@@ -42,7 +42,7 @@ function pathOf({ args, db }: Invocation): string {
   throw new CommandError("FILE", `no such file: ${path}`);
 }
 
-/** Any plain object as indented text: one line for a fact, one for each member of a list. */
+/** Formats a plain object as indented text, with one line per field or list item. */
 
 function outline(value: object, indent = ""): string {
   return Object.entries(value)
@@ -56,7 +56,7 @@ function outline(value: object, indent = ""): string {
     .join("");
 }
 
-/** Members below each other; of each, what is brief on one line and its own lists below that. */
+/** Formats each item's scalar fields on one line, and its nested fields below that line. */
 function listOf(items: readonly unknown[], indent: string): string {
   if (items.length === 0) return "none\n";
   const lines = items.map((item) => {
@@ -73,10 +73,10 @@ function listOf(items: readonly unknown[], indent: string): string {
   return `${items.length}\n${lines.join("")}`;
 }
 
-/** What fits into a line beside others; undefined for what has parts. */
+/** Returns undefined for a nested value, which needs its own lines. */
 function briefly(value: unknown): string | undefined {
   if (typeof value === "string") {
-    // Quoted only where the reader could not tell where it begins and ends.
+    // Quote only strings that are empty or contain spaces, control or non-ASCII characters.
     return /^[\x21-\x7e]+$/.test(value) ? value : JSON.stringify(value);
   }
   if (typeof value !== "object" || value === null) return String(value);

@@ -1,4 +1,4 @@
-/** explain: what an error code means. All of them come from the registries that also set them. */
+/** explain: describes the error codes of kvctl, the engine and the cluster. */
 
 import { clusterCodes } from "../../src/errors.ts";
 import { advice } from "../lib/advice.ts";
@@ -8,8 +8,8 @@ import { table } from "../lib/table.ts";
 
 export const explainCommand: CommandSpec = {
   name: "explain",
-  summary: "what an error code means, whether a write took effect, and what to do",
-  arguments: [["[code]", "the code; without one all are listed"]],
+  summary: "explain an error code: its meaning, its effect on a write and the remedy",
+  arguments: [["[code]", "error code; omit it to list all codes"]],
   examples: ["kvctl explain QUORUM_UNAVAILABLE", "kvctl explain --json"],
   run: explain,
 };
@@ -17,7 +17,7 @@ export const explainCommand: CommandSpec = {
 interface Explained {
   readonly code: string;
   readonly exit: number;
-  /** Whether a write that failed with it took effect; the error itself may know better. */
+  /** Whether a write that failed with this code took effect. An error can override this. */
   readonly applied: "no" | "maybe" | "yes";
   readonly meaning: string;
   readonly advice: string | undefined;
@@ -38,13 +38,16 @@ async function explain({ args, output }: Invocation): Promise<number> {
   }
   const found = known.find(({ code }) => code === given.toUpperCase());
   if (found === undefined) {
-    throw usage(`there is no code ${JSON.stringify(given)}`, "kvctl explain lists them all");
+    throw usage(
+      `unknown error code ${JSON.stringify(given)}`,
+      "run kvctl explain to list all codes",
+    );
   }
   await output.result(found, inWords(found));
   return exits.ok;
 }
 
-/** Where the engine and the cluster share a code, the cluster's meaning is the wider one. */
+/** If the engine and the cluster share a code, the cluster's broader description is used. */
 async function explanations(): Promise<readonly Explained[]> {
   const { engineCodes } = await import("../../src/index.ts");
   const registry = { ...commandCodes, ...engineCodes, ...clusterCodes };
@@ -57,8 +60,8 @@ async function explanations(): Promise<readonly Explained[]> {
 
 const effects = {
   no: "nothing was changed",
-  maybe: "a write may have taken effect: read before trying again",
-  yes: "the write took effect",
+  maybe: "the write may have been applied; read the key before retrying",
+  yes: "the write was applied",
 } as const;
 
 function inWords({ code, exit, applied, meaning, advice: said }: Explained): string {
@@ -67,6 +70,6 @@ function inWords({ code, exit, applied, meaning, advice: said }: Explained): str
     `  exit code  ${exit}`,
     `  applied    ${applied}: ${effects[applied]}`,
   ];
-  if (said !== undefined) lines.push(`  what to do ${said}`);
+  if (said !== undefined) lines.push(`  remedy     ${said}`);
   return `${lines.join("\n")}\n`;
 }

@@ -21,7 +21,7 @@ import { plural, rate } from "../lib/units.ts";
 
 export const exportCommand: CommandSpec = {
   name: "export",
-  summary: "write entries so that import reads them back; in key order with --db",
+  summary: "write entries to stdout in the format that import reads; in key order with --db",
   options: [
     ["--all-buckets", "include every bucket and its settings"],
     flags.format,

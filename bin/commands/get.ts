@@ -18,11 +18,11 @@ import { plural } from "../lib/units.ts";
 
 export const getCommand: CommandSpec = {
   name: "get",
-  summary: "print the value of a key, raw; exit 3 when there is none",
+  summary: "print the raw value of a key; exit 3 if the key does not exist",
   arguments: [["<key>", "the key"]],
   options: [
-    ["--siblings", "-e: print every value, where several were written"],
-    ["--resolve <how>", "-e: make one of several: lww, union or counter"],
+    ["--siblings", "-e: print all siblings (concurrently written values)"],
+    ["--resolve <how>", "-e: merge siblings with a resolver: lww, union or counter"],
     flags.bucket,
     flags.readQuorum,
     flags.strict,
@@ -77,7 +77,7 @@ async function getFromNode(
   if (entry.values.length > 1) {
     throw new CommandError("CONFLICT", `${entry.values.length} siblings for ${show(key)}`, {
       exit: exits.conflict,
-      hint: "--json shows all of them",
+      hint: "use --json to print all siblings",
     });
   }
   return printValue(output, only);
@@ -94,14 +94,14 @@ async function getFromCluster(invocation: Invocation): Promise<number> {
   const values = await resolvedValues(found, resolver);
   if (resolver !== undefined && values.length > 1) {
     const what = `${plural(values.length, "sibling")} of ${show(key)}`;
-    throw new CommandError("NOT_RESOLVED", `${what} are not all values for ${resolver}`);
+    throw new CommandError("NOT_RESOLVED", `the ${resolver} resolver cannot merge ${what}`);
   }
-  // Who asks for the siblings wants to see those of a bucket with a resolver too.
+  // --siblings bypasses the bucket's resolver.
   const isWhole = options["siblings"] === true && resolver === undefined;
   return print(invocation, key, found, isWhole ? found.values : values);
 }
 
-/** `values` is what became of those that were found. */
+/** `values` holds the siblings that remain after resolution. */
 async function print(
   invocation: Invocation,
   key: Uint8Array,
@@ -112,9 +112,7 @@ async function print(
   const encoding = encodingOf(options);
   const all = options["siblings"] === true;
   if (found.degraded === true) {
-    output.note(
-      "degraded: too few replicas with all their data answered, so a value may be missing",
-    );
+    output.note("degraded read: too few complete replicas replied, so a value may be missing");
   }
   const [only] = values;
   if (only === undefined) throw new CommandError("NOT_FOUND", `not found: ${show(key)}`);
@@ -140,7 +138,7 @@ async function print(
 
 function conflict(key: Uint8Array, siblings: number): CommandError {
   const what = `${plural(siblings, "sibling")} for ${show(key)}`;
-  return new CommandError("CONFLICT", `${what}, written without knowledge of each other`, {
+  return new CommandError("CONFLICT", `${what}, caused by concurrent writes`, {
     exit: exits.conflict,
   });
 }
@@ -154,15 +152,15 @@ async function printValue(output: Output, value: Uint8Array): Promise<number> {
 
 const names: readonly ResolverName[] = ["lww", "union", "counter"];
 
-/** Refuses a name that is none before anything is asked of the cluster. */
 function resolverNamed(text: unknown): ResolverName | undefined {
   if (text === undefined) return undefined;
   const name = names.find((known) => known === text);
-  if (name === undefined) throw usage(`--resolve is lww, union or counter, got ${String(text)}`);
+  if (name === undefined)
+    throw usage(`--resolve must be lww, union or counter, got ${String(text)}`);
   return name;
 }
 
-/** All values, where one of them is not of the resolver's form. */
+/** Returns the siblings unmerged if the resolver cannot parse one of them. */
 async function resolvedValues(
   found: Found,
   name: ResolverName | undefined,
@@ -176,7 +174,7 @@ async function resolvedValues(
 
 const shownCharacters = 60;
 
-/** With columns on a terminal; elsewhere the values alone, escaped, one a line. */
+/** Returns a table for a terminal, otherwise one escaped value per line. */
 function siblingTable({ values, written }: Found, isTerminal: boolean): string {
   if (!isTerminal) return values.map((value) => `${show(value)}\n`).join("");
   const rows = values.map((value, i) => {

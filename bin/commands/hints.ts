@@ -7,7 +7,7 @@ import { count } from "../lib/units.ts";
 
 export const hintsCommand: CommandSpec = {
   name: "hints",
-  summary: "writes that wait for an owner which is away",
+  summary: "list pending hints (writes stored for unreachable owners)",
   options: [flags.timeout],
   examples: ["kvctl -e localhost:7400 hints"],
   run: (invocation) => printAdminReply(invocation, "hints", hintsText),

@@ -1,7 +1,7 @@
 /**
- * import: lines of text into a database. Lines are parsed in blocks and written in batches of
- * which several are in flight, in the order of the file: of two lines with one key the later one
- * wins. What stands before a bad line, an interrupt or a failure is kept.
+ * import: loads NDJSON or TSV into a database or cluster. Writes are pipelined but keep file order
+ * per key, so the last line for a key wins. Entries written before a bad line, an interrupt or a
+ * failure are not rolled back.
  */
 
 import type { Engine } from "../../native-free-engine/index.ts";
@@ -28,11 +28,11 @@ import { count, duration, plural, rate, size } from "../lib/units.ts";
 
 export const importCommand: CommandSpec = {
   name: "import",
-  summary: "read entries from a file or standard input, one a line",
-  arguments: [["<file>", "the file; - reads standard input"]],
+  summary: "load entries from a file or standard input, one per line",
+  arguments: [["<file>", "input file, or - for standard input"]],
   options: [
     flags.format,
-    ["--on-error <what>", "at a bad line: stop (default), or skip it and exit 9"],
+    ["--on-error <what>", "on an invalid line: stop (default), or skip and exit 9"],
     flags.blind,
     flags.bucket,
     flags.readQuorum,
@@ -50,14 +50,13 @@ export const importCommand: CommandSpec = {
   run: importEntries,
 };
 
-/** More bad lines than this are counted, not shown. */
 const shownBadLines = 10;
 
 interface Imported {
   lines: number;
   imported: number;
   skipped: number;
-  /** Imported entries whose values had all expired. Their keys end up absent. */
+  /** Imported entries with only expired values. Their keys end up absent. */
   expired: number;
   /** Entries from a node's directory that were written outside the bucket they name. */
   redirected: number;
@@ -69,7 +68,7 @@ async function importEntries(invocation: Invocation): Promise<number> {
   const { args, options, output } = invocation;
   const onError = options["onError"] ?? "stop";
   if (onError !== "stop" && onError !== "skip") {
-    throw usage(`--on-error is stop or skip, got ${String(onError)}`);
+    throw usage(`--on-error must be stop or skip, got ${String(onError)}`);
   }
   const form = { format: formatOf(options), encoding: encodingOf(options) };
   const limits = await limitsFor(invocation);
@@ -92,9 +91,11 @@ async function importEntries(invocation: Invocation): Promise<number> {
   try {
     await withWriter(invocation, progress, (writer) => copyLines(writer, job, progress, output));
   } catch (error) {
-    // In JSON there is the error alone.
+    // With --json, stderr must contain only JSON.
     if (progress.imported > 0 && !output.json) {
-      output.note(`kept ${plural(progress.imported, "entry", "entries")} from before the failure`);
+      output.note(
+        `kept ${plural(progress.imported, "entry", "entries")} imported before the error`,
+      );
     }
     throw error;
   } finally {
@@ -105,13 +106,13 @@ async function importEntries(invocation: Invocation): Promise<number> {
   return progress.skipped > 0 ? exits.partial : exits.ok;
 }
 
-/** Where entries go: a database in batches, or a cluster one by one. */
+/** The import destination: batched writes to a database, or individual puts to a cluster. */
 interface Writer {
   /** Set if all entries go to one key space: the name given to --bucket, or "" for --db. */
   readonly onlyBucket: string | undefined;
   checkBucketName?(name: string): Problem | undefined;
   createBucket?(line: SettingsLine): Promise<Problem | undefined>;
-  /** True when the caller is to wait for `settled` before it adds more. */
+  /** Returns true if the caller must await `waitForCapacity` before adding more. */
   add(entry: EntryLine): boolean;
   settled(): Promise<void>;
   finish(): Promise<void>;
@@ -175,7 +176,7 @@ function bucketProblem(
   return { problem: `cannot import ${what}: ${why}` };
 }
 
-/** A cluster takes shorter keys and values than an embedded database, and no empty key. */
+/** A cluster has lower key and value size limits than the engine, and rejects empty keys. */
 async function limitsFor(invocation: Invocation): Promise<Limits> {
   if (isForCluster(invocation)) {
     return { keyBytesMin: 1, keyBytesMax, valueBytesMax, siblingBytesMax: siblingSetBytesMax };
@@ -188,7 +189,6 @@ interface Job {
   readonly input: Input;
   readonly parse: ReturnType<typeof lineParser>;
   readonly limits: Limits;
-  /** Whether bad lines are skipped. */
   readonly skips: boolean;
 }
 
@@ -200,7 +200,7 @@ async function copyLines(
 ): Promise<void> {
   const shown = createProgress(output);
   const started = performance.now();
-  // A character takes at most six bytes in a line, as in \u0000.
+  // JSON escaping expands one byte to at most six, as in \u0000.
   const { keyBytesMax, valueBytesMax, siblingBytesMax = valueBytesMax } = job.limits;
   const lineBytesMax = 6 * (keyBytesMax + siblingBytesMax) + 1024;
   try {
@@ -221,7 +221,7 @@ async function copyLines(
       if (progress.interrupted) break;
     }
   } catch (error) {
-    // An interrupt ends the input in the middle, which its stream takes for an error.
+    // An interrupt destroys the input stream, which then throws.
     if (!progress.interrupted) throw error;
   } finally {
     shown.finish();
@@ -231,7 +231,7 @@ async function copyLines(
 
 function badLine(line: number, problem: string): CommandError {
   return new CommandError("BAD_LINE", `line ${line}: ${problem}`, {
-    hint: "--on-error skip goes on without such lines",
+    hint: "use --on-error skip to ignore invalid lines",
   });
 }
 
@@ -245,7 +245,7 @@ function noteSkipped(progress: Imported, problem: string, output: Output): void 
   }
   output.redraw("");
   output.note(`line ${line} skipped: ${problem}`);
-  if (progress.skipped === shownBadLines) output.note("further bad lines are only counted");
+  if (progress.skipped === shownBadLines) output.note("further skipped lines are not listed");
 }
 
 async function* counted(input: Input, progress: Imported): AsyncIterable<Uint8Array> {

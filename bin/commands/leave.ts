@@ -5,8 +5,8 @@ import { changeOf } from "../lib/membership.ts";
 
 export const leaveCommand: CommandSpec = {
   name: "leave",
-  summary: "let a node go, once others hold what it has",
-  arguments: [["<node>", "its number or its address"]],
+  summary: "decommission a live node after transferring its data",
+  arguments: [["<node>", "node ID or address"]],
   options: [flags.stage, flags.yes, flags.timeout],
   examples: ["kvctl -e localhost:7400 leave 3"],
   run: (invocation) => changeOf(invocation, "leave"),

@@ -5,7 +5,7 @@ import { keyArguments, printAdminReply } from "../lib/connection.ts";
 
 export const locateCommand: CommandSpec = {
   name: "locate",
-  summary: "the owners of a key, and who would stand in for them",
+  summary: "show the owners and fallback nodes of a key",
   arguments: [["<key>", "the key"]],
   options: [flags.bucket, flags.timeout, ...flags.encodings],
   examples: ["kvctl -e localhost:7400 locate user:42"],
@@ -37,6 +37,6 @@ function locateText(found: Located): string {
     `token ${found.token}…  partition ${found.partition} of ${found.partitions}\n` +
     line("  owners   ", found.owners) +
     line("  moving to", found.future ?? []) +
-    line("  stand-ins", found.standIns)
+    line("  fallbacks", found.standIns)
   );
 }

@@ -7,7 +7,7 @@ import { planText } from "../lib/membership.ts";
 
 export const planCommand: CommandSpec = {
   name: "plan",
-  summary: "what all that is staged would move, and how the cluster would look after",
+  summary: "preview the staged membership changes and the data they would move",
   options: [flags.timeout],
   examples: ["kvctl -e localhost:7400 plan", "kvctl -e localhost:7400 plan --json"],
   run: (invocation) =>

@@ -14,11 +14,11 @@ export const putCommand: CommandSpec = {
   summary: "store a value under a key",
   arguments: [
     ["<key>", "the key"],
-    ["[value]", "the value; - or nothing reads standard input; literal after --"],
+    ["[value]", "the value; omit it or use - to read standard input; literal after --"],
   ],
   options: [
-    ["--file <f>", "take the value from this file"],
-    ["--ttl <time>", "let it disappear after 500ms, 30s, 5m, 1h, 7d … (-e: or never)"],
+    ["--file <f>", "read the value from this file"],
+    ["--ttl <time>", "expire the value after this time, such as 30s, 1h or 7d (-e: or never)"],
     flags.sync,
     flags.context,
     flags.blind,
@@ -62,7 +62,7 @@ async function putOnCluster(invocation: Invocation): Promise<number> {
   const { r, w, strict } = quorumOf(invocation);
   const given = await contextOf(invocation);
   if (given !== undefined && options["blind"] === true) {
-    throw usage("--context and --blind exclude each other");
+    throw usage("--context and --blind are mutually exclusive");
   }
   const stored = await withClient(invocation, async (client) => {
     const bucket = bucketOf(client, invocation);
@@ -75,7 +75,7 @@ async function putOnCluster(invocation: Invocation): Promise<number> {
   return exits.ok;
 }
 
-/** `never` is for a bucket whose values expire. */
+/** `never` overrides the bucket's default TTL. */
 function ttlOf(text: unknown): number | undefined {
   if (typeof text !== "string") return undefined;
   return text === "never" ? Number.POSITIVE_INFINITY : parseDuration(text);

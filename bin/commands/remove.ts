@@ -5,8 +5,8 @@ import { changeOf } from "../lib/membership.ts";
 
 export const removeCommand: CommandSpec = {
   name: "remove",
-  summary: "strike out a node that will not come back",
-  arguments: [["<node>", "its number or its address"]],
+  summary: "remove a node that is permanently down",
+  arguments: [["<node>", "node ID or address"]],
   options: [flags.stage, flags.yes, flags.timeout],
   examples: ["kvctl -e localhost:7400 remove 3"],
   run: (invocation) => changeOf(invocation, "remove"),

@@ -7,7 +7,7 @@ import { count } from "../lib/units.ts";
 
 export const repairCommand: CommandSpec = {
   name: "repair",
-  summary: "compare all replicas now, and bring each up to date",
+  summary: "run anti-entropy now: compare all replicas and update stale ones",
   options: [flags.timeout],
   examples: ["kvctl -e localhost:7400 repair"],
   run: (invocation) => {
@@ -16,7 +16,7 @@ export const repairCommand: CommandSpec = {
   },
 };
 
-/** A repair compares all data, so it may take long. */
+/** The largest allowed timeout, because a repair compares all partitions. */
 const repairMsMax = 60_000;
 
 interface Repaired {

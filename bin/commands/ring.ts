@@ -1,4 +1,4 @@
-/** ring: who owns how much, as a picture and in numbers; and ring force. */
+/** ring: shows partition ownership. `ring force` recovers from the loss of the voter quorum. */
 
 import type { Plan, RingState } from "../../src/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
@@ -11,11 +11,11 @@ import { size } from "../lib/units.ts";
 
 export const ringCommand: CommandSpec = {
   name: "ring",
-  summary: "which node owns how much, with a picture; ring force: without a majority",
-  arguments: [["[verb]", "force: go on where kvctl status says that members cannot agree"]],
+  summary: "show partition ownership; ring force recovers from a lost voter quorum",
+  arguments: [["[verb]", "force: use when kvctl status reports no voter quorum"]],
   options: [
-    ["--lost <nodes>", "force: numbers of nodes that never come back, if any are lost"],
-    ["--yes", "force: do it; without this it only shows what would move"],
+    ["--lost <nodes>", "force: comma-separated IDs of permanently lost nodes, if any"],
+    ["--yes", "force: apply the change instead of only printing the plan"],
     flags.timeout,
   ],
   examples: ["kvctl -e localhost:7400 ring", "kvctl -e localhost:7400 ring force --lost 2,3 --yes"],
@@ -29,7 +29,7 @@ interface Sizes {
 async function ring(invocation: Invocation): Promise<number> {
   const [verb] = invocation.args;
   if (verb === "force") return force(invocation);
-  if (verb !== undefined) throw usage(`ring ${verb} is unknown; there is ring force`);
+  if (verb !== undefined) throw usage(`unknown ring action "${verb}"; use ring or ring force`);
   return withClient(invocation, async (client) => {
     const state = await askNode<RingState>(invocation, client, "ring");
     const { nodes } = await askNode<Sizes>(invocation, client, "sizes");
@@ -59,11 +59,11 @@ function ringText(state: RingState, bytes: ReadonlyMap<number, number>): string 
     ];
   });
   const heads = ["mark", "id", "address", "dc", "weight", "partitions", "first owner of", "bytes"];
-  const title = `${state.owners.length} partitions, ${state.n} copies, epoch ${state.epoch}\n`;
+  const title = `${state.owners.length} partitions, ${state.n} replicas, epoch ${state.epoch}\n`;
   return `${title}${picture.join("")}${table(heads, rows)}${balanceText(state)}`;
 }
 
-/** How far the fullest and the emptiest node of each data centre are from their fair share. */
+/** For each data centre, the lowest and highest ownership relative to a node's weighted share. */
 function balanceText({ members, owners }: RingState): string {
   const staying = members.filter((member) => member.state === "member");
   const names = [...new Set(staying.map(({ dc }) => dc))].sort();
@@ -79,22 +79,22 @@ function balanceText({ members, owners }: RingState): string {
       });
       const percent = (value: number): string => `${(100 * value).toFixed(1)}%`;
       const range = `${percent(Math.min(...loads))} to ${percent(Math.max(...loads))}`;
-      return `${name}: each node has ${range} of its share\n`;
+      return `${name}: nodes own ${range} of their target share\n`;
     })
     .join("");
 }
 
 const givesUp = [
-  "without a majority nothing tells whether the lost nodes live on somewhere; what only they " +
-    "have is given up, and they can never come back",
-  "if they are gone for good, say it again with --yes, on one surviving node",
+  "ring force cannot verify that the lost nodes have stopped; data stored only on them " +
+    "will be lost, and they can never rejoin",
+  "if the nodes are permanently lost, repeat the command with --yes on one surviving node",
 ] as const;
 const votesAnew = [
-  "all nodes vote anew; none is given up",
-  "if kvctl status says that members cannot agree, say it again with --yes",
+  "ring force will restart membership voting without removing any node",
+  "if kvctl status reports no voter quorum, repeat the command with --yes",
 ] as const;
 
-/** What only the lost nodes have is given up, so it has to be said twice. */
+/** Requires --yes even in scripts, because data stored only on the lost nodes is abandoned. */
 async function force(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;
   const text = typeof options["lost"] === "string" ? options["lost"] : "";
@@ -109,7 +109,7 @@ async function force(invocation: Invocation): Promise<number> {
     }
     const changed = await askNode<Changed>(invocation, client, "ring-force", { lost });
     const { epoch, generation } = changed;
-    const done = `generation ${generation} is in force, from epoch ${epoch} on\n`;
+    const done = `generation ${generation} is active from epoch ${epoch}\n`;
     await output.result(changed, done);
     return exits.ok;
   });

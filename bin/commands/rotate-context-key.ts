@@ -1,4 +1,4 @@
-/** rotate-context-key: contexts get a new key; those that the last one sealed are still taken. */
+/** rotate-context-key: replaces the key that signs causal contexts. */
 
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
 import { askNode, withClient } from "../lib/connection.ts";
@@ -6,7 +6,7 @@ import { exits } from "../lib/exit.ts";
 
 export const rotateContextKeyCommand: CommandSpec = {
   name: "rotate-context-key",
-  summary: "seal contexts with a new key from now on; those of the last one are still taken",
+  summary: "rotate the key that signs causal contexts; the previous key stays valid",
   options: [flags.timeout],
   examples: ["kvctl -e localhost:7400 rotate-context-key"],
   run: rotateContextKey,
@@ -16,10 +16,10 @@ async function rotateContextKey(invocation: Invocation): Promise<number> {
   const rotated = await withClient(invocation, (client) =>
     askNode<{ readonly number: number }>(invocation, client, "rotate-context-key"),
   );
-  await invocation.output.result(rotated, `contexts are sealed with key ${rotated.number} now\n`);
+  await invocation.output.result(rotated, `contexts are now signed with key ${rotated.number}\n`);
   if (!invocation.output.json) {
     invocation.output.note(
-      "contexts that were read before are taken until the key is rotated once more",
+      "contexts signed with the previous key stay valid until the next rotation",
     );
   }
   return exits.ok;

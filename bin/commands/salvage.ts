@@ -8,7 +8,7 @@ import { count, plural } from "../lib/units.ts";
 
 export const salvageCommand: CommandSpec = {
   name: "salvage",
-  summary: "make a damaged database openable again with all that can be read",
+  summary: "rebuild a corrupt database from its readable data",
   examples: ["cp -r data data.bak && kvctl --db data salvage"],
   run: salvage,
 };
@@ -23,7 +23,7 @@ async function salvage(invocation: Invocation): Promise<number> {
   return isIncomplete(report) ? exits.partial : exits.ok;
 }
 
-/** A node must not deny what it lost: from the others it learns what that was. */
+/** Makes a salvaged node rebuild from its peers instead of reporting lost keys as absent. */
 async function mistrust(engine: Engine): Promise<void> {
   const { isNodeDirectory } = await import("../../src/store/store-format.ts");
   if (!(await isNodeDirectory(engine))) return;
@@ -41,12 +41,12 @@ function salvageText(report: SalvageReport): string {
     ({ file, offset, bytes }) => `lost: ${plural(bytes, "byte")} of ${file} from byte ${offset}`,
   );
   if (report.orderInferred) {
-    lines.push("note: no manifest says which tables are newer; where they differ, it was guessed");
+    lines.push("note: table order was inferred without a manifest; some values may be stale");
   }
   if (filesMoved.length > 0) lines.push(`moved to lost/: ${filesMoved.join(", ")}`);
   const tables = `${count(tablesKept)} kept, ${count(tablesRewritten)} rewritten`;
   const gone = tablesLost === 0 ? "" : `, ${count(tablesLost)} lost`;
-  const fromLogs = `${plural(logEntries, "entry", "entries")} from the logs`;
+  const fromLogs = `${plural(logEntries, "entry", "entries")} from the WAL`;
   lines.push(`salvaged: tables ${tables}${gone}; ${fromLogs}`);
   return `${lines.join("\n")}\n`;
 }

@@ -15,12 +15,12 @@ import { type Output, printLines } from "../lib/output.ts";
 
 export const scanCommand: CommandSpec = {
   name: "scan",
-  summary: "list entries, in key order with --db; with --json one object a line",
+  summary: "list entries, in key order with --db; --json prints one object per line",
   options: [
     ...flags.range,
     ...flags.order,
-    ["--keys-only", "leave the values out"],
-    ["--count", "print only how many there are"],
+    ["--keys-only", "omit values"],
+    ["--count", "print only the number of entries"],
     flags.bucket,
     flags.timeout,
     ...flags.encodings,

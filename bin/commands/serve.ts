@@ -1,32 +1,32 @@
-/** serve: one node of a cluster, until it is told to stop. */
+/** serve: runs a cluster node until it receives a signal, leaves the cluster or fails. */
 
 import type { CommandSpec, Invocation } from "../lib/command.ts";
 import { exits } from "../lib/exit.ts";
 
 export const serveCommand: CommandSpec = {
   name: "serve",
-  summary: "run one node of a cluster until it is told to stop",
+  summary: "run a cluster node",
   options: [
-    ["--data <dir>", "the node's own directory; made if it is not there"],
+    ["--data <dir>", "data directory; created if missing"],
     ["--listen <address>", "HOST:PORT to listen on (default 127.0.0.1:7400)"],
-    ["--advertise <address>", "HOST:PORT under which others reach it"],
-    ["--join <addresses>", "nodes of the cluster to join; without, a new one is founded"],
-    ["--stage", "only propose to join, and wait until kvctl commit"],
-    ["--dc <name>", "the data centre it stands in"],
-    ["--rack <name>", "the rack it stands in"],
-    ["--weight <w>", "its share of the data relative to others (default 1)"],
-    ["--n <n>", "copies of everything, fixed at founding (default 3)"],
-    ["--r <n>", "replicas that must answer a read (default: a majority)"],
-    ["--w <n>", "replicas that must have a write (default: a majority)"],
-    ["--durability <when>", "acknowledge after: sync (default), interval, os"],
-    ["--tls-cert <file>", "speak TLS only, with this certificate"],
-    ["--tls-key <file>", "the key of the certificate"],
-    ["--tls-ca <file>", "believe certificates of this authority, of nodes and clients"],
-    ["--peer-secret-file <file>", "nodes prove that they hold this secret"],
-    ["--token-file <file>", "clients show one of these tokens; kvctl token makes them"],
-    ["--backups <dir>", "where it makes checkpoints (default DATA-checkpoints)"],
-    ["--insecure", "allow an address that others can reach, unprotected"],
-    ["--config <file>", "take settings from a JSON file; flags win"],
+    ["--advertise <address>", "HOST:PORT that peers and clients use to reach this node"],
+    ["--join <addresses>", "seed nodes of the cluster to join; omit to create a cluster"],
+    ["--stage", "stage the join and wait for kvctl commit"],
+    ["--dc <name>", "data centre of this node"],
+    ["--rack <name>", "rack of this node"],
+    ["--weight <w>", "share of the data relative to other nodes (default 1)"],
+    ["--n <n>", "replicas per data centre, fixed at cluster creation (default 3)"],
+    ["--r <n>", "read quorum (default: a majority of n)"],
+    ["--w <n>", "write quorum (default: a majority of n)"],
+    ["--durability <when>", "WAL sync mode: sync (default), interval or os"],
+    ["--tls-cert <file>", "node certificate; requires TLS on all connections"],
+    ["--tls-key <file>", "private key for --tls-cert"],
+    ["--tls-ca <file>", "CA certificate for verifying peers and clients"],
+    ["--peer-secret-file <file>", "shared secret that authenticates peers"],
+    ["--token-file <file>", "accepted client tokens; see kvctl token"],
+    ["--backups <dir>", "checkpoint directory (default DATA-checkpoints)"],
+    ["--insecure", "allow a non-loopback address without TLS and authentication"],
+    ["--config <file>", "JSON settings file; flags take precedence"],
     ["--log-level <level>", "silent, error, warn, info or debug"],
   ],
   examples: [
@@ -38,7 +38,7 @@ export const serveCommand: CommandSpec = {
 
 async function serve(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;
-  // Whatever the node writes holds data or secrets, and is for its owner alone.
+  // The node's files contain data or secrets, so only their owner gets access.
   process.umask(0o077);
   const { logSink, serveNode } = await import("../../src/server/serve.ts");
   // A full or blocked stdout or stderr must not stop the node or delay its exit.
@@ -47,7 +47,7 @@ async function serve(invocation: Invocation): Promise<number> {
   const file = typeof config === "string" ? config : undefined;
   const node = await serveNode({ file, environment: process.env, flags });
   const { address, id } = node;
-  // Certificates, secrets and tokens that changed are seen soon anyway; this is for now.
+  // The node polls certificates, secrets and tokens for changes. SIGHUP reloads them immediately.
   process.on("SIGHUP", () => node.reload());
   const stopped = firstSignal(invocation);
   if (node.state === "joining") {
@@ -58,15 +58,15 @@ async function serve(invocation: Invocation): Promise<number> {
     output.result({ ready: true, address, id }, `node ${id} is ready at ${address}\n`),
   );
   const signal = await Promise.race([stopped, node.died, node.left.then(() => "left" as const)]);
-  // Its disk failed: it has closed itself, and whoever watches it may start it again.
+  // The node closed itself after a disk failure. Exit with an error so a supervisor can restart it.
   if (typeof signal !== "string") throw signal;
   if (signal === "left") {
-    output.note(`node ${id} has left the cluster; its directory is of no further use`);
+    output.note(`node ${id} has left the cluster; its data directory is no longer needed`);
     await node.close();
     return exits.ok;
   }
-  // A log that programs read holds nothing but JSON.
-  if (output.canRedraw) output.note(`${signal}: finishing; once more ends it at once`);
+  // Print only on a terminal, because a redirected log must contain only JSON.
+  if (output.canRedraw) output.note(`${signal}: shutting down; repeat to exit immediately`);
   await node.close();
   return signal === "SIGINT" ? exits.interrupted : exits.ok;
 }
@@ -74,12 +74,12 @@ async function serve(invocation: Invocation): Promise<number> {
 function waitsText({ join }: Readonly<Record<string, unknown>>): string {
   const place = typeof join === "string" ? join : "NODE";
   return (
-    `it waits to be let in: kvctl -e ${place} plan shows what that would do, ` +
-    "kvctl commit does it, kvctl abort takes it back"
+    `the join is staged: review it with kvctl -e ${place} plan, ` +
+    "then run kvctl commit or kvctl abort"
   );
 }
 
-/** A second signal ends the process at once: its log is made to be cut off anywhere. */
+/** A second signal exits immediately, which is safe because recovery handles a torn WAL. */
 function firstSignal(invocation: Invocation): Promise<"SIGINT" | "SIGTERM"> {
   return new Promise((resolve) => {
     const stop = (signal: "SIGINT" | "SIGTERM"): void => {

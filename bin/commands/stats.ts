@@ -9,7 +9,7 @@ import { count, plural, size } from "../lib/units.ts";
 
 export const statsCommand: CommandSpec = {
   name: "stats",
-  summary: "levels, tables, bytes, memtable, write amplification, cache",
+  summary: "show level sizes, memtable, write amplification and cache statistics",
   examples: ["kvctl --db data stats", "kvctl --db data stats --json"],
   run: stats,
 };
@@ -39,16 +39,14 @@ function statsText(stats: EngineStats): string {
       "memtable",
       `${size(stats.memtableBytes)}, ${size(stats.flushQueueBytes)} waiting for a flush`,
     ],
-    ["commit log", size(stats.logBytes)],
+    ["WAL", size(stats.logBytes)],
     ["write amplification", stats.userBytes === 0 ? "-" : stats.writeAmplification.toFixed(2)],
     ["cache", `${size(stats.cacheBytes)} of ${size(stats.cacheBytesMax)}`],
     ["cache hit rate", reads === 0 ? "-" : `${((100 * cacheHits) / reads).toFixed(1)} %`],
-    ["replayed at opening", `${plural(recovery.entries, "entry", "entries")} from the log`],
-    ["dropped at opening", `${size(recovery.droppedBytes)} of an unfinished write`],
+    ["replayed on open", `${plural(recovery.entries, "entry", "entries")} from the WAL`],
+    ["dropped on open", `${size(recovery.droppedBytes)} of an unfinished write`],
   ];
-  const shown = facts.filter(
-    ([name]) => name !== "dropped at opening" || recovery.droppedBytes > 0,
-  );
+  const shown = facts.filter(([name]) => name !== "dropped on open" || recovery.droppedBytes > 0);
   const heading = ["level", "tables", "bytes", "entries", "tombstones"];
   const levelText = rows.length === 0 ? "no tables yet\n" : table(heading, rows);
   return `${levelText}\n${shown.map(([name, fact]) => `${name.padEnd(20)}${fact}\n`).join("")}`;

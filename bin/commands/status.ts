@@ -12,18 +12,17 @@ import { count, duration, parseTimeout, plural } from "../lib/units.ts";
 
 export const statusCommand: CommandSpec = {
   name: "status",
-  summary: "nodes, who is live, hints, whether replicas agree; exit 9 when degraded",
+  summary: "show node states, pending hints and replica health; exit 9 if degraded",
   options: [
     flags.timeout,
-    ["--wait <time>", "until every copy is complete and all have agreed: 30s, 10m"],
+    ["--wait <time>", "wait up to this time (30s, 10m) for complete, consistent replicas"],
   ],
   examples: ["kvctl -e localhost:7400 status --json", "kvctl -e localhost:7400 status --wait 10m"],
   run: status,
 };
 
-/** Between two looks at a cluster that is waited for. */
 const lookMs = 500;
-/** Of nodes that are not there yet, or not any more. */
+/** Errors to retry during --wait, because nodes may be starting or restarting. */
 const passing: ReadonlySet<string> = new Set([
   "NO_ENDPOINT",
   "NOT_READY",
@@ -32,7 +31,7 @@ const passing: ReadonlySet<string> = new Set([
   "OVERLOADED",
 ]);
 
-/** With --wait it ends well only when one more node may be taken away and nothing is lost. */
+/** With --wait, exits 0 only once the replicas have converged, so it is safe to stop a node. */
 async function status(invocation: Invocation): Promise<number> {
   const { wait } = invocation.options;
   const waits = typeof wait === "string";
@@ -46,7 +45,7 @@ async function status(invocation: Invocation): Promise<number> {
   return (waits ? isSettled(found) : isWhole(found)) ? exits.ok : exits.partial;
 }
 
-/** Whoever waits may ask before there is an answer: the cluster was just started again. */
+/** Retries transient errors until the deadline. */
 async function look(invocation: Invocation, giveUp: number, earlier: object): Promise<Status> {
   for (;;) {
     try {
@@ -61,7 +60,7 @@ async function look(invocation: Invocation, giveUp: number, earlier: object): Pr
   }
 }
 
-/** Other programs rely on these fields; what is beyond them is for people. */
+/** Returns the stable --json fields, omitting those used only for text output or polling. */
 function contractOf(found: Status): object {
   const nodes = found.nodes.map(({ partitions: _owned, hints: _kept, ...node }) => node);
   const { timeLeftMs: _left, staged: _staged, differing: _differing, ...promised } = found;
@@ -95,7 +94,7 @@ export function statusText(found: Status): string {
     "rack",
     "weight",
     "owns",
-    "hints for it",
+    "pending hints",
     "version",
   ];
   return `${head}${table(heads, rows)}${concerns(found)
@@ -117,7 +116,7 @@ function concerns(found: Status): string[] {
   const full = nodes.filter(({ diskFull }) => diskFull).map(({ id }) => id);
   if (full.length > 0) {
     const whose = full.length === 1 ? "node" : "nodes";
-    lines.push(`! no room on the disk of ${whose} ${full.join(", ")}: reads and deletions only`);
+    lines.push(`! disk full on ${whose} ${full.join(", ")}: only reads and deletes are accepted`);
   }
   if (underReplicated > 0) {
     lines.push(`! ${plural(underReplicated, "partition")} with fewer than ${n} live owners`);
@@ -128,18 +127,20 @@ function concerns(found: Status): string[] {
       `  upgrade in progress: the cluster uses protocol ${found.clusterProtocol} ${until}`,
     );
   }
-  if (hintsPending === 1) lines.push("! 1 hint waits for its owner");
-  if (hintsPending > 1) lines.push(`! ${count(hintsPending)} hints wait for their owners`);
-  if (transfers > 0) lines.push(`  ${plural(transfers, "partition")} on the way to new owners`);
+  if (hintsPending === 1) lines.push("! 1 hint pending delivery");
+  if (hintsPending > 1) lines.push(`! ${count(hintsPending)} hints pending delivery`);
+  if (transfers > 0) lines.push(`  ${plural(transfers, "partition")} moving to new owners`);
   if (membershipLock !== null) {
-    lines.push("! members cannot agree on who belongs to the cluster; data is served as ever");
+    lines.push(
+      "! membership changes are blocked: no voter quorum; reads and writes do not need one",
+    );
     lines.push(`  ${membershipLock}`);
   }
-  if (staged > 0) lines.push(`  ${plural(staged, "change")} staged: kvctl plan shows more`);
+  if (staged > 0) lines.push(`  ${plural(staged, "change")} staged; see kvctl plan`);
   if (rebuilding > 0) {
     const left = timeLeftMs === null ? "" : `, about ${duration(timeLeftMs)} left`;
-    lines.push(`! ${plural(rebuilding, "copy", "copies")} still filling${left}`);
+    lines.push(`! ${plural(rebuilding, "replica")} rebuilding${left}`);
   }
-  lines.push(rootsAgree ? "  all replicas agree" : "  replicas do not (yet) agree");
+  lines.push(rootsAgree ? "  all replicas agree" : "  replicas have not converged yet");
   return lines;
 }

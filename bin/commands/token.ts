@@ -1,6 +1,6 @@
 /**
- * token: the file of clients' tokens that a node is given with --token-file. A token is printed
- * once and kept nowhere; the file holds its hash. Nodes see within seconds that it has changed.
+ * token: manages the client token file that nodes load with --token-file. A token is output once;
+ * the file stores only its hash. Nodes pick up changes within seconds.
  */
 
 import type { TokenEntry } from "../../src/server/auth/tokens.ts";
@@ -13,17 +13,17 @@ import { parseDuration } from "../lib/units.ts";
 
 export const tokenCommand: CommandSpec = {
   name: "token",
-  summary: "the tokens of a node's clients: create, list, revoke NAME; secret FILE for nodes",
+  summary: "manage client tokens (create, list, revoke NAME) or create a peer secret (secret FILE)",
   arguments: [
     ["<action>", "create, list, revoke or secret"],
-    ["[subject]", "the name of the token to take back, or the file of the nodes' secret"],
+    ["[subject]", "token name for revoke, or output file for secret"],
   ],
   options: [
-    ["--role <role>", "what its holder may: read, write or admin"],
-    ["--name <name>", "what the token is called (default: its role and a number)"],
-    ["--prefix <scopes...>", "only keys that begin so, each BUCKET:PREFIX or :PREFIX"],
-    ["--expires <when>", "until then: 90d, or a date"],
-    ["--out <file>", "write the token into this new file, and do not print it"],
+    ["--role <role>", "token role: read, write or admin"],
+    ["--name <name>", "token name (default: the role and a random suffix)"],
+    ["--prefix <scopes...>", "restrict access to key prefixes, each BUCKET:PREFIX or :PREFIX"],
+    ["--expires <when>", "expiry, as a duration (90d) or a date (YYYY-MM-DD)"],
+    ["--out <file>", "write the token to this new file instead of stdout"],
   ],
   examples: [
     "kvctl token create --role admin --name ada --token-file tokens.json --out ada.token",
@@ -37,7 +37,7 @@ export const tokenCommand: CommandSpec = {
 const roles = ["read", "write", "admin"];
 const secretBytes = 32;
 
-/** As the file holds it; what is not ours to know stays as it is. */
+/** An entry of the token file. Other fields are preserved when the file is rewritten. */
 interface Line extends Readonly<Record<string, unknown>> {
   readonly name: string;
 }
@@ -49,7 +49,7 @@ async function token(invocation: Invocation): Promise<number> {
   if (action === "revoke") return revoke(invocation, subject);
   if (action === "secret") return secret(invocation, subject);
   throw usage(
-    `token does not know ${JSON.stringify(action)}`,
+    `unknown token action ${JSON.stringify(action)}`,
     "kvctl token create, list, revoke NAME or secret FILE",
   );
 }
@@ -58,7 +58,7 @@ async function create(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;
   const role = roles.find((known) => known === options["role"]);
   if (role === undefined) {
-    throw usage("which role?", "--role read, --role write or --role admin");
+    throw usage("missing or invalid --role", "use --role read, --role write or --role admin");
   }
   const path = pathOf(invocation);
   const lines = await read(path);
@@ -66,8 +66,8 @@ async function create(invocation: Invocation): Promise<number> {
   const secretText = randomBytes(secretBytes).toString("base64url");
   const { name = `${role}-${randomBytes(3).toString("hex")}`, prefix: prefixes, out } = options;
   if (lines.some((line) => line.name === name)) {
-    const hint = "give another --name, or take that one back with kvctl token revoke";
-    throw usage(`${path} has a token ${String(name)} already`, hint);
+    const hint = "use a different --name, or remove the token with kvctl token revoke";
+    throw usage(`${path} already has a token named ${String(name)}`, hint);
   }
   const expires = endOf(options["expires"]);
   const line: Line = {
@@ -77,7 +77,7 @@ async function create(invocation: Invocation): Promise<number> {
     ...(prefixes === undefined ? {} : { prefixes }),
     ...(expires === undefined ? {} : { expires }),
   };
-  // First the token, where a file is to hold it: one that nobody has must not be taken.
+  // Write --out first, so that a token is never registered unless it was saved.
   if (typeof out === "string") await writeNewFile(out, `${secretText}\n`, { mode: 0o600 });
   try {
     await write(path, [...lines, line]);
@@ -89,8 +89,8 @@ async function create(invocation: Invocation): Promise<number> {
   const shown = out === undefined ? { token: secretText } : { tokenFile: out };
   await output.result({ ...told, ...shown }, out === undefined ? `${secretText}\n` : "");
   if (!output.json) {
-    const where = out === undefined ? "it is shown this once" : `it is in ${out}`;
-    output.note(`token ${line.name} may ${meanings[role]}; ${where}, and kept nowhere else`);
+    const where = out === undefined ? "printed above" : `in ${out}`;
+    output.note(`token ${line.name} has ${meanings[role]} access; the only copy is ${where}`);
   }
   return exits.ok;
 }
@@ -119,28 +119,27 @@ async function list(invocation: Invocation): Promise<number> {
 }
 
 async function revoke(invocation: Invocation, name: string | undefined): Promise<number> {
-  if (name === undefined) throw usage("which token?", "kvctl token list shows their names");
+  if (name === undefined) throw usage("missing token name", "see kvctl token list");
   const path = pathOf(invocation);
   if (!exists(path)) throw missing(path);
   const lines = await read(path);
   const rest = lines.filter((line) => line.name !== name);
   if (rest.length === lines.length) {
     throw new CommandError("NOT_FOUND", `${path} has no token ${JSON.stringify(name)}`, {
-      hint: "kvctl token list shows their names",
+      hint: "see kvctl token list",
     });
   }
   await write(path, rest);
-  await invocation.output.result({ name, file: path }, `token ${name} is taken back\n`);
+  await invocation.output.result({ name, file: path }, `revoked token ${name}\n`);
   return exits.ok;
 }
 
-/** Not a token: what all nodes of a cluster hold, and show to nobody. */
 async function secret({ output }: Invocation, path: string | undefined): Promise<number> {
-  if (path === undefined) throw usage("which file?", "kvctl token secret peer.secret");
+  if (path === undefined) throw usage("missing output file", "kvctl token secret peer.secret");
   const { randomBytes } = await import("node:crypto");
   const content = `${randomBytes(secretBytes).toString("base64url")}\n`;
   await writeNewFile(path, content, { mode: 0o600 });
-  await output.result({ file: path }, `wrote ${path}; all nodes of the cluster need the same\n`);
+  await output.result({ file: path }, `wrote ${path}; copy it to every node of the cluster\n`);
   if (!output.json) output.note(`kvctl serve --peer-secret-file ${path} …`);
   return exits.ok;
 }
@@ -148,13 +147,13 @@ async function secret({ output }: Invocation, path: string | undefined): Promise
 const meanings: Readonly<Record<string, string>> = {
   read: "read",
   write: "read and write",
-  admin: "read, write and administer",
+  admin: "read, write and admin",
 };
 
 function pathOf({ options }: Invocation): string {
   const { tokenFile } = options;
   if (typeof tokenFile === "string" && tokenFile !== "") return tokenFile;
-  throw usage("which file?", "--token-file tokens.json, the same that kvctl serve is given");
+  throw usage("missing --token-file", "use the same file as kvctl serve --token-file");
 }
 
 function endOf(given: unknown): string | undefined {
@@ -163,7 +162,7 @@ function endOf(given: unknown): string | undefined {
   if (!/^\d{4}-\d\d-\d\d/.test(text)) {
     return new Date(Date.now() + parseDuration(text)).toISOString();
   }
-  if (Date.parse(text) <= Date.now()) throw usage(`--expires ${text} is over already`);
+  if (Date.parse(text) <= Date.now()) throw usage(`--expires ${text} is in the past`);
   return text;
 }
 
@@ -174,7 +173,7 @@ async function read(path: string): Promise<readonly Line[]> {
   return (JSON.parse(text) as { readonly tokens: readonly Line[] }).tokens;
 }
 
-/** Only what a node would take is written. */
+/** Validates the records with the server's parser before writing them. */
 async function write(path: string, lines: readonly Line[]): Promise<void> {
   const text = `${JSON.stringify({ tokens: lines }, undefined, 2)}\n`;
   await parse(path, text);
@@ -187,7 +186,7 @@ async function parse(path: string, text: string): Promise<readonly TokenEntry[]>
 }
 
 function missing(path: string): CommandError {
-  return new CommandError("FILE", `${path} is not there`, {
-    hint: "kvctl token create makes it with its first token",
+  return new CommandError("FILE", `${path} does not exist`, {
+    hint: "kvctl token create creates the file",
   });
 }

@@ -1,4 +1,4 @@
-/** trace: one get or put, and where its time went, as the coordinator saw it. */
+/** trace: runs one get or put and prints the coordinator's timeline. */
 
 import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { keyOf, readValue } from "../lib/arguments.ts";
@@ -8,7 +8,7 @@ import { exits, usage } from "../lib/exit.ts";
 
 export const traceCommand: CommandSpec = {
   name: "trace",
-  summary: "the time line of one request: trace get KEY, trace put KEY VALUE",
+  summary: "show the timeline of one request: trace get KEY, trace put KEY VALUE",
   arguments: [
     ["<verb>", "get or put"],
     ["<key>", "the key"],
@@ -38,7 +38,7 @@ interface Step {
 async function trace(invocation: Invocation): Promise<number> {
   const [verb, ...args] = invocation.args;
   if (verb !== "get" && verb !== "put") {
-    throw usage(`trace get or trace put, not ${JSON.stringify(verb ?? "")}`);
+    throw usage(`unknown trace action ${JSON.stringify(verb ?? "")}; use get or put`);
   }
   const inner = { ...invocation, args };
   const key = keyOf(inner);
@@ -56,7 +56,7 @@ async function trace(invocation: Invocation): Promise<number> {
     ({ atMs, node, what }) => `${atMs.toFixed(2).padStart(8)} ms  node ${node}  ${what}\n`,
   );
   const whole = (performance.now() - started).toFixed(2);
-  const summary = `${whole.padStart(8)} ms  with connecting, as kvctl saw it\n`;
+  const summary = `${whole.padStart(8)} ms  total in kvctl, including connection setup\n`;
   await invocation.output.result({ steps }, `${lines.join("")}${summary}`);
   return exits.ok;
 }

@@ -1,4 +1,4 @@
-/** transfers: partitions on the way to their owners. */
+/** transfers: progress of partition transfers. */
 
 import { type CommandSpec, flags } from "../lib/command.ts";
 import { printAdminReply } from "../lib/connection.ts";
@@ -7,7 +7,7 @@ import { count, duration, plural, size } from "../lib/units.ts";
 
 export const transfersCommand: CommandSpec = {
   name: "transfers",
-  summary: "partitions on the way to their owners: how far, and how long yet",
+  summary: "show the progress and remaining time of partition transfers",
   options: [flags.timeout],
   examples: ["kvctl -e localhost:7400 transfers"],
   run: (invocation) => printAdminReply(invocation, "transfers", transfersText),
@@ -35,8 +35,8 @@ const rowsMax = 20;
 function transfersText({ moves, timeLeftMs, transfers: all }: Transfers): string {
   if (all.length === 0) {
     return moves === 0
-      ? "nothing is on the way\n"
-      : `${plural(moves, "partition")} about to switch\n`;
+      ? "no transfers in progress\n"
+      : `${plural(moves, "partition")} about to change owners\n`;
   }
   const of = (wanted: Transfer["phase"]) => all.filter(({ phase }) => phase === wanted);
   const begun = [...of("streaming"), ...of("verifying")];
@@ -57,8 +57,8 @@ function transfersText({ moves, timeLeftMs, transfers: all }: Transfers): string
   const bytes = all.reduce((sum, { bytesDone }) => sum + bytesDone, 0);
   const left = timeLeftMs === null ? "" : `, about ${duration(timeLeftMs)} left`;
   const head =
-    `${plural(all.length, "copy", "copies")} on the way, ${count(waiting)} of them waiting; ` +
-    `${size(bytes)} so far${left}\n`;
+    `${plural(all.length, "transfer")}, ${count(waiting)} queued; ` +
+    `${size(bytes)} transferred${left}\n`;
   const tail = more > 0 ? `… and ${count(more)} more\n` : "";
   return `${head}${rows.length === 0 ? "" : table(heads, rows)}${tail}`;
 }

@@ -8,7 +8,7 @@ import { plural } from "../lib/units.ts";
 
 export const verifyCommand: CommandSpec = {
   name: "verify",
-  summary: "read and check every byte; exit 1 and the place of any damage",
+  summary: "check all database files; report any corruption and exit 1",
   examples: ["kvctl --db data verify"],
   run: verify,
 };
@@ -28,11 +28,11 @@ function verifyText(report: VerifyReport): string {
     return what.startsWith(file) ? `damaged: ${what}` : `damaged: ${place}: ${what}`;
   });
   if (droppedBytes > 0) {
-    const place = droppedAt === undefined ? "the log" : droppedAt.file;
+    const place = droppedAt === undefined ? "the WAL" : droppedAt.file;
     const from = droppedAt === undefined ? "" : ` from byte ${droppedAt.offset}`;
     lines.push(
       `note: ${place} ends in an unfinished write (${plural(droppedBytes, "byte")}${from}), ` +
-        "as a killed process leaves it; opening the database drops it",
+        "which is normal after a crash; opening the database discards it",
     );
   }
   const inTables = `${plural(tables, "table")} with ${plural(tableEntries, "entry", "entries")}`;

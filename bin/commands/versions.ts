@@ -8,7 +8,7 @@ import { count } from "../lib/units.ts";
 
 export const versionsCommand: CommandSpec = {
   name: "versions",
-  summary: "what each replica holds of a key: vectors, dots, siblings",
+  summary: "show the version vector, dots and siblings of a key on each replica",
   arguments: [["<key>", "the key"]],
   options: [flags.bucket, flags.timeout, ...flags.encodings],
   examples: ["kvctl -e localhost:7400 versions cart:7"],

@@ -6,10 +6,10 @@ import { changeOf } from "../lib/membership.ts";
 
 export const weightCommand: CommandSpec = {
   name: "weight",
-  summary: "give a node more or less of the data than others",
+  summary: "change a node's share of the data",
   arguments: [
-    ["<node>", "its number or its address"],
-    ["<weight>", "above 0, at most 100; 1 is usual"],
+    ["<node>", "node ID or address"],
+    ["<weight>", "above 0, at most 100; nodes default to 1"],
   ],
   options: [flags.stage, flags.yes, flags.timeout],
   examples: ["kvctl -e localhost:7400 weight 3 2"],
@@ -20,7 +20,7 @@ function weight(invocation: Invocation): Promise<number> {
   const [, text = ""] = invocation.args;
   const value = /^\d+(\.\d+)?$/.test(text) ? Number(text) : Number.NaN;
   if (Number.isNaN(value)) {
-    throw usage(`a weight is a number above 0, at most 100, got ${JSON.stringify(text)}`);
+    throw usage(`weight must be a number above 0, at most 100, got ${JSON.stringify(text)}`);
   }
   return changeOf(invocation, "weight", { weight: value });
 }

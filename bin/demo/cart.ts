@@ -1,7 +1,6 @@
 /**
- * demo --cart: the shopping cart that Dynamo was made for. Ann's phone and laptop both read her
- * cart and change it without knowing of each other. A list merged by union brings back what she
- * took out; an OR-Set does not.
+ * demo --cart: the shopping cart example from the Dynamo paper. Two devices update one cart
+ * concurrently. Merging lists by union resurrects a removed item; an OR-Set does not.
  */
 import { join } from "node:path";
 import {
@@ -28,10 +27,10 @@ export async function cartDemo({ output }: Invocation): Promise<number> {
     const set = await orSetCart(client.bucket("sets"));
     await client.close();
     const text =
-      "Ann has a book and a pen in her cart. Her phone takes the pen out while her laptop adds a " +
-      "lamp:\ntwo siblings, which one merge makes one value again.\n\n" +
-      `  a list, merged by union:  ${union.join(", ")}    (the pen is back)\n` +
-      `  an OR-Set:                ${set.join(", ")}\n`;
+      "A cart holds a book and a pen. A phone removes the pen while a laptop adds a lamp.\n" +
+      "The concurrent writes create two siblings. Merging them gives:\n\n" +
+      `  list, merged by union:  ${union.join(", ")}    (the removed pen reappears)\n` +
+      `  OR-Set:                 ${set.join(", ")}\n`;
     await output.result({ union, orSet: set }, text);
     const isAsTold = union.includes("pen") && !set.includes("pen") && set.includes("lamp");
     return isAsTold ? exits.ok : exits.failure;

@@ -1,25 +1,24 @@
-/** Starts the demo's writer, lets it write for a moment, and kills it in the middle of a write. */
+/** Kills the demo's writer process while it is writing, and checks the recovered records. */
 import { spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import type { Engine } from "../../native-free-engine/index.ts";
 import { recordKey, recordValue } from "./records.ts";
 
 export interface Crash {
-  /** Numbers of the records whose puts were acknowledged. */
+  /** Record numbers of the acknowledged puts. */
   readonly acknowledged: readonly number[];
-  /** Killed by us, and not ended by itself. */
+  /** False if the writer exited by itself or timed out. */
   readonly isKilled: boolean;
 }
 
 export interface CrashPlan {
   readonly directory: string;
   readonly first: number;
-  /** Killed once so many are acknowledged and this time is over. */
+  /** The writer is killed after at least this number of acknowledgements and `durationMs`. */
   readonly least: number;
   readonly ms: number;
 }
 
-/** A writer that does not even begin is given up after this time. */
 const patienceMs = 20_000;
 
 export function writeAndKill({ directory, first, least, ms }: CrashPlan): Promise<Crash> {
@@ -42,14 +41,14 @@ export function writeAndKill({ directory, first, least, ms }: CrashPlan): Promis
     child.on("error", reject);
     child.on("close", (_code, signal) => {
       clearTimeout(giveUp);
-      // What follows the last line feed may be half a number.
+      // Discard the last line, which may be incomplete.
       const acknowledged = said.split("\n").slice(0, -1).map(Number);
       resolve({ acknowledged, isKilled: signal === "SIGKILL" && lines >= least });
     });
   });
 }
 
-/** Acknowledged records that are not there, or not to the byte. */
+/** Returns the numbers of acknowledged records that are missing or changed. */
 export async function lostRecords(engine: Engine, numbers: readonly number[]): Promise<number[]> {
   const lost: number[] = [];
   for (const n of numbers) {
@@ -59,7 +58,7 @@ export async function lostRecords(engine: Engine, numbers: readonly number[]): P
   return lost;
 }
 
-/** Records that nobody wrote as they are: every one that is there must be whole. */
+/** Counts stored records with an incorrect value, including unacknowledged ones. */
 export async function wrongRecords(engine: Engine): Promise<number> {
   let wrong = 0;
   for await (const [key, value] of engine.scan({ gte: "visit/", lt: "visit0" })) {

@@ -1,7 +1,6 @@
 /**
- * demo --embedded: the engine's main job on real records, as a story. It imports the cities,
- * reads and scans them, kills a writer in the middle of its writes, opens what is left, and checks
- * that everything acknowledged is there, byte for byte. The exit code is 0 only if all of it holds.
+ * demo --embedded: imports, reads and scans the cities, then repeatedly kills a writer process and
+ * verifies that every acknowledged write is recovered. Exits 0 only if every check passes.
  */
 import { type Engine, openEngine, verifyEngine } from "../../native-free-engine/index.ts";
 import { BatchWriter } from "../lib/batch-writer.ts";
@@ -64,7 +63,7 @@ async function tell(
     const lost = await lostRecords(engine, acknowledged);
     await story.check(wrong === 0, {
       name: "compared",
-      right: `all ${count(cities.length)} cities are there, in order and byte for byte`,
+      right: `all ${count(cities.length)} cities match, in order and byte for byte`,
       wrong: `${plural(wrong, "city", "cities")} missing or changed`,
     });
     await story.check(lost.length === 0 && acknowledged.length > 0, {
@@ -111,11 +110,11 @@ async function importCities(
   });
 }
 
-/** Every read is compared; the rate counts only the reads. */
+/** The reported rate excludes the time spent verifying values. */
 async function readCities(story: Story, engine: Engine, cities: readonly City[]): Promise<void> {
   let wrong = 0;
   let ms = 0;
-  // A step that shares no factor with the number of cities visits them all in scattered order.
+  // A prime stride visits the cities in scattered order.
   let at = 0;
   for (let done = 0; done < readsMeasured; done += 1000) {
     const some = Array.from({ length: 1000 }, () => {
@@ -133,7 +132,7 @@ async function readCities(story: Story, engine: Engine, cities: readonly City[])
   await story.check(wrong === 0, {
     name: "read",
     right: `${count(readsMeasured)} scattered point reads, ${rate(readsMeasured, ms)}`,
-    wrong: `${count(wrong)} of ${count(readsMeasured)} reads gave something else`,
+    wrong: `${count(wrong)} of ${count(readsMeasured)} reads returned a wrong value`,
   });
 }
 
@@ -151,7 +150,7 @@ async function scanCountry(story: Story, engine: Engine, cities: readonly City[]
   await story.check(found.join("\n") === expected.join("\n"), {
     name: "scanned",
     right: `${found.length} towns of ${country.name} in ${ms.toFixed(1)} ms: ${names.join(", ")} …`,
-    wrong: `the scan of ${country.name} shows ${found.length} of ${expected.length} towns`,
+    wrong: `the scan of ${country.name} returned ${found.length} of ${expected.length} towns`,
   });
 }
 
@@ -161,7 +160,7 @@ async function crashOnce(
   acknowledged: number[],
   kill: number,
 ): Promise<void> {
-  // Numbers that the writer had begun may be there too: the next one starts well above them.
+  // Unacknowledged puts may also survive, so each writer uses a separate range of record numbers.
   const first = kill * 1_000_000;
   const ms = 800 + Math.random() * 800;
   const crash = await writeAndKill({ directory, first, least: 200, ms });
@@ -173,13 +172,13 @@ async function crashOnce(
     const lost = await lostRecords(engine, crash.acknowledged);
     const wrong = await wrongRecords(engine);
     const torn = droppedBytes === 0 ? "" : `, ${size(droppedBytes)} of a torn write dropped`;
-    const back = `open again in ${duration(openMs)} (${count(entries)} replayed${torn})`;
+    const back = `reopened in ${duration(openMs)} (${count(entries)} replayed${torn})`;
     await story.check(crash.isKilled && lost.length === 0 && wrong === 0, {
       name: `kill -9 #${kill}`,
-      right: `amid sync puts, ${count(crash.acknowledged.length)} acknowledged; ${back}`,
+      right: `after ${count(crash.acknowledged.length)} acknowledged sync puts; ${back}`,
       wrong: crash.isKilled
         ? `${count(lost.length)} acknowledged writes lost, ${count(wrong)} wrong`
-        : "the writer ended before it was killed",
+        : "the writer exited early or timed out",
     });
   });
 }
@@ -191,7 +190,7 @@ async function verifyAll(story: Story, directory: string): Promise<void> {
   const files = `${plural(report.tables, "table")} and ${plural(report.logs, "log")}`;
   await story.check(report.ok, {
     name: "verified",
-    right: `every checksum of ${files} is right, in ${duration(ms)}`,
+    right: `all checksums of ${files} in ${duration(ms)}`,
     wrong: report.problems.map(({ what }) => what).join("; "),
   });
 }

@@ -1,13 +1,13 @@
 /**
- * The numbered records that the demo's writer stores while it waits to be killed. Key and value
- * follow from the number alone, so that any other process knows what must be there, to the byte.
+ * Records for the crash demo. The key and value are derived from the record number, so another
+ * process can verify them.
  */
 
 export function recordKey(n: number): string {
   return `visit/${String(n).padStart(9, "0")}`;
 }
 
-/** 100 to 355 bytes that depend on the number in every place. */
+/** Returns 100 to 355 pseudorandom bytes, seeded by `n`. */
 export function recordValue(n: number): Uint8Array {
   const bytes = new Uint8Array(100 + (Math.imul(n, 2654435761) >>> 24));
   let state = n + 1;

@@ -1,10 +1,9 @@
-/** How the demo tells what it does: one line a step, a mark for what held and what did not. */
+/** Prints the result of each demo step and a final summary. */
 import type { Output } from "../lib/output.ts";
 import { duration } from "../lib/units.ts";
 
 export interface Step {
   readonly name: string;
-  /** What is said when it holds, and when it does not. */
   readonly right: string;
   readonly wrong: string;
 }
@@ -13,7 +12,7 @@ export interface Story {
   say(text: string): Promise<void>;
   check(holds: boolean, step: Step): Promise<void>;
   end(ms: number): Promise<void>;
-  /** Names of the steps that did not hold. */
+  /** Names of the failed steps. */
   readonly failures: readonly string[];
 }
 
@@ -24,7 +23,7 @@ export function createStory(output: Output): Story {
     output.hasColor ? `\u001b[${code}m${text}\u001b[0m` : text;
   const print = async (text: string): Promise<void> => {
     if (output.json) return;
-    // What is drawn stands below the story.
+    // Clear the dashboard first; it is redrawn below the new line.
     output.draw([]);
     await output.write(`${text}\n`);
   };

@@ -1,7 +1,7 @@
 /**
- * The process that the demo kills: it stores numbered records with sync puts, many at a time, and
- * says each number on its output once the put is acknowledged. It never stops by itself. The
- * memtable is small, so that a kill also meets flushes and compactions.
+ * The child process that the embedded demo kills. It runs concurrent sync puts and prints each
+ * record number once the put is acknowledged. The memtable is small so that kills also interrupt
+ * flushes and compactions.
  */
 import { openEngine } from "../../native-free-engine/index.ts";
 import { createOutput } from "../lib/output.ts";

@@ -1,4 +1,4 @@
-/** What arguments and options mean that several verbs take, on a directory or on a cluster. */
+/** Parsers for arguments and options that several commands share. */
 
 import type { ScanOptions } from "../../native-free-engine/index.ts";
 import { decodeArgument, encodingOf, quote } from "./bytes.ts";
@@ -11,7 +11,7 @@ export function keyOf({ args, options }: Invocation): Uint8Array {
   return decodeArgument(args[0] ?? "", encodingOf(options), "key");
 }
 
-/** From the argument, or raw from a file or standard input. */
+/** Decodes the VALUE argument, or reads raw bytes from --file or standard input. */
 export async function readValue(
   { args, options, valueSyntax }: Invocation,
   valueBytesMax: number,
@@ -26,7 +26,7 @@ export async function readValue(
     return decodeArgument(argument, encodingOf(options), "value");
   }
   if (argument === undefined && process.stdin.isTTY) {
-    throw usage("which value?", "give VALUE, --file F, or - to read standard input");
+    throw usage("missing value", "give VALUE, --file F, or - to read standard input");
   }
   const fileBytes = stdinFileBytes();
   const value = await readAll("-", valueBytesMax);
@@ -66,18 +66,16 @@ export function rejectInvalidUtf8({ db, endpoints, args, options }: Invocation):
 export function formatOf(options: Invocation["options"]): Format {
   const { format = "ndjson" } = options;
   if (format === "ndjson" || format === "tsv") return format;
-  throw usage(`--format is ndjson or tsv, got ${String(format)}`);
+  throw usage(`--format must be ndjson or tsv, got ${String(format)}`);
 }
 
-/** A whole number, or nothing where the option was not given. */
 export function limitOf(text: unknown): number | undefined {
   if (text === undefined) return undefined;
   const limit = Number(text);
   if (/^\d+$/.test(String(text)) && Number.isSafeInteger(limit)) return limit;
-  throw usage(`--limit is a whole number, got ${String(text)}`);
+  throw usage(`--limit must be a non-negative integer, got ${String(text)}`);
 }
 
-/** A whole number of the option's name, within bounds. */
 export function numberOf(
   options: Invocation["options"],
   name: string,
@@ -86,7 +84,7 @@ export function numberOf(
   const text = options[name];
   const number = text === undefined ? bounds.usual : Number(text);
   if (Number.isInteger(number) && number >= bounds.min && number <= bounds.max) return number;
-  throw usage(`--${name} is from ${bounds.min} to ${bounds.max}, got ${String(text)}`);
+  throw usage(`--${name} must be from ${bounds.min} to ${bounds.max}, got ${String(text)}`);
 }
 
 export function keyOption(options: Invocation["options"], name: string): Uint8Array | undefined {
@@ -96,23 +94,24 @@ export function keyOption(options: Invocation["options"], name: string): Uint8Ar
     : undefined;
 }
 
-/** --prefix, or --gte and --lt; also for `compact`. */
+/** Converts --prefix, --gte, --lt, --reverse and --limit to scan options. */
 export function rangeOf(options: Invocation["options"]): ScanOptions {
   const prefix = keyOption(options, "prefix");
   const limits = { reverse: options["reverse"] === true, limit: limitOf(options["limit"]) };
   const gte = keyOption(options, "gte");
   const lt = keyOption(options, "lt");
   if (prefix === undefined) return { ...limits, gte, lt };
-  if (gte !== undefined || lt !== undefined) throw usage("--prefix excludes --gte and --lt");
+  if (gte !== undefined || lt !== undefined)
+    throw usage("--prefix cannot be combined with --gte or --lt");
   return { ...limits, gte: prefix, lt: afterPrefix(prefix) };
 }
 
-/** The first key behind all that begin so; none when the prefix is all 0xff. */
+/** The exclusive upper bound of keys with this prefix, or undefined if every byte is 0xff. */
 function afterPrefix(prefix: Uint8Array): Uint8Array | undefined {
   let length = prefix.length;
   while (length > 0 && prefix[length - 1] === 0xff) length -= 1;
   if (length === 0) return undefined;
-  // A copy: slice() of a Buffer would be a view, and change the prefix itself.
+  // Copy the bytes: Buffer.slice() returns a view, so the increment would modify `prefix`.
   const after = Uint8Array.from(prefix.subarray(0, length));
   after[length - 1]! += 1;
   return after;

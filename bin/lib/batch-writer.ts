@@ -1,6 +1,6 @@
 /**
- * Many operations into an engine: gathered into batches of which a few are in flight, in the order
- * in which they came. `done.imported` counts those that are acknowledged.
+ * Writes operations to an engine in order, with a bounded number of batches in flight.
+ * `counts.imported` is the number of acknowledged operations.
  */
 
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
@@ -22,7 +22,7 @@ export class BatchWriter {
     this.#done = done;
   }
 
-  /** True when the caller is to wait for `settled` before it adds more. */
+  /** Returns true if the caller must await `waitForCapacity` before adding more. */
   add(operation: BatchOperation): boolean {
     this.#operations.push(operation);
     this.#characters += operation.key.length;
@@ -33,7 +33,7 @@ export class BatchWriter {
     return this.#flying.size >= batchesInFlight || this.#failure !== undefined;
   }
 
-  /** Resolves when there is room for another batch; rejects when one has failed. */
+  /** Rejects if an earlier batch failed. */
   async settled(): Promise<void> {
     while (this.#flying.size >= batchesInFlight) await Promise.race(this.#flying);
     if (this.#failure !== undefined) throw this.#failure.error;

@@ -1,7 +1,6 @@
 /**
- * Keys and values on the command line and in lines of text. Both are bytes; most are UTF-8 text.
- * What is not text travels in hex or base64, is never silently changed, and is shown with escapes
- * where a person reads it.
+ * Converts keys and values between bytes and text without loss. Binary data uses hex or base64 in
+ * arguments and export lines, and escape sequences for display.
  */
 
 import { isUtf8 } from "node:buffer";
@@ -9,22 +8,21 @@ import { CommandError, usage } from "./exit.ts";
 
 export type Encoding = "text" | "hex" | "base64";
 
-/** The bytes as a name in a map: latin-1 keeps them apart. */
+/** Latin-1 maps each byte to one character, so distinct byte strings give distinct keys. */
 export function nameOfBytes(bytes: string | Uint8Array): string {
   return (typeof bytes === "string" ? Buffer.from(bytes, "utf8") : plain(bytes)).toString("latin1");
 }
 
-/** What `--hex` and `--base64` say together. */
 export function encodingOf(options: {
   readonly hex?: unknown;
   readonly base64?: unknown;
 }): Encoding {
-  if (options.hex && options.base64) throw usage("--hex and --base64 exclude each other");
+  if (options.hex && options.base64) throw usage("--hex and --base64 are mutually exclusive");
   if (options.hex) return "hex";
   return options.base64 ? "base64" : "text";
 }
 
-/** `what` names the argument in errors: "key", "value". */
+/** `label` names the argument in error messages, such as "key" or "value". */
 export function decodeArgument(text: string, encoding: Encoding, what: string): Uint8Array {
   if (encoding === "text") return encodeText(text, what);
   const bytes = decode(text, encoding);
@@ -32,7 +30,7 @@ export function decodeArgument(text: string, encoding: Encoding, what: string): 
   throw usage(`${what} is not ${encoding}: ${quote(text)}`);
 }
 
-/** undefined when it is not of that encoding, to the last character. */
+/** Returns undefined unless the entire text is valid in the encoding. */
 export function decode(text: string, encoding: "hex" | "base64"): Uint8Array | undefined {
   if (encoding === "hex") {
     // A repeated group would overflow the regular expression stack on the largest values.
@@ -43,7 +41,7 @@ export function decode(text: string, encoding: "hex" | "base64"): Uint8Array | u
   return bytes.toString("base64").replace(/=+$/, "") === canonical ? bytes : undefined;
 }
 
-/** Text for lines that programs read: the bytes themselves if they are UTF-8, else undefined. */
+/** Returns undefined if the bytes are not valid UTF-8. */
 export function textOf(bytes: Uint8Array): string | undefined {
   return isUtf8(bytes) ? plain(bytes).toString("utf8") : undefined;
 }
@@ -52,7 +50,7 @@ export function encode(bytes: Uint8Array, encoding: "hex" | "base64"): string {
   return plain(bytes).toString(encoding);
 }
 
-/** One line that is safe on a terminal and shows each byte: control and broken ones as escapes. */
+/** Formats bytes as one terminal-safe line, escaping control characters and invalid UTF-8. */
 export function show(bytes: Uint8Array): string {
   const text = textOf(bytes);
   if (text !== undefined) return text.replace(unprintable, escapeCharacter);
@@ -62,7 +60,7 @@ export function show(bytes: Uint8Array): string {
     .replace(/[^ -[\]-~]/g, escapeCharacter);
 }
 
-/** A string in a message: quoted, escaped and cut to a length that fits a line. */
+/** Quotes and escapes a string for a message, truncating it to 64 characters. */
 export function quote(text: string): string {
   const short = text.length > 64 ? `${text.slice(0, 64)}…` : text;
   // JSON has escaped the backslash and most control characters already.
@@ -75,7 +73,7 @@ export function describeKey(key: string | Uint8Array, bucket = ""): string {
   return bucket === "" ? name : `${name} in bucket ${quote(bucket)}`;
 }
 
-/** Control characters, marks that turn the direction of text, and the backslash itself. */
+/** Control characters, format characters such as bidi marks, line separators and backslash. */
 const unprintable = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\\]/gu;
 
 function escapeCharacter(character: string): string {
@@ -88,8 +86,8 @@ function escapeCharacter(character: string): string {
 }
 
 /**
- * Node has already replaced what was not UTF-8 in an argument by U+FFFD, so that two different
- * arguments may look the same: such a key or value is refused.
+ * Rejects U+FFFD. Node substitutes it for invalid UTF-8 in arguments, so two different keys could
+ * otherwise collide.
  */
 function encodeText(text: string, what: string): Uint8Array {
   if (!text.includes("\ufffd")) return Buffer.from(text, "utf8");

@@ -2,12 +2,12 @@
 
 import type { Status } from "../../src/index.ts";
 
-/** Each partition has all its owners, and each of them takes writes. */
+/** True if every owner of every partition is live and no disk is full. */
 export function isWhole({ underReplicated, nodes }: Status): boolean {
   return underReplicated === 0 && !nodes.some(({ diskFull }) => diskFull);
 }
 
-/** Every copy is there and complete, and all are the same. */
+/** True if all replicas are complete and their Merkle roots match. */
 export function isSettled(found: Status): boolean {
   return isComplete(found) && found.rootsAgree;
 }
@@ -18,8 +18,8 @@ function isComplete(found: Status): boolean {
 }
 
 /**
- * What the next look is told of the last. Under steady writes some copies always differ for a
- * moment: it will do when those of each partition were the same once since all are complete.
+ * Arguments for the next status poll. Under continuous writes some replicas always differ briefly,
+ * so each partition only has to match once after all replicas are complete.
  */
 export function remembered(found: Status): Partial<Status> {
   const { epoch, differing } = found;

@@ -1,6 +1,6 @@
 /**
- * Many puts into a cluster, a bounded number of them in flight. Unless blind, each is written over
- * what is there. Two lines with one key keep their order: the second waits for the first.
+ * Imports entries into a cluster with bounded concurrency. Unless --blind is set, each put reads
+ * the causal context first and replaces the existing values. Puts to the same key run in order.
  */
 
 import type { Bucket, Client, PutOptions } from "../../src/client/api.ts";
@@ -84,7 +84,7 @@ export class ClusterWriter {
     return undefined;
   }
 
-  /** True when the caller is to wait for `settled` before it adds more. */
+  /** Returns true if the caller must await `waitForCapacity` before adding more. */
   add(put: EntryLine): boolean {
     const bucket = this.onlyBucket ?? put.bucket ?? "";
     const name = `${bucket}\0${nameOfBytes(put.key)}`;
@@ -111,7 +111,7 @@ export class ClusterWriter {
     return this.#isFull || this.#failure !== undefined;
   }
 
-  /** Resolves when there is room for another; rejects when one has failed. */
+  /** Rejects if an earlier put failed. */
   async settled(): Promise<void> {
     while (this.#isFull) {
       await new Promise<void>((resolve) => {
@@ -194,7 +194,7 @@ async function putSeparately(
         `(${siblingsMax} siblings, ${siblingBytesMax} bytes); upgrade every node and import again`,
     );
   }
-  // None of them supersedes another, because the context is older than all.
+  // The puts become siblings because they share a context that precedes all of them.
   for (const { value, expiresAt = Number.POSITIVE_INFINITY } of siblings) {
     await bucket.put(key, value, { ...options, ttlMs: Math.max(1, expiresAt - Date.now()) });
   }
@@ -208,7 +208,6 @@ function bytesOf(values: readonly (string | Uint8Array)[]): number {
   return values.reduce((sum, value) => sum + Buffer.byteLength(value), 0);
 }
 
-/** The same error, with its subject in front of the message. */
 function about(subject: string, cause: unknown): unknown {
   if (!isClusterError(cause)) return cause;
   const { code, message, applied } = cause;

@@ -6,11 +6,11 @@ import type { Output } from "./output.ts";
 export interface CommandSpec {
   readonly name: string;
   readonly summary: string;
-  /** As commander writes them: `<required>`, `[optional]`. */
+  /** In commander syntax: `<required>` or `[optional]`. */
   readonly arguments?: readonly (readonly [form: string, meaning: string])[];
   readonly options?: readonly OptionSpec[];
   readonly examples: readonly string[];
-  /** Where it is the first word, all that follows is its own to read, `-h` and `--json` too. */
+  /** The command parses all arguments after its name, including `-h` and `--json`. */
   readonly readsArguments?: true;
   /** Returns the exit code. Imports the engine, client or server dynamically, to keep help fast. */
   run(invocation: Invocation): Promise<number>;
@@ -20,47 +20,47 @@ export type OptionSpec = readonly [flags: string, meaning: string];
 
 /** Accepted before or after any command. */
 export const globalOptions: readonly OptionSpec[] = [
-  ["--db <dir>", "the directory of a database"],
-  ["-e, --endpoints <list>", "nodes of a cluster"],
-  ["--token-file <file>", "-e: a file with the token that nodes want (KVCTL_TOKEN)"],
-  ["--tls", "-e: speak TLS, and believe the authorities that the system knows"],
-  ["--tls-ca <file>", "-e: speak TLS, and believe this authority (KVCTL_TLS_CA)"],
-  ["--tls-cert <file>", "-e: a certificate to show to nodes (KVCTL_TLS_CERT)"],
-  ["--tls-key <file>", "-e: its key (KVCTL_TLS_KEY)"],
-  ["--dc <name>", "-e: ask nodes of this data centre while there are any (KVCTL_DC)"],
-  ["--json", "print results, messages of failure included, as JSON"],
+  ["--db <dir>", "database directory"],
+  ["-e, --endpoints <list>", "comma-separated HOST:PORT of cluster nodes"],
+  ["--token-file <file>", "-e: file containing the access token (or set KVCTL_TOKEN)"],
+  ["--tls", "-e: use TLS with the default trusted CAs"],
+  ["--tls-ca <file>", "-e: use TLS and trust this CA certificate (KVCTL_TLS_CA)"],
+  ["--tls-cert <file>", "-e: client certificate (KVCTL_TLS_CERT)"],
+  ["--tls-key <file>", "-e: private key for --tls-cert (KVCTL_TLS_KEY)"],
+  ["--dc <name>", "-e: prefer nodes in this data centre (KVCTL_DC)"],
+  ["--json", "print results and errors as JSON"],
   ["-V, --version", "print the version"],
 ];
 
 /** Options that several commands share. */
 export const flags = {
   encodings: [
-    ["--hex", "keys and values in arguments and lines are hex"],
-    ["--base64", "keys and values in arguments and lines are base64"],
+    ["--hex", "use hex for keys and values in arguments and entry lines"],
+    ["--base64", "use base64 for keys and values in arguments and entry lines"],
   ],
-  sync: ["--sync", "--db: return only when it survives a power cut"],
-  bucket: ["--bucket <name>", "-e: in this key space"],
-  timeout: ["--timeout <time>", "-e: give up after 500ms, 5s …"],
-  strict: ["--strict", "-e: only owners count, no stand-ins"],
-  readQuorum: ["--r <n>", "-e: how many replicas must answer a read"],
-  writeQuorum: ["--w <n>", "-e: how many replicas must have a write"],
-  context: ["--context <token>", "-e: the context of the read that the write is based on"],
-  blind: ["--blind", "-e: do not read first; may make a sibling"],
+  sync: ["--sync", "--db: fsync the write before returning"],
+  bucket: ["--bucket <name>", "-e: bucket to use"],
+  timeout: ["--timeout <time>", "-e: request timeout, such as 500ms or 5s"],
+  strict: ["--strict", "-e: use a strict quorum, which excludes fallback nodes"],
+  readQuorum: ["--r <n>", "-e: number of replicas that must answer a read"],
+  writeQuorum: ["--w <n>", "-e: number of replicas that must acknowledge a write"],
+  context: ["--context <token>", "-e: causal context from an earlier read of the key"],
+  blind: ["--blind", "-e: write without reading first; may create a sibling"],
   range: [
-    ["--prefix <p>", "only keys that begin so"],
-    ["--gte <a>", "--db: from this key on"],
-    ["--lt <b>", "--db: up to this key, without it"],
+    ["--prefix <p>", "only keys with this prefix"],
+    ["--gte <a>", "--db: start key (inclusive)"],
+    ["--lt <b>", "--db: end key (exclusive)"],
   ],
   order: [
-    ["--limit <n>", "at most so many entries"],
-    ["--reverse", "--db: largest key first"],
+    ["--limit <n>", "maximum number of entries"],
+    ["--reverse", "--db: descending key order"],
   ],
   format: ["--format <form>", "ndjson (default) or tsv: key TAB value"],
-  stage: ["--stage", "only propose it: kvctl plan shows it, commit does it"],
-  yes: ["--yes", "do not ask; without a terminal, as in scripts, nobody is asked"],
+  stage: ["--stage", "stage the change for kvctl plan and kvctl commit"],
+  yes: ["--yes", "skip the confirmation prompt (implied if stdin is not a terminal)"],
 } as const;
 
-/** What the position of the words says about the value of a put. */
+/** How to interpret the value of a put, based on its position on the command line. */
 export interface ValueSyntax {
   /** The value follows `--`, so `-` is data and does not name stdin. */
   readonly isLiteral: boolean;
@@ -69,22 +69,16 @@ export interface ValueSyntax {
 }
 
 export interface Invocation {
-  /** The argument of --db. */
   readonly db: string | undefined;
-  /** The argument of --endpoints: nodes of a cluster. */
   readonly endpoints: string | undefined;
   readonly args: readonly (string | undefined)[];
   readonly valueSyntax?: ValueSyntax | undefined;
   readonly options: Readonly<Record<string, unknown>>;
   readonly output: Output;
-  /**
-   * From now on an interrupt calls this instead of ending the process, so that the command can
-   * finish what it holds. A second interrupt ends it anyway.
-   */
+  /** Registers a graceful stop handler for the next SIGINT. A second SIGINT exits the process. */
   onInterrupt(stop: () => void): void;
 }
 
-/** Options of the verbs that mean something on one kind of place only. */
 const ofClusters = [
   "bucket",
   "r",
@@ -99,19 +93,19 @@ const ofClusters = [
 ];
 const ofDirectories = ["sync", "gte", "lt", "reverse"];
 
-/** Whether the verb is meant for a cluster; naming both kinds of place is a mistake. */
+/** True if the target is a cluster. Throws USAGE if the options conflict with the target. */
 export function isForCluster({ db, endpoints, options }: Invocation): boolean {
   const hasDirectory = db !== undefined && db !== "";
   const hasNodes = endpoints !== undefined && endpoints !== "";
   if (hasDirectory && hasNodes) {
-    throw usage("--db and -e exclude each other", "name a directory or nodes, not both");
+    throw usage("--db and -e are mutually exclusive", "pass only one of them");
   }
   const foreign = hasNodes ? ofDirectories : hasDirectory ? ofClusters : [];
   const misplaced = foreign.find((name) => options[name] !== undefined);
   if (misplaced !== undefined) {
     const why = hasNodes
-      ? "is for a directory (--db): a cluster has no order of keys, and syncs each write"
-      : "is for a cluster (-e HOST:PORT)";
+      ? "requires --db; a cluster has no key order, and sets durability per node"
+      : "requires a cluster (-e HOST:PORT)";
     throw usage(`--${misplaced} ${why}`);
   }
   return hasNodes;

@@ -1,4 +1,4 @@
-/** How a command reaches the cluster it was told of, and the options that all verbs share. */
+/** Connects commands to a cluster, and parses credentials and shared request options. */
 
 import type { Bucket, Client, ConnectOptions, Stored } from "../../src/client/api.ts";
 import type { Context } from "../../src/client/context.ts";
@@ -11,8 +11,8 @@ import type { Output } from "./output.ts";
 import { parseTimeout } from "./units.ts";
 
 /**
- * One call needs one connection, so `any` of the nodes named passes it on; `aware` is for many,
- * which then go straight to the owners of their keys.
+ * Runs `use` with a connected client, then closes it. "any" routing needs only one connection and
+ * suits single requests. "aware" routing sends requests directly to owners and suits bulk work.
  */
 export async function withClient<T>(
   invocation: Invocation,
@@ -23,8 +23,8 @@ export async function withClient<T>(
   if (endpoints === undefined || endpoints === "") {
     const isMisplaced = db !== undefined && db !== "";
     throw usage(
-      isMisplaced ? "this command works on a cluster, not on a directory" : "which cluster?",
-      "name some of its nodes with -e HOST:PORT,… (KVCTL_ENDPOINTS)",
+      isMisplaced ? "this command requires a cluster, not --db" : "no cluster specified",
+      "use -e HOST:PORT,… or set KVCTL_ENDPOINTS",
     );
   }
   const credentials = await credentialsOf(invocation);
@@ -67,7 +67,7 @@ export async function printAdminReply<T>(
   return exits.ok;
 }
 
-/** Checked here: a node would speak of the form in which it gets the key. */
+/** Validates the key locally, because the server's error would describe its hex encoding. */
 export async function keyArguments(invocation: Invocation): Promise<object> {
   const { checkBucket, keyFrom } = await import("../../src/client/input.ts");
   const { bucket: name } = invocation.options;
@@ -77,7 +77,7 @@ export async function keyArguments(invocation: Invocation): Promise<object> {
   return { key: Buffer.from(bytes).toString("hex"), bucket };
 }
 
-/** A script is told nothing but the exit code, unless it asks for JSON. */
+/** Prints nothing unless --json is set or stdout is a terminal. */
 export async function sayStored(output: Output, what: object, stored: Stored): Promise<void> {
   const { acks, context } = stored;
   await output.result({ ...what, acks, context }, "");
@@ -90,7 +90,6 @@ export function scanOptionsOf(invocation: Invocation) {
   return { prefix, limit: limitOf(options["limit"]), timeoutMs: timeoutOf(invocation) };
 }
 
-/** The key space that --bucket names. */
 export function bucketOf(client: Client, { options }: Invocation): Bucket {
   const name = options["bucket"];
   return typeof name === "string" ? client.bucket(name) : client;
@@ -101,7 +100,6 @@ export function timeoutOf({ options }: Invocation): number | undefined {
   return typeof text === "string" ? parseTimeout(text) : undefined;
 }
 
-/** What --r, --w, --strict and --context say. */
 export function quorumOf({ options }: Invocation) {
   return {
     r: replicasOf(options["r"], "--r"),
@@ -116,21 +114,20 @@ export async function contextOf({ options }: Invocation): Promise<Context | unde
   return typeof text === "string" ? Context.parse(text) : undefined;
 }
 
-/** The cluster knows n, so it says whether the number is too high. */
+/** The server checks the upper bound, because n is not known here. */
 function replicasOf(text: unknown, name: string): number | undefined {
   if (text === undefined) return undefined;
   const number = /^\d+$/.test(String(text)) ? Number(text) : 0;
   if (number > 0) return number;
   throw new CommandError(
     "QUORUM_INVALID",
-    `${name} is a whole number from 1 to n, got ${JSON.stringify(text)}`,
+    `${name} must be an integer from 1 to n, got ${JSON.stringify(text)}`,
   );
 }
 
 /**
- * With what kvctl proves itself to a cluster, and whom it believes there: from flags, else from the
- * environment. Secrets come from files with restricted access, never from arguments, which every
- * user of the machine can list.
+ * Loads the token and TLS settings from flags, falling back to environment variables. Flags name
+ * files rather than secrets, because other local users can read process arguments.
  */
 
 export async function credentialsOf({
@@ -152,7 +149,7 @@ export async function credentialsOf({
   }
   const isAsked = options["tls"] === true || ca !== undefined || cert !== undefined;
   if (textOf(token) !== undefined && !isAsked && !isHere(endpoints ?? "")) {
-    output.note("the token goes to another machine in the clear: --tls or --tls-ca hides it");
+    output.note("sending the token unencrypted to a remote host; use --tls or --tls-ca");
   }
   return {
     token: textOf(token),
@@ -177,12 +174,11 @@ async function readToken(path: string): Promise<string> {
   // A file of one word is the token, even if that word begins with #.
   const token = /\s/.test(text) ? secretLines(text).join("\n") : text;
   if (/^[\x21-\x7e]{1,512}$/.test(token) && !token.startsWith("{")) return token;
-  throw new CommandError("FILE", `${path} does not hold one token and nothing else`, {
-    hint: "the token is what kvctl token create printed; the file with the hashes is the nodes'",
+  throw new CommandError("FILE", `${path} must contain exactly one token`, {
+    hint: "use the token printed by kvctl token create, not the server's file of token hashes",
   });
 }
 
-/** What is empty was not given. */
 function textOf(given: unknown): string | undefined {
   return typeof given === "string" && given !== "" ? given : undefined;
 }

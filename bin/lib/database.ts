@@ -1,6 +1,6 @@
 /**
- * What --db names is an embedded database, or the directory of a cluster's node: the verbs that
- * read find out which, and those that write refuse the latter.
+ * Opens the --db directory, which holds either an embedded database or a cluster node's data.
+ * Commands can read both kinds, but write entries only to an embedded database.
  */
 
 import type { Engine, EngineStats } from "../../native-free-engine/index.ts";
@@ -8,7 +8,7 @@ import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import type { Invocation } from "./command.ts";
 import { CommandError, usage } from "./exit.ts";
 
-/** Writes to an embedded database; around the versions of a node's nobody may. */
+/** Rejects a node's data directory, because a direct write would bypass versioning. */
 export function writeDirectory<T>(
   invocation: Invocation,
   mode: "write" | "create",
@@ -18,7 +18,7 @@ export function writeDirectory<T>(
   const useUnlessNode = async (engine: Engine): Promise<T> => {
     const { isNodeDirectory } = await import("../../src/store/store-format.ts");
     if (!(await isNodeDirectory(engine))) return use(engine);
-    throw new CommandError("NODE_DIRECTORY", "the directory belongs to a node of a cluster", {
+    throw new CommandError("NODE_DIRECTORY", "cannot write directly to a node's data directory", {
       hint: "start the node with kvctl serve, and write with -e HOST:PORT",
     });
   };
@@ -39,10 +39,10 @@ export function readDirectory<T>(
   });
 }
 
-/** `read`: beside a live writer, without the lock. `create`: made where there is none. */
+/** `read` takes no lock and can run beside a writer. `create` creates a missing database. */
 type Mode = "read" | "write" | "create";
 
-/** `workers: false` saves what a single write has no use for: loading the thread pool. */
+/** `workers: false` skips loading the thread pool, which a single write does not need. */
 export async function withDatabase<T>(
   invocation: Invocation,
   mode: Mode,
@@ -50,7 +50,7 @@ export async function withDatabase<T>(
   { workers = true }: { readonly workers?: boolean } = {},
 ): Promise<T> {
   const location = databaseOf(invocation);
-  // Loaded here and not above: help, usage errors and the cluster's commands start without it.
+  // Imported lazily so that help, usage errors and cluster commands do not load the engine.
   const { openEngine } = await import("../../native-free-engine/index.ts");
   const engine = await openEngine(location, {
     readOnly: mode === "read",
@@ -61,7 +61,7 @@ export async function withDatabase<T>(
   try {
     result = await use(engine);
   } catch (error) {
-    // What failed first is the news; a close that fails after it says the same again.
+    // Do not let a failed close mask the original error.
     await engine.close().catch(() => {});
     throw error;
   }
@@ -72,14 +72,11 @@ export async function withDatabase<T>(
 export function databaseOf({ db, endpoints }: Invocation): string {
   if (db !== undefined && db !== "") return db;
   if (endpoints !== undefined && endpoints !== "") {
-    throw usage(
-      "this command works on a database directory, not on a cluster",
-      "name the directory with --db DIR",
-    );
+    throw usage("this command requires a database directory, not a cluster", "use --db DIR");
   }
   throw usage(
-    "which database?",
-    "name its directory with --db DIR (KVCTL_DB), or nodes with -e HOST:PORT (KVCTL_ENDPOINTS)",
+    "no database specified",
+    "use --db DIR (KVCTL_DB), or -e HOST:PORT (KVCTL_ENDPOINTS) for a cluster",
   );
 }
 

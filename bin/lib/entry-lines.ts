@@ -1,9 +1,9 @@
 /**
- * Entries as lines of text, both ways: what `export` writes, `import` reads back to the same
- * bytes. NDJSON has one object a line, {"key":"…","value":"…"}; keys or values that are not UTF-8
- * stand in "keyBase64" and "valueBase64" instead. Siblings of a cluster are a list, in "values" or
- * "valuesBase64". "expiresAt" and "bucket" are optional, and a line with "settings" and no key
- * creates a bucket. TSV has key TAB value, without any escapes.
+ * The line formats of `export` and `import`, which round-trip keys and values byte for byte.
+ *
+ * NDJSON has one object per line: {"key":"…","value":"…"}. Data that is not UTF-8 uses "keyBase64"
+ * or "valueBase64". Siblings are a list in "values" or "valuesBase64". "expiresAt" and "bucket" are
+ * optional. A line with "settings" and no key creates a bucket. TSV is key TAB value, unescaped.
  */
 
 import type { BatchOperation } from "../../native-free-engine/index.ts";
@@ -19,22 +19,22 @@ export interface LineForm {
 }
 
 export interface Limits {
-  /** A key of a cluster is never empty. Default 0. */
+  /** Default 0. A cluster requires 1. */
   readonly keyBytesMin?: number;
   readonly keyBytesMax: number;
   readonly valueBytesMax: number;
-  /** Of all values of a key together, where it may have several, as in a cluster. */
+  /**
+   * Limit on the total size of a key's siblings. Absent if the target does not support siblings.
+   */
   readonly siblingBytesMax?: number;
 }
 
-/** Why a line is no entry. */
 export interface Problem {
   readonly problem: string;
 }
 
-/** What a good line says. */
 export type EntryLine = Extract<BatchOperation, { type: "put" }> & {
-  /** More values of the key, where it has several. */
+  /** The values after the first, if the key has siblings. */
   readonly siblings?: readonly (string | Uint8Array)[];
   /** For each value, Unix milliseconds or null for never. Absent: the bucket's TTL applies. */
   readonly expiries?: readonly (number | null)[];
@@ -51,11 +51,11 @@ export interface SettingsLine {
 
 type Parse = (line: string) => EntryLine | SettingsLine | Problem | undefined;
 
-/** A parser of lines of that form; it gives undefined for a blank line. */
+/** The returned parser yields undefined for a blank line. */
 export function lineParser(form: LineForm, limits: Limits): Parse {
   const { encoding } = form;
   const fields = form.format === "tsv" ? fieldsOfTsv : fieldsOfJson;
-  // A character of a string takes at most three bytes.
+  // A UTF-16 code unit takes at most three bytes in UTF-8.
   const shortKey = Math.floor(limits.keyBytesMax / 3);
   const shortValue = Math.floor(limits.valueBytesMax / 3);
   const keyMin = limits.keyBytesMin ?? 0;
@@ -84,7 +84,7 @@ export function lineParser(form: LineForm, limits: Limits): Parse {
     const others = found.siblings ?? [];
     if (others.length === 0) return { type: "put", key, value };
     if (limits.siblingBytesMax === undefined) {
-      return { problem: `${others.length + 1} values of one key, which only a cluster keeps` };
+      return { problem: `found ${others.length + 1} siblings, but only a cluster can store them` };
     }
     const siblings: (string | Uint8Array)[] = [];
     for (const other of others) {
@@ -106,13 +106,13 @@ export function lineParser(form: LineForm, limits: Limits): Parse {
 }
 
 /**
- * Most lines there are: two strings without escapes, as every writer of JSON spaces them. What
- * matches would mean the same to JSON.parse, which takes three times as long.
+ * Fast path for the common line: two strings without escapes. JSON.parse gives the same result but
+ * takes three times as long.
  */
-// biome-ignore lint/suspicious/noControlCharactersInRegex: JSON has none inside a string.
+// biome-ignore lint/suspicious/noControlCharactersInRegex: JSON strings must not contain them.
 const plainLine = /^\{"key": ?"([^"\\\x00-\x1f]*)", ?"value": ?"([^"\\\x00-\x1f]*)"\}\r?$/;
 
-/** The line of an entry, with its line feed. `value` is undefined where only keys are wanted. */
+/** Formats one line, including its line feed. Pass undefined as `value` to print only the key. */
 export function formatEntry(
   key: Uint8Array,
   value: Uint8Array | undefined,
@@ -123,7 +123,6 @@ export function formatEntry(
   return `{${member("key", key, encoding)}${second}}\n`;
 }
 
-/** As one JSON object, for `--json` on one entry. */
 export function entryObject(
   key: Uint8Array,
   value: Uint8Array | undefined,
@@ -190,7 +189,8 @@ function fieldsOfJson(line: string): Fields | SettingsLine | Problem | undefined
     parsed = JSON.parse(line);
   } catch (error) {
     if (line.trim() === "") return undefined;
-    if (line.startsWith("[")) return { problem: "begins an array; import reads one object a line" };
+    if (line.startsWith("["))
+      return { problem: "found a JSON array; expected one object per line" };
     return { problem: `not JSON: ${error instanceof Error ? error.message : error}` };
   }
   if (typeof parsed !== "object" || parsed === null || Array.isArray(parsed)) {
@@ -207,9 +207,9 @@ function fieldsOfJson(line: string): Fields | SettingsLine | Problem | undefined
     ["valueBase64", valueBase64],
   ] as const) {
     if (field !== undefined && typeof field !== "string") {
-      // As it stands in the line: printing it anew takes more stack than a line may be deep.
+      // Quote the source text, because JSON.stringify could overflow the stack on deep nesting.
       const found = sourceOfMember(line, name) ?? "";
-      return { problem: `"${name}" is not a string but ${quote(found)}` };
+      return { problem: `"${name}" must be a string, got ${quote(found)}` };
     }
   }
   const fields = { key, keyBase64, valueBase64, expiresAt, bucket, versions } as Fields;
@@ -218,7 +218,7 @@ function fieldsOfJson(line: string): Fields | SettingsLine | Problem | undefined
   return { ...fields, value: sourceOfMember(line, "value") };
 }
 
-/** The values of a key that has several: the first, and its siblings. */
+/** Splits "values" or "valuesBase64" into the first value and its siblings. */
 function listedIn(parsed: object): Value & Pick<Fields, "siblings"> {
   const { values, valuesBase64 } = parsed as Record<string, unknown>;
   const list = values ?? valuesBase64;
@@ -228,7 +228,7 @@ function listedIn(parsed: object): Value & Pick<Fields, "siblings"> {
   return { ...first, siblings };
 }
 
-/** A string, or bytes where they were encoded. */
+/** Decodes hex or base64 to bytes. Plain text stays a string. */
 function bytesOf(
   name: "key" | "value",
   text: string | undefined,
@@ -236,10 +236,10 @@ function bytesOf(
   encoding: Encoding,
 ): string | Uint8Array | Problem {
   if (base64 !== undefined) {
-    if (text !== undefined) return { problem: `both "${name}" and "${name}Base64"` };
+    if (text !== undefined) return { problem: `use "${name}" or "${name}Base64", not both` };
     return decode(base64, "base64") ?? { problem: `"${name}Base64" is not base64` };
   }
-  if (text === undefined) return { problem: `no "${name}"` };
+  if (text === undefined) return { problem: `missing "${name}"` };
   if (encoding === "text") return text;
   return decode(text, encoding) ?? { problem: `${name} is not ${encoding}: ${quote(text)}` };
 }
@@ -252,9 +252,9 @@ function unfit(name: string, value: string | Uint8Array, max: number): Problem |
   const bytes = typeof value === "string" ? Buffer.byteLength(value, "utf8") : value.length;
   if (bytes > max) return { problem: `${name} is ${bytes} bytes, limit ${max}` };
   if (typeof value !== "string" || !/[\ud800-\udfff]/.test(value)) return undefined;
-  // Only an escape can bring in half a pair: it becomes something else on its way to UTF-8.
+  // A JSON escape can produce a lone surrogate, which UTF-8 encoding would replace with U+FFFD.
   if (Buffer.from(value, "utf8").toString("utf8") === value) return undefined;
-  return { problem: `${name} holds half of a surrogate pair, which has no UTF-8 form` };
+  return { problem: `${name} contains a lone surrogate, which UTF-8 cannot encode` };
 }
 
 function formatTsv(key: Uint8Array, value: Uint8Array | undefined, encoding: Encoding): string {
@@ -263,14 +263,14 @@ function formatTsv(key: Uint8Array, value: Uint8Array | undefined, encoding: Enc
   return `${first}${second}\n`;
 }
 
-/** TSV has no escapes, so what would not come back as the same bytes is refused. */
+/** TSV has no escapes, so this rejects data that would not round-trip. */
 function field(name: "key" | "value", bytes: Uint8Array, encoding: Encoding): string {
   if (encoding !== "text") return encode(bytes, encoding);
   const text = textOf(bytes);
   const spoils = name === "key" ? /[\t\n]|^\ufeff/ : /\n|\r$/;
   if (text !== undefined && !spoils.test(text)) return text;
   const shown = show(bytes.subarray(0, 64));
-  throw new CommandError("NOT_TEXT", `the ${name} "${shown}" does not fit in a line of TSV`, {
+  throw new CommandError("NOT_TEXT", `the ${name} "${shown}" cannot be represented in TSV`, {
     hint: "use --format ndjson, --hex or --base64",
   });
 }
@@ -282,9 +282,7 @@ function member(name: "key" | "value", bytes: Uint8Array, encoding: Encoding): s
   return `"${name}Base64":"${encode(bytes, "base64")}"`;
 }
 
-/** One line of NDJSON for a key with any number of values, which `import` reads back. */
-
-/** `values` is undefined where only keys are wanted. */
+/** Formats a key and its siblings as one NDJSON line. Without `values`, prints only the key. */
 export function entryLine(
   key: Uint8Array,
   values: readonly Uint8Array[] | undefined,
@@ -302,11 +300,9 @@ export function entryLine(
 }
 
 /**
- * The text of one member of a JSON object, as it stands in the line. Parsing and printing again
- * would change it: 12345678901234567890 comes back as 12345678901234567000.
+ * Returns the source text of the last top-level member called `name`. `line` must be a valid JSON
+ * object. Reserializing would lose precision: 12345678901234567890 becomes 12345678901234567000.
  */
-
-/** The last top-level member of that name in a line that JSON.parse has accepted as an object. */
 export function sourceOfMember(line: string, name: string): string | undefined {
   let found: string | undefined;
   let at = line.indexOf("{") + 1;
@@ -330,7 +326,7 @@ function skipBlanks(line: string, at: number): number {
   return next;
 }
 
-/** Behind the closing quote of the string that begins at `at`. */
+/** Returns the index after the closing quote of the string that starts at `at`. */
 function endOfString(line: string, at: number): number {
   let next = at + 1;
   while (next < line.length && line[next] !== '"') next += line[next] === "\\" ? 2 : 1;

@@ -1,47 +1,47 @@
 /**
- * How kvctl ends: the exit codes, one error for everything that is wrong with what was asked, and
- * the way from any error to its code. Errors of the engine and of the cluster have their exit codes
- * in registries of their own; kvctl's own codes are here.
+ * kvctl's exit codes and error codes, and the conversion of thrown errors to printable failures.
+ * The engine and the cluster define exit codes for their errors in their own registries.
  */
 
 import { advice } from "./advice.ts";
 
 export const exits = {
   ok: 0,
-  /** A bug, damage, or the system refusing. */
+  /** A bug, corruption or an operating system error. */
   failure: 1,
-  /** What was asked cannot be done as it was asked. */
   usage: 2,
-  /** No such key. */
   missing: 3,
-  /** Several values where one was asked for. */
+  /** The key has unresolved siblings. */
   conflict: 4,
-  /** Done in part: some lines were skipped, some data could not be saved. */
+  /** Partial success: lines were skipped, data was lost, or the cluster is degraded. */
   partial: 9,
   interrupted: 130,
 } as const;
 
 export interface CommandErrorOptions {
   readonly exit?: number;
-  /** What to do about it, as one sentence without a full stop. */
+  /** The remedy, as one sentence without a full stop. */
   readonly hint?: string;
   readonly cause?: unknown;
 }
 
-/** Codes that only kvctl itself gives. */
+/** Error codes that only kvctl raises. */
 export const commandCodes = {
-  USAGE: { exit: 2, applied: "no", meaning: "an unknown command or option, or one used wrongly" },
-  FILE: { exit: 2, applied: "no", meaning: "a file to read that cannot be read" },
-  FILE_EXISTS: { exit: 2, applied: "no", meaning: "a file to write that is there already" },
-  NOT_FOUND: { exit: 3, applied: "no", meaning: "no value under that key" },
-  BAD_LINE: { exit: 2, applied: "no", meaning: "a line to import that is no entry" },
-  NOT_TEXT: { exit: 2, applied: "no", meaning: "bytes that do not fit in a line of text" },
-  NOT_RESOLVED: { exit: 4, applied: "no", meaning: "values that are not of the resolver's form" },
-  NODE_DIRECTORY: { exit: 2, applied: "no", meaning: "a node's own data, which only it may write" },
-  DEMO_NODE: { exit: 1, applied: "no", meaning: "a node of the demo did not start" },
+  USAGE: { exit: 2, applied: "no", meaning: "invalid command, option or argument" },
+  FILE: { exit: 2, applied: "no", meaning: "a file is invalid or cannot be read or written" },
+  FILE_EXISTS: { exit: 2, applied: "no", meaning: "the output file already exists" },
+  NOT_FOUND: { exit: 3, applied: "no", meaning: "the key or token does not exist" },
+  BAD_LINE: { exit: 2, applied: "no", meaning: "an import line is invalid" },
+  NOT_TEXT: { exit: 2, applied: "no", meaning: "a key or value cannot be represented in TSV" },
+  NOT_RESOLVED: { exit: 4, applied: "no", meaning: "the resolver cannot merge the siblings" },
+  NODE_DIRECTORY: {
+    exit: 2,
+    applied: "no",
+    meaning: "cannot write directly to a node's directory",
+  },
+  DEMO_NODE: { exit: 1, applied: "no", meaning: "a demo node failed to start" },
 } as const;
 
-/** A command that cannot be done, with a stable code. */
 export class CommandError extends Error {
   override readonly name = "CommandError";
   readonly code: string;
@@ -64,19 +64,18 @@ export function usage(message: string, hint?: string): CommandError {
   return new CommandError("USAGE", message, hint === undefined ? {} : { hint });
 }
 
-/** All that is printed of an error. */
 export interface Failure {
   readonly exit: number;
   readonly code: string;
   readonly message: string;
   readonly hint: string | undefined;
-  /** Whether what failed took effect, where the error knows. */
+  /** Whether the failed operation took effect, if the error reports it. */
   readonly applied: string | undefined;
   readonly file: string | undefined;
   readonly offset: number | undefined;
 }
 
-/** `exitByCode` is the registry of the engine or of the cluster, whichever knows the error. */
+/** `exitByCode` is the engine's or the cluster's code registry, depending on the error's type. */
 export function describeFailure(
   error: unknown,
   exitByCode: Readonly<Record<string, { readonly exit: number }>>,

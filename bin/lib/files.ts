@@ -1,4 +1,4 @@
-/** Files of kvctl besides databases: the only file here that touches the file system. */
+/** All of kvctl's file system access, other than databases. */
 
 import { existsSync, fstatSync, mkdtempSync, rmSync, statSync } from "node:fs";
 import { chmod, chown, open, readFile, rename, rm, writeFile } from "node:fs/promises";
@@ -9,16 +9,16 @@ import { CommandError } from "./exit.ts";
 const chunkBytes = 1 << 20;
 const secretBytesMax = 64 << 10;
 
-/** Something to read: a file, or standard input. */
+/** A file or standard input, open for reading. */
 export interface Input {
   readonly chunks: AsyncIterable<Uint8Array>;
-  /** undefined when it is not known beforehand. */
+  /** Total size, if known in advance. */
   readonly bytes: number | undefined;
   /** Stops reading; otherwise a pipe that is still open would keep the process alive. */
   stop(): void;
 }
 
-/** "-" means standard input. Refuses at once what cannot be opened. */
+/** Opens a file, or standard input for "-". Throws FILE if the file cannot be opened. */
 export async function openInput(path: string): Promise<Input> {
   if (path === "-") {
     const { stdin } = process;
@@ -44,7 +44,7 @@ export async function openInput(path: string): Promise<Input> {
   };
 }
 
-/** The whole of a file or of standard input; `bytesMax` bounds what an endless one can take. */
+/** Reads a whole file or standard input. Throws VALUE_TOO_LARGE after `bytesMax` bytes. */
 export async function readAll(path: string, bytesMax: number): Promise<Uint8Array> {
   const { chunks, stop } = await openInput(path);
   const parts: Uint8Array[] = [];
@@ -69,7 +69,6 @@ export function stdinFileBytes(): number {
 
 type Decoder = (bytes: Buffer) => string;
 
-/** The text of a small file. */
 export async function readText(
   path: string | URL,
   decode: Decoder = (bytes) => bytes.toString("utf8"),
@@ -88,10 +87,10 @@ export async function readSecret(path: string, decode: Decoder): Promise<string>
   });
   try {
     const { mode, size } = await file.stat();
-    if (size > secretBytesMax) throw new Error(`it has more than ${secretBytesMax} bytes`);
+    if (size > secretBytesMax) throw new Error(`file is larger than ${secretBytesMax} bytes`);
     if (process.platform !== "win32" && (mode & 0o026) !== 0) {
-      const message = `${path} is mode 0${(mode & 0o777).toString(8)}, but it holds a secret`;
-      throw new CommandError("INSECURE_PERMISSIONS", `${message}: chmod 600 ${path}`);
+      const message = `secret file ${path} has insecure mode 0${(mode & 0o777).toString(8)}`;
+      throw new CommandError("INSECURE_PERMISSIONS", `${message}; run chmod 600 ${path}`);
     }
     return decode(await file.readFile());
   } catch (error) {
@@ -105,7 +104,7 @@ export function exists(path: string): boolean {
   return existsSync(path);
 }
 
-/** Made with all above it where it is not there; then nobody else may look into it. */
+/** Creates the directory and any missing parents, with mode 0700. */
 export async function makePrivateDirectory(path: string): Promise<void> {
   const { makeDirectory } = await import("../../native-free-engine/base/make-directory.ts");
   try {
@@ -115,7 +114,7 @@ export async function makePrivateDirectory(path: string): Promise<void> {
   }
 }
 
-/** Never one that is there already. Whoever may not read it never could, not for a moment. */
+/** Fails if the file exists. The mode is set at creation, so a secret is never exposed. */
 export async function writeNewFile(
   path: string,
   content: string,
@@ -128,7 +127,7 @@ export async function writeNewFile(
   }
 }
 
-/** In place of what is there, whole or not at all. */
+/** Replaces the file atomically. */
 export async function writeSecret(path: string, content: string): Promise<void> {
   const beside = `${path}.${process.pid}.new`;
   await writeNewFile(beside, content, { mode: 0o600 });
@@ -150,13 +149,12 @@ export function removeFile(path: string): Promise<void> {
   return rm(path, { force: true });
 }
 
-/** A new directory that `remove` takes away again, with all that is in it. */
 export function makeScratch(): { readonly path: string; remove(): void } {
   const path = mkdtempSync(join(tmpdir(), "everwrite-"));
   return { path, remove: () => rmSync(path, { recursive: true, force: true, maxRetries: 3 }) };
 }
 
-/** Says which file could not be read. */
+/** Adds the file name to read errors. */
 async function* named(name: string, chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
   try {
     yield* chunks;

@@ -1,14 +1,13 @@
 /**
- * Lines of a stream of bytes, many at a time. Each 1 MiB of whole lines is checked and decoded at
- * once, which is several times faster than line by line; only where it is not all UTF-8 is each
- * line looked at. A byte order mark before the first line is dropped. No line is held beyond
- * `lineBytesMax`, however long it is.
+ * Splits a byte stream into batches of lines. Each chunk (up to 1 MiB) is validated and decoded at
+ * once, which is several times faster than line by line. Only chunks with invalid UTF-8 are decoded
+ * per line. A leading byte order mark is dropped. At most `lineBytesMax` of a line is buffered.
  */
 
 import { isUtf8 } from "node:buffer";
 import { CommandError } from "./exit.ts";
 
-/** A line without its line feed, or why it cannot be given. */
+/** A line without its line feed, or the reason it could not be read. */
 export type Line = string | { readonly problem: string };
 
 export async function* linesOf(
@@ -23,7 +22,7 @@ export async function* linesOf(
       pending.add(chunk);
       continue;
     }
-    // What was begun before ends with the first line feed of this chunk.
+    // The first line feed of this chunk completes the pending line.
     const first = pending.isEmpty ? 0 : chunk.indexOf(lineFeed) + 1;
     const lines = first === 0 ? [] : [pending.finish(chunk.subarray(0, first - 1))];
     if (last >= first) append(lines, chunk.subarray(first, last));
@@ -39,7 +38,7 @@ export async function* linesOf(
 
 const lineFeed = 10;
 
-/** The start of a line whose end has not come yet. */
+/** Buffers a line that spans chunks. */
 class PendingLine {
   readonly #bytesMax: number;
   #parts: Uint8Array[] = [];
@@ -55,7 +54,7 @@ class PendingLine {
 
   add(part: Uint8Array): void {
     this.#bytes += part.length;
-    // Beyond the limit only its length matters.
+    // Discard an oversized line, but keep counting its length for the error message.
     if (this.#bytes > this.#bytesMax) this.#parts = [];
     else if (part.length > 0) this.#parts.push(part);
   }
@@ -73,7 +72,7 @@ class PendingLine {
   }
 }
 
-/** Whole lines that stand in one chunk, which is far shorter than any limit. */
+/** Appends the complete lines of one chunk. Chunks are smaller than the line length limit. */
 function append(lines: Line[], bytes: Uint8Array): void {
   const block = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   if (isUtf8(block)) {
@@ -92,10 +91,10 @@ function decodeLine(line: Buffer): Line {
   return isUtf8(line) ? line.toString("utf8") : { problem: "line is not valid UTF-8" };
 }
 
-/** A whole input without a line feed, which may have lines all the same. */
+/** Handles input without any line feed, which may be a file with CR line endings. */
 function onlyLine(line: Line): Line {
   if (typeof line === "string" && /\r[^\r]/.test(line)) {
-    return { problem: "lines end in a carriage return alone; a line feed is wanted" };
+    return { problem: "carriage return line endings are not supported; use LF or CRLF" };
   }
   return withoutMark(line);
 }
@@ -105,8 +104,8 @@ function withoutMark(line: Line): Line {
 }
 
 /**
- * Text to import as UTF-8. A file that begins with the byte order mark of UTF-16 is in UTF-16, as
- * `>` writes it in Windows PowerShell; everything else is taken for UTF-8.
+ * Converts input with a UTF-16 byte order mark, as written by `>` in Windows PowerShell, to UTF-8.
+ * Other input is assumed to be UTF-8.
  */
 
 export async function* inUtf8(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
@@ -117,7 +116,7 @@ export async function* inUtf8(chunks: AsyncIterable<Uint8Array>): AsyncGenerator
     isFirst = false;
     yield toUtf8 === undefined ? chunk : toUtf8(chunk);
   }
-  // Half of a character at the end is refused here.
+  // Flush the decoder, which throws on a truncated character.
   toUtf8?.();
 }
 
@@ -135,7 +134,9 @@ function converterFor(start: Uint8Array): ((chunk?: Uint8Array) => Uint8Array) |
     try {
       return Buffer.from(decoder.decode(chunk, { stream: chunk !== undefined }), "utf8");
     } catch (cause) {
-      throw new CommandError("FILE", "the input is marked as UTF-16, but is not", { cause });
+      throw new CommandError("FILE", "input with a UTF-16 byte order mark is not valid UTF-16", {
+        cause,
+      });
     }
   };
 }

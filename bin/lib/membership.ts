@@ -1,4 +1,4 @@
-/** Changes of membership: each is shown before it is made, and a person is asked. */
+/** The shared flow of membership commands: preview the plan, confirm, then apply. */
 
 import { createInterface } from "node:readline";
 import type { Plan } from "../../src/index.ts";
@@ -8,7 +8,6 @@ import { exits } from "./exit.ts";
 import { table } from "./table.ts";
 import { plural, size } from "./units.ts";
 
-/** What a node answers once a change is in force. */
 export interface Changed {
   readonly epoch: number;
   readonly generation: number;
@@ -21,7 +20,7 @@ export function changeOf(invocation: Invocation, kind: string, more: object = {}
   const [node] = args;
   const stage = options["stage"] === true;
   return change(invocation, {
-    question: stage ? "stage this?" : "do this?",
+    question: stage ? "stage this change?" : "apply this change?",
     planned: { changes: [{ kind, node, ...more }] },
     name: kind,
     args: () => ({ node, stage, ...more }),
@@ -31,11 +30,11 @@ export function changeOf(invocation: Invocation, kind: string, more: object = {}
 
 interface Wanted {
   readonly question: string;
-  /** Arguments of the plan to show first; undefined: there is none to show. */
+  /** Arguments of the `plan` request for the preview, or undefined to skip the preview. */
   readonly planned: object | undefined;
   readonly name: string;
   args(shown: Plan | undefined): object;
-  /** `copies`: to be sent by the plan that was shown. */
+  /** `copies` is the number of replica transfers in the previewed plan. */
   done(changed: Changed, copies: number): string;
 }
 
@@ -44,7 +43,7 @@ export async function change(invocation: Invocation, wanted: Wanted): Promise<nu
   const { planned, name } = wanted;
   return withClient(invocation, async (client) => {
     const shown = planned && (await askNode<Plan>(invocation, client, "plan", planned));
-    // Where nothing is staged there is nothing to show or to ask: the node says so.
+    // An empty plan needs no preview or prompt; the server replies with NOTHING_STAGED.
     const isEmpty = shown?.changes.length === 0;
     if (shown !== undefined && !isEmpty && !output.json) output.note(planText(shown).trimEnd());
     const answer = isEmpty ? "yes" : await answerTo(invocation, wanted.question);
@@ -60,37 +59,41 @@ export async function change(invocation: Invocation, wanted: Wanted): Promise<nu
   });
 }
 
-/** Only a person at a terminal is asked: a script has said what it wants. */
+/** Prompts only if stdin is a terminal and neither --yes nor --json is set. */
 async function answerTo({ options, output }: Invocation, question: string): Promise<Answer> {
   const { stdin, stderr } = process;
   if (options["yes"] === true || output.json || stdin.isTTY !== true) return "yes";
   return ask(question, { input: stdin, output: stderr });
 }
 
-/** Where an owner is gone its place is taken at once, and no move is left: it fills as an owner. */
+/**
+ * Reports the plan's transfer count rather than the reply's `moves`. A removed owner is replaced
+ * immediately, so its successor rebuilds without a pending move.
+ */
 export function movingText(done: string, { epoch }: Changed, copies: number): string {
-  if (copies === 0) return `${done}, in epoch ${epoch}; no data moves\n`;
+  if (copies === 0) return `${done} in epoch ${epoch}; no data moves\n`;
   const count = plural(copies, "copy", "copies");
-  return `${done}, in epoch ${epoch}; ${count} on the way: kvctl transfers shows how far\n`;
+  return `${done} in epoch ${epoch}; transferring ${count}, see kvctl transfers\n`;
 }
 
 function stagedText({ staged }: Changed): string {
-  const beside = staged < 2 ? "" : `, beside ${plural(staged - 1, "other change")}`;
-  return `staged${beside}: kvctl plan shows what a commit would do\n`;
+  const beside = staged < 2 ? "" : ` with ${plural(staged - 1, "other change")}`;
+  return `staged${beside}; review with kvctl plan, then run kvctl commit\n`;
 }
 
-/** A plan as people read it: what changes, what moves for it, and who holds how much after it. */
+/** Formats a plan: the changes, the required transfers and the resulting ownership. */
 
 export function planText(plan: Plan): string {
   const { id, epoch, changes, moves, copies, copiesMin, bytes, balance, warnings } = plan;
   const addresses = new Map(balance.map(({ node, address }) => [node, address]));
-  const named = (node: number): string => `node ${node} (${addresses.get(node) ?? "gone"})`;
+  const named = (node: number): string =>
+    `node ${node} (${addresses.get(node) ?? "address unknown"})`;
   const lines = changes.map((change) => {
     if (change.kind === "weight") return `  ${named(change.node)} gets weight ${change.weight}`;
     if (change.kind === "leave") return `  ${named(change.node)} leaves`;
-    if (change.kind === "remove") return `  ${named(change.node)} is struck out`;
+    if (change.kind === "remove") return `  ${named(change.node)} is removed`;
     const { node, replaces } = change;
-    const how = replaces === undefined ? "joins" : `takes the place of node ${replaces}`;
+    const how = replaces === undefined ? "joins" : `replaces node ${replaces}`;
     return `  ${named(node)} ${how}`;
   });
   const about = bytes === null ? "" : `, about ${size(bytes)}`;
@@ -98,8 +101,8 @@ export function planText(plan: Plan): string {
   const moved =
     copies === 0
       ? "no data moves"
-      : `${plural(copies, "copy", "copies")} of ${plural(coming, "partition")} move` +
-        ` (no plan could do with fewer than ${copiesMin})${about}`;
+      : `${plural(copies, "replica")} of ${plural(coming, "partition")} to transfer` +
+        ` (lower bound ${copiesMin})${about}`;
   const rows = balance.map(({ node, address, dc, weight, state, before, after }) => [
     String(node),
     address,
@@ -125,8 +128,6 @@ function signed(value: number): string {
   return value > 0 ? `+${value}` : String(value);
 }
 
-/** A question to the person at the terminal, who may also end it with Ctrl-C or Ctrl-D. */
-
 type Answer = "yes" | "no" | "interrupted";
 
 interface Terminal {
@@ -134,7 +135,7 @@ interface Terminal {
   readonly output: NodeJS.WritableStream;
 }
 
-/** Anything but y or yes is a no. */
+/** Accepts "y" or "yes"; any other input means no. */
 export function ask(question: string, { input, output }: Terminal): Promise<Answer> {
   const terminal = createInterface({ input, output });
   return new Promise((resolve) => {
@@ -143,9 +144,9 @@ export function ask(question: string, { input, output }: Terminal): Promise<Answ
       answer = "interrupted";
       terminal.close();
     });
-    // Ctrl-D closes it, too.
+    // Ctrl-D also closes the interface.
     terminal.once("close", () => {
-      // The cursor still stands behind the question.
+      // End the prompt line, because the user did not press Enter.
       if (answer !== "yes" && answer !== "no") output.write("\n");
       resolve(answer ?? "no");
     });

@@ -7,14 +7,17 @@ import type { Invocation } from "./command.ts";
 import { usage } from "./exit.ts";
 import { jsonLine } from "./export-formatter.ts";
 
-/** The order is that of tokens, so a range of keys is a sieve here. */
+/** Applies --prefix and --limit. Entries are in token order, so a prefix needs a full scan. */
 export async function* chosen(
   { options }: Invocation,
   directory: NodeDirectory,
 ): AsyncGenerator<UserEntry, void, undefined> {
   const misplaced = ["gte", "lt", "reverse"].find((name) => options[name] !== undefined);
   if (misplaced !== undefined) {
-    throw usage(`--${misplaced}: a node's directory has no order of keys`, "--prefix works");
+    throw usage(
+      `--${misplaced} requires key order, but a node's directory is in token order`,
+      "filter with --prefix instead",
+    );
   }
   const start = keyOption(options, "prefix") ?? new Uint8Array(0);
   let left = limitOf(options["limit"]) ?? Number.POSITIVE_INFINITY;

@@ -1,30 +1,28 @@
 /**
- * Everything kvctl prints: data on stdout, messages on stderr. Nothing else writes to either. A
- * reader that goes away (`| head`) is no error: `isClosed` turns true, and what is printed after
- * that goes nowhere.
+ * All kvctl output: data on stdout, messages on stderr. A closed pipe, as with `| head`, is not an
+ * error: `isClosed` becomes true and further data is discarded.
  */
 
 import type { Failure } from "./exit.ts";
 
 export interface Output {
-  /** Asked for JSON. */
   readonly json: boolean;
-  /** stdout is a terminal, so a person reads it. */
+  /** True if stdout is a terminal. */
   readonly isTerminal: boolean;
-  /** Messages may be redrawn in place. */
+  /** True if stderr is a terminal that supports cursor movement. */
   readonly canRedraw: boolean;
   readonly hasColor: boolean;
-  /** Nobody reads stdout any more: a loop that prints may stop. */
+  /** True once stdout is closed, so that output loops can stop early. */
   readonly isClosed: boolean;
-  /** Data. Resolves when more may come; rejects when the data cannot be written. */
+  /** Writes to stdout and waits for back-pressure to clear. Rejects on a write error. */
   write(data: string | Uint8Array): Promise<void>;
-  /** The outcome of a command: one line of JSON, or the text for people. */
+  /** Prints `value` as one line of JSON with --json, otherwise `text`. */
   result(value: unknown, text: string): Promise<void>;
-  /** A message: one line on stderr. */
+  /** Prints one line on stderr. */
   note(text: string): void;
-  /** A message that replaces the one before it; an empty one removes it. */
+  /** Replaces the progress line on stderr. An empty string clears it. */
   redraw(text: string): void;
-  /** Lines on stderr that replace those drawn before; none removes them. Where it can redraw. */
+  /** Replaces the lines of the previous call, if `canRedraw`. An empty list clears them. */
   draw(lines: readonly string[]): void;
   fail(failure: Failure): void;
   /** Sends further data, notes and failures to the sink of each stream's descriptor. */
@@ -35,7 +33,6 @@ interface Sink {
   write(data: string | Uint8Array): void;
 }
 
-/** Those of the process, or what a test reads. */
 export interface Streams {
   readonly stdout: Stream;
   readonly stderr: Stream;
@@ -59,7 +56,7 @@ export function createOutput({ json, streams }: OutputOptions): Output {
     state.isClosed = true;
     if (error.code !== "EPIPE") state.failure = error;
   });
-  // A message that nobody can read is lost; the exit code still tells.
+  // An error on stderr cannot be reported anywhere, so ignore it.
   stderr.on("error", () => {});
   let dataSink: Sink | undefined;
   let messages: Sink = stderr;
@@ -91,7 +88,7 @@ export function createOutput({ json, streams }: OutputOptions): Output {
       if (!canRedraw) return;
       const up = state.drawn === 0 ? "" : `\u001b[${state.drawn}A`;
       state.drawn = lines.length;
-      // Lines that the terminal would wrap take two rows, and the way back up would be too short.
+      // Truncate lines, because wrapping would break the row count used to move the cursor up.
       const cut = lines.map((line) => `${cutTo((stderr.columns ?? 80) - 1, line)}\n`);
       stderr.write(`${up}\u001b[J${cut.join("")}`);
     },
@@ -115,10 +112,10 @@ export function warn(
   output.note(output.json ? JSON.stringify({ warning }) : `warning: ${warning.message}`);
 }
 
-/** So many characters of a line; colours take no room. */
+/** Truncates a line to `columns` characters, not counting ANSI colour codes. */
 function cutTo(columns: number, line: string): string {
   let left = columns;
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: colours begin with one.
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: ANSI codes start with ESC.
   return line.replace(/\u001b\[\d+m|./gsu, (part) => {
     if (part.length > 1 && part.startsWith("\u001b")) return part;
     left -= 1;
@@ -126,7 +123,7 @@ function cutTo(columns: number, line: string): string {
   });
 }
 
-/** Resolves when stdout takes more, or never will. */
+/** Waits until stdout drains, fails or closes. */
 function drained(stdout: Stream, state: { readonly failure: Error | undefined }): Promise<void> {
   return new Promise((resolve, reject) => {
     const done = (): void => {
@@ -140,7 +137,7 @@ function drained(stdout: Stream, state: { readonly failure: Error | undefined })
 
 function inWords({ message, code, hint, applied }: Failure): string {
   const lines = [`kvctl: ${message} (${code})`];
-  if (applied === "maybe") lines.push("It may have taken effect: read before trying again.");
+  if (applied === "maybe") lines.push("The write may have been applied; read before retrying.");
   if (hint !== undefined) lines.push(`hint: ${hint}`);
   return lines.join("\n");
 }

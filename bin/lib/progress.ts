@@ -1,14 +1,14 @@
 /**
- * How far a long job is, on stderr: a line that redraws itself on a terminal, one line every ten
- * seconds elsewhere. It has no timer of its own: the job calls `update` as often as it likes.
+ * Progress output on stderr: redrawn in place on a terminal, otherwise one line every 10 seconds.
+ * There is no timer; the caller invokes `update`, which is rate-limited.
  */
 
 import type { Output } from "./output.ts";
 
 export interface Progress {
-  /** `say` is called only when there is something to print. */
+  /** Calls `render` only when an update is due. */
   update(say: () => string): void;
-  /** Removes the line that redraws itself. */
+  /** Clears the progress line. */
   finish(): void;
 }
 
@@ -32,7 +32,6 @@ export function createProgress(output: Output): Progress {
   };
 }
 
-/** "████████░░░░░░░░" for 0.5 */
 export function bar(share: number, width: number): string {
   const full = Math.round(Math.min(Math.max(share, 0), 1) * width);
   return "█".repeat(full) + "░".repeat(width - full);

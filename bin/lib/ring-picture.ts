@@ -1,21 +1,20 @@
-/** The ring as a picture in characters: each place on the circle shows its first live owner. */
+/** Draws the ring as text. Each position on the circle shows its partition's first live owner. */
 
 import type { RingState } from "../../src/index.ts";
 
 const rows = 11;
 const columns = 31;
 const marks = "123456789abcdefghijklmnopqrstuvwxyz";
-/** Fine enough that every place of the circle is met. */
+/** Enough angle samples to reach every cell of the circle. */
 const steps = 720;
 
 export interface PictureOptions {
-  /** The next owner is shown in the place of a node that is away; a dot where all are. */
+  /** Down nodes are skipped. A partition with no live owner is drawn as a dot. */
   readonly isDown?: (node: number) => boolean;
-  /** The mark of a node in its colour. */
   readonly paint?: (place: number, mark: string) => string;
 }
 
-/** As wide as it is: lines end with spaces, so that something can stand beside them. */
+/** Returns lines padded to equal width, so that a panel can be printed beside them. */
 export function ringPicture(state: RingState, options: PictureOptions = {}): readonly string[] {
   const { isDown = () => false, paint = (_place, mark) => mark } = options;
   const grid = Array.from({ length: rows }, () => Array<string>(columns).fill(" "));
@@ -33,7 +32,6 @@ export function ringPicture(state: RingState, options: PictureOptions = {}): rea
   return grid.map((line) => `  ${line.join("")}`);
 }
 
-/** One character a node, by its place among the members. */
 export function markOf(place: number): string {
   return marks[place % marks.length] ?? "?";
 }

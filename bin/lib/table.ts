@@ -1,4 +1,4 @@
-/** Columns as wide as they need; numbers and sizes stand to the right. */
+/** Formats text tables. Columns fit their content, and numeric columns are right-aligned. */
 
 export function table(heads: readonly string[], rows: readonly (readonly string[])[]): string {
   const all = [heads, ...rows];
@@ -14,5 +14,5 @@ export function table(heads: readonly string[], rows: readonly (readonly string[
     .join("");
 }
 
-/** Also "-" for none, "33.3%" and "4.0 KiB". */
+/** Matches numbers, the placeholder "-", and values such as "33.3%" and "4.0 KiB". */
 const number = /^(-|[\d.,]*( ?%| ?[KMGT]?i?B)?)$/;

@@ -1,4 +1,4 @@
-/** Numbers for people: durations in, counts, sizes and durations out. */
+/** Parses durations, and formats counts, sizes, durations and rates. */
 
 import { CommandError } from "./exit.ts";
 
@@ -11,21 +11,21 @@ const unitMs: Readonly<Record<string, number>> = {
   w: 604_800_000,
 };
 
-/** "90s", "1.5h", "7d" as whole milliseconds. A number alone would not say of what. */
+/** Parses a TTL such as "90s", "1.5h" or "7d" to whole milliseconds. The unit is required. */
 export function parseDuration(text: string): number {
   const ms = millisecondsIn(text);
   if (ms !== undefined) return ms;
-  throw new CommandError("TTL_INVALID", `not a time to live: ${JSON.stringify(text)}`, {
-    hint: "give a number above 0 and a unit: 500ms, 30s, 5m, 1h, 7d or 2w",
+  throw new CommandError("TTL_INVALID", `invalid TTL: ${JSON.stringify(text)}`, {
+    hint: "use a positive number with a unit: 500ms, 30s, 5m, 1h, 7d or 2w",
   });
 }
 
-/** The same for how long to wait. */
+/** Like `parseDuration`, but throws DEADLINE_INVALID. */
 export function parseTimeout(text: string): number {
   const ms = millisecondsIn(text);
   if (ms !== undefined) return ms;
-  throw new CommandError("DEADLINE_INVALID", `not a time to wait: ${JSON.stringify(text)}`, {
-    hint: "give a number above 0 and a unit: 500ms, 5s or 1m",
+  throw new CommandError("DEADLINE_INVALID", `invalid timeout: ${JSON.stringify(text)}`, {
+    hint: "use a positive number with a unit: 500ms, 5s or 1m",
   });
 }
 
@@ -35,19 +35,19 @@ function millisecondsIn(text: string): number | undefined {
   return ms > 0 && Number.isSafeInteger(ms) ? ms : undefined;
 }
 
-/** "171,075" */
+/** Formats an integer with thousands separators: "171,075". */
 export function count(value: number): string {
   return Math.round(value)
     .toString()
     .replace(/\B(?=(\d{3})+$)/g, ",");
 }
 
-/** "1 table", "3 tables" */
+/** Formats a count with its noun: "1 table", "3 tables". */
 export function plural(value: number, one: string, many = `${one}s`): string {
   return `${count(value)} ${value === 1 ? one : many}`;
 }
 
-/** "0 B", "4.0 KiB", "16.2 MiB" */
+/** Formats bytes in binary units: "0 B", "4.0 KiB", "16.2 MiB". */
 export function size(bytes: number): string {
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
   let unit = 0;
@@ -59,7 +59,7 @@ export function size(bytes: number): string {
   return `${unit === 0 ? value : value.toFixed(value < 100 ? 1 : 0)} ${units[unit]}`;
 }
 
-/** "45 ms", "1.24 s", "2 min 5 s" */
+/** Formats milliseconds: "45 ms", "1.24 s", "2 min 5 s". */
 export function duration(ms: number): string {
   if (ms < 999.5) return `${Math.round(ms)} ms`;
   if (ms < 59_950) return `${(ms / 1000).toFixed(ms < 9_995 ? 2 : 1)} s`;
@@ -67,7 +67,7 @@ export function duration(ms: number): string {
   return `${Math.floor(seconds / 60)} min ${seconds % 60} s`;
 }
 
-/** How many a second, in the three leading digits that mean something. */
+/** Formats a rate per second with at most three significant digits. */
 export function rate(amount: number, ms: number): string {
   const perSecond = ms <= 0 ? 0 : (amount / ms) * 1000;
   const step = perSecond < 1000 ? 1 : 10 ** (Math.floor(Math.log10(perSecond)) - 2);

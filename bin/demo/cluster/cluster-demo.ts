@@ -1,7 +1,7 @@
 /**
- * demo: a real cluster of separate processes does its main job. It takes load, loses a node to
- * kill -9, goes on, gets the node back, and shows that all replicas agree. The exit code is 0 only
- * if all of that holds. Nodes and directories are gone afterwards, however it ends.
+ * The cluster demo: starts node processes, imports data, kills one node under load, restarts it and
+ * compares all replicas. Exits 0 only if every check passes. On exit it kills the nodes and, unless
+ * --keep is set, deletes their directories.
  */
 import { join } from "node:path";
 import type { Client } from "../../../src/client/api.ts";
@@ -37,7 +37,7 @@ export async function clusterDemo(invocation: Invocation): Promise<number> {
     for (const node of nodes) node.abandon();
     if (!keep) scratch.remove();
   };
-  // Also when something calls process.exit, as an interrupt does.
+  // The SIGINT handler calls process.exit, which skips the finally block.
   process.on("exit", leave);
   process.once("SIGTERM", () => process.exit(exits.interrupted));
   const story = createStory(output);
@@ -55,7 +55,7 @@ export async function clusterDemo(invocation: Invocation): Promise<number> {
     await new ClusterStory({ story, scene, nodes, records }).tell();
     screen.stop();
     await story.end(Math.round(performance.now() - started));
-    if (keep) output.note(`the nodes' directories are in ${scratch.path}`);
+    if (keep) output.note(`kept the data directories in ${scratch.path}`);
     return story.failures.length === 0 ? exits.ok : exits.failure;
   } finally {
     screen.stop();
@@ -86,8 +86,8 @@ class ClusterStory {
 
   async tell(): Promise<void> {
     await this.#story.say(
-      `Everwrite, a cluster of ${this.#nodes.length} processes: each record on ${copies} of ` +
-        "them, no leader, always writeable.",
+      `Everwrite cluster demo: ${this.#nodes.length} node processes, ${copies} replicas ` +
+        "per record, no leader.",
     );
     const { cities: all, note } = await loadCities();
     if (note !== undefined) await this.#story.say(note);
@@ -121,8 +121,8 @@ class ClusterStory {
     const ms = performance.now() - started;
     await this.#story.check(isWhole, {
       name: "started",
-      right: `${this.#nodes.length} nodes share ${this.#partitions()} in ${duration(ms)}`,
-      wrong: `the nodes do not share the ring after ${duration(ms)}`,
+      right: `${this.#nodes.length} nodes with ${this.#partitions()} in ${duration(ms)}`,
+      wrong: `the cluster has not formed after ${duration(ms)}`,
     });
   }
 
@@ -134,7 +134,8 @@ class ClusterStory {
     await this.#story.check(tally.writes === cities.length, {
       name: "imported",
       right:
-        `${plural(tally.writes, "record")} through one node in ${duration(ms)}, ` +
+        `${plural(tally.writes, "record")} through node 1 in ${duration(ms)}, ` +
+        rate(tally.writes, ms) +
         rate(tally.writes, ms),
       wrong: `only ${count(tally.writes)} of ${count(cities.length)}; ${tally.said.join("; ")}`,
     });
@@ -142,22 +143,22 @@ class ClusterStory {
 
   async #read(through: NodeProcess): Promise<void> {
     const total = this.#expected.size;
-    const tally = this.#begin("reading all of it through node 2", (now) => now.reads / total);
+    const tally = this.#begin("reading all records through node 2", (now) => now.reads / total);
     await using client = await connect(through.address, { routing: "any" });
     const started = performance.now();
     await readAll(client, this.#expected, tally);
     const ms = performance.now() - started;
     await this.#story.check(tally.reads === total && tally.wrong + tally.errors === 0, {
       name: "read",
-      right: `all of it through another, each byte compared: ${duration(ms)}, ${rate(total, ms)}`,
+      right: `and verified all records through node 2 in ${duration(ms)}, ${rate(total, ms)}`,
       wrong: `${count(tally.wrong)} wrong, ${count(tally.errors)} failed; ${tally.said.join("; ")}`,
     });
   }
 
-  /** The node dies in the middle of the load, and stays away while it goes on. */
+  /** Kills the node after 5% of the writes, and finishes the workload without it. */
   async #lose(node: NodeProcess, cities: readonly City[]) {
     const total = Math.min(writesWithoutNodeMax, cities.length);
-    const tally = this.#begin("one node is dead; writing on", (now) => now.writes / total);
+    const tally = this.#begin("writing with one node down", (now) => now.writes / total);
     await using client = await connect(this.#nodes.map(({ address }) => address));
     const started = performance.now();
     const expected = this.#expected;
@@ -171,15 +172,15 @@ class ClusterStory {
     await this.#story.check(isRight, {
       name: "kill -9",
       right:
-        `of a node under load: ${count(tally.writes)} writes and ${count(tally.reads)} reads, ` +
-        `no error, in ${duration(ms)}`,
+        `one node under load: ${count(tally.writes)} writes and ${count(tally.reads)} reads, ` +
+        `no errors, in ${duration(ms)}`,
       wrong: `${count(tally.errors)} failed, ${count(tally.wrong)} wrong; ${tally.said.join("; ")}`,
     });
   }
 
   async #comeBack(client: Client, node: NodeProcess): Promise<void> {
     const hints = (await statusOf(client)).hintsPending;
-    this.#begin("the dead node is back, and hears what it missed", undefined);
+    this.#begin("restarting the node and delivering hints", undefined);
     const started = performance.now();
     await node.start(undefined);
     const isWhole = await this.#until(client, isSettled);
@@ -187,20 +188,20 @@ class ClusterStory {
     await this.#story.check(isWhole, {
       name: "back",
       right:
-        `${plural(hints, "hint")} delivered, and all Merkle roots agree, ` +
+        `node restarted: ${plural(hints, "hint")} delivered and all Merkle roots match ` +
         `after ${duration(ms)}`,
-      wrong: `after ${duration(ms)}: ${JSON.stringify(this.#scene.status)}`,
+      wrong: `not converged after ${duration(ms)}: ${JSON.stringify(this.#scene.status)}`,
     });
   }
 
   async #compare(): Promise<void> {
-    this.#begin("stopping all nodes, and comparing their directories", undefined);
+    this.#begin("stopping all nodes and comparing their data", undefined);
     const codes = await Promise.all(this.#nodes.map((node) => node.stop()));
     await this.#story.check(
       codes.every((code) => code === 0),
       {
         name: "stopped",
-        right: "each node finished what was under way and closed, exit 0",
+        right: "all nodes shut down cleanly with exit code 0",
         wrong: `exit codes ${codes.join(", ")}`,
       },
     );
@@ -214,8 +215,8 @@ class ClusterStory {
     const isSame = this.#nodes.length > copies || digests.size === 1;
     await this.#story.check(isSame && unequal === 0 && wrong === 0 && keys > 0, {
       name: "compared",
-      right: `${count(keys)} keys with values and versions are the same: ${same}`,
-      wrong: `${plural(unequal, "key")} differ, ${plural(wrong, "key")} are not as written`,
+      right: `${count(keys)} keys have identical values and versions: ${same}`,
+      wrong: `${plural(unequal, "key")} differ between replicas, ${count(wrong)} missing or wrong`,
     });
   }
 
@@ -232,7 +233,7 @@ class ClusterStory {
     return tally;
   }
 
-  /** Keeps the picture's status and ring fresh. */
+  /** Polls the ring and cluster status for the dashboard. */
   #watch(client: Client): { stop(): Promise<void> } {
     let isStopped = false;
     const run = async (): Promise<void> => {
@@ -257,7 +258,7 @@ class ClusterStory {
     return status;
   }
 
-  /** False when it does not come to that in time. */
+  /** Returns false on timeout. */
   async #until(client: Client, holds: (status: Status) => boolean): Promise<boolean> {
     const until = performance.now() + settleMsMax;
     while (performance.now() < until) {

@@ -1,6 +1,6 @@
 /**
- * The demo's clients: many calls in flight, each answer compared with what must be there. What was
- * written last under each key is remembered, so that any replica can be held against it later.
+ * The demo's concurrent workload. Records the last value written to each key, in order to verify
+ * every read and, at the end, every replica.
  */
 import type { Client } from "../../../src/client/api.ts";
 import type { City } from "../cities.ts";
@@ -9,10 +9,10 @@ import { recordKey, recordValue } from "../records.ts";
 export interface Tally {
   writes: number;
   reads: number;
-  /** Calls that failed, and answers that were not what was written. */
+  /** Requests that failed. */
   errors: number;
   wrong: number;
-  /** The first few, in words. */
+  /** The first few distinct error messages. */
   readonly said: string[];
 }
 
@@ -23,7 +23,7 @@ export function newTally(): Tally {
 const lanes = 256;
 const saidMax = 5;
 
-/** What the cluster must hold at the end. */
+/** The last acknowledged value of each key. */
 export type Expected = Map<string, string>;
 
 export async function importAll(
@@ -33,7 +33,7 @@ export async function importAll(
 ): Promise<void> {
   await inLanes(cities.length, async (i) => {
     const { key, value } = cities[i]!;
-    // Nothing is there yet, so nothing needs to be read first.
+    // The keys are new, so a blind put creates no siblings.
     if (!(await counted(tally, "writes", () => client.put(key, value)))) return;
     expected.set(key, value);
   });
@@ -44,7 +44,7 @@ export async function readAll(client: Client, expected: Expected, tally: Tally):
   await inLanes(keys.length, (i) => readOne(client, keys[i]!, expected, tally));
 }
 
-/** Writes over old records and adds new ones, and reads something after each write. */
+/** Alternates inserts and overwrites, and reads each key back after writing it. */
 export async function writeOn(
   client: Client,
   cities: readonly City[],
@@ -59,7 +59,7 @@ export async function writeOn(
   },
 ): Promise<void> {
   await inLanes(count, async (i) => {
-    // A step that shares no factor with their number meets cities all over the ring.
+    // A prime stride visits the cities in scattered order.
     const old = cities[(i * 70_001) % cities.length]!;
     const isNew = i % 2 === 0;
     const key = isNew ? recordKey(i) : old.key;
@@ -71,7 +71,7 @@ export async function writeOn(
     if (!isWritten) return;
     expected.set(key, value);
     await readOne(client, key, expected, tally);
-    // Beside a new record, a city that nothing has written since its import.
+    // Also read a city that has not changed since the import.
     if (isNew) await readOne(client, old.key, expected, tally);
   });
 }
@@ -112,7 +112,7 @@ function say(tally: Tally, what: string): void {
   if (tally.said.length < saidMax && !tally.said.includes(what)) tally.said.push(what);
 }
 
-/** Each number below `count` once, a fixed number of them at a time. */
+/** Calls `work` for each index below `count`, with bounded concurrency. */
 async function inLanes(count: number, work: (i: number) => Promise<void>): Promise<void> {
   let next = 0;
   const lane = async (): Promise<void> => {

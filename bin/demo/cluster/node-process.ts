@@ -1,17 +1,17 @@
-/** One node of the demo's cluster: a `kvctl serve` of its own, as real as any. */
+/** A demo node, running as a `kvctl serve` child process. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { CommandError } from "../../lib/exit.ts";
 
 const kvctlPath = fileURLToPath(new URL("../bin/kvctl.js", import.meta.url));
-/** What it said last, for the case that it does not start. */
+/** Characters of stderr kept for the error message if startup fails. */
 const keptCharacters = 4096;
 const startMsMax = 30_000;
 const stopMsMax = 30_000;
 
 export class NodeProcess {
   readonly directory: string;
-  /** Known once it has started for the first time, and kept. */
+  /** Assigned on the first start and reused on restarts. */
   address = "";
   #child: ChildProcess | undefined;
   #ended: Promise<number | null> = Promise.resolve(null);
@@ -25,14 +25,14 @@ export class NodeProcess {
     return this.#child !== undefined;
   }
 
-  /** Resolves once it serves. Without a node to join it founds the cluster, or comes back to it. */
+  /** Resolves when the node is ready. Without `join`, creates a cluster or rejoins its own. */
   async start(join: string | undefined): Promise<void> {
     const listen = ["--listen", this.address === "" ? "127.0.0.1:0" : this.address];
     const others = join === undefined ? [] : ["--join", join];
     const args = ["serve", "--json", "--log-level", "warn", "--data", this.directory];
     const child = spawn(process.execPath, [kvctlPath, ...args, ...listen, ...others], {
       stdio: ["ignore", "pipe", "pipe"],
-      // An interrupt at the terminal is for the demo, which then stops its nodes itself.
+      // Keep Ctrl-C from reaching the node directly; the demo stops its nodes itself.
       detached: true,
     });
     this.#child = child;
@@ -50,13 +50,12 @@ export class NodeProcess {
     this.address = await this.#ready(child);
   }
 
-  /** As a power failure or the kernel would end it. */
   async kill(): Promise<void> {
     this.#child?.kill("SIGKILL");
     await this.#ended;
   }
 
-  /** Its exit code: 0 when it closed as it should, none when it had to be killed. */
+  /** Shuts down gracefully. Returns the exit code, or null if the node was killed on timeout. */
   async stop(): Promise<number | null> {
     const child = this.#child;
     child?.kill("SIGTERM");
@@ -68,7 +67,6 @@ export class NodeProcess {
     }
   }
 
-  /** Without waiting: the demo ends now. */
   abandon(): void {
     this.#child?.kill("SIGKILL");
   }
@@ -86,7 +84,7 @@ export class NodeProcess {
       void this.#ended.then(() => {
         clearTimeout(giveUp);
         const said = this.#said.trim();
-        reject(new CommandError("DEMO_NODE", `a node of the demo did not start: ${said}`));
+        reject(new CommandError("DEMO_NODE", `a demo node failed to start: ${said}`));
       });
     });
   }

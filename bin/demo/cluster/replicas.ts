@@ -1,6 +1,6 @@
 /**
- * What the stopped nodes hold: each directory is exported by a kvctl of its own, and the lines are
- * compared as they are, versions included. They are canonical, so equal contents are equal bytes.
+ * Compares the data directories of stopped nodes by running `kvctl export` on each. The lines
+ * include versions and are canonical, so equal replicas produce identical bytes.
  */
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -29,19 +29,19 @@ export async function exportOf(directory: string): Promise<Replica> {
     child.on("close", resolve);
   });
   const lines = Buffer.concat(chunks).toString("utf8").split("\n").slice(0, -1);
-  // What could not be read equals nothing.
+  // A failed export counts as an empty replica, so the comparison fails.
   return code === 0 ? { digest: hash.digest("hex"), lines } : { digest: "unreadable", lines: [] };
 }
 
 export interface Agreement {
-  /** Keys that have another number of equal copies than `copies`. */
+  /** Distinct export lines that do not appear on exactly `copies` nodes. */
   readonly unequal: number;
-  /** Keys that are missing, changed or not expected at all. */
+  /** Keys that are missing, unexpected or have the wrong value. */
   readonly wrong: number;
   readonly keys: number;
 }
 
-/** With as many nodes as copies this means that all directories hold the same bytes. */
+/** Checks that each key has `copies` identical replicas with the expected value. */
 export function agreementOf(
   replicas: readonly Replica[],
   { copies, expected }: { readonly copies: number; readonly expected: Expected },

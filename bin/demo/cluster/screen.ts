@@ -1,6 +1,6 @@
 /**
- * The demo's moving picture: the ring with a mark for each node, and counters beside it. Drawn only
- * on a terminal, below the lines of the story, and taken away before each new line.
+ * The demo's live dashboard: a ring diagram and request counters. It is drawn below the step
+ * results, and only on a terminal.
  */
 import type { RingState, Status } from "../../../src/index.ts";
 import type { Output } from "../../lib/output.ts";
@@ -9,12 +9,11 @@ import { markOf, ringPicture } from "../../lib/ring-picture.ts";
 import { count } from "../../lib/units.ts";
 import type { Tally } from "./load.ts";
 
-/** All that the picture shows; whoever acts writes into it. */
 export interface Scene {
   act: string;
-  /** 0 to 1; undefined where nobody knows the end. */
+  /** Progress of the phase from 0 to 1, or undefined if its length is unknown. */
   share: (() => number) | undefined;
-  /** Of the act, and of those before it. */
+  /** Counters of the current phase. */
   tally: Tally;
   earlier: { readonly writes: number; readonly reads: number };
   ring: RingState | undefined;
@@ -51,7 +50,7 @@ function panelOf({ act, share, tally, earlier, ring, status }: Scene): readonly 
   const nodes = (status?.nodes ?? []).map((node) => {
     const place = ring?.members.findIndex(({ id }) => id === node.id) ?? 0;
     const state = node.live ? "up  " : "DOWN";
-    const hints = node.hints === 0 ? "" : `  ${count(node.hints)} hints wait for it`;
+    const hints = node.hints === 0 ? "" : `  ${count(node.hints)} hints pending`;
     return `  ${paint(place, markOf(place))}  ${node.address.padEnd(16)} ${state}${hints}`;
   });
   const agree = status?.rootsAgree === true ? "replicas agree" : "replicas differ";
@@ -66,11 +65,10 @@ function panelOf({ act, share, tally, earlier, ring, status }: Scene): readonly 
   ];
 }
 
-/** A colour a node, where colours are wanted at all. */
 function paint(place: number, mark: string): string {
   if (process.env["NO_COLOR"]) return mark;
   return `\u001b[${colors[place % colors.length]}m${mark}\u001b[0m`;
 }
 
-/** Cyan, yellow, magenta, green, blue, red: three neighbours are told apart by most eyes. */
+/** ANSI cyan, yellow, magenta, green, blue and red, ordered for contrast between neighbours. */
 const colors = [36, 33, 35, 32, 34, 31];

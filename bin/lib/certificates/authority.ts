@@ -1,7 +1,8 @@
 /**
- * An authority of one's own and what it signs: certificates of nodes and of clients. A node's says
- * everwrite://node/NAME and serves both as a server and towards its peers; a client's says
- * everwrite://client/NAME, its role stands as its organization, and it opens no peer's door.
+ * A private CA that issues node and client certificates. A node certificate has the URI
+ * everwrite://node/NAME and is valid for TLS server and client authentication. A client certificate
+ * has the URI everwrite://client/NAME, stores its role in the organization field, and cannot
+ * authenticate a node.
  */
 import {
   createPrivateKey,
@@ -32,9 +33,9 @@ export interface Validity {
   readonly until: Date;
 }
 
-const renewal = "make another with kvctl cert create-ca --dir NEW; --tls-ca may hold both";
+const renewal = "run kvctl cert create-ca --dir NEW; the --tls-ca file can contain both CAs";
 const dayMs = 86_400_000;
-/** Clocks of other machines may be behind, and would take a new certificate for a future one. */
+/** Backdating keeps a new certificate valid on machines with a slow clock. */
 const headStartMs = 300_000;
 
 export function validFor(days: number, now = Date.now()): Validity {
@@ -42,7 +43,7 @@ export function validFor(days: number, now = Date.now()): Validity {
 }
 
 export function createAuthority(validity: Validity): Pair {
-  // Two authorities are never called the same, so that one can follow the other.
+  // A unique name lets the old and new CA coexist during rotation.
   const commonName = `Everwrite CA ${randomBytes(4).toString("hex")}`;
   const { publicKey, privateKey } = newKeys();
   const signer = { name: nameOf({ commonName }), publicKey, privateKey };
@@ -53,11 +54,11 @@ export function createAuthority(validity: Validity): Pair {
   };
 }
 
-/** A certificate never outlives the authority that signs it. */
+/** Issues a certificate that expires no later than the CA certificate. */
 export function issue(authority: Pair, holder: Holder, validity: Validity): Pair {
   const { end, ...signer } = openAuthority(authority);
   if (end <= validity.from) {
-    throw usage(`the authority's certificate ended at ${end.toISOString()}`, renewal);
+    throw usage(`the CA certificate expired at ${end.toISOString()}`, renewal);
   }
   const { publicKey, privateKey } = newKeys();
   const purpose: Purpose = {
@@ -77,10 +78,13 @@ export function issue(authority: Pair, holder: Holder, validity: Validity): Pair
 
 export function checkName(name: string): string {
   if (/^[A-Za-z0-9._-]{1,64}$/.test(name) && !name.startsWith(".")) return name;
-  throw usage(`a name has 1 to 64 letters, digits, "-", "_" or ".", got ${JSON.stringify(name)}`);
+  throw usage(
+    `name must be 1 to 64 letters, digits, "-", "_" or ".", and not start with ".", ` +
+      `got ${JSON.stringify(name)}`,
+  );
 }
 
-/** `HOST,IP,…` without ports, as others dial the node. */
+/** Parses a comma-separated list of host names and IP addresses, without ports. */
 export function parseHosts(list: string): readonly string[] {
   const hosts = list.split(",").map((host) => host.trim().replace(/^\[(.*)\]$/, "$1"));
   const label = "[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?";
@@ -90,8 +94,8 @@ export function parseHosts(list: string): readonly string[] {
     const isName = name.test(host) && host.length <= 253 && !/^[\d.]+$/.test(host);
     if (!isName) {
       throw usage(
-        `a host is a name or an IP address, got ${JSON.stringify(host)}`,
-        "name all under which others dial the node, without ports: node1.example.com,10.0.0.1",
+        `expected a host name or IP address, got ${JSON.stringify(host)}`,
+        "list every name and address of the node, without ports: node1.example.com,10.0.0.1",
       );
     }
   }
@@ -110,14 +114,14 @@ function openAuthority(pair: Pair): Authority {
   const authority = parsedAuthority(pair);
   if (authority === undefined) {
     throw usage(
-      "ca.crt and ca.key are not the two halves of an authority on P-256",
-      "kvctl cert create-ca makes both, in an empty directory",
+      "ca.crt and ca.key are not a matching P-256 CA certificate and key",
+      "create both with kvctl cert create-ca in an empty directory",
     );
   }
   return authority;
 }
 
-/** Undefined when the texts are anything else. */
+/** Returns undefined unless the pair is a P-256 CA certificate and its private key. */
 function parsedAuthority({ certificate, key }: Pair): Authority | undefined {
   try {
     const parsed = new X509Certificate(certificate);

@@ -1,7 +1,7 @@
 /**
- * One X.509 certificate (RFC 5280), signed with ECDSA on P-256: the form that every TLS 1.3 takes.
- * Who somebody is stands in a URI among the subject's other names, never in its common name, which
- * any server's certificate has too.
+ * Builds X.509 certificates (RFC 5280) signed with ECDSA P-256, which every TLS 1.3 implementation
+ * supports. The identity is a URI in the subject alternative names. The common name is not used for
+ * identity, because unrelated server certificates also have one.
  */
 import { createHash, type KeyObject, randomBytes, sign } from "node:crypto";
 import { isIPv4, isIPv6 } from "node:net";
@@ -19,27 +19,26 @@ import {
   yes,
 } from "./der.ts";
 
-/** PEM: the certificate, and the private key that belongs to it. */
+/** A certificate and its private key, as PEM text or file paths. */
 export interface Pair {
   readonly certificate: string;
   readonly key: string;
 }
 
 export interface Purpose {
-  /** What the certificate is called among people. */
   readonly commonName: string;
   readonly organization?: string | undefined;
   readonly uri?: string | undefined;
-  /** Names and addresses under which a server is dialled. */
+  /** Host names and IP addresses for the subject alternative names. */
   readonly hosts?: readonly string[];
-  /** An authority signs others, and does nothing else. */
+  /** Determines the basic constraints and key usage extensions. */
   readonly use: "authority" | "node" | "client";
   readonly from: Date;
   readonly until: Date;
 }
 
 export interface Signer {
-  /** The signer's name, as its own certificate has it. */
+  /** The DER-encoded subject of the signer's certificate. */
   readonly name: Uint8Array;
   readonly publicKey: KeyObject;
   readonly privateKey: KeyObject;
@@ -59,7 +58,7 @@ const ids = {
   clientAuthentication: "1.3.6.1.5.5.7.3.2",
 } as const;
 
-/** PEM. Without a signer it signs itself with the key it is for. */
+/** Returns the signed certificate in PEM format. */
 export function makeCertificate(
   purpose: Purpose,
   { publicKey, signer }: { readonly publicKey: KeyObject; readonly signer: Signer },
@@ -79,7 +78,6 @@ export function makeCertificate(
   return pem("CERTIFICATE", sequence(content, algorithm, bits(signature)));
 }
 
-/** A subject's name: organization and common name, in this order. */
 export function nameOf({
   commonName,
   organization,
@@ -91,13 +89,13 @@ export function nameOf({
   );
 }
 
-/** The name of a certificate's subject, byte for byte; it is after number, algorithm and times. */
+/** Returns the DER-encoded subject, which is the sixth field of TBSCertificate. */
 export function subjectOf(certificate: Uint8Array): Uint8Array | undefined {
   const [content] = partsOf(certificate);
   return content === undefined ? undefined : partsOf(content)[5];
 }
 
-/** 127 random bits, not zero: nobody can foresee one, and no two are alike. */
+/** Returns a positive 16-byte serial number with 126 random bits. */
 function serial(): Uint8Array {
   const bytes = randomBytes(16);
   bytes[0] = ((bytes[0] ?? 0) & 0x7f) | 0x40;
@@ -119,13 +117,13 @@ function extensionsOf(
     ...hosts.map(hostName),
   ];
   return [
-    // An authority's certificates sign no further authorities.
+    // Path length 0 forbids intermediate CAs.
     extension(
       ids.basicConstraints,
       isAuthority ? sequence(yes(), integer(Uint8Array.of(0))) : sequence(),
       "critical",
     ),
-    // Bit 0: signatures in handshakes; bits 5 and 6: signatures of certificates and their lists.
+    // Bit 0 is digitalSignature; bits 5 and 6 are keyCertSign and cRLSign.
     extension(
       ids.keyUsage,
       isAuthority ? bits(Uint8Array.of(0x06), 1) : bits(Uint8Array.of(0x80), 7),
@@ -144,7 +142,7 @@ function extension(id: string, value: Uint8Array, weight?: "critical"): Uint8Arr
   return sequence(identifier(id), ...(weight === undefined ? [] : [yes()]), octets(value));
 }
 
-/** Tells keys apart; its length is the usual one, its way is nobody's business. */
+/** SHA-256 truncated to the customary 20 bytes. RFC 5280 allows any derivation. */
 function keyIdentifier(key: KeyObject): Uint8Array {
   const bytes = key.export({ type: "spki", format: "der" });
   return createHash("sha256").update(bytes).digest().subarray(0, 20);
@@ -155,11 +153,11 @@ function hostName(host: string): Uint8Array {
   return address === undefined ? part(2, ascii(host), "implicit") : part(7, address, "implicit");
 }
 
-/** Undefined for a name. */
+/** Returns undefined if `host` is not an IP address. */
 function addressBytes(host: string): Uint8Array | undefined {
   if (isIPv4(host)) return Uint8Array.from(host.split(".").map(Number));
   if (!isIPv6(host)) return undefined;
-  // The form of a URL has hexadecimal groups only, with at most one gap of zeros.
+  // URL parsing normalizes the address to hexadecimal groups with at most one "::".
   const plain = new URL(`http://[${host}]/`).hostname.slice(1, -1);
   const [head = "", tail] = plain.split("::");
   const groups = (side: string): string[] => (side === "" ? [] : side.split(":"));

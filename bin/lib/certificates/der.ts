@@ -1,6 +1,6 @@
 /**
- * DER, the encoding of certificates (X.690): each element is a tag, a length and its content, which
- * may be elements again. Only what X.509 needs: writing its types, and finding an element's parts.
+ * The subset of DER (X.690) needed for X.509 certificates. Each element consists of a tag, a length
+ * and content, which may contain nested elements.
  */
 
 const tags = {
@@ -24,11 +24,11 @@ export function set(...parts: readonly Uint8Array[]): Uint8Array {
   return element(tags.set, ...parts);
 }
 
-/** The number that these bytes are, read as unsigned, in its shortest form. */
+/** Encodes big-endian unsigned bytes as a minimal INTEGER. */
 export function integer(bytes: Uint8Array): Uint8Array {
   const first = bytes.findIndex((byte) => byte !== 0);
   const digits = first < 0 ? Uint8Array.of(0) : bytes.subarray(first);
-  // A leading bit would be read as a sign.
+  // Prepend a zero byte if the high bit would make the number negative.
   const sign = (digits[0] ?? 0) >= 0x80 ? [Uint8Array.of(0)] : [];
   return element(tags.integer, ...sign, digits);
 }
@@ -49,7 +49,7 @@ export function text(content: string): Uint8Array {
   return element(tags.utf8String, Buffer.from(content));
 }
 
-/** An object identifier as people write it: `1.2.840.10045.4.3.2`. */
+/** Encodes a dotted OID such as `1.2.840.10045.4.3.2`. */
 export function identifier(dotted: string): Uint8Array {
   const [first = 0, second = 0, ...rest] = dotted.split(".").map(Number);
   return element(
@@ -58,14 +58,14 @@ export function identifier(dotted: string): Uint8Array {
   );
 }
 
-/** Whole seconds; from 2050 on with four digits of the year, as RFC 5280 demands. */
+/** Encodes whole seconds as UTCTime, or as GeneralizedTime from 2050, as RFC 5280 requires. */
 export function time(at: Date): Uint8Array {
   const digits = at.toISOString().replace(/\.\d+|[-:T]/g, "");
   if (at.getUTCFullYear() >= 2050) return element(tags.generalizedTime, Buffer.from(digits));
   return element(tags.utcTime, Buffer.from(digits.slice(2)));
 }
 
-/** A part with a number in place of a type. `explicit` ones hold a whole element. */
+/** Applies a context-specific tag. With `explicit`, the content is a complete element. */
 export function part(
   number: number,
   content: Uint8Array,
@@ -74,7 +74,7 @@ export function part(
   return element((form === "explicit" ? 0xa0 : 0x80) | number, content);
 }
 
-/** The elements inside an element, each with its tag and length; none where it ends too early. */
+/** Returns the nested elements with their headers, or an empty list if the input is truncated. */
 export function partsOf(whole: Uint8Array): readonly Uint8Array[] {
   const parts: Uint8Array[] = [];
   let at = whole.length - contentOf(whole).length;
@@ -106,7 +106,7 @@ function lengthOf(length: number): readonly number[] {
   return length < 0x100 ? [0x81, length] : [0x82, length >> 8, length & 0xff];
 }
 
-/** Seven bits a byte, all but the last with the highest bit set. */
+/** Encodes 7 bits per byte, with the high bit set on every byte but the last. */
 function base128(value: number): readonly number[] {
   const digits = [value & 0x7f];
   for (let left = value >>> 7; left > 0; left >>>= 7) digits.unshift((left & 0x7f) | 0x80);
