@@ -24,7 +24,7 @@ const entries = [
  * Each chunk holds the matching sources and their imports, except modules in an earlier chunk. The
  * bundler splits the remaining modules by importer.
  */
-const wholes = {
+const chunkPatterns = {
   // The only library code that kvctl loads at startup.
   shared: /^src\/(errors|settings-text|core\/base\/limits)\.ts$/,
   base: /^native-free-engine\/(errors|base\/.+)\.ts$|^src\/(index|store\/store-format)\.ts$/,
@@ -39,7 +39,7 @@ const wholes = {
 
 const { output } = await build({
   cwd: root,
-  input: Object.fromEntries(entries.map((path) => [placeOf(path), `${path}.ts`])),
+  input: Object.fromEntries(entries.map((path) => [outputName(path), `${path}.ts`])),
   platform: "node",
   // All packages are external, except the runtime helpers for syntax that Node 20 lacks.
   external: /^(?!@oxc-project\/)[@a-z]/,
@@ -50,7 +50,7 @@ const { output } = await build({
     dir: "dist",
     chunkFileNames: "chunks/[name].js",
     codeSplitting: {
-      groups: Object.entries(wholes).map(([name, sources]) => ({
+      groups: Object.entries(chunkPatterns).map(([name, sources]) => ({
         name,
         test: (path) => sources.test(withSlashes(relative(root, path))),
       })),
@@ -84,7 +84,7 @@ function isDeclaration(path) {
   return path.endsWith(".d.ts");
 }
 
-function placeOf(path) {
+function outputName(path) {
   const [folder] = path.split("/", 1);
   return `${folder}/${basename(path)}`;
 }

@@ -58,7 +58,7 @@ import {
   tokenize,
   valueSyntaxOf,
 } from "./lib/command-line.ts";
-import { describeFailure, exits, usage } from "./lib/exit.ts";
+import { describeFailure, exitCodes, usageError } from "./lib/exit.ts";
 import { readText } from "./lib/files.ts";
 import { createOutput, type Output, type Streams } from "./lib/output.ts";
 
@@ -114,11 +114,12 @@ export async function runProgram(argv: readonly string[], streams: Streams): Pro
   const line = tokenize(argv, commands);
   // Detect --json before commander runs, because parse errors must also be printed as JSON.
   const output = createOutput({ json: hasOption(line, "--json"), streams });
-  const end = { code: exits.ok as number };
+  const end = { code: exitCodes.ok as number };
   try {
-    const reader = readerIn(argv);
+    const selfParsing = matchSelfParsingCommand(argv);
     if (startsWithVersion(line)) await printVersion(output);
-    else if (reader !== undefined) end.code = await run(reader.spec, { ...reader, output });
+    else if (selfParsing !== undefined)
+      end.code = await run(selfParsing.spec, { ...selfParsing, output });
     else {
       rejectAmbiguousOptions(line);
       const program = makeProgram({ output, end, valueSyntax: valueSyntaxOf(line) });
@@ -126,7 +127,7 @@ export async function runProgram(argv: readonly string[], streams: Streams): Pro
     }
     return end.code;
   } catch (error) {
-    return await finishFailed(error, output);
+    return await reportFailure(error, output);
   }
 }
 
@@ -151,8 +152,8 @@ function makeProgram(context: ProgramContext): Commander.Command {
       // reportFailure prints usage errors, so that they respect --json.
       outputError: () => {},
     });
-  for (const [flags, meaning] of globalOptions) {
-    const option = new Option(flags, meaning);
+  for (const [flags, description] of globalOptions) {
+    const option = new Option(flags, description);
     if (option.long === "--db") option.env("KVCTL_DB");
     if (option.long === "--endpoints") option.env("KVCTL_ENDPOINTS");
     program.addOption(option);
@@ -170,8 +171,8 @@ function addCommand(
     .command(spec.name)
     .description(spec.summary)
     .copyInheritedSettings(program);
-  for (const [form, meaning] of spec.arguments ?? []) command.argument(form, meaning);
-  for (const [flags, meaning] of spec.options ?? []) command.option(flags, meaning);
+  for (const [form, description] of spec.arguments ?? []) command.argument(form, description);
+  for (const [flags, description] of spec.options ?? []) command.option(flags, description);
   command.addHelpText(
     "after",
     `\nExamples:\n${spec.examples.map((line) => `  ${line}\n`).join("")}`,
@@ -179,26 +180,30 @@ function addCommand(
   command.action(async () => {
     const { db: _, endpoints: __, ...options } = command.optsWithGlobals();
     if (options["version"] === true) return printVersion(output);
-    const place = placeOf(program);
-    end.code = await run(spec, { ...place, options, args: command.args, valueSyntax, output });
+    const target = resolveTarget(program);
+    end.code = await run(spec, { ...target, options, args: command.args, valueSyntax, output });
   });
 }
 
 /** A flag overrides both environment variables: --db also overrides KVCTL_ENDPOINTS. */
-function placeOf(program: Commander.Command): Pick<Request, "db" | "endpoints"> {
+function resolveTarget(program: Commander.Command): Pick<Request, "db" | "endpoints"> {
   const { db, endpoints } = program.opts();
-  const [ofDb, ofEndpoints] = ["db", "endpoints"].map((name) => program.getOptionValueSource(name));
-  if (ofDb === "cli" && ofEndpoints === "env") return { db, endpoints: undefined };
-  if (ofDb === "env" && ofEndpoints === "cli") return { db: undefined, endpoints };
+  const [dbSource, endpointsSource] = ["db", "endpoints"].map((name) =>
+    program.getOptionValueSource(name),
+  );
+  if (dbSource === "cli" && endpointsSource === "env") return { db, endpoints: undefined };
+  if (dbSource === "env" && endpointsSource === "cli") return { db: undefined, endpoints };
   return { db, endpoints };
 }
 
 /** Matches a `parsesOwnArguments` command as the first argument, or directly after -e NODES. */
-function readerIn(
+function matchSelfParsingCommand(
   argv: readonly string[],
 ): ({ readonly spec: CommandSpec } & Omit<Request, "output">) | undefined {
   const at = argv[0] === "-e" || argv[0] === "--endpoints" ? 2 : 0;
-  const spec = commands.find(({ name, readsArguments }) => readsArguments && name === argv[at]);
+  const spec = commands.find(
+    ({ name, parsesOwnArguments }) => parsesOwnArguments && name === argv[at],
+  );
   if (spec === undefined) return undefined;
   const endpoints = at === 2 ? argv[1] : undefined;
   return { spec, db: undefined, endpoints, options: {}, args: argv.slice(at + 1) };
@@ -215,7 +220,7 @@ async function run(spec: CommandSpec, request: Request): Promise<number> {
   rejectInvalidUtf8(invocation);
   // The engine is crash-safe, so most commands can exit without cleanup.
   const interrupt = (): void => {
-    if (stop === undefined) process.exit(exits.interrupted);
+    if (stop === undefined) process.exit(exitCodes.interrupted);
     stop();
     stop = undefined;
   };
@@ -227,19 +232,21 @@ async function run(spec: CommandSpec, request: Request): Promise<number> {
   }
 }
 
-async function finishFailed(error: unknown, output: Output): Promise<number> {
+async function reportFailure(error: unknown, output: Output): Promise<number> {
   // Commander throws after printing the help for --help.
-  if (error instanceof CommanderError && error.exitCode === 0) return exits.ok;
+  if (error instanceof CommanderError && error.exitCode === 0) return exitCodes.ok;
   // No command was given, and commander has printed the help to stderr.
-  if (error instanceof CommanderError && error.code === "commander.help") return exits.usage;
-  const failure = describeFailure(fromCommander(error), await exitCodesOf(error));
+  if (error instanceof CommanderError && error.code === "commander.help") return exitCodes.usage;
+  const failure = describeFailure(fromCommander(error), await codeRegistryFor(error));
   output.fail(failure);
   if (process.env["KVCTL_DEBUG"] && error instanceof Error) output.note(error.stack ?? "");
   return failure.exit;
 }
 
 /** Returns the code registry for the error's type. The engine is loaded only if needed. */
-async function exitCodesOf(error: unknown): Promise<Readonly<Record<string, { exit: number }>>> {
+async function codeRegistryFor(
+  error: unknown,
+): Promise<Readonly<Record<string, { exit: number }>>> {
   const name = error instanceof Error ? error.name : "";
   if (name === "EngineError") return (await import("../native-free-engine/index.ts")).engineCodes;
   if (name === "ClusterError") return clusterCodes;
@@ -249,10 +256,10 @@ async function exitCodesOf(error: unknown): Promise<Readonly<Record<string, { ex
 /** Converts commander's parse errors to USAGE errors. */
 function fromCommander(error: unknown): unknown {
   if (!(error instanceof CommanderError)) return error;
-  const said = error.message.replace(/^error: /, "").replace(/\n\(Did (.*)\)$/s, "; did $1");
+  const message = error.message.replace(/^error: /, "").replace(/\n\(Did (.*)\)$/s, "; did $1");
   const hint = "kvctl COMMAND --help shows examples";
   const mayBeData = /unknownOption|missingArgument/i.test(error.code);
-  return usage(said, mayBeData ? `${hint}; ${separatorHint}` : hint);
+  return usageError(message, mayBeData ? `${hint}; ${separatorHint}` : hint);
 }
 
 async function printVersion(output: Output): Promise<void> {

@@ -7,14 +7,14 @@
 /** Whether a failed operation took effect. After "maybe", a later read may or may not see it. */
 export type Applied = "no" | "maybe" | "yes";
 
-interface Code {
+interface CodeInfo {
   readonly exit: number;
   readonly applied: Applied;
   readonly meaning: string;
 }
 
 /** Invalid or conflicting requests, rejected before replication. */
-const requests = {
+const requestCodes = {
   KEY_EMPTY: { exit: 2, applied: "no", meaning: "the key is empty" },
   KEY_TOO_LARGE: { exit: 2, applied: "no", meaning: "the key exceeds keyBytesMax" },
   KEY_ENCODING: { exit: 2, applied: "no", meaning: "the text cannot be encoded as UTF-8" },
@@ -48,10 +48,10 @@ const requests = {
   BUCKET_EXISTS: { exit: 4, applied: "no", meaning: "the bucket exists with different settings" },
   BUCKET_UNKNOWN: { exit: 3, applied: "no", meaning: "the bucket has not been created" },
   CHECKPOINT_EXISTS: { exit: 4, applied: "no", meaning: "the checkpoint name is already in use" },
-} as const satisfies Record<string, Code>;
+} as const satisfies Record<string, CodeInfo>;
 
 /** The cluster is unavailable, or the outcome of the request is unknown. */
-const conditions = {
+const availabilityCodes = {
   QUORUM_UNAVAILABLE: { exit: 6, applied: "no", meaning: "too few replicas are reachable" },
   SESSION_NOT_SATISFIED: {
     exit: 6,
@@ -68,10 +68,10 @@ const conditions = {
   NO_ENDPOINT: { exit: 5, applied: "no", meaning: "no node could be reached" },
   CLOSED: { exit: 1, applied: "no", meaning: "the client or node was closed" },
   ABORTED: { exit: 130, applied: "maybe", meaning: "the caller aborted the request" },
-} as const satisfies Record<string, Code>;
+} as const satisfies Record<string, CodeInfo>;
 
 /** Protocol, authentication and admission failures. */
-const strangers = {
+const connectionCodes = {
   PROTOCOL_UNSUPPORTED: {
     exit: 2,
     applied: "no",
@@ -97,10 +97,10 @@ const strangers = {
   },
   JOIN_ABORTED: { exit: 2, applied: "no", meaning: "this node's join was aborted" },
   CLOCK_SKEW: { exit: 2, applied: "no", meaning: "node clocks differ by more than a minute" },
-} as const satisfies Record<string, Code>;
+} as const satisfies Record<string, CodeInfo>;
 
 /** Failures to start or restore a node. */
-const starts = {
+const startupCodes = {
   CONFIG_INVALID: { exit: 2, applied: "no", meaning: "one or more settings are invalid" },
   INSECURE_PERMISSIONS: {
     exit: 2,
@@ -133,23 +133,23 @@ const starts = {
   },
   RESOURCE_EXHAUSTED: { exit: 2, applied: "no", meaning: "an operating system limit is too low" },
   SEED_UNREACHABLE: { exit: 5, applied: "no", meaning: "no seed node responded" },
-} as const satisfies Record<string, Code>;
+} as const satisfies Record<string, CodeInfo>;
 
 /** Storage failures and bugs on a node. */
-const troubles = {
+const nodeFailureCodes = {
   CORRUPTION: { exit: 1, applied: "no", meaning: "data on disk is corrupt" },
   IO: { exit: 1, applied: "maybe", meaning: "a file operation failed" },
   LOG_FAILED: { exit: 1, applied: "maybe", meaning: "a WAL write failed; the node must restart" },
   INTERNAL: { exit: 1, applied: "maybe", meaning: "internal error; this is a bug in Everwrite" },
-} as const satisfies Record<string, Code>;
+} as const satisfies Record<string, CodeInfo>;
 
 /** Maps each error code to kvctl's exit code, the default `applied` value and a description. */
 export const clusterCodes = {
-  ...requests,
-  ...conditions,
-  ...strangers,
-  ...starts,
-  ...troubles,
+  ...requestCodes,
+  ...availabilityCodes,
+  ...connectionCodes,
+  ...startupCodes,
+  ...nodeFailureCodes,
 } as const;
 
 export type ClusterCode = keyof typeof clusterCodes;

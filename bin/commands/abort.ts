@@ -1,7 +1,7 @@
 /** abort: cancels staged changes and unfinished transfers. */
 
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { change } from "../lib/membership.ts";
+import { runMembershipChange } from "../lib/membership.ts";
 
 export const abortCommand: CommandSpec = {
   name: "abort",
@@ -12,11 +12,11 @@ export const abortCommand: CommandSpec = {
 };
 
 function abort(invocation: Invocation): Promise<number> {
-  return change(invocation, {
+  return runMembershipChange(invocation, {
     question: "cancel staged changes and unfinished moves?",
-    planned: undefined,
+    planArgs: undefined,
     name: "abort",
     args: () => ({}),
-    done: ({ epoch }) => `aborted in epoch ${epoch}; completed moves are not reverted\n`,
+    formatResult: ({ epoch }) => `aborted in epoch ${epoch}; completed moves are not reverted\n`,
   });
 }

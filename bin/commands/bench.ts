@@ -5,8 +5,8 @@
 
 import { parseArgs } from "node:util";
 import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { credentialsOf } from "../lib/connection.ts";
-import { usage } from "../lib/exit.ts";
+import { loadClientCredentials } from "../lib/connection.ts";
+import { usageError } from "../lib/exit.ts";
 
 export const benchCommand: CommandSpec = {
   name: "bench",
@@ -18,16 +18,16 @@ export const benchCommand: CommandSpec = {
     "kvctl bench compare before.json after.json",
     "kvctl bench -e localhost:7400 a b --seconds 30",
   ],
-  readsArguments: true,
+  parsesOwnArguments: true,
   run: bench,
 };
 
-const text = { type: "string" } as const;
+const stringOption = { type: "string" } as const;
 const credentialFlags = {
-  "token-file": text,
-  "tls-ca": text,
-  "tls-cert": text,
-  "tls-key": text,
+  "token-file": stringOption,
+  "tls-ca": stringOption,
+  "tls-cert": stringOption,
+  "tls-key": stringOption,
   tls: { type: "boolean" },
 } as const;
 /** Parsed here and also passed on to the benchmark. */
@@ -36,17 +36,17 @@ const endpointsFlag = { endpoints: { type: "string", short: "e" } } as const;
 async function bench(invocation: Invocation): Promise<number> {
   const { db, endpoints, args, output } = invocation;
   if (db !== undefined) {
-    throw usage(
+    throw usageError(
       "bench does not accept --db; it creates temporary databases",
       "use kvctl bench … --dir DIR to choose their location",
     );
   }
-  const named = endpoints === undefined ? [] : ["-e", endpoints];
-  const { flags, rest } = withoutCredentials([...named, ...(args as readonly string[])]);
+  const endpointArgs = endpoints === undefined ? [] : ["-e", endpoints];
+  const { flags, rest } = extractCredentialFlags([...endpointArgs, ...(args as readonly string[])]);
   const target = flags["endpoints"];
   const credentials =
     typeof target === "string"
-      ? await credentialsOf({ ...invocation, endpoints: target, options: flags })
+      ? await loadClientCredentials({ ...invocation, endpoints: target, options: flags })
       : undefined;
   const { runBench } = await import("../../bench/run.ts");
   let written = Promise.resolve();
@@ -63,7 +63,7 @@ async function bench(invocation: Invocation): Promise<number> {
 }
 
 /** Separates the credential flags from the benchmark's arguments. */
-function withoutCredentials(args: readonly string[]): {
+function extractCredentialFlags(args: readonly string[]): {
   readonly flags: Readonly<Record<string, unknown>>;
   readonly rest: readonly string[];
 } {
@@ -74,7 +74,7 @@ function withoutCredentials(args: readonly string[]): {
     tokens: true,
     allowPositionals: true,
   });
-  const taken = new Set<number>();
+  const consumed = new Set<number>();
   const flags: Record<string, unknown> = {};
   for (const token of tokens) {
     if (token.kind !== "option") continue;
@@ -82,8 +82,8 @@ function withoutCredentials(args: readonly string[]): {
     if (name === "endpoints") flags[name] = token.value;
     if (!Object.hasOwn(credentialFlags, token.name)) continue;
     flags[name] = token.value ?? true;
-    taken.add(token.index);
-    if (token.value !== undefined && !token.inlineValue) taken.add(token.index + 1);
+    consumed.add(token.index);
+    if (token.value !== undefined && !token.inlineValue) consumed.add(token.index + 1);
   }
-  return { flags, rest: args.filter((_, at) => !taken.has(at)) };
+  return { flags, rest: args.filter((_, at) => !consumed.has(at)) };
 }

@@ -3,9 +3,9 @@
 import type { BucketProperties, Client } from "../../src/client/api.ts";
 import type { BucketRecord } from "../../src/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { timeoutOf, withClient } from "../lib/connection.ts";
-import { CommandError, exits, usage } from "../lib/exit.ts";
-import { table } from "../lib/table.ts";
+import { timeoutOption, withClient } from "../lib/connection.ts";
+import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
+import { formatTable } from "../lib/table.ts";
 import { parseDuration } from "../lib/units.ts";
 
 export const bucketCommand: CommandSpec = {
@@ -37,82 +37,82 @@ async function bucket(invocation: Invocation): Promise<number> {
   const [verb = "", name] = invocation.args;
   switch (verb) {
     case "list":
-      if (name !== undefined) throw usage("bucket list takes no name");
+      if (name !== undefined) throw usageError("bucket list takes no name");
       return list(invocation);
     case "create":
     case "set":
-      if (name === undefined) throw usage(`missing bucket name; use bucket ${verb} NAME`);
-      return change(invocation, verb, name);
+      if (name === undefined) throw usageError(`missing bucket name; use bucket ${verb} NAME`);
+      return createOrUpdate(invocation, verb, name);
     default:
-      throw usage(`unknown bucket action "${verb}"; use create, set or list`);
+      throw usageError(`unknown bucket action "${verb}"; use create, set or list`);
   }
 }
 
-async function change(
+async function createOrUpdate(
   invocation: Invocation,
   verb: "create" | "set",
   name: string,
 ): Promise<number> {
-  const properties = propertiesOf(invocation);
+  const properties = parseProperties(invocation);
   if (verb === "set" && Object.values(properties).every((value) => value === undefined)) {
-    throw usage("bucket set requires --r, --w, --resolver or --ttl");
+    throw usageError("bucket set requires --r, --w, --resolver or --ttl");
   }
-  const options = { timeoutMs: timeoutOf(invocation) };
-  const made = await withClient(invocation, async (client) => {
+  const options = { timeoutMs: timeoutOption(invocation) };
+  const records = await withClient(invocation, async (client) => {
     if (verb === "create") await client.createBucket(name, properties, options);
     else await client.setBucket(name, properties, options);
     return (await client.buckets(options)).filter((one) => one.name === name);
   });
-  await invocation.output.result(made[0], textOf(made));
-  return exits.ok;
+  await invocation.output.result(records[0], bucketTable(records));
+  return exitCodes.ok;
 }
 
 async function list(invocation: Invocation): Promise<number> {
-  const timeoutMs = timeoutOf(invocation);
+  const timeoutMs = timeoutOption(invocation);
   const buckets = await withClient(invocation, (client: Client) => client.buckets({ timeoutMs }));
-  await invocation.output.result({ buckets }, textOf(buckets));
-  return exits.ok;
+  await invocation.output.result({ buckets }, bucketTable(buckets));
+  return exitCodes.ok;
 }
 
-function propertiesOf({ options }: Invocation): BucketProperties {
+function parseProperties({ options }: Invocation): BucketProperties {
   const { resolver } = options;
   const known = resolvers.find((one) => one === resolver);
   if (resolver !== undefined && known === undefined) {
-    throw usage(`--resolver must be one of ${resolvers.join(", ")}, got ${String(resolver)}`);
+    throw usageError(`--resolver must be one of ${resolvers.join(", ")}, got ${String(resolver)}`);
   }
   const { ttl } = options;
   const ttlMs = typeof ttl !== "string" ? undefined : ttl === "never" ? 0 : parseDuration(ttl);
   return {
-    r: quorumOf(options["r"], "--r"),
-    w: quorumOf(options["w"], "--w"),
+    r: parseBucketQuorum(options["r"], "--r"),
+    w: parseBucketQuorum(options["w"], "--w"),
     resolver: known,
     ttlMs,
   };
 }
 
 /** 0 resets the quorum to the cluster default. */
-function quorumOf(text: unknown, name: string): number | undefined {
+function parseBucketQuorum(text: unknown, name: string): number | undefined {
   if (text === undefined) return undefined;
   if (/^\d+$/.test(String(text))) return Number(text);
   const message = `${name} must be 1 to n, or 0 for the cluster default, got ${JSON.stringify(text)}`;
   throw new CommandError("QUORUM_INVALID", message);
 }
 
-function textOf(buckets: readonly BucketRecord[]): string {
+function bucketTable(buckets: readonly BucketRecord[]): string {
   if (buckets.length === 0) return "no buckets have been created\n";
-  const own = (quorum: number): string => (quorum === 0 ? "cluster's" : String(quorum));
+  const quorumText = (quorum: number): string => (quorum === 0 ? "cluster's" : String(quorum));
   const rows = buckets.map(({ name, r, w, resolver, ttlMs }) => [
     name,
-    own(r),
-    own(w),
+    quorumText(r),
+    quorumText(w),
     resolver,
-    ttlMs === 0 ? "never" : lifeText(ttlMs),
+    ttlMs === 0 ? "never" : formatTtl(ttlMs),
   ]);
-  return table(["bucket", "r", "w", "resolver", "ttl"], rows);
+  return formatTable(["bucket", "r", "w", "resolver", "ttl"], rows);
 }
 
 /** Formats a TTL in --ttl syntax, using the largest unit that divides it exactly. */
-function lifeText(ms: number): string {
+function formatTtl(ms: number): string {
   const units: readonly (readonly [string, number])[] = [
     ["d", 86_400_000],
     ["h", 3_600_000],

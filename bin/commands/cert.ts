@@ -5,10 +5,10 @@
 
 import { join } from "node:path";
 import { decodePem } from "../../src/settings-text.ts";
-import type { Holder, Role } from "../lib/certificates/authority.ts";
-import type { Pair } from "../lib/certificates/certificate.ts";
+import type { CertificateIdentity, CertificateRole } from "../lib/certificates/authority.ts";
+import type { CertificatePair } from "../lib/certificates/certificate.ts";
 import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { CommandError, exits, usage } from "../lib/exit.ts";
+import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
 import { exists, makePrivateDirectory, readText, removeFile, writeNewFile } from "../lib/files.ts";
 
 export const certCommand: CommandSpec = {
@@ -32,17 +32,17 @@ export const certCommand: CommandSpec = {
   run: cert,
 };
 
-const authorityDays = 3650;
-const holderDays = 825;
+const defaultCaDays = 3650;
+const defaultLeafDays = 825;
 const daysMax = 36_500;
-const roles: readonly Role[] = ["admin", "write", "read"];
+const roles: readonly CertificateRole[] = ["admin", "write", "read"];
 
 async function cert(invocation: Invocation): Promise<number> {
   const [action] = invocation.args;
   if (action === "create-ca") return createCa(invocation);
   if (action === "create-node") return createNode(invocation);
   if (action === "create-client") return createClient(invocation);
-  throw usage(
+  throw usageError(
     `unknown cert action ${JSON.stringify(action)}`,
     "kvctl cert create-ca, create-node HOST,IP or create-client NAME",
   );
@@ -50,16 +50,16 @@ async function cert(invocation: Invocation): Promise<number> {
 
 async function createCa(invocation: Invocation): Promise<number> {
   refuseOptions(invocation, ["role", "name"]);
-  if (invocation.args[1] !== undefined) throw usage("create-ca takes no name");
-  const days = daysOf(invocation, authorityDays);
+  if (invocation.args[1] !== undefined) throw usageError("create-ca takes no name");
+  const days = parseDays(invocation, defaultCaDays);
   const directory = directoryOf(invocation);
   await makePrivateDirectory(directory);
-  const files = filesOf(directory, "ca");
+  const files = pairPaths(directory, "ca");
   await refuseExisting(files);
   const { createAuthority, validFor } = await import("../lib/certificates/authority.ts");
   const pair = createAuthority(validFor(days));
-  await write(files, pair);
-  return told(invocation, { files, pair }, [
+  await writePair(files, pair);
+  return printCreated(invocation, { files, pair }, [
     `Keep ${files.key} offline: it can issue node and client certificates for this cluster.`,
     "next: create a node certificate with every host name and IP address of the nodes",
     `  kvctl cert create-node localhost,127.0.0.1 --dir ${directory}`,
@@ -70,16 +70,16 @@ async function createNode(invocation: Invocation): Promise<number> {
   refuseOptions(invocation, ["role"]);
   const [, list] = invocation.args;
   if (list === undefined) {
-    throw usage("missing host names", "kvctl cert create-node node1.example.com,10.0.0.1");
+    throw usageError("missing host names", "kvctl cert create-node node1.example.com,10.0.0.1");
   }
-  const { checkName, parseHosts } = await import("../lib/certificates/authority.ts");
+  const { validateCertificateName, parseHosts } = await import("../lib/certificates/authority.ts");
   const hosts = parseHosts(list);
   const given = invocation.options["name"];
-  const name = checkName(typeof given === "string" ? given : "node");
+  const name = validateCertificateName(typeof given === "string" ? given : "node");
   const directory = directoryOf(invocation);
-  const { files, pair } = await issueInto(invocation, name, { kind: "node", name, hosts });
-  const tls = flagsOf(directory, files);
-  return told(invocation, { files, pair }, [
+  const { files, pair } = await issueAndWrite(invocation, name, { kind: "node", name, hosts });
+  const tls = tlsFlags(directory, files);
+  return printCreated(invocation, { files, pair }, [
     "next: create a client certificate, then start the nodes",
     `  kvctl cert create-client NAME --role admin --dir ${directory}`,
     `  kvctl serve --data n1 --listen ${hosts[0]}:7400 ${tls}`,
@@ -91,67 +91,67 @@ async function createClient(invocation: Invocation): Promise<number> {
   refuseOptions(invocation, ["name"]);
   const [, given] = invocation.args;
   if (given === undefined)
-    throw usage("missing client name", "kvctl cert create-client NAME --role read");
-  const { checkName } = await import("../lib/certificates/authority.ts");
-  const name = checkName(given);
-  const role = roleOf(invocation);
+    throw usageError("missing client name", "kvctl cert create-client NAME --role read");
+  const { validateCertificateName } = await import("../lib/certificates/authority.ts");
+  const name = validateCertificateName(given);
+  const role = parseRole(invocation);
   const directory = directoryOf(invocation);
   const stem = `client.${name}`;
-  const { files, pair } = await issueInto(invocation, stem, { kind: "client", name, role });
-  const tls = flagsOf(directory, files);
-  return told(invocation, { files, pair }, [
-    `client ${name} has ${meanings[role]} access. next:`,
+  const { files, pair } = await issueAndWrite(invocation, stem, { kind: "client", name, role });
+  const tls = tlsFlags(directory, files);
+  return printCreated(invocation, { files, pair }, [
+    `client ${name} has ${accessByRole[role]} access. next:`,
     `  kvctl -e HOST:7400 ${tls} ${role === "read" ? "get greeting" : "put greeting hello"}`,
   ]);
 }
 
-const meanings: Readonly<Record<Role, string>> = {
+const accessByRole: Readonly<Record<CertificateRole, string>> = {
   read: "read",
   write: "read and write",
   admin: "read, write and admin",
 };
 
-function flagsOf(directory: string, { certificate, key }: Pair): string {
+function tlsFlags(directory: string, { certificate, key }: CertificatePair): string {
   return `--tls-ca ${join(directory, "ca.crt")} --tls-cert ${certificate} --tls-key ${key}`;
 }
 
-async function issueInto(invocation: Invocation, stem: string, holder: Holder) {
+async function issueAndWrite(invocation: Invocation, stem: string, identity: CertificateIdentity) {
   const directory = directoryOf(invocation);
-  const days = daysOf(invocation, holderDays);
-  const files = filesOf(directory, stem);
-  const authority = filesOf(directory, "ca");
+  const days = parseDays(invocation, defaultLeafDays);
+  const files = pairPaths(directory, stem);
+  const authority = pairPaths(directory, "ca");
   if (!exists(authority.certificate) || !exists(authority.key)) {
     throw new CommandError("FILE", `no CA in ${directory}: ca.crt or ca.key is missing`, {
       hint: `create one with kvctl cert create-ca --dir ${directory}`,
     });
   }
   await refuseExisting(files);
-  const { issue, validFor } = await import("../lib/certificates/authority.ts");
-  const pair = issue(
+  const { issueCertificate, validFor } = await import("../lib/certificates/authority.ts");
+  const pair = issueCertificate(
     {
       certificate: await readText(authority.certificate, decodePem),
       key: await readText(authority.key, decodePem),
     },
-    holder,
+    identity,
     validFor(days),
   );
-  await write(files, pair);
+  await writePair(files, pair);
   return { files, pair };
 }
 
-function filesOf(directory: string, stem: string): Pair {
+function pairPaths(directory: string, stem: string): CertificatePair {
   return { certificate: join(directory, `${stem}.crt`), key: join(directory, `${stem}.key`) };
 }
 
-async function refuseExisting({ certificate, key }: Pair): Promise<void> {
-  const there = [certificate, key].find(exists);
-  if (there !== undefined) {
-    throw new CommandError("FILE_EXISTS", `${there} already exists and will not be overwritten`);
+async function refuseExisting({ certificate, key }: CertificatePair): Promise<void> {
+  const existing = [certificate, key].find(exists);
+  if (existing !== undefined) {
+    throw new CommandError("FILE_EXISTS", `${existing} already exists and will not be overwritten`);
   }
 }
 
 /** Writes both files or neither, because a leftover file would block a retry. */
-async function write(files: Pair, pair: Pair): Promise<void> {
+async function writePair(files: CertificatePair, pair: CertificatePair): Promise<void> {
   await writeNewFile(files.key, pair.key, { mode: 0o600 });
   try {
     await writeNewFile(files.certificate, pair.certificate, { mode: 0o644 });
@@ -161,9 +161,9 @@ async function write(files: Pair, pair: Pair): Promise<void> {
   }
 }
 
-async function told(
+async function printCreated(
   { output }: Invocation,
-  { files, pair }: { readonly files: Pair; readonly pair: Pair },
+  { files, pair }: { readonly files: CertificatePair; readonly pair: CertificatePair },
   lines: readonly string[],
 ): Promise<number> {
   const { X509Certificate } = await import("node:crypto");
@@ -171,7 +171,7 @@ async function told(
     pair.certificate,
   );
   const until = new Date(validTo).toISOString();
-  const said = {
+  const result = {
     certificate: files.certificate,
     key: files.key,
     until,
@@ -180,9 +180,9 @@ async function told(
     fingerprint256,
   };
   const head = `wrote ${files.certificate} and ${files.key}, valid until ${until.slice(0, 10)}\n`;
-  await output.result(said, head);
+  await output.result(result, head);
   if (!output.json) for (const line of lines) output.note(line);
-  return exits.ok;
+  return exitCodes.ok;
 }
 
 function directoryOf({ options }: Invocation): string {
@@ -190,22 +190,23 @@ function directoryOf({ options }: Invocation): string {
   return typeof dir === "string" && dir !== "" ? dir : "certs";
 }
 
-function daysOf({ options }: Invocation, otherwise: number): number {
+function parseDays({ options }: Invocation, defaultDays: number): number {
   const { days } = options;
-  if (days === undefined) return otherwise;
+  if (days === undefined) return defaultDays;
   const count = /^\d+$/.test(String(days)) ? Number(days) : 0;
   if (count >= 1 && count <= daysMax) return count;
-  throw usage(`--days must be an integer from 1 to ${daysMax}, got ${JSON.stringify(days)}`);
+  throw usageError(`--days must be an integer from 1 to ${daysMax}, got ${JSON.stringify(days)}`);
 }
 
-function roleOf({ options }: Invocation): Role {
+function parseRole({ options }: Invocation): CertificateRole {
   const { role = "read" } = options;
   const known = roles.find((name) => name === role);
   if (known !== undefined) return known;
-  throw usage(`--role must be read, write or admin, got ${JSON.stringify(role)}`);
+  throw usageError(`--role must be read, write or admin, got ${JSON.stringify(role)}`);
 }
 
 function refuseOptions({ options }: Invocation, names: readonly string[]): void {
   const misplaced = names.find((name) => options[name] !== undefined);
-  if (misplaced !== undefined) throw usage(`--${misplaced} does not apply to this cert action`);
+  if (misplaced !== undefined)
+    throw usageError(`--${misplaced} does not apply to this cert action`);
 }

@@ -2,10 +2,10 @@
 
 import { clusterCodes, isClusterCode } from "../../src/errors.ts";
 import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
-import { timeoutOf, withClient } from "../lib/connection.ts";
+import { timeoutOption, withClient } from "../lib/connection.ts";
 import { withDatabase } from "../lib/database.ts";
-import { CommandError, exits, usage } from "../lib/exit.ts";
-import { table } from "../lib/table.ts";
+import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
+import { formatTable } from "../lib/table.ts";
 import { count, plural, size } from "../lib/units.ts";
 
 export const checkpointCommand: CommandSpec = {
@@ -22,9 +22,9 @@ export const checkpointCommand: CommandSpec = {
 };
 
 /** A checkpoint writes out the WAL of every memtable, which can be slow. */
-const patienceMs = 60_000;
+const defaultTimeoutMs = 60_000;
 
-interface Made {
+interface CheckpointReply {
   readonly name: string;
   readonly nodes: readonly { node: number; path: string; bytes: number; keys: number }[];
   readonly missing: readonly { node: number; code: string; message: string }[];
@@ -35,38 +35,38 @@ async function checkpoint(invocation: Invocation): Promise<number> {
   const { args, output } = invocation;
   const directory = args[0] ?? "";
   if (directory === "")
-    throw usage("missing checkpoint directory", "use a path that does not exist");
+    throw usageError("missing checkpoint directory", "use a path that does not exist");
   await withDatabase(invocation, "write", (engine) => engine.checkpoint(directory));
   await output.result({ checkpoint: directory }, `created checkpoint ${directory}\n`);
-  return exits.ok;
+  return exitCodes.ok;
 }
 
 async function checkpointCluster(invocation: Invocation): Promise<number> {
   const { args, options, output } = invocation;
   const name = args[0] ?? "";
-  const timeoutMs = timeoutOf(invocation) ?? patienceMs;
-  const node = nodeOf(options["node"]);
-  const made = (await withClient(invocation, (client) =>
+  const timeoutMs = timeoutOption(invocation) ?? defaultTimeoutMs;
+  const node = parseNodeId(options["node"]);
+  const reply = (await withClient(invocation, (client) =>
     client.admin("checkpoint", { name, node }, { timeoutMs }),
-  )) as Made;
-  const [first] = made.missing;
+  )) as CheckpointReply;
+  const [first] = reply.missing;
   // If every node failed, report the first error instead of a partial result.
-  if (made.nodes.length === 0 && first !== undefined) {
-    const exit = isClusterCode(first.code) ? clusterCodes[first.code].exit : exits.failure;
+  if (reply.nodes.length === 0 && first !== undefined) {
+    const exit = isClusterCode(first.code) ? clusterCodes[first.code].exit : exitCodes.failure;
     throw new CommandError(first.code, first.message, { exit });
   }
-  await output.result(made, textOf(made));
-  return made.missing.length === 0 ? exits.ok : exits.partial;
+  await output.result(reply, checkpointText(reply));
+  return reply.missing.length === 0 ? exitCodes.ok : exitCodes.partial;
 }
 
-function nodeOf(text: unknown): number | undefined {
+function parseNodeId(text: unknown): number | undefined {
   if (text === undefined) return undefined;
   if (/^[1-9]\d{0,8}$/.test(String(text))) return Number(text);
   const message = `--node must be a node ID, got ${JSON.stringify(text)}`;
-  throw new CommandError("NODE_UNKNOWN", message, { exit: exits.usage });
+  throw new CommandError("NODE_UNKNOWN", message, { exit: exitCodes.usage });
 }
 
-function textOf({ nodes, missing }: Made): string {
+function checkpointText({ nodes, missing }: CheckpointReply): string {
   const rows = nodes.map(({ node, path, bytes, keys }) => [
     String(node),
     count(keys),
@@ -77,5 +77,5 @@ function textOf({ nodes, missing }: Made): string {
     return `! checkpoint failed on node ${node}: ${message} (${code})\n`;
   });
   const done = `${plural(nodes.length, "checkpoint")} created\n`;
-  return `${table(["node", "keys", "bytes", "path on node"], rows)}${lines.join("")}${done}`;
+  return `${formatTable(["node", "keys", "bytes", "path on node"], rows)}${lines.join("")}${done}`;
 }

@@ -2,7 +2,7 @@
 
 import { type CommandSpec, flags } from "../lib/command.ts";
 import { printAdminReply } from "../lib/connection.ts";
-import { table } from "../lib/table.ts";
+import { formatTable } from "../lib/table.ts";
 import { count } from "../lib/units.ts";
 
 export const cleanupCommand: CommandSpec = {
@@ -13,7 +13,7 @@ export const cleanupCommand: CommandSpec = {
   run: (invocation) => printAdminReply(invocation, "cleanup", cleanupText),
 };
 
-interface Cleanup {
+interface CleanupReply {
   readonly nodes: readonly {
     readonly node: number;
     readonly reapable: number;
@@ -24,8 +24,8 @@ interface Cleanup {
   }[];
 }
 
-function cleanupText(found: Cleanup): string {
-  const rows = found.nodes.map(({ node, reapable, tombstones, rounds, running, lastFailure }) => [
+function cleanupText(reply: CleanupReply): string {
+  const rows = reply.nodes.map(({ node, reapable, tombstones, rounds, running, lastFailure }) => [
     String(node),
     count(reapable),
     count(tombstones),
@@ -33,6 +33,13 @@ function cleanupText(found: Cleanup): string {
     count(running),
     lastFailure === "" ? "-" : lastFailure,
   ]);
-  const heads = ["node", "keys awaiting GC", "tombstones", "rounds led", "running", "last failure"];
-  return table(heads, rows);
+  const headers = [
+    "node",
+    "keys awaiting GC",
+    "tombstones",
+    "rounds led",
+    "running",
+    "last failure",
+  ];
+  return formatTable(headers, rows);
 }

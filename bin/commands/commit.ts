@@ -1,7 +1,7 @@
 /** commit: applies the staged membership changes. */
 
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { change, movingText } from "../lib/membership.ts";
+import { appliedChangeText, runMembershipChange } from "../lib/membership.ts";
 
 export const commitCommand: CommandSpec = {
   name: "commit",
@@ -13,12 +13,12 @@ export const commitCommand: CommandSpec = {
 
 function commit(invocation: Invocation): Promise<number> {
   const { options } = invocation;
-  return change(invocation, {
+  return runMembershipChange(invocation, {
     question: "commit this plan?",
-    planned: {},
+    planArgs: {},
     name: "commit",
     // The plan ID makes the commit fail if more changes were staged after the preview.
-    args: (shown) => ({ plan: options["plan"] ?? shown?.id }),
-    done: (changed, copies) => movingText("committed", changed, copies),
+    args: (preview) => ({ plan: options["plan"] ?? preview?.id }),
+    formatResult: (changed, copies) => appliedChangeText("committed", changed, copies),
   });
 }

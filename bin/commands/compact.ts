@@ -1,9 +1,9 @@
 /** compact: manual compaction of a key range. */
 
-import { rangeOf } from "../lib/arguments.ts";
+import { parseRange } from "../lib/arguments.ts";
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
 import { diskBytes, withDatabase } from "../lib/database.ts";
-import { exits } from "../lib/exit.ts";
+import { exitCodes } from "../lib/exit.ts";
 import { size } from "../lib/units.ts";
 
 export const compactCommand: CommandSpec = {
@@ -16,7 +16,7 @@ export const compactCommand: CommandSpec = {
 
 async function compact(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;
-  const { gte, lt } = rangeOf(options);
+  const { gte, lt } = parseRange(options);
   const [before, after] = await withDatabase(invocation, "write", async (engine) => {
     const first = engine.stats();
     await engine.compact({ gte, lt });
@@ -26,5 +26,5 @@ async function compact(invocation: Invocation): Promise<number> {
     { bytesBefore: before, bytesAfter: after },
     `compacted: ${size(before)} before, ${size(after)} after\n`,
   );
-  return exits.ok;
+  return exitCodes.ok;
 }

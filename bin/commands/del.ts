@@ -1,11 +1,17 @@
 /** del: deletes one key. */
 
 import type { Engine } from "../../native-free-engine/index.ts";
-import { keyOf } from "../lib/arguments.ts";
+import { parseKeyArgument } from "../lib/arguments.ts";
 import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
-import { bucketOf, contextOf, quorumOf, sayStored, withClient } from "../lib/connection.ts";
+import {
+  parseContextOption,
+  parseQuorumOptions,
+  printWriteResult,
+  selectBucket,
+  withClient,
+} from "../lib/connection.ts";
 import { writeDirectory } from "../lib/database.ts";
-import { exits } from "../lib/exit.ts";
+import { exitCodes } from "../lib/exit.ts";
 
 export const delCommand: CommandSpec = {
   name: "del",
@@ -28,21 +34,21 @@ export const delCommand: CommandSpec = {
 async function del(invocation: Invocation): Promise<number> {
   if (isForCluster(invocation)) return delOnCluster(invocation);
   const { options, output } = invocation;
-  const key = keyOf(invocation);
+  const key = parseKeyArgument(invocation);
   const sync = options["sync"] === true ? true : undefined;
   const write = (engine: Engine) => engine.delete(key, { sync });
   await writeDirectory(invocation, "write", write, { workers: false });
   await output.result({ deleted: true, keyBytes: key.length }, "");
-  return exits.ok;
+  return exitCodes.ok;
 }
 
 async function delOnCluster(invocation: Invocation): Promise<number> {
-  const key = keyOf(invocation);
-  const { w, strict } = quorumOf(invocation);
-  const context = await contextOf(invocation);
+  const key = parseKeyArgument(invocation);
+  const { w, strict } = parseQuorumOptions(invocation);
+  const context = await parseContextOption(invocation);
   const stored = await withClient(invocation, (client) =>
-    bucketOf(client, invocation).delete(key, { context, w, strict }),
+    selectBucket(client, invocation).delete(key, { context, w, strict }),
   );
-  await sayStored(invocation.output, { deleted: true, keyBytes: key.length }, stored);
-  return exits.ok;
+  await printWriteResult(invocation.output, { deleted: true, keyBytes: key.length }, stored);
+  return exitCodes.ok;
 }

@@ -1,10 +1,10 @@
 /** dump: prints the contents of one database file without opening the database. */
 
 import { join } from "node:path";
-import { limitOf } from "../lib/arguments.ts";
+import { parseLimit } from "../lib/arguments.ts";
 import { quote } from "../lib/bytes.ts";
 import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { CommandError, exits } from "../lib/exit.ts";
+import { CommandError, exitCodes } from "../lib/exit.ts";
 import { exists } from "../lib/files.ts";
 
 export const dumpCommand: CommandSpec = {
@@ -19,8 +19,8 @@ export const dumpCommand: CommandSpec = {
 /** Exits 1 if the file is corrupt, like `verify`. */
 async function dump(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;
-  const path = pathOf(invocation);
-  const limit = limitOf(options["limit"]);
+  const path = resolvePath(invocation);
+  const limit = parseLimit(options["limit"]);
   const { describeFile } = await import("../../native-free-engine/inspect.ts");
   const description = await describeFile(path, limit === undefined ? {} : { limit });
   if (description.kind === "other") {
@@ -28,13 +28,13 @@ async function dump(invocation: Invocation): Promise<number> {
       hint: "expected a name such as 000001.log, 000002.sst, MANIFEST-000003 or CURRENT",
     });
   }
-  await output.result(description, outline(description));
+  await output.result(description, formatObject(description));
   const isDamaged = "damage" in description && description.damage.length > 0;
-  return isDamaged ? exits.failure : exits.ok;
+  return isDamaged ? exitCodes.failure : exitCodes.ok;
 }
 
 /** Tries the path as given, then relative to --db. */
-function pathOf({ args, db }: Invocation): string {
+function resolvePath({ args, db }: Invocation): string {
   const path = args[0] ?? "";
   if (exists(path)) return path;
   const inside = db === undefined ? undefined : join(db, path);
@@ -44,37 +44,37 @@ function pathOf({ args, db }: Invocation): string {
 
 /** Formats a plain object as indented text, with one line per field or list item. */
 
-function outline(value: object, indent = ""): string {
+function formatObject(value: object, indent = ""): string {
   return Object.entries(value)
     .filter(([, field]) => field !== undefined)
     .map(([name, field]) => {
-      const brief = briefly(field);
-      if (brief !== undefined) return `${indent}${name}: ${brief}\n`;
-      if (Array.isArray(field)) return `${indent}${name}: ${listOf(field, `${indent}  `)}`;
-      return `${indent}${name}:\n${outline(field as object, `${indent}  `)}`;
+      const scalar = formatScalar(field);
+      if (scalar !== undefined) return `${indent}${name}: ${scalar}\n`;
+      if (Array.isArray(field)) return `${indent}${name}: ${formatList(field, `${indent}  `)}`;
+      return `${indent}${name}:\n${formatObject(field as object, `${indent}  `)}`;
     })
     .join("");
 }
 
 /** Formats each item's scalar fields on one line, and its nested fields below that line. */
-function listOf(items: readonly unknown[], indent: string): string {
+function formatList(items: readonly unknown[], indent: string): string {
   if (items.length === 0) return "none\n";
   const lines = items.map((item) => {
-    const brief = briefly(item);
-    if (brief !== undefined) return `${indent}${brief}\n`;
+    const scalar = formatScalar(item);
+    if (scalar !== undefined) return `${indent}${scalar}\n`;
     const fields = Object.entries(item as object).filter(([, field]) => field !== undefined);
-    const facts = fields.flatMap(([name, field]) => {
-      const fact = briefly(field);
-      return fact === undefined ? [] : [`${name}=${fact}`];
+    const pairs = fields.flatMap(([name, field]) => {
+      const text = formatScalar(field);
+      return text === undefined ? [] : [`${name}=${text}`];
     });
-    const rest = fields.filter(([, field]) => briefly(field) === undefined);
-    return `${indent}${facts.join("  ")}\n${outline(Object.fromEntries(rest), `${indent}    `)}`;
+    const rest = fields.filter(([, field]) => formatScalar(field) === undefined);
+    return `${indent}${pairs.join("  ")}\n${formatObject(Object.fromEntries(rest), `${indent}    `)}`;
   });
   return `${items.length}\n${lines.join("")}`;
 }
 
 /** Returns undefined for a nested value, which needs its own lines. */
-function briefly(value: unknown): string | undefined {
+function formatScalar(value: unknown): string | undefined {
   if (typeof value === "string") {
     // Quote only strings that are empty or contain spaces, control or non-ASCII characters.
     return /^[\x21-\x7e]+$/.test(value) ? value : JSON.stringify(value);

@@ -3,8 +3,8 @@
 import { clusterCodes } from "../../src/errors.ts";
 import { advice } from "../lib/advice.ts";
 import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { commandCodes, exits, usage } from "../lib/exit.ts";
-import { table } from "../lib/table.ts";
+import { commandCodes, exitCodes, usageError } from "../lib/exit.ts";
+import { formatTable } from "../lib/table.ts";
 
 export const explainCommand: CommandSpec = {
   name: "explain",
@@ -14,7 +14,7 @@ export const explainCommand: CommandSpec = {
   run: explain,
 };
 
-interface Explained {
+interface Explanation {
   readonly code: string;
   readonly exit: number;
   /** Whether a write that failed with this code took effect. An error can override this. */
@@ -24,7 +24,7 @@ interface Explained {
 }
 
 async function explain({ args, output }: Invocation): Promise<number> {
-  const known = await explanations();
+  const known = await loadExplanations();
   const [given] = args;
   if (given === undefined) {
     const rows = known.map(({ code, exit, applied, meaning }) => [
@@ -33,22 +33,22 @@ async function explain({ args, output }: Invocation): Promise<number> {
       applied,
       meaning,
     ]);
-    await output.result(known, table(["code", "exit", "applied", "meaning"], rows));
-    return exits.ok;
+    await output.result(known, formatTable(["code", "exit", "applied", "meaning"], rows));
+    return exitCodes.ok;
   }
   const found = known.find(({ code }) => code === given.toUpperCase());
   if (found === undefined) {
-    throw usage(
+    throw usageError(
       `unknown error code ${JSON.stringify(given)}`,
       "run kvctl explain to list all codes",
     );
   }
-  await output.result(found, inWords(found));
-  return exits.ok;
+  await output.result(found, explanationText(found));
+  return exitCodes.ok;
 }
 
 /** If the engine and the cluster share a code, the cluster's broader description is used. */
-async function explanations(): Promise<readonly Explained[]> {
+async function loadExplanations(): Promise<readonly Explanation[]> {
   const { engineCodes } = await import("../../src/index.ts");
   const registry = { ...commandCodes, ...engineCodes, ...clusterCodes };
   return Object.entries(registry)
@@ -58,18 +58,18 @@ async function explanations(): Promise<readonly Explained[]> {
     .sort((a, b) => (a.code < b.code ? -1 : 1));
 }
 
-const effects = {
+const appliedText = {
   no: "nothing was changed",
   maybe: "the write may have been applied; read the key before retrying",
   yes: "the write was applied",
 } as const;
 
-function inWords({ code, exit, applied, meaning, advice: said }: Explained): string {
+function explanationText({ code, exit, applied, meaning, advice: remedy }: Explanation): string {
   const lines = [
     `${code}: ${meaning}`,
     `  exit code  ${exit}`,
-    `  applied    ${applied}: ${effects[applied]}`,
+    `  applied    ${applied}: ${appliedText[applied]}`,
   ];
-  if (said !== undefined) lines.push(`  remedy     ${said}`);
+  if (remedy !== undefined) lines.push(`  remedy     ${remedy}`);
   return `${lines.join("\n")}\n`;
 }

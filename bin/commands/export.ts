@@ -7,14 +7,19 @@ import { valueBytesMax } from "../../src/core/base/limits.ts";
 import { isClusterError } from "../../src/errors.ts";
 import type { BucketRecord, Resolver, Status } from "../../src/index.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
-import { rangeOf } from "../lib/arguments.ts";
+import { parseRange } from "../lib/arguments.ts";
 import { quote } from "../lib/bytes.ts";
 import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
-import { askNode, scanOptionsOf, timeoutOf, withClient } from "../lib/connection.ts";
+import {
+  parseClusterScanOptions,
+  sendAdminRequest,
+  timeoutOption,
+  withClient,
+} from "../lib/connection.ts";
 import { readDirectory } from "../lib/database.ts";
-import { exits } from "../lib/exit.ts";
+import { exitCodes } from "../lib/exit.ts";
 import { ExportFormatter, settingsLine } from "../lib/export-formatter.ts";
-import { chosen, withSiblings } from "../lib/node-directory.ts";
+import { scanNodeEntries, toExportEntry } from "../lib/node-directory.ts";
 import { printLines, warn } from "../lib/output.ts";
 import { createProgress } from "../lib/progress.ts";
 import { plural, rate } from "../lib/units.ts";
@@ -45,7 +50,7 @@ async function exportEntries(invocation: Invocation): Promise<number> {
   if (isForCluster(invocation)) return exportCluster(invocation);
   const { options, output } = invocation;
   const formatter = new ExportFormatter(invocation);
-  const range = { ...rangeOf(options), expiries: true };
+  const range = { ...parseRange(options), expiries: true };
   const exportEngine = async (engine: Engine): Promise<void> => {
     const started = performance.now();
     const progress = createProgress(output);
@@ -63,12 +68,12 @@ async function exportEntries(invocation: Invocation): Promise<number> {
   // Replicas that agree produce identical lines.
   const exportNode = async (directory: NodeDirectory): Promise<void> => {
     if (options["allBuckets"]) await output.write(directory.buckets.map(settingsLine).join(""));
-    const entries = chosen(invocation, directory);
-    await printLines(output, entries, (entry) => formatter.line(withSiblings(entry)));
+    const entries = scanNodeEntries(invocation, directory);
+    await printLines(output, entries, (entry) => formatter.line(toExportEntry(entry)));
   };
   await readDirectory(invocation, exportEngine, exportNode);
   formatter.warnOfLosses();
-  return exits.ok;
+  return exitCodes.ok;
 }
 
 function progressLine(done: number, started: number): string {
@@ -78,12 +83,12 @@ function progressLine(done: number, started: number): string {
 async function exportCluster(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;
   const formatter = new ExportFormatter(invocation);
-  const range = scanOptionsOf(invocation);
+  const range = parseClusterScanOptions(invocation);
   const allBuckets = options["allBuckets"] === true;
   const bucket = typeof options["bucket"] === "string" ? options["bucket"] : undefined;
   const { resolvers } = await import("../../src/client/resolvers.ts");
   const run = async (client: Client): Promise<void> => {
-    const created = await client.buckets({ timeoutMs: timeoutOf(invocation) });
+    const created = await client.buckets({ timeoutMs: timeoutOption(invocation) });
     const settings = created.find(({ name }) => name === bucket);
     const started = performance.now();
     const progress = createProgress(output);
@@ -93,7 +98,7 @@ async function exportCluster(invocation: Invocation): Promise<number> {
       done += 1;
       progress.update(() => progressLine(done, started));
       if (allBuckets) return formatter.line(entry);
-      const siblings = resolved(entry.siblings, settings, resolvers, formatter.isTsv);
+      const siblings = resolveForExport(entry.siblings, settings, resolvers, formatter.isTsv);
       return formatter.line({ key: entry.key, siblings, hasBucketTtl: (settings?.ttlMs ?? 0) > 0 });
     })
       .catch(async (error: unknown) => {
@@ -109,7 +114,7 @@ async function exportCluster(invocation: Invocation): Promise<number> {
   };
   // With "any" the named nodes coordinate, so one upgraded node is enough for --all-buckets.
   await withClient(invocation, run, allBuckets ? "any" : "aware");
-  return exits.ok;
+  return exitCodes.ok;
 }
 
 /** export has no --r or --w, so the general advice for a missed quorum does not apply. */
@@ -120,7 +125,9 @@ async function quorumHint(
 ): Promise<string> {
   const restart = "start the nodes that kvctl status shows as down";
   // If the cluster's r is unavailable, name every bucket that needs more than one replica.
-  const cluster = await askNode<Status>(invocation, client, "status").catch(() => ({ r: 1 }));
+  const cluster = await sendAdminRequest<Status>(invocation, client, "status").catch(() => ({
+    r: 1,
+  }));
   const stricter = exported.filter(({ r }) => r > cluster.r);
   if (stricter.length === 0) return restart;
   const list = stricter.map(({ name, r }) => `bucket ${quote(name)} has r=${r}`).join(", ");
@@ -134,7 +141,7 @@ async function quorumHint(
  * An export of one bucket has no settings, so it applies the bucket's resolver. Siblings stay
  * separate if merging would lose an expiry time or produce a value too large to import.
  */
-function resolved(
+function resolveForExport(
   siblings: readonly ExportedSibling[],
   settings: BucketRecord | undefined,
   resolvers: Readonly<Record<ResolverName, Resolver>>,
@@ -160,7 +167,7 @@ async function warnOfOmittedBuckets(
   try {
     // Finding buckets that were never created takes a full scan, which --limit asks to avoid.
     if (options["limit"] === undefined) {
-      const found = await client.bucketsWithData({ timeoutMs: timeoutOf(invocation) });
+      const found = await client.bucketsWithData({ timeoutMs: timeoutOption(invocation) });
       for (const name of found) names.add(name);
     }
   } catch (error) {

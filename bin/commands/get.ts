@@ -4,16 +4,16 @@ import type { Engine } from "../../native-free-engine/index.ts";
 import type { Found } from "../../src/client/api.ts";
 import type { ResolverName } from "../../src/client/resolvers.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
-import { keyOf } from "../lib/arguments.ts";
-import { encodingOf, show } from "../lib/bytes.ts";
+import { parseKeyArgument } from "../lib/arguments.ts";
+import { escapeBytes, parseEncoding } from "../lib/bytes.ts";
 import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
-import { bucketOf, quorumOf, withClient } from "../lib/connection.ts";
+import { parseQuorumOptions, selectBucket, withClient } from "../lib/connection.ts";
 import { readDirectory } from "../lib/database.ts";
 import { entryObject } from "../lib/entry-lines.ts";
-import { CommandError, exits, usage } from "../lib/exit.ts";
-import { lineOf } from "../lib/node-directory.ts";
+import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
+import { nodeEntryLine } from "../lib/node-directory.ts";
 import type { Output } from "../lib/output.ts";
-import { table } from "../lib/table.ts";
+import { formatTable } from "../lib/table.ts";
 import { plural } from "../lib/units.ts";
 
 export const getCommand: CommandSpec = {
@@ -39,7 +39,7 @@ export const getCommand: CommandSpec = {
 
 async function get(invocation: Invocation): Promise<number> {
   if (isForCluster(invocation)) return getFromCluster(invocation);
-  const key = keyOf(invocation);
+  const key = parseKeyArgument(invocation);
   return readDirectory(
     invocation,
     (engine) => getFromEngine(invocation, engine, key),
@@ -53,10 +53,10 @@ async function getFromEngine(
   key: Uint8Array,
 ): Promise<number> {
   const value = await engine.get(key);
-  if (value === undefined) throw new CommandError("NOT_FOUND", `not found: ${show(key)}`);
+  if (value === undefined) throw new CommandError("NOT_FOUND", `not found: ${escapeBytes(key)}`);
   if (!output.json) return printValue(output, value);
-  await output.result(entryObject(key, value, encodingOf(options)), "");
-  return exits.ok;
+  await output.result(entryObject(key, value, parseEncoding(options)), "");
+  return exitCodes.ok;
 }
 
 async function getFromNode(
@@ -68,15 +68,15 @@ async function getFromNode(
   const entry = await directory.get("", key);
   const [only] = entry?.values ?? [];
   if (entry === undefined || only === undefined) {
-    throw new CommandError("NOT_FOUND", `not found: ${show(key)}`);
+    throw new CommandError("NOT_FOUND", `not found: ${escapeBytes(key)}`);
   }
   if (output.json) {
-    await output.result(JSON.parse(lineOf(entry, options)), "");
-    return entry.values.length > 1 ? exits.conflict : exits.ok;
+    await output.result(JSON.parse(nodeEntryLine(entry, options)), "");
+    return entry.values.length > 1 ? exitCodes.conflict : exitCodes.ok;
   }
   if (entry.values.length > 1) {
-    throw new CommandError("CONFLICT", `${entry.values.length} siblings for ${show(key)}`, {
-      exit: exits.conflict,
+    throw new CommandError("CONFLICT", `${entry.values.length} siblings for ${escapeBytes(key)}`, {
+      exit: exitCodes.conflict,
       hint: "use --json to print all siblings",
     });
   }
@@ -85,37 +85,37 @@ async function getFromNode(
 
 async function getFromCluster(invocation: Invocation): Promise<number> {
   const { options } = invocation;
-  const key = keyOf(invocation);
-  const { r, strict } = quorumOf(invocation);
-  const resolver = resolverNamed(options["resolve"]);
+  const key = parseKeyArgument(invocation);
+  const { r, strict } = parseQuorumOptions(invocation);
+  const resolver = parseResolverName(options["resolve"]);
   const found = await withClient(invocation, (client) =>
-    bucketOf(client, invocation).get(key, { r, strict }),
+    selectBucket(client, invocation).get(key, { r, strict }),
   );
   const values = await resolvedValues(found, resolver);
   if (resolver !== undefined && values.length > 1) {
-    const what = `${plural(values.length, "sibling")} of ${show(key)}`;
-    throw new CommandError("NOT_RESOLVED", `the ${resolver} resolver cannot merge ${what}`);
+    const subject = `${plural(values.length, "sibling")} of ${escapeBytes(key)}`;
+    throw new CommandError("NOT_RESOLVED", `the ${resolver} resolver cannot merge ${subject}`);
   }
   // --siblings bypasses the bucket's resolver.
-  const isWhole = options["siblings"] === true && resolver === undefined;
-  return print(invocation, key, found, isWhole ? found.values : values);
+  const skipsResolver = options["siblings"] === true && resolver === undefined;
+  return printResult(invocation, key, found, skipsResolver ? found.values : values);
 }
 
 /** `values` holds the siblings that remain after resolution. */
-async function print(
+async function printResult(
   invocation: Invocation,
   key: Uint8Array,
   found: Found,
   values: readonly Uint8Array[],
 ): Promise<number> {
   const { output, options } = invocation;
-  const encoding = encodingOf(options);
-  const all = options["siblings"] === true;
+  const encoding = parseEncoding(options);
+  const showSiblings = options["siblings"] === true;
   if (found.degraded === true) {
     output.note("degraded read: too few complete replicas replied, so a value may be missing");
   }
   const [only] = values;
-  if (only === undefined) throw new CommandError("NOT_FOUND", `not found: ${show(key)}`);
+  if (only === undefined) throw new CommandError("NOT_FOUND", `not found: ${escapeBytes(key)}`);
   if (output.json) {
     const entry = entryObject(key, values.length > 1 ? undefined : only, encoding);
     const siblings = found.values.map((value, i) => {
@@ -124,22 +124,22 @@ async function print(
     });
     const { context, degraded } = found;
     await output.result({ ...entry, siblings, context, degraded: degraded === true }, "");
-    return values.length > 1 && !all ? exits.conflict : exits.ok;
+    return values.length > 1 && !showSiblings ? exitCodes.conflict : exitCodes.ok;
   }
-  if (values.length > 1 && (all || output.isTerminal)) {
+  if (values.length > 1 && (showSiblings || output.isTerminal)) {
     await output.write(siblingTable(found, output.isTerminal));
   }
   if (values.length > 1) {
-    if (all) return exits.ok;
-    throw conflict(key, values.length);
+    if (showSiblings) return exitCodes.ok;
+    throw conflictError(key, values.length);
   }
   return printValue(output, only);
 }
 
-function conflict(key: Uint8Array, siblings: number): CommandError {
-  const what = `${plural(siblings, "sibling")} for ${show(key)}`;
-  return new CommandError("CONFLICT", `${what}, caused by concurrent writes`, {
-    exit: exits.conflict,
+function conflictError(key: Uint8Array, siblings: number): CommandError {
+  const subject = `${plural(siblings, "sibling")} for ${escapeBytes(key)}`;
+  return new CommandError("CONFLICT", `${subject}, caused by concurrent writes`, {
+    exit: exitCodes.conflict,
   });
 }
 
@@ -147,16 +147,16 @@ function conflict(key: Uint8Array, siblings: number): CommandError {
 async function printValue(output: Output, value: Uint8Array): Promise<number> {
   await output.write(value);
   if (output.isTerminal) await output.write("\n");
-  return exits.ok;
+  return exitCodes.ok;
 }
 
-const names: readonly ResolverName[] = ["lww", "union", "counter"];
+const resolverNames: readonly ResolverName[] = ["lww", "union", "counter"];
 
-function resolverNamed(text: unknown): ResolverName | undefined {
+function parseResolverName(text: unknown): ResolverName | undefined {
   if (text === undefined) return undefined;
-  const name = names.find((known) => known === text);
+  const name = resolverNames.find((known) => known === text);
   if (name === undefined)
-    throw usage(`--resolve must be lww, union or counter, got ${String(text)}`);
+    throw usageError(`--resolve must be lww, union or counter, got ${String(text)}`);
   return name;
 }
 
@@ -168,20 +168,20 @@ async function resolvedValues(
   const { mergedValues, writtenValues } = await import("../../src/client/results.ts");
   if (name === undefined || found.values.length < 2) return mergedValues(found);
   const { resolvers } = await import("../../src/client/resolvers.ts");
-  const given = resolvers[name](writtenValues(found));
-  return given === undefined ? found.values : [given];
+  const merged = resolvers[name](writtenValues(found));
+  return merged === undefined ? found.values : [merged];
 }
 
-const shownCharacters = 60;
+const previewLengthMax = 60;
 
 /** Returns a table for a terminal, otherwise one escaped value per line. */
 function siblingTable({ values, written }: Found, isTerminal: boolean): string {
-  if (!isTerminal) return values.map((value) => `${show(value)}\n`).join("");
+  if (!isTerminal) return values.map((value) => `${escapeBytes(value)}\n`).join("");
   const rows = values.map((value, i) => {
     const { time, actor } = written[i] ?? { time: 0, actor: "" };
-    const text = show(value);
-    const short = text.length > shownCharacters ? `${text.slice(0, shownCharacters)}…` : text;
+    const text = escapeBytes(value);
+    const short = text.length > previewLengthMax ? `${text.slice(0, previewLengthMax)}…` : text;
     return [String(i), new Date(time).toISOString(), actor, String(value.length), short];
   });
-  return table(["#", "written", "by", "bytes", "value"], rows);
+  return formatTable(["#", "written", "by", "bytes", "value"], rows);
 }

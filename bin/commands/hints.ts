@@ -2,7 +2,7 @@
 
 import { type CommandSpec, flags } from "../lib/command.ts";
 import { printAdminReply } from "../lib/connection.ts";
-import { table } from "../lib/table.ts";
+import { formatTable } from "../lib/table.ts";
 import { count } from "../lib/units.ts";
 
 export const hintsCommand: CommandSpec = {
@@ -13,15 +13,15 @@ export const hintsCommand: CommandSpec = {
   run: (invocation) => printAdminReply(invocation, "hints", hintsText),
 };
 
-interface Hints {
+interface HintsReply {
   readonly hints: readonly { holder: number; target: number; keys: number }[];
 }
 
-function hintsText(found: Hints): string {
-  const rows = found.hints.map(({ holder, target, keys }) => [
+function hintsText(reply: HintsReply): string {
+  const rows = reply.hints.map(({ holder, target, keys }) => [
     String(holder),
     String(target),
     count(keys),
   ]);
-  return rows.length === 0 ? "no hints\n" : table(["held by", "for node", "keys"], rows);
+  return rows.length === 0 ? "no hints\n" : formatTable(["held by", "for node", "keys"], rows);
 }

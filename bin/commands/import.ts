@@ -6,24 +6,24 @@
 
 import type { Engine } from "../../native-free-engine/index.ts";
 import { keyBytesMax, siblingSetBytesMax, valueBytesMax } from "../../src/core/base/limits.ts";
-import { formatOf } from "../lib/arguments.ts";
+import { parseFormat } from "../lib/arguments.ts";
 import { BatchWriter } from "../lib/batch-writer.ts";
-import { describeKey, encodingOf, quote } from "../lib/bytes.ts";
+import { describeKey, parseEncoding, quote } from "../lib/bytes.ts";
 import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
-import { quorumOf, withClient } from "../lib/connection.ts";
+import { parseQuorumOptions, withClient } from "../lib/connection.ts";
 import { writeDirectory } from "../lib/database.ts";
 import {
+  type EntryLimits,
   type EntryLine,
-  type Limits,
+  type LineProblem,
   lineParser,
-  type Problem,
   type SettingsLine,
 } from "../lib/entry-lines.ts";
-import { CommandError, exits, usage } from "../lib/exit.ts";
+import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
 import { type Input, openInput } from "../lib/files.ts";
-import { inUtf8, linesOf } from "../lib/line-reader.ts";
+import { readLineBatches, transcodeToUtf8 } from "../lib/line-reader.ts";
 import { type Output, warn } from "../lib/output.ts";
-import { bar, createProgress } from "../lib/progress.ts";
+import { createProgress, progressBar } from "../lib/progress.ts";
 import { count, duration, plural, rate, size } from "../lib/units.ts";
 
 export const importCommand: CommandSpec = {
@@ -50,9 +50,9 @@ export const importCommand: CommandSpec = {
   run: importEntries,
 };
 
-const shownBadLines = 10;
+const reportedBadLinesMax = 10;
 
-interface Imported {
+interface ImportProgress {
   lines: number;
   imported: number;
   skipped: number;
@@ -68,12 +68,12 @@ async function importEntries(invocation: Invocation): Promise<number> {
   const { args, options, output } = invocation;
   const onError = options["onError"] ?? "stop";
   if (onError !== "stop" && onError !== "skip") {
-    throw usage(`--on-error must be stop or skip, got ${String(onError)}`);
+    throw usageError(`--on-error must be stop or skip, got ${String(onError)}`);
   }
-  const form = { format: formatOf(options), encoding: encodingOf(options) };
+  const form = { format: parseFormat(options), encoding: parseEncoding(options) };
   const limits = await limitsFor(invocation);
   const input = await openInput(args[0] ?? "-");
-  const progress: Imported = {
+  const progress: ImportProgress = {
     lines: 0,
     imported: 0,
     skipped: 0,
@@ -101,27 +101,27 @@ async function importEntries(invocation: Invocation): Promise<number> {
   } finally {
     input.stop();
   }
-  await report(progress, performance.now() - started, output);
-  if (progress.interrupted) return exits.interrupted;
-  return progress.skipped > 0 ? exits.partial : exits.ok;
+  await printSummary(progress, performance.now() - started, output);
+  if (progress.interrupted) return exitCodes.interrupted;
+  return progress.skipped > 0 ? exitCodes.partial : exitCodes.ok;
 }
 
 /** The import destination: batched writes to a database, or individual puts to a cluster. */
-interface Writer {
+interface ImportWriter {
   /** Set if all entries go to one key space: the name given to --bucket, or "" for --db. */
   readonly onlyBucket: string | undefined;
-  checkBucketName?(name: string): Problem | undefined;
-  createBucket?(line: SettingsLine): Promise<Problem | undefined>;
+  checkBucketName?(name: string): LineProblem | undefined;
+  createBucket?(line: SettingsLine): Promise<LineProblem | undefined>;
   /** Returns true if the caller must await `waitForCapacity` before adding more. */
   add(entry: EntryLine): boolean;
-  settled(): Promise<void>;
+  waitForCapacity(): Promise<void>;
   finish(): Promise<void>;
 }
 
 async function withWriter(
   invocation: Invocation,
-  progress: Imported,
-  use: (writer: Writer) => Promise<void>,
+  progress: ImportProgress,
+  use: (writer: ImportWriter) => Promise<void>,
 ): Promise<void> {
   if (!isForCluster(invocation)) {
     return writeDirectory(invocation, "create", (engine) => use(engineWriter(engine, progress)));
@@ -130,7 +130,7 @@ async function withWriter(
   const isBlind = invocation.options["blind"] === true;
   const { bucket } = invocation.options;
   const onlyBucket = typeof bucket === "string" ? bucket : undefined;
-  const options = { isBlind, onlyBucket, ...quorumOf(invocation) };
+  const options = { isBlind, onlyBucket, ...parseQuorumOptions(invocation) };
   return withClient(
     invocation,
     (client) => use(new ClusterWriter(client, progress, options)),
@@ -138,7 +138,7 @@ async function withWriter(
   );
 }
 
-function engineWriter(engine: Engine, progress: Imported): Writer {
+function engineWriter(engine: Engine, progress: ImportProgress): ImportWriter {
   const batches = new BatchWriter(engine, progress);
   return {
     onlyBucket: "",
@@ -148,17 +148,17 @@ function engineWriter(engine: Engine, progress: Imported): Writer {
       if (expiresAtMs <= Date.now()) progress.expired += 1;
       return batches.add({ ...entry, expiresAtMs });
     },
-    settled: () => batches.settled(),
+    waitForCapacity: () => batches.waitForCapacity(),
     finish: () => batches.finish(),
   };
 }
 
 /** Refuses to merge buckets into one key space, where equal keys would overwrite each other. */
-function bucketProblem(
+function checkTargetBucket(
   line: EntryLine | SettingsLine,
-  writer: Writer,
-  progress: Imported,
-): Problem | undefined {
+  writer: ImportWriter,
+  progress: ImportProgress,
+): LineProblem | undefined {
   const { bucket } = line;
   const { onlyBucket } = writer;
   if (bucket === undefined || bucket === onlyBucket) return undefined;
@@ -169,15 +169,15 @@ function bucketProblem(
     return undefined;
   }
   const what = "key" in line ? describeKey(line.key, bucket) : `bucket ${quote(bucket)}`;
-  const why =
+  const reason =
     onlyBucket === ""
       ? "an embedded database has no buckets; export one bucket at a time with --bucket"
       : `--bucket is ${quote(onlyBucket)}; omit --bucket to restore every bucket`;
-  return { problem: `cannot import ${what}: ${why}` };
+  return { problem: `cannot import ${what}: ${reason}` };
 }
 
 /** A cluster has lower key and value size limits than the engine, and rejects empty keys. */
-async function limitsFor(invocation: Invocation): Promise<Limits> {
+async function limitsFor(invocation: Invocation): Promise<EntryLimits> {
   if (isForCluster(invocation)) {
     return { keyBytesMin: 1, keyBytesMax, valueBytesMax, siblingBytesMax: siblingSetBytesMax };
   }
@@ -185,59 +185,59 @@ async function limitsFor(invocation: Invocation): Promise<Limits> {
   return { keyBytesMax: engine.keyBytesMax, valueBytesMax: engine.valueBytesMax };
 }
 
-interface Job {
+interface ImportJob {
   readonly input: Input;
   readonly parse: ReturnType<typeof lineParser>;
-  readonly limits: Limits;
-  readonly skips: boolean;
+  readonly limits: EntryLimits;
+  readonly skipsBadLines: boolean;
 }
 
 async function copyLines(
-  writer: Writer,
-  job: Job,
-  progress: Imported,
+  writer: ImportWriter,
+  job: ImportJob,
+  progress: ImportProgress,
   output: Output,
 ): Promise<void> {
-  const shown = createProgress(output);
+  const indicator = createProgress(output);
   const started = performance.now();
   // JSON escaping expands one byte to at most six, as in \u0000.
   const { keyBytesMax, valueBytesMax, siblingBytesMax = valueBytesMax } = job.limits;
   const lineBytesMax = 6 * (keyBytesMax + siblingBytesMax) + 1024;
   try {
-    const text = inUtf8(counted(job.input, progress));
-    for await (const lines of linesOf(text, lineBytesMax)) {
+    const text = transcodeToUtf8(countBytes(job.input, progress));
+    for await (const lines of readLineBatches(text, lineBytesMax)) {
       for (const line of lines) {
         progress.lines += 1;
         const entry = typeof line === "string" ? job.parse(line) : line;
         if (entry === undefined) continue;
-        let bad = "problem" in entry ? entry : bucketProblem(entry, writer, progress);
+        let bad = "problem" in entry ? entry : checkTargetBucket(entry, writer, progress);
         if (bad === undefined && "settings" in entry) bad = await writer.createBucket?.(entry);
         if (bad !== undefined) {
-          if (!job.skips) throw badLine(progress.lines, bad.problem);
+          if (!job.skipsBadLines) throw badLineError(progress.lines, bad.problem);
           noteSkipped(progress, bad.problem, output);
-        } else if ("key" in entry && writer.add(entry)) await writer.settled();
+        } else if ("key" in entry && writer.add(entry)) await writer.waitForCapacity();
       }
-      shown.update(() => progressLine(progress, job.input.bytes, performance.now() - started));
+      indicator.update(() => progressLine(progress, job.input.bytes, performance.now() - started));
       if (progress.interrupted) break;
     }
   } catch (error) {
     // An interrupt destroys the input stream, which then throws.
     if (!progress.interrupted) throw error;
   } finally {
-    shown.finish();
+    indicator.finish();
     await writer.finish();
   }
 }
 
-function badLine(line: number, problem: string): CommandError {
+function badLineError(line: number, problem: string): CommandError {
   return new CommandError("BAD_LINE", `line ${line}: ${problem}`, {
     hint: "use --on-error skip to ignore invalid lines",
   });
 }
 
-function noteSkipped(progress: Imported, problem: string, output: Output): void {
+function noteSkipped(progress: ImportProgress, problem: string, output: Output): void {
   progress.skipped += 1;
-  if (progress.skipped > shownBadLines) return;
+  if (progress.skipped > reportedBadLinesMax) return;
   const { lines: line } = progress;
   if (output.json) {
     output.note(JSON.stringify({ skipped: { line, problem } }));
@@ -245,25 +245,25 @@ function noteSkipped(progress: Imported, problem: string, output: Output): void 
   }
   output.redraw("");
   output.note(`line ${line} skipped: ${problem}`);
-  if (progress.skipped === shownBadLines) output.note("further skipped lines are not listed");
+  if (progress.skipped === reportedBadLinesMax) output.note("further skipped lines are not listed");
 }
 
-async function* counted(input: Input, progress: Imported): AsyncIterable<Uint8Array> {
+async function* countBytes(input: Input, progress: ImportProgress): AsyncIterable<Uint8Array> {
   for await (const chunk of input.chunks) {
     progress.bytes += chunk.length;
     yield chunk;
   }
 }
 
-function progressLine(progress: Imported, bytes: number | undefined, ms: number): string {
+function progressLine(progress: ImportProgress, bytes: number | undefined, ms: number): string {
   const { imported } = progress;
   const done = `${count(imported)} entries, ${size(progress.bytes)}, ${rate(imported, ms)}`;
   if (bytes === undefined || bytes === 0) return done;
-  const share = progress.bytes / bytes;
-  return `${bar(share, 24)} ${Math.floor(share * 100)} %  ${done}`;
+  const fraction = progress.bytes / bytes;
+  return `${progressBar(fraction, 24)} ${Math.floor(fraction * 100)} %  ${done}`;
 }
 
-async function report(progress: Imported, ms: number, output: Output): Promise<void> {
+async function printSummary(progress: ImportProgress, ms: number, output: Output): Promise<void> {
   const { interrupted, lines, imported, skipped, expired, redirected, bytes } = progress;
   if (redirected > 0) {
     const message =

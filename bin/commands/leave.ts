@@ -1,7 +1,7 @@
 /** leave: decommissions a live node. */
 
 import { type CommandSpec, flags } from "../lib/command.ts";
-import { changeOf } from "../lib/membership.ts";
+import { runNodeChange } from "../lib/membership.ts";
 
 export const leaveCommand: CommandSpec = {
   name: "leave",
@@ -9,5 +9,5 @@ export const leaveCommand: CommandSpec = {
   arguments: [["<node>", "node ID or address"]],
   options: [flags.stage, flags.yes, flags.timeout],
   examples: ["kvctl -e localhost:7400 leave 3"],
-  run: (invocation) => changeOf(invocation, "leave"),
+  run: (invocation) => runNodeChange(invocation, "leave"),
 };

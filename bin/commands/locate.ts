@@ -13,30 +13,30 @@ export const locateCommand: CommandSpec = {
     printAdminReply(invocation, "locate", locateText, await keyArguments(invocation)),
 };
 
-interface Place {
+interface NodeInfo {
   readonly id: number;
   readonly address: string;
   readonly live: boolean;
 }
 
-interface Located {
+interface LocateReply {
   readonly token: string;
   readonly partition: number;
   readonly partitions: number;
-  readonly owners: readonly Place[];
-  readonly standIns: readonly Place[];
-  readonly future: readonly Place[] | null;
+  readonly owners: readonly NodeInfo[];
+  readonly standIns: readonly NodeInfo[];
+  readonly future: readonly NodeInfo[] | null;
 }
 
-function locateText(found: Located): string {
-  const place = ({ id, address, live }: Place): string =>
+function locateText(reply: LocateReply): string {
+  const nodeText = ({ id, address, live }: NodeInfo): string =>
     `${id} (${address}${live ? "" : ", down"})`;
-  const line = (name: string, places: readonly Place[]): string =>
-    places.length === 0 ? "" : `${name} ${places.map(place).join(", ")}\n`;
+  const line = (name: string, nodes: readonly NodeInfo[]): string =>
+    nodes.length === 0 ? "" : `${name} ${nodes.map(nodeText).join(", ")}\n`;
   return (
-    `token ${found.token}…  partition ${found.partition} of ${found.partitions}\n` +
-    line("  owners   ", found.owners) +
-    line("  moving to", found.future ?? []) +
-    line("  fallbacks", found.standIns)
+    `token ${reply.token}…  partition ${reply.partition} of ${reply.partitions}\n` +
+    line("  owners   ", reply.owners) +
+    line("  moving to", reply.future ?? []) +
+    line("  fallbacks", reply.standIns)
   );
 }

@@ -2,11 +2,17 @@
 
 import type { Engine } from "../../native-free-engine/index.ts";
 import { valueBytesMax } from "../../src/core/base/limits.ts";
-import { keyOf, readValue } from "../lib/arguments.ts";
+import { parseKeyArgument, readValue } from "../lib/arguments.ts";
 import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
-import { bucketOf, contextOf, quorumOf, sayStored, withClient } from "../lib/connection.ts";
+import {
+  parseContextOption,
+  parseQuorumOptions,
+  printWriteResult,
+  selectBucket,
+  withClient,
+} from "../lib/connection.ts";
 import { writeDirectory } from "../lib/database.ts";
-import { exits, usage } from "../lib/exit.ts";
+import { exitCodes, usageError } from "../lib/exit.ts";
 import { parseDuration } from "../lib/units.ts";
 
 export const putCommand: CommandSpec = {
@@ -43,7 +49,7 @@ export const putCommand: CommandSpec = {
 async function put(invocation: Invocation): Promise<number> {
   if (isForCluster(invocation)) return putOnCluster(invocation);
   const { options, output } = invocation;
-  const key = keyOf(invocation);
+  const key = parseKeyArgument(invocation);
   const ttlMs = typeof options["ttl"] === "string" ? parseDuration(options["ttl"]) : undefined;
   const limits = await import("../../native-free-engine/index.ts");
   const value = await readValue(invocation, limits.valueBytesMax);
@@ -51,32 +57,33 @@ async function put(invocation: Invocation): Promise<number> {
   const write = (engine: Engine) => engine.put(key, value, { ttlMs, sync });
   await writeDirectory(invocation, "create", write, { workers: false });
   await output.result({ put: true, keyBytes: key.length, valueBytes: value.length }, "");
-  return exits.ok;
+  return exitCodes.ok;
 }
 
 async function putOnCluster(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;
-  const key = keyOf(invocation);
-  const ttlMs = ttlOf(options["ttl"]);
+  const key = parseKeyArgument(invocation);
+  const ttlMs = parseTtlOption(options["ttl"]);
   const value = await readValue(invocation, valueBytesMax);
-  const { r, w, strict } = quorumOf(invocation);
-  const given = await contextOf(invocation);
-  if (given !== undefined && options["blind"] === true) {
-    throw usage("--context and --blind are mutually exclusive");
+  const { r, w, strict } = parseQuorumOptions(invocation);
+  const explicitContext = await parseContextOption(invocation);
+  if (explicitContext !== undefined && options["blind"] === true) {
+    throw usageError("--context and --blind are mutually exclusive");
   }
   const stored = await withClient(invocation, async (client) => {
-    const bucket = bucketOf(client, invocation);
+    const bucket = selectBucket(client, invocation);
     const isBlind = options["blind"] === true;
-    const context = given ?? (isBlind ? undefined : (await bucket.get(key, { r, strict })).context);
+    const context =
+      explicitContext ?? (isBlind ? undefined : (await bucket.get(key, { r, strict })).context);
     return bucket.put(key, value, { context, w, strict, ttlMs });
   });
   const lengths = { keyBytes: key.length, valueBytes: value.length };
-  await sayStored(output, { put: true, ...lengths }, stored);
-  return exits.ok;
+  await printWriteResult(output, { put: true, ...lengths }, stored);
+  return exitCodes.ok;
 }
 
 /** `never` overrides the bucket's default TTL. */
-function ttlOf(text: unknown): number | undefined {
+function parseTtlOption(text: unknown): number | undefined {
   if (typeof text !== "string") return undefined;
   return text === "never" ? Number.POSITIVE_INFINITY : parseDuration(text);
 }

@@ -1,7 +1,7 @@
 /** remove: removes a node that is permanently down. */
 
 import { type CommandSpec, flags } from "../lib/command.ts";
-import { changeOf } from "../lib/membership.ts";
+import { runNodeChange } from "../lib/membership.ts";
 
 export const removeCommand: CommandSpec = {
   name: "remove",
@@ -9,5 +9,5 @@ export const removeCommand: CommandSpec = {
   arguments: [["<node>", "node ID or address"]],
   options: [flags.stage, flags.yes, flags.timeout],
   examples: ["kvctl -e localhost:7400 remove 3"],
-  run: (invocation) => changeOf(invocation, "remove"),
+  run: (invocation) => runNodeChange(invocation, "remove"),
 };

@@ -2,7 +2,7 @@
 
 import { type CommandSpec, flags } from "../lib/command.ts";
 import { printAdminReply } from "../lib/connection.ts";
-import { table } from "../lib/table.ts";
+import { formatTable } from "../lib/table.ts";
 import { count } from "../lib/units.ts";
 
 export const repairCommand: CommandSpec = {
@@ -11,25 +11,25 @@ export const repairCommand: CommandSpec = {
   options: [flags.timeout],
   examples: ["kvctl -e localhost:7400 repair"],
   run: (invocation) => {
-    const options = { timeout: `${repairMsMax}ms`, ...invocation.options };
+    const options = { timeout: `${defaultTimeoutMs}ms`, ...invocation.options };
     return printAdminReply({ ...invocation, options }, "repair", repairText);
   },
 };
 
 /** The largest allowed timeout, because a repair compares all partitions. */
-const repairMsMax = 60_000;
+const defaultTimeoutMs = 60_000;
 
-interface Repaired {
+interface RepairReply {
   readonly nodes: readonly { node: number; partitions: number; sent: number; received: number }[];
 }
 
-function repairText(found: Repaired): string {
-  const rows = found.nodes.map(({ node, partitions, sent, received }) => [
+function repairText(reply: RepairReply): string {
+  const rows = reply.nodes.map(({ node, partitions, sent, received }) => [
     String(node),
     count(partitions),
     count(sent),
     count(received),
   ]);
-  const heads = ["node", "partitions compared", "keys sent", "keys received"];
-  return table(heads, rows);
+  const headers = ["node", "partitions compared", "keys sent", "keys received"];
+  return formatTable(headers, rows);
 }

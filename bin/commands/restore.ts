@@ -1,7 +1,7 @@
 /** restore: creates a data directory from a checkpoint, for the original cluster or a new one. */
 
 import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { exits, usage } from "../lib/exit.ts";
+import { exitCodes, usageError } from "../lib/exit.ts";
 
 export const restoreCommand: CommandSpec = {
   name: "restore",
@@ -25,13 +25,13 @@ const labelCharactersMax = 64;
 async function restore(invocation: Invocation): Promise<number> {
   const { args, options, output } = invocation;
   const { data, whole } = options;
-  if (typeof data !== "string") throw usage("missing destination directory; use --data DIR");
+  if (typeof data !== "string") throw usageError("missing destination directory; use --data DIR");
   if (whole !== undefined && !isLabel(whole)) {
-    throw usage(`--whole must be 1 to ${labelCharactersMax} letters, digits, '-', '_' or '.'`);
+    throw usageError(`--whole must be 1 to ${labelCharactersMax} letters, digits, '-', '_' or '.'`);
   }
-  const addresses = addressesIn(options["addresses"]);
+  const addresses = parseAddresses(options["addresses"]);
   if (addresses !== undefined && whole === undefined) {
-    throw usage("--addresses requires --whole", "a single restored node keeps its address");
+    throw usageError("--addresses requires --whole", "a single restored node keeps its address");
   }
   const { restoreNode } = await import("../../src/index.ts");
   const checkpoint = args[0] ?? "";
@@ -41,20 +41,20 @@ async function restore(invocation: Invocation): Promise<number> {
     `restored node ${id} of cluster ${clusterId.slice(0, 8)} to ${data}\n` +
     `start it with kvctl serve --data ${data} --listen ${address}\n`;
   await output.result(restored, text);
-  return exits.ok;
+  return exitCodes.ok;
 }
 
 function isLabel(text: unknown): boolean {
   return typeof text === "string" && /^[A-Za-z0-9._-]{1,64}$/.test(text);
 }
 
-function addressesIn(text: unknown): ReadonlyMap<number, string> | undefined {
+function parseAddresses(text: unknown): ReadonlyMap<number, string> | undefined {
   if (typeof text !== "string") return undefined;
   const addresses = new Map<number, string>();
   for (const part of text.split(",")) {
-    const found = /^([1-9]\d{0,8})=(\S+:\d{1,5})$/.exec(part.trim());
-    if (found === null) throw usage(`--addresses must list ID=HOST:PORT, got ${part.trim()}`);
-    addresses.set(Number(found[1]), found[2] ?? "");
+    const match = /^([1-9]\d{0,8})=(\S+:\d{1,5})$/.exec(part.trim());
+    if (match === null) throw usageError(`--addresses must list ID=HOST:PORT, got ${part.trim()}`);
+    addresses.set(Number(match[1]), match[2] ?? "");
   }
   return addresses;
 }

@@ -2,11 +2,11 @@
 
 import type { Plan, RingState } from "../../src/index.ts";
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { askNode, withClient } from "../lib/connection.ts";
-import { exits, usage } from "../lib/exit.ts";
-import { type Changed, planText } from "../lib/membership.ts";
-import { markOf, ringPicture } from "../lib/ring-picture.ts";
-import { table } from "../lib/table.ts";
+import { sendAdminRequest, withClient } from "../lib/connection.ts";
+import { exitCodes, usageError } from "../lib/exit.ts";
+import { type MembershipChangeReply, planText } from "../lib/membership.ts";
+import { memberSymbol, renderRing } from "../lib/ring-picture.ts";
+import { formatTable } from "../lib/table.ts";
 import { size } from "../lib/units.ts";
 
 export const ringCommand: CommandSpec = {
@@ -22,31 +22,31 @@ export const ringCommand: CommandSpec = {
   run: ring,
 };
 
-interface Sizes {
+interface SizesReply {
   readonly nodes: readonly { readonly node: number; readonly bytes: number }[];
 }
 
 async function ring(invocation: Invocation): Promise<number> {
   const [verb] = invocation.args;
   if (verb === "force") return force(invocation);
-  if (verb !== undefined) throw usage(`unknown ring action "${verb}"; use ring or ring force`);
+  if (verb !== undefined) throw usageError(`unknown ring action "${verb}"; use ring or ring force`);
   return withClient(invocation, async (client) => {
-    const state = await askNode<RingState>(invocation, client, "ring");
-    const { nodes } = await askNode<Sizes>(invocation, client, "sizes");
+    const state = await sendAdminRequest<RingState>(invocation, client, "ring");
+    const { nodes } = await sendAdminRequest<SizesReply>(invocation, client, "sizes");
     const bytes = new Map(nodes.map((one) => [one.node, one.bytes]));
     await invocation.output.result({ ...state, sizes: nodes }, ringText(state, bytes));
-    return exits.ok;
+    return exitCodes.ok;
   });
 }
 
 function ringText(state: RingState, bytes: ReadonlyMap<number, number>): string {
   const present = state.members.filter((member) => member.state !== "left");
-  const picture = ringPicture(state).map((line) => `${line.trimEnd()}\n`);
+  const picture = renderRing(state).map((line) => `${line.trimEnd()}\n`);
   const rows = present.map(({ id, address, dc, weight }) => {
     const owned = state.owners.filter((owners) => owners.includes(id)).length;
     const first = state.owners.filter((owners) => owners[0] === id).length;
-    const mark = markOf(state.members.findIndex((member) => member.id === id));
-    const held = bytes.get(id);
+    const mark = memberSymbol(state.members.findIndex((member) => member.id === id));
+    const storedBytes = bytes.get(id);
     return [
       mark,
       String(id),
@@ -55,12 +55,21 @@ function ringText(state: RingState, bytes: ReadonlyMap<number, number>): string 
       String(weight),
       String(owned),
       String(first),
-      held === undefined ? "-" : size(held),
+      storedBytes === undefined ? "-" : size(storedBytes),
     ];
   });
-  const heads = ["mark", "id", "address", "dc", "weight", "partitions", "first owner of", "bytes"];
+  const headers = [
+    "mark",
+    "id",
+    "address",
+    "dc",
+    "weight",
+    "partitions",
+    "first owner of",
+    "bytes",
+  ];
   const title = `${state.owners.length} partitions, ${state.n} replicas, epoch ${state.epoch}\n`;
-  return `${title}${picture.join("")}${table(heads, rows)}${balanceText(state)}`;
+  return `${title}${picture.join("")}${formatTable(headers, rows)}${balanceText(state)}`;
 }
 
 /** For each data centre, the lowest and highest ownership relative to a node's weighted share. */
@@ -69,12 +78,12 @@ function balanceText({ members, owners }: RingState): string {
   const names = [...new Set(staying.map(({ dc }) => dc))].sort();
   return names
     .map((name) => {
-      const inside = staying.filter(({ dc }) => dc === name);
-      const owned = inside.map(({ id }) => owners.filter((row) => row.includes(id)).length);
-      const weights = inside.reduce((sum, { weight }) => sum + weight, 0);
+      const dcMembers = staying.filter(({ dc }) => dc === name);
+      const owned = dcMembers.map(({ id }) => owners.filter((row) => row.includes(id)).length);
+      const weights = dcMembers.reduce((sum, { weight }) => sum + weight, 0);
       const total = owned.reduce((sum, one) => sum + one, 0);
       const loads = owned.map((one, i) => {
-        const fair = (total * (inside[i]?.weight ?? 1)) / weights;
+        const fair = (total * (dcMembers[i]?.weight ?? 1)) / weights;
         return fair === 0 ? 1 : one / Math.min(fair, owners.length);
       });
       const percent = (value: number): string => `${(100 * value).toFixed(1)}%`;
@@ -84,12 +93,12 @@ function balanceText({ members, owners }: RingState): string {
     .join("");
 }
 
-const givesUp = [
+const dataLossWarning = [
   "ring force cannot verify that the lost nodes have stopped; data stored only on them " +
     "will be lost, and they can never rejoin",
   "if the nodes are permanently lost, repeat the command with --yes on one surviving node",
 ] as const;
-const votesAnew = [
+const voteResetWarning = [
   "ring force will restart membership voting without removing any node",
   "if kvctl status reports no voter quorum, repeat the command with --yes",
 ] as const;
@@ -101,16 +110,21 @@ async function force(invocation: Invocation): Promise<number> {
   const lost = text.split(",").flatMap((name) => (name.trim() === "" ? [] : [name.trim()]));
   return withClient(invocation, async (client) => {
     const changes = lost.map((node) => ({ kind: "remove", node }));
-    const shown = await askNode<Plan>(invocation, client, "plan", { changes });
-    if (!output.json) output.note(planText(shown).trimEnd());
+    const plan = await sendAdminRequest<Plan>(invocation, client, "plan", { changes });
+    if (!output.json) output.note(planText(plan).trimEnd());
     if (options["yes"] !== true) {
-      const [what, hint] = lost.length === 0 ? votesAnew : givesUp;
-      throw usage(what, hint);
+      const [message, hint] = lost.length === 0 ? voteResetWarning : dataLossWarning;
+      throw usageError(message, hint);
     }
-    const changed = await askNode<Changed>(invocation, client, "ring-force", { lost });
+    const changed = await sendAdminRequest<MembershipChangeReply>(
+      invocation,
+      client,
+      "ring-force",
+      { lost },
+    );
     const { epoch, generation } = changed;
     const done = `generation ${generation} is active from epoch ${epoch}\n`;
     await output.result(changed, done);
-    return exits.ok;
+    return exitCodes.ok;
   });
 }

@@ -1,8 +1,8 @@
 /** rotate-context-key: replaces the key that signs causal contexts. */
 
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { askNode, withClient } from "../lib/connection.ts";
-import { exits } from "../lib/exit.ts";
+import { sendAdminRequest, withClient } from "../lib/connection.ts";
+import { exitCodes } from "../lib/exit.ts";
 
 export const rotateContextKeyCommand: CommandSpec = {
   name: "rotate-context-key",
@@ -14,7 +14,7 @@ export const rotateContextKeyCommand: CommandSpec = {
 
 async function rotateContextKey(invocation: Invocation): Promise<number> {
   const rotated = await withClient(invocation, (client) =>
-    askNode<{ readonly number: number }>(invocation, client, "rotate-context-key"),
+    sendAdminRequest<{ readonly number: number }>(invocation, client, "rotate-context-key"),
   );
   await invocation.output.result(rotated, `contexts are now signed with key ${rotated.number}\n`);
   if (!invocation.output.json) {
@@ -22,5 +22,5 @@ async function rotateContextKey(invocation: Invocation): Promise<number> {
       "contexts signed with the previous key stay valid until the next rotation",
     );
   }
-  return exits.ok;
+  return exitCodes.ok;
 }

@@ -2,8 +2,8 @@
 
 import type { Engine, SalvageReport } from "../../native-free-engine/index.ts";
 import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { databaseOf, withDatabase } from "../lib/database.ts";
-import { exits } from "../lib/exit.ts";
+import { requireDatabasePath, withDatabase } from "../lib/database.ts";
+import { exitCodes } from "../lib/exit.ts";
 import { count, plural } from "../lib/units.ts";
 
 export const salvageCommand: CommandSpec = {
@@ -16,15 +16,15 @@ export const salvageCommand: CommandSpec = {
 async function salvage(invocation: Invocation): Promise<number> {
   const { output } = invocation;
   const { salvageEngine } = await import("../../native-free-engine/index.ts");
-  const report = await salvageEngine(databaseOf(invocation));
+  const report = await salvageEngine(requireDatabasePath(invocation));
   if (isIncomplete(report) || report.orderInferred)
-    await withDatabase(invocation, "write", mistrust);
+    await withDatabase(invocation, "write", markNodeForRebuild);
   await output.result(report, salvageText(report));
-  return isIncomplete(report) ? exits.partial : exits.ok;
+  return isIncomplete(report) ? exitCodes.partial : exitCodes.ok;
 }
 
 /** Makes a salvaged node rebuild from its peers instead of reporting lost keys as absent. */
-async function mistrust(engine: Engine): Promise<void> {
+async function markNodeForRebuild(engine: Engine): Promise<void> {
   const { isNodeDirectory } = await import("../../src/store/store-format.ts");
   if (!(await isNodeDirectory(engine))) return;
   const { distrust } = await import("../../src/store/mark-incomplete.ts");
@@ -45,8 +45,8 @@ function salvageText(report: SalvageReport): string {
   }
   if (filesMoved.length > 0) lines.push(`moved to lost/: ${filesMoved.join(", ")}`);
   const tables = `${count(tablesKept)} kept, ${count(tablesRewritten)} rewritten`;
-  const gone = tablesLost === 0 ? "" : `, ${count(tablesLost)} lost`;
+  const lostText = tablesLost === 0 ? "" : `, ${count(tablesLost)} lost`;
   const fromLogs = `${plural(logEntries, "entry", "entries")} from the WAL`;
-  lines.push(`salvaged: tables ${tables}${gone}; ${fromLogs}`);
+  lines.push(`salvaged: tables ${tables}${lostText}; ${fromLogs}`);
   return `${lines.join("\n")}\n`;
 }

@@ -3,14 +3,14 @@
 import type { Engine, ScanOptions } from "../../native-free-engine/index.ts";
 import type { Client } from "../../src/client/api.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
-import { rangeOf } from "../lib/arguments.ts";
-import { encode, encodingOf, show } from "../lib/bytes.ts";
+import { parseRange } from "../lib/arguments.ts";
+import { encode, escapeBytes, parseEncoding } from "../lib/bytes.ts";
 import { type CommandSpec, flags, type Invocation, isForCluster } from "../lib/command.ts";
-import { bucketOf, scanOptionsOf, withClient } from "../lib/connection.ts";
+import { parseClusterScanOptions, selectBucket, withClient } from "../lib/connection.ts";
 import { readDirectory } from "../lib/database.ts";
 import { entryLine } from "../lib/entry-lines.ts";
-import { exits } from "../lib/exit.ts";
-import { chosen, lineOf } from "../lib/node-directory.ts";
+import { exitCodes } from "../lib/exit.ts";
+import { nodeEntryLine, scanNodeEntries } from "../lib/node-directory.ts";
 import { type Output, printLines } from "../lib/output.ts";
 
 export const scanCommand: CommandSpec = {
@@ -34,32 +34,32 @@ export const scanCommand: CommandSpec = {
   run: scan,
 };
 
-const pairsAtOnce = 1000;
+const countBatchSize = 1000;
 
 async function scan(invocation: Invocation): Promise<number> {
   const { options } = invocation;
   if (isForCluster(invocation)) await scanCluster(invocation);
   else {
     const format = entryFormatter(invocation);
-    const range = { ...rangeOf(options), values: !options["keysOnly"] && !options["count"] };
+    const range = { ...parseRange(options), values: !options["keysOnly"] && !options["count"] };
     const scanEngine = (engine: Engine) =>
       options["count"] === true
         ? printCount(invocation.output, engine, range)
         : printLines(invocation.output, engine.scan(range), (pair) => format(pair[0], [pair[1]]));
     await readDirectory(invocation, scanEngine, (directory) => scanNode(invocation, directory));
   }
-  return exits.ok;
+  return exitCodes.ok;
 }
 
 async function printCount(output: Output, engine: Engine, range: ScanOptions): Promise<void> {
-  const found = engine.scan(range);
+  const iterator = engine.scan(range);
   let count = 0;
   for (;;) {
-    const pairs = await found.nextMany(pairsAtOnce);
+    const pairs = await iterator.nextMany(countBatchSize);
     if (pairs.length === 0) break;
     count += pairs.length;
   }
-  await found.close();
+  await iterator.close();
   await output.result({ count }, `${count}\n`);
 }
 
@@ -68,15 +68,15 @@ async function scanNode(invocation: Invocation, directory: NodeDirectory): Promi
   const keysOnly = options["keysOnly"] === true;
   if (options["count"] === true) {
     let count = 0;
-    for await (const _ of chosen(invocation, directory)) count += 1;
+    for await (const _ of scanNodeEntries(invocation, directory)) count += 1;
     await output.result({ count }, `${count}\n`);
     return;
   }
-  await printLines(output, chosen(invocation, directory), (entry) => {
-    if (output.json && !keysOnly) return lineOf(entry, options);
-    if (output.json) return entryLine(entry.key, undefined, encodingOf(options));
-    const values = keysOnly ? [] : entry.values.map((value) => `\t${show(value)}`);
-    return `${show(entry.key)}${values.join("")}\n`;
+  await printLines(output, scanNodeEntries(invocation, directory), (entry) => {
+    if (output.json && !keysOnly) return nodeEntryLine(entry, options);
+    if (output.json) return entryLine(entry.key, undefined, parseEncoding(options));
+    const values = keysOnly ? [] : entry.values.map((value) => `\t${escapeBytes(value)}`);
+    return `${escapeBytes(entry.key)}${values.join("")}\n`;
   });
 }
 
@@ -84,11 +84,11 @@ async function scanNode(invocation: Invocation, directory: NodeDirectory): Promi
 async function scanCluster(invocation: Invocation): Promise<void> {
   const { options, output } = invocation;
   const format = entryFormatter(invocation);
-  const range = scanOptionsOf(invocation);
+  const range = parseClusterScanOptions(invocation);
   const { mergedValues } = await import("../../src/client/results.ts");
   let count = 0;
   const print = (client: Client) =>
-    printLines(output, bucketOf(client, invocation).scan(range), ([key, found]) => {
+    printLines(output, selectBucket(client, invocation).scan(range), ([key, found]) => {
       count += 1;
       return options["count"] === true ? "" : format(key, mergedValues(found));
     });
@@ -97,9 +97,10 @@ async function scanCluster(invocation: Invocation): Promise<void> {
 }
 
 function entryFormatter({ options, output }: Invocation) {
-  const encoding = encodingOf(options);
+  const encoding = parseEncoding(options);
   const keysOnly = options["keysOnly"] === true;
-  const text = (bytes: Uint8Array) => (encoding === "text" ? show(bytes) : encode(bytes, encoding));
+  const text = (bytes: Uint8Array) =>
+    encoding === "text" ? escapeBytes(bytes) : encode(bytes, encoding);
   return (key: Uint8Array, values: readonly Uint8Array[]): string => {
     if (output.json) return entryLine(key, keysOnly ? undefined : values, encoding);
     return keysOnly ? `${text(key)}\n` : `${text(key)}\t${values.map(text).join("\t")}\n`;

@@ -1,7 +1,7 @@
 /** serve: runs a cluster node until it receives a signal, leaves the cluster or fails. */
 
 import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { exits } from "../lib/exit.ts";
+import { exitCodes } from "../lib/exit.ts";
 
 export const serveCommand: CommandSpec = {
   name: "serve",
@@ -49,10 +49,10 @@ async function serve(invocation: Invocation): Promise<number> {
   const { address, id } = node;
   // The node polls certificates, secrets and tokens for changes. SIGHUP reloads them immediately.
   process.on("SIGHUP", () => node.reload());
-  const stopped = firstSignal(invocation);
+  const stopped = waitForStopSignal(invocation);
   if (node.state === "joining") {
     await output.result({ ready: false, address, id }, `node ${id} waits at ${address}\n`);
-    output.note(waitsText(options));
+    output.note(stagedJoinText(options));
   }
   void node.joined.then(() =>
     output.result({ ready: true, address, id }, `node ${id} is ready at ${address}\n`),
@@ -63,27 +63,27 @@ async function serve(invocation: Invocation): Promise<number> {
   if (signal === "left") {
     output.note(`node ${id} has left the cluster; its data directory is no longer needed`);
     await node.close();
-    return exits.ok;
+    return exitCodes.ok;
   }
   // Print only on a terminal, because a redirected log must contain only JSON.
   if (output.canRedraw) output.note(`${signal}: shutting down; repeat to exit immediately`);
   await node.close();
-  return signal === "SIGINT" ? exits.interrupted : exits.ok;
+  return signal === "SIGINT" ? exitCodes.interrupted : exitCodes.ok;
 }
 
-function waitsText({ join }: Readonly<Record<string, unknown>>): string {
-  const place = typeof join === "string" ? join : "NODE";
+function stagedJoinText({ join }: Readonly<Record<string, unknown>>): string {
+  const endpoints = typeof join === "string" ? join : "NODE";
   return (
-    `the join is staged: review it with kvctl -e ${place} plan, ` +
+    `the join is staged: review it with kvctl -e ${endpoints} plan, ` +
     "then run kvctl commit or kvctl abort"
   );
 }
 
 /** A second signal exits immediately, which is safe because recovery handles a torn WAL. */
-function firstSignal(invocation: Invocation): Promise<"SIGINT" | "SIGTERM"> {
+function waitForStopSignal(invocation: Invocation): Promise<"SIGINT" | "SIGTERM"> {
   return new Promise((resolve) => {
     const stop = (signal: "SIGINT" | "SIGTERM"): void => {
-      const force = (): void => process.exit(exits.interrupted);
+      const force = (): void => process.exit(exitCodes.interrupted);
       invocation.onInterrupt(force);
       process.off("SIGTERM", onTerminate).on("SIGTERM", force);
       resolve(signal);

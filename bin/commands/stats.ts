@@ -3,8 +3,8 @@
 import type { EngineStats } from "../../native-free-engine/index.ts";
 import type { CommandSpec, Invocation } from "../lib/command.ts";
 import { diskBytes, withDatabase } from "../lib/database.ts";
-import { exits } from "../lib/exit.ts";
-import { table } from "../lib/table.ts";
+import { exitCodes } from "../lib/exit.ts";
+import { formatTable } from "../lib/table.ts";
 import { count, plural, size } from "../lib/units.ts";
 
 export const statsCommand: CommandSpec = {
@@ -16,10 +16,10 @@ export const statsCommand: CommandSpec = {
 
 async function stats(invocation: Invocation): Promise<number> {
   const { output } = invocation;
-  const found = await withDatabase(invocation, "read", async (engine) => engine.stats());
-  const problem = found.backgroundError?.message;
-  await output.result({ ...found, backgroundError: problem }, statsText(found));
-  return exits.ok;
+  const engineStats = await withDatabase(invocation, "read", async (engine) => engine.stats());
+  const problem = engineStats.backgroundError?.message;
+  await output.result({ ...engineStats, backgroundError: problem }, statsText(engineStats));
+  return exitCodes.ok;
 }
 
 function statsText(stats: EngineStats): string {
@@ -33,7 +33,7 @@ function statsText(stats: EngineStats): string {
   ]);
   const { cacheHits, cacheMisses, recovery } = stats;
   const reads = cacheHits + cacheMisses;
-  const facts: readonly (readonly [string, string])[] = [
+  const metrics: readonly (readonly [string, string])[] = [
     ["on disk", size(diskBytes(stats))],
     [
       "memtable",
@@ -46,8 +46,8 @@ function statsText(stats: EngineStats): string {
     ["replayed on open", `${plural(recovery.entries, "entry", "entries")} from the WAL`],
     ["dropped on open", `${size(recovery.droppedBytes)} of an unfinished write`],
   ];
-  const shown = facts.filter(([name]) => name !== "dropped on open" || recovery.droppedBytes > 0);
+  const shown = metrics.filter(([name]) => name !== "dropped on open" || recovery.droppedBytes > 0);
   const heading = ["level", "tables", "bytes", "entries", "tombstones"];
-  const levelText = rows.length === 0 ? "no tables yet\n" : table(heading, rows);
-  return `${levelText}\n${shown.map(([name, fact]) => `${name.padEnd(20)}${fact}\n`).join("")}`;
+  const levelText = rows.length === 0 ? "no tables yet\n" : formatTable(heading, rows);
+  return `${levelText}\n${shown.map(([name, value]) => `${name.padEnd(20)}${value}\n`).join("")}`;
 }

@@ -3,11 +3,11 @@
 import { setTimeout } from "node:timers/promises";
 import type { ClusterError } from "../../src/errors.ts";
 import type { NodeStatus, Status } from "../../src/index.ts";
-import { isSettled, isWhole, remembered } from "../lib/cluster-health.ts";
+import { isConverged, isHealthy, nextPollArgs } from "../lib/cluster-health.ts";
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { askNode, withClient } from "../lib/connection.ts";
-import { exits } from "../lib/exit.ts";
-import { table } from "../lib/table.ts";
+import { sendAdminRequest, withClient } from "../lib/connection.ts";
+import { exitCodes } from "../lib/exit.ts";
+import { formatTable } from "../lib/table.ts";
 import { count, duration, parseTimeout, plural } from "../lib/units.ts";
 
 export const statusCommand: CommandSpec = {
@@ -21,9 +21,9 @@ export const statusCommand: CommandSpec = {
   run: status,
 };
 
-const lookMs = 500;
+const pollIntervalMs = 500;
 /** Errors to retry during --wait, because nodes may be starting or restarting. */
-const passing: ReadonlySet<string> = new Set([
+const transientCodes: ReadonlySet<string> = new Set([
   "NO_ENDPOINT",
   "NOT_READY",
   "CONNECTION_LOST",
@@ -35,40 +35,45 @@ const passing: ReadonlySet<string> = new Set([
 async function status(invocation: Invocation): Promise<number> {
   const { wait } = invocation.options;
   const waits = typeof wait === "string";
-  const giveUp = performance.now() + (waits ? parseTimeout(wait) : 0);
-  let found = await look(invocation, giveUp, {});
-  while (!isSettled(found) && performance.now() < giveUp) {
-    await setTimeout(lookMs);
-    found = await look(invocation, giveUp, remembered(found));
+  const deadline = performance.now() + (waits ? parseTimeout(wait) : 0);
+  let cluster = await fetchStatus(invocation, deadline, {});
+  while (!isConverged(cluster) && performance.now() < deadline) {
+    await setTimeout(pollIntervalMs);
+    cluster = await fetchStatus(invocation, deadline, nextPollArgs(cluster));
   }
-  await invocation.output.result(contractOf(found), statusText(found));
-  return (waits ? isSettled(found) : isWhole(found)) ? exits.ok : exits.partial;
+  await invocation.output.result(statusJson(cluster), statusText(cluster));
+  return (waits ? isConverged(cluster) : isHealthy(cluster)) ? exitCodes.ok : exitCodes.partial;
 }
 
 /** Retries transient errors until the deadline. */
-async function look(invocation: Invocation, giveUp: number, earlier: object): Promise<Status> {
+async function fetchStatus(
+  invocation: Invocation,
+  deadline: number,
+  pollArgs: object,
+): Promise<Status> {
   for (;;) {
     try {
       return await withClient(invocation, (client) =>
-        askNode<Status>(invocation, client, "status", earlier),
+        sendAdminRequest<Status>(invocation, client, "status", pollArgs),
       );
     } catch (error) {
-      const isPassing = error instanceof Error && passing.has((error as ClusterError).code);
-      if (!isPassing || performance.now() >= giveUp) throw error;
+      const isTransient =
+        error instanceof Error && transientCodes.has((error as ClusterError).code);
+      if (!isTransient || performance.now() >= deadline) throw error;
     }
-    await setTimeout(lookMs);
+    await setTimeout(pollIntervalMs);
   }
 }
 
 /** Returns the stable --json fields, omitting those used only for text output or polling. */
-function contractOf(found: Status): object {
-  const nodes = found.nodes.map(({ partitions: _owned, hints: _kept, ...node }) => node);
-  const { timeLeftMs: _left, staged: _staged, differing: _differing, ...promised } = found;
-  return { ...promised, nodes };
+function statusJson(cluster: Status): object {
+  const nodes = cluster.nodes.map(({ partitions: _owned, hints: _kept, ...node }) => node);
+  const { timeLeftMs: _left, staged: _staged, differing: _differing, ...stableFields } = cluster;
+  return { ...stableFields, nodes };
 }
 
-export function statusText(found: Status): string {
-  const { clusterId, epoch, n, r, w, nodes } = found;
+export function statusText(cluster: Status): string {
+  const { clusterId, epoch, n, r, w, nodes } = cluster;
   const live = nodes.filter((node) => node.live).length;
   const head =
     `cluster ${clusterId.slice(0, 8)}  epoch ${epoch}  n=${n} r=${r} w=${w}  ` +
@@ -77,7 +82,7 @@ export function statusText(found: Status): string {
   const rows = nodes.map((node) => [
     String(node.id),
     node.address,
-    stateOf(node),
+    stateLabel(node),
     node.dc,
     node.rack,
     String(node.weight),
@@ -86,7 +91,7 @@ export function statusText(found: Status): string {
     // Nodes of release 0.1.0 answer `status` without versions.
     node.version ?? "-",
   ]);
-  const heads = [
+  const headers = [
     "id",
     "address",
     "state",
@@ -97,34 +102,34 @@ export function statusText(found: Status): string {
     "pending hints",
     "version",
   ];
-  return `${head}${table(heads, rows)}${concerns(found)
+  return `${head}${formatTable(headers, rows)}${healthLines(cluster)
     .map((line) => `${line}\n`)
     .join("")}`;
 }
 
-function stateOf({ live, state, diskFull, hasForgottenVotes }: NodeStatus): string {
+function stateLabel({ live, state, diskFull, hasForgottenVotes }: NodeStatus): string {
   if (!live) return "DOWN";
   if (diskFull) return "FULL";
   if (hasForgottenVotes) return "up, no vote";
   return state === "member" ? "up" : state;
 }
 
-function concerns(found: Status): string[] {
+function healthLines(cluster: Status): string[] {
   const lines: string[] = [];
-  const { underReplicated, hintsPending, rebuilding, rootsAgree, n } = found;
-  const { transfers, timeLeftMs, staged, nodes, membershipLock } = found;
+  const { underReplicated, hintsPending, rebuilding, rootsAgree, n } = cluster;
+  const { transfers, timeLeftMs, staged, nodes, membershipLock } = cluster;
   const full = nodes.filter(({ diskFull }) => diskFull).map(({ id }) => id);
   if (full.length > 0) {
-    const whose = full.length === 1 ? "node" : "nodes";
-    lines.push(`! disk full on ${whose} ${full.join(", ")}: only reads and deletes are accepted`);
+    const noun = full.length === 1 ? "node" : "nodes";
+    lines.push(`! disk full on ${noun} ${full.join(", ")}: only reads and deletes are accepted`);
   }
   if (underReplicated > 0) {
     lines.push(`! ${plural(underReplicated, "partition")} with fewer than ${n} live owners`);
   }
-  if (nodes.some(({ protocol }) => (protocol ?? 0) > found.clusterProtocol)) {
+  if (nodes.some(({ protocol }) => (protocol ?? 0) > cluster.clusterProtocol)) {
     const until = "until every member is up and upgraded";
     lines.push(
-      `  upgrade in progress: the cluster uses protocol ${found.clusterProtocol} ${until}`,
+      `  upgrade in progress: the cluster uses protocol ${cluster.clusterProtocol} ${until}`,
     );
   }
   if (hintsPending === 1) lines.push("! 1 hint pending delivery");

@@ -6,9 +6,9 @@
 import type { TokenEntry } from "../../src/server/auth/tokens.ts";
 import { decodeSettings } from "../../src/settings-text.ts";
 import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { CommandError, exits, usage } from "../lib/exit.ts";
+import { CommandError, exitCodes, usageError } from "../lib/exit.ts";
 import { exists, readSecret, removeFile, writeNewFile, writeSecret } from "../lib/files.ts";
-import { table } from "../lib/table.ts";
+import { formatTable } from "../lib/table.ts";
 import { parseDuration } from "../lib/units.ts";
 
 export const tokenCommand: CommandSpec = {
@@ -38,7 +38,7 @@ const roles = ["read", "write", "admin"];
 const secretBytes = 32;
 
 /** An entry of the token file. Other fields are preserved when the file is rewritten. */
-interface Line extends Readonly<Record<string, unknown>> {
+interface TokenRecord extends Readonly<Record<string, unknown>> {
   readonly name: string;
 }
 
@@ -47,8 +47,8 @@ async function token(invocation: Invocation): Promise<number> {
   if (action === "create") return create(invocation);
   if (action === "list") return list(invocation);
   if (action === "revoke") return revoke(invocation, subject);
-  if (action === "secret") return secret(invocation, subject);
-  throw usage(
+  if (action === "secret") return createPeerSecret(invocation, subject);
+  throw usageError(
     `unknown token action ${JSON.stringify(action)}`,
     "kvctl token create, list, revoke NAME or secret FILE",
   );
@@ -58,19 +58,19 @@ async function create(invocation: Invocation): Promise<number> {
   const { options, output } = invocation;
   const role = roles.find((known) => known === options["role"]);
   if (role === undefined) {
-    throw usage("missing or invalid --role", "use --role read, --role write or --role admin");
+    throw usageError("missing or invalid --role", "use --role read, --role write or --role admin");
   }
-  const path = pathOf(invocation);
-  const lines = await read(path);
+  const path = tokenFilePath(invocation);
+  const records = await readTokenFile(path);
   const { createHash, randomBytes } = await import("node:crypto");
   const secretText = randomBytes(secretBytes).toString("base64url");
   const { name = `${role}-${randomBytes(3).toString("hex")}`, prefix: prefixes, out } = options;
-  if (lines.some((line) => line.name === name)) {
+  if (records.some((record) => record.name === name)) {
     const hint = "use a different --name, or remove the token with kvctl token revoke";
-    throw usage(`${path} already has a token named ${String(name)}`, hint);
+    throw usageError(`${path} already has a token named ${String(name)}`, hint);
   }
-  const expires = endOf(options["expires"]);
-  const line: Line = {
+  const expires = parseExpiry(options["expires"]);
+  const record: TokenRecord = {
     name: String(name),
     sha256: createHash("sha256").update(secretText).digest("hex"),
     role,
@@ -80,26 +80,26 @@ async function create(invocation: Invocation): Promise<number> {
   // Write --out first, so that a token is never registered unless it was saved.
   if (typeof out === "string") await writeNewFile(out, `${secretText}\n`, { mode: 0o600 });
   try {
-    await write(path, [...lines, line]);
+    await writeTokenFile(path, [...records, record]);
   } catch (error) {
     if (typeof out === "string") await removeFile(out);
     throw error;
   }
-  const told = { name: line.name, role, prefixes, expires, file: path };
+  const result = { name: record.name, role, prefixes, expires, file: path };
   const shown = out === undefined ? { token: secretText } : { tokenFile: out };
-  await output.result({ ...told, ...shown }, out === undefined ? `${secretText}\n` : "");
+  await output.result({ ...result, ...shown }, out === undefined ? `${secretText}\n` : "");
   if (!output.json) {
     const where = out === undefined ? "printed above" : `in ${out}`;
-    output.note(`token ${line.name} has ${meanings[role]} access; the only copy is ${where}`);
+    output.note(`token ${record.name} has ${accessByRole[role]} access; the only copy is ${where}`);
   }
-  return exits.ok;
+  return exitCodes.ok;
 }
 
 async function list(invocation: Invocation): Promise<number> {
-  const path = pathOf(invocation);
-  if (!exists(path)) throw missing(path);
-  const book = await parse(path, await readSecret(path, decodeSettings));
-  const tokens = book.map(({ name, role, scopes, expires, certificate }) => ({
+  const path = tokenFilePath(invocation);
+  if (!exists(path)) throw missingFileError(path);
+  const entries = await parse(path, await readSecret(path, decodeSettings));
+  const tokens = entries.map(({ name, role, scopes, expires, certificate }) => ({
     name,
     role,
     certificate,
@@ -114,68 +114,68 @@ async function list(invocation: Invocation): Promise<number> {
     entry.certificate ?? "",
   ]);
   const head = ["name", "role", "prefixes", "expires", "certificate"];
-  await invocation.output.result({ tokens }, table(head, rows));
-  return exits.ok;
+  await invocation.output.result({ tokens }, formatTable(head, rows));
+  return exitCodes.ok;
 }
 
 async function revoke(invocation: Invocation, name: string | undefined): Promise<number> {
-  if (name === undefined) throw usage("missing token name", "see kvctl token list");
-  const path = pathOf(invocation);
-  if (!exists(path)) throw missing(path);
-  const lines = await read(path);
-  const rest = lines.filter((line) => line.name !== name);
-  if (rest.length === lines.length) {
+  if (name === undefined) throw usageError("missing token name", "see kvctl token list");
+  const path = tokenFilePath(invocation);
+  if (!exists(path)) throw missingFileError(path);
+  const records = await readTokenFile(path);
+  const rest = records.filter((record) => record.name !== name);
+  if (rest.length === records.length) {
     throw new CommandError("NOT_FOUND", `${path} has no token ${JSON.stringify(name)}`, {
       hint: "see kvctl token list",
     });
   }
-  await write(path, rest);
+  await writeTokenFile(path, rest);
   await invocation.output.result({ name, file: path }, `revoked token ${name}\n`);
-  return exits.ok;
+  return exitCodes.ok;
 }
 
-async function secret({ output }: Invocation, path: string | undefined): Promise<number> {
-  if (path === undefined) throw usage("missing output file", "kvctl token secret peer.secret");
+async function createPeerSecret({ output }: Invocation, path: string | undefined): Promise<number> {
+  if (path === undefined) throw usageError("missing output file", "kvctl token secret peer.secret");
   const { randomBytes } = await import("node:crypto");
   const content = `${randomBytes(secretBytes).toString("base64url")}\n`;
   await writeNewFile(path, content, { mode: 0o600 });
   await output.result({ file: path }, `wrote ${path}; copy it to every node of the cluster\n`);
   if (!output.json) output.note(`kvctl serve --peer-secret-file ${path} …`);
-  return exits.ok;
+  return exitCodes.ok;
 }
 
-const meanings: Readonly<Record<string, string>> = {
+const accessByRole: Readonly<Record<string, string>> = {
   read: "read",
   write: "read and write",
   admin: "read, write and admin",
 };
 
-function pathOf({ options }: Invocation): string {
+function tokenFilePath({ options }: Invocation): string {
   const { tokenFile } = options;
   if (typeof tokenFile === "string" && tokenFile !== "") return tokenFile;
-  throw usage("missing --token-file", "use the same file as kvctl serve --token-file");
+  throw usageError("missing --token-file", "use the same file as kvctl serve --token-file");
 }
 
-function endOf(given: unknown): string | undefined {
+function parseExpiry(given: unknown): string | undefined {
   if (given === undefined) return undefined;
   const text = String(given);
   if (!/^\d{4}-\d\d-\d\d/.test(text)) {
     return new Date(Date.now() + parseDuration(text)).toISOString();
   }
-  if (Date.parse(text) <= Date.now()) throw usage(`--expires ${text} is in the past`);
+  if (Date.parse(text) <= Date.now()) throw usageError(`--expires ${text} is in the past`);
   return text;
 }
 
-async function read(path: string): Promise<readonly Line[]> {
+async function readTokenFile(path: string): Promise<readonly TokenRecord[]> {
   if (!exists(path)) return [];
   const text = await readSecret(path, decodeSettings);
   await parse(path, text);
-  return (JSON.parse(text) as { readonly tokens: readonly Line[] }).tokens;
+  return (JSON.parse(text) as { readonly tokens: readonly TokenRecord[] }).tokens;
 }
 
 /** Validates the records with the server's parser before writing them. */
-async function write(path: string, lines: readonly Line[]): Promise<void> {
-  const text = `${JSON.stringify({ tokens: lines }, undefined, 2)}\n`;
+async function writeTokenFile(path: string, records: readonly TokenRecord[]): Promise<void> {
+  const text = `${JSON.stringify({ tokens: records }, undefined, 2)}\n`;
   await parse(path, text);
   await writeSecret(path, text);
 }
@@ -185,7 +185,7 @@ async function parse(path: string, text: string): Promise<readonly TokenEntry[]>
   return parseTokens(text, path).all;
 }
 
-function missing(path: string): CommandError {
+function missingFileError(path: string): CommandError {
   return new CommandError("FILE", `${path} does not exist`, {
     hint: "kvctl token create creates the file",
   });

@@ -1,10 +1,10 @@
 /** trace: runs one get or put and prints the coordinator's timeline. */
 
 import { valueBytesMax } from "../../src/core/base/limits.ts";
-import { keyOf, readValue } from "../lib/arguments.ts";
+import { parseKeyArgument, readValue } from "../lib/arguments.ts";
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { bucketOf, quorumOf, withClient } from "../lib/connection.ts";
-import { exits, usage } from "../lib/exit.ts";
+import { parseQuorumOptions, selectBucket, withClient } from "../lib/connection.ts";
+import { exitCodes, usageError } from "../lib/exit.ts";
 
 export const traceCommand: CommandSpec = {
   name: "trace",
@@ -29,7 +29,7 @@ export const traceCommand: CommandSpec = {
   run: trace,
 };
 
-interface Step {
+interface TraceStep {
   readonly atMs: number;
   readonly node: number;
   readonly what: string;
@@ -38,25 +38,25 @@ interface Step {
 async function trace(invocation: Invocation): Promise<number> {
   const [verb, ...args] = invocation.args;
   if (verb !== "get" && verb !== "put") {
-    throw usage(`unknown trace action ${JSON.stringify(verb ?? "")}; use get or put`);
+    throw usageError(`unknown trace action ${JSON.stringify(verb ?? "")}; use get or put`);
   }
   const inner = { ...invocation, args };
-  const key = keyOf(inner);
-  const { r, w, strict } = quorumOf(inner);
+  const key = parseKeyArgument(inner);
+  const { r, w, strict } = parseQuorumOptions(inner);
   const started = performance.now();
   const text = await withClient(inner, async (client) => {
-    const bucket = bucketOf(client, inner);
+    const bucket = selectBucket(client, inner);
     if (verb === "get") return (await bucket.get(key, { r, strict, trace: true })).trace;
     const value = await readValue(inner, valueBytesMax);
     const { context } = await bucket.get(key, { strict });
     return (await bucket.put(key, value, { context, w, strict, trace: true })).trace;
   });
-  const steps = JSON.parse(text ?? "[]") as readonly Step[];
+  const steps = JSON.parse(text ?? "[]") as readonly TraceStep[];
   const lines = steps.map(
     ({ atMs, node, what }) => `${atMs.toFixed(2).padStart(8)} ms  node ${node}  ${what}\n`,
   );
-  const whole = (performance.now() - started).toFixed(2);
-  const summary = `${whole.padStart(8)} ms  total in kvctl, including connection setup\n`;
+  const totalMs = (performance.now() - started).toFixed(2);
+  const summary = `${totalMs.padStart(8)} ms  total in kvctl, including connection setup\n`;
   await invocation.output.result({ steps }, `${lines.join("")}${summary}`);
-  return exits.ok;
+  return exitCodes.ok;
 }

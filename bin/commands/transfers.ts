@@ -2,7 +2,7 @@
 
 import { type CommandSpec, flags } from "../lib/command.ts";
 import { printAdminReply } from "../lib/connection.ts";
-import { table } from "../lib/table.ts";
+import { formatTable } from "../lib/table.ts";
 import { count, duration, plural, size } from "../lib/units.ts";
 
 export const transfersCommand: CommandSpec = {
@@ -24,7 +24,7 @@ interface Transfer {
   readonly etaMs?: number;
 }
 
-interface Transfers {
+interface TransfersReply {
   readonly moves: number;
   readonly timeLeftMs: number | null;
   readonly transfers: readonly Transfer[];
@@ -32,16 +32,16 @@ interface Transfers {
 
 const rowsMax = 20;
 
-function transfersText({ moves, timeLeftMs, transfers: all }: Transfers): string {
+function transfersText({ moves, timeLeftMs, transfers: all }: TransfersReply): string {
   if (all.length === 0) {
     return moves === 0
       ? "no transfers in progress\n"
       : `${plural(moves, "partition")} about to change owners\n`;
   }
-  const of = (wanted: Transfer["phase"]) => all.filter(({ phase }) => phase === wanted);
-  const begun = [...of("streaming"), ...of("verifying")];
-  const waiting = all.length - begun.length;
-  const rows = begun
+  const inPhase = (wanted: Transfer["phase"]) => all.filter(({ phase }) => phase === wanted);
+  const active = [...inPhase("streaming"), ...inPhase("verifying")];
+  const waiting = all.length - active.length;
+  const rows = active
     .slice(0, rowsMax)
     .map((one) => [
       String(one.partition),
@@ -52,15 +52,15 @@ function transfersText({ moves, timeLeftMs, transfers: all }: Transfers): string
       size(one.bytesDone),
       one.etaMs === undefined ? "-" : duration(one.etaMs),
     ]);
-  const heads = ["partition", "from", "to", "phase", "keys", "bytes", "left"];
-  const more = begun.length - rows.length;
+  const headers = ["partition", "from", "to", "phase", "keys", "bytes", "left"];
+  const more = active.length - rows.length;
   const bytes = all.reduce((sum, { bytesDone }) => sum + bytesDone, 0);
   const left = timeLeftMs === null ? "" : `, about ${duration(timeLeftMs)} left`;
   const head =
     `${plural(all.length, "transfer")}, ${count(waiting)} queued; ` +
     `${size(bytes)} transferred${left}\n`;
   const tail = more > 0 ? `… and ${count(more)} more\n` : "";
-  return `${head}${rows.length === 0 ? "" : table(heads, rows)}${tail}`;
+  return `${head}${rows.length === 0 ? "" : formatTable(headers, rows)}${tail}`;
 }
 
 function ratio(done: number, total: number): string {

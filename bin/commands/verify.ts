@@ -2,8 +2,8 @@
 
 import type { VerifyReport } from "../../native-free-engine/index.ts";
 import type { CommandSpec, Invocation } from "../lib/command.ts";
-import { databaseOf } from "../lib/database.ts";
-import { exits } from "../lib/exit.ts";
+import { requireDatabasePath } from "../lib/database.ts";
+import { exitCodes } from "../lib/exit.ts";
 import { plural } from "../lib/units.ts";
 
 export const verifyCommand: CommandSpec = {
@@ -16,22 +16,22 @@ export const verifyCommand: CommandSpec = {
 async function verify(invocation: Invocation): Promise<number> {
   const { output } = invocation;
   const { verifyEngine } = await import("../../native-free-engine/index.ts");
-  const report = await verifyEngine(databaseOf(invocation));
+  const report = await verifyEngine(requireDatabasePath(invocation));
   await output.result(report, verifyText(report));
-  return report.ok ? exits.ok : exits.failure;
+  return report.ok ? exitCodes.ok : exitCodes.failure;
 }
 
 function verifyText(report: VerifyReport): string {
   const { problems, tables, tableEntries, logs, logEntries, droppedBytes, droppedAt } = report;
   const lines = problems.map(({ file, offset, what }) => {
-    const place = offset === undefined ? file : `${file} at byte ${offset}`;
-    return what.startsWith(file) ? `damaged: ${what}` : `damaged: ${place}: ${what}`;
+    const location = offset === undefined ? file : `${file} at byte ${offset}`;
+    return what.startsWith(file) ? `damaged: ${what}` : `damaged: ${location}: ${what}`;
   });
   if (droppedBytes > 0) {
-    const place = droppedAt === undefined ? "the WAL" : droppedAt.file;
+    const location = droppedAt === undefined ? "the WAL" : droppedAt.file;
     const from = droppedAt === undefined ? "" : ` from byte ${droppedAt.offset}`;
     lines.push(
-      `note: ${place} ends in an unfinished write (${plural(droppedBytes, "byte")}${from}), ` +
+      `note: ${location} ends in an unfinished write (${plural(droppedBytes, "byte")}${from}), ` +
         "which is normal after a crash; opening the database discards it",
     );
   }

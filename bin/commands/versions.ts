@@ -1,7 +1,7 @@
 /** versions: the versions of a key on each replica. */
 
 import type { DescribedVersions } from "../../src/index.ts";
-import { show } from "../lib/bytes.ts";
+import { escapeBytes } from "../lib/bytes.ts";
 import { type CommandSpec, flags } from "../lib/command.ts";
 import { keyArguments, printAdminReply } from "../lib/connection.ts";
 import { count } from "../lib/units.ts";
@@ -16,7 +16,7 @@ export const versionsCommand: CommandSpec = {
     printAdminReply(invocation, "versions", versionsText, await keyArguments(invocation)),
 };
 
-interface Versions {
+interface VersionsReply {
   readonly partition: number;
   readonly owners: readonly number[];
   readonly replicas: readonly {
@@ -27,28 +27,30 @@ interface Versions {
   }[];
 }
 
-function versionsText(found: Versions): string {
-  const lines = [`partition ${found.partition}, owners ${found.owners.join(", ")}`];
-  for (const { node, isOwner, standing, versions: held } of found.replicas) {
-    if (!isOwner && held.siblings.length === 0 && held.vector.length === 0) continue;
+function versionsText(reply: VersionsReply): string {
+  const lines = [`partition ${reply.partition}, owners ${reply.owners.join(", ")}`];
+  for (const { node, isOwner, standing, versions } of reply.replicas) {
+    if (!isOwner && versions.siblings.length === 0 && versions.vector.length === 0) continue;
     const role = isOwner ? standing : "stand-in";
-    lines.push(`node ${node} (${role})  vector ${pairs(held.vector)}${extra(held)}`);
-    if (held.isTombstone) lines.push("  deleted");
-    for (const { dot, time, bytes, head, expiresAt } of held.siblings) {
+    lines.push(
+      `node ${node} (${role})  vector ${formatDots(versions.vector)}${formatExtraDots(versions)}`,
+    );
+    if (versions.isTombstone) lines.push("  deleted");
+    for (const { dot, time, bytes, head, expiresAt } of versions.siblings) {
       const until = expiresAt === 0 ? "" : `  expires ${new Date(expiresAt).toISOString()}`;
-      const value = show(Buffer.from(head, "hex"));
-      const cut = bytes > head.length / 2 ? "…" : "";
+      const value = escapeBytes(Buffer.from(head, "hex"));
+      const ellipsis = bytes > head.length / 2 ? "…" : "";
       const when = new Date(time).toISOString();
-      lines.push(`  ${pairs([dot])}  ${when}  ${count(bytes)} B  ${value}${cut}${until}`);
+      lines.push(`  ${formatDots([dot])}  ${when}  ${count(bytes)} B  ${value}${ellipsis}${until}`);
     }
   }
   return `${lines.join("\n")}\n`;
 }
 
-function pairs(events: readonly (readonly [string, number])[]): string {
+function formatDots(events: readonly (readonly [string, number])[]): string {
   return `[${events.map(([actor, counter]) => `${actor}:${counter}`).join(" ")}]`;
 }
 
-function extra({ dots }: DescribedVersions): string {
-  return dots.length === 0 ? "" : `  and ${pairs(dots)}`;
+function formatExtraDots({ dots }: DescribedVersions): string {
+  return dots.length === 0 ? "" : `  and ${formatDots(dots)}`;
 }

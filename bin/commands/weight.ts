@@ -1,8 +1,8 @@
 /** weight: changes a node's share of the data. */
 
 import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
-import { usage } from "../lib/exit.ts";
-import { changeOf } from "../lib/membership.ts";
+import { usageError } from "../lib/exit.ts";
+import { runNodeChange } from "../lib/membership.ts";
 
 export const weightCommand: CommandSpec = {
   name: "weight",
@@ -20,7 +20,7 @@ function weight(invocation: Invocation): Promise<number> {
   const [, text = ""] = invocation.args;
   const value = /^\d+(\.\d+)?$/.test(text) ? Number(text) : Number.NaN;
   if (Number.isNaN(value)) {
-    throw usage(`weight must be a number above 0, at most 100, got ${JSON.stringify(text)}`);
+    throw usageError(`weight must be a number above 0, at most 100, got ${JSON.stringify(text)}`);
   }
-  return changeOf(invocation, "weight", { weight: value });
+  return runNodeChange(invocation, "weight", { weight: value });
 }

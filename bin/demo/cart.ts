@@ -13,13 +13,13 @@ import {
   startNode,
 } from "../../src/index.ts";
 import type { Invocation } from "../lib/command.ts";
-import { exits } from "../lib/exit.ts";
-import { makeScratch } from "../lib/files.ts";
+import { exitCodes } from "../lib/exit.ts";
+import { makeTempDirectory } from "../lib/files.ts";
 
 const decoder = new TextDecoder();
 
 export async function cartDemo({ output }: Invocation): Promise<number> {
-  const scratch = makeScratch();
+  const scratch = makeTempDirectory();
   const node = await startNode({ data: join(scratch.path, "node"), listen: "127.0.0.1:0", n: 1 });
   try {
     const client = await connect(node.address);
@@ -32,8 +32,8 @@ export async function cartDemo({ output }: Invocation): Promise<number> {
       `  list, merged by union:  ${union.join(", ")}    (the removed pen reappears)\n` +
       `  OR-Set:                 ${set.join(", ")}\n`;
     await output.result({ union, orSet: set }, text);
-    const isAsTold = union.includes("pen") && !set.includes("pen") && set.includes("lamp");
-    return isAsTold ? exits.ok : exits.failure;
+    const passed = union.includes("pen") && !set.includes("pen") && set.includes("lamp");
+    return passed ? exitCodes.ok : exitCodes.failure;
   } finally {
     await node.close();
     scratch.remove();
@@ -52,14 +52,14 @@ async function unionCart(carts: Bucket): Promise<readonly string[]> {
 }
 
 async function orSetCart(carts: Bucket): Promise<readonly string[]> {
-  const cartIn = (values: readonly Uint8Array[]): OrSet =>
+  const mergeCart = (values: readonly Uint8Array[]): OrSet =>
     fromSiblings<OrSet>(orSet, values) ?? orSet.empty;
   await carts.put("ann", orSet.encode(orSet.add(orSet.add(orSet.empty, "book"), "pen")));
   const [phone, laptop] = await Promise.all([carts.get("ann"), carts.get("ann")]);
-  const less = orSet.remove(cartIn(phone.values), "pen");
-  const more = orSet.add(cartIn(laptop.values), "lamp");
-  await carts.put("ann", orSet.encode(less), { context: phone.context });
-  await carts.put("ann", orSet.encode(more), { context: laptop.context });
-  await carts.update("ann", (values) => orSet.encode(cartIn(values)));
-  return orSet.items(cartIn((await carts.get("ann")).values));
+  const withoutPen = orSet.remove(mergeCart(phone.values), "pen");
+  const withLamp = orSet.add(mergeCart(laptop.values), "lamp");
+  await carts.put("ann", orSet.encode(withoutPen), { context: phone.context });
+  await carts.put("ann", orSet.encode(withLamp), { context: laptop.context });
+  await carts.update("ann", (values) => orSet.encode(mergeCart(values)));
+  return orSet.items(mergeCart((await carts.get("ann")).values));
 }

@@ -4,52 +4,60 @@ import { fileURLToPath } from "node:url";
 import type { Engine } from "../../native-free-engine/index.ts";
 import { recordKey, recordValue } from "./records.ts";
 
-export interface Crash {
+export interface WriterCrashResult {
   /** Record numbers of the acknowledged puts. */
   readonly acknowledged: readonly number[];
   /** False if the writer exited by itself or timed out. */
   readonly isKilled: boolean;
 }
 
-export interface CrashPlan {
+export interface WriterCrashOptions {
   readonly directory: string;
-  readonly first: number;
+  readonly firstRecord: number;
   /** The writer is killed after at least this number of acknowledgements and `durationMs`. */
-  readonly least: number;
-  readonly ms: number;
+  readonly acksMin: number;
+  readonly durationMs: number;
 }
 
-const patienceMs = 20_000;
+const writerTimeoutMs = 20_000;
 
-export function writeAndKill({ directory, first, least, ms }: CrashPlan): Promise<Crash> {
+export function writeAndKill({
+  directory,
+  firstRecord,
+  acksMin,
+  durationMs,
+}: WriterCrashOptions): Promise<WriterCrashResult> {
   const script = fileURLToPath(new URL("../bin/writer.js", import.meta.url));
-  const child = spawn(process.execPath, [script, directory, `${first}`], {
+  const child = spawn(process.execPath, [script, directory, `${firstRecord}`], {
     stdio: ["ignore", "pipe", "inherit"],
   });
   return new Promise((resolve, reject) => {
-    let said = "";
+    let stdout = "";
     let lines = 0;
     let started = 0;
-    const giveUp = setTimeout(() => child.kill("SIGKILL"), patienceMs);
+    const killTimer = setTimeout(() => child.kill("SIGKILL"), writerTimeoutMs);
     child.stdout.setEncoding("latin1");
     child.stdout.on("data", (text: string) => {
-      said += text;
+      stdout += text;
       started ||= performance.now();
       for (const character of text) if (character === "\n") lines += 1;
-      if (lines >= least && performance.now() - started >= ms) child.kill("SIGKILL");
+      if (lines >= acksMin && performance.now() - started >= durationMs) child.kill("SIGKILL");
     });
     child.on("error", reject);
     child.on("close", (_code, signal) => {
-      clearTimeout(giveUp);
+      clearTimeout(killTimer);
       // Discard the last line, which may be incomplete.
-      const acknowledged = said.split("\n").slice(0, -1).map(Number);
-      resolve({ acknowledged, isKilled: signal === "SIGKILL" && lines >= least });
+      const acknowledged = stdout.split("\n").slice(0, -1).map(Number);
+      resolve({ acknowledged, isKilled: signal === "SIGKILL" && lines >= acksMin });
     });
   });
 }
 
 /** Returns the numbers of acknowledged records that are missing or changed. */
-export async function lostRecords(engine: Engine, numbers: readonly number[]): Promise<number[]> {
+export async function findLostRecords(
+  engine: Engine,
+  numbers: readonly number[],
+): Promise<number[]> {
   const lost: number[] = [];
   for (const n of numbers) {
     const value = await engine.get(recordKey(n));
@@ -59,7 +67,7 @@ export async function lostRecords(engine: Engine, numbers: readonly number[]): P
 }
 
 /** Counts stored records with an incorrect value, including unacknowledged ones. */
-export async function wrongRecords(engine: Engine): Promise<number> {
+export async function countCorruptRecords(engine: Engine): Promise<number> {
   let wrong = 0;
   for await (const [key, value] of engine.scan({ gte: "visit/", lt: "visit0" })) {
     const n = Number(Buffer.from(key).toString("latin1").slice("visit/".length));

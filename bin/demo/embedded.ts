@@ -5,77 +5,80 @@
 import { type Engine, openEngine, verifyEngine } from "../../native-free-engine/index.ts";
 import { BatchWriter } from "../lib/batch-writer.ts";
 import type { Invocation } from "../lib/command.ts";
-import { exits } from "../lib/exit.ts";
-import { makeScratch } from "../lib/files.ts";
-import { bar, createProgress } from "../lib/progress.ts";
+import { exitCodes } from "../lib/exit.ts";
+import { makeTempDirectory } from "../lib/files.ts";
+import { createProgress, progressBar } from "../lib/progress.ts";
 import { count, duration, plural, rate, size } from "../lib/units.ts";
-import { type City, loadCities, recordsOf, wrongCities } from "./cities.ts";
-import { lostRecords, writeAndKill, wrongRecords } from "./crash.ts";
-import { createStory, type Story } from "./story.ts";
+import { type City, countCityMismatches, loadCities, parseRecordCount } from "./cities.ts";
+import { countCorruptRecords, findLostRecords, writeAndKill } from "./crash.ts";
+import { createDemoReporter, type DemoReporter } from "./story.ts";
 
-const kills = 3;
+const killCount = 3;
 const readsMeasured = 100_000;
 const country = { name: "Iceland", code: "IS" };
 
 export async function embeddedDemo(invocation: Invocation): Promise<number> {
   const { output } = invocation;
-  const records = recordsOf(invocation.options);
-  const scratch = makeScratch();
+  const records = parseRecordCount(invocation.options);
+  const scratch = makeTempDirectory();
   invocation.onInterrupt(() => {
     scratch.remove();
-    process.exit(exits.interrupted);
+    process.exit(exitCodes.interrupted);
   });
-  const story = createStory(output);
+  const reporter = createDemoReporter(output);
   const started = performance.now();
   try {
-    await tell(story, scratch.path, records, invocation);
+    await runSteps(reporter, scratch.path, records, invocation);
     const ms = Math.round(performance.now() - started);
-    await story.end(ms);
-    return story.failures.length === 0 ? exits.ok : exits.failure;
+    await reporter.end(ms);
+    return reporter.failures.length === 0 ? exitCodes.ok : exitCodes.failure;
   } finally {
     scratch.remove();
   }
 }
 
-async function tell(
-  story: Story,
+async function runSteps(
+  reporter: DemoReporter,
   directory: string,
   records: number,
   invocation: Invocation,
 ): Promise<void> {
-  await story.say(
+  await reporter.info(
     "Everwrite, an embedded database in plain TypeScript: no server, no native add-on.",
   );
   const { cities: all, note } = await loadCities();
   const cities = all.slice(0, records);
-  if (note !== undefined) await story.say(note);
-  await useEngine(directory, async (engine) => {
-    await importCities(story, engine, cities, invocation);
-    await readCities(story, engine, cities);
-    await scanCountry(story, engine, cities);
+  if (note !== undefined) await reporter.info(note);
+  await withEngine(directory, async (engine) => {
+    await importCities(reporter, engine, cities, invocation);
+    await readCities(reporter, engine, cities);
+    await scanCountry(reporter, engine, cities);
   });
   const acknowledged: number[] = [];
-  for (let kill = 1; kill <= kills; kill++) {
-    await crashOnce(story, directory, acknowledged, kill);
+  for (let kill = 1; kill <= killCount; kill++) {
+    await crashOnce(reporter, directory, acknowledged, kill);
   }
-  await useEngine(directory, async (engine) => {
-    const wrong = await wrongCities(engine, cities);
-    const lost = await lostRecords(engine, acknowledged);
-    await story.check(wrong === 0, {
+  await withEngine(directory, async (engine) => {
+    const wrong = await countCityMismatches(engine, cities);
+    const lost = await findLostRecords(engine, acknowledged);
+    await reporter.check(wrong === 0, {
       name: "compared",
-      right: `all ${count(cities.length)} cities match, in order and byte for byte`,
-      wrong: `${plural(wrong, "city", "cities")} missing or changed`,
+      successText: `all ${count(cities.length)} cities match, in order and byte for byte`,
+      failureText: `${plural(wrong, "city", "cities")} missing or changed`,
     });
-    await story.check(lost.length === 0 && acknowledged.length > 0, {
+    await reporter.check(lost.length === 0 && acknowledged.length > 0, {
       name: "kept",
-      right: `all ${count(acknowledged.length)} acknowledged writes survived ${kills} kills`,
-      wrong: `${plural(lost.length, "acknowledged write")} lost: ${lost.slice(0, 5).join(", ")}`,
+      successText: `all ${count(acknowledged.length)} acknowledged writes survived ${killCount} kills`,
+      failureText: `${plural(lost.length, "acknowledged write")} lost: ${lost.slice(0, 5).join(", ")}`,
     });
   });
-  await verifyAll(story, directory);
+  await verifyAll(reporter, directory);
 }
 
-async function useEngine(directory: string, use: (engine: Engine) => Promise<void>): Promise<void> {
+async function withEngine(
+  directory: string,
+  use: (engine: Engine) => Promise<void>,
+): Promise<void> {
   const engine = await openEngine(directory);
   try {
     await use(engine);
@@ -85,7 +88,7 @@ async function useEngine(directory: string, use: (engine: Engine) => Promise<voi
 }
 
 async function importCities(
-  story: Story,
+  reporter: DemoReporter,
   engine: Engine,
   cities: readonly City[],
   { output }: Invocation,
@@ -96,47 +99,56 @@ async function importCities(
   const started = performance.now();
   for (const { key, value } of cities) {
     if (!writer.add({ type: "put", key, value })) continue;
-    await writer.settled();
-    const share = done.imported / cities.length;
-    progress.update(() => `  ${bar(share, 32)} ${count(done.imported)} cities`);
+    await writer.waitForCapacity();
+    const fraction = done.imported / cities.length;
+    progress.update(() => `  ${progressBar(fraction, 32)} ${count(done.imported)} cities`);
   }
   await writer.finish();
   progress.finish();
   const ms = performance.now() - started;
-  await story.check(done.imported === cities.length, {
+  await reporter.check(done.imported === cities.length, {
     name: "imported",
-    right: `${count(done.imported)} cities in ${duration(ms)}, ${rate(done.imported, ms)}`,
-    wrong: `only ${count(done.imported)} of ${count(cities.length)} cities`,
+    successText: `${count(done.imported)} cities in ${duration(ms)}, ${rate(done.imported, ms)}`,
+    failureText: `only ${count(done.imported)} of ${count(cities.length)} cities`,
   });
 }
 
 /** The reported rate excludes the time spent verifying values. */
-async function readCities(story: Story, engine: Engine, cities: readonly City[]): Promise<void> {
+async function readCities(
+  reporter: DemoReporter,
+  engine: Engine,
+  cities: readonly City[],
+): Promise<void> {
   let wrong = 0;
   let ms = 0;
   // A prime stride visits the cities in scattered order.
   let at = 0;
   for (let done = 0; done < readsMeasured; done += 1000) {
-    const some = Array.from({ length: 1000 }, () => {
+    const batch = Array.from({ length: 1000 }, () => {
       at = (at + 70_001) % cities.length;
       return cities[at]!;
     });
     const started = performance.now();
     const values: (Uint8Array | undefined)[] = [];
-    for (const { key } of some) values.push(await engine.get(key));
+    for (const { key } of batch) values.push(await engine.get(key));
     ms += performance.now() - started;
     for (const [i, value] of values.entries()) {
-      if (value === undefined || Buffer.from(value).toString("utf8") !== some[i]!.value) wrong += 1;
+      if (value === undefined || Buffer.from(value).toString("utf8") !== batch[i]!.value)
+        wrong += 1;
     }
   }
-  await story.check(wrong === 0, {
+  await reporter.check(wrong === 0, {
     name: "read",
-    right: `${count(readsMeasured)} scattered point reads, ${rate(readsMeasured, ms)}`,
-    wrong: `${count(wrong)} of ${count(readsMeasured)} reads returned a wrong value`,
+    successText: `${count(readsMeasured)} scattered point reads, ${rate(readsMeasured, ms)}`,
+    failureText: `${count(wrong)} of ${count(readsMeasured)} reads returned a wrong value`,
   });
 }
 
-async function scanCountry(story: Story, engine: Engine, cities: readonly City[]): Promise<void> {
+async function scanCountry(
+  reporter: DemoReporter,
+  engine: Engine,
+  cities: readonly City[],
+): Promise<void> {
   const prefix = `city/${country.code}/`;
   const expected = cities.filter(({ key }) => key.startsWith(prefix)).map(({ key }) => key);
   expected.sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
@@ -147,50 +159,50 @@ async function scanCountry(story: Story, engine: Engine, cities: readonly City[]
   }
   const ms = performance.now() - started;
   const names = found.slice(0, 3).map((key) => key.split("/")[2]);
-  await story.check(found.join("\n") === expected.join("\n"), {
+  await reporter.check(found.join("\n") === expected.join("\n"), {
     name: "scanned",
-    right: `${found.length} towns of ${country.name} in ${ms.toFixed(1)} ms: ${names.join(", ")} …`,
-    wrong: `the scan of ${country.name} returned ${found.length} of ${expected.length} towns`,
+    successText: `${found.length} towns of ${country.name} in ${ms.toFixed(1)} ms: ${names.join(", ")} …`,
+    failureText: `the scan of ${country.name} returned ${found.length} of ${expected.length} towns`,
   });
 }
 
 async function crashOnce(
-  story: Story,
+  reporter: DemoReporter,
   directory: string,
   acknowledged: number[],
   kill: number,
 ): Promise<void> {
   // Unacknowledged puts may also survive, so each writer uses a separate range of record numbers.
-  const first = kill * 1_000_000;
-  const ms = 800 + Math.random() * 800;
-  const crash = await writeAndKill({ directory, first, least: 200, ms });
+  const firstRecord = kill * 1_000_000;
+  const durationMs = 800 + Math.random() * 800;
+  const crash = await writeAndKill({ directory, firstRecord, acksMin: 200, durationMs });
   acknowledged.push(...crash.acknowledged);
   const started = performance.now();
-  await useEngine(directory, async (engine) => {
+  await withEngine(directory, async (engine) => {
     const openMs = performance.now() - started;
     const { entries, droppedBytes } = engine.stats().recovery;
-    const lost = await lostRecords(engine, crash.acknowledged);
-    const wrong = await wrongRecords(engine);
+    const lost = await findLostRecords(engine, crash.acknowledged);
+    const wrong = await countCorruptRecords(engine);
     const torn = droppedBytes === 0 ? "" : `, ${size(droppedBytes)} of a torn write dropped`;
-    const back = `reopened in ${duration(openMs)} (${count(entries)} replayed${torn})`;
-    await story.check(crash.isKilled && lost.length === 0 && wrong === 0, {
+    const recoveryText = `reopened in ${duration(openMs)} (${count(entries)} replayed${torn})`;
+    await reporter.check(crash.isKilled && lost.length === 0 && wrong === 0, {
       name: `kill -9 #${kill}`,
-      right: `after ${count(crash.acknowledged.length)} acknowledged sync puts; ${back}`,
-      wrong: crash.isKilled
+      successText: `after ${count(crash.acknowledged.length)} acknowledged sync puts; ${recoveryText}`,
+      failureText: crash.isKilled
         ? `${count(lost.length)} acknowledged writes lost, ${count(wrong)} wrong`
         : "the writer exited early or timed out",
     });
   });
 }
 
-async function verifyAll(story: Story, directory: string): Promise<void> {
+async function verifyAll(reporter: DemoReporter, directory: string): Promise<void> {
   const started = performance.now();
   const report = await verifyEngine(directory);
   const ms = performance.now() - started;
   const files = `${plural(report.tables, "table")} and ${plural(report.logs, "log")}`;
-  await story.check(report.ok, {
+  await reporter.check(report.ok, {
     name: "verified",
-    right: `all checksums of ${files} in ${duration(ms)}`,
-    wrong: report.problems.map(({ what }) => what).join("; "),
+    successText: `all checksums of ${files} in ${duration(ms)}`,
+    failureText: report.problems.map(({ what }) => what).join("; "),
   });
 }

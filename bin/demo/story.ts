@@ -2,24 +2,24 @@
 import type { Output } from "../lib/output.ts";
 import { duration } from "../lib/units.ts";
 
-export interface Step {
+export interface DemoStep {
   readonly name: string;
-  readonly right: string;
-  readonly wrong: string;
+  readonly successText: string;
+  readonly failureText: string;
 }
 
-export interface Story {
-  say(text: string): Promise<void>;
-  check(holds: boolean, step: Step): Promise<void>;
+export interface DemoReporter {
+  info(text: string): Promise<void>;
+  check(passed: boolean, step: DemoStep): Promise<void>;
   end(ms: number): Promise<void>;
   /** Names of the failed steps. */
   readonly failures: readonly string[];
 }
 
-export function createStory(output: Output): Story {
+export function createDemoReporter(output: Output): DemoReporter {
   const failures: string[] = [];
   const steps: { name: string; ok: boolean; said: string }[] = [];
-  const paint = (code: number, text: string): string =>
+  const colorize = (code: number, text: string): string =>
     output.hasColor ? `\u001b[${code}m${text}\u001b[0m` : text;
   const print = async (text: string): Promise<void> => {
     if (output.json) return;
@@ -29,19 +29,19 @@ export function createStory(output: Output): Story {
   };
   return {
     failures,
-    say: (text) => print(`${text}\n`),
-    async check(holds, { name, right, wrong }) {
-      const said = holds ? right : wrong;
-      steps.push({ name, ok: holds, said });
-      if (!holds) failures.push(name);
-      const mark = holds ? paint(32, "✓") : paint(31, "✗");
-      await print(`  ${mark} ${paint(1, name.padEnd(10))}  ${said}`);
+    info: (text) => print(`${text}\n`),
+    async check(passed, { name, successText, failureText }) {
+      const said = passed ? successText : failureText;
+      steps.push({ name, ok: passed, said });
+      if (!passed) failures.push(name);
+      const mark = passed ? colorize(32, "✓") : colorize(31, "✗");
+      await print(`  ${mark} ${colorize(1, name.padEnd(10))}  ${said}`);
     },
     async end(ms) {
       const verdict =
         failures.length === 0
-          ? paint(32, `All ${steps.length} checks passed in ${duration(ms)}.`)
-          : paint(31, `FAILED: ${failures.join(", ")}.`);
+          ? colorize(32, `All ${steps.length} checks passed in ${duration(ms)}.`)
+          : colorize(31, `FAILED: ${failures.join(", ")}.`);
       await output.result({ ok: failures.length === 0, ms, steps }, `\n${verdict}\n`);
     },
   };

@@ -14,7 +14,7 @@ async function main([directory = "", first = "0"]: readonly string[]): Promise<v
   const engine = await openEngine(directory, { durability: "sync", memtableBytes });
   const output = createOutput({ json: false, streams: process });
   let next = Number(first);
-  const lane = async (): Promise<void> => {
+  const worker = async (): Promise<void> => {
     while (!output.isClosed) {
       const n = next;
       next += 1;
@@ -22,7 +22,7 @@ async function main([directory = "", first = "0"]: readonly string[]): Promise<v
       await output.write(`${n}\n`);
     }
   };
-  await Promise.all(Array.from({ length: putsInFlight }, lane));
+  await Promise.all(Array.from({ length: putsInFlight }, worker));
   await engine.close();
 }
 

@@ -1,14 +1,14 @@
 /** Parsers for arguments and options that several commands share. */
 
 import type { ScanOptions } from "../../native-free-engine/index.ts";
-import { decodeArgument, encodingOf, quote } from "./bytes.ts";
+import { decodeArgument, parseEncoding, quote } from "./bytes.ts";
 import type { Invocation } from "./command.ts";
-import type { Format } from "./entry-lines.ts";
-import { CommandError, usage } from "./exit.ts";
+import type { LineFormat } from "./entry-lines.ts";
+import { CommandError, usageError } from "./exit.ts";
 import { readAll, stdinFileBytes } from "./files.ts";
 
-export function keyOf({ args, options }: Invocation): Uint8Array {
-  return decodeArgument(args[0] ?? "", encodingOf(options), "key");
+export function parseKeyArgument({ args, options }: Invocation): Uint8Array {
+  return decodeArgument(args[0] ?? "", parseEncoding(options), "key");
 }
 
 /** Decodes the VALUE argument, or reads raw bytes from --file or standard input. */
@@ -19,14 +19,14 @@ export async function readValue(
   const argument = args[1];
   const file = options["file"];
   if (typeof file === "string") {
-    if (argument !== undefined) throw usage("give either VALUE or --file, not both");
+    if (argument !== undefined) throw usageError("give either VALUE or --file, not both");
     return readAll(file, valueBytesMax);
   }
   if (argument !== undefined && (argument !== "-" || valueSyntax?.isLiteral)) {
-    return decodeArgument(argument, encodingOf(options), "value");
+    return decodeArgument(argument, parseEncoding(options), "value");
   }
   if (argument === undefined && process.stdin.isTTY) {
-    throw usage("missing value", "give VALUE, --file F, or - to read standard input");
+    throw usageError("missing value", "give VALUE, --file F, or - to read standard input");
   }
   const fileBytes = stdinFileBytes();
   const value = await readAll("-", valueBytesMax);
@@ -34,7 +34,7 @@ export async function readValue(
   // In `while read …; done < file`, the shell has already consumed the start of the file.
   if (word === undefined || (value.length > 0 && value.length >= fileBytes)) return value;
   const state = value.length === 0 ? "empty" : "a partly read file";
-  throw usage(
+  throw usageError(
     `${quote(word)} may be meant as data, because standard input is ${state}`,
     "to store it, write put -- KEY VALUE; to store standard input, write put -- KEY",
   );
@@ -63,51 +63,54 @@ export function rejectInvalidUtf8({ db, endpoints, args, options }: Invocation):
   }
 }
 
-export function formatOf(options: Invocation["options"]): Format {
+export function parseFormat(options: Invocation["options"]): LineFormat {
   const { format = "ndjson" } = options;
   if (format === "ndjson" || format === "tsv") return format;
-  throw usage(`--format must be ndjson or tsv, got ${String(format)}`);
+  throw usageError(`--format must be ndjson or tsv, got ${String(format)}`);
 }
 
-export function limitOf(text: unknown): number | undefined {
+export function parseLimit(text: unknown): number | undefined {
   if (text === undefined) return undefined;
   const limit = Number(text);
   if (/^\d+$/.test(String(text)) && Number.isSafeInteger(limit)) return limit;
-  throw usage(`--limit must be a non-negative integer, got ${String(text)}`);
+  throw usageError(`--limit must be a non-negative integer, got ${String(text)}`);
 }
 
-export function numberOf(
+export function parseIntegerOption(
   options: Invocation["options"],
   name: string,
-  bounds: { readonly min: number; readonly max: number; readonly usual: number },
+  bounds: { readonly min: number; readonly max: number; readonly defaultValue: number },
 ): number {
   const text = options[name];
-  const number = text === undefined ? bounds.usual : Number(text);
+  const number = text === undefined ? bounds.defaultValue : Number(text);
   if (Number.isInteger(number) && number >= bounds.min && number <= bounds.max) return number;
-  throw usage(`--${name} must be from ${bounds.min} to ${bounds.max}, got ${String(text)}`);
+  throw usageError(`--${name} must be from ${bounds.min} to ${bounds.max}, got ${String(text)}`);
 }
 
-export function keyOption(options: Invocation["options"], name: string): Uint8Array | undefined {
+export function parseKeyOption(
+  options: Invocation["options"],
+  name: string,
+): Uint8Array | undefined {
   const text = options[name];
   return typeof text === "string"
-    ? decodeArgument(text, encodingOf(options), `--${name}`)
+    ? decodeArgument(text, parseEncoding(options), `--${name}`)
     : undefined;
 }
 
 /** Converts --prefix, --gte, --lt, --reverse and --limit to scan options. */
-export function rangeOf(options: Invocation["options"]): ScanOptions {
-  const prefix = keyOption(options, "prefix");
-  const limits = { reverse: options["reverse"] === true, limit: limitOf(options["limit"]) };
-  const gte = keyOption(options, "gte");
-  const lt = keyOption(options, "lt");
+export function parseRange(options: Invocation["options"]): ScanOptions {
+  const prefix = parseKeyOption(options, "prefix");
+  const limits = { reverse: options["reverse"] === true, limit: parseLimit(options["limit"]) };
+  const gte = parseKeyOption(options, "gte");
+  const lt = parseKeyOption(options, "lt");
   if (prefix === undefined) return { ...limits, gte, lt };
   if (gte !== undefined || lt !== undefined)
-    throw usage("--prefix cannot be combined with --gte or --lt");
-  return { ...limits, gte: prefix, lt: afterPrefix(prefix) };
+    throw usageError("--prefix cannot be combined with --gte or --lt");
+  return { ...limits, gte: prefix, lt: prefixUpperBound(prefix) };
 }
 
 /** The exclusive upper bound of keys with this prefix, or undefined if every byte is 0xff. */
-function afterPrefix(prefix: Uint8Array): Uint8Array | undefined {
+function prefixUpperBound(prefix: Uint8Array): Uint8Array | undefined {
   let length = prefix.length;
   while (length > 0 && prefix[length - 1] === 0xff) length -= 1;
   if (length === 0) return undefined;

@@ -11,15 +11,15 @@ const batchesInFlight = 4;
 
 export class BatchWriter {
   readonly #engine: Engine;
-  readonly #done: { imported: number };
-  readonly #flying = new Set<Promise<void>>();
+  readonly #counts: { imported: number };
+  readonly #inFlight = new Set<Promise<void>>();
   #operations: BatchOperation[] = [];
   #characters = 0;
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(engine: Engine, done: { imported: number }) {
+  constructor(engine: Engine, counts: { imported: number }) {
     this.#engine = engine;
-    this.#done = done;
+    this.#counts = counts;
   }
 
   /** Returns true if the caller must await `waitForCapacity` before adding more. */
@@ -30,18 +30,18 @@ export class BatchWriter {
     if (this.#operations.length < batchOperations && this.#characters < batchCharacters)
       return false;
     this.#send();
-    return this.#flying.size >= batchesInFlight || this.#failure !== undefined;
+    return this.#inFlight.size >= batchesInFlight || this.#failure !== undefined;
   }
 
   /** Rejects if an earlier batch failed. */
-  async settled(): Promise<void> {
-    while (this.#flying.size >= batchesInFlight) await Promise.race(this.#flying);
+  async waitForCapacity(): Promise<void> {
+    while (this.#inFlight.size >= batchesInFlight) await Promise.race(this.#inFlight);
     if (this.#failure !== undefined) throw this.#failure.error;
   }
 
   async finish(): Promise<void> {
     if (this.#operations.length > 0 && this.#failure === undefined) this.#send();
-    await Promise.all(this.#flying);
+    await Promise.all(this.#inFlight);
     if (this.#failure !== undefined) throw this.#failure.error;
   }
 
@@ -51,13 +51,13 @@ export class BatchWriter {
     this.#characters = 0;
     const written = this.#engine.batch(operations).then(
       () => {
-        this.#done.imported += operations.length;
+        this.#counts.imported += operations.length;
       },
       (error: unknown) => {
         this.#failure ??= { error };
       },
     );
-    this.#flying.add(written);
-    void written.then(() => this.#flying.delete(written));
+    this.#inFlight.add(written);
+    void written.then(() => this.#inFlight.delete(written));
   }
 }

@@ -4,30 +4,32 @@
  */
 
 import { isUtf8 } from "node:buffer";
-import { CommandError, usage } from "./exit.ts";
+import { CommandError, usageError } from "./exit.ts";
 
 export type Encoding = "text" | "hex" | "base64";
 
 /** Latin-1 maps each byte to one character, so distinct byte strings give distinct keys. */
-export function nameOfBytes(bytes: string | Uint8Array): string {
-  return (typeof bytes === "string" ? Buffer.from(bytes, "utf8") : plain(bytes)).toString("latin1");
+export function toMapKey(bytes: string | Uint8Array): string {
+  return (typeof bytes === "string" ? Buffer.from(bytes, "utf8") : asBuffer(bytes)).toString(
+    "latin1",
+  );
 }
 
-export function encodingOf(options: {
+export function parseEncoding(options: {
   readonly hex?: unknown;
   readonly base64?: unknown;
 }): Encoding {
-  if (options.hex && options.base64) throw usage("--hex and --base64 are mutually exclusive");
+  if (options.hex && options.base64) throw usageError("--hex and --base64 are mutually exclusive");
   if (options.hex) return "hex";
   return options.base64 ? "base64" : "text";
 }
 
 /** `label` names the argument in error messages, such as "key" or "value". */
-export function decodeArgument(text: string, encoding: Encoding, what: string): Uint8Array {
-  if (encoding === "text") return encodeText(text, what);
+export function decodeArgument(text: string, encoding: Encoding, label: string): Uint8Array {
+  if (encoding === "text") return encodeText(text, label);
   const bytes = decode(text, encoding);
   if (bytes !== undefined) return bytes;
-  throw usage(`${what} is not ${encoding}: ${quote(text)}`);
+  throw usageError(`${label} is not ${encoding}: ${quote(text)}`);
 }
 
 /** Returns undefined unless the entire text is valid in the encoding. */
@@ -42,20 +44,20 @@ export function decode(text: string, encoding: "hex" | "base64"): Uint8Array | u
 }
 
 /** Returns undefined if the bytes are not valid UTF-8. */
-export function textOf(bytes: Uint8Array): string | undefined {
-  return isUtf8(bytes) ? plain(bytes).toString("utf8") : undefined;
+export function tryDecodeUtf8(bytes: Uint8Array): string | undefined {
+  return isUtf8(bytes) ? asBuffer(bytes).toString("utf8") : undefined;
 }
 
 export function encode(bytes: Uint8Array, encoding: "hex" | "base64"): string {
-  return plain(bytes).toString(encoding);
+  return asBuffer(bytes).toString(encoding);
 }
 
 /** Formats bytes as one terminal-safe line, escaping control characters and invalid UTF-8. */
-export function show(bytes: Uint8Array): string {
-  const text = textOf(bytes);
+export function escapeBytes(bytes: Uint8Array): string {
+  const text = tryDecodeUtf8(bytes);
   if (text !== undefined) return text.replace(unprintable, escapeCharacter);
   // Latin-1 gives each byte one character, so each can be escaped on its own.
-  return plain(bytes)
+  return asBuffer(bytes)
     .toString("latin1")
     .replace(/[^ -[\]-~]/g, escapeCharacter);
 }
@@ -69,7 +71,7 @@ export function quote(text: string): string {
 
 /** Names a key, and its bucket if it has one, in an error message. */
 export function describeKey(key: string | Uint8Array, bucket = ""): string {
-  const name = `key "${show(typeof key === "string" ? Buffer.from(key) : key)}"`;
+  const name = `key "${escapeBytes(typeof key === "string" ? Buffer.from(key) : key)}"`;
   return bucket === "" ? name : `${name} in bucket ${quote(bucket)}`;
 }
 
@@ -89,13 +91,13 @@ function escapeCharacter(character: string): string {
  * Rejects U+FFFD. Node substitutes it for invalid UTF-8 in arguments, so two different keys could
  * otherwise collide.
  */
-function encodeText(text: string, what: string): Uint8Array {
+function encodeText(text: string, label: string): Uint8Array {
   if (!text.includes("\ufffd")) return Buffer.from(text, "utf8");
-  throw new CommandError("KEY_ENCODING", `${what} is not valid UTF-8: ${quote(text)}`, {
-    hint: `give the ${what} in hex or base64, with --hex or --base64`,
+  throw new CommandError("KEY_ENCODING", `${label} is not valid UTF-8: ${quote(text)}`, {
+    hint: `give the ${label} in hex or base64, with --hex or --base64`,
   });
 }
 
-function plain(bytes: Uint8Array): Buffer {
+function asBuffer(bytes: Uint8Array): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

@@ -8,14 +8,14 @@ import { checkBucket } from "../../src/client/input.ts";
 import { siblingBytesMax, siblingsMax } from "../../src/core/base/limits.ts";
 import { ClusterError, isClusterError } from "../../src/errors.ts";
 import type { BucketRecord } from "../../src/index.ts";
-import { describeKey, nameOfBytes, quote } from "./bytes.ts";
-import type { EntryLine, Problem, SettingsLine } from "./entry-lines.ts";
+import { describeKey, quote, toMapKey } from "./bytes.ts";
+import type { EntryLine, LineProblem, SettingsLine } from "./entry-lines.ts";
 
 const putsInFlight = 256;
 /** Bounds memory, and keeps large entries from timing out behind each other. */
 const bytesInFlight = 8 << 20;
 /** Errors that mean the settings are unacceptable, rather than that the cluster failed. */
-const badSettings = ["BUCKET_EXISTS", "INVALID_ARGUMENT", "QUORUM_INVALID", "TTL_INVALID"];
+const invalidSettingsCodes = ["BUCKET_EXISTS", "INVALID_ARGUMENT", "QUORUM_INVALID", "TTL_INVALID"];
 
 interface Sibling {
   readonly value: string | Uint8Array;
@@ -38,24 +38,24 @@ interface WriterOptions {
 export class ClusterWriter {
   readonly onlyBucket: string | undefined;
   readonly #client: Client;
-  readonly #done: Counts;
+  readonly #counts: Counts;
   readonly #options: WriterOptions;
-  readonly #flying = new Map<string, Promise<void>>();
+  readonly #lastPutByKey = new Map<string, Promise<void>>();
   #buckets: Promise<readonly BucketRecord[]> | undefined;
   #inFlight = 0;
   #bytes = 0;
-  #roomMade: (() => void) | undefined;
+  #onCapacity: (() => void) | undefined;
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(client: Client, done: Counts, options: WriterOptions) {
+  constructor(client: Client, counts: Counts, options: WriterOptions) {
     if (options.onlyBucket !== undefined) checkBucket(options.onlyBucket);
     this.onlyBucket = options.onlyBucket;
     this.#client = client;
-    this.#done = done;
+    this.#counts = counts;
     this.#options = options;
   }
 
-  checkBucketName(name: string): Problem | undefined {
+  checkBucketName(name: string): LineProblem | undefined {
     try {
       checkBucket(name);
       return undefined;
@@ -66,7 +66,7 @@ export class ClusterWriter {
   }
 
   /** Never changes an existing bucket: its other keys depend on its resolver and quorums. */
-  async createBucket({ bucket, settings }: SettingsLine): Promise<Problem | undefined> {
+  async createBucket({ bucket, settings }: SettingsLine): Promise<LineProblem | undefined> {
     await this.finish();
     // Creating needs the admin role. Comparing first lets a write token fill existing buckets.
     const known: Record<string, unknown> = { ...(await this.#settingsOf(bucket)) };
@@ -76,7 +76,8 @@ export class ClusterWriter {
       await this.#client.createBucket(bucket, settings);
     } catch (error) {
       const subject = `cannot create bucket ${quote(bucket)}`;
-      if (!isClusterError(error) || !badSettings.includes(error.code)) throw about(subject, error);
+      if (!isClusterError(error) || !invalidSettingsCodes.includes(error.code))
+        throw prefixError(subject, error);
       const remedy = error.code === "BUCKET_EXISTS" ? "; change it with kvctl bucket set" : "";
       return { problem: `${subject}: ${error.message}${remedy}` };
     }
@@ -87,42 +88,42 @@ export class ClusterWriter {
   /** Returns true if the caller must await `waitForCapacity` before adding more. */
   add(put: EntryLine): boolean {
     const bucket = this.onlyBucket ?? put.bucket ?? "";
-    const name = `${bucket}\0${nameOfBytes(put.key)}`;
-    const bytes = bytesOf(valuesOf(put));
-    const before = this.#flying.get(name);
+    const name = `${bucket}\0${toMapKey(put.key)}`;
+    const bytes = totalBytes(valuesOf(put));
+    const before = this.#lastPutByKey.get(name);
     this.#inFlight += 1;
     this.#bytes += bytes;
     const written = (before ?? Promise.resolve())
       .then(async () => {
         if (this.#failure !== undefined) return;
         await this.#write(bucket, put);
-        this.#done.imported += 1;
+        this.#counts.imported += 1;
       })
       .catch((error: unknown) => {
-        this.#failure ??= { error: about(describeKey(put.key, bucket), error) };
+        this.#failure ??= { error: prefixError(describeKey(put.key, bucket), error) };
       });
-    const settled = written.then(() => {
-      if (this.#flying.get(name) === settled) this.#flying.delete(name);
+    const finished = written.then(() => {
+      if (this.#lastPutByKey.get(name) === finished) this.#lastPutByKey.delete(name);
       this.#inFlight -= 1;
       this.#bytes -= bytes;
-      this.#roomMade?.();
+      this.#onCapacity?.();
     });
-    this.#flying.set(name, settled);
+    this.#lastPutByKey.set(name, finished);
     return this.#isFull || this.#failure !== undefined;
   }
 
   /** Rejects if an earlier put failed. */
-  async settled(): Promise<void> {
+  async waitForCapacity(): Promise<void> {
     while (this.#isFull) {
       await new Promise<void>((resolve) => {
-        this.#roomMade = resolve;
+        this.#onCapacity = resolve;
       });
     }
     if (this.#failure !== undefined) throw this.#failure.error;
   }
 
   async finish(): Promise<void> {
-    await Promise.all(this.#flying.values());
+    await Promise.all(this.#lastPutByKey.values());
     if (this.#failure !== undefined) throw this.#failure.error;
   }
 
@@ -152,7 +153,7 @@ export class ClusterWriter {
     if (siblings.length === 0) {
       // The same outcome as importing the entry just before it expired.
       if (found !== undefined && found.values.length > 0) await bucket.delete(key, options);
-      this.#done.expired += 1;
+      this.#counts.expired += 1;
       return;
     }
     try {
@@ -168,10 +169,11 @@ export class ClusterWriter {
 
 /** The values that a read at `now` would return, oldest first. */
 function liveSiblings(entry: EntryLine, bucket: BucketRecord | undefined, now: number): Sibling[] {
-  const byDefault = bucket === undefined || bucket.ttlMs === 0 ? undefined : now + bucket.ttlMs;
+  const defaultExpiry = bucket === undefined || bucket.ttlMs === 0 ? undefined : now + bucket.ttlMs;
   let live: Sibling[] = [];
   for (const [i, value] of valuesOf(entry).entries()) {
-    const expiresAt = entry.expiries === undefined ? byDefault : (entry.expiries[i] ?? undefined);
+    const expiresAt =
+      entry.expiries === undefined ? defaultExpiry : (entry.expiries[i] ?? undefined);
     if (expiresAt === undefined || expiresAt > now) live.push({ value, expiresAt });
     // Under last-write-wins, an expired value still hides all older ones.
     else if (bucket?.resolver === "lww") live = [];
@@ -186,7 +188,7 @@ async function putSeparately(
   siblings: readonly Sibling[],
   options: PutOptions,
 ): Promise<void> {
-  const bytes = bytesOf(siblings.map(({ value }) => value));
+  const bytes = totalBytes(siblings.map(({ value }) => value));
   if (siblings.length > siblingsMax || bytes > siblingBytesMax) {
     throw new ClusterError(
       "TOO_MANY_SIBLINGS",
@@ -204,11 +206,11 @@ function valuesOf({ value, siblings = [] }: EntryLine): (string | Uint8Array)[] 
   return [value, ...siblings];
 }
 
-function bytesOf(values: readonly (string | Uint8Array)[]): number {
+function totalBytes(values: readonly (string | Uint8Array)[]): number {
   return values.reduce((sum, value) => sum + Buffer.byteLength(value), 0);
 }
 
-function about(subject: string, cause: unknown): unknown {
+function prefixError(subject: string, cause: unknown): unknown {
   if (!isClusterError(cause)) return cause;
   const { code, message, applied } = cause;
   return new ClusterError(code, `${subject}: ${message}`, { applied, cause });

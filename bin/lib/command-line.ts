@@ -5,7 +5,7 @@
 
 import { quote } from "./bytes.ts";
 import { type CommandSpec, globalOptions, type OptionSpec, type ValueSyntax } from "./command.ts";
-import { usage } from "./exit.ts";
+import { usageError } from "./exit.ts";
 
 interface Token {
   /** A separator is the first `--`; every word after it is an operand. */
@@ -80,7 +80,7 @@ export function rejectAmbiguousOptions({ spec, tokens: all }: CommandLine): void
     // `put "$k" v` with k=--help would exit 0 without writing.
     const skipsWrite = isPut && key !== undefined && (isHelp(token) || isVersion(token));
     if (consumesOption || skipsWrite) {
-      throw usage(`${quote(token.text)} could be an option or an argument`, separatorHint);
+      throw usageError(`${quote(token.text)} could be an option or an argument`, separatorHint);
     }
   }
 
@@ -89,7 +89,7 @@ export function rejectAmbiguousOptions({ spec, tokens: all }: CommandLine): void
   // Two words, such as `--ttl 1h`, cannot come from one quoted variable.
   if (next === undefined || next.value !== undefined) return;
   if (tokens.some((token) => token !== next && /^--file(=|$)/.test(optionText(token)))) return;
-  throw usage(
+  throw usageError(
     `${quote(next.text)} could be an option or the value`,
     "to store it, write -- before it: put KEY -- VALUE; to use it as an option, move it before KEY",
   );

@@ -1,6 +1,6 @@
 /** The definition of a command, its shared options, and the invocation that it receives. */
 
-import { usage } from "./exit.ts";
+import { usageError } from "./exit.ts";
 import type { Output } from "./output.ts";
 
 export interface CommandSpec {
@@ -11,7 +11,7 @@ export interface CommandSpec {
   readonly options?: readonly OptionSpec[];
   readonly examples: readonly string[];
   /** The command parses all arguments after its name, including `-h` and `--json`. */
-  readonly readsArguments?: true;
+  readonly parsesOwnArguments?: true;
   /** Returns the exit code. Imports the engine, client or server dynamically, to keep help fast. */
   run(invocation: Invocation): Promise<number>;
 }
@@ -79,7 +79,7 @@ export interface Invocation {
   onInterrupt(stop: () => void): void;
 }
 
-const ofClusters = [
+const clusterOnlyOptions = [
   "bucket",
   "r",
   "w",
@@ -91,22 +91,22 @@ const ofClusters = [
   "resolve",
   "node",
 ];
-const ofDirectories = ["sync", "gte", "lt", "reverse"];
+const directoryOnlyOptions = ["sync", "gte", "lt", "reverse"];
 
 /** True if the target is a cluster. Throws USAGE if the options conflict with the target. */
 export function isForCluster({ db, endpoints, options }: Invocation): boolean {
   const hasDirectory = db !== undefined && db !== "";
   const hasNodes = endpoints !== undefined && endpoints !== "";
   if (hasDirectory && hasNodes) {
-    throw usage("--db and -e are mutually exclusive", "pass only one of them");
+    throw usageError("--db and -e are mutually exclusive", "pass only one of them");
   }
-  const foreign = hasNodes ? ofDirectories : hasDirectory ? ofClusters : [];
-  const misplaced = foreign.find((name) => options[name] !== undefined);
+  const unsupported = hasNodes ? directoryOnlyOptions : hasDirectory ? clusterOnlyOptions : [];
+  const misplaced = unsupported.find((name) => options[name] !== undefined);
   if (misplaced !== undefined) {
-    const why = hasNodes
+    const reason = hasNodes
       ? "requires --db; a cluster has no key order, and sets durability per node"
       : "requires a cluster (-e HOST:PORT)";
-    throw usage(`--${misplaced} ${why}`);
+    throw usageError(`--${misplaced} ${reason}`);
   }
   return hasNodes;
 }

@@ -3,9 +3,9 @@
 import type { Bucket, Client, ConnectOptions, Stored } from "../../src/client/api.ts";
 import type { Context } from "../../src/client/context.ts";
 import { decodePem, decodeSettings, secretLines } from "../../src/settings-text.ts";
-import { keyOf, keyOption, limitOf } from "./arguments.ts";
+import { parseKeyArgument, parseKeyOption, parseLimit } from "./arguments.ts";
 import type { Invocation } from "./command.ts";
-import { CommandError, exits, usage } from "./exit.ts";
+import { CommandError, exitCodes, usageError } from "./exit.ts";
 import { readSecret, readText } from "./files.ts";
 import type { Output } from "./output.ts";
 import { parseTimeout } from "./units.ts";
@@ -22,17 +22,17 @@ export async function withClient<T>(
   const { db, endpoints } = invocation;
   if (endpoints === undefined || endpoints === "") {
     const isMisplaced = db !== undefined && db !== "";
-    throw usage(
+    throw usageError(
       isMisplaced ? "this command requires a cluster, not --db" : "no cluster specified",
       "use -e HOST:PORT,… or set KVCTL_ENDPOINTS",
     );
   }
-  const credentials = await credentialsOf(invocation);
+  const credentials = await loadClientCredentials(invocation);
   const dc = invocation.options["dc"] ?? process.env["KVCTL_DC"];
   const { connect } = await import("../../src/client/client.ts");
   const client = await connect(endpoints, {
     routing,
-    timeoutMs: timeoutOf(invocation),
+    timeoutMs: timeoutOption(invocation),
     dc: typeof dc === "string" && dc !== "" ? dc : undefined,
     ...credentials,
   });
@@ -44,13 +44,13 @@ export async function withClient<T>(
 }
 
 /** Sends an admin request and trusts the shape of the reply. */
-export async function askNode<T>(
+export async function sendAdminRequest<T>(
   invocation: Invocation,
   client: Client,
   name: string,
   args: object = {},
 ): Promise<T> {
-  return (await client.admin(name, args, { timeoutMs: timeoutOf(invocation) })) as T;
+  return (await client.admin(name, args, { timeoutMs: timeoutOption(invocation) })) as T;
 }
 
 /** Connects, sends one admin request and prints the reply, as JSON or through `format`. */
@@ -61,10 +61,10 @@ export async function printAdminReply<T>(
   args?: object,
 ): Promise<number> {
   const reply = await withClient(invocation, (client) =>
-    askNode<T>(invocation, client, name, args),
+    sendAdminRequest<T>(invocation, client, name, args),
   );
   await invocation.output.result(reply, format(reply));
-  return exits.ok;
+  return exitCodes.ok;
 }
 
 /** Validates the key locally, because the server's error would describe its hex encoding. */
@@ -73,49 +73,53 @@ export async function keyArguments(invocation: Invocation): Promise<object> {
   const { bucket: name } = invocation.options;
   if (typeof name === "string") checkBucket(name);
   const bucket = typeof name === "string" ? name : "";
-  const { bytes } = keyFrom(bucket, keyOf(invocation));
+  const { bytes } = keyFrom(bucket, parseKeyArgument(invocation));
   return { key: Buffer.from(bytes).toString("hex"), bucket };
 }
 
 /** Prints nothing unless --json is set or stdout is a terminal. */
-export async function sayStored(output: Output, what: object, stored: Stored): Promise<void> {
+export async function printWriteResult(
+  output: Output,
+  fields: object,
+  stored: Stored,
+): Promise<void> {
   const { acks, context } = stored;
-  await output.result({ ...what, acks, context }, "");
+  await output.result({ ...fields, acks, context }, "");
   if (!output.json && output.isTerminal) output.note(`OK  acks=${acks}  context=${context}`);
 }
 
-export function scanOptionsOf(invocation: Invocation) {
+export function parseClusterScanOptions(invocation: Invocation) {
   const { options } = invocation;
-  const prefix = keyOption(options, "prefix");
-  return { prefix, limit: limitOf(options["limit"]), timeoutMs: timeoutOf(invocation) };
+  const prefix = parseKeyOption(options, "prefix");
+  return { prefix, limit: parseLimit(options["limit"]), timeoutMs: timeoutOption(invocation) };
 }
 
-export function bucketOf(client: Client, { options }: Invocation): Bucket {
+export function selectBucket(client: Client, { options }: Invocation): Bucket {
   const name = options["bucket"];
   return typeof name === "string" ? client.bucket(name) : client;
 }
 
-export function timeoutOf({ options }: Invocation): number | undefined {
+export function timeoutOption({ options }: Invocation): number | undefined {
   const text = options["timeout"];
   return typeof text === "string" ? parseTimeout(text) : undefined;
 }
 
-export function quorumOf({ options }: Invocation) {
+export function parseQuorumOptions({ options }: Invocation) {
   return {
-    r: replicasOf(options["r"], "--r"),
-    w: replicasOf(options["w"], "--w"),
+    r: parseQuorum(options["r"], "--r"),
+    w: parseQuorum(options["w"], "--w"),
     strict: options["strict"] === true,
   };
 }
 
-export async function contextOf({ options }: Invocation): Promise<Context | undefined> {
+export async function parseContextOption({ options }: Invocation): Promise<Context | undefined> {
   const { Context } = await import("../../src/client/context.ts");
   const text = options["context"];
   return typeof text === "string" ? Context.parse(text) : undefined;
 }
 
 /** The server checks the upper bound, because n is not known here. */
-function replicasOf(text: unknown, name: string): number | undefined {
+function parseQuorum(text: unknown, name: string): number | undefined {
   if (text === undefined) return undefined;
   const number = /^\d+$/.test(String(text)) ? Number(text) : 0;
   if (number > 0) return number;
@@ -130,30 +134,31 @@ function replicasOf(text: unknown, name: string): number | undefined {
  * files rather than secrets, because other local users can read process arguments.
  */
 
-export async function credentialsOf({
+export async function loadClientCredentials({
   options,
   endpoints,
   output,
 }: Invocation): Promise<Pick<ConnectOptions, "token" | "tls">> {
-  const file = textOf(options["tokenFile"]);
+  const file = nonEmptyString(options["tokenFile"]);
   const token = file === undefined ? process.env["KVCTL_TOKEN"] : await readToken(file);
   const [ca, cert, key] = ["Ca", "Cert", "Key"].map(
     (name) =>
-      textOf(options[`tls${name}`]) ?? textOf(process.env[`KVCTL_TLS_${name.toUpperCase()}`]),
+      nonEmptyString(options[`tls${name}`]) ??
+      nonEmptyString(process.env[`KVCTL_TLS_${name.toUpperCase()}`]),
   );
   if ((cert === undefined) !== (key === undefined)) {
-    throw usage(
+    throw usageError(
       cert === undefined ? "--tls-key needs --tls-cert" : "--tls-cert needs --tls-key",
       "kvctl cert create-client writes both",
     );
   }
-  const isAsked = options["tls"] === true || ca !== undefined || cert !== undefined;
-  if (textOf(token) !== undefined && !isAsked && !isHere(endpoints ?? "")) {
+  const usesTls = options["tls"] === true || ca !== undefined || cert !== undefined;
+  if (nonEmptyString(token) !== undefined && !usesTls && !areAllLoopback(endpoints ?? "")) {
     output.note("sending the token unencrypted to a remote host; use --tls or --tls-ca");
   }
   return {
-    token: textOf(token),
-    tls: isAsked
+    token: nonEmptyString(token),
+    tls: usesTls
       ? {
           ca: ca === undefined ? undefined : await readText(ca, decodePem),
           cert: cert === undefined ? undefined : await readText(cert, decodePem),
@@ -163,7 +168,7 @@ export async function credentialsOf({
   };
 }
 
-function isHere(endpoints: string): boolean {
+function areAllLoopback(endpoints: string): boolean {
   return endpoints
     .split(",")
     .every((one) => /^(localhost|127\.[\d.]+|\[::1\])(:|$)/.test(one.trim()));
@@ -179,6 +184,6 @@ async function readToken(path: string): Promise<string> {
   });
 }
 
-function textOf(given: unknown): string | undefined {
+function nonEmptyString(given: unknown): string | undefined {
   return typeof given === "string" && given !== "" ? given : undefined;
 }

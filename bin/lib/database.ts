@@ -6,7 +6,7 @@
 import type { Engine, EngineStats } from "../../native-free-engine/index.ts";
 import type { NodeDirectory } from "../../src/store/node-directory.ts";
 import type { Invocation } from "./command.ts";
-import { CommandError, usage } from "./exit.ts";
+import { CommandError, usageError } from "./exit.ts";
 
 /** Rejects a node's data directory, because a direct write would bypass versioning. */
 export function writeDirectory<T>(
@@ -40,16 +40,16 @@ export function readDirectory<T>(
 }
 
 /** `read` takes no lock and can run beside a writer. `create` creates a missing database. */
-type Mode = "read" | "write" | "create";
+type OpenMode = "read" | "write" | "create";
 
 /** `workers: false` skips loading the thread pool, which a single write does not need. */
 export async function withDatabase<T>(
   invocation: Invocation,
-  mode: Mode,
+  mode: OpenMode,
   use: (engine: Engine) => Promise<T>,
   { workers = true }: { readonly workers?: boolean } = {},
 ): Promise<T> {
-  const location = databaseOf(invocation);
+  const location = requireDatabasePath(invocation);
   // Imported lazily so that help, usage errors and cluster commands do not load the engine.
   const { openEngine } = await import("../../native-free-engine/index.ts");
   const engine = await openEngine(location, {
@@ -69,12 +69,12 @@ export async function withDatabase<T>(
   return result;
 }
 
-export function databaseOf({ db, endpoints }: Invocation): string {
+export function requireDatabasePath({ db, endpoints }: Invocation): string {
   if (db !== undefined && db !== "") return db;
   if (endpoints !== undefined && endpoints !== "") {
-    throw usage("this command requires a database directory, not a cluster", "use --db DIR");
+    throw usageError("this command requires a database directory, not a cluster", "use --db DIR");
   }
-  throw usage(
+  throw usageError(
     "no database specified",
     "use --db DIR (KVCTL_DB), or -e HOST:PORT (KVCTL_ENDPOINTS) for a cluster",
   );

@@ -8,17 +8,25 @@
 
 import type { BatchOperation } from "../../native-free-engine/index.ts";
 import { expiresAtMax } from "../../src/core/base/limits.ts";
-import { decode, describeKey, type Encoding, encode, quote, show, textOf } from "./bytes.ts";
+import {
+  decode,
+  describeKey,
+  type Encoding,
+  encode,
+  escapeBytes,
+  quote,
+  tryDecodeUtf8,
+} from "./bytes.ts";
 import { CommandError } from "./exit.ts";
 
-export type Format = "ndjson" | "tsv";
+export type LineFormat = "ndjson" | "tsv";
 
-export interface LineForm {
-  readonly format: Format;
+export interface LineOptions {
+  readonly format: LineFormat;
   readonly encoding: Encoding;
 }
 
-export interface Limits {
+export interface EntryLimits {
   /** Default 0. A cluster requires 1. */
   readonly keyBytesMin?: number;
   readonly keyBytesMax: number;
@@ -29,7 +37,7 @@ export interface Limits {
   readonly siblingBytesMax?: number;
 }
 
-export interface Problem {
+export interface LineProblem {
   readonly problem: string;
 }
 
@@ -49,26 +57,29 @@ export interface SettingsLine {
   readonly settings: object;
 }
 
-type Parse = (line: string) => EntryLine | SettingsLine | Problem | undefined;
+type LineParser = (line: string) => EntryLine | SettingsLine | LineProblem | undefined;
 
 /** The returned parser yields undefined for a blank line. */
-export function lineParser(form: LineForm, limits: Limits): Parse {
+export function lineParser(form: LineOptions, limits: EntryLimits): LineParser {
   const { encoding } = form;
-  const fields = form.format === "tsv" ? fieldsOfTsv : fieldsOfJson;
+  const fields = form.format === "tsv" ? parseTsvFields : parseJsonFields;
   // A UTF-16 code unit takes at most three bytes in UTF-8.
-  const shortKey = Math.floor(limits.keyBytesMax / 3);
-  const shortValue = Math.floor(limits.valueBytesMax / 3);
+  const safeKeyLength = Math.floor(limits.keyBytesMax / 3);
+  const safeValueLength = Math.floor(limits.valueBytesMax / 3);
   const keyMin = limits.keyBytesMin ?? 0;
   const read = (
     name: "key" | "value",
     text: string | undefined,
     base64: string | undefined,
-  ): string | Uint8Array | Problem => {
-    const bytes = bytesOf(name, text, base64, encoding);
+  ): string | Uint8Array | LineProblem => {
+    const bytes = decodeField(name, text, base64, encoding);
     if (isProblem(bytes)) return bytes;
-    return unfit(name, bytes, name === "key" ? limits.keyBytesMax : limits.valueBytesMax) ?? bytes;
+    return (
+      validateField(name, bytes, name === "key" ? limits.keyBytesMax : limits.valueBytesMax) ??
+      bytes
+    );
   };
-  const parse: Parse = (line) => {
+  const parse: LineParser = (line) => {
     const found = fields(line);
     if (found === undefined || "problem" in found || "settings" in found) return found;
     const key = read("key", found.key, found.keyBase64);
@@ -78,7 +89,7 @@ export function lineParser(form: LineForm, limits: Limits): Parse {
     const entry = "problem" in values ? values : withMetadata(values, found);
     return "problem" in entry ? { problem: `${entry.problem} (${describeKey(key)})` } : entry;
   };
-  const readValues = (key: string | Uint8Array, found: Fields): EntryLine | Problem => {
+  const readValues = (key: string | Uint8Array, found: Fields): EntryLine | LineProblem => {
     const value = read("value", found.value, found.valueBase64);
     if (isProblem(value)) return value;
     const others = found.siblings ?? [];
@@ -100,7 +111,7 @@ export function lineParser(form: LineForm, limits: Limits): Parse {
     if (plain === null) return parse(line);
     const key = plain[1]!;
     const value = plain[2]!;
-    const isShort = key.length <= shortKey && value.length <= shortValue;
+    const isShort = key.length <= safeKeyLength && value.length <= safeValueLength;
     return isShort && key.length >= keyMin ? { type: "put", key, value } : parse(line);
   };
 }
@@ -116,11 +127,11 @@ const plainLine = /^\{"key": ?"([^"\\\x00-\x1f]*)", ?"value": ?"([^"\\\x00-\x1f]
 export function formatEntry(
   key: Uint8Array,
   value: Uint8Array | undefined,
-  { format, encoding }: LineForm,
+  { format, encoding }: LineOptions,
 ): string {
   if (format === "tsv") return formatTsv(key, value, encoding);
-  const second = value === undefined ? "" : `,${member("value", value, encoding)}`;
-  return `{${member("key", key, encoding)}${second}}\n`;
+  const second = value === undefined ? "" : `,${formatJsonMember("value", value, encoding)}`;
+  return `{${formatJsonMember("key", key, encoding)}${second}}\n`;
 }
 
 export function entryObject(
@@ -146,7 +157,7 @@ interface Fields extends Value {
 }
 
 /** Validates the line's bucket and expiry times, and adds them to the entry. */
-function withMetadata(plain: EntryLine, fields: Fields): EntryLine | Problem {
+function withMetadata(plain: EntryLine, fields: Fields): EntryLine | LineProblem {
   const { bucket = "", expiresAt, versions } = fields;
   if (typeof bucket !== "string") return { problem: '"bucket" is not a string' };
   const entry = bucket === "" ? plain : { ...plain, bucket, isFromNode: versions !== undefined };
@@ -165,7 +176,7 @@ function isExpiry(time: unknown): time is number | null {
   return Number.isInteger(time) && time > 0 && time <= expiresAtMax;
 }
 
-function settingsOf(bucket: unknown, settings: unknown): SettingsLine | Problem {
+function parseSettingsLine(bucket: unknown, settings: unknown): SettingsLine | LineProblem {
   if (typeof bucket !== "string" || bucket === "")
     return { problem: '"settings" needs a "bucket" name' };
   const isObject = typeof settings === "object" && settings !== null && !Array.isArray(settings);
@@ -175,7 +186,7 @@ function settingsOf(bucket: unknown, settings: unknown): SettingsLine | Problem 
   return { problem: '"settings" must be an object with r, w, resolver and ttlMs' };
 }
 
-function fieldsOfTsv(line: string): Fields | Problem | undefined {
+function parseTsvFields(line: string): Fields | LineProblem | undefined {
   const text = line.endsWith("\r") ? line.slice(0, -1) : line;
   if (text === "") return undefined;
   const tab = text.indexOf("\t");
@@ -183,7 +194,7 @@ function fieldsOfTsv(line: string): Fields | Problem | undefined {
   return { key: text.slice(0, tab), value: text.slice(tab + 1) };
 }
 
-function fieldsOfJson(line: string): Fields | SettingsLine | Problem | undefined {
+function parseJsonFields(line: string): Fields | SettingsLine | LineProblem | undefined {
   let parsed: unknown;
   try {
     parsed = JSON.parse(line);
@@ -199,7 +210,7 @@ function fieldsOfJson(line: string): Fields | SettingsLine | Problem | undefined
   const { key, value, keyBase64, valueBase64, expiresAt, bucket, settings, versions } =
     parsed as Record<string, unknown>;
   if (settings !== undefined && key === undefined && keyBase64 === undefined) {
-    return settingsOf(bucket, settings);
+    return parseSettingsLine(bucket, settings);
   }
   for (const [name, field] of [
     ["key", key],
@@ -208,18 +219,19 @@ function fieldsOfJson(line: string): Fields | SettingsLine | Problem | undefined
   ] as const) {
     if (field !== undefined && typeof field !== "string") {
       // Quote the source text, because JSON.stringify could overflow the stack on deep nesting.
-      const found = sourceOfMember(line, name) ?? "";
+      const found = rawJsonMember(line, name) ?? "";
       return { problem: `"${name}" must be a string, got ${quote(found)}` };
     }
   }
   const fields = { key, keyBase64, valueBase64, expiresAt, bucket, versions } as Fields;
-  if (value === undefined && valueBase64 === undefined) return { ...fields, ...listedIn(parsed) };
+  if (value === undefined && valueBase64 === undefined)
+    return { ...fields, ...parseValueList(parsed) };
   if (value === undefined || typeof value === "string") return { ...fields, value };
-  return { ...fields, value: sourceOfMember(line, "value") };
+  return { ...fields, value: rawJsonMember(line, "value") };
 }
 
 /** Splits "values" or "valuesBase64" into the first value and its siblings. */
-function listedIn(parsed: object): Value & Pick<Fields, "siblings"> {
+function parseValueList(parsed: object): Value & Pick<Fields, "siblings"> {
   const { values, valuesBase64 } = parsed as Record<string, unknown>;
   const list = values ?? valuesBase64;
   if (!Array.isArray(list) || !list.every((each) => typeof each === "string")) return {};
@@ -229,12 +241,12 @@ function listedIn(parsed: object): Value & Pick<Fields, "siblings"> {
 }
 
 /** Decodes hex or base64 to bytes. Plain text stays a string. */
-function bytesOf(
+function decodeField(
   name: "key" | "value",
   text: string | undefined,
   base64: string | undefined,
   encoding: Encoding,
-): string | Uint8Array | Problem {
+): string | Uint8Array | LineProblem {
   if (base64 !== undefined) {
     if (text !== undefined) return { problem: `use "${name}" or "${name}Base64", not both` };
     return decode(base64, "base64") ?? { problem: `"${name}Base64" is not base64` };
@@ -244,11 +256,15 @@ function bytesOf(
   return decode(text, encoding) ?? { problem: `${name} is not ${encoding}: ${quote(text)}` };
 }
 
-function isProblem(value: string | Uint8Array | Problem): value is Problem {
+function isProblem(value: string | Uint8Array | LineProblem): value is LineProblem {
   return typeof value === "object" && "problem" in value;
 }
 
-function unfit(name: string, value: string | Uint8Array, max: number): Problem | undefined {
+function validateField(
+  name: string,
+  value: string | Uint8Array,
+  max: number,
+): LineProblem | undefined {
   const bytes = typeof value === "string" ? Buffer.byteLength(value, "utf8") : value.length;
   if (bytes > max) return { problem: `${name} is ${bytes} bytes, limit ${max}` };
   if (typeof value !== "string" || !/[\ud800-\udfff]/.test(value)) return undefined;
@@ -266,18 +282,18 @@ function formatTsv(key: Uint8Array, value: Uint8Array | undefined, encoding: Enc
 /** TSV has no escapes, so this rejects data that would not round-trip. */
 function field(name: "key" | "value", bytes: Uint8Array, encoding: Encoding): string {
   if (encoding !== "text") return encode(bytes, encoding);
-  const text = textOf(bytes);
-  const spoils = name === "key" ? /[\t\n]|^\ufeff/ : /\n|\r$/;
-  if (text !== undefined && !spoils.test(text)) return text;
-  const shown = show(bytes.subarray(0, 64));
+  const text = tryDecodeUtf8(bytes);
+  const forbidden = name === "key" ? /[\t\n]|^\ufeff/ : /\n|\r$/;
+  if (text !== undefined && !forbidden.test(text)) return text;
+  const shown = escapeBytes(bytes.subarray(0, 64));
   throw new CommandError("NOT_TEXT", `the ${name} "${shown}" cannot be represented in TSV`, {
     hint: "use --format ndjson, --hex or --base64",
   });
 }
 
-function member(name: "key" | "value", bytes: Uint8Array, encoding: Encoding): string {
+function formatJsonMember(name: "key" | "value", bytes: Uint8Array, encoding: Encoding): string {
   if (encoding !== "text") return `"${name}":"${encode(bytes, encoding)}"`;
-  const text = textOf(bytes);
+  const text = tryDecodeUtf8(bytes);
   if (text !== undefined) return `"${name}":${JSON.stringify(text)}`;
   return `"${name}Base64":"${encode(bytes, "base64")}"`;
 }
@@ -291,10 +307,10 @@ export function entryLine(
   const form = { format: "ndjson", encoding } as const;
   if (values === undefined || values.length === 1) return formatEntry(key, values?.[0], form);
   const head = formatEntry(key, undefined, form).replace(/\}\n$/, "");
-  const inText = encoding === "text" && values.every((value) => textOf(value) !== undefined);
+  const inText = encoding === "text" && values.every((value) => tryDecodeUtf8(value) !== undefined);
   const name = inText || encoding !== "text" ? "values" : "valuesBase64";
   const list = values.map((value) =>
-    inText ? textOf(value) : encode(value, encoding === "text" ? "base64" : encoding),
+    inText ? tryDecodeUtf8(value) : encode(value, encoding === "text" ? "base64" : encoding),
   );
   return `${head},${JSON.stringify(name)}:${JSON.stringify(list)}}\n`;
 }
@@ -303,24 +319,24 @@ export function entryLine(
  * Returns the source text of the last top-level member called `name`. `line` must be a valid JSON
  * object. Reserializing would lose precision: 12345678901234567890 becomes 12345678901234567000.
  */
-export function sourceOfMember(line: string, name: string): string | undefined {
+export function rawJsonMember(line: string, name: string): string | undefined {
   let found: string | undefined;
   let at = line.indexOf("{") + 1;
   for (;;) {
-    at = skipBlanks(line, at);
+    at = skipWhitespace(line, at);
     if (line[at] !== '"') return found;
     const afterName = endOfString(line, at);
     const isWanted = JSON.parse(line.slice(at, afterName)) === name;
-    const start = skipBlanks(line, skipBlanks(line, afterName) + 1);
+    const start = skipWhitespace(line, skipWhitespace(line, afterName) + 1);
     const end = endOfValue(line, start);
     if (isWanted) found = line.slice(start, end);
-    at = skipBlanks(line, end);
+    at = skipWhitespace(line, end);
     if (line[at] !== ",") return found;
     at += 1;
   }
 }
 
-function skipBlanks(line: string, at: number): number {
+function skipWhitespace(line: string, at: number): number {
   let next = at;
   while (next < line.length && " \t\r\n".includes(line[next]!)) next += 1;
   return next;

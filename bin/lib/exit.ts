@@ -5,7 +5,7 @@
 
 import { advice } from "./advice.ts";
 
-export const exits = {
+export const exitCodes = {
   ok: 0,
   /** A bug, corruption or an operating system error. */
   failure: 1,
@@ -51,7 +51,7 @@ export class CommandError extends Error {
   constructor(code: string, message: string, options: CommandErrorOptions = {}) {
     super(message, "cause" in options ? { cause: options.cause } : undefined);
     this.code = code;
-    this.exit = options.exit ?? (isCommandCode(code) ? commandCodes[code].exit : exits.usage);
+    this.exit = options.exit ?? (isCommandCode(code) ? commandCodes[code].exit : exitCodes.usage);
     this.hint = options.hint ?? advice[code];
   }
 }
@@ -60,11 +60,11 @@ function isCommandCode(code: string): code is keyof typeof commandCodes {
   return Object.hasOwn(commandCodes, code);
 }
 
-export function usage(message: string, hint?: string): CommandError {
+export function usageError(message: string, hint?: string): CommandError {
   return new CommandError("USAGE", message, hint === undefined ? {} : { hint });
 }
 
-export interface Failure {
+export interface CommandFailure {
   readonly exit: number;
   readonly code: string;
   readonly message: string;
@@ -79,7 +79,7 @@ export interface Failure {
 export function describeFailure(
   error: unknown,
   exitByCode: Readonly<Record<string, { readonly exit: number }>>,
-): Failure {
+): CommandFailure {
   if (error instanceof CommandError) {
     const { exit, code, message, hint } = error;
     return { exit, code, message, hint, applied: undefined, file: undefined, offset: undefined };
@@ -89,7 +89,7 @@ export function describeFailure(
   const place = thrown?.["place"] as { file?: string; offset?: number } | undefined;
   const applied = thrown?.["applied"];
   return {
-    exit: exitByCode[code]?.exit ?? exits.failure,
+    exit: exitByCode[code]?.exit ?? exitCodes.failure,
     code,
     message: thrown?.message ?? String(error),
     hint: typeof thrown?.["hint"] === "string" ? thrown["hint"] : advice[code],

@@ -1,11 +1,11 @@
 /** Formats the lines of an export from any source, and reports what TSV cannot represent. */
 
 import type { BucketRecord } from "../../src/index.ts";
-import { formatOf } from "./arguments.ts";
-import { type Encoding, encodingOf, show } from "./bytes.ts";
+import { parseFormat } from "./arguments.ts";
+import { type Encoding, escapeBytes, parseEncoding } from "./bytes.ts";
 import type { Invocation } from "./command.ts";
-import { entryLine, formatEntry, type LineForm } from "./entry-lines.ts";
-import { CommandError, exits, usage } from "./exit.ts";
+import { entryLine, formatEntry, type LineOptions } from "./entry-lines.ts";
+import { CommandError, exitCodes, usageError } from "./exit.ts";
 import { type Output, warn } from "./output.ts";
 import { plural } from "./units.ts";
 
@@ -24,18 +24,20 @@ interface Entry {
 
 export class ExportFormatter {
   readonly isTsv: boolean;
-  readonly #form: LineForm;
+  readonly #form: LineOptions;
   readonly #output: Output;
   #lostExpiries = 0;
   #lostBucketNames = 0;
 
   constructor({ options, output }: Invocation) {
-    this.#form = { format: formatOf(options), encoding: encodingOf(options) };
+    this.#form = { format: parseFormat(options), encoding: parseEncoding(options) };
     this.#output = output;
     this.isTsv = this.#form.format === "tsv";
     if (options["allBuckets"] !== true) return;
-    if (this.isTsv) throw usage("TSV cannot hold bucket names or settings", "use --format ndjson");
-    if (options["bucket"] !== undefined) throw usage("use --all-buckets or --bucket, not both");
+    if (this.isTsv)
+      throw usageError("TSV cannot hold bucket names or settings", "use --format ndjson");
+    if (options["bucket"] !== undefined)
+      throw usageError("use --all-buckets or --bucket, not both");
   }
 
   line(entry: Entry): string {
@@ -43,10 +45,14 @@ export class ExportFormatter {
     const { key, siblings, bucket = "", hasBucketTtl } = entry;
     const [only] = siblings;
     if (only === undefined || siblings.length > 1) {
-      throw new CommandError("CONFLICT", `${show(key)} has siblings, which TSV cannot hold`, {
-        exit: exits.conflict,
-        hint: "use --format ndjson",
-      });
+      throw new CommandError(
+        "CONFLICT",
+        `${escapeBytes(key)} has siblings, which TSV cannot hold`,
+        {
+          exit: exitCodes.conflict,
+          hint: "use --format ndjson",
+        },
+      );
     }
     if (only.expiresAt !== undefined || hasBucketTtl) this.#lostExpiries += 1;
     if (bucket !== "") this.#lostBucketNames += 1;

@@ -23,13 +23,13 @@ export async function openInput(path: string): Promise<Input> {
   if (path === "-") {
     const { stdin } = process;
     return {
-      chunks: named("standard input", stdin),
+      chunks: wrapReadErrors("standard input", stdin),
       bytes: undefined,
       stop: () => stdin.destroy(),
     };
   }
   const file = await open(path).catch((error: unknown) => {
-    throw unreadable(path, error);
+    throw readError(path, error);
   });
   const stat = await file.stat();
   if (stat.isDirectory()) {
@@ -38,7 +38,7 @@ export async function openInput(path: string): Promise<Input> {
   }
   const stream = file.createReadStream({ highWaterMark: chunkBytes });
   return {
-    chunks: named(path, stream),
+    chunks: wrapReadErrors(path, stream),
     bytes: stat.isFile() ? stat.size : undefined,
     stop: () => stream.destroy(),
   };
@@ -76,14 +76,14 @@ export async function readText(
   try {
     return decode(await readFile(path));
   } catch (cause) {
-    throw unreadable(String(path), cause);
+    throw readError(String(path), cause);
   }
 }
 
 /** Reads a secret. Only the owner may write the file, and only the owner and group may read it. */
 export async function readSecret(path: string, decode: Decoder): Promise<string> {
   const file = await open(path).catch((error: unknown) => {
-    throw unreadable(path, error);
+    throw readError(path, error);
   });
   try {
     const { mode, size } = await file.stat();
@@ -94,7 +94,7 @@ export async function readSecret(path: string, decode: Decoder): Promise<string>
     }
     return decode(await file.readFile());
   } catch (error) {
-    throw error instanceof CommandError ? error : unreadable(path, error);
+    throw error instanceof CommandError ? error : readError(path, error);
   } finally {
     await file.close();
   }
@@ -110,7 +110,7 @@ export async function makePrivateDirectory(path: string): Promise<void> {
   try {
     makeDirectory(path, 0o700);
   } catch (cause) {
-    throw unwritable(path, cause);
+    throw writeError(path, cause);
   }
 }
 
@@ -123,25 +123,25 @@ export async function writeNewFile(
   try {
     await writeFile(path, content, { mode, flag: "wx" });
   } catch (cause) {
-    throw unwritable(path, cause);
+    throw writeError(path, cause);
   }
 }
 
 /** Replaces the file atomically. */
 export async function writeSecret(path: string, content: string): Promise<void> {
-  const beside = `${path}.${process.pid}.new`;
-  await writeNewFile(beside, content, { mode: 0o600 });
+  const tempPath = `${path}.${process.pid}.new`;
+  await writeNewFile(tempPath, content, { mode: 0o600 });
   try {
     // A node that reads the file through its group would otherwise miss a token revocation.
     const old = statSync(path, { throwIfNoEntry: false });
     if (old !== undefined && (old.mode & 0o040) !== 0) {
-      await chown(beside, -1, old.gid);
-      await chmod(beside, 0o640);
+      await chown(tempPath, -1, old.gid);
+      await chmod(tempPath, 0o640);
     }
-    await rename(beside, path);
+    await rename(tempPath, path);
   } catch (cause) {
-    await removeFile(beside);
-    throw unwritable(path, cause);
+    await removeFile(tempPath);
+    throw writeError(path, cause);
   }
 }
 
@@ -149,29 +149,36 @@ export function removeFile(path: string): Promise<void> {
   return rm(path, { force: true });
 }
 
-export function makeScratch(): { readonly path: string; remove(): void } {
+export function makeTempDirectory(): { readonly path: string; remove(): void } {
   const path = mkdtempSync(join(tmpdir(), "everwrite-"));
   return { path, remove: () => rmSync(path, { recursive: true, force: true, maxRetries: 3 }) };
 }
 
 /** Adds the file name to read errors. */
-async function* named(name: string, chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+async function* wrapReadErrors(
+  name: string,
+  chunks: AsyncIterable<Uint8Array>,
+): AsyncIterable<Uint8Array> {
   try {
     yield* chunks;
   } catch (error) {
-    throw unreadable(name, error);
+    throw readError(name, error);
   }
 }
 
-function unreadable(name: string, cause: unknown): CommandError {
-  const said = cause instanceof Error ? cause.message : String(cause);
-  return new CommandError("FILE", `cannot read ${name}: ${said}`, { cause });
+function readError(name: string, cause: unknown): CommandError {
+  const reason = cause instanceof Error ? cause.message : String(cause);
+  return new CommandError("FILE", `cannot read ${name}: ${reason}`, { cause });
 }
 
-function unwritable(name: string, cause: unknown): CommandError {
-  const isThere = (cause as NodeJS.ErrnoException).code === "EEXIST";
-  const said = cause instanceof Error ? cause.message : String(cause);
-  return new CommandError(isThere ? "FILE_EXISTS" : "FILE", `cannot write ${name}: ${said}`, {
-    cause,
-  });
+function writeError(name: string, cause: unknown): CommandError {
+  const alreadyExists = (cause as NodeJS.ErrnoException).code === "EEXIST";
+  const reason = cause instanceof Error ? cause.message : String(cause);
+  return new CommandError(
+    alreadyExists ? "FILE_EXISTS" : "FILE",
+    `cannot write ${name}: ${reason}`,
+    {
+      cause,
+    },
+  );
 }

@@ -8,12 +8,12 @@ import { isUtf8 } from "node:buffer";
 import { CommandError } from "./exit.ts";
 
 /** A line without its line feed, or the reason it could not be read. */
-export type Line = string | { readonly problem: string };
+export type InputLine = string | { readonly problem: string };
 
-export async function* linesOf(
+export async function* readLineBatches(
   chunks: AsyncIterable<Uint8Array>,
   lineBytesMax: number,
-): AsyncGenerator<Line[]> {
+): AsyncGenerator<InputLine[]> {
   const pending = new PendingLine(lineBytesMax);
   let isFirst = true;
   for await (const chunk of chunks) {
@@ -25,15 +25,15 @@ export async function* linesOf(
     // The first line feed of this chunk completes the pending line.
     const first = pending.isEmpty ? 0 : chunk.indexOf(lineFeed) + 1;
     const lines = first === 0 ? [] : [pending.finish(chunk.subarray(0, first - 1))];
-    if (last >= first) append(lines, chunk.subarray(first, last));
+    if (last >= first) appendLines(lines, chunk.subarray(first, last));
     pending.add(chunk.subarray(last + 1));
-    if (isFirst) lines[0] = withoutMark(lines[0]!);
+    if (isFirst) lines[0] = stripBom(lines[0]!);
     isFirst = false;
     yield lines;
   }
   if (pending.isEmpty) return;
   const line = pending.finish(new Uint8Array(0));
-  yield [isFirst ? onlyLine(line) : line];
+  yield [isFirst ? checkSingleLine(line) : line];
 }
 
 const lineFeed = 10;
@@ -59,7 +59,7 @@ class PendingLine {
     else if (part.length > 0) this.#parts.push(part);
   }
 
-  finish(end: Uint8Array): Line {
+  finish(end: Uint8Array): InputLine {
     this.add(end);
     const bytes = this.#bytes;
     const line =
@@ -73,7 +73,7 @@ class PendingLine {
 }
 
 /** Appends the complete lines of one chunk. Chunks are smaller than the line length limit. */
-function append(lines: Line[], bytes: Uint8Array): void {
+function appendLines(lines: InputLine[], bytes: Uint8Array): void {
   const block = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   if (isUtf8(block)) {
     for (const line of block.toString("utf8").split("\n")) lines.push(line);
@@ -87,19 +87,19 @@ function append(lines: Line[], bytes: Uint8Array): void {
   }
 }
 
-function decodeLine(line: Buffer): Line {
+function decodeLine(line: Buffer): InputLine {
   return isUtf8(line) ? line.toString("utf8") : { problem: "line is not valid UTF-8" };
 }
 
 /** Handles input without any line feed, which may be a file with CR line endings. */
-function onlyLine(line: Line): Line {
+function checkSingleLine(line: InputLine): InputLine {
   if (typeof line === "string" && /\r[^\r]/.test(line)) {
     return { problem: "carriage return line endings are not supported; use LF or CRLF" };
   }
-  return withoutMark(line);
+  return stripBom(line);
 }
 
-function withoutMark(line: Line): Line {
+function stripBom(line: InputLine): InputLine {
   return typeof line === "string" && line.startsWith("\ufeff") ? line.slice(1) : line;
 }
 
@@ -108,7 +108,9 @@ function withoutMark(line: Line): Line {
  * Other input is assumed to be UTF-8.
  */
 
-export async function* inUtf8(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+export async function* transcodeToUtf8(
+  chunks: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array> {
   let toUtf8: ((chunk?: Uint8Array) => Uint8Array) | undefined;
   let isFirst = true;
   for await (const chunk of chunks) {
@@ -127,9 +129,9 @@ function converterFor(start: Uint8Array): ((chunk?: Uint8Array) => Uint8Array) |
       hint: "gunzip -c FILE | kvctl … import -",
     });
   }
-  const isLittle = first === 0xff && second === 0xfe;
-  if (!isLittle && !(first === 0xfe && second === 0xff)) return undefined;
-  const decoder = new TextDecoder(isLittle ? "utf-16le" : "utf-16be", { fatal: true });
+  const isLittleEndian = first === 0xff && second === 0xfe;
+  if (!isLittleEndian && !(first === 0xfe && second === 0xff)) return undefined;
+  const decoder = new TextDecoder(isLittleEndian ? "utf-16le" : "utf-16be", { fatal: true });
   return (chunk) => {
     try {
       return Buffer.from(decoder.decode(chunk, { stream: chunk !== undefined }), "utf8");

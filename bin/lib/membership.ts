@@ -3,82 +3,98 @@
 import { createInterface } from "node:readline";
 import type { Plan } from "../../src/index.ts";
 import type { Invocation } from "./command.ts";
-import { askNode, withClient } from "./connection.ts";
-import { exits } from "./exit.ts";
-import { table } from "./table.ts";
+import { sendAdminRequest, withClient } from "./connection.ts";
+import { exitCodes } from "./exit.ts";
+import { formatTable } from "./table.ts";
 import { plural, size } from "./units.ts";
 
-export interface Changed {
+export interface MembershipChangeReply {
   readonly epoch: number;
   readonly generation: number;
   readonly moves: number;
   readonly staged: number;
 }
 
-export function changeOf(invocation: Invocation, kind: string, more: object = {}): Promise<number> {
+export function runNodeChange(
+  invocation: Invocation,
+  kind: string,
+  extraArgs: object = {},
+): Promise<number> {
   const { options, args } = invocation;
   const [node] = args;
   const stage = options["stage"] === true;
-  return change(invocation, {
+  return runMembershipChange(invocation, {
     question: stage ? "stage this change?" : "apply this change?",
-    planned: { changes: [{ kind, node, ...more }] },
+    planArgs: { changes: [{ kind, node, ...extraArgs }] },
     name: kind,
-    args: () => ({ node, stage, ...more }),
-    done: (changed, copies) => (stage ? stagedText(changed) : movingText("done", changed, copies)),
+    args: () => ({ node, stage, ...extraArgs }),
+    formatResult: (changed, copies) =>
+      stage ? stagedText(changed) : appliedChangeText("done", changed, copies),
   });
 }
 
-interface Wanted {
+interface ChangeCommand {
   readonly question: string;
   /** Arguments of the `plan` request for the preview, or undefined to skip the preview. */
-  readonly planned: object | undefined;
+  readonly planArgs: object | undefined;
   readonly name: string;
-  args(shown: Plan | undefined): object;
+  args(preview: Plan | undefined): object;
   /** `copies` is the number of replica transfers in the previewed plan. */
-  done(changed: Changed, copies: number): string;
+  formatResult(changed: MembershipChangeReply, copies: number): string;
 }
 
-export async function change(invocation: Invocation, wanted: Wanted): Promise<number> {
+export async function runMembershipChange(
+  invocation: Invocation,
+  command: ChangeCommand,
+): Promise<number> {
   const { output } = invocation;
-  const { planned, name } = wanted;
+  const { planArgs, name } = command;
   return withClient(invocation, async (client) => {
-    const shown = planned && (await askNode<Plan>(invocation, client, "plan", planned));
+    const preview =
+      planArgs && (await sendAdminRequest<Plan>(invocation, client, "plan", planArgs));
     // An empty plan needs no preview or prompt; the server replies with NOTHING_STAGED.
-    const isEmpty = shown?.changes.length === 0;
-    if (shown !== undefined && !isEmpty && !output.json) output.note(planText(shown).trimEnd());
-    const answer = isEmpty ? "yes" : await answerTo(invocation, wanted.question);
-    if (answer === "interrupted") return exits.interrupted;
+    const isEmpty = preview?.changes.length === 0;
+    if (preview !== undefined && !isEmpty && !output.json) output.note(planText(preview).trimEnd());
+    const answer = isEmpty ? "yes" : await confirmIfInteractive(invocation, command.question);
+    if (answer === "interrupted") return exitCodes.interrupted;
     if (answer === "no") {
       output.note("nothing was changed");
-      return exits.ok;
+      return exitCodes.ok;
     }
-    const args = wanted.args(shown);
-    const changed = await askNode<Changed>(invocation, client, name, args);
-    await output.result(changed, wanted.done(changed, shown?.copies ?? 0));
-    return exits.ok;
+    const args = command.args(preview);
+    const changed = await sendAdminRequest<MembershipChangeReply>(invocation, client, name, args);
+    await output.result(changed, command.formatResult(changed, preview?.copies ?? 0));
+    return exitCodes.ok;
   });
 }
 
 /** Prompts only if stdin is a terminal and neither --yes nor --json is set. */
-async function answerTo({ options, output }: Invocation, question: string): Promise<Answer> {
+async function confirmIfInteractive(
+  { options, output }: Invocation,
+  question: string,
+): Promise<Confirmation> {
   const { stdin, stderr } = process;
   if (options["yes"] === true || output.json || stdin.isTTY !== true) return "yes";
-  return ask(question, { input: stdin, output: stderr });
+  return promptYesNo(question, { input: stdin, output: stderr });
 }
 
 /**
  * Reports the plan's transfer count rather than the reply's `moves`. A removed owner is replaced
  * immediately, so its successor rebuilds without a pending move.
  */
-export function movingText(done: string, { epoch }: Changed, copies: number): string {
-  if (copies === 0) return `${done} in epoch ${epoch}; no data moves\n`;
+export function appliedChangeText(
+  verb: string,
+  { epoch }: MembershipChangeReply,
+  copies: number,
+): string {
+  if (copies === 0) return `${verb} in epoch ${epoch}; no data moves\n`;
   const count = plural(copies, "copy", "copies");
-  return `${done} in epoch ${epoch}; transferring ${count}, see kvctl transfers\n`;
+  return `${verb} in epoch ${epoch}; transferring ${count}, see kvctl transfers\n`;
 }
 
-function stagedText({ staged }: Changed): string {
-  const beside = staged < 2 ? "" : ` with ${plural(staged - 1, "other change")}`;
-  return `staged${beside}; review with kvctl plan, then run kvctl commit\n`;
+function stagedText({ staged }: MembershipChangeReply): string {
+  const others = staged < 2 ? "" : ` with ${plural(staged - 1, "other change")}`;
+  return `staged${others}; review with kvctl plan, then run kvctl commit\n`;
 }
 
 /** Formats a plan: the changes, the required transfers and the resulting ownership. */
@@ -86,23 +102,25 @@ function stagedText({ staged }: Changed): string {
 export function planText(plan: Plan): string {
   const { id, epoch, changes, moves, copies, copiesMin, bytes, balance, warnings } = plan;
   const addresses = new Map(balance.map(({ node, address }) => [node, address]));
-  const named = (node: number): string =>
+  const nodeText = (node: number): string =>
     `node ${node} (${addresses.get(node) ?? "address unknown"})`;
-  const lines = changes.map((change) => {
-    if (change.kind === "weight") return `  ${named(change.node)} gets weight ${change.weight}`;
-    if (change.kind === "leave") return `  ${named(change.node)} leaves`;
-    if (change.kind === "remove") return `  ${named(change.node)} is removed`;
-    const { node, replaces } = change;
+  const lines = changes.map((item) => {
+    if (item.kind === "weight") return `  ${nodeText(item.node)} gets weight ${item.weight}`;
+    if (item.kind === "leave") return `  ${nodeText(item.node)} leaves`;
+    if (item.kind === "remove") return `  ${nodeText(item.node)} is removed`;
+    const { node, replaces } = item;
     const how = replaces === undefined ? "joins" : `replaces node ${replaces}`;
-    return `  ${named(node)} ${how}`;
+    return `  ${nodeText(node)} ${how}`;
   });
-  const about = bytes === null ? "" : `, about ${size(bytes)}`;
-  const coming = moves.filter(({ from, to }) => to.some((node) => !from.includes(node))).length;
+  const sizeText = bytes === null ? "" : `, about ${size(bytes)}`;
+  const movingPartitions = moves.filter(({ from, to }) =>
+    to.some((node) => !from.includes(node)),
+  ).length;
   const moved =
     copies === 0
       ? "no data moves"
-      : `${plural(copies, "replica")} of ${plural(coming, "partition")} to transfer` +
-        ` (lower bound ${copiesMin})${about}`;
+      : `${plural(copies, "replica")} of ${plural(movingPartitions, "partition")} to transfer` +
+        ` (lower bound ${copiesMin})${sizeText}`;
   const rows = balance.map(({ node, address, dc, weight, state, before, after }) => [
     String(node),
     address,
@@ -113,12 +131,12 @@ export function planText(plan: Plan): string {
     String(after),
     signed(after - before),
   ]);
-  const heads = ["id", "address", "dc", "weight", "state", "owns", "will own", "change"];
+  const headers = ["id", "address", "dc", "weight", "state", "owns", "will own", "change"];
   return [
     `plan ${id} at epoch ${epoch}\n`,
     ...lines.map((line) => `${line}\n`),
     `${moved}\n`,
-    table(heads, rows),
+    formatTable(headers, rows),
     ...warnings.map((warning) => `! ${warning}\n`),
   ].join("");
 }
@@ -128,7 +146,7 @@ function signed(value: number): string {
   return value > 0 ? `+${value}` : String(value);
 }
 
-type Answer = "yes" | "no" | "interrupted";
+type Confirmation = "yes" | "no" | "interrupted";
 
 interface Terminal {
   readonly input: NodeJS.ReadableStream;
@@ -136,10 +154,10 @@ interface Terminal {
 }
 
 /** Accepts "y" or "yes"; any other input means no. */
-export function ask(question: string, { input, output }: Terminal): Promise<Answer> {
+export function promptYesNo(question: string, { input, output }: Terminal): Promise<Confirmation> {
   const terminal = createInterface({ input, output });
   return new Promise((resolve) => {
-    let answer: Answer | undefined;
+    let answer: Confirmation | undefined;
     terminal.once("SIGINT", () => {
       answer = "interrupted";
       terminal.close();

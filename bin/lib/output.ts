@@ -3,7 +3,7 @@
  * error: `isClosed` becomes true and further data is discarded.
  */
 
-import type { Failure } from "./exit.ts";
+import type { CommandFailure } from "./exit.ts";
 
 export interface Output {
   readonly json: boolean;
@@ -24,7 +24,7 @@ export interface Output {
   redraw(text: string): void;
   /** Replaces the lines of the previous call, if `canRedraw`. An empty list clears them. */
   draw(lines: readonly string[]): void;
-  fail(failure: Failure): void;
+  fail(failure: CommandFailure): void;
   /** Sends further data, notes and failures to the sink of each stream's descriptor. */
   redirect(sinkOf: (descriptor: number) => Sink): void;
 }
@@ -64,7 +64,7 @@ export function createOutput({ json, streams }: OutputOptions): Output {
     if (dataSink !== undefined) return Promise.resolve(dataSink.write(data));
     if (state.failure !== undefined) return Promise.reject(state.failure);
     if (state.isClosed || stdout.write(data)) return Promise.resolve();
-    return drained(stdout, state);
+    return waitForDrain(stdout, state);
   };
   const canRedraw = stderr.isTTY === true && process.env["TERM"] !== "dumb";
   return {
@@ -89,7 +89,7 @@ export function createOutput({ json, streams }: OutputOptions): Output {
       const up = state.drawn === 0 ? "" : `\u001b[${state.drawn}A`;
       state.drawn = lines.length;
       // Truncate lines, because wrapping would break the row count used to move the cursor up.
-      const cut = lines.map((line) => `${cutTo((stderr.columns ?? 80) - 1, line)}\n`);
+      const cut = lines.map((line) => `${truncateLine((stderr.columns ?? 80) - 1, line)}\n`);
       stderr.write(`${up}\u001b[J${cut.join("")}`);
     },
     redirect: (sinkOf) => {
@@ -97,9 +97,9 @@ export function createOutput({ json, streams }: OutputOptions): Output {
       if (stderr.fd !== undefined) messages = sinkOf(stderr.fd);
     },
     fail: (failure) => {
-      const { exit: _, ...said } = failure;
-      if (json) messages.write(`${JSON.stringify({ error: said })}\n`);
-      else messages.write(`${inWords(failure)}\n`);
+      const { exit: _, ...fields } = failure;
+      if (json) messages.write(`${JSON.stringify({ error: fields })}\n`);
+      else messages.write(`${failureText(failure)}\n`);
     },
   };
 }
@@ -113,7 +113,7 @@ export function warn(
 }
 
 /** Truncates a line to `columns` characters, not counting ANSI colour codes. */
-function cutTo(columns: number, line: string): string {
+function truncateLine(columns: number, line: string): string {
   let left = columns;
   // biome-ignore lint/suspicious/noControlCharactersInRegex: ANSI codes start with ESC.
   return line.replace(/\u001b\[\d+m|./gsu, (part) => {
@@ -124,7 +124,10 @@ function cutTo(columns: number, line: string): string {
 }
 
 /** Waits until stdout drains, fails or closes. */
-function drained(stdout: Stream, state: { readonly failure: Error | undefined }): Promise<void> {
+function waitForDrain(
+  stdout: Stream,
+  state: { readonly failure: Error | undefined },
+): Promise<void> {
   return new Promise((resolve, reject) => {
     const done = (): void => {
       stdout.off("drain", done).off("error", done).off("close", done);
@@ -135,7 +138,7 @@ function drained(stdout: Stream, state: { readonly failure: Error | undefined })
   });
 }
 
-function inWords({ message, code, hint, applied }: Failure): string {
+function failureText({ message, code, hint, applied }: CommandFailure): string {
   const lines = [`kvctl: ${message} (${code})`];
   if (applied === "maybe") lines.push("The write may have been applied; read before retrying.");
   if (hint !== undefined) lines.push(`hint: ${hint}`);

@@ -7,24 +7,24 @@ import type { Output } from "./output.ts";
 
 export interface Progress {
   /** Calls `render` only when an update is due. */
-  update(say: () => string): void;
+  update(render: () => string): void;
   /** Clears the progress line. */
   finish(): void;
 }
 
-const redrawMs = 100;
-const lineMs = 10_000;
+const redrawIntervalMs = 100;
+const logIntervalMs = 10_000;
 
 export function createProgress(output: Output): Progress {
-  const pause = output.canRedraw ? redrawMs : lineMs;
+  const intervalMs = output.canRedraw ? redrawIntervalMs : logIntervalMs;
   let last = performance.now();
   return {
-    update(say) {
+    update(render) {
       const now = performance.now();
-      if (now - last < pause) return;
+      if (now - last < intervalMs) return;
       last = now;
-      if (output.canRedraw) output.redraw(say());
-      else output.note(say());
+      if (output.canRedraw) output.redraw(render());
+      else output.note(render());
     },
     finish() {
       output.redraw("");
@@ -32,7 +32,7 @@ export function createProgress(output: Output): Progress {
   };
 }
 
-export function bar(share: number, width: number): string {
-  const full = Math.round(Math.min(Math.max(share, 0), 1) * width);
+export function progressBar(fraction: number, width: number): string {
+  const full = Math.round(Math.min(Math.max(fraction, 0), 1) * width);
   return "█".repeat(full) + "░".repeat(width - full);
 }

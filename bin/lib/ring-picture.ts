@@ -4,19 +4,19 @@ import type { RingState } from "../../src/index.ts";
 
 const rows = 11;
 const columns = 31;
-const marks = "123456789abcdefghijklmnopqrstuvwxyz";
+const symbols = "123456789abcdefghijklmnopqrstuvwxyz";
 /** Enough angle samples to reach every cell of the circle. */
 const steps = 720;
 
-export interface PictureOptions {
+export interface RingDiagramOptions {
   /** Down nodes are skipped. A partition with no live owner is drawn as a dot. */
   readonly isDown?: (node: number) => boolean;
-  readonly paint?: (place: number, mark: string) => string;
+  readonly colorize?: (memberIndex: number, mark: string) => string;
 }
 
 /** Returns lines padded to equal width, so that a panel can be printed beside them. */
-export function ringPicture(state: RingState, options: PictureOptions = {}): readonly string[] {
-  const { isDown = () => false, paint = (_place, mark) => mark } = options;
+export function renderRing(state: RingState, options: RingDiagramOptions = {}): readonly string[] {
+  const { isDown = () => false, colorize = (_index, mark) => mark } = options;
   const grid = Array.from({ length: rows }, () => Array<string>(columns).fill(" "));
   for (let step = 0; step < steps; step++) {
     const angle = (2 * Math.PI * step) / steps;
@@ -26,12 +26,12 @@ export function ringPicture(state: RingState, options: PictureOptions = {}): rea
     if (line === undefined || line[column] !== " ") continue;
     const partition = Math.floor((step * state.owners.length) / steps);
     const owner = state.owners[partition]?.find((node) => !isDown(node));
-    const place = state.members.findIndex(({ id }) => id === owner);
-    line[column] = place === -1 ? "·" : paint(place, markOf(place));
+    const memberIndex = state.members.findIndex(({ id }) => id === owner);
+    line[column] = memberIndex === -1 ? "·" : colorize(memberIndex, memberSymbol(memberIndex));
   }
   return grid.map((line) => `  ${line.join("")}`);
 }
 
-export function markOf(place: number): string {
-  return marks[place % marks.length] ?? "?";
+export function memberSymbol(memberIndex: number): string {
+  return symbols[memberIndex % symbols.length] ?? "?";
 }

@@ -1,9 +1,12 @@
 /** Formats text tables. Columns fit their content, and numeric columns are right-aligned. */
 
-export function table(heads: readonly string[], rows: readonly (readonly string[])[]): string {
-  const all = [heads, ...rows];
-  const widths = heads.map((_, i) => Math.max(...all.map((row) => row[i]?.length ?? 0)));
-  const isNumber = heads.map((_, i) => rows.every((row) => number.test(row[i] ?? "")));
+export function formatTable(
+  headers: readonly string[],
+  rows: readonly (readonly string[])[],
+): string {
+  const all = [headers, ...rows];
+  const widths = headers.map((_, i) => Math.max(...all.map((row) => row[i]?.length ?? 0)));
+  const isNumber = headers.map((_, i) => rows.every((row) => numericCell.test(row[i] ?? "")));
   return all
     .map((row) => {
       const cells = row.map((cell, i) =>
@@ -15,4 +18,4 @@ export function table(heads: readonly string[], rows: readonly (readonly string[
 }
 
 /** Matches numbers, the placeholder "-", and values such as "33.3%" and "4.0 KiB". */
-const number = /^(-|[\d.,]*( ?%| ?[KMGT]?i?B)?)$/;
+const numericCell = /^(-|[\d.,]*( ?%| ?[KMGT]?i?B)?)$/;

@@ -13,7 +13,7 @@ const unitMs: Readonly<Record<string, number>> = {
 
 /** Parses a TTL such as "90s", "1.5h" or "7d" to whole milliseconds. The unit is required. */
 export function parseDuration(text: string): number {
-  const ms = millisecondsIn(text);
+  const ms = tryParseDuration(text);
   if (ms !== undefined) return ms;
   throw new CommandError("TTL_INVALID", `invalid TTL: ${JSON.stringify(text)}`, {
     hint: "use a positive number with a unit: 500ms, 30s, 5m, 1h, 7d or 2w",
@@ -22,16 +22,16 @@ export function parseDuration(text: string): number {
 
 /** Like `parseDuration`, but throws DEADLINE_INVALID. */
 export function parseTimeout(text: string): number {
-  const ms = millisecondsIn(text);
+  const ms = tryParseDuration(text);
   if (ms !== undefined) return ms;
   throw new CommandError("DEADLINE_INVALID", `invalid timeout: ${JSON.stringify(text)}`, {
     hint: "use a positive number with a unit: 500ms, 5s or 1m",
   });
 }
 
-function millisecondsIn(text: string): number | undefined {
-  const found = /^(\d+(?:\.\d+)?)(ms|s|m|h|d|w)$/.exec(text.trim());
-  const ms = found === null ? Number.NaN : Math.round(Number(found[1]) * unitMs[found[2]!]!);
+function tryParseDuration(text: string): number | undefined {
+  const match = /^(\d+(?:\.\d+)?)(ms|s|m|h|d|w)$/.exec(text.trim());
+  const ms = match === null ? Number.NaN : Math.round(Number(match[1]) * unitMs[match[2]!]!);
   return ms > 0 && Number.isSafeInteger(ms) ? ms : undefined;
 }
 

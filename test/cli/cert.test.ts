@@ -9,25 +9,25 @@ import { join } from "node:path";
 import { connect, createServer, type TLSSocket } from "node:tls";
 import { describe, expect, onTestFinished, test } from "vitest";
 import {
+  type CertificateIdentity,
   createAuthority,
-  type Holder,
-  issue,
+  issueCertificate,
   parseHosts,
   validFor,
 } from "../../bin/lib/certificates/authority.ts";
-import type { Pair } from "../../bin/lib/certificates/certificate.ts";
+import type { CertificatePair } from "../../bin/lib/certificates/certificate.ts";
 import { kvctlHere, scratch } from "./run-kvctl.ts";
 
 const dayMs = 86_400_000;
 const decade = validFor(3650);
 const authority = createAuthority(decade);
 
-function node(hosts: readonly string[], from: Pair = authority): Pair {
-  return issue(from, { kind: "node", name: "n1", hosts }, validFor(30));
+function node(hosts: readonly string[], from: CertificatePair = authority): CertificatePair {
+  return issueCertificate(from, { kind: "node", name: "n1", hosts }, validFor(30));
 }
 
-function client(from: Pair = authority): Pair {
-  return issue(from, { kind: "client", name: "ada", role: "write" }, validFor(30));
+function client(from: CertificatePair = authority): CertificatePair {
+  return issueCertificate(from, { kind: "client", name: "ada", role: "write" }, validFor(30));
 }
 
 interface Shaken {
@@ -40,8 +40,8 @@ interface Shaken {
 
 /** One handshake, in which both sides show what they have. */
 async function shake(options: {
-  readonly server: Pair;
-  readonly client?: Pair;
+  readonly server: CertificatePair;
+  readonly client?: CertificatePair;
   readonly ca?: string;
   readonly host?: string;
 }): Promise<Shaken> {
@@ -146,22 +146,29 @@ describe("a certificate", () => {
   });
 
   test("ends when it should, also beyond 2050, and never after its authority", () => {
-    const end = (pair: Pair): number => Date.parse(new X509Certificate(pair.certificate).validTo);
+    const end = (pair: CertificatePair): number =>
+      Date.parse(new X509Certificate(pair.certificate).validTo);
     const now = Date.now();
     expect(Math.abs(end(node(["a"])) - (now + 30 * dayMs))).toBeLessThan(60_000);
     const old = createAuthority(validFor(36_500, now));
     expect(Math.abs(end(old) - (now + 36_500 * dayMs))).toBeLessThan(60_000);
-    const long = issue(authority, { kind: "node", name: "n", hosts: ["a"] }, validFor(36_500));
+    const long = issueCertificate(
+      authority,
+      { kind: "node", name: "n", hosts: ["a"] },
+      validFor(36_500),
+    );
     expect(end(long)).toBe(end(authority));
     const ended = createAuthority(validFor(1, now - 10 * dayMs));
     expect(() => node(["a"], ended)).toThrow(/the authority's certificate ended/);
   });
 
   test("cannot be made with what is no authority", () => {
-    const holder: Holder = { kind: "client", name: "eve", role: "admin" };
+    const holder: CertificateIdentity = { kind: "client", name: "eve", role: "admin" };
     const mixed = { certificate: authority.certificate, key: createAuthority(decade).key };
     for (const wrong of [client(), node(["a"]), mixed, { certificate: "x", key: "y" }]) {
-      expect(() => issue(wrong, holder, validFor(1))).toThrow(/not the two halves of an authority/);
+      expect(() => issueCertificate(wrong, holder, validFor(1))).toThrow(
+        /not the two halves of an authority/,
+      );
     }
   });
 });
@@ -180,13 +187,13 @@ describe("in a handshake", () => {
 
   test("a server is refused that is foreign, ended, too early, another's or a client", async () => {
     const now = Date.now();
-    const holder: Holder = { kind: "node", name: "n", hosts: ["127.0.0.1"] };
+    const holder: CertificateIdentity = { kind: "node", name: "n", hosts: ["127.0.0.1"] };
     const past = { from: new Date(now - 20 * dayMs), until: new Date(now - 10 * dayMs) };
     const future = { from: new Date(now + 10 * dayMs), until: new Date(now + 20 * dayMs) };
-    const wrong: readonly (readonly [Pair, RegExp])[] = [
+    const wrong: readonly (readonly [CertificatePair, RegExp])[] = [
       [node(["127.0.0.1"], createAuthority(decade)), /^UNABLE_TO_/],
-      [issue(authority, holder, past), /^CERT_HAS_EXPIRED$/],
-      [issue(authority, holder, future), /^CERT_NOT_YET_VALID$/],
+      [issueCertificate(authority, holder, past), /^CERT_HAS_EXPIRED$/],
+      [issueCertificate(authority, holder, future), /^CERT_NOT_YET_VALID$/],
       [node(["127.0.0.2", "localhost"]), /^WRONG_HOST$/],
       [client(), /^INVALID_PURPOSE$/],
     ];
@@ -199,12 +206,12 @@ describe("in a handshake", () => {
     const server = node(["127.0.0.1"]);
     const now = Date.now();
     const past = { from: new Date(now - 20 * dayMs), until: new Date(now - 10 * dayMs) };
-    const holder: Holder = { kind: "client", name: "ada", role: "admin" };
-    const why = async (own?: Pair): Promise<string | undefined> =>
+    const holder: CertificateIdentity = { kind: "client", name: "ada", role: "admin" };
+    const why = async (own?: CertificatePair): Promise<string | undefined> =>
       (await shake(own === undefined ? { server } : { server, client: own })).judged?.why;
     expect(await why(client())).toBeUndefined();
     expect(await why(client(createAuthority(decade)))).toMatch(/^UNABLE_TO_/);
-    expect(await why(issue(authority, holder, past))).toBe("CERT_HAS_EXPIRED");
+    expect(await why(issueCertificate(authority, holder, past))).toBe("CERT_HAS_EXPIRED");
     expect(await why()).toMatch(/^UNABLE_TO_/);
   });
 });

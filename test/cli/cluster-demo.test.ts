@@ -3,8 +3,8 @@ import { spawn } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { agreementOf, type Replica } from "../../bin/demo/cluster/replicas.ts";
-import { pictureOf, type Scene } from "../../bin/demo/cluster/screen.ts";
+import { compareReplicas, type ReplicaExport } from "../../bin/demo/cluster/replicas.ts";
+import { type DashboardState, renderDashboard } from "../../bin/demo/cluster/screen.ts";
 import type { RingState, Status } from "../../src/index.ts";
 import { isLongRun, sized } from "../support/test-size.ts";
 import { kvctl, kvctlPath, scratch } from "./run-kvctl.ts";
@@ -85,8 +85,9 @@ describe("kvctl demo", () => {
 describe("what the demo compares", () => {
   const lines = ["a", "b", "c"].map((key) => `{"key":"${key}","value":"${key}1","versions":"v"}`);
   const expected = new Map([...["a", "b", "c"].map((key) => [key, `${key}1`] as const)]);
-  const replica = (...of: readonly string[]): Replica => ({ digest: of.join(), lines: of });
-  const agree = (...replicas: readonly Replica[]) => agreementOf(replicas, { copies: 3, expected });
+  const replica = (...of: readonly string[]): ReplicaExport => ({ digest: of.join(), lines: of });
+  const agree = (...replicas: readonly ReplicaExport[]) =>
+    compareReplicas(replicas, { copies: 3, expected });
 
   test("equal replicas that hold what was written agree", () => {
     const whole = replica(...lines);
@@ -127,19 +128,19 @@ describe("the demo's picture", () => {
   } as unknown as Status;
 
   test("marks each place with its first live owner, and tells who is away", () => {
-    const tally = { writes: 10, reads: 0, errors: 0, wrong: 0, said: [] };
-    const scene: Scene = {
-      act: "now",
-      share: () => 0.5,
-      tally,
-      earlier: { writes: 90, reads: 7 },
+    const stats = { writes: 10, reads: 0, errors: 0, wrong: 0, said: [] };
+    const scene: DashboardState = {
+      phase: "now",
+      progress: () => 0.5,
+      stats,
+      previousTotals: { writes: 90, reads: 7 },
       ring,
       status: undefined,
     };
-    const whole = plain(pictureOf(scene));
+    const whole = plain(renderDashboard(scene));
     expect(whole[0]?.trim()).toMatch(/^3+1+ +now$/);
     expect(whole.join("\n")).not.toContain("2");
-    const without = plain(pictureOf({ ...scene, status }));
+    const without = plain(renderDashboard({ ...scene, status }));
     expect(without.map((line) => line.slice(0, 34)).join("")).not.toMatch(/[23]/);
     expect(without.join("\n")).toMatch(/3 {2}h:5 +DOWN {2}1,234 hints wait for it/);
     expect(without.join("\n")).toMatch(

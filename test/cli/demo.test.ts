@@ -1,8 +1,8 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { wrongCities } from "../../bin/demo/cities.ts";
-import { lostRecords, wrongRecords } from "../../bin/demo/crash.ts";
+import { countCityMismatches } from "../../bin/demo/cities.ts";
+import { countCorruptRecords, findLostRecords } from "../../bin/demo/crash.ts";
 import { recordKey, recordValue } from "../../bin/demo/records.ts";
 import { type Engine, openEngine } from "../../native-free-engine/index.ts";
 import { kvctl, scratch } from "./run-kvctl.ts";
@@ -43,24 +43,24 @@ describe("the embedded demo", () => {
     withEngine(async (engine) => {
       const numbers = [1, 2, 3, 4];
       for (const n of numbers) await engine.put(recordKey(n), recordValue(n));
-      expect(await lostRecords(engine, numbers)).toEqual([]);
-      expect(await wrongRecords(engine)).toBe(0);
+      expect(await findLostRecords(engine, numbers)).toEqual([]);
+      expect(await countCorruptRecords(engine)).toBe(0);
       await engine.delete(recordKey(2));
       const changed = recordValue(3);
       changed[50]! ^= 1;
       await engine.put(recordKey(3), changed);
-      expect(await lostRecords(engine, numbers)).toEqual([2, 3]);
-      expect(await wrongRecords(engine)).toBe(1);
+      expect(await findLostRecords(engine, numbers)).toEqual([2, 3]);
+      expect(await countCorruptRecords(engine)).toBe(1);
     }));
 
   test("notices a city that is lost, changed or made up", () =>
     withEngine(async (engine) => {
       const cities = ["A", "B", "C"].map((name) => ({ key: `city/${name}`, value: `{"${name}"}` }));
       for (const { key, value } of cities) await engine.put(key, value);
-      expect(await wrongCities(engine, cities)).toBe(0);
+      expect(await countCityMismatches(engine, cities)).toBe(0);
       await engine.delete("city/A");
       await engine.put("city/B", "{}");
       await engine.put("city/D", "{}");
-      expect(await wrongCities(engine, cities)).toBe(3);
+      expect(await countCityMismatches(engine, cities)).toBe(3);
     }));
 });

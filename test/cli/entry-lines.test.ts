@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { decode, decodeArgument, quote, show } from "../../bin/lib/bytes.ts";
-import { formatEntry, lineParser, sourceOfMember } from "../../bin/lib/entry-lines.ts";
-import { inUtf8, type Line, linesOf } from "../../bin/lib/line-reader.ts";
+import { decode, decodeArgument, escapeBytes, quote } from "../../bin/lib/bytes.ts";
+import { formatEntry, lineParser, rawJsonMember } from "../../bin/lib/entry-lines.ts";
+import { type InputLine, readLineBatches, transcodeToUtf8 } from "../../bin/lib/line-reader.ts";
 import { duration, parseDuration, rate, size } from "../../bin/lib/units.ts";
 import { pick, randomBytes, randomFrom, seed } from "../support/random.ts";
 
@@ -121,8 +121,8 @@ describe("a line of NDJSON", () => {
 
   test("a member's text is found wherever it stands", () => {
     const line = '{"a":{"value":1},"b":"\\"value\\":2","value" : [ {"c":"}"} ] ,"d":[]}';
-    expect(sourceOfMember(line, "value")).toBe('[ {"c":"}"} ]');
-    expect(sourceOfMember(line, "e")).toBeUndefined();
+    expect(rawJsonMember(line, "value")).toBe('[ {"c":"}"} ]');
+    expect(rawJsonMember(line, "e")).toBeUndefined();
   });
 });
 
@@ -137,13 +137,13 @@ describe("a line of TSV", () => {
 });
 
 describe("lines of a stream", () => {
-  async function read(bytes: Uint8Array, chunkBytes: number, max = 1000): Promise<Line[]> {
+  async function read(bytes: Uint8Array, chunkBytes: number, max = 1000): Promise<InputLine[]> {
     async function* chunks(): AsyncIterable<Uint8Array> {
       for (let at = 0; at < bytes.length; at += chunkBytes)
         yield bytes.subarray(at, at + chunkBytes);
     }
-    const lines: Line[] = [];
-    for await (const some of linesOf(inUtf8(chunks()), max)) lines.push(...some);
+    const lines: InputLine[] = [];
+    for await (const some of readLineBatches(transcodeToUtf8(chunks()), max)) lines.push(...some);
     return lines;
   }
 
@@ -216,8 +216,8 @@ describe("bytes as arguments", () => {
   });
 
   test("what is shown on a terminal cannot command it", () => {
-    expect(show(Buffer.from("a\u001b[31m\n\u202eb\\"))).toBe("a\\x1b[31m\\n\\u{202e}b\\\\");
-    expect(show(Buffer.from([0xff, 0x41, 0x5c, 0x0a]))).toBe("\\xffA\\\\\\n");
+    expect(escapeBytes(Buffer.from("a\u001b[31m\n\u202eb\\"))).toBe("a\\x1b[31m\\n\\u{202e}b\\\\");
+    expect(escapeBytes(Buffer.from([0xff, 0x41, 0x5c, 0x0a]))).toBe("\\xffA\\\\\\n");
     expect(quote("a\u001bb\\")).toBe('"a\\u001bb\\\\"');
     expect(quote("x".repeat(100)).length).toBeLessThan(70);
   });

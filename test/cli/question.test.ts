@@ -1,7 +1,7 @@
 /** What a person at a terminal may press when kvctl asks. */
 import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
-import { ask } from "../../bin/lib/membership.ts";
+import { promptYesNo } from "../../bin/lib/membership.ts";
 
 test.each([
   ["y", "y\r", "yes"],
@@ -14,7 +14,7 @@ test.each([
   const input = new PassThrough();
   // As a terminal, which readline reads key by key.
   const output = Object.assign(new PassThrough(), { isTTY: true });
-  const asked = ask("do this?", { input, output });
+  const asked = promptYesNo("do this?", { input, output });
   input.write(keys);
   expect(await asked).toBe(answer);
   const shown = String(output.read());

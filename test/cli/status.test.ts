@@ -1,7 +1,7 @@
 /** What kvctl makes of a status: words for people, and whether all is well. */
 import { expect, test } from "vitest";
 import { statusText } from "../../bin/commands/status.ts";
-import { isSettled, isWhole, remembered } from "../../bin/lib/cluster-health.ts";
+import { isConverged, isHealthy, nextPollArgs } from "../../bin/lib/cluster-health.ts";
 import type { NodeStatus, Status } from "../../src/index.ts";
 
 const node = (id: number, diskFull = false): NodeStatus => ({
@@ -37,9 +37,9 @@ const well: Status = {
 };
 
 test("a node whose disk is full is named, and all is not well", () => {
-  expect([isWhole(well), isSettled(well)]).toEqual([true, true]);
+  expect([isHealthy(well), isConverged(well)]).toEqual([true, true]);
   const full = { ...well, nodes: [node(1), node(2, true), node(3, true)] };
-  expect([isWhole(full), isSettled(full)]).toEqual([false, false]);
+  expect([isHealthy(full), isConverged(full)]).toEqual([false, false]);
   expect(statusText(full)).toMatch(/^ 2 +h:2 +FULL /m);
   expect(statusText(full)).toContain("no room on the disk of nodes 2, 3: reads and deletions only");
   expect(statusText(well)).not.toMatch(/FULL|no room/);
@@ -48,8 +48,8 @@ test("a node whose disk is full is named, and all is not well", () => {
 test("what differed is remembered while all copies are complete, else all is asked anew", () => {
   const differing = [5, 9];
   const found = { ...well, rootsAgree: false, differing };
-  expect(remembered(found)).toEqual({ epoch: 3, differing });
+  expect(nextPollArgs(found)).toEqual({ epoch: 3, differing });
   for (const lack of [{ rebuilding: 1 }, { transfers: 1 }, { hintsPending: 1 }]) {
-    expect(remembered({ ...found, ...lack })).toEqual({});
+    expect(nextPollArgs({ ...found, ...lack })).toEqual({});
   }
 });

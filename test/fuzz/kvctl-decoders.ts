@@ -1,13 +1,18 @@
 /** Fuzz targets for kvctl's import lines and arguments, and for CRDT values. */
 
-import { formatOf, keyOf as keyArgument, limitOf, rangeOf } from "../../bin/lib/arguments.ts";
+import {
+  parseKeyArgument as keyArgument,
+  parseFormat,
+  parseLimit,
+  parseRange,
+} from "../../bin/lib/arguments.ts";
 import { decode } from "../../bin/lib/bytes.ts";
 import { parseHosts } from "../../bin/lib/certificates/authority.ts";
 import { type Invocation, isForCluster } from "../../bin/lib/command.ts";
-import { quorumOf, timeoutOf } from "../../bin/lib/connection.ts";
+import { parseQuorumOptions, timeoutOption } from "../../bin/lib/connection.ts";
 import { formatEntry, lineParser } from "../../bin/lib/entry-lines.ts";
 import { CommandError } from "../../bin/lib/exit.ts";
-import { linesOf } from "../../bin/lib/line-reader.ts";
+import { readLineBatches } from "../../bin/lib/line-reader.ts";
 import { createOutput } from "../../bin/lib/output.ts";
 import { parseDuration } from "../../bin/lib/units.ts";
 import { Context } from "../../src/client/context.ts";
@@ -96,7 +101,7 @@ async function collectLines(chunks: readonly Uint8Array[]): Promise<string> {
     yield* chunks;
   }
   const lines: unknown[] = [];
-  for await (const block of linesOf(stream(), lineBytesMax)) lines.push(...block);
+  for await (const block of readLineBatches(stream(), lineBytesMax)) lines.push(...block);
   return JSON.stringify(lines);
 }
 
@@ -139,11 +144,11 @@ function argumentCases(): CaseGenerator {
     const hosts = mutated("hosts");
     const parsers = [
       () => keyArgument(invocation),
-      () => rangeOf(options),
-      () => limitOf(limit),
-      () => formatOf(options),
-      () => quorumOf(invocation),
-      () => timeoutOf(invocation),
+      () => parseRange(options),
+      () => parseLimit(limit),
+      () => parseFormat(options),
+      () => parseQuorumOptions(invocation),
+      () => timeoutOption(invocation),
       () => Context.parse(String(invocation.options["context"])),
       () => isForCluster(invocation),
       () => parseDuration(timeout),

@@ -1,8 +1,8 @@
 /** Fuzz targets for a node's configuration and for input that arrives before authentication. */
 
 import { Readable } from "node:stream";
-import { subjectOf } from "../../bin/lib/certificates/certificate.ts";
-import { partsOf } from "../../bin/lib/certificates/der.ts";
+import { readSubject } from "../../bin/lib/certificates/certificate.ts";
+import { childElements } from "../../bin/lib/certificates/der.ts";
 import { Trace } from "../../src/core/requests/trace.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { parseSecrets } from "../../src/server/auth/peer-proof.ts";
@@ -190,10 +190,10 @@ function certificateCases(): CaseGenerator {
   return (random) => {
     const mutated = mutateSample(random, [{ bytes, fields }]);
     return bytesCase(mutated, () => {
-      const parts = partsOf(mutated);
+      const parts = childElements(mutated);
       const length = parts.reduce((sum, part) => sum + part.length, 0);
       if (length > mutated.length) throw new Error("DER elements are longer than the input");
-      return subjectOf(mutated) !== undefined;
+      return readSubject(mutated) !== undefined;
     });
   };
 }

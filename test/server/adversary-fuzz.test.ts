@@ -8,9 +8,17 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { createAuthority, issue, validFor } from "../../bin/lib/certificates/authority.ts";
-import { makeCertificate, nameOf, subjectOf } from "../../bin/lib/certificates/certificate.ts";
-import { partsOf } from "../../bin/lib/certificates/der.ts";
+import {
+  createAuthority,
+  issueCertificate,
+  validFor,
+} from "../../bin/lib/certificates/authority.ts";
+import {
+  encodeDistinguishedName,
+  makeCertificate,
+  readSubject,
+} from "../../bin/lib/certificates/certificate.ts";
+import { childElements } from "../../bin/lib/certificates/der.ts";
 import { tlsFrom } from "../../src/client/tls.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { holderOf } from "../../src/server/auth/certificates.ts";
@@ -197,7 +205,7 @@ describe("the hello of a node", () => {
 
 describe("a certificate", () => {
   const authority = createAuthority(validFor(9));
-  const { certificate } = issue(
+  const { certificate } = issueCertificate(
     authority,
     { kind: "client", name: "ada", role: "read" },
     validFor(9),
@@ -205,7 +213,7 @@ describe("a certificate", () => {
 
   test("of a mutated name, signed all the same, is nobody of ours or whom it names", () => {
     const keys = generateKeyPairSync("ec", { namedCurve: "P-256" });
-    const signer = { name: nameOf({ commonName: "CA" }), ...keys };
+    const signer = { name: encodeDistinguishedName({ commonName: "CA" }), ...keys };
     const made = (commonName: string, uri: string, hosts: readonly string[] = []) =>
       holderOf(
         new X509Certificate(
@@ -238,8 +246,8 @@ describe("a certificate", () => {
     const { raw } = new X509Certificate(certificate);
     for (let round = 0; round < rounds; round++) {
       const bytes = mutate(random, raw);
-      subjectOf(bytes);
-      const parts = partsOf(bytes);
+      readSubject(bytes);
+      const parts = childElements(bytes);
       expect(parts.reduce((sum, { length }) => sum + length, 0)).toBeLessThanOrEqual(bytes.length);
     }
   });

@@ -3,8 +3,12 @@
  * right code, before any of its frames is read, and what the node holds stays as it was.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { createAuthority, issue, validFor } from "../../bin/lib/certificates/authority.ts";
-import type { Pair } from "../../bin/lib/certificates/certificate.ts";
+import {
+  createAuthority,
+  issueCertificate,
+  validFor,
+} from "../../bin/lib/certificates/authority.ts";
+import type { CertificatePair } from "../../bin/lib/certificates/certificate.ts";
 import type { Client } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import { keyOf } from "../../src/core/base/key.ts";
@@ -156,10 +160,10 @@ describe("a client is refused", () => {
     const past = { from: new Date(Date.now() - 2 * month), until: new Date(Date.now() - month) };
     const holder = { kind: "client", name: "ada", role: "admin" } as const;
     const { authority } = town;
-    const wrong: readonly Pair[] = [
-      issue(createAuthority(validFor(9)), holder, validFor(9)),
-      issue(authority, holder, past),
-      issue(authority, { kind: "node", name: "n", hosts: ["127.0.0.1"] }, validFor(9)),
+    const wrong: readonly CertificatePair[] = [
+      issueCertificate(createAuthority(validFor(9)), holder, validFor(9)),
+      issueCertificate(authority, holder, past),
+      issueCertificate(authority, { kind: "node", name: "n", hosts: ["127.0.0.1"] }, validFor(9)),
       authority,
     ];
     for (const { certificate: cert, key } of wrong) {

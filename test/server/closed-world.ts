@@ -8,12 +8,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { WebSocket } from "ws";
 import {
+  type CertificateIdentity,
   createAuthority,
-  type Holder,
-  issue,
+  issueCertificate,
   validFor,
 } from "../../bin/lib/certificates/authority.ts";
-import type { Pair } from "../../bin/lib/certificates/certificate.ts";
+import type { CertificatePair } from "../../bin/lib/certificates/certificate.ts";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import type { Role } from "../../src/server/auth/authorization.ts";
@@ -23,7 +23,7 @@ import { startSmall } from "./open-world.ts";
 
 /** Of another authority; 0 days: expired. */
 interface More {
-  readonly authority?: Pair;
+  readonly authority?: CertificatePair;
   readonly days?: number;
 }
 
@@ -46,8 +46,8 @@ export class ClosedWorld {
   }
 
   /** The settings of a node with a certificate; by default of this world's authority. */
-  tls(name = "node", authority: Pair = this.authority) {
-    const { certificate, key } = issue(
+  tls(name = "node", authority: CertificatePair = this.authority) {
+    const { certificate, key } = issueCertificate(
       authority,
       { kind: "node", name, hosts: ["127.0.0.1", "localhost"] },
       validFor(30),
@@ -76,9 +76,9 @@ export class ClosedWorld {
     return this.#shown({ kind: "node", name, hosts: ["127.0.0.1"] }, more);
   }
 
-  #shown(holder: Holder, { authority = this.authority, days = 30 }: More) {
+  #shown(holder: CertificateIdentity, { authority = this.authority, days = 30 }: More) {
     const past = { from: new Date(Date.now() - 2 * hourMs), until: new Date(Date.now() - hourMs) };
-    const pair = issue(authority, holder, days > 0 ? validFor(days) : past);
+    const pair = issueCertificate(authority, holder, days > 0 ? validFor(days) : past);
     return { ca: this.authority.certificate, cert: pair.certificate, key: pair.key };
   }
 

@@ -4,7 +4,7 @@ import { chmodSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import type { Invocation } from "../../bin/lib/command.ts";
-import { credentialsOf } from "../../bin/lib/connection.ts";
+import { loadClientCredentials } from "../../bin/lib/connection.ts";
 import { parseSecrets } from "../../src/server/auth/peer-proof.ts";
 import { gatherConfig } from "../../src/server/config/config.ts";
 import { readConfigFile, readSecretFile } from "../../src/server/files.ts";
@@ -20,7 +20,7 @@ function fileWith(content: string | Buffer, mode = 0o600): string {
 }
 
 function credentials(options: Invocation["options"]) {
-  return credentialsOf({ options, endpoints: "localhost" } as Invocation);
+  return loadClientCredentials({ options, endpoints: "localhost" } as Invocation);
 }
 
 test.each([secret, `//${secret}`, `--${secret}`, `${secret} # text`, `Bücher ${secret}`])(

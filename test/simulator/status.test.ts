@@ -1,6 +1,6 @@
 /** What `status` says of a cluster that is being written to. */
 import { expect, test } from "vitest";
-import { remembered } from "../../bin/lib/cluster-health.ts";
+import { nextPollArgs } from "../../bin/lib/cluster-health.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Status } from "../../src/index.ts";
 import { World } from "./world.ts";
@@ -34,7 +34,7 @@ test("under steady writes all copies count as the same once each partition was",
   while (!found.rootsAgree && looks < 20) {
     expect(await look({})).toMatchObject({ rootsAgree: false });
     looks += 1;
-    found = await look(remembered(found));
+    found = await look(nextPollArgs(found));
   }
   expect(found).toMatchObject({ rootsAgree: true, differing: [] });
   expect(looks).toBeGreaterThan(0);

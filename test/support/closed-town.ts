@@ -7,12 +7,12 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import {
+  type CertificateRole,
   createAuthority,
-  issue,
-  type Role,
+  issueCertificate,
   validFor,
 } from "../../bin/lib/certificates/authority.ts";
-import type { Pair } from "../../bin/lib/certificates/certificate.ts";
+import type { CertificatePair } from "../../bin/lib/certificates/certificate.ts";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import type { NodeConfig } from "../../src/server/config/config.ts";
@@ -21,7 +21,7 @@ import { type RunningNode, startNode } from "../../src/server/server.ts";
 export interface TokenLine {
   readonly name: string;
   readonly token: string;
-  readonly role: Role;
+  readonly role: CertificateRole;
   readonly prefixes?: readonly string[];
   readonly expires?: string;
 }
@@ -35,7 +35,7 @@ export interface TownOptions {
 
 export class ClosedTown {
   readonly base = mkdtempSync(join(tmpdir(), "everwrite-closed-"));
-  readonly authority: Pair = createAuthority(validFor(30));
+  readonly authority: CertificatePair = createAuthority(validFor(30));
   readonly secret = randomBytes(32).toString("base64url");
   readonly tokens: readonly TokenLine[] = [
     { name: "root", token: newToken(), role: "admin" },
@@ -49,7 +49,7 @@ export class ClosedTown {
 
   constructor(options: TownOptions = {}) {
     this.#options = options;
-    const node = issue(
+    const node = issueCertificate(
       this.authority,
       { kind: "node", name: "n", hosts: ["127.0.0.1", "localhost"] },
       validFor(10),
@@ -94,8 +94,8 @@ export class ClosedTown {
     return this.tokens.find((entry) => entry.name === name)?.token ?? "";
   }
 
-  client(name: string, role: Role): Pair {
-    return issue(this.authority, { kind: "client", name, role }, validFor(10));
+  client(name: string, role: CertificateRole): CertificatePair {
+    return issueCertificate(this.authority, { kind: "client", name, role }, validFor(10));
   }
 
   get tls(): ConnectOptions["tls"] {

@@ -3,11 +3,11 @@ import { type AddressInfo, connect, type Socket } from "node:net";
 import { createServer, type TlsOptions } from "node:tls";
 import {
   createAuthority,
-  issue,
+  issueCertificate,
   type Validity,
   validFor,
 } from "../../bin/lib/certificates/authority.ts";
-import type { Pair } from "../../bin/lib/certificates/certificate.ts";
+import type { CertificatePair } from "../../bin/lib/certificates/certificate.ts";
 
 export const authority = createAuthority(validFor(30));
 export const stranger = createAuthority(validFor(30));
@@ -20,10 +20,10 @@ export const longAgo: Validity = {
 
 export function nodePair(
   hosts: readonly string[] = ["127.0.0.1", "localhost"],
-  more: { readonly from?: Pair; readonly validity?: Validity } = {},
-): Pair {
+  more: { readonly from?: CertificatePair; readonly validity?: Validity } = {},
+): CertificatePair {
   const holder = { kind: "node", name: "n1", hosts } as const;
-  return issue(more.from ?? authority, holder, more.validity ?? validFor(10));
+  return issueCertificate(more.from ?? authority, holder, more.validity ?? validFor(10));
 }
 
 export interface TlsDoor {
@@ -36,7 +36,7 @@ export interface TlsDoor {
 
 export async function openTlsDoor(
   address: string,
-  pair: Pair = nodePair(),
+  pair: CertificatePair = nodePair(),
   more: TlsOptions = {},
 ): Promise<TlsDoor> {
   const [host = "", port = ""] = address.split(":");

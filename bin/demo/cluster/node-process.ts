@@ -5,17 +5,17 @@ import { CommandError } from "../../lib/exit.ts";
 
 const kvctlPath = fileURLToPath(new URL("../bin/kvctl.js", import.meta.url));
 /** Characters of stderr kept for the error message if startup fails. */
-const keptCharacters = 4096;
-const startMsMax = 30_000;
-const stopMsMax = 30_000;
+const stderrTailLength = 4096;
+const startTimeoutMs = 30_000;
+const stopTimeoutMs = 30_000;
 
 export class NodeProcess {
   readonly directory: string;
   /** Assigned on the first start and reused on restarts. */
   address = "";
   #child: ChildProcess | undefined;
-  #ended: Promise<number | null> = Promise.resolve(null);
-  #said = "";
+  #exited: Promise<number | null> = Promise.resolve(null);
+  #stderrTail = "";
 
   constructor(directory: string) {
     this.directory = directory;
@@ -28,63 +28,63 @@ export class NodeProcess {
   /** Resolves when the node is ready. Without `join`, creates a cluster or rejoins its own. */
   async start(join: string | undefined): Promise<void> {
     const listen = ["--listen", this.address === "" ? "127.0.0.1:0" : this.address];
-    const others = join === undefined ? [] : ["--join", join];
+    const joinArgs = join === undefined ? [] : ["--join", join];
     const args = ["serve", "--json", "--log-level", "warn", "--data", this.directory];
-    const child = spawn(process.execPath, [kvctlPath, ...args, ...listen, ...others], {
+    const child = spawn(process.execPath, [kvctlPath, ...args, ...listen, ...joinArgs], {
       stdio: ["ignore", "pipe", "pipe"],
       // Keep Ctrl-C from reaching the node directly; the demo stops its nodes itself.
       detached: true,
     });
     this.#child = child;
-    this.#said = "";
+    this.#stderrTail = "";
     child.stderr.setEncoding("utf8").on("data", (text: string) => {
-      this.#said = (this.#said + text).slice(-keptCharacters);
+      this.#stderrTail = (this.#stderrTail + text).slice(-stderrTailLength);
     });
-    this.#ended = new Promise((resolve) => {
+    this.#exited = new Promise((resolve) => {
       child.on("error", () => resolve(null));
       child.on("close", (code) => {
         if (this.#child === child) this.#child = undefined;
         resolve(code);
       });
     });
-    this.address = await this.#ready(child);
+    this.address = await this.#waitForReadyLine(child);
   }
 
   async kill(): Promise<void> {
     this.#child?.kill("SIGKILL");
-    await this.#ended;
+    await this.#exited;
   }
 
   /** Shuts down gracefully. Returns the exit code, or null if the node was killed on timeout. */
   async stop(): Promise<number | null> {
     const child = this.#child;
     child?.kill("SIGTERM");
-    const giveUp = setTimeout(() => child?.kill("SIGKILL"), stopMsMax);
+    const killTimer = setTimeout(() => child?.kill("SIGKILL"), stopTimeoutMs);
     try {
-      return await this.#ended;
+      return await this.#exited;
     } finally {
-      clearTimeout(giveUp);
+      clearTimeout(killTimer);
     }
   }
 
-  abandon(): void {
+  killWithoutWaiting(): void {
     this.#child?.kill("SIGKILL");
   }
 
-  #ready(child: ChildProcess): Promise<string> {
+  #waitForReadyLine(child: ChildProcess): Promise<string> {
     return new Promise((resolve, reject) => {
-      const giveUp = setTimeout(() => child.kill("SIGKILL"), startMsMax);
+      const killTimer = setTimeout(() => child.kill("SIGKILL"), startTimeoutMs);
       let line = "";
       child.stdout?.setEncoding("utf8").on("data", (text: string) => {
         line += text;
         if (!line.includes("\n")) return;
-        clearTimeout(giveUp);
+        clearTimeout(killTimer);
         resolve((JSON.parse(line) as { address: string }).address);
       });
-      void this.#ended.then(() => {
-        clearTimeout(giveUp);
-        const said = this.#said.trim();
-        reject(new CommandError("DEMO_NODE", `a demo node failed to start: ${said}`));
+      void this.#exited.then(() => {
+        clearTimeout(killTimer);
+        const stderr = this.#stderrTail.trim();
+        reject(new CommandError("DEMO_NODE", `a demo node failed to start: ${stderr}`));
       });
     });
   }

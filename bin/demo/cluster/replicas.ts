@@ -5,16 +5,16 @@
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
 import { fileURLToPath } from "node:url";
-import type { Expected } from "./load.ts";
+import type { ExpectedValues } from "./load.ts";
 
 const kvctlPath = fileURLToPath(new URL("../bin/kvctl.js", import.meta.url));
 
-export interface Replica {
+export interface ReplicaExport {
   readonly digest: string;
   readonly lines: readonly string[];
 }
 
-export async function exportOf(directory: string): Promise<Replica> {
+export async function exportReplica(directory: string): Promise<ReplicaExport> {
   const child = spawn(process.execPath, [kvctlPath, "--db", directory, "export"], {
     stdio: ["ignore", "pipe", "inherit"],
   });
@@ -33,7 +33,7 @@ export async function exportOf(directory: string): Promise<Replica> {
   return code === 0 ? { digest: hash.digest("hex"), lines } : { digest: "unreadable", lines: [] };
 }
 
-export interface Agreement {
+export interface ReplicaComparison {
   /** Distinct export lines that do not appear on exactly `copies` nodes. */
   readonly unequal: number;
   /** Keys that are missing, unexpected or have the wrong value. */
@@ -42,23 +42,23 @@ export interface Agreement {
 }
 
 /** Checks that each key has `copies` identical replicas with the expected value. */
-export function agreementOf(
-  replicas: readonly Replica[],
-  { copies, expected }: { readonly copies: number; readonly expected: Expected },
-): Agreement {
+export function compareReplicas(
+  replicas: readonly ReplicaExport[],
+  { copies, expected }: { readonly copies: number; readonly expected: ExpectedValues },
+): ReplicaComparison {
   const counts = new Map<string, number>();
   for (const { lines } of replicas) {
     for (const line of lines) counts.set(line, (counts.get(line) ?? 0) + 1);
   }
   let unequal = 0;
-  let right = 0;
+  let correct = 0;
   const keys = new Set<string>();
   for (const [line, count] of counts) {
     if (count !== copies) unequal += 1;
     const { key, value } = JSON.parse(line) as { key: string; value?: string };
-    if (!keys.has(key) && expected.get(key) === value) right += 1;
+    if (!keys.has(key) && expected.get(key) === value) correct += 1;
     keys.add(key);
   }
   const missing = [...expected.keys()].filter((key) => !keys.has(key)).length;
-  return { unequal, wrong: keys.size - right + missing, keys: keys.size };
+  return { unequal, wrong: keys.size - correct + missing, keys: keys.size };
 }

@@ -12,73 +12,77 @@ import {
   X509Certificate,
 } from "node:crypto";
 import { isIP } from "node:net";
-import { usage } from "../exit.ts";
+import { usageError } from "../exit.ts";
 import {
+  type CertificatePair,
+  type CertificateTemplate,
+  encodeDistinguishedName,
   makeCertificate,
-  nameOf,
-  type Pair,
-  type Purpose,
+  readSubject,
   type Signer,
-  subjectOf,
 } from "./certificate.ts";
 
-export type Role = "admin" | "write" | "read";
+export type CertificateRole = "admin" | "write" | "read";
 
-export type Holder =
+export type CertificateIdentity =
   | { readonly kind: "node"; readonly name: string; readonly hosts: readonly string[] }
-  | { readonly kind: "client"; readonly name: string; readonly role: Role };
+  | { readonly kind: "client"; readonly name: string; readonly role: CertificateRole };
 
 export interface Validity {
   readonly from: Date;
   readonly until: Date;
 }
 
-const renewal = "run kvctl cert create-ca --dir NEW; the --tls-ca file can contain both CAs";
+const renewalHint = "run kvctl cert create-ca --dir NEW; the --tls-ca file can contain both CAs";
 const dayMs = 86_400_000;
 /** Backdating keeps a new certificate valid on machines with a slow clock. */
-const headStartMs = 300_000;
+const backdateMs = 300_000;
 
 export function validFor(days: number, now = Date.now()): Validity {
-  return { from: new Date(now - headStartMs), until: new Date(now + days * dayMs) };
+  return { from: new Date(now - backdateMs), until: new Date(now + days * dayMs) };
 }
 
-export function createAuthority(validity: Validity): Pair {
+export function createAuthority(validity: Validity): CertificatePair {
   // A unique name lets the old and new CA coexist during rotation.
   const commonName = `Everwrite CA ${randomBytes(4).toString("hex")}`;
   const { publicKey, privateKey } = newKeys();
-  const signer = { name: nameOf({ commonName }), publicKey, privateKey };
-  const purpose: Purpose = { commonName, use: "authority", ...validity };
+  const signer = { name: encodeDistinguishedName({ commonName }), publicKey, privateKey };
+  const template: CertificateTemplate = { commonName, use: "authority", ...validity };
   return {
-    certificate: makeCertificate(purpose, { publicKey, signer }),
+    certificate: makeCertificate(template, { publicKey, signer }),
     key: privateKey.export({ type: "pkcs8", format: "pem" }).toString(),
   };
 }
 
 /** Issues a certificate that expires no later than the CA certificate. */
-export function issue(authority: Pair, holder: Holder, validity: Validity): Pair {
-  const { end, ...signer } = openAuthority(authority);
+export function issueCertificate(
+  authority: CertificatePair,
+  identity: CertificateIdentity,
+  validity: Validity,
+): CertificatePair {
+  const { end, ...signer } = loadAuthority(authority);
   if (end <= validity.from) {
-    throw usage(`the CA certificate expired at ${end.toISOString()}`, renewal);
+    throw usageError(`the CA certificate expired at ${end.toISOString()}`, renewalHint);
   }
   const { publicKey, privateKey } = newKeys();
-  const purpose: Purpose = {
-    commonName: holder.name,
-    organization: holder.kind === "client" ? holder.role : undefined,
-    uri: `everwrite://${holder.kind}/${holder.name}`,
-    hosts: holder.kind === "node" ? holder.hosts : [],
-    use: holder.kind,
+  const template: CertificateTemplate = {
+    commonName: identity.name,
+    organization: identity.kind === "client" ? identity.role : undefined,
+    uri: `everwrite://${identity.kind}/${identity.name}`,
+    hosts: identity.kind === "node" ? identity.hosts : [],
+    use: identity.kind,
     from: validity.from,
     until: end < validity.until ? end : validity.until,
   };
   return {
-    certificate: makeCertificate(purpose, { publicKey, signer }),
+    certificate: makeCertificate(template, { publicKey, signer }),
     key: privateKey.export({ type: "pkcs8", format: "pem" }).toString(),
   };
 }
 
-export function checkName(name: string): string {
+export function validateCertificateName(name: string): string {
   if (/^[A-Za-z0-9._-]{1,64}$/.test(name) && !name.startsWith(".")) return name;
-  throw usage(
+  throw usageError(
     `name must be 1 to 64 letters, digits, "-", "_" or ".", and not start with ".", ` +
       `got ${JSON.stringify(name)}`,
   );
@@ -93,7 +97,7 @@ export function parseHosts(list: string): readonly string[] {
     if (isIP(host) !== 0) continue;
     const isName = name.test(host) && host.length <= 253 && !/^[\d.]+$/.test(host);
     if (!isName) {
-      throw usage(
+      throw usageError(
         `expected a host name or IP address, got ${JSON.stringify(host)}`,
         "list every name and address of the node, without ports: node1.example.com,10.0.0.1",
       );
@@ -110,10 +114,10 @@ interface Authority extends Signer {
   readonly end: Date;
 }
 
-function openAuthority(pair: Pair): Authority {
-  const authority = parsedAuthority(pair);
+function loadAuthority(pair: CertificatePair): Authority {
+  const authority = tryParseAuthority(pair);
   if (authority === undefined) {
-    throw usage(
+    throw usageError(
       "ca.crt and ca.key are not a matching P-256 CA certificate and key",
       "create both with kvctl cert create-ca in an empty directory",
     );
@@ -122,13 +126,13 @@ function openAuthority(pair: Pair): Authority {
 }
 
 /** Returns undefined unless the pair is a P-256 CA certificate and its private key. */
-function parsedAuthority({ certificate, key }: Pair): Authority | undefined {
+function tryParseAuthority({ certificate, key }: CertificatePair): Authority | undefined {
   try {
     const parsed = new X509Certificate(certificate);
     const privateKey = createPrivateKey(key);
-    const name = subjectOf(parsed.raw);
-    const isOurs = privateKey.asymmetricKeyDetails?.namedCurve === "prime256v1";
-    if (!parsed.ca || !isOurs || !parsed.checkPrivateKey(privateKey)) return undefined;
+    const name = readSubject(parsed.raw);
+    const isP256 = privateKey.asymmetricKeyDetails?.namedCurve === "prime256v1";
+    if (!parsed.ca || !isP256 || !parsed.checkPrivateKey(privateKey)) return undefined;
     if (name === undefined) return undefined;
     const publicKey = createPublicKey(privateKey);
     return { name, publicKey, privateKey, end: new Date(parsed.validTo) };

@@ -6,26 +6,26 @@
 import { createHash, type KeyObject, randomBytes, sign } from "node:crypto";
 import { isIPv4, isIPv6 } from "node:net";
 import {
-  bits,
-  identifier,
+  bitString,
+  booleanTrue,
+  childElements,
+  contextTag,
   integer,
-  octets,
-  part,
-  partsOf,
+  objectIdentifier,
+  octetString,
   sequence,
   set,
-  text,
   time,
-  yes,
+  utf8String,
 } from "./der.ts";
 
 /** A certificate and its private key, as PEM text or file paths. */
-export interface Pair {
+export interface CertificatePair {
   readonly certificate: string;
   readonly key: string;
 }
 
-export interface Purpose {
+export interface CertificateTemplate {
   readonly commonName: string;
   readonly organization?: string | undefined;
   readonly uri?: string | undefined;
@@ -44,7 +44,7 @@ export interface Signer {
   readonly privateKey: KeyObject;
 }
 
-const ids = {
+const oids = {
   ecdsaWithSha256: "1.2.840.10045.4.3.2",
   commonName: "2.5.4.3",
   organization: "2.5.4.10",
@@ -60,86 +60,91 @@ const ids = {
 
 /** Returns the signed certificate in PEM format. */
 export function makeCertificate(
-  purpose: Purpose,
+  template: CertificateTemplate,
   { publicKey, signer }: { readonly publicKey: KeyObject; readonly signer: Signer },
 ): string {
-  const algorithm = sequence(identifier(ids.ecdsaWithSha256));
+  const algorithm = sequence(objectIdentifier(oids.ecdsaWithSha256));
   const content = sequence(
-    part(0, integer(Uint8Array.of(2)), "explicit"),
-    integer(serial()),
+    contextTag(0, integer(Uint8Array.of(2)), "explicit"),
+    integer(randomSerialNumber()),
     algorithm,
     signer.name,
-    sequence(time(purpose.from), time(purpose.until)),
-    nameOf(purpose),
+    sequence(time(template.from), time(template.until)),
+    encodeDistinguishedName(template),
     publicKey.export({ type: "spki", format: "der" }),
-    part(3, sequence(...extensionsOf(purpose, publicKey, signer.publicKey)), "explicit"),
+    contextTag(3, sequence(...encodeExtensions(template, publicKey, signer.publicKey)), "explicit"),
   );
   const signature = sign("sha256", content, signer.privateKey);
-  return pem("CERTIFICATE", sequence(content, algorithm, bits(signature)));
+  return pem("CERTIFICATE", sequence(content, algorithm, bitString(signature)));
 }
 
-export function nameOf({
+export function encodeDistinguishedName({
   commonName,
   organization,
-}: Pick<Purpose, "commonName" | "organization">): Uint8Array {
-  const field = (id: string, value: string) => set(sequence(identifier(id), text(value)));
+}: Pick<CertificateTemplate, "commonName" | "organization">): Uint8Array {
+  const field = (id: string, value: string) =>
+    set(sequence(objectIdentifier(id), utf8String(value)));
   return sequence(
-    ...(organization === undefined ? [] : [field(ids.organization, organization)]),
-    field(ids.commonName, commonName),
+    ...(organization === undefined ? [] : [field(oids.organization, organization)]),
+    field(oids.commonName, commonName),
   );
 }
 
 /** Returns the DER-encoded subject, which is the sixth field of TBSCertificate. */
-export function subjectOf(certificate: Uint8Array): Uint8Array | undefined {
-  const [content] = partsOf(certificate);
-  return content === undefined ? undefined : partsOf(content)[5];
+export function readSubject(certificate: Uint8Array): Uint8Array | undefined {
+  const [content] = childElements(certificate);
+  return content === undefined ? undefined : childElements(content)[5];
 }
 
 /** Returns a positive 16-byte serial number with 126 random bits. */
-function serial(): Uint8Array {
+function randomSerialNumber(): Uint8Array {
   const bytes = randomBytes(16);
   bytes[0] = ((bytes[0] ?? 0) & 0x7f) | 0x40;
   return bytes;
 }
 
-function extensionsOf(
-  { use, uri, hosts = [] }: Purpose,
+function encodeExtensions(
+  { use, uri, hosts = [] }: CertificateTemplate,
   publicKey: KeyObject,
   signerKey: KeyObject,
 ): readonly Uint8Array[] {
   const isAuthority = use === "authority";
   const uses = [
-    ...(use === "node" ? [ids.serverAuthentication] : []),
-    ...(isAuthority ? [] : [ids.clientAuthentication]),
+    ...(use === "node" ? [oids.serverAuthentication] : []),
+    ...(isAuthority ? [] : [oids.clientAuthentication]),
   ];
   const names = [
-    ...(uri === undefined ? [] : [part(6, ascii(uri), "implicit")]),
-    ...hosts.map(hostName),
+    ...(uri === undefined ? [] : [contextTag(6, ascii(uri), "implicit")]),
+    ...hosts.map(encodeHostAltName),
   ];
   return [
     // Path length 0 forbids intermediate CAs.
     extension(
-      ids.basicConstraints,
-      isAuthority ? sequence(yes(), integer(Uint8Array.of(0))) : sequence(),
+      oids.basicConstraints,
+      isAuthority ? sequence(booleanTrue(), integer(Uint8Array.of(0))) : sequence(),
       "critical",
     ),
     // Bit 0 is digitalSignature; bits 5 and 6 are keyCertSign and cRLSign.
     extension(
-      ids.keyUsage,
-      isAuthority ? bits(Uint8Array.of(0x06), 1) : bits(Uint8Array.of(0x80), 7),
+      oids.keyUsage,
+      isAuthority ? bitString(Uint8Array.of(0x06), 1) : bitString(Uint8Array.of(0x80), 7),
       "critical",
     ),
     ...(uses.length > 0
-      ? [extension(ids.extendedKeyUsage, sequence(...uses.map(identifier)))]
+      ? [extension(oids.extendedKeyUsage, sequence(...uses.map(objectIdentifier)))]
       : []),
-    ...(names.length > 0 ? [extension(ids.alternativeNames, sequence(...names))] : []),
-    extension(ids.subjectKey, octets(keyIdentifier(publicKey))),
-    extension(ids.authorityKey, sequence(part(0, keyIdentifier(signerKey), "implicit"))),
+    ...(names.length > 0 ? [extension(oids.alternativeNames, sequence(...names))] : []),
+    extension(oids.subjectKey, octetString(keyIdentifier(publicKey))),
+    extension(oids.authorityKey, sequence(contextTag(0, keyIdentifier(signerKey), "implicit"))),
   ];
 }
 
-function extension(id: string, value: Uint8Array, weight?: "critical"): Uint8Array {
-  return sequence(identifier(id), ...(weight === undefined ? [] : [yes()]), octets(value));
+function extension(id: string, value: Uint8Array, criticality?: "critical"): Uint8Array {
+  return sequence(
+    objectIdentifier(id),
+    ...(criticality === undefined ? [] : [booleanTrue()]),
+    octetString(value),
+  );
 }
 
 /** SHA-256 truncated to the customary 20 bytes. RFC 5280 allows any derivation. */
@@ -148,9 +153,11 @@ function keyIdentifier(key: KeyObject): Uint8Array {
   return createHash("sha256").update(bytes).digest().subarray(0, 20);
 }
 
-function hostName(host: string): Uint8Array {
+function encodeHostAltName(host: string): Uint8Array {
   const address = addressBytes(host);
-  return address === undefined ? part(2, ascii(host), "implicit") : part(7, address, "implicit");
+  return address === undefined
+    ? contextTag(2, ascii(host), "implicit")
+    : contextTag(7, address, "implicit");
 }
 
 /** Returns undefined if `host` is not an IP address. */
@@ -158,8 +165,8 @@ function addressBytes(host: string): Uint8Array | undefined {
   if (isIPv4(host)) return Uint8Array.from(host.split(".").map(Number));
   if (!isIPv6(host)) return undefined;
   // URL parsing normalizes the address to hexadecimal groups with at most one "::".
-  const plain = new URL(`http://[${host}]/`).hostname.slice(1, -1);
-  const [head = "", tail] = plain.split("::");
+  const normalized = new URL(`http://[${host}]/`).hostname.slice(1, -1);
+  const [head = "", tail] = normalized.split("::");
   const groups = (side: string): string[] => (side === "" ? [] : side.split(":"));
   const [before, after] = [groups(head), groups(tail ?? "")];
   const gap = Array.from({ length: 8 - before.length - after.length }, () => "0");

@@ -33,24 +33,24 @@ export function integer(bytes: Uint8Array): Uint8Array {
   return element(tags.integer, ...sign, digits);
 }
 
-export function yes(): Uint8Array {
+export function booleanTrue(): Uint8Array {
   return element(tags.boolean, Uint8Array.of(0xff));
 }
 
-export function octets(content: Uint8Array): Uint8Array {
+export function octetString(content: Uint8Array): Uint8Array {
   return element(tags.octetString, content);
 }
 
-export function bits(content: Uint8Array, unused = 0): Uint8Array {
+export function bitString(content: Uint8Array, unused = 0): Uint8Array {
   return element(tags.bitString, Uint8Array.of(unused), content);
 }
 
-export function text(content: string): Uint8Array {
+export function utf8String(content: string): Uint8Array {
   return element(tags.utf8String, Buffer.from(content));
 }
 
 /** Encodes a dotted OID such as `1.2.840.10045.4.3.2`. */
-export function identifier(dotted: string): Uint8Array {
+export function objectIdentifier(dotted: string): Uint8Array {
   const [first = 0, second = 0, ...rest] = dotted.split(".").map(Number);
   return element(
     tags.objectIdentifier,
@@ -66,7 +66,7 @@ export function time(at: Date): Uint8Array {
 }
 
 /** Applies a context-specific tag. With `explicit`, the content is a complete element. */
-export function part(
+export function contextTag(
   number: number,
   content: Uint8Array,
   form: "explicit" | "implicit",
@@ -75,14 +75,14 @@ export function part(
 }
 
 /** Returns the nested elements with their headers, or an empty list if the input is truncated. */
-export function partsOf(whole: Uint8Array): readonly Uint8Array[] {
+export function childElements(parent: Uint8Array): readonly Uint8Array[] {
   const parts: Uint8Array[] = [];
-  let at = whole.length - contentOf(whole).length;
-  while (at < whole.length) {
-    const content = contentOf(whole.subarray(at));
-    const next = content.byteOffset - whole.byteOffset + content.length;
-    if (next <= at || next > whole.length) return [];
-    parts.push(whole.subarray(at, next));
+  let at = parent.length - contentOf(parent).length;
+  while (at < parent.length) {
+    const content = contentOf(parent.subarray(at));
+    const next = content.byteOffset - parent.byteOffset + content.length;
+    if (next <= at || next > parent.length) return [];
+    parts.push(parent.subarray(at, next));
     at = next;
   }
   return parts;
@@ -98,10 +98,10 @@ function contentOf(bytes: Uint8Array): Uint8Array {
 
 function element(tag: number, ...parts: readonly Uint8Array[]): Uint8Array {
   const length = parts.reduce((total, { length }) => total + length, 0);
-  return Buffer.concat([Uint8Array.from([tag, ...lengthOf(length)]), ...parts]);
+  return Buffer.concat([Uint8Array.from([tag, ...encodeLength(length)]), ...parts]);
 }
 
-function lengthOf(length: number): readonly number[] {
+function encodeLength(length: number): readonly number[] {
   if (length < 0x80) return [length];
   return length < 0x100 ? [0x81, length] : [0x82, length >> 8, length & 0xff];
 }

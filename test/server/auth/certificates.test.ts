@@ -1,13 +1,19 @@
 /** What a certificate says of its holder, and what is not taken for it. */
 import { X509Certificate } from "node:crypto";
 import { expect, test } from "vitest";
-import { createAuthority, issue, validFor } from "../../../bin/lib/certificates/authority.ts";
+import {
+  createAuthority,
+  issueCertificate,
+  validFor,
+} from "../../../bin/lib/certificates/authority.ts";
 import { holderOf } from "../../../src/server/auth/certificates.ts";
 
 const authority = createAuthority(validFor(1));
 
-function read(holder: Parameters<typeof issue>[1]) {
-  return holderOf(new X509Certificate(issue(authority, holder, validFor(1)).certificate));
+function read(holder: Parameters<typeof issueCertificate>[1]) {
+  return holderOf(
+    new X509Certificate(issueCertificate(authority, holder, validFor(1)).certificate),
+  );
 }
 
 /** Only what is looked at. */
