@@ -5,7 +5,7 @@ import { type CommandSpec, flags, type Invocation } from "../lib/command.ts";
 import { sendAdminRequest, withClient } from "../lib/connection.ts";
 import { exitCodes, usageError } from "../lib/exit.ts";
 import { type MembershipChangeReply, planText } from "../lib/membership.ts";
-import { memberSymbol, renderRing } from "../lib/ring-picture.ts";
+import { memberSymbol, renderRing } from "../lib/ring-diagram.ts";
 import { formatTable } from "../lib/table.ts";
 import { size } from "../lib/units.ts";
 

@@ -11,7 +11,7 @@ import { createProgress, progressBar } from "../lib/progress.ts";
 import { count, duration, plural, rate, size } from "../lib/units.ts";
 import { type City, countCityMismatches, loadCities, parseRecordCount } from "./cities.ts";
 import { countCorruptRecords, findLostRecords, writeAndKill } from "./crash.ts";
-import { createDemoReporter, type DemoReporter } from "./story.ts";
+import { createDemoReporter, type DemoReporter } from "./reporter.ts";
 
 const killCount = 3;
 const readsMeasured = 100_000;

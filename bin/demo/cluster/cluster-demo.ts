@@ -14,7 +14,8 @@ import { CommandError, exitCodes } from "../../lib/exit.ts";
 import { makeTempDirectory } from "../../lib/files.ts";
 import { count, duration, plural, rate } from "../../lib/units.ts";
 import { type City, loadCities, parseRecordCount } from "../cities.ts";
-import { createDemoReporter, type DemoReporter } from "../story.ts";
+import { createDemoReporter, type DemoReporter } from "../reporter.ts";
+import { type DashboardState, startDashboard } from "./dashboard.ts";
 import {
   type ExpectedValues,
   importAll,
@@ -25,7 +26,6 @@ import {
 } from "./load.ts";
 import { NodeProcess } from "./node-process.ts";
 import { compareReplicas, exportReplica } from "./replicas.ts";
-import { type DashboardState, startDashboard } from "./screen.ts";
 
 const replicaCount = 3;
 const nodesMax = 9;

@@ -5,7 +5,7 @@
 import type { RingState, Status } from "../../../src/index.ts";
 import type { Output } from "../../lib/output.ts";
 import { progressBar } from "../../lib/progress.ts";
-import { memberSymbol, renderRing } from "../../lib/ring-picture.ts";
+import { memberSymbol, renderRing } from "../../lib/ring-diagram.ts";
 import { count } from "../../lib/units.ts";
 import type { LoadStats } from "./load.ts";
 
