@@ -1,7 +1,6 @@
 /**
- * The door of the package: a node of a cluster, the client of one, and the embedded engine. Each
- * is loaded when it is first used, so that a client loads neither the engine nor a server's parts,
- * and an embedded engine nothing of the cluster. What stands here at once is small: errors, types.
+ * Package entry point: cluster node, cluster client and embedded engine. Each is loaded on first
+ * use, so a client loads no engine or server code, and the engine loads no server or client.
  */
 import { absolutePath, withAbsolutePaths } from "../native-free-engine/base/absolute-path.ts";
 import type {
@@ -74,8 +73,12 @@ export type { Restored, RestoreOptions } from "./server/operations/restore.ts";
 export type { RunningNode } from "./server/server.ts";
 
 /**
- * Starts a node: founds a cluster, joins one, or goes on in the one that its directory belongs to.
- * Resolves once it serves.
+ * Starts a node. With an empty data directory, the node joins the cluster given by `config.join`,
+ * or creates a new cluster if `join` is empty. Otherwise it resumes its existing membership.
+ * Resolves once the node accepts connections.
+ *
+ * Rejects with a `ClusterError` and leaves nothing open. Common codes are CONFIG_INVALID,
+ * INSECURE_BIND, DATA_DIR_LOCKED, ADDRESS_UNAVAILABLE, SEED_UNREACHABLE and IDENTITY_MISMATCH.
  */
 export async function startNode(config: NodeConfig): Promise<RunningNode> {
   const resolved = withAbsolutePaths(config, pathSettings);
@@ -83,7 +86,10 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
   return start(resolved);
 }
 
-/** Connects to a cluster through any of its nodes, `HOST:PORT` each, with commas or as a list. */
+/**
+ * Connects to a cluster. `endpoints` gives the `HOST:PORT` of one or more nodes, as an array or a
+ * comma-separated string. Rejects with a `ClusterError` if no endpoint accepts the connection.
+ */
 export async function connect(
   endpoints: string | readonly string[],
   options?: ConnectOptions,
@@ -92,35 +98,39 @@ export async function connect(
   return open(endpoints, options);
 }
 
-/** Makes a node's directory of a checkpoint; for that node, or for a whole cluster (`whole`). */
+/**
+ * Creates a node's data directory from a checkpoint, to restore that node or, with `options.whole`,
+ * the entire cluster. Rejects with CHECKPOINT_INVALID or DATA_DIR_NOT_EMPTY, and with
+ * INVALID_ARGUMENT or NODE_UNKNOWN for invalid `options.addresses`.
+ */
 export async function restoreNode(options: RestoreOptions): Promise<Restored> {
   const resolved = withAbsolutePaths(options, ["checkpoint", "data"]);
   const { restoreNode: restore } = await import("./server/operations/restore.ts");
   return restore(resolved);
 }
 
-/** As in "everwrite/engine": opens a database directory of this process alone. */
+/** Opens the embedded database in directory `location`. Same as in "everwrite/engine". */
 export async function openEngine(location: string, options?: EngineOptions): Promise<Engine> {
   const directory = absolutePath(location);
   const { openEngine: open } = await import("../native-free-engine/index.ts");
   return open(directory, options);
 }
 
-/** Reads every byte of a database and checks it, without changing anything. */
+/** Reads and verifies the entire database in directory `location` without modifying it. */
 export async function verifyEngine(location: string): Promise<VerifyReport> {
   const directory = absolutePath(location);
   const { verifyEngine: verify } = await import("../native-free-engine/index.ts");
   return verify(directory);
 }
 
-/** Makes a damaged database openable again with everything that can still be read. */
+/** Rebuilds the damaged database in directory `location` from the data that is still readable. */
 export async function salvageEngine(location: string): Promise<SalvageReport> {
   const directory = absolutePath(location);
   const { salvageEngine: salvage } = await import("../native-free-engine/index.ts");
   return salvage(directory);
 }
 
-/** Removes a database: its own files, and the directory if nothing else is in it. */
+/** Deletes the database files in directory `location`, and the directory if it is then empty. */
 export async function destroyEngine(location: string): Promise<void> {
   const directory = absolutePath(location);
   const { destroyEngine: destroy } = await import("../native-free-engine/index.ts");

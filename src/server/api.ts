@@ -5,28 +5,32 @@ import type { Member } from "../core/ring/ring-state.ts";
 import type { ClusterError } from "../errors.ts";
 
 export interface RunningNode extends AsyncDisposable {
-  /** HOST:PORT under which clients and other nodes reach it. */
+  /** The advertised `HOST:PORT` that clients and peers connect to. */
   readonly address: string;
   readonly id: NodeId;
   readonly clusterId: string;
-  /** `joining`: its plan waits to be committed, and it serves nobody until then. */
+  /** Membership state. A `joining` node serves no requests until its staged join is committed. */
   readonly state: Member["state"];
-  /** Resolves once it is a member: at once, unless it was started with `stage`. */
+  /** Resolves when the node is a member: immediately, unless it was started with `stage`. */
   readonly joined: Promise<void>;
-  /** Resolves once it is no member any more. What it held is with others; it may be closed. */
+  /** Resolves when the node has left the cluster or was removed. It can then be closed. */
   readonly left: Promise<void>;
   /**
-   * Resolves if the node had to stop by itself, because its disk failed, its plan was taken back,
-   * or it founded a cluster where it is a member of another; it is closed then.
+   * Resolves with the error after the node has shut itself down: its disk failed (LOG_FAILED), its
+   * staged join was aborted (JOIN_ABORTED), or it created a new cluster at the address of another
+   * cluster's member (IDENTITY_MISMATCH).
    */
   readonly died: Promise<ClusterError>;
-  /** Reads again, now, the files of certificates, secrets and tokens that have changed. */
+  /** Reloads changed certificate, secret and token files now. The node also checks every 2 s. */
   reload(): void;
   /**
-   * A client of the cluster, connected through this node. The caller closes it. Where the node
-   * demands a token or certificate, the options must bring one.
+   * Connects a client through this node. The caller must close the client. If the node requires
+   * authentication, `options` must include a token or certificate.
    */
   client(options?: ConnectOptions): Promise<Client>;
-  /** Idempotent. Settles once nothing is open any more; rejects if the disk refused the end. */
+  /**
+   * Waits up to 5 s for requests in flight, then releases all resources. Idempotent. Rejects if the
+   * final disk writes fail.
+   */
   close(): Promise<void>;
 }

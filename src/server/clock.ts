@@ -1,21 +1,20 @@
 /**
- * The node's clock: the wall clock at the start, carried on by time that never goes back. When the
- * wall clock is found far ahead (a suspended machine, a clock set right), it is followed; when it
- * is behind, time goes a tenth more slowly until both agree: a node that was started before its
- * clock was set right would be ahead for life. The core sees gaps, and no step backwards.
+ * A monotonic clock that tracks wall time. It jumps forward if the wall clock is over 250 ms ahead,
+ * as after a suspend or a correction. If the wall clock is behind, it runs 10% slower until the two
+ * agree; otherwise a node started with a fast clock would stay ahead until restarted.
  */
 import { randomBytes } from "node:crypto";
 import type { Actor, Millis } from "../core/base/ids.ts";
 
 const aheadMsMax = 250;
-/** Both clocks are read one after the other, and the wall clock tells whole milliseconds. */
+/** Tolerance for reading the two clocks in sequence and for the wall clock's 1 ms resolution. */
 const behindMsMax = 5;
 const slowRate = 0.9;
 
 export class NodeClock {
   readonly #wall: () => number;
   readonly #elapsed: () => number;
-  /** Time as it was when `elapsed` was that, and how fast it has gone since. */
+  /** This clock's reading at the last sync. */
   #time: number;
   #since: number;
   #rate = 1;
@@ -31,7 +30,7 @@ export class NodeClock {
     return this.#time + (this.#elapsed() - this.#since) * this.#rate;
   }
 
-  /** Comes nearer to the wall clock. Called now and then, not at each look. */
+  /** Adjusts towards the wall clock. Called once per tick. */
   follow(): void {
     const elapsed = this.#elapsed();
     const time = this.#time + (elapsed - this.#since) * this.#rate;
@@ -44,7 +43,7 @@ export class NodeClock {
 
 let lastActorAt = 0;
 
-/** 42 bits of milliseconds, so that dots sort by age, 22 of chance. Never twice in a process. */
+/** A process-unique actor ID: a 42-bit time in ms, so dots sort by age, and 22 random bits. */
 export function newActor(): Actor {
   lastActorAt = Math.max(Date.now(), lastActorAt + 1);
   const chance = randomBytes(3).readUIntBE(0, 3) & 0x3fffff;

@@ -1,4 +1,4 @@
-/** Opens a node's directory: its engine, and what it says of itself. */
+/** Opens the storage engine in a node's data directory and reads the node's identity. */
 import { type Engine, isEngineError, openEngine } from "../../native-free-engine/index.ts";
 import { type ClusterCode, ClusterError } from "../errors.ts";
 import { metaKey } from "../store/keyspace.ts";
@@ -7,7 +7,6 @@ import type { Settings } from "./config/config.ts";
 import { checkOpenFiles, prepareDirectory } from "./files.ts";
 import { decodeIdentity, type Identity, identityName } from "./membership/identity.ts";
 
-/** The engine's codes as a node's. */
 const codes: Readonly<Record<string, ClusterCode>> = {
   LOCKED: "DATA_DIR_LOCKED",
   DIRECTORY_INVALID: "DATA_DIR_INVALID",
@@ -15,7 +14,7 @@ const codes: Readonly<Record<string, ClusterCode>> = {
   CORRUPTION: "CORRUPTION",
   DISK_FULL: "DISK_FULL",
   IO: "IO",
-  // A disk may take the manifest and have no room left for the log.
+  // Opening can fail this way if the disk has space for the manifest but not for the WAL.
   LOG_FAILED: "LOG_FAILED",
   WORKER: "IO",
   OPTION_INVALID: "CONFIG_INVALID",
@@ -37,7 +36,7 @@ export async function openNodeEngine(settings: Settings): Promise<Engine> {
   }
 }
 
-/** Undefined in a directory without a past. Rejects when it holds what is no node's. */
+/** Returns undefined for a new directory. Rejects if the database does not belong to a node. */
 export async function readIdentity(
   engine: Engine,
   directory: string,

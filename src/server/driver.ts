@@ -1,7 +1,7 @@
 /**
- * The only loop of a node: an event goes to the core, and what the core asks for is done. Messages
- * to the node itself come back as events without touching a socket. A bug in the core costs the
- * event in hand, is logged, and the node goes on: others must not be able to end it.
+ * Feeds events to the core and executes the effects it returns. Messages to the node itself become
+ * events without using a socket. An exception in the core is logged and fails only the current
+ * event, so remote input cannot crash the node.
  */
 
 import { failed } from "../core/base/failure.ts";
@@ -14,7 +14,6 @@ import type { NodeClock } from "./clock.ts";
 import { type Log, seldom } from "./logging/log.ts";
 import type { Counts } from "./operations/counters.ts";
 
-/** The core's side of the contract. */
 export interface Core {
   start(now: Millis): readonly Effect[];
   step(event: Event): readonly Effect[];
@@ -33,7 +32,7 @@ export interface DriverParts {
   downChanged(nodes: readonly NodeId[]): void;
 }
 
-/** For a microtask: `queueMicrotask` makes a resource that others could follow, at a µs each. */
+/** Schedules microtasks. `queueMicrotask` creates an async resource, which costs 1 µs per call. */
 const settled = Promise.resolve();
 
 export class Driver {
@@ -62,7 +61,7 @@ export class Driver {
     this.#ticker.start();
   }
 
-  /** Nothing happens to the core any more. */
+  /** Later events are ignored. */
   stop(): void {
     this.#isStopped = true;
     this.#ticker.stop();
@@ -92,7 +91,7 @@ export class Driver {
     this.#dispatch({ kind: "tick", now: this.#now(), everyMs });
   }
 
-  /** One time for all messages of a frame: to look at the clock takes as long as some events. */
+  /** Caches the time until the next microtask; a clock read costs as much as some events do. */
   #now(): Millis {
     if (!this.#isTimely) {
       this.#isTimely = true;
@@ -176,7 +175,7 @@ export class Driver {
     const what = error instanceof Error ? (error.stack ?? error.message) : String(error);
     this.#parts.log.error("core.failed", { event: event.kind, what });
     if (event.kind !== "request") return;
-    const message = "the node met a bug of its own; its log says more";
+    const message = "internal error; see the node's log for details";
     this.#parts.reply(event.id, failed("INTERNAL", message, { applied: "maybe" }));
   }
 
@@ -191,7 +190,7 @@ export class Driver {
         log.info(`node.${kind}`, fields);
         break;
       case "forgotten":
-        // Its directory was put back from a copy: it is filled again from the others.
+        // The data directory was rolled back to an older copy and is being rebuilt from peers.
         log.warn("node.forgotten", fields);
         break;
       case "moves-stuck":
@@ -204,7 +203,7 @@ export class Driver {
         log.audit("command.done", fields);
         break;
       case "read-repair":
-        // Keys are the users' affair: a log says that one was repaired, not which.
+        // Keys are user data and must not be logged.
         log.debug("node.read-repair", { node: notice.node });
         break;
       default:
@@ -213,17 +212,14 @@ export class Driver {
   }
 }
 
-/**
- * How often a node looks at its clock: every 10 ms while it waits for others or they for it, and
- * five times less at rest, when being woken is most of what an idle node costs.
- */
+/** Tick intervals. An idle node ticks less often, because wake-ups dominate its CPU use. */
 
 const atWorkMs = 10;
 const atRestMs = 50;
-/** So many ticks without work, and it rests. */
+/** Ticks without activity before switching to `idleTickMs`. */
 const idleTicks = 100;
 
-/** What nodes tell each other when there is nothing to do. */
+/** Messages that idle nodes also exchange. They do not count as activity. */
 const smallTalk: ReadonlySet<Message["kind"]> = new Set<Message["kind"]>([
   "ping",
   "pong",
@@ -243,7 +239,7 @@ class Ticker {
   #everyMs = 0;
   #idle = 0;
 
-  /** `everyMs`: after so long the next one is due. */
+  /** `everyMs` is the time until the next tick. */
   constructor(tick: (everyMs: Millis) => void) {
     this.#tick = tick;
   }
@@ -257,7 +253,6 @@ class Ticker {
     this.#everyMs = 0;
   }
 
-  /** Something may have to be seen to soon. */
   stir(): void {
     this.#idle = 0;
     if (this.#everyMs === atRestMs) this.#run(atWorkMs);

@@ -1,7 +1,4 @@
-/**
- * What the runtime asks of the file system: its directory (for itself alone, since it holds the
- * cluster's secrets), a configuration file, and how many files the system lets it open.
- */
+/** File system access of the server: the data directory, settings files and the open-file limit. */
 
 import { chmodSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { makeDirectory } from "../../native-free-engine/base/make-directory.ts";
@@ -18,15 +15,15 @@ const othersWrite = 0o022;
 const others = 0o077;
 const fileBytesMax = 4 << 20;
 
-/** Makes the directory if need be, and refuses one that others could read secrets in. */
+/** Creates the data directory if needed. It holds secrets, so only its owner may have access. */
 export function prepareDirectory(path: string): void {
   try {
     makeDirectory(path, 0o700);
-    // Nothing is in it yet that anybody relied on, so it may be closed without asking.
+    // Restricting an empty directory cannot take away access to existing files.
     if (readdirSync(path).length === 0) chmodSync(path, 0o700);
   } catch (error) {
     const said = messageOf(error);
-    throw new ClusterError("DATA_DIR_INVALID", `${path} cannot hold a node's data: ${said}`, {
+    throw new ClusterError("DATA_DIR_INVALID", `cannot use ${path} as a data directory: ${said}`, {
       cause: error,
     });
   }
@@ -35,7 +32,7 @@ export function prepareDirectory(path: string): void {
     const digits = mode.toString(8).padStart(4, "0");
     throw new ClusterError(
       "INSECURE_PERMISSIONS",
-      `${path} is mode ${digits}, but holds secrets of the cluster: chmod 700 ${path}`,
+      `${path} is mode ${digits}, but contains cluster secrets; run chmod 700 ${path}`,
     );
   }
 }
@@ -48,26 +45,30 @@ export function readConfigFile(path: string): Readonly<Record<string, unknown>> 
   } catch (error) {
     throw invalidConfig([`${path}: ${messageOf(error)}`]);
   }
-  // It holds paths and numbers and may be read, but whoever writes it rules the node.
-  refuseOpenFile(path, { bits: othersWrite, why: "others may change the node's settings" });
+  // The file contains no secrets, but write access to it gives control of the node.
+  refuseOpenFile(path, {
+    bits: othersWrite,
+    why: "other users must not be able to change node settings",
+  });
   if (typeof value === "object" && value !== null && !Array.isArray(value)) {
     return value as Readonly<Record<string, unknown>>;
   }
-  throw invalidConfig([`${path} must hold one JSON object`]);
+  throw invalidConfig([`${path} must contain one JSON object`]);
 }
 
-/** A file with a secret in it. Throws CONFIG_INVALID, or INSECURE_PERMISSIONS. */
+/** Throws CONFIG_INVALID if the file is unreadable, or INSECURE_PERMISSIONS. */
 export function readSecretFile(path: string, decode = decodeSettings): string {
   const text = readSettingFile(path, decode);
-  refuseOpenFile(path, { bits: worldRead | othersWrite, why: "it holds secrets" });
+  refuseOpenFile(path, { bits: worldRead | othersWrite, why: "contains secrets" });
   return text;
 }
 
-/** A file that a setting names. Throws CONFIG_INVALID when it cannot be read. */
+/** Throws CONFIG_INVALID if the file cannot be read or decoded. */
 export function readSettingFile(path: string, decode = decodeSettings): string {
   try {
     const { size } = statSync(path);
-    if (size > fileBytesMax) throw new Error(`it has ${size} bytes, more than ${fileBytesMax}`);
+    if (size > fileBytesMax)
+      throw new Error(`the file is ${size} bytes, over the limit of ${fileBytesMax}`);
     return decode(readFileSync(path));
   } catch (cause) {
     const reason = messageOf(cause);
@@ -75,7 +76,7 @@ export function readSettingFile(path: string, decode = decodeSettings): string {
   }
 }
 
-/** Changes whenever the file does; the same for all files that are not there. */
+/** Returns a string that changes when the file does, or "none" for a missing file. */
 export function markOfFile(path: string): string {
   try {
     const { mtimeMs, ctimeMs, size, ino } = statSync(path);
@@ -92,11 +93,11 @@ function refuseOpenFile(
   const mode = statSync(path).mode & 0o777;
   if (process.platform === "win32" || (mode & bits) === 0) return;
   const digits = mode.toString(8).padStart(4, "0");
-  const message = `${path} is mode ${digits}, but ${why}: chmod 600 ${path}`;
+  const message = `${path} is mode ${digits}, but ${why}; run chmod 600 ${path}`;
   throw new ClusterError("INSECURE_PERMISSIONS", message);
 }
 
-/** Running out of files later would refuse clients or fail a flush: better said at the start. */
+/** Fails at startup, because running out of descriptors later would fail flushes and accepts. */
 export function checkOpenFiles(): void {
   let limits: string;
   try {
@@ -108,7 +109,7 @@ export function checkOpenFiles(): void {
   if (soft < openFilesMin) {
     throw new ClusterError(
       "RESOURCE_EXHAUSTED",
-      `only ${soft} files may be open at a time: ulimit -n ${openFilesMin} or more`,
+      `the open-file limit is ${soft}; raise it with ulimit -n ${openFilesMin} or more`,
     );
   }
 }

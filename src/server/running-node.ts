@@ -1,7 +1,6 @@
 /**
- * A node at work: the core, its store, its connections and the loop between them, put together and
- * taken apart. Closing lets clients go elsewhere first, answers what is under way, and leaves
- * everything that was acknowledged on the disk.
+ * Wires together a node's core, store, connections and driver. Shutdown redirects clients, drains
+ * requests in flight, and closes the store with all acknowledged writes on disk.
  */
 
 import { randomBytes } from "node:crypto";
@@ -49,7 +48,7 @@ export interface RunningParts {
   readonly clock: NodeClock;
 }
 
-/** Requests under way at a close are waited for at most so long. */
+/** How long shutdown waits for requests in flight. */
 const drainMsMax = 5_000;
 
 export class Running implements RunningNode {
@@ -208,7 +207,6 @@ export class Running implements RunningNode {
     log.info("node.serving", { id: this.id, address: this.address, clusterId: this.clusterId });
   }
 
-  /** What the ring says of this node from now on. */
   #follow(): Belonging {
     const { membership, log, clock, gate } = this.#parts;
     const { id } = membership.identity;
@@ -224,7 +222,7 @@ export class Running implements RunningNode {
     return new Belonging(parts, membership.ring);
   }
 
-  /** Stops a new founder that another cluster claims as its member. */
+  /** Stops this node if it has just created a cluster but another cluster lists it as a member. */
   async #giveWay(claim: Claim): Promise<void> {
     const { membership, engine, log, clock } = this.#parts;
     const { identity, isFounder = false } = membership;
@@ -269,7 +267,7 @@ export class Running implements RunningNode {
     try {
       await this.#store.close();
     } finally {
-      // Each is closed whatever becomes of the one before.
+      // Close the engine and the listener even if another close fails.
       await Promise.allSettled([engine.close(), listener.close()]).then(([engineClosed]) => {
         if (engineClosed.status === "rejected") throw engineClosed.reason;
       });
@@ -279,6 +277,6 @@ export class Running implements RunningNode {
 }
 
 function refusedError(id: NodeId): ClusterError {
-  const message = `the plan to let this node in as node ${id} was taken back`;
-  return new ClusterError("JOIN_ABORTED", `${message}; its directory is of no further use`);
+  const message = `the staged join of node ${id} was aborted`;
+  return new ClusterError("JOIN_ABORTED", `${message}; use an empty data directory to join again`);
 }

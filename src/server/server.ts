@@ -1,7 +1,4 @@
-/**
- * A node from its settings to its end: opens the directory, founds a cluster, joins one or goes on
- * in the one it belongs to, and serves until it is closed. What fails on the way is undone.
- */
+/** Node startup: validates settings, opens the engine and listener, and establishes membership. */
 import { withAbsolutePaths } from "../../native-free-engine/base/absolute-path.ts";
 import type { ClusterError } from "../errors.ts";
 import { pathSettings } from "../path-settings.ts";
@@ -22,9 +19,8 @@ export type { RunningNode } from "./api.ts";
 export type { NodeConfig } from "./config/config.ts";
 
 /**
- * Starts a node. On an empty directory it founds a cluster, or with `join` becomes a member of one;
- * on any other it goes on as the member it was. Resolves once it serves; rejects with a
- * ClusterError and leaves nothing open.
+ * Creates, joins or resumes a cluster, and resolves once the node accepts connections. On failure,
+ * closes everything it opened and rejects with a ClusterError.
  */
 export async function startNode(config: NodeConfig): Promise<RunningNode> {
   const settings = await checkConfig(withAbsolutePaths(config, pathSettings));
@@ -38,7 +34,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     opened.push(engine);
     const known = await readIdentity(engine, settings.data);
     const wanted = addressToListenOn(settings, known);
-    // Before it asks to be let in: members will dial it as soon as they know of it.
+    // Listen before joining, because members connect as soon as they learn of this node.
     const listener = await listen({ ...wanted, tls: gate.nodeTls });
     opened.push(listener);
     gate.onLook((changed) => {
@@ -59,7 +55,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
   }
 }
 
-/** A node comes back where it was, unless it is told otherwise. */
+/** A restarted node reuses its previous address unless the settings override it. */
 function addressToListenOn(settings: Settings, known: Identity | undefined): Address {
   const listenAt = settings.listen ?? (settings.advertise ? undefined : known?.address);
   const text = listenAt ?? listenDefault;

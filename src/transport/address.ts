@@ -1,16 +1,16 @@
-/** HOST:PORT as people write it, IPv6 in brackets, and which hosts only this machine can reach. */
+/** Parses, formats and classifies HOST:PORT addresses. IPv6 hosts are written in brackets. */
 
 export interface Address {
   readonly host: string;
   readonly port: number;
 }
 
-/** The longest name that the domain name system knows, and a port. */
+/** The longest DNS name plus a port. */
 const addressLengthMax = 260;
 
 /**
- * Undefined when it is not of the form HOST:PORT with a port from 0 to 65535, or when no URL can
- * hold it: nobody could dial it, and whoever tried would get an exception instead of a failure.
+ * Returns undefined unless `text` is HOST:PORT with a port from 0 to 65535. It must also be valid
+ * in a URL, because dialling would otherwise throw synchronously.
  */
 export function parseAddress(text: string): Address | undefined {
   const match = /^(?:\[([0-9A-Fa-f:.%]+)\]|([^\s:/[\]@?#]+)):(\d{1,5})$/.exec(text);
@@ -41,14 +41,14 @@ export function isLoopback(host: string): boolean {
   return host === "localhost" || host === "::1" || /^127(\.\d{1,3}){3}$/.test(host);
 }
 
-/** Such an address means every interface: others cannot dial it. */
+/** A wildcard binds all interfaces and cannot be advertised. */
 export function isWildcard(host: string): boolean {
   return host === "0.0.0.0" || host === "::";
 }
 
 /**
- * Whom an address belongs to, for counting: of IPv6 everybody has 2^64, so the first half names
- * them. An IPv4 address in IPv6's clothes is that IPv4 address.
+ * Returns the key for per-address limits. IPv6 addresses are grouped by /64 prefix, because one
+ * host usually controls a whole /64. An IPv4-mapped address counts as its IPv4 address.
  */
 export function networkOf(address: string): string {
   const mapped = /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(address)?.[1];

@@ -1,7 +1,7 @@
 /**
- * What two nodes say of themselves in the headers of an upgrade, and whether they may talk. Each
- * node dials its own outgoing connections and sends on nothing else: so nobody has to break a tie
- * when both dial at once, and a node that restarts is heard at once, whoever has the lower number.
+ * Encodes and validates the hello that peers exchange in the WebSocket upgrade headers. Each node
+ * sends only on connections that it opened. Simultaneous connects therefore need no tie-break, and
+ * a restarted node can send without waiting for its peers to reconnect.
  */
 import type { NodeId } from "../core/base/ids.ts";
 import type { Lane } from "../core/messages.ts";
@@ -12,28 +12,26 @@ import type { Headers } from "./sockets.ts";
 export interface Hello {
   readonly clusterId: string;
   readonly node: NodeId;
-  /** Whom the dialler takes the other side for. */
+  /** The node ID that the sender expects at the other end. */
   readonly to: NodeId;
-  /** When the process of the dialler started, by its clock. */
+  /** Start time of the sender's process, by its own clock. */
   readonly started: number;
   readonly epoch: number;
   readonly lane: Lane;
-  /** The dialler's clock at this moment. */
+  /** The sender's current time. */
   readonly clock: number;
 }
 
-/**
- * Beside the hello, and not proved: where others reach the dialler. Only people are told of it.
- */
+/** The sender's advertised address. The proof does not cover it, so use it only in messages. */
 export const addressHeader = "everwrite-address";
 
-/** Beyond this, times that values carry mean nothing to the other side. */
+/** Maximum clock skew at which value timestamps are still considered comparable between nodes. */
 export const skewMsMax = 60_000;
 
 const lanes: readonly Lane[] = ["control", "data", "bulk"];
 const nobody = 0;
 
-/** What a node says that is of no cluster yet, and knows neither its number nor theirs. */
+/** The hello of a node that has no cluster ID or node ID yet. */
 export function newcomersHello(now: number): Hello {
   const clock = Math.floor(now);
   return {
@@ -63,7 +61,7 @@ export function encodeHello(hello: Hello): Headers {
   };
 }
 
-/** Undefined when a header is missing or is not what it should be. */
+/** Returns undefined if a header is missing or malformed. */
 export function decodeHello(headers: Readonly<Record<string, unknown>>): Hello | undefined {
   const clusterId = headers["everwrite-cluster"];
   const lane = lanes.find((known) => known === headers["everwrite-lane"]);
@@ -82,13 +80,13 @@ export function decodeHello(headers: Readonly<Record<string, unknown>>): Hello |
   return isWhole ? { clusterId, node, to, started, epoch, lane, clock } : undefined;
 }
 
-/** Why the dialler may not connect to the node `self`; undefined when it may. */
+/** Returns a refusal, or undefined if the sender may connect to node `self`. */
 export function refusalOfHello(
   hello: Hello | undefined,
   { ring, self }: { readonly ring: RingState; readonly self: NodeId },
 ): Refusal | undefined {
   if (hello === undefined) {
-    const message = "the headers of a node are missing or malformed";
+    const message = "peer handshake headers are missing or malformed";
     return { status: 400, code: "FRAME_INVALID", message };
   }
   if (hello.clusterId !== ring.clusterId) {
@@ -100,17 +98,17 @@ export function refusalOfHello(
     return { status: 421, code: "NODE_UNKNOWN", message };
   }
   if (hello.node === self) {
-    const message = `node ${self} is this one: a copy of its directory runs somewhere else`;
+    const message = `node ID ${self} is in use; check for a node running on a copied data directory`;
     return { status: 409, code: "NODE_ID_IN_USE", message };
   }
   const member = ring.members.find(({ id }) => id === hello.node);
   if (member?.state === "left") {
-    const message = `node ${hello.node} has left the cluster; its number is not used again`;
+    const message = `node ${hello.node} has left the cluster; rejoin with an empty data directory`;
     return { status: 403, code: "NODE_UNKNOWN", message };
   }
-  // A node that knows a later epoch may be a member of it; this node will hear of that soon.
+  // Accept an unknown node with a newer epoch: it may have joined in that epoch.
   if (member === undefined && hello.epoch <= ring.epoch) {
-    const message = `node ${hello.node} is no member in epoch ${ring.epoch}`;
+    const message = `node ${hello.node} is not a member in epoch ${ring.epoch}`;
     return { status: 403, code: "NODE_UNKNOWN", message };
   }
   return undefined;

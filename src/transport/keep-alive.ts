@@ -1,11 +1,9 @@
 /**
- * Ends connections whose other side is gone without a word (a cut cable, a frozen machine): each
- * is probed regularly and must have said something since the time before last. When this process
- * itself stood still, nobody is accused for it.
+ * Terminates connections that miss two consecutive probes, as after a network failure or a frozen
+ * peer. A stall of the local process resets the count, because replies could not be read.
  */
-/** All that it needs of a connection. */
 export interface Probed {
-  /** False when nothing was heard since the last time. */
+  /** Sends a ping. Returns false if nothing was received since the previous probe. */
   probe(): boolean;
   terminate(): void;
 }

@@ -1,14 +1,14 @@
 /**
- * What is sent within one turn of the event loop leaves together: messages are encoded at once into
- * the frame of their connection, and all frames go out when the turn ends, or when one is full. The
- * bytes that wait are bounded: beyond the bound a message is dropped and counted, never kept.
+ * Batches a connection's outgoing messages. Each is encoded immediately into a frame, which is sent
+ * when full or at the end of the event-loop turn. Messages over the buffer limit are dropped and
+ * counted.
  */
 import { frameBytesTarget } from "../core/base/limits.ts";
 import type { Message } from "../core/messages.ts";
 import type { FrameWriter } from "../core/protocol/codec.ts";
 import type { Socket } from "./sockets.ts";
 
-/** Ends the turn for all outboxes of a process with one callback. */
+/** Flushes all pending outboxes from one `setImmediate` callback. */
 export class Turn {
   #due: Outbox[] = [];
   readonly #end = (): void => {
@@ -26,7 +26,7 @@ export class Turn {
 export interface OutboxParts {
   readonly turn: Turn;
   readonly socket: Socket;
-  /** Bytes that may wait in this process, with the frame in hand; one message may overshoot. */
+  /** Limit on buffered bytes, including the open frame. One message may overshoot it. */
   readonly bytesMax: number;
   readonly frame: FrameWriter;
 }
@@ -34,7 +34,6 @@ export interface OutboxParts {
 export class Outbox {
   readonly #parts: OutboxParts;
   #isDue = false;
-  /** What the socket held when it was last looked at, and what was added since. */
   #buffered = 0;
   #dropped = 0;
 
@@ -42,7 +41,7 @@ export class Outbox {
     this.#parts = parts;
   }
 
-  /** Bytes that waited when last looked: at each flush. Cheap, where `waiting` asks the socket. */
+  /** The socket's buffered bytes as of the last flush or `pendingBytes` call. Cheap to read. */
   get buffered(): number {
     return this.#buffered;
   }
@@ -51,7 +50,7 @@ export class Outbox {
     return this.#dropped;
   }
 
-  /** False when it was dropped: too much waits already, or no frame can hold it. */
+  /** Returns false if the message was dropped: the buffer is full or the message is too large. */
   send(message: Message): boolean {
     const { frame, turn, bytesMax } = this.#parts;
     if (this.#buffered + frame.bytesHeld > bytesMax && this.waiting() > bytesMax) {
@@ -70,7 +69,7 @@ export class Outbox {
     return true;
   }
 
-  /** Bytes that wait now. */
+  /** The bytes currently in the socket buffer and the open frame. */
   waiting(): number {
     this.#buffered = this.#parts.socket.bufferedBytes;
     return this.#buffered + this.#parts.frame.bytesHeld;

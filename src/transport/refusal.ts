@@ -1,7 +1,4 @@
-/**
- * A refused upgrade: an HTTP answer whose body is JSON, {code, message}, so that the other side can
- * tell its people why in our words.
- */
+/** The HTTP response to a refused upgrade. Its JSON body carries an error code and a message. */
 import { type IncomingMessage, STATUS_CODES } from "node:http";
 import type { Duplex } from "node:stream";
 import type { ClusterCode } from "../errors.ts";
@@ -10,9 +7,9 @@ export interface Refusal {
   readonly status: number;
   readonly code: ClusterCode;
   readonly message: string;
-  /** The answer waits for so long. */
+  /** Delay before the response is sent. */
   readonly delayMs?: number | undefined;
-  /** The node's clock, for a dialler whose proof may have been made with another. */
+  /** The refusing node's time, so that a peer with clock skew can correct its proof. */
   readonly clock?: number | undefined;
 }
 
@@ -39,9 +36,9 @@ export interface ReadRefusal {
   readonly clock?: number | undefined;
 }
 
-/** The other side may be anything that answers HTTP. */
+/** Accepts any response, because the remote end may be an unrelated HTTP server. */
 export async function readRefusal(response: IncomingMessage): Promise<ReadRefusal> {
-  const otherwise = `answered with HTTP status ${response.statusCode}, so it is no node of ours`;
+  const otherwise = `not an Everwrite node (responded with HTTP status ${response.statusCode})`;
   try {
     let text = "";
     for await (const chunk of response) {
@@ -53,7 +50,7 @@ export async function readRefusal(response: IncomingMessage): Promise<ReadRefusa
       return { code, message, clock: Number.isSafeInteger(clock) ? Number(clock) : undefined };
     }
   } catch {
-    // It is not one of our refusals: the status says all there is to say.
+    // The body is not an Everwrite refusal, so report only the HTTP status.
   }
   return { message: otherwise, code: undefined };
 }

@@ -1,7 +1,6 @@
 /**
- * WebSockets, and nothing above them. Only binary frames pass, and none that is too long or in too
- * many pieces. Nothing here throws at its user or emits an event that somebody must handle: a
- * connection ends with one call of `onClose`, which says why.
+ * A wrapper around `ws` that accepts only binary frames of bounded size and fragment count.
+ * Connection failures are never thrown or emitted: each connection ends with one `onClose` call.
  */
 
 import type { IncomingMessage } from "node:http";
@@ -19,8 +18,8 @@ import { protocolVersionMax } from "../core/base/protocol-version.ts";
 import { readRefusal } from "./refusal.ts";
 import { type DialFailure, dialFailureOf } from "./tls-failure.ts";
 
-// Required, since to import CommonJS Node first searches all of its text for what it exports: that
-// took 38 ms of processor time, and every kvctl would begin with it.
+// Importing CommonJS makes Node scan the source for exports. Using require saves 38 ms of CPU time
+// at every kvctl start.
 const { WebSocket, WebSocketServer } = createRequire(import.meta.url)("ws") as typeof Ws;
 
 export type Protocol = "peer" | "client";
@@ -31,35 +30,35 @@ export interface Socket {
   readonly version: number;
   /** Bytes that were sent but have not left this process. */
   readonly bufferedBytes: number;
-  /** The bytes belong to the socket from now on. Dropped unless the connection is open. */
+  /** Takes ownership of `bytes`. Drops them unless the connection is open. */
   send(bytes: Uint8Array): void;
-  /** Stops and starts reading: what the other side sends then waits with it. */
+  /** Stops reading, which applies TCP back-pressure to the sender. */
   pause(): void;
   resume(): void;
-  /** Asks for a sign of life. False when none came since the last time. */
+  /** Sends a ping. Returns false if nothing was received since the previous probe. */
   probe(): boolean;
   close(code: number, reason: string): void;
-  /** Without goodbye: for connections that answer nothing any more. */
+  /** Closes without the closing handshake, for unresponsive connections. */
   terminate(): void;
 }
 
-/** What the owner of a connection is told. Frames are views that die with the call. */
+/** Connection callbacks. The bytes passed to `onMessage` are valid only during the call. */
 export interface SocketEvents {
   onMessage(bytes: Uint8Array): void;
   /**
-   * Exactly once, also when it never opened. `code` is the other side's, if it gave one, or
-   * TLS_FAILED where one side did not believe the other. `clock` is a refusing node's.
+   * Called exactly once, even if the connection never opened. `code` is the remote refusal's code
+   * or TLS_FAILED, if either applies. `clock` is the refusing node's time.
    */
   onClose(why: string, code: string | undefined, clock?: number): void;
 }
 
-/** Whom a dialler believes over TLS, and with what it proves itself; all of it PEM. */
+/** TLS options of an outbound connection. Certificates and keys are PEM-encoded. */
 export interface DialTls {
-  /** Certificates of authorities; without any, those that the system knows. */
+  /** Trusted CA certificates. Default: the CAs that Node.js trusts. */
   readonly ca?: string | undefined;
   readonly cert?: string | undefined;
   readonly key?: string | undefined;
-  /** The name the certificate must hold, where it is not the host that is dialled. */
+  /** The name expected in the server's certificate. Default: the host in the address. */
   readonly servername?: string | undefined;
 }
 
@@ -69,9 +68,9 @@ export interface DialOptions extends SocketEvents {
   /** The oldest protocol version to offer. Default 1. */
   readonly versionMin?: number;
   readonly headers: Headers;
-  /** Without it the connection is in the clear. */
+  /** Default: plaintext. */
   readonly tls?: DialTls | undefined;
-  /** With the headers of the answer. */
+  /** Receives the headers of the upgrade response. */
   onOpen(headers: Readonly<Record<string, unknown>>): void;
 }
 
@@ -90,15 +89,15 @@ export const subprotocols: readonly Subprotocol[] = (["peer", "client"] as const
     }),
 );
 
-/** A frame of requests is cut at about frameBytesAim, so one message more may be in it. */
+/** A frame is flushed once it reaches its target size, so one more message must fit. */
 export const requestFrameBytesMax = frameBytesTarget + valueBytesMax + contextBytesMax + 8192;
 
 export const handshakeMsMax = 5_000;
 const closeMsMax = 2_000;
-/** Senders of ours never split a frame. */
+/** Everwrite itself never fragments frames. */
 const fragmentsMax = 4;
 
-/** Up to here a frame is copied behind its header; two bytes hold its length. */
+/** Frames up to this size are copied into one buffer with their header. Must fit in 16 bits. */
 const wholeBytesMax = 16 << 10;
 
 /** The largest frame, and enough network reads to receive it in packets of the usual size. */
@@ -121,7 +120,7 @@ export function dial(options: DialOptions): Socket {
     handshakeTimeout: handshakeMsMax,
     maxPayload: frameBytesMax,
     followRedirects: false,
-    // Masks keep scripts in browsers from steering proxies, and no browser runs this.
+    // Masking protects proxies from browser scripts. This is not a browser, so use a zero mask.
     generateMask: (mask) => void mask.fill(0),
   });
   let answered: IncomingMessage | undefined;
@@ -142,9 +141,9 @@ export function dial(options: DialOptions): Socket {
   return connection;
 }
 
-/** An incoming connection that may be opened. */
+/** An inbound connection that passed admission. */
 export interface Admitted {
-  /** Sent with the answer. */
+  /** Added to the upgrade response. */
   readonly headers: Headers;
   attach(socket: Socket): SocketEvents;
 }
@@ -212,7 +211,7 @@ function plainly(error: Error): DialFailure {
 class Connection implements Socket {
   readonly #socket: Ws.WebSocket;
   readonly #events: SocketEvents;
-  /** What is below the WebSocket, once it is open. */
+  /** The underlying TCP or TLS stream, once the connection is open. */
   #stream: Duplex | undefined;
   #isMasked = false;
   #isEnded = false;
@@ -225,9 +224,8 @@ class Connection implements Socket {
     let failure: DialFailure | undefined;
     socket.on("message", (bytes: Buffer, isBinary: boolean) => {
       this.#wasHeard = true;
-      // What still comes after this side has ended it is nobody's.
       if (this.#isEnded || this.#isClosing) return;
-      // A plain array, since `slice` of a Buffer is a view that would pin the chunk it came in.
+      // Pass a Uint8Array: `Buffer.slice` returns a view, which would pin the whole network chunk.
       if (isBinary) events.onMessage(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length));
       else this.close(1003, "binary frames only");
     });
@@ -240,7 +238,7 @@ class Connection implements Socket {
     socket.on("close", (code, reason) => {
       const said = reason.length === 0 ? "" : ` (${reason.toString()})`;
       const why = failure?.message ?? `closed with ${code}${said}`;
-      // The system's own messages often name the address already.
+      // OS error messages often include the address already.
       this.end(why.includes(remote) ? why : `${remote}: ${why}`, failure?.code);
     });
   }
@@ -284,7 +282,7 @@ class Connection implements Socket {
   close(code: number, reason: string): void {
     if (this.#isClosing) return;
     this.#isClosing = true;
-    // A paused socket would never read the other side's goodbye.
+    // A paused socket would never read the remote close frame.
     this.#socket.resume();
     this.#socket.close(code, reason);
     setTimeout(() => this.#socket.terminate(), closeMsMax).unref();
@@ -294,7 +292,7 @@ class Connection implements Socket {
     this.#socket.terminate();
   }
 
-  /** Tells the owner, once. */
+  /** Calls `onClose` at most once. */
   end(why: string, code: string | undefined, clock?: number): void {
     if (this.#isEnded) return;
     this.#isEnded = true;
@@ -303,8 +301,8 @@ class Connection implements Socket {
 }
 
 /**
- * A binary frame (RFC 6455, section 5.2) of up to 65,535 bytes, under a mask of zeros if any. ws
- * writes the header and the content as two pieces, which costs more than to copy few bytes.
+ * Encodes a binary frame (RFC 6455, section 5.2) of up to 65,535 bytes, with a zero mask if masked.
+ * `ws` writes header and payload separately, which is slower than copying a small payload.
  */
 function framed(bytes: Uint8Array, { isMasked }: { readonly isMasked: boolean }): Buffer {
   const { length } = bytes;

@@ -1,10 +1,11 @@
 /**
- * Who may come in, and as whom. All of it is judged from an upgrade's headers and from the
- * certificate shown in the handshake of TLS, before a frame is read. What a node demands follows
- * from the files it was given: a secret or an authority closes it to other nodes, tokens or an
- * authority to clients. With tokens alone nodes prove that they know an administrator's, since as a
- * node anybody could read everything. Without any it is open, for which reason it listens on the
- * loopback.
+ * Authenticates peers and clients from the upgrade headers and the TLS certificate, before any
+ * frame is read.
+ *
+ * A peer secret or a CA enables peer authentication. A token file or a CA enables client
+ * authentication. With only a token file, peers must prove that they know an admin token's hash,
+ * because a peer can read all data. With none of these files, every connection is accepted;
+ * config/bind-policy.ts then restricts the node to loopback by default.
  */
 import type { ClusterCode } from "../../errors.ts";
 import { networkOf } from "../../transport/address.ts";
@@ -22,14 +23,13 @@ import {
 import { type Proof, ProofJudge, prove } from "./peer-proof.ts";
 import type { TokenEntry } from "./tokens.ts";
 
-/** All that is known of who knocks. */
 export interface Knock {
   readonly headers: Readonly<Record<string, unknown>>;
   readonly remote: string;
   readonly shown: Shown | undefined;
 }
 
-/** A client that was let in: who it is, and by what, so that it can be judged again. */
+/** An authenticated client and its credential, which is kept for revalidation. */
 export interface Pass {
   readonly principal: Principal;
   readonly entry?: TokenEntry | undefined;
@@ -40,10 +40,10 @@ export type ClientVerdict =
   | ({ readonly kind: "pass" } & Pass)
   | ({ readonly kind: "refused" } & Refusal);
 
-/** What a node proved itself by: a secret, a certificate of that authority, or nothing. */
+/** The secret or CA certificate that authenticated a peer. Undefined if none is required. */
 export type Grounds = Buffer | string | undefined;
 
-/** `name`: what the certificate calls it, where one was shown. */
+/** `name` is the node name in the peer's certificate, if the peer presented one. */
 export type PeerVerdict =
   | {
       readonly kind: "proved";
@@ -53,11 +53,11 @@ export type PeerVerdict =
     }
   | ({ readonly kind: "refused" } & Refusal);
 
-/** How a node shows others who it is. */
+/** Supplies this node's credentials for outbound connections. */
 export interface Dialler {
-  /** Undefined: in the clear. */
+  /** Undefined for plaintext connections. */
   tls(): DialTls | undefined;
-  /** `ahead`: how far the other side's clock is ahead of this one's, as it said. */
+  /** `clockOffsetMs` is the peer's clock minus the local clock, learned from a refusal. */
   prove(claims: Headers, ahead: number): Proof;
 }
 
@@ -69,7 +69,6 @@ export interface GateParts {
 const anyone: Principal = { name: "anyone", role: "admin", scopes: undefined };
 const unproved: Proof = { headers: {}, isAnswered: () => true };
 
-/** For a cluster that demands nothing. */
 export const openDialler: Dialler = { tls: () => undefined, prove: () => unproved };
 
 export class Gate implements Dialler {
@@ -80,7 +79,7 @@ export class Gate implements Dialler {
   readonly #listeners: ((changed: ReadonlySet<Part>) => void)[] = [];
   readonly #sayRefused: (said: object) => void;
 
-  /** Throws when one of the files is not as it should be. */
+  /** Throws if a credential file is unreadable, invalid or has insecure permissions. */
   constructor(paths: ProtectionPaths, parts: GateParts) {
     this.#parts = parts;
     this.#proofs = new ProofJudge(parts.now());
@@ -95,17 +94,15 @@ export class Gate implements Dialler {
     });
   }
 
-  /** For the listener. */
   get nodeTls(): NodeTls | undefined {
     return this.#files.current.tls;
   }
 
-  /** Called every few seconds, with what has changed: passes can also end by themselves. */
+  /** Calls `listener` after every file check, even without changes, since credentials expire. */
   onLook(listener: (changed: ReadonlySet<Part>) => void): void {
     this.#listeners.push(listener);
   }
 
-  /** Reads again the files that have changed. */
   reload(): void {
     this.#files.look();
   }
@@ -118,7 +115,7 @@ export class Gate implements Dialler {
     const { tls, secrets } = this.#files.current;
     if (tls === undefined) return undefined;
     const { ca, cert, key } = tls;
-    // Where the secret proves it, a certificate is for servers alone, and may be made so.
+    // With a peer secret, the certificate may be valid for server use only, so do not send it.
     return secrets === undefined && ca !== undefined ? { ca, cert, key } : { ca };
   }
 
@@ -143,23 +140,22 @@ export class Gate implements Dialler {
       const verdict = this.#proofs.judge(knock.headers, { claims, secrets, now });
       if (verdict.kind === "proved") return { ...verdict, grounds: verdict.secret, name };
       const refusal = this.#refused(knock, "PEER_AUTH_FAILED", verdict.why);
-      // A member whose clock is off hears at once what the time is.
+      // The peer knows the secret, so send the local time without backoff and let it retry.
       return verdict.isStale ? { ...refusal, delayMs: 0 } : refusal;
     }
     if (isByCertificate && shown === undefined) {
-      const message = "a node must show a certificate of the cluster's authority";
+      const message = "peers must present a node certificate signed by the cluster's CA";
       return this.#refused(knock, "PEER_AUTH_FAILED", message);
     }
     if (!isByCertificate && tokens !== undefined) {
       const message =
-        "there is nothing by which nodes could prove themselves: " +
-        "start all with --peer-secret-file, or with an administrator's token that never expires";
+        "no credential is configured for authenticating peers; " +
+        "start all nodes with --peer-secret-file, or with an admin token that never expires";
       return this.#refused(knock, "PEER_AUTH_FAILED", message);
     }
     return { kind: "proved", headers: {}, grounds: tls?.ca, name };
   }
 
-  /** Whether what a node proved itself by would still do. */
   holds(grounds: Grounds): boolean {
     const { tls, secrets } = this.#files.current;
     if (secrets === undefined) return grounds === tls?.ca;
@@ -179,7 +175,7 @@ export class Gate implements Dialler {
       const entry = tokens.find(token);
       const pass = entry === undefined ? undefined : this.#passOf({ entry });
       if (pass !== undefined) return { kind: "pass", ...pass };
-      // The same words for an unknown one and an expired one: a stranger learns nothing.
+      // Unknown and expired tokens get the same message, to reveal nothing about the token file.
       return this.#refused(knock, "AUTH_FAILED", "the token is not valid");
     }
     if (holder !== undefined) {
@@ -190,12 +186,12 @@ export class Gate implements Dialler {
     if (tokens === undefined && !isByCertificate) return { kind: "pass", principal: anyone };
     const ways = [
       ...(tokens === undefined ? [] : ["a token"]),
-      ...(isByCertificate ? ["a client's certificate"] : []),
+      ...(isByCertificate ? ["a client certificate"] : []),
     ];
-    return this.#refused(knock, "AUTH_REQUIRED", `this node demands ${ways.join(" or ")}`);
+    return this.#refused(knock, "AUTH_REQUIRED", `this node requires ${ways.join(" or ")}`);
   }
 
-  /** What the pass is worth now; undefined when it is void. */
+  /** Returns the client's current permissions, or undefined if they were revoked or expired. */
   judgeAgain({ principal, entry, holder }: Pass): Pass | undefined {
     if (entry === undefined && holder === undefined) return { principal };
     if (holder !== undefined) return this.#passOf({ holder });
@@ -208,7 +204,7 @@ export class Gate implements Dialler {
     const now = this.#parts.now();
     if (holder !== undefined) {
       if (holder.kind !== "client" || holder.until <= now) return undefined;
-      // The file rules over what the certificate says of itself, so that it can be revoked.
+      // The token file overrides the certificate's role, which allows revoking a certificate.
       const ruling = this.#files.current.tokens?.ofCertificate(holder.name);
       const role = ruling?.role ?? holder.role;
       if (role === undefined || (ruling !== undefined && ruling.expires <= now)) return undefined;
@@ -235,45 +231,45 @@ export class Gate implements Dialler {
 
 function whyNoNode(holder: Holder | undefined): string | undefined {
   if (holder?.kind === "node") return undefined;
-  return holder === undefined ? "it is no node's" : "a client's opens no door for nodes";
+  return holder === undefined
+    ? "not an Everwrite node certificate"
+    : "client certificates cannot authenticate nodes";
 }
 
 function whyNoClient(holder: Holder | undefined): string | undefined {
   if (holder?.kind === "client") return undefined;
-  return holder === undefined ? "it is no client's" : "a node's opens no door for clients";
+  return holder === undefined
+    ? "not an Everwrite client certificate"
+    : "node certificates cannot authenticate clients";
 }
 
-/** Undefined when there is none. What is no bearer's token is an empty one: it fails. */
+/** Returns undefined without an Authorization header, and "" (invalid) for a malformed one. */
 function tokenIn(headers: Readonly<Record<string, unknown>>): string | undefined {
   const { authorization } = headers;
   if (authorization === undefined) return undefined;
   return /^Bearer ([\x21-\x7e]{1,512})$/i.exec(String(authorization))?.[1] ?? "";
 }
 
-/**
- * Who fails to prove themselves again and again is answered ever later: a guess costs time, and a
- * program that retries with an old token costs others nothing. Right credentials are never delayed,
- * also from an address that others misuse.
- */
-
-/** So many are answered at once within the window; each later one waits twice as long. */
+/** Failures per address and window that are answered without delay. */
 const freeMax = 10;
 const windowMs = 60_000;
 const delayMsMin = 100;
 const delayMsMax = 4_000;
-/** Addresses that are remembered; the one that failed longest ago is forgotten first. */
+/** Number of addresses tracked, with LRU eviction. */
 const addressesMax = 4_096;
 
 interface FailureCount {
   failures: number;
-  /** The window begins with the first failure, and again when it has passed. */
   since: number;
 }
 
 export class Failures {
   readonly #records = new Map<string, FailureCount>();
 
-  /** Counts one more failure of the address: for how long its answer should wait. */
+  /**
+   * Records a failure and returns the delay for the response, in ms. Exponential backoff slows down
+   * guessing and retry loops. Valid credentials from the same address are never delayed.
+   */
   delayOf(address: string, now: number): number {
     let record = this.#records.get(address);
     this.#records.delete(address);

@@ -1,7 +1,6 @@
 /**
- * Who may do what. A role stands for verbs; a token may be held to prefixes of keys besides. Judged
- * for every command once it is decoded, at the node that the client is connected to, and before it
- * has any effect: what nodes pass on to each other is judged already.
+ * Authorizes commands by role and key prefix. The node that the client is connected to checks each
+ * command before executing it. Commands forwarded between nodes are not checked again.
  */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../../core/base/failure.ts";
@@ -11,7 +10,7 @@ export type Role = "read" | "write" | "admin";
 
 export const roles: readonly Role[] = ["read", "write", "admin"];
 
-/** Keys of one bucket that begin alike. */
+/** The keys of one bucket that start with `prefix`. */
 export interface Scope {
   readonly bucket: string;
   readonly prefix: Uint8Array;
@@ -20,17 +19,17 @@ export interface Scope {
 export interface Principal {
   /** For the log: `token ada`, `certificate ada`, `anyone`, `node`. */
   readonly name: string;
-  /** `newcomer`: a node that asks to be let in. */
+  /** `newcomer` is the role of a node that is requesting to join. */
   readonly role: Role | "newcomer";
-  /** Undefined: every key. */
+  /** Undefined allows all keys. */
   readonly scopes: readonly Scope[] | undefined;
 }
 
-/** What everybody is told anyway: a client that watches the ring learns the same. */
+/** Open to every role, because any client can get the same information by watching the ring. */
 const forEverybody: ReadonlySet<string> = new Set(["ring", "ring-record", "status", "bucket-list"]);
 const ofNewcomers: ReadonlySet<string> = new Set(["ring", "ring-record", "join"]);
 
-/** Why the command is not for them; undefined when it is. */
+/** Returns a FORBIDDEN failure, or undefined if the command is allowed. */
 export function refusalOfCommand(principal: Principal, command: Command): Failed | undefined {
   const { role, name } = principal;
   switch (command.kind) {
@@ -40,22 +39,22 @@ export function refusalOfCommand(principal: Principal, command: Command): Failed
       return refusalOfData(principal, "scan", { bucket: command.bucket, at: command.prefix });
     case "put": {
       const verb = command.value === undefined ? "delete" : "put";
-      if (role === "read") return forbidden(`${name} may read only, not ${verb}`);
+      if (role === "read") return forbidden(`${name} is read-only and may not ${verb}`);
       return refusalOfData(principal, verb, { bucket: command.key.bucket, at: command.key.bytes });
     }
     case "admin": {
       if (role === "newcomer") {
         if (ofNewcomers.has(command.name)) return undefined;
-        return forbidden(`a node that asks to be let in may not ask for ${command.name}`);
+        return forbidden(`a joining node may not run ${command.name}`);
       }
-      // Its answer holds the keys of contexts: they are for nodes, whoever the client is.
-      if (command.name === "join") return forbidden("only a node that proves to be one may join");
+      // The reply contains the context signing keys, which even admin clients must not see.
+      if (command.name === "join") return forbidden("only an authenticated node may run join");
       if (command.name === "scan-buckets") {
         if (principal.scopes === undefined) return undefined;
         return forbidden(`${name} is limited to key prefixes and may not scan all buckets`);
       }
       if (role === "admin" || forEverybody.has(command.name)) return undefined;
-      return forbidden(`${name} has the role ${role}, and ${command.name} is for admin`);
+      return forbidden(`${name} has the role ${role}, but ${command.name} requires admin`);
     }
     default:
       return unreachable(command);
@@ -67,13 +66,12 @@ function refusalOfData(
   verb: string,
   { bucket, at }: { readonly bucket: string; readonly at: Uint8Array },
 ): Failed | undefined {
-  if (role === "newcomer") return forbidden("a node that asks to be let in has no data to ask for");
+  if (role === "newcomer") return forbidden("a joining node may not read or write data");
   if (scopes === undefined || scopes.some((scope) => holds(scope, bucket, at))) return undefined;
   const what = verb === "scan" ? "a scan of this prefix" : `${verb} of this key`;
-  return forbidden(`${name} is held to prefixes, and ${what} is outside of them`);
+  return forbidden(`${name} is limited to key prefixes that do not allow ${what}`);
 }
 
-/** What begins with a longer text begins with the scope's, too. */
 function holds({ bucket, prefix }: Scope, wanted: string, at: Uint8Array): boolean {
   if (bucket !== wanted || at.length < prefix.length) return false;
   return prefix.every((byte, i) => byte === at[i]);

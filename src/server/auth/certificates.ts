@@ -1,7 +1,7 @@
 /**
- * What a certificate says of its holder, once TLS has found it to be the authority's: a URI among
- * the subject's other names, everwrite://node/NAME or everwrite://client/NAME, and a client's role
- * as its organization. Never the common name, which any server's certificate has, too.
+ * Extracts the identity from a certificate that TLS has verified. The name comes from a subject
+ * alternative name, everwrite://node/NAME or everwrite://client/NAME, and a client's role from the
+ * organization field. The common name is ignored, because unrelated certificates have one too.
  */
 import type { X509Certificate } from "node:crypto";
 import { type Role, roles } from "./authorization.ts";
@@ -15,19 +15,18 @@ export type Holder =
       readonly until: number;
     };
 
-/** What the other side showed in the handshake of TLS. */
 export interface Shown {
   readonly certificate: X509Certificate;
-  /** Why it does not hold: not of our authority, expired; undefined when it does. */
+  /** The verification failure, such as an unknown CA or expiry. Undefined if valid. */
   readonly problem: string | undefined;
 }
 
 const ours = /^URI:everwrite:\/\/(node|client)\/([A-Za-z0-9._-]{1,64})$/;
 
-/** Undefined when it is nobody's of ours. */
+/** Returns undefined unless the certificate has exactly one everwrite:// URI. */
 export function holderOf(certificate: X509Certificate): Holder | undefined {
   const names = certificate.subjectAltName ?? "";
-  // Node quotes a name that holds anything unusual, such as a comma; ours never do.
+  // Node.js quotes names with special characters such as commas, which could hide a forged URI.
   if (names.includes('"')) return undefined;
   const matches = names.split(", ").flatMap((name) => [ours.exec(name) ?? []].filter(isMatch));
   const [match, second] = matches;
@@ -42,7 +41,7 @@ function isMatch(match: readonly string[]): boolean {
   return match.length > 0;
 }
 
-/** Of one field a line, as Node shows a subject. */
+/** Node.js formats `subject` with one field per line. */
 function roleIn(subject: string | undefined): Role | undefined {
   const organizations = (subject ?? "").split("\n").filter((line) => line.startsWith("O="));
   const [only] = organizations;
@@ -50,18 +49,17 @@ function roleIn(subject: string | undefined): Role | undefined {
 }
 
 const reasons: Readonly<Record<string, string>> = {
-  CERT_HAS_EXPIRED: "it has expired",
-  CERT_NOT_YET_VALID: "it is not valid yet",
-  INVALID_PURPOSE: "it is not made for that",
-  DEPTH_ZERO_SELF_SIGNED_CERT: "it is not of this cluster's authority",
-  SELF_SIGNED_CERT_IN_CHAIN: "it is not of this cluster's authority",
-  UNABLE_TO_GET_ISSUER_CERT: "it is not of this cluster's authority",
-  UNABLE_TO_GET_ISSUER_CERT_LOCALLY: "it is not of this cluster's authority",
-  UNABLE_TO_VERIFY_LEAF_SIGNATURE: "it is not of this cluster's authority",
-  CERT_SIGNATURE_FAILURE: "it is not of this cluster's authority",
+  CERT_HAS_EXPIRED: "expired",
+  CERT_NOT_YET_VALID: "not yet valid",
+  INVALID_PURPOSE: "key usage does not allow client authentication",
+  DEPTH_ZERO_SELF_SIGNED_CERT: "not signed by this cluster's CA",
+  SELF_SIGNED_CERT_IN_CHAIN: "not signed by this cluster's CA",
+  UNABLE_TO_GET_ISSUER_CERT: "not signed by this cluster's CA",
+  UNABLE_TO_GET_ISSUER_CERT_LOCALLY: "not signed by this cluster's CA",
+  UNABLE_TO_VERIFY_LEAF_SIGNATURE: "not signed by this cluster's CA",
+  CERT_SIGNATURE_FAILURE: "not signed by this cluster's CA",
 };
 
-/** OpenSSL's reason in words. */
 export function problemOf(reason: string): string {
-  return reasons[reason] ?? `it was refused (${reason})`;
+  return reasons[reason] ?? `verification failed (${reason})`;
 }

@@ -1,8 +1,9 @@
 /**
- * The keys that seal contexts: minted at founding, handed to whoever joins, and rotated when an
- * administrator says so. The last two are accepted. Peers tell each other their keys whenever a
- * connection between them comes up and whenever they learn of a newer one, so that a node which was
- * away hears of it; clients never do. A key is durable before it is used or told.
+ * The MAC keys that sign causal contexts. The first key is created with the cluster and given to
+ * each joining node. An administrator can rotate it; the two newest keys are accepted.
+ *
+ * Peers exchange keys when they connect and when their keys change, so a node that was down catches
+ * up. A key is durable before it is used or sent. Clients never receive keys.
  */
 import type { Key } from "../../core/base/key.ts";
 import {
@@ -18,20 +19,19 @@ export interface ContextKeysParts {
   readonly keys: MacKeys;
   newKey(number: number): MacKey;
   save(keys: MacKeys): Promise<void>;
-  /** Tells every peer that can be reached. */
   tell(keys: MacKeys): void;
   failed(error: unknown): void;
 }
 
 const keptMax = 2;
-/** A new key opens at once, but seals only when all others had time to learn of it, too. */
+/** A new key verifies immediately, but signs only after this delay, so peers can learn it. */
 const settleMs = 5_000;
 
 export class ContextKeys implements Contexts {
   readonly #parts: ContextKeysParts;
   #keys: MacKeys;
   #contexts: Contexts;
-  /** One change at a time: each builds on what the one before has saved. */
+  /** Serializes updates, because each builds on the previously saved keys. */
   #saving: Promise<unknown> = Promise.resolve();
   #timer: NodeJS.Timeout | undefined;
 
@@ -48,7 +48,7 @@ export class ContextKeys implements Contexts {
   readonly seal: Contexts["seal"] = (seen, key) => this.#contexts.seal(seen, key);
   readonly open: Contexts["open"] = (token, key) => this.#contexts.open(token, key);
 
-  /** Rejects when the disk refuses the new key; then nothing has changed. */
+  /** Returns the new key's number. Rejects and changes nothing if the key cannot be saved. */
   rotate(): Promise<number> {
     return this.#change(() => {
       const [newest] = this.#keys;
@@ -56,7 +56,7 @@ export class ContextKeys implements Contexts {
     }).then(() => this.#keys[0].number);
   }
 
-  /** What a peer told. */
+  /** Merges keys received from a peer. */
   learn(keys: readonly MacKey[]): void {
     this.#change(() => keys).catch((error: unknown) => this.#parts.failed(error));
   }
@@ -80,7 +80,7 @@ export class ContextKeys implements Contexts {
     const { clusterId, tell } = this.#parts;
     const sealing = this.#keys[0];
     this.#keys = keys;
-    // The one that sealed so far goes first for a while, if it is still accepted.
+    // Keep signing with the previous key during the delay, if that key is still accepted.
     const before = keys.filter(({ number }) => number === sealing.number);
     const others = keys.filter(({ number }) => number !== sealing.number);
     const [first, ...rest] = [...before, ...others];
@@ -93,7 +93,7 @@ export class ContextKeys implements Contexts {
   }
 }
 
-/** The newest first. Of two with one number, made at once on two nodes, all keep the same one. */
+/** Concurrent rotations can produce two keys with one number. Every node keeps the larger key. */
 function merged(known: MacKeys, told: readonly MacKey[]): MacKeys {
   const byNumber = new Map<number, MacKey>(known.map((key) => [key.number, key]));
   for (const key of told) {
@@ -116,7 +116,7 @@ function isSame(a: MacKeys, b: MacKeys): boolean {
   );
 }
 
-/** The newest first. */
+/** Ordered newest first. */
 export type MacKeys = readonly [MacKey, ...MacKey[]];
 
 export interface Contexts {

@@ -1,7 +1,6 @@
 /**
- * The files that close a node: certificates, the secret of its cluster, the tokens of its clients.
- * They are read at the start, where a bad one is the end of it, and again whenever one changes:
- * then a bad one is logged, and what was good stays in force.
+ * Loads and watches a node's TLS, peer secret and token files. An invalid file is fatal at startup.
+ * On a reload the error is logged and the previous credentials stay in effect.
  */
 
 import { X509Certificate } from "node:crypto";
@@ -15,7 +14,7 @@ import type { Log } from "../logging/log.ts";
 import { type PeerSecrets, parseSecrets, secretsOf } from "./peer-proof.ts";
 import { parseTokens, type TokenBook } from "./tokens.ts";
 
-/** PEM texts. */
+/** PEM-encoded. */
 export interface NodeTls {
   readonly cert: string;
   readonly key: string;
@@ -33,7 +32,7 @@ export type ProtectionPaths = Pick<
   "tlsCert" | "tlsKey" | "tlsCa" | "peerSecretFile" | "tokenFile"
 >;
 
-/** What changed. `authority`: whom certificates are believed from. */
+/** `authority` is the CA certificate. */
 export type Part = "tls" | "authority" | "secrets" | "tokens";
 
 const lookMs = 2_000;
@@ -42,7 +41,7 @@ const warnDays = 14;
 
 interface Watched {
   readonly paths: readonly string[];
-  /** Throws, and then nothing has changed. */
+  /** If this throws, the current credentials are unchanged. */
   load(): readonly Part[];
   marks: string;
 }
@@ -54,7 +53,7 @@ export class ProtectionFiles {
   readonly #timer: NodeJS.Timeout;
   #current: Protection = { tls: undefined, secrets: undefined, tokens: undefined };
 
-  /** Throws CONFIG_INVALID or INSECURE_PERMISSIONS. `onLook` is called at each look from now on. */
+  /** Throws CONFIG_INVALID or INSECURE_PERMISSIONS. Calls `onChecked` after each later check. */
   constructor(
     paths: ProtectionPaths,
     { log, onLook }: { readonly log: Log; onLook(changed: ReadonlySet<Part>): void },
@@ -73,7 +72,6 @@ export class ProtectionFiles {
     return this.#current;
   }
 
-  /** Reads again what has changed. */
   look(): void {
     const changed = new Set<Part>();
     for (const watched of this.#watched) {
@@ -125,8 +123,8 @@ export class ProtectionFiles {
         if ((peerSecretFile ?? tlsCa) !== undefined) return ["tokens"];
         const secrets = secretsOf(tokens.forNodes);
         if (secrets === undefined && this.#current.secrets !== undefined) {
-          // Or no node would know another one any more.
-          const why = "no administrator's token is left by which nodes prove themselves";
+          // Keep the previous secrets, or peers could no longer authenticate each other.
+          const why = "no non-expiring admin token remains; peers keep using the previous one";
           this.#log.error("protection.kept", { paths: [tokenFile], why });
           return ["tokens"];
         }
@@ -165,12 +163,12 @@ function readSecrets(path: string): PeerSecrets {
   const secrets = parseSecrets(readSecretFile(path));
   if (secrets !== undefined) return secrets;
   throw invalidConfig([
-    `${path} must hold a secret of at least 16 characters, or several, one a line; ` +
+    `${path} must contain one secret per line, each of at least 16 characters; ` +
       "comments, such as lines that begin with #, do not count (kvctl token secret writes one)",
   ]);
 }
 
-/** What OpenSSL does not take, said with the name of the file where that can be known. */
+/** Parses each file separately, so that an OpenSSL error can name the file. */
 function checkTls(
   { cert, key, ca }: NodeTls,
   paths: {
@@ -180,13 +178,13 @@ function checkTls(
   },
 ): void {
   const steps: readonly (readonly [string, () => unknown])[] = [
-    [`${paths.tlsCert} must hold a certificate in PEM`, () => new X509Certificate(cert)],
+    [`${paths.tlsCert} must contain a PEM certificate`, () => new X509Certificate(cert)],
     [
-      `${paths.tlsKey} must hold the private key of ${paths.tlsCert} in PEM`,
+      `${paths.tlsKey} must contain the PEM private key of ${paths.tlsCert}`,
       () => createSecureContext({ cert, key }),
     ],
     [
-      `${paths.tlsCa} must hold an authority's certificate in PEM`,
+      `${paths.tlsCa} must contain a PEM CA certificate`,
       () => ca === undefined || new X509Certificate(ca),
     ],
   ];

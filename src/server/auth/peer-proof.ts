@@ -1,9 +1,9 @@
 /**
- * How nodes prove to each other that they hold the cluster's secret, without ever sending it. The
- * dialler signs what its hello says, a nonce and the time (HMAC-SHA256); the other side signs that
- * nonce in its answer. A proof is taken once, within seconds, by the node that it names, so a
- * recorded one is worth nothing. A clock that is off does no harm: a refusal tells the judge's
- * time, and the dialler signs that one when it tries again.
+ * Mutual proof that two nodes know the peer secret, without sending it. The connecting node signs
+ * its hello, a nonce and the time with HMAC-SHA256. The accepting node signs the nonce in its
+ * response. To prevent replay, a proof is valid once, for 10 s, and only at the node it names.
+ *
+ * Clock skew is tolerated: a refusal carries the verifier's time, which the retry then signs.
  */
 import { createHash, createHmac, randomBytes, timingSafeEqual } from "node:crypto";
 import { secretLines } from "../../settings-text.ts";
@@ -13,12 +13,12 @@ export const nonceHeader = "everwrite-nonce";
 export const proofHeader = "everwrite-proof";
 export const timeHeader = "everwrite-time";
 
-/** How far the time of a proof may be from the judge's. */
+/** Maximum difference between a proof's timestamp and the verifier's clock. */
 export const proofMsMax = 10_000;
-/** Only valid proofs are remembered, so only members could fill this. */
+/** Only nonces of valid proofs are stored, so reaching this limit requires the secret. */
 const noncesMax = 1 << 16;
 
-/** The newest first: it signs, all of them are taken. So a secret is changed without a pause. */
+/** The first secret signs and all are accepted, which allows rotation without downtime. */
 export type PeerSecrets = readonly [Buffer, ...Buffer[]];
 
 const secretBytesMin = 16;
@@ -32,7 +32,7 @@ export function parseSecrets(text: string): PeerSecrets | undefined {
   return [keyOf(first), ...others.map(keyOf)];
 }
 
-/** Where there is no secret: what nodes know of their administrators' tokens. */
+/** Derives peer secrets from admin token hashes, for clusters without a secret file or CA. */
 export function secretsOf(digests: readonly Buffer[]): PeerSecrets | undefined {
   const [first, ...others] = digests.map(keyOf);
   return first === undefined ? undefined : [first, ...others];
@@ -40,7 +40,7 @@ export function secretsOf(digests: readonly Buffer[]): PeerSecrets | undefined {
 
 export interface Proof {
   readonly headers: Headers;
-  /** Whether the answer shows that the other side holds the secret, too. */
+  /** Returns true if the response proves that the peer also knows the secret. */
   isAnswered(headers: Readonly<Record<string, unknown>>): boolean;
 }
 
@@ -61,13 +61,13 @@ export function prove(claims: Headers, secrets: PeerSecrets, time: number): Proo
 
 export type ProofVerdict =
   | { readonly kind: "proved"; readonly headers: Headers; readonly secret: Buffer }
-  /** `isStale`: whoever made it holds the secret, but it comes too late, too early, or again. */
+  /** `isStale`: the signature is valid, but the timestamp or nonce was rejected. */
   | { readonly kind: "refused"; readonly why: string; readonly isStale: boolean };
 
-/** Judges proofs, and remembers those it took for as long as they could be shown again. */
+/** Verifies proofs and remembers their nonces for as long as a replay would be accepted. */
 export class ProofJudge {
   readonly #startedAt: number;
-  /** By nonce, until when it matters; in the order in which they came. */
+  /** Expiry time by nonce, oldest first. */
   readonly #taken = new Map<string, number>();
 
   constructor(now: number) {
@@ -88,22 +88,23 @@ export class ProofJudge {
   ): ProofVerdict {
     const { [nonceHeader]: nonce, [proofHeader]: proof, [timeHeader]: time } = shown;
     if (typeof nonce !== "string" || typeof time !== "string" || proof === undefined) {
-      return refused("a node must prove that it holds the cluster's secret");
+      return refused("peers must prove that they know the cluster's peer secret");
     }
     if (!/^[0-9a-f]{32}$/.test(nonce) || !/^\d{1,15}$/.test(time)) {
-      return refused("the proof is malformed");
+      return refused("the peer secret proof is malformed");
     }
     const text = textOf(claims, { nonce, time });
     const secret = secrets.find((one) => isMark(proof, markOf(one, "hello", text)));
-    if (secret === undefined) return refused("the proof was made with another secret");
+    if (secret === undefined)
+      return refused("the peer secret does not match; use the same secret on all nodes");
     const age = now - Number(time);
-    // What an earlier process took is not remembered, so nothing older than this one counts.
+    // Nonces do not survive a restart, so reject proofs that predate this process.
     if (Math.abs(age) > proofMsMax || Number(time) < this.#startedAt - 1) {
-      return stale(`the proof's time is ${Math.round(Math.abs(age))} ms off`);
+      return stale(`the peer secret proof's timestamp is ${Math.round(Math.abs(age))} ms off`);
     }
     this.#forget(now);
-    if (this.#taken.has(nonce)) return stale("the proof was shown before");
-    if (this.#taken.size >= noncesMax) return stale("too many proofs at a time");
+    if (this.#taken.has(nonce)) return stale("the peer secret proof was already used");
+    if (this.#taken.size >= noncesMax) return stale("too many recent peer handshakes; retry later");
     this.#taken.set(nonce, now + 2 * proofMsMax);
     const headers = { [proofHeader]: answerTo(secret, nonce, claims).toString("hex") };
     return { kind: "proved", headers, secret };
@@ -129,7 +130,6 @@ function textOf(
   return [...lines.sort(), nonce, time].join("\n");
 }
 
-/** Lines of any length as keys of one length. */
 function keyOf(line: Buffer): Buffer {
   return createHash("sha256").update("everwrite peer secret 1\0").update(line).digest();
 }

@@ -1,7 +1,7 @@
 /**
- * The tokens of clients: a file of hashes, of which no token can be had back. A token is 32 random
- * bytes in base64url, given out once by `kvctl token create`. An entry may stand for a client's
- * certificate instead, by name, and then rules what its holder may do.
+ * Parses the client token file, which stores only hashes. A token is 32 random bytes in base64url,
+ * printed once by `kvctl token create`. An entry may instead name a client certificate and override
+ * its permissions.
  *
  * { "tokens": [{ "name": "ada", "sha256": "…64 hex digits…", "role": "write",
  *                "prefixes": ["carts:user/"], "expires": "2030-01-01T00:00:00Z" }] }
@@ -16,12 +16,12 @@ import { type Role, roles, type Scope } from "./authorization.ts";
 
 export interface TokenEntry {
   readonly name: string;
-  /** One of the two. */
+  /** Exactly one of `digest` and `certificate` is set. */
   readonly digest: Buffer | undefined;
   readonly certificate: string | undefined;
   readonly role: Role;
   readonly scopes: readonly Scope[] | undefined;
-  /** Milliseconds since 1970; from then on it is not taken any more. */
+  /** Unix time in ms, or Infinity if the entry never expires. */
   readonly expires: number;
 }
 
@@ -53,7 +53,7 @@ export class TokenBook {
     return [...this.#byName.values()];
   }
 
-  /** Digests of what administrators hold for good: nodes may prove themselves by them. */
+  /** Hashes of the non-expiring admin tokens, which can serve as peer secrets. */
   get forNodes(): readonly Buffer[] {
     const held = this.all.filter(
       ({ role, expires }) => role === "admin" && !Number.isFinite(expires),
@@ -61,7 +61,7 @@ export class TokenBook {
     return held.flatMap(({ digest }) => (digest === undefined ? [] : [digest]));
   }
 
-  /** The time it takes tells at most a part of a hash, which is worth nothing. */
+  /** Lookup timing can leak only part of a hash, which does not reveal the token. */
   find(token: string): TokenEntry | undefined {
     const digest = createHash("sha256").update(token).digest();
     const entry = this.#byDigest.get(headOf(digest));
@@ -73,7 +73,7 @@ export class TokenBook {
     return this.#byCertificate.get(name);
   }
 
-  /** What stands there now for the holder of an earlier entry; undefined when it was revoked. */
+  /** Returns the current version of an entry from before a reload, or undefined if revoked. */
   successorOf(earlier: TokenEntry): TokenEntry | undefined {
     const entry = this.#byName.get(earlier.name);
     if (entry === undefined || entry.certificate !== earlier.certificate) return undefined;
@@ -82,7 +82,7 @@ export class TokenBook {
   }
 }
 
-/** Throws CONFIG_INVALID with everything that is wrong. `path` is for the message. */
+/** Throws CONFIG_INVALID listing every problem. `path` is used only in messages. */
 export function parseTokens(text: string, path: string): TokenBook {
   let value: unknown;
   try {
@@ -105,7 +105,7 @@ export function parseTokens(text: string, path: string): TokenBook {
   return new TokenBook(entries);
 }
 
-/** `bucket:prefix`; both may hold bytes as %hh, and a bucket's own colon must be written so. */
+/** Parses `bucket:prefix`. Both allow %hh escapes; a colon in the bucket name must be escaped. */
 export function parseScope(text: string): Scope | undefined {
   const colon = text.indexOf(":");
   if (colon < 0) return undefined;
@@ -132,7 +132,7 @@ function entryOf(item: unknown, complain: (what: string) => void): TokenEntry | 
     complain(what);
   };
   for (const field of Object.keys(item)) {
-    if (!fields.includes(field)) wrong(`${field} is unknown; there are ${fields.join(", ")}`);
+    if (!fields.includes(field)) wrong(`${field} is unknown; valid fields: ${fields.join(", ")}`);
   }
   const { name, sha256, certificate, prefixes, expires } = item;
   const role = roles.find((known) => known === item["role"]);
@@ -140,9 +140,9 @@ function entryOf(item: unknown, complain: (what: string) => void): TokenEntry | 
     wrong("name must be 1 to 64 letters, digits, '.', '_', '@' or '-'");
   }
   if ((sha256 === undefined) === (certificate === undefined)) {
-    wrong("either sha256 or certificate must be there");
+    wrong("set either sha256 or certificate, but not both");
   }
-  // What is no hash may be the token itself, put there by mistake: it is not repeated.
+  // Do not quote the value: it may be the token itself, pasted by mistake.
   if (sha256 !== undefined && !(typeof sha256 === "string" && /^[0-9a-f]{64}$/i.test(sha256))) {
     wrong("sha256 must be the 64 hex digits of the token's hash, not the token");
   }
@@ -150,7 +150,8 @@ function entryOf(item: unknown, complain: (what: string) => void): TokenEntry | 
     wrong("certificate must be the name in a client's certificate");
   }
   if (role === undefined) wrong("role must be read, write or admin");
-  if (prefixes !== undefined && role === "admin") wrong("an admin is not held to prefixes");
+  if (prefixes !== undefined && role === "admin")
+    wrong("the admin role cannot be limited to prefixes");
   const scopes = scopesOf(prefixes, wrong);
   const end = expires === undefined ? Number.POSITIVE_INFINITY : dateOf(expires);
   if (Number.isNaN(end)) wrong("expires must be a time such as 2030-01-31T00:00:00Z");
@@ -171,11 +172,11 @@ function scopesOf(prefixes: unknown, wrong: (what: string) => void): readonly Sc
     ? prefixes.map((text) => (typeof text === "string" ? parseScope(text) : undefined))
     : [];
   const isWhole = scopes.length > 0 && scopes.length <= prefixesMax && !scopes.includes(undefined);
-  if (!isWhole) wrong(`prefixes must be 1 to ${prefixesMax} texts of the form BUCKET:PREFIX`);
+  if (!isWhole) wrong(`prefixes must be 1 to ${prefixesMax} strings of the form BUCKET:PREFIX`);
   return scopes.filter((scope) => scope !== undefined);
 }
 
-/** Two tokens with one head are told apart nowhere, and never met. */
+/** The first 128 bits of the hash. Collisions are too unlikely to handle. */
 function headOf(digest: Buffer): string {
   return digest.toString("hex", 0, 16);
 }
@@ -186,7 +187,7 @@ function doubles(entries: readonly TokenEntry[]): readonly string[] {
   for (const { name, digest, certificate } of entries) {
     const whom = digest === undefined ? `certificate ${certificate}` : digest.toString("hex");
     for (const mark of [`name ${name}`, `for ${whom}`]) {
-      if (seen.has(mark)) found.push(`token ${name} is there twice`);
+      if (seen.has(mark)) found.push(`token ${name} appears twice`);
       seen.add(mark);
     }
   }

@@ -1,4 +1,4 @@
-/** What an address that others can reach demands, before a node listens on it. */
+/** Requires TLS and authentication before a node listens on a non-loopback address. */
 import { ClusterError } from "../../errors.ts";
 import { isLoopback, parseAddress } from "../../transport/address.ts";
 
@@ -10,28 +10,28 @@ export interface Closing {
   readonly tokenFile?: string | undefined;
 }
 
-/** The flags that are missing, each with what for; none on an address of this machine alone. */
+/** Lists the missing flags and their purposes. Empty for a loopback address. */
 export function lackingAt(listen: string, closing: Closing): readonly string[] {
   if (isLoopback(parseAddress(listen)?.host ?? "")) return [];
   const { tlsCert, tlsCa, peerSecretFile, tokenFile } = closing;
   return [
-    ...(tlsCert === undefined ? ["--tls-cert and --tls-key, so that nobody listens in"] : []),
+    ...(tlsCert === undefined ? ["--tls-cert and --tls-key, to encrypt connections"] : []),
     ...((peerSecretFile ?? tlsCa) === undefined
-      ? ["--peer-secret-file or --tls-ca, so that nodes prove themselves"]
+      ? ["--peer-secret-file or --tls-ca, to authenticate nodes"]
       : []),
     ...((tokenFile ?? tlsCa) === undefined
-      ? ["--token-file or --tls-ca, so that clients prove themselves"]
+      ? ["--token-file or --tls-ca, to authenticate clients"]
       : []),
   ];
 }
 
-/** Throws INSECURE_BIND for an address that others can reach, unless that is wanted. */
+/** Throws INSECURE_BIND if security settings are missing and `insecure` is not set. */
 export function refuseOpenAddress(listen: string, closing: Closing): void {
   const lacking = lackingAt(listen, closing);
   if (closing.insecure || lacking.length === 0) return;
   throw new ClusterError(
     "INSECURE_BIND",
-    `refusing to listen on ${listen}, which others can reach; missing: ${lacking.join("; ")}. ` +
-      "Listen on 127.0.0.1, or say --insecure (insecure: true) if the network is yours alone",
+    `refusing to listen on non-loopback address ${listen}; missing: ${lacking.join("; ")}. ` +
+      "Listen on 127.0.0.1, or pass --insecure (insecure: true) on a trusted network",
   );
 }

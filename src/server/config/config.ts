@@ -1,7 +1,6 @@
 /**
- * The settings of a node: from a file, the environment and flags (later ones win), checked as a
- * whole, so that everything that is wrong is said at once. zod is loaded only here, and only when a
- * node starts.
+ * Node settings. Flags override environment variables, which override the configuration file.
+ * Validation reports all problems together. zod is loaded only when a node starts.
  */
 import { deadlineMsMax, nDefault, nMax } from "../../core/base/limits.ts";
 import { ClusterError } from "../../errors.ts";
@@ -10,68 +9,97 @@ import type { LogLevel } from "../logging/log.ts";
 import { refuseOpenAddress } from "./bind-policy.ts";
 
 export interface NodeConfig {
-  /** The node's own directory; made if it does not exist. */
+  /** The node's data directory, created with mode 0700 if missing. Required. */
   readonly data: string;
-  /** HOST:PORT to listen on; port 0 takes a free one. Default 127.0.0.1:7400. */
+  /**
+   * `HOST:PORT` to listen on. Port 0 picks a free port, which restarts reuse unless `advertise` is
+   * set. Default: 127.0.0.1:7400, or the previous address when restarting without `advertise`.
+   */
   readonly listen?: string | undefined;
-  /** HOST:PORT under which others reach it. Default: what it listens on. */
+  /**
+   * `HOST:PORT` that clients and peers connect to. Required if `listen` is a wildcard address. It
+   * cannot change once the node is a member. Default: the listen address.
+   */
   readonly advertise?: string | undefined;
-  /** Nodes of the cluster to join. Without any, an empty directory founds a new cluster. */
+  /**
+   * Seed nodes of the cluster to join, each as `HOST:PORT`. Without seeds, a node with an empty
+   * data directory creates a new cluster. Default: none.
+   */
   readonly join?: readonly string[] | undefined;
-  /** With `join`: only proposes to join, and waits until an operator commits the plan. */
+  /** Stages the join until an operator commits the plan. Requires `join`. Default: false. */
   readonly stage?: boolean | undefined;
-  /** Where the node stands: copies are spread over racks, and kept in every data centre. */
+  /**
+   * The node's data centre, read at the first start only. Each data centre keeps `n` replicas.
+   * Default: `dc1`.
+   */
   readonly dc?: string | undefined;
   readonly rack?: string | undefined;
-  /** Its share of the data relative to others, above 0 and at most 100. Default 1. */
+  /**
+   * The node's share of the data relative to other nodes, above 0 and at most 100. Read at the
+   * first start only; change it with `kvctl weight`. Default: 1.
+   */
   readonly weight?: number | undefined;
-  /** Copies of everything, fixed when the cluster is founded. Default 3. */
+  /** Replicas per data centre, from 1 to 7. Fixed when the cluster is created. Default: 3. */
   readonly n?: number | undefined;
-  /** Replicas that must answer a read or write that does not say. Default: a majority of n. */
+  /**
+   * Read quorum, from 1 to `n`: the replies that a read waits for, unless the request or its bucket
+   * sets `r`. Default: a majority of `n`.
+   */
   readonly r?: number | undefined;
   readonly w?: number | undefined;
-  /** Equal parts of the ring, a power of two, fixed when the cluster is founded. Default 256. */
+  /**
+   * Number of ring partitions, a power of two from 2 to 4096. Fixed when the cluster is created.
+   * Default: 256.
+   */
   readonly partitions?: number | undefined;
   /**
-   * When this node acknowledges. `sync` (default): once it is on the disk; a power cut loses
-   * nothing. `interval`: once the system has it, with a sync each 100 ms; a power cut loses up to
-   * that of what only such nodes acknowledged. `os`: the system decides when it syncs, usually
-   * within 30 s; a killed process loses nothing, a power cut may lose all of that.
+   * When this node acknowledges a write. `sync` waits for fsync, so a power failure loses no
+   * acknowledged write. `interval` waits for the OS to accept the write and syncs every 100 ms.
+   * `os` leaves syncing to the OS, usually within 30 s. In the last two modes, a power failure can
+   * lose this node's unsynced writes, but a process crash cannot. Default: `sync`.
    */
   readonly durability?: "sync" | "interval" | "os" | undefined;
   /**
-   * Files in PEM: the node's certificate and its key, and the authority whose certificates are
-   * believed. With the first two the port speaks TLS only. With the authority, nodes prove
-   * themselves by certificates (unless there is a secret), and clients may.
+   * Path of the node's PEM certificate. If set, the node accepts only TLS connections. Requires
+   * `tlsKey`. Default: none.
    */
   readonly tlsCert?: string | undefined;
   readonly tlsKey?: string | undefined;
   readonly tlsCa?: string | undefined;
-  /** A file with the secret that all nodes of the cluster hold, one a line, the newest first. */
+  /**
+   * Path of a file with the shared secrets that authenticate nodes, one per line. The first secret
+   * signs and all are accepted. Default: none.
+   */
   readonly peerSecretFile?: string | undefined;
-  /** A file with the hashes of clients' tokens; see `kvctl token`. */
+  /** Path of the token file that authenticates clients; see `kvctl token`. Default: none. */
   readonly tokenFile?: string | undefined;
-  /** Allows an address that others can reach although nobody has to prove anything. */
+  /** Allows listening on a non-loopback address without TLS or authentication. Default: false. */
   readonly insecure?: boolean | undefined;
-  /** As in EngineOptions. */
+  /** Memtable size in bytes that triggers a flush, from 64 KiB to 1 GiB. Default: MEMTABLE. */
   readonly memtableBytes?: number | undefined;
   readonly cacheBytes?: number | undefined;
   /**
-   * Truncates version vectors: beyond so many entries the oldest are dropped at each write (the
-   * paper's section 4.4). Off unless given. A dropped entry may make an ancestor look like a
-   * stranger, so values that were superseded can come back as siblings; none is lost.
+   * Maximum entries in a version vector, from 1 to 1000. Each write drops the oldest entries over
+   * the limit (Dynamo paper, section 4.4). Truncation loses no value, but superseded values can
+   * reappear as siblings. Default: no truncation.
    */
   readonly vectorEntriesMax?: number | undefined;
-  /** How long starting may take until a node to join has answered. Default 60,000. */
+  /** How long a new node retries joining, in ms, from 0 to 3,600,000. Default: 60,000. */
   readonly joinMsMax?: number | undefined;
-  /** Where it makes its checkpoints, on the file system of `data`. Default: DATA-checkpoints. */
+  /**
+   * Directory for checkpoints. It must be on the same file system as `data`, because tables are
+   * hard-linked. Default: the `data` path with `-checkpoints` appended.
+   */
   readonly backups?: string | undefined;
   readonly logLevel?: LogLevel | undefined;
-  /** For tests and experiments: intervals as src/core names them, `cleanup.intervalMs`. */
+  /**
+   * Overrides of internal tombstone GC parameters, such as `cleanup.intervalMs`, for tests and
+   * experiments. Unknown keys are ignored. Default: none.
+   */
   readonly tuning?: Readonly<Record<string, number>> | undefined;
 }
 
-/** Checked, with defaults; what a directory or its ring may know better stays open until then. */
+/** Validated settings. Defaults that depend on the data directory or ring are applied later. */
 export interface Settings extends NodeConfig {
   readonly join: readonly string[];
   readonly dc: string;
@@ -90,7 +118,7 @@ export const listenDefault = "127.0.0.1:7400";
 type Field = keyof NodeConfig;
 type Given = Partial<Record<Field, unknown>>;
 
-/** Fields that are not text, and so are read from text where they come from outside. */
+/** Parsers for non-string settings given as flags or environment variables. */
 const readers: Partial<Record<Field, (text: string) => unknown>> = {
   join: (text) => text.split(",").map((seed) => seed.trim()),
   insecure: switchIn,
@@ -110,11 +138,11 @@ const readers: Partial<Record<Field, (text: string) => unknown>> = {
   ),
 };
 
-/** What each field may be, in the words of an error. */
+/** The valid values of each setting, as worded in error messages. */
 const rules: Readonly<Record<Field, string>> = {
   data: "the path of a directory",
   listen: "HOST:PORT with a port from 0 to 65535",
-  advertise: "HOST:PORT that others can dial, with a port from 1 to 65535",
+  advertise: "a reachable HOST:PORT with a port from 1 to 65535",
   join: "a list of HOST:PORT",
   dc: "a name of 1 to 64 letters, digits, '-', '_' or '.'",
   rack: "a name of 1 to 64 letters, digits, '-', '_' or '.'",
@@ -126,13 +154,13 @@ const rules: Readonly<Record<Field, string>> = {
   durability: "sync, interval or os",
   tlsCert: "the path of a certificate in PEM",
   tlsKey: "the path of a private key in PEM",
-  tlsCa: "the path of an authority's certificate in PEM",
+  tlsCa: "the path of a CA certificate in PEM",
   peerSecretFile: "the path of a file",
   tokenFile: "the path of a file",
   insecure: "true or false",
   stage: "true or false",
-  memtableBytes: "a whole number of bytes from 65536",
-  cacheBytes: "a whole number of bytes from 0",
+  memtableBytes: "a whole number of bytes from 65536 to 2^30",
+  cacheBytes: "a whole number of bytes from 0 to 2^40",
   vectorEntriesMax: "a whole number from 1 to 1000",
   joinMsMax: "a whole number of milliseconds from 0 to 3600000",
   backups: "the path of a directory",
@@ -144,7 +172,7 @@ function switchIn(text: string): unknown {
   return { true: true, "1": true, false: false, "0": false }[text] ?? text;
 }
 
-/** What the sources say, before anything is checked. Text is read as the field's type. */
+/** Merges the sources and converts strings to each setting's type, without validating values. */
 export function gatherConfig(sources: {
   readonly file?: Readonly<Record<string, unknown>> | undefined;
   readonly environment?: Readonly<Record<string, string | undefined>> | undefined;
@@ -220,7 +248,7 @@ export function invalidConfig(problems: readonly string[]): ClusterError {
   const message =
     problems.length === 1 && only !== undefined
       ? only
-      : `${problems.length} settings are wrong:\n${problems.map((line) => `  ${line}`).join("\n")}`;
+      : `${problems.length} settings are invalid:\n${problems.map((line) => `  ${line}`).join("\n")}`;
   return new ClusterError("CONFIG_INVALID", message);
 }
 
@@ -235,7 +263,7 @@ function problemsOf(issues: readonly Issue[], given: unknown): readonly string[]
   const problems = issues.flatMap((issue) => {
     if (issue.code === "unrecognized_keys") {
       const known = Object.keys(rules).join(", ");
-      return (issue.keys ?? []).map((key) => `${key} is unknown; there are ${known}`);
+      return (issue.keys ?? []).map((key) => `${key} is unknown; valid settings: ${known}`);
     }
     const [field] = issue.path as [Field];
     const value = (given as Given)[field];
@@ -250,21 +278,19 @@ function contradictions(settings: Settings): readonly string[] {
   const { tlsCert, tlsKey, tlsCa } = settings;
   const problems: string[] = [];
   if (settings.stage && join.length === 0) {
-    problems.push("join is missing: stage proposes to join a cluster, and founds none");
+    problems.push("join is missing: stage requires an existing cluster to join");
   }
   if (join.length === 0 && r > n) problems.push(`r must be from 1 to n, got ${r} with n ${n}`);
   if (join.length === 0 && w > n) problems.push(`w must be from 1 to n, got ${w} with n ${n}`);
   if ((tlsCert === undefined) !== (tlsKey === undefined)) {
     const missing = tlsCert === undefined ? "tlsCert" : "tlsKey";
-    problems.push(`${missing} is missing: a certificate and its key belong together`);
+    problems.push(`${missing} is missing: tlsCert and tlsKey must be set together`);
   } else if (tlsCa !== undefined && tlsCert === undefined) {
-    problems.push(
-      "tlsCert and tlsKey are missing: without TLS nobody shows a certificate to judge",
-    );
+    problems.push("tlsCert and tlsKey are missing: tlsCa requires both");
   }
   const host = parseAddress(listen)?.host ?? "";
   if (isWildcard(host) && advertise === undefined) {
-    problems.push(`advertise is missing: others cannot dial ${listen}`);
+    problems.push(`advertise is missing: it is required with the wildcard address ${listen}`);
   }
   if (isWildcard(parseAddress(advertise ?? "")?.host ?? "")) {
     problems.push(`advertise must be ${rules.advertise}, got ${advertise}`);
@@ -281,7 +307,7 @@ function textOf(value: unknown): string {
   try {
     return JSON.stringify(value) ?? String(value);
   } catch {
-    // A program may hand over what no file could hold: a cycle, a BigInt, a list a mile deep.
+    // JSON.stringify throws on cycles, BigInts and very deep nesting.
     return `a value of type ${typeof value}`;
   }
 }

@@ -1,13 +1,13 @@
 /**
- * JSON as people write it into settings, read strictly: a field that an object holds twice is an
- * error. JSON.parse takes the later one, so that two readers of one file, one of them a person, may
- * understand different things (CouchDB made administrators of whoever knew that).
+ * JSON parser for settings files that rejects duplicate fields. JSON.parse keeps the last
+ * duplicate, so a reviewer and the node could read one file differently. That kind of ambiguity
+ * allowed privilege escalation in CouchDB.
  */
 
-/** No settings of ours are as deep; whoever prints what is deeper may run out of stack. */
+/** Deeper than any valid settings. Prevents a stack overflow when the value is printed. */
 const depthMax = 64;
 
-/** Throws a SyntaxError that says what is wrong. */
+/** Throws a SyntaxError for invalid JSON, duplicate fields or excessive nesting. */
 export function parseStrictJson(text: string): unknown {
   // A JSON string cannot span lines, so this never matches valid JSON.
   const comment = text.split("\n").findIndex((line) => /^\s*(#|\/[/*])/.test(line));
@@ -17,17 +17,18 @@ export function parseStrictJson(text: string): unknown {
   const value: unknown = JSON.parse(text);
   const field = doubledField(text);
   if (field === undefined) return value;
-  throw new SyntaxError(`the field ${JSON.stringify(field)} is there twice`);
+  throw new SyntaxError(`the field ${JSON.stringify(field)} appears twice`);
 }
 
-/** Looks at strings and brackets only: the rest of the text is known to be well formed. */
+/** Scans only strings, brackets and commas, so `text` must be valid JSON. */
 function doubledField(text: string): string | undefined {
   const open: (Set<string> | undefined)[] = [];
   let isNameNext = false;
   for (const [token] of text.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\],]/g)) {
     if (token === "{" || token === "[") {
       open.push(token === "{" ? new Set() : undefined);
-      if (open.length > depthMax) throw new SyntaxError(`it is nested more than ${depthMax} deep`);
+      if (open.length > depthMax)
+        throw new SyntaxError(`JSON is nested more than ${depthMax} levels deep`);
       isNameNext = token === "{";
       continue;
     }

@@ -1,7 +1,7 @@
 /**
- * One client's connection. A client that does not read its answers is not read either; if that
- * lasts, or if too much piles up, it is sent away (1013) before it costs others their memory. Bytes
- * that are no frame end the connection (1002): nothing after them can be trusted.
+ * The server side of one client connection. Reading pauses while the client does not read its
+ * responses. To bound memory, a long pause or a large backlog closes the connection with code 1013.
+ * An invalid frame closes it with code 1002.
  */
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { RequestId } from "../../core/base/ids.ts";
@@ -13,11 +13,11 @@ import { Outbox, type Turn } from "../../transport/outbox.ts";
 import type { Socket } from "../../transport/sockets.ts";
 
 export interface ClientLimits {
-  /** Requests under way on one connection. */
+  /** Concurrent requests per connection. */
   readonly inFlightMax: number;
-  /** Unread answers beyond which a connection is not read any more … */
+  /** Buffered response bytes above which the server stops reading requests. */
   readonly pauseBytes: number;
-  /** … how long that may last, and how many bytes are too many at once. */
+  /** The connection is closed if reading stays paused for longer than this. */
   readonly pauseMsMax: number;
   readonly bufferedBytesMax: number;
 }
@@ -33,13 +33,13 @@ export interface ClientLinkParts {
   readonly socket: Socket;
   readonly turn: Turn;
   readonly limits: ClientLimits;
-  /** Why the message should not have been sent; undefined when all is well. */
+  /** Handles a message. Returns a description if the message violates the protocol. */
   receive(message: Message): string | undefined;
-  /** This side ends it. */
+  /** Called when the server closes the connection for a protocol violation or a slow reader. */
   onEnd(why: string): void;
 }
 
-/** A result as it leaves: its context is in the token. */
+/** A result with its causal context moved into the signed `token`. */
 export interface Sent {
   readonly result: Result;
   readonly token: Uint8Array | undefined;
@@ -51,7 +51,7 @@ export class ClientLink {
   readonly #parts: ClientLinkParts;
   readonly #outbox: Outbox;
   readonly #inFlight = new NumberTable<true>();
-  /** Looks whether the client reads again; there only while it does not. */
+  /** Polls the send buffer while reading is paused. */
   #timer: NodeJS.Timeout | undefined;
   #pausedAt = 0;
   #isClosed = false;
@@ -68,7 +68,7 @@ export class ClientLink {
     return this.#inFlight.size;
   }
 
-  /** False when the number is in use. */
+  /** Returns false if the request ID is already in flight. */
   begin(request: RequestId): boolean {
     if (this.#inFlight.get(request) !== undefined) return false;
     this.#inFlight.add(request, true);
@@ -78,16 +78,16 @@ export class ClientLink {
   answer(request: RequestId, { result, token }: Sent): void {
     this.#inFlight.take(request);
     if (this.send({ kind: "result", request, result, token })) return;
-    const tooLong = failed("INTERNAL", "the answer is longer than a frame may be");
+    const tooLong = failed("INTERNAL", "the response exceeds the maximum frame size");
     this.refuse(request, tooLong);
   }
 
-  /** Answers a request that was never begun. */
+  /** Fails a request that was not registered with `beginRequest`. */
   refuse(request: RequestId, result: Failed): void {
     this.send({ kind: "result", request, result, token: undefined });
   }
 
-  /** False when no frame can hold it. */
+  /** Returns false if the message exceeds the maximum frame size. */
   send(message: Message): boolean {
     if (this.#isClosed) return true;
     const isSent = this.#outbox.send(message);
@@ -116,7 +116,7 @@ export class ClientLink {
     this.#parts.socket.close(code, reason);
   }
 
-  /** Nothing can be sent any more; results to come are dropped. */
+  /** Later results are dropped. */
   closed(): void {
     this.#isClosed = true;
     clearInterval(this.#timer);
@@ -129,7 +129,6 @@ export class ClientLink {
     this.close(code, why.slice(0, 120));
   }
 
-  /** Reads no more from a client that does not read, until it does. */
   #hold(): void {
     const { limits, socket } = this.#parts;
     const waiting = this.#outbox.waiting();
@@ -152,7 +151,7 @@ export class ClientLink {
   }
 
   #sendAway(waiting: number): void {
-    const why = `slow reader: ${waiting} bytes of answers were not read`;
+    const why = `slow reader: ${waiting} bytes of responses were not read`;
     this.#parts.onEnd(why);
     this.closed();
     this.#parts.socket.close(1013, why);

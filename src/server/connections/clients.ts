@@ -1,7 +1,6 @@
 /**
- * The edge towards clients: requests in, results out. Here request numbers of a connection become
- * numbers of the node, contexts are opened and sealed, and every connection has its limits: so many
- * requests at a time, so much that it has not read. The core sees none of that.
+ * Connects clients to the core. Authorizes requests, maps per-connection request IDs to node-wide
+ * IDs, verifies and signs causal contexts, and enforces per-connection limits.
  */
 
 import { type Failed, failed } from "../../core/base/failure.ts";
@@ -28,7 +27,6 @@ type PutCommand = Command & { readonly kind: "put" };
 type Found = Result & { readonly kind: "found" };
 type Stored = Result & { readonly kind: "stored" };
 
-/** Who may be a client, and who still may. */
 export interface ClientGate {
   judgeClient(knock: Knock): ClientVerdict;
   judgeAgain(pass: Pass): Pass | undefined;
@@ -42,13 +40,13 @@ export interface ClientsParts {
   readonly log: Log;
   readonly limits: ClientLimits;
   readonly gate: ClientGate;
-  /** `by` says on whose behalf, for the record. */
+  /** `by` names the caller in the audit log. */
   submit(id: RequestId, command: Command, by: string): void;
-  /** Answers a command that is the runtime's own (join); false leaves it to the core. */
+  /** Handles a server-level command, such as join. Returns false if the core must handle it. */
   answerOwn(command: AdminCommand, by: string, answer: (result: Result) => void): boolean;
 }
 
-/** Who waits for a result: a connection, or this process itself. */
+/** The recipient of a result: a connection or an in-process callback. */
 type Waiting =
   | {
       readonly link: ClientLink;
@@ -57,16 +55,14 @@ type Waiting =
     }
   | { readonly link: undefined; readonly answer: (result: Result) => void };
 
-/** A connection, and as whom it was let in. */
 interface Visit {
   readonly remote: string;
   pass: Pass;
-  /** On whose behalf its commands are, for the record. */
+  /** The caller's name in the audit log. */
   by: string;
 }
 
 const retryAfterMs = 50;
-/** Whoever is refused again and again fills no log. */
 const refusedMs = 1_000;
 
 export class Clients {
@@ -103,14 +99,14 @@ export class Clients {
     return this.#admitted(incoming, { pass: verdict, headers: {} });
   }
 
-  /** A node that asks to be let in speaks as clients do; `headers` answer its proof. */
+  /** Accepts a joining node, which uses the client messages. `headers` respond to its proof. */
   admitNewcomer(incoming: Incoming, headers: Headers): Admission {
     return this.#admitted(incoming, { pass: { principal: newcomer }, headers });
   }
 
   /**
-   * Ends connections whose token or certificate does not hold any more. When the authority is
-   * another one, whoever showed a certificate connects again and shows it anew.
+   * Closes connections with a revoked or expired credential. After a CA change, `ca-changed` closes
+   * all certificate-authenticated connections, so that TLS verifies them again.
    */
   judgeAgain(more?: "doubt-certificates"): void {
     for (const [link, visit] of this.#links) {
@@ -118,7 +114,7 @@ export class Clients {
       const pass = isDoubted ? undefined : this.#parts.gate.judgeAgain(visit.pass);
       if (pass === undefined) {
         this.#parts.log.audit("auth.ended", { by: visit.by });
-        link.close(1008, "AUTH_FAILED: the token or certificate does not hold any more");
+        link.close(1008, "AUTH_FAILED: the token or certificate is no longer valid");
       } else {
         visit.pass = pass;
         visit.by = nameOf(pass, visit.remote);
@@ -160,12 +156,12 @@ export class Clients {
     };
   }
 
-  /** A request of this process itself. */
+  /** Submits an in-process request. */
   request(command: Command, by: string, answer: (result: Result) => void): void {
     this.#submit(command, { link: undefined, answer }, by);
   }
 
-  /** The core's answer. Whoever asked may be gone. */
+  /** Delivers a result from the core. The client may have disconnected. */
   reply(id: RequestId, result: Result): void {
     const waiting = this.#waiting.take(id);
     if (waiting === undefined) return;
@@ -184,7 +180,7 @@ export class Clients {
     this.#tell();
   }
 
-  /** Lets clients go elsewhere, and waits for what is under way, at most so long. */
+  /** Tells clients to use other nodes, then waits up to `timeoutMs` for requests in flight. */
   drain(timeoutMs: number): Promise<void> {
     this.#isLeaving = true;
     for (const link of this.#links.keys()) link.send({ kind: "go-away" });
@@ -201,9 +197,9 @@ export class Clients {
   close(): void {
     this.#isLeaving = true;
     for (const id of this.#waiting.keys()) {
-      this.reply(id, failed("CLOSED", "the node stopped before it had an answer", maybe));
+      this.reply(id, failed("CLOSED", "the node stopped before the request completed", maybe));
     }
-    for (const link of this.#links.keys()) link.close(1001, "the node is going away");
+    for (const link of this.#links.keys()) link.close(1001, "the node is shutting down");
   }
 
   #receive(link: ClientLink, visit: Visit, message: Message): string | undefined {
@@ -212,7 +208,7 @@ export class Clients {
       if (refusal !== undefined) link.refuse(message.request, refusal);
       return undefined;
     }
-    if (message.kind !== "watch-ring") return `${message.kind} is not a message to a node`;
+    if (message.kind !== "watch-ring") return `clients may not send ${message.kind} messages`;
     link.isWatching = true;
     link.send({ kind: "ring-news", state: this.#ring, down: this.#down });
     return undefined;
@@ -223,14 +219,14 @@ export class Clients {
     visit: Visit,
     { request, command, token }: Message & { readonly kind: "request" },
   ): Failed | undefined {
-    if (this.#isLeaving) return failed("CLOSED", "the node is going away; ask another");
+    if (this.#isLeaving) return failed("CLOSED", "the node is shutting down; try another node");
     const { inFlightMax } = this.#parts.limits;
     if (link.inFlight >= inFlightMax) {
-      const message = `${inFlightMax} requests are under way on this connection already`;
+      const message = `the connection is at its limit of ${inFlightMax} requests in flight`;
       return failed("OVERLOADED", message, { retryAfterMs });
     }
     if (!link.begin(request)) {
-      return failed("INVALID_ARGUMENT", `request number ${request} is in use already`);
+      return failed("INVALID_ARGUMENT", `request ID ${request} is already in use`);
     }
     const opened = this.#allowed(visit, command) ?? this.#opened(command, token);
     if (opened.kind === "failed") {
@@ -254,7 +250,7 @@ export class Clients {
     link.answer(request, this.#sealed(result, key));
   }
 
-  /** Undefined when the client may. */
+  /** Returns undefined if the command is allowed. */
   #allowed(visit: Visit, command: Command): Failed | undefined {
     const refusal = refusalOfCommand(visit.pass.principal, command);
     if (refusal === undefined) return undefined;
@@ -269,11 +265,11 @@ export class Clients {
     this.#parts.submit(this.#last, command, by);
   }
 
-  /** The command with the context that its token holds. */
+  /** Verifies `token` and returns the command with the causal context that the token contains. */
   #opened(command: Command, token: Uint8Array | undefined): Command | Failed {
     if (command.kind !== "put") return command;
     if (token === undefined || token.length === 0) {
-      // A context that no node has sealed is nobody's word.
+      // Ignore an unsigned context, because it could be forged.
       return command.context === undefined ? command : { ...command, context: undefined };
     }
     const opened = this.#parts.contexts.open(token, command.key);
@@ -298,8 +294,8 @@ const newcomer: Principal = { name: "node", role: "newcomer", scopes: undefined 
 const maybe = { applied: "maybe" } as const;
 
 /**
- * Each field by itself: to copy an object and change one of its fields takes V8 through its slow
- * path, and all who read the copy take longer too.
+ * Copies fields explicitly. A spread with an override takes V8's slow path and also slows later
+ * reads of the copy.
  */
 function withContext(put: PutCommand, { context, fastest }: Seen): PutCommand {
   const {

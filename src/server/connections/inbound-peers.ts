@@ -1,6 +1,6 @@
 /**
- * The connections that peers have dialled to this node. A node number belongs to one process: a
- * second one that claims it (a copied directory, say) is turned away while the first one lives.
+ * Tracks inbound peer connections. Only one process may use a node ID: a second one, such as one
+ * started from a copied data directory, is refused while the first still responds.
  */
 import type { NodeId } from "../../core/base/ids.ts";
 import type { Lane } from "../../core/messages.ts";
@@ -9,12 +9,11 @@ import type { KeepAlive } from "../../transport/keep-alive.ts";
 import type { Refusal } from "../../transport/refusal.ts";
 import type { Socket } from "../../transport/sockets.ts";
 
-/** A process that is alive answers a probe so soon. */
 const answerMs = 1_000;
 
 interface Visitor {
   readonly started: number;
-  /** What it said of itself last. */
+  /** The most recent hello. */
   hello: Hello;
   readonly sockets: Map<Lane, Socket>;
   isDoubted: boolean;
@@ -28,14 +27,17 @@ export class Visitors {
     this.#keepAlive = keepAlive;
   }
 
-  /** A restarted node may come before its end was noticed: then what is left of it is probed. */
+  /**
+   * Refuses a second process with a connected node's ID. A restarted node can reconnect before its
+   * old connections time out, so those are probed and closed if dead.
+   */
   refusalOf({ node, started }: Hello): Refusal | undefined {
     const visitor = this.#visitors.get(node);
     if (visitor === undefined || visitor.started === started) return undefined;
     this.#doubt(visitor);
     const message =
       `another process is connected as node ${node}, started ${visitor.started}: ` +
-      "is a copy of its directory running?";
+      "check for a node running on a copy of its data directory";
     return { status: 409, code: "NODE_ID_IN_USE", message };
   }
 
@@ -47,7 +49,7 @@ export class Visitors {
       this.#visitors.set(node, visitor);
     }
     visitor.hello = hello;
-    // The dialler gave the earlier one up, or it would not have dialled again.
+    // A peer reconnects only after abandoning its previous connection on this lane.
     visitor.sockets.get(lane)?.terminate();
     visitor.sockets.set(lane, socket);
     this.#keepAlive.add(socket);
@@ -61,7 +63,7 @@ export class Visitors {
     if (visitor.sockets.size === 0) this.#visitors.delete(node);
   }
 
-  /** Who would be refused by now dials again, and so hears why. */
+  /** Closes connections that would now be refused. The peer learns the reason on reconnecting. */
   judgeAgain(refusalOf: (hello: Hello, version: number) => Refusal | undefined): void {
     for (const { hello, sockets } of this.#visitors.values()) {
       for (const socket of sockets.values()) {
@@ -73,7 +75,7 @@ export class Visitors {
 
   close(): void {
     for (const { sockets } of this.#visitors.values()) {
-      for (const socket of sockets.values()) socket.close(1001, "the node is going away");
+      for (const socket of sockets.values()) socket.close(1001, "the node is shutting down");
     }
   }
 

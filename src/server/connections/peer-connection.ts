@@ -1,8 +1,9 @@
 /**
- * One outgoing connection to a peer, made again whenever it breaks, with a growing and jittered
- * pause. What is sent while it is down is dropped: the protocol repeats what matters, and a queue
- * for an absent peer would only grow. Only before the first connection it waits a moment: a node
- * that was just let in is given work at once, and opens its door some milliseconds later.
+ * One outbound connection to a peer, reconnected with jittered exponential backoff. Messages are
+ * dropped while it is down: the protocol retries, and a queue would grow without bound.
+ *
+ * Messages are queued briefly before the first connection, because a node that has just joined is
+ * sent requests a few milliseconds before it accepts connections.
  */
 
 import { protocolVersionMax } from "../../core/base/protocol-version.ts";
@@ -16,20 +17,20 @@ import type { Proof } from "../auth/peer-proof.ts";
 
 export interface LaneParts {
   readonly address: string;
-  /** Where others reach this node. */
+  /** This node's advertised address. */
   readonly ownAddress: string;
   readonly bytesMax: number;
   readonly turn: Turn;
   readonly keepAlive: KeepAlive;
   tls(): DialTls | undefined;
   hello(): Headers;
-  /** `ahead`: by how much the peer's clock is ahead of this one's, as it said in a refusal. */
+  /** `clockOffsetMs` is the peer's clock minus the local clock, learned from a refusal. */
   prove(hello: Headers, ahead: number): Proof;
   now(): number;
   /** The oldest protocol version that the peer may select. */
   versionMin(): number;
   newFrame(version: number): FrameWriter;
-  /** It broke, or an attempt failed: `code` is the peer's, if it refused. */
+  /** Called when the connection or an attempt fails. `code` is set if the peer refused. */
   onDown(why: string, code: string | undefined): void;
   onUp(headers: Readonly<Record<string, unknown>>): void;
 }
@@ -42,16 +43,16 @@ interface EarlyMessages {
 
 const pauseMsMin = 20;
 const pauseMsMax = 2_000;
-/** A connection that lived so long counts as good: the next attempt comes soon again. */
+/** A connection that lasts this long resets the backoff. */
 const goodMs = 1_000;
-/** What was sent before the first connection waits for it no longer than so. */
+/** How long messages stay queued for the first connection. */
 const earlyMsMax = 2_000;
 
 export class LaneLink {
   readonly #parts: LaneParts;
   #socket: Socket | undefined;
   #outbox: Outbox | undefined;
-  /** What waits for the first connection; undefined once that came, or is not to be expected. */
+  /** Undefined once the first connection has opened or the queue was discarded. */
   #early: EarlyMessages | undefined;
   readonly #earlyUntil = performance.now() + earlyMsMax;
   #timer: NodeJS.Timeout | undefined;
@@ -80,7 +81,7 @@ export class LaneLink {
     else if (!this.#waits(message)) this.#dropped += 1;
   }
 
-  /** The peer was just heard of: it is worth trying now, unless that was just done. */
+  /** Skips the remaining backoff, unless the last attempt was under `backoffMsMin` ago. */
   hurry(): void {
     if (this.#timer === undefined || performance.now() - this.#dialledAt < pauseMsMin) return;
     clearTimeout(this.#timer);
@@ -95,7 +96,7 @@ export class LaneLink {
     this.#isClosed = true;
     clearTimeout(this.#timer);
     this.#outbox?.flush();
-    this.#socket?.close(1001, "the node is going away");
+    this.#socket?.close(1001, "the node is shutting down");
   }
 
   #waits(message: Message): boolean {
@@ -122,7 +123,7 @@ export class LaneLink {
         if (this.#isClosed) return;
         if (!proof.isAnswered(headers)) {
           socket.close(1008, "PEER_AUTH_FAILED");
-          this.#lost(`${address} did not prove to be a node of ours`, "PEER_AUTH_FAILED");
+          this.#lost(`${address} did not prove that it knows the peer secret`, "PEER_AUTH_FAILED");
           return;
         }
         const frame = this.#parts.newFrame(socket.version);
@@ -133,7 +134,7 @@ export class LaneLink {
         keepAlive.add(socket);
         this.#parts.onUp(headers);
       },
-      // The other side sends on connections of its own.
+      // The peer sends only on its own outbound connections.
       onMessage: () => undefined,
       onClose: (why, code, clock) => {
         if (clock !== undefined) this.#ahead = clock - now();
@@ -149,7 +150,7 @@ export class LaneLink {
     const wasGood = this.isUp && performance.now() - this.#dialledAt > goodMs;
     this.#outbox = undefined;
     this.#socket = undefined;
-    // Only a node that is starting is waited for.
+    // Keep the queue only while the peer reports that it is starting.
     if (code !== "NOT_READY" || performance.now() > this.#earlyUntil) this.#early = undefined;
     if (this.#isClosed) return;
     this.#pauseMs = wasGood ? pauseMsMin : Math.min(pauseMsMax, 2 * this.#pauseMs);

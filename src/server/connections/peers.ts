@@ -1,7 +1,7 @@
 /**
- * The transport between nodes. To each member this node dials three connections (control, data,
- * bulk) and sends on them; what members send arrives on connections that they dial. Addresses come
- * from the ring in force. Loss is allowed: whatever cannot go out is dropped and counted.
+ * Transport between nodes. A node opens three connections (control, data, bulk) to every member of
+ * the current ring and only sends on them; it receives on connections that peers open. Delivery is
+ * best effort: messages that cannot be sent are dropped and counted.
  */
 
 import type { NodeId } from "../../core/base/ids.ts";
@@ -31,7 +31,6 @@ import type { Claim } from "../membership/duplicate-cluster.ts";
 import { Visitors } from "./inbound-peers.ts";
 import { LaneLink } from "./peer-connection.ts";
 
-/** Who may send to this node as a member, and how it shows others that it is one. */
 export interface PeerGate extends Dialler {
   judgePeer(knock: Knock, claims: Headers): PeerVerdict;
   holds(grounds: Grounds): boolean;
@@ -47,13 +46,12 @@ export interface PeersParts {
   readonly gate: PeerGate;
   now(): number;
   deliver(from: NodeId, message: Message, epoch: number): void;
-  /** A member refuses this node: it does not know it, or not any more. */
+  /** Called when a peer refuses this node with NODE_UNKNOWN. */
   doubted(by: NodeId, address: string): void;
-  /** A member of another cluster, which proved itself if it has to, takes this node for theirs. */
+  /** Called when an authenticated node of another cluster addresses this node as its peer. */
   claimed(claim: Claim): void;
-  /** All lanes to the peer are open, or one of them is not (any more). */
+  /** `up` is true if all three lanes to the peer are open. */
   linkChanged(peer: NodeId, up: boolean): void;
-  /** A peer told the keys that seal contexts. */
   contextKeys(keys: readonly MacKey[]): void;
 }
 
@@ -67,7 +65,7 @@ const bytesMaxOf: Readonly<Record<Lane, number>> = {
 interface Peer {
   readonly address: string;
   readonly links: Readonly<Record<Lane, LaneLink>>;
-  /** What the core was told last. */
+  /** The link state last reported to the core. */
   isUp: boolean | undefined;
 }
 
@@ -76,7 +74,7 @@ export class Peers {
   readonly #peers = new Map<NodeId, Peer>();
   readonly #incoming: Visitors;
   readonly #grounds = new Map<Socket, Grounds>();
-  /** What the certificate called each node that came first under its number. */
+  /** The certificate name that each node ID first connected with. */
   readonly #names = new Map<NodeId, string>();
   readonly #sayDropped: (dropped: { readonly messages: number }) => void;
   #ring: RingState;
@@ -92,7 +90,7 @@ export class Peers {
     this.setRing(parts.ring);
   }
 
-  /** Messages that never left, since the start. */
+  /** Number of dropped messages to the current peers. */
   get dropped(): number {
     let dropped = 0;
     for (const { links } of this.#peers.values()) {
@@ -101,7 +99,7 @@ export class Peers {
     return dropped;
   }
 
-  /** Dials new members and those that moved; hangs up on those that left. */
+  /** Connects to new members and changed addresses, and disconnects from former members. */
   setRing(ring: RingState): void {
     // Open frames carry the old epoch. Strict quorums rely on a reply never understating its epoch.
     this.flush();
@@ -116,9 +114,9 @@ export class Peers {
       if (wanted.get(id) === peer.address) wanted.delete(id);
       else this.#hangUp(id, peer);
     }
-    // An address that nobody can dial is its member's mistake, and must not be this node's end.
+    // Skip an invalid address, because dialling it would throw and crash this node.
     for (const [id, address] of wanted) if (parseAddress(address)) this.#dial(id, address);
-    // Who belongs to it no more may not have heard so, and nobody dials it to say so any more.
+    // A removed node may have missed its removal. Refusing its connections makes it fetch the ring.
     const { self } = this.#parts;
     this.#incoming.judgeAgain(
       (hello, version) => refusalOfHello(hello, { ring, self }) ?? refusalOfVersion(version, ring),
@@ -134,13 +132,13 @@ export class Peers {
     if (link.dropped > before && link.isUp) this.#sayDropped({ messages: this.dropped });
   }
 
-  /** Whether a dialler is a member that may send to this node. */
+  /** Accepts or refuses an inbound peer connection. */
   admit(incoming: Incoming): Admission {
     const { headers, remote } = incoming;
     const { self, log, gate } = this.#parts;
     const hello = decodeHello(headers);
     const ring = this.#ring;
-    // A stranger is told nothing of the cluster.
+    // Authenticate first, because the other refusals reveal details of the cluster.
     const verdict = hello && gate.judgePeer(incoming, encodeHello(hello));
     if (verdict?.kind === "refused") return verdict;
     const refusal =
@@ -181,12 +179,11 @@ export class Peers {
     };
   }
 
-  /** To every member that can be reached. */
   tell(message: Message): void {
     for (const id of this.#peers.keys()) this.send(id, message);
   }
 
-  /** Members that proved themselves by what does not hold any more dial again, and do it anew. */
+  /** Closes connections authenticated by a removed secret or CA, forcing a new handshake. */
   judgeAgain(): void {
     for (const [socket, grounds] of this.#grounds) {
       if (!this.#parts.gate.holds(grounds)) socket.close(1008, "PEER_AUTH_FAILED");
@@ -203,11 +200,11 @@ export class Peers {
     this.#incoming.close();
   }
 
-  /** Why the frame is none of ours; undefined when all of it was delivered. */
+  /** Delivers a frame's messages. Returns a description if the frame violates the protocol. */
   #receive(from: NodeId, bytes: Uint8Array, version: number): string | undefined {
     const frame = decodeFrame(bytes, version);
     if (frame.kind === "invalid") return `at byte ${frame.at}: ${frame.why}`;
-    if (frame.clusterTag !== this.#clusterTag) return "a frame of another cluster";
+    if (frame.clusterTag !== this.#clusterTag) return "the frame belongs to another cluster";
     for (const reply of frame.rejections ?? []) this.send(from, reply);
     for (const message of frame.messages) {
       if (this.#isClosed) return undefined;
@@ -217,7 +214,7 @@ export class Peers {
         case "watch-ring":
         case "ring-news":
         case "go-away":
-          return `${message.kind} is a message of clients`;
+          return `peers may not send the client message ${message.kind}`;
         case "context-keys":
           this.#parts.contextKeys(message.keys);
           break;
@@ -229,14 +226,14 @@ export class Peers {
   }
 
   /**
-   * A certificate that was stolen from one node makes nobody another. Nodes may share one; under a
-   * new name, a node is believed once the others have started again.
+   * Pins each node ID to its first certificate name, so a stolen certificate cannot impersonate
+   * another node. Nodes may share a certificate. A new name is accepted once this node restarts.
    */
   #refusalOfName({ node }: Hello, name: string | undefined): Refusal | undefined {
     const known = this.#names.get(node);
     if (known === undefined || known === name) return undefined;
-    const shown = name === undefined ? "none" : `that of ${name}`;
-    const message = `node ${node} came with the certificate of ${known} before, not with ${shown}`;
+    const shown = name === undefined ? "none" : `certificate ${name}`;
+    const message = `node ${node} previously used certificate ${known}, but now presented ${shown}`;
     return { status: 403, code: "PEER_AUTH_FAILED", message };
   }
 
@@ -262,11 +259,11 @@ export class Peers {
           this.#judgeLink(id);
         },
         onDown: (why, code) => {
-          // A node that starts or stops says so to everybody, and is dialled again anyway.
+          // NOT_READY is normal while a peer starts or stops, and the connection is retried.
           if (code === "NOT_READY") log.debug("peer.not-ready", { node: id });
           else if (code !== undefined) sayRefused({ node: id, code, why });
           if (code === "NODE_UNKNOWN") this.#parts.doubted(id, address);
-          // Whoever was just let in lives, and has its first connections in a moment.
+          // Do not report a peer as down during its startup; it accepts connections shortly.
           const isStarting = code === "NOT_READY" && this.#peers.get(id)?.isUp === undefined;
           if (!isStarting) this.#judgeLink(id);
         },
@@ -280,7 +277,7 @@ export class Peers {
     if (peer === undefined || this.#isClosed) return;
     const up = lanes.filter((lane) => peer.links[lane].isUp).length;
     const isUp = up === lanes.length;
-    // While the first lanes of a link come up, there is nothing to say yet.
+    // Do not report the link as down while its lanes are opening for the first time.
     if (isUp === peer.isUp || (!isUp && peer.isUp === undefined && up > 0)) return;
     peer.isUp = isUp;
     this.#parts.linkChanged(id, isUp);
@@ -303,14 +300,14 @@ export class Peers {
     return { clusterTag: this.#clusterTag, epoch: this.#ring.epoch };
   }
 
-  /** A member is not refused for its clock: no version depends on it, only `lww` and expiry do. */
+  /** Skew is only logged: it affects last-write-wins and expiry, but not causal ordering. */
   #compareClocks(node: NodeId, theirs: number): void {
     const skewMs = Math.round(theirs - this.#parts.now());
     if (Math.abs(skewMs) > skewMsMax) this.#parts.log.error("peer.clock-skew", { node, skewMs });
   }
 }
 
-/** It is shown to people, who may copy it: nothing else than an address will do. */
+/** Validates the address because it appears in a message that operators may paste into a shell. */
 function addressIn(headers: Readonly<Record<string, unknown>>): string | undefined {
   const address = headers[addressHeader];
   return typeof address === "string" && parseAddress(address) ? address : undefined;

@@ -1,8 +1,7 @@
 /**
- * One port for peers, clients and curious people, over TLS where the node has a certificate. Who
- * may connect is judged from the headers of the upgrade and the certificate shown, before a single
- * frame is read; until then a connection has little room and little time. Web pages are refused
- * always.
+ * Listens on one port for peers, clients and plain HTTP, using TLS if the node has a certificate.
+ * Connections are authenticated during the WebSocket upgrade, before any frame is read, and have
+ * tight size and time limits until then. Requests with an Origin header are always refused.
  */
 import { constants } from "node:crypto";
 import {
@@ -49,25 +48,25 @@ const notReady: Admit = () => ({
   kind: "refused",
   status: 503,
   code: "NOT_READY",
-  message: "the node is starting or stopping; try again in a moment, or ask another",
+  message: "the node is starting or stopping; retry shortly or use another node",
 });
 
 export interface ListenOptions extends Address {
-  /** Absent: in the clear. */
+  /** Default: plaintext. */
   readonly tls?: NodeTls | undefined;
   /** Default: refuse with NOT_READY until `setAdmit` is called. */
   readonly admit?: Admit;
 }
 
 export interface Listener {
-  /** Where it listens, with the real port if 0 was asked for. */
+  /** The bound address, with the actual port if port 0 was requested. */
   readonly address: Address;
-  /** For the connections to come. Only where it had one before. */
+  /** Applies to new connections. Has no effect on a plaintext listener. */
   setTls(tls: NodeTls): void;
   setAdmit(admit: Admit): void;
-  /** No new connections. Those that are open stay. */
+  /** Leaves existing connections open. */
   stopAccepting(): void;
-  /** Ends what is left, and resolves once the port is free. */
+  /** Closes all connections and resolves once the port is free. */
   close(): Promise<void>;
 }
 
@@ -80,8 +79,8 @@ const greeting =
   "try kvctl -e HOST:PORT status, or connect() of the npm package everwrite.\n";
 
 /**
- * Whoever has come is accepted in one turn of the loop, 0.1 ms each: a thousand that came together
- * would stop everybody else for that long. The system has the others try again.
+ * The whole backlog is accepted in one event-loop turn at 0.1 ms per connection, so a large backlog
+ * would stall requests. TCP retries the connections that do not fit.
  */
 const backlog = 64;
 
@@ -119,7 +118,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
   return new Promise((resolve, reject) => {
     server.once("error", (error) => reject(unavailable(options, error)));
     server.listen({ host: options.host, port: options.port, backlog }, () => {
-      // Later ones, such as too many open files at an accept, pass: the next accept may work.
+      // Later errors, such as EMFILE from accept, are transient.
       server.on("error", ignore);
       const { address, port } = server.address() as AddressInfo;
       const stopped = new Promise<void>((done) => server.once("close", done));
@@ -174,7 +173,6 @@ function limitHandshakes(
   });
 }
 
-/** It closes by itself then. */
 const ignore = (): void => undefined;
 
 const greet: RequestListener = (request, response) => {
@@ -185,8 +183,8 @@ const greet: RequestListener = (request, response) => {
 };
 
 /**
- * Certificates of clients are asked for and never demanded here: the gate judges them, and says
- * why. No session is resumed, since what was shown at its beginning may not hold any more.
+ * Client certificates are requested but not required, so the authenticator can explain a refusal.
+ * Session resumption is disabled, because the original certificate may no longer be valid.
  */
 function tlsOptionsOf({ cert, key, ca }: NodeTls): TlsOptions {
   return {
@@ -201,7 +199,6 @@ function tlsOptionsOf({ cert, key, ca }: NodeTls): TlsOptions {
   };
 }
 
-/** Tells a connection from all others that are open. */
 function nameOf({ remoteAddress, remotePort, localAddress }: Socket): string {
   return `${remoteAddress} ${remotePort} ${localAddress}`;
 }
@@ -234,7 +231,7 @@ function offered(request: IncomingMessage): readonly string[] {
 /** Selects the newest subprotocol that both sides support. */
 function negotiate(request: IncomingMessage): Subprotocol | Refusal {
   if (request.headers.origin !== undefined) {
-    const message = "web pages may not connect: the request has an Origin";
+    const message = "requests with an Origin header (from web pages) are not allowed";
     return { status: 403, code: "ORIGIN_REFUSED", message };
   }
   const names = offered(request);
@@ -242,15 +239,15 @@ function negotiate(request: IncomingMessage): Subprotocol | Refusal {
   if (selected !== undefined) return selected;
   const known = subprotocols.map(({ name }) => name).join(", ");
   const other = JSON.stringify(names.join(", ").slice(0, 64));
-  const message = `this node speaks ${known}, not ${other}`;
+  const message = `unsupported protocol ${other}; this node supports ${known}`;
   return { status: 400, code: "PROTOCOL_UNSUPPORTED", message };
 }
 
 function unavailable(address: Address, error: NodeJS.ErrnoException): ClusterError {
   const reasons: Readonly<Record<string, string>> = {
-    EADDRINUSE: "something else listens there already",
+    EADDRINUSE: "the address is already in use",
     EADDRNOTAVAIL: "this machine has no such address",
-    EACCES: "the system does not allow it",
+    EACCES: "permission denied",
     ENOTFOUND: "no such host",
   };
   const why = reasons[error.code ?? ""] ?? error.message;

@@ -1,6 +1,6 @@
 /**
- * Logs: one line on stderr with the name of what happened, JSON for programs, words on a terminal.
- * Embedded nodes are silent unless asked. pino is loaded only where something is logged.
+ * Structured logging to stderr, one line per event: text on a terminal, JSON otherwise. Embedded
+ * nodes are silent by default, and pino is loaded only if logging is enabled.
  */
 
 import { isatty } from "node:tty";
@@ -8,13 +8,13 @@ import { logSink } from "./log-sink.ts";
 
 export type LogLevel = "silent" | "error" | "warn" | "info" | "debug";
 
-/** `event` is one of a small set of names, in dots: member.down, client.refused. */
+/** `event` is a fixed dotted name, such as `node.down` or `peer.refused`. */
 export interface Log {
   debug(event: string, fields?: object): void;
   info(event: string, fields?: object): void;
   warn(event: string, fields?: object): void;
   error(event: string, fields?: object): void;
-  /** Who did, or was refused, what. Written at any level but silent. */
+  /** Records an admin action or denied access. Written at every level except `silent`. */
   audit(event: string, fields?: object): void;
 }
 
@@ -27,7 +27,7 @@ export const silentLog: Log = {
   error: nothing,
   audit: nothing,
 };
-/** Above all of pino's own. */
+/** Higher than all of pino's built-in levels. */
 const auditLevel = 70;
 
 const stderr = 2;
@@ -57,7 +57,7 @@ export async function openLog(level: LogLevel): Promise<Log> {
   };
 }
 
-/** Says the same kind of thing at most once in so long, with how often it was held back. */
+/** Calls `emit` at most once per `intervalMs`, with the number of calls suppressed in between. */
 export function seldom<Said extends object>(
   say: (said: Said, suppressed: number) => void,
   everyMs = 10_000,
@@ -76,7 +76,7 @@ export function seldom<Said extends object>(
   };
 }
 
-/** A line of the log for a person at a terminal: time, level, event, and fields as name=value. */
+/** Formats a JSON log line as time, level, event and name=value fields. */
 export function lineForPeople(json: string): string {
   const { time, level, event, ...fields } = JSON.parse(json) as Record<string, unknown>;
   const clock = new Date(Number(time)).toISOString().slice(11, 23);
@@ -85,7 +85,7 @@ export function lineForPeople(json: string): string {
   return `${[head, ...facts].join(" ").trimEnd()}\n`;
 }
 
-/** Quoted where nobody could tell its end. */
+/** Quotes strings unless they are printable ASCII without spaces. */
 function shown(value: unknown): string {
   if (typeof value === "string" && /^[\x21-\x7e]+$/.test(value)) return value;
   return JSON.stringify(value);

@@ -1,8 +1,8 @@
 /**
- * A founder that lost its directory, and is started as it was at first, founds a cluster again: a
- * rival of its own, at an address where clients and members look for the old one. The members still
- * dial it, and from that it learns what it is, and ends. It does so only while it is new and alone:
- * otherwise anybody on the network could end nodes.
+ * Detects an accidental second cluster. If a cluster's first node loses its data directory and
+ * restarts without `join`, it creates a new cluster at its old address. Its former peers still
+ * connect, so the node notices and stops. Only a new single-node cluster stops this way; otherwise
+ * a remote process could shut down established nodes.
  */
 import type { Engine } from "../../../native-free-engine/index.ts";
 import type { NodeId } from "../../core/base/ids.ts";
@@ -11,17 +11,17 @@ import { ClusterError } from "../../errors.ts";
 import { metaKey } from "../../store/keyspace.ts";
 import type { Log } from "../logging/log.ts";
 
-/** What a member of another cluster says: this node is one of theirs. */
+/** A connection attempt by a node of another cluster that considers this node its peer. */
 export interface Claim {
   readonly clusterId: string;
   readonly by: NodeId;
-  /** Where others reach that member; absent if it does not say so. */
+  /** The advertised address of the claiming node, if it sent one. */
   readonly address: string | undefined;
 }
 
-/** The name of its record: why this directory is not to be used again. */
+/** The metadata record that marks the directory as unusable and stores the reason. */
 export const rivalName = "rival";
-/** A cluster that has stood for longer is meant to be. */
+/** An older cluster is assumed to be intentional. */
 const newMs = 60_000;
 
 export function isNewAndAlone(
@@ -35,8 +35,8 @@ export function isNewAndAlone(
 export async function markDuplicate(claim: Claim, engine: Engine, log: Log): Promise<ClusterError> {
   const { clusterId, by, address = "ADDRESS" } = claim;
   const message =
-    `node ${by} of cluster ${clusterId} knows this node as one of theirs, but it has founded a ` +
-    `cluster of its own: start it again with an empty directory and --join ${address}`;
+    `this node created a new cluster, but node ${by} lists it as a member of cluster ` +
+    `${clusterId}; restart it with an empty data directory and --join ${address}`;
   log.error("node.rival", { why: message });
   const record = new TextEncoder().encode(message);
   await engine.put(metaKey(rivalName), record, { sync: true }).catch(() => undefined);

@@ -1,7 +1,6 @@
 /**
- * Who a directory belongs to: one record in its engine, written before the node first speaks as a
- * member, and at each start. It holds the keys that seal contexts, so the directory is closed to
- * others.
+ * The identity record ties a data directory to a node and a cluster. It is written at each start,
+ * before the node acts as a member. It contains the context signing keys and must stay private.
  */
 
 import { randomBytes } from "node:crypto";
@@ -16,17 +15,16 @@ import type { Log } from "../logging/log.ts";
 export interface Identity {
   readonly clusterId: string;
   readonly id: NodeId;
-  /** Where members reach it, as the ring says. */
+  /** The advertised address, as recorded in the ring. */
   readonly address: string;
-  /** Of the latest process on this directory; the next one's is later, whatever its clock says. */
+  /** Start time of the latest incarnation. Always increases, even if the clock is set back. */
   readonly started: Millis;
-  /** They seal contexts. */
   readonly contextKeys: MacKeys;
 }
 
-/** The name of its record, by which a directory is known to be a node's. */
+/** The presence of this metadata record marks a database as a node's data directory. */
 export const identityName = "node";
-/** There while a node without an identity asks to be let in: the number of its attempt. */
+/** This metadata record stores the join attempt ID until the node has an identity. */
 export const joiningName = "joining";
 
 const version = 1;
@@ -47,7 +45,7 @@ export function encodeIdentity(identity: Identity): Uint8Array {
 
 /** Throws FORMAT_TOO_NEW or CORRUPTION, naming the directory. */
 export function decodeIdentity(bytes: Uint8Array, directory: string): Identity {
-  const damaged = `${directory}: the record of the node's identity is damaged`;
+  const damaged = `${directory}: the node's identity record is damaged`;
   let parsed: unknown;
   try {
     parsed = JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
@@ -56,7 +54,7 @@ export function decodeIdentity(bytes: Uint8Array, directory: string): Identity {
   }
   const value = (parsed ?? {}) as Record<string, unknown>;
   if (typeof value["version"] === "number" && value["version"] > version) {
-    const message = `${directory} was written by a newer version of Everwrite; use that one`;
+    const message = `${directory} was written by a newer version of Everwrite; upgrade to open it`;
     throw new ClusterError("FORMAT_TOO_NEW", message);
   }
   const { clusterId, id, address, started } = value;
@@ -72,7 +70,6 @@ export function decodeIdentity(bytes: Uint8Array, directory: string): Identity {
   return { clusterId, id, address, started, contextKeys };
 }
 
-/** As JSON can hold them. */
 export function encodeMacKeys(keys: MacKeys) {
   return keys.map(({ number, bytes }) => ({ number, key: Buffer.from(bytes).toString("hex") }));
 }

@@ -1,7 +1,6 @@
 /**
- * Letting a node in: the other side of join.ts. The core decides and agrees on the epoch; here the
- * candidate's clock and address are judged, an attempt is recognised when it is made again, and
- * what the newcomer must know besides the ring (the keys that seal contexts) is added.
+ * The seed node's side of join.ts. Validates the candidate's address and clock, deduplicates
+ * retried attempts, and adds the context signing keys to the reply. The core changes the ring.
  */
 import { type Failed, failed } from "../../core/base/failure.ts";
 import type { Command, Result } from "../../core/commands.ts";
@@ -19,11 +18,11 @@ export interface WelcomeParts {
   ring(): RingState;
   contextKeys(): MacKeys;
   now(): number;
-  /** Hands a command to the core. */
+  /** Submits a command to the core. */
   request(command: Command, answer: Answer): void;
 }
 
-/** Attempts that are remembered. */
+/** Number of join attempts remembered for deduplication. */
 const attemptsMax = 64;
 
 interface Attempt {
@@ -39,7 +38,7 @@ export class Welcome {
     this.#parts = parts;
   }
 
-  /** False when it is not a command to be let in. */
+  /** Handles `join` and `ring-record`. Returns false for other commands. */
   answer(command: AdminCommand, answer: Answer): boolean {
     if (command.name === "ring-record") this.#tellRing(answer);
     if (command.name !== "join") return command.name === "ring-record";
@@ -50,7 +49,7 @@ export class Welcome {
     return true;
   }
 
-  /** The ring as nodes keep it, for one that was told that it is no member any more. */
+  /** Replies with the encoded ring, which lets a removed node confirm its removal. */
   #tellRing(answer: Answer): void {
     const ring = Buffer.from(encodeRing(this.#parts.ring())).toString("base64");
     answer({ kind: "answer", json: JSON.stringify({ ring }) });
@@ -58,10 +57,13 @@ export class Welcome {
 
   #refusalOf({ address, clock, attempt }: Record<string, unknown>): Failed | undefined {
     if (typeof address !== "string" || (parseAddress(address)?.port ?? 0) === 0) {
-      return failed("INVALID_ARGUMENT", "a node that joins says its address as HOST:PORT");
+      return failed("INVALID_ARGUMENT", "join requires the node's address as HOST:PORT");
     }
     if (typeof clock !== "number" || typeof attempt !== "string" || attempt.length > 64) {
-      return failed("INVALID_ARGUMENT", "a node that joins says its clock and numbers its attempt");
+      return failed(
+        "INVALID_ARGUMENT",
+        "join requires a numeric clock and an attempt ID of up to 64 characters",
+      );
     }
     const skewMs = Math.round(clock - this.#parts.now());
     if (Math.abs(skewMs) <= skewMsMax) return undefined;
@@ -83,14 +85,14 @@ export class Welcome {
     if (this.#attempts.size > attemptsMax && oldest !== undefined) this.#attempts.delete(oldest);
     this.#parts.request(command, (result) => {
       const whole = result.kind === "answer" ? this.#completed(result.json) : result;
-      // One that failed may be made again.
+      // Forget a failed attempt, so that it can be retried.
       if (whole.kind === "answer") attempt.answer = whole;
       else this.#attempts.delete(name);
       for (const waiting of attempt.waiting.splice(0)) waiting(whole);
     });
   }
 
-  /** The core's own answer, so it is known to be well formed. */
+  /** `json` comes from the local core and needs no validation. */
   #completed(json: string): Result {
     const { id, ring } = JSON.parse(json) as { id: number; ring: RingState };
     const contextKeys = encodeMacKeys(this.#parts.contextKeys());

@@ -1,6 +1,6 @@
 /**
- * Being let into a cluster: a node with an empty directory asks the nodes it was told of, one after
- * the other, until one lets it in or says why never. It never founds a cluster instead.
+ * Joins a cluster. A new node tries each seed in turn until one accepts it, one reports a permanent
+ * error, or the timeout expires. It never falls back to creating a new cluster.
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
@@ -25,40 +25,35 @@ export interface Joined {
 export interface JoinOptions {
   readonly seeds: readonly string[];
   readonly candidate: Candidate;
-  /** Numbers all attempts: a node that let us in, and whose answer was lost, says so again. */
+  /** The same ID in every retry, so that a seed can repeat a reply that was lost. */
   readonly attempt: string;
-  /** Only proposes: it waits as a member that is none yet, until the plan is committed. */
+  /** Stages the join: the node stays in state `joining` until the plan is committed. */
   readonly stage: boolean;
   readonly timeoutMs: number;
   readonly log: Log;
-  /** How this node shows that it may be one of theirs. */
   readonly gate: Dialler;
   now(): number;
-  /** Throws when this node does not fit into that cluster; asked before anything changes. */
+  /** Throws if the node's settings conflict with the cluster's. Called before the join request. */
   check(ring: { readonly n: number; readonly partitions: number }): void;
 }
 
 interface Attempt extends JoinOptions {
-  /** Whoever has this node's address will keep it. */
+  /** If true, NODE_ID_IN_USE is no longer retried. */
   readonly isInUse: boolean;
 }
 
-/** What a node is asked before it lets another in. */
 interface Described {
   readonly n: number;
   readonly partitions: number;
 }
 
-/** Why a seed did not let this node in. */
 interface Refusal {
   readonly code: string;
-  /** It begins with the seed's address. */
+  /** Starts with the seed's address. */
   readonly said: string;
 }
 
-/** Of seeds that said nothing. */
 const unheard: ReadonlySet<string> = new Set(["CONNECTION_LOST", "READ_TIMEOUT"]);
-/** Later attempts cannot end otherwise. */
 const final: ReadonlySet<string> = new Set([
   "CLOCK_SKEW",
   "INVALID_ARGUMENT",
@@ -68,20 +63,20 @@ const final: ReadonlySet<string> = new Set([
 ]);
 
 const attemptMs = 10_000;
-/** The member that was at this address may have died just now, and be taken for live a while. */
+/** How long to retry NODE_ID_IN_USE: a dead member at this address may still count as live. */
 const inUseMsMax = 15_000;
 const pauseMsMin = 100;
 const pauseMsMax = 1_000;
 
 export async function joinCluster(options: JoinOptions): Promise<Joined> {
   const { address } = options.candidate;
-  // All nodes may have been given one list.
+  // All nodes may share one seed list, so skip this node's own address.
   const seeds = options.seeds.filter((seed) => seed !== address);
   if (seeds.length === 0) {
-    const message = `the only node to join is this one itself, ${address}`;
+    const message = `the only seed is this node's own address, ${address}`;
     throw new ClusterError(
       "SEED_UNREACHABLE",
-      `${message}: name another, or none to found a cluster`,
+      `${message}; give another seed, or omit join to create a cluster`,
     );
   }
   const begunAt = performance.now();
@@ -104,7 +99,7 @@ export async function joinCluster(options: JoinOptions): Promise<Joined> {
     if (performance.now() + pauseMs > until) {
       const code = refusals.map((one) => one.code).find((one) => !unheard.has(one));
       const known = code !== undefined && isClusterCode(code) ? code : "SEED_UNREACHABLE";
-      throw new ClusterError(known, `no node let this one in: ${tried.join("; ")}`);
+      throw new ClusterError(known, `could not join through any seed: ${tried.join("; ")}`);
     }
     await sleep(pauseMs);
     pauseMs = Math.min(pauseMsMax, 2 * pauseMs);
@@ -141,7 +136,7 @@ async function askSeed(
 
 function reason(seed: string, answer: AnswerToAsk): Refusal {
   if (answer.kind === "answer") {
-    return { code: "FRAME_INVALID", said: `${seed}: its answer could not be read` };
+    return { code: "FRAME_INVALID", said: `${seed}: malformed response` };
   }
   const { code, message } = answer;
   const said = message.startsWith(seed) ? message : `${seed}: ${message}`;

@@ -1,7 +1,6 @@
 /**
- * What the ring in force says of this node: that it waits to be let in, is a member, or is none any
- * more. Others may have decided that while it was away, and take no connection from it since; then
- * it asks one of them for the ring.
+ * Tracks this node's membership state in the current ring. Peers refuse a node that was removed
+ * while it was down, so a refused node fetches the ring from a peer to learn its state.
  */
 import type { NodeId } from "../../core/base/ids.ts";
 import { decodeRing } from "../../core/protocol/ring.ts";
@@ -13,10 +12,10 @@ export interface BelongingParts {
   readonly self: NodeId;
   readonly gate: Dialler;
   now(): number;
-  /** Its plan was taken back before it was ever let in. */
+  /** Called if this node's staged join is aborted. */
   onRefused(): void;
   onLeft(): void;
-  /** The ring as the node at the address of `from` has it in force. */
+  /** Called with the ring fetched from the address of peer `from`. */
   onRing(from: NodeId, state: RingState): void;
 }
 
@@ -24,7 +23,7 @@ const askMsMin = 2_000;
 const answerMs = 5_000;
 
 export class Belonging {
-  /** Resolves once the node is a member: at once, unless its plan waits. */
+  /** Resolves when the node is a member: immediately, unless its join is staged. */
   readonly joined: Promise<void>;
   readonly left: Promise<void>;
   readonly #parts: BelongingParts;
@@ -64,11 +63,11 @@ export class Belonging {
     }
   }
 
-  /** A member says that it knows this node as none of theirs. */
+  /** Fetches the ring from a peer that refused this node with NODE_UNKNOWN. */
   async doubted(by: NodeId, address: string): Promise<void> {
     const { gate, now } = this.#parts;
     if (now() < this.#askAt || this.#state === "left") return;
-    // Who waits to take a member's place stands at its address, and is not that member.
+    // A staged replacement shares the old member's address, so the refusal may not be from `by`.
     const there = this.#members.filter((one) => one.address === address && one.state !== "left");
     if (there.length > 1) return;
     this.#askAt = now() + askMsMin;

@@ -1,6 +1,6 @@
 /**
- * One command to one node over a connection of its own: how a node asks that is no member yet. It
- * proves that it may be one, as members do, since the answer to `join` holds secrets.
+ * Sends one admin command over a temporary connection, for a node that is not a member. The node
+ * authenticates as a peer, because the reply to `join` contains secrets.
  */
 import { type Failed, failed } from "../../core/base/failure.ts";
 import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
@@ -16,7 +16,7 @@ interface AskedCommand {
   readonly timeoutMs: number;
 }
 
-/** Never rejects. A node that cannot be reached is CONNECTION_LOST with the reason. */
+/** Never rejects. An unreachable node yields a CONNECTION_LOST failure. */
 export async function ask(
   address: string,
   command: AskedCommand,
@@ -24,7 +24,7 @@ export async function ask(
 ): Promise<AnswerToAsk> {
   const first = await attempt(address, { command, dialler, ahead: 0 });
   if (first.clock === undefined) return first.answer;
-  // The proof bore this node's time, which the other's clock does not agree with.
+  // Clock skew may have invalidated the proof. Retry with the seed's time.
   const ahead = first.clock - Date.now();
   return (await attempt(address, { command, dialler, ahead })).answer;
 }
@@ -37,7 +37,7 @@ interface Attempt {
 
 interface Attempted {
   readonly answer: AnswerToAsk;
-  /** Of a node that refused. */
+  /** The seed's time, if it refused authentication. */
   readonly clock: number | undefined;
 }
 
@@ -50,7 +50,7 @@ function attempt(address: string, { command, dialler, ahead }: Attempt): Promise
     };
     const { timeoutMs } = command;
     const timer = setTimeout(() => {
-      settle(failed("READ_TIMEOUT", `${address}: no answer within ${timeoutMs} ms`));
+      settle(failed("READ_TIMEOUT", `${address}: no response within ${timeoutMs} ms`));
     }, timeoutMs);
     const hello = encodeHello(newcomersHello(Date.now()));
     const proof = dialler.prove(hello, ahead);
@@ -62,10 +62,16 @@ function attempt(address: string, { command, dialler, ahead }: Attempt): Promise
       onOpen: (headers) => {
         if (proof.isAnswered(headers))
           for (const bytes of frameOf(command, socket.version)) socket.send(bytes);
-        else settle(failed("PEER_AUTH_FAILED", `${address} did not prove to be a node of ours`));
+        else
+          settle(
+            failed("PEER_AUTH_FAILED", `${address} did not prove that it knows the peer secret`),
+          );
       },
       onMessage: (bytes) =>
-        settle(answerIn(bytes, socket.version) ?? failed("FRAME_INVALID", "no answer at all")),
+        settle(
+          answerIn(bytes, socket.version) ??
+            failed("FRAME_INVALID", "the response contains no result"),
+        ),
       onClose: (why, code, clock) => settle(failed(code ?? "CONNECTION_LOST", why), clock),
     });
   });
@@ -76,7 +82,7 @@ function frameOf(
   version: number,
 ): readonly Uint8Array[] {
   const frame = new FrameWriter(version);
-  // The node gives up a little earlier, so that its reason arrives in time.
+  // Give the seed an earlier deadline, so that its error arrives before the local timeout.
   const deadlineMs = Math.ceil(0.9 * timeoutMs);
   frame.add({
     kind: "request",
@@ -103,6 +109,6 @@ function parsed(json: string): AnswerToAsk {
   try {
     return { kind: "answer", json: JSON.parse(json) };
   } catch {
-    return failed("FRAME_INVALID", "the answer is not JSON");
+    return failed("FRAME_INVALID", "the response is not valid JSON");
   }
 }

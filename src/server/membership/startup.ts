@@ -1,7 +1,7 @@
 /**
- * Which cluster a directory belongs to, and as whom: an empty one founds a cluster or joins one,
- * any other goes on where it was, without waiting for anybody. What is found out is durable before
- * the node first speaks as a member.
+ * Establishes membership at startup. A new node creates or joins a cluster. An existing node
+ * resumes from its saved ring and needs no peer to be up. The identity and ring are durable before
+ * the node acts as a member.
  */
 
 import type { Engine } from "../../../native-free-engine/index.ts";
@@ -32,27 +32,26 @@ import { ask } from "./seed-request.ts";
 export interface Membership {
   readonly identity: Identity;
   readonly ring: RingState;
-  /** The cluster was founded just now, by this node. */
+  /** True if this node created the cluster during this startup. */
   readonly isFounder?: boolean;
 }
 
 export interface MembershipParts {
   readonly engine: Engine;
   readonly settings: Settings;
-  /** Where others reach this node. */
+  /** This node's advertised address. */
   readonly address: string;
   readonly log: Log;
   readonly gate: Dialler;
   now(): number;
 }
 
-/** As the core names them in `save-meta`. */
+/** Must match the record name that the core uses in `save-meta`. */
 const ringName = "ring";
 const foundersId = 1;
-/** Long enough for a node that lives to say which cluster it is of; nobody is waited for. */
+/** Long enough for a live seed to reply, and short so that a dead seed barely delays a restart. */
 const lookMs = 500;
 
-/** A new cluster of this node alone. */
 export async function found(parts: MembershipParts): Promise<Membership> {
   const { settings, log } = parts;
   const clusterId = newClusterId();
@@ -66,7 +65,7 @@ export async function found(parts: MembershipParts): Promise<Membership> {
 
 export async function join(parts: MembershipParts): Promise<Membership> {
   const { engine, settings, log, gate, now } = parts;
-  // The same attempt when this process ends before it has the answer, and is started again.
+  // The attempt ID is persisted, so a restart during the join continues the same attempt.
   const attempt = await attemptOf(engine);
   const joined = await joinCluster({
     seeds: settings.join,
@@ -83,7 +82,7 @@ export async function join(parts: MembershipParts): Promise<Membership> {
   return settle(parts, joined);
 }
 
-/** Goes on as who it was. Throws IDENTITY_MISMATCH when it is told to be somebody else. */
+/** Throws IDENTITY_MISMATCH if the saved identity conflicts with the ring, address or seeds. */
 export async function resume(parts: MembershipParts, known: Identity): Promise<Membership> {
   const { engine, settings, address, gate, now } = parts;
   const rival = await engine.get(metaKey(rivalName));
@@ -97,29 +96,32 @@ export async function resume(parts: MembershipParts, known: Identity): Promise<M
   }
   const ring = bytes === undefined ? undefined : decodeRing(bytes);
   if (ring === undefined || checkRing(ring).length > 0) {
-    throw new ClusterError("CORRUPTION", `${settings.data}: the record of the ring is damaged`);
+    throw new ClusterError("CORRUPTION", `${settings.data}: the saved ring is damaged`);
   }
   const { id, clusterId } = known;
   const belongs = `${settings.data} belongs to node ${id} of cluster ${clusterId}`;
   const member = ring.members.find((one) => one.id === id);
   if (ring.clusterId !== clusterId || member === undefined) {
-    throw new ClusterError("IDENTITY_MISMATCH", `${belongs}, but its ring does not know that node`);
+    throw new ClusterError(
+      "IDENTITY_MISMATCH",
+      `${belongs}, but the saved ring does not list that node`,
+    );
   }
   if (member.state === "left") {
-    const message = `${belongs}, which has left it; its number is not used again`;
+    const message = `${belongs}, which has left; rejoin with an empty data directory`;
     throw new ClusterError("IDENTITY_MISMATCH", message);
   }
   if (address !== member.address) {
     throw new ClusterError(
       "IDENTITY_MISMATCH",
-      `${belongs} at ${member.address}, and cannot be reached at ${address} instead: ` +
-        `listen there, or advertise ${member.address}`,
+      `${belongs} at ${member.address}, and its address cannot change to ${address}; ` +
+        `set listen or advertise to ${member.address}`,
     );
   }
   checkFounded(settings, { n: ring.n, partitions: ring.owners.length });
   await checkSeeds(settings.join, { clusterId, belongs, gate });
   const identity = { ...known, started: Math.max(Math.floor(now()), known.started + 1) };
-  // On a full disk it starts as well, for reads and deletions.
+  // `frees` permits this write on a full disk, so the node can still serve reads and deletes.
   const options = { sync: true, useReservedSpace: true };
   await engine.put(metaKey(identityName), encodeIdentity(identity), options);
   return { identity, ring };
@@ -155,7 +157,7 @@ async function attemptOf(engine: Engine): Promise<string> {
   return Buffer.from(attempt).toString("hex");
 }
 
-/** What is fixed at founding cannot be asked for otherwise. */
+/** Throws CONFIG_INVALID if the settings conflict with the cluster's fixed `n` or `partitions`. */
 function checkFounded(
   settings: Settings,
   ring: { readonly n: number; readonly partitions: number },
@@ -165,7 +167,7 @@ function checkFounded(
     const wanted = settings[field];
     if (wanted === undefined || wanted === ring[field]) continue;
     problems.push(
-      `${field} was fixed at ${ring[field]} when the cluster was founded, got ${wanted}`,
+      `${field} was fixed at ${ring[field]} when the cluster was created, got ${wanted}`,
     );
   }
   for (const field of ["r", "w"] as const) {
@@ -176,7 +178,7 @@ function checkFounded(
   if (problems.length > 0) throw invalidConfig(problems);
 }
 
-/** A seed that answers for another cluster shows that the directory is the wrong one. */
+/** Throws IDENTITY_MISMATCH if a reachable seed belongs to another cluster. */
 async function checkSeeds(
   seeds: readonly string[],
   more: { readonly clusterId: string; readonly belongs: string; readonly gate: Dialler },
@@ -189,7 +191,7 @@ async function checkSeeds(
     if (answer.kind !== "answer") continue;
     const other = (answer.json as { clusterId?: unknown } | null)?.clusterId;
     if (typeof other !== "string" || other === clusterId) continue;
-    const message = `${belongs}, but ${seeds[i]} is of cluster ${other}`;
+    const message = `${belongs}, but seed ${seeds[i]} belongs to cluster ${other}`;
     throw new ClusterError("IDENTITY_MISMATCH", message);
   }
 }

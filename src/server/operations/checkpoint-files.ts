@@ -1,4 +1,4 @@
-/** What checkpoints ask of the file system: directories that are there whole, or not at all. */
+/** File system helpers for creating checkpoint directories atomically and durably. */
 import {
   closeSync,
   constants,
@@ -17,7 +17,7 @@ import {
 import { dirname, join } from "node:path";
 import { makeDirectory } from "../../../native-free-engine/base/make-directory.ts";
 
-/** What is at a path. A link is what it is itself. */
+/** Symbolic links are not followed and count as `other`. */
 export type Found = "nothing" | "empty directory" | "directory" | "other";
 
 export function lookAt(path: string): Found {
@@ -27,7 +27,7 @@ export function lookAt(path: string): Found {
   return readdirSync(path).length === 0 ? "empty directory" : "directory";
 }
 
-/** Below a file there is nothing either, though the system calls that by another name. */
+/** Returns undefined for a missing path, including one below a regular file (ENOTDIR). */
 function entryAt(path: string): Stats | undefined {
   try {
     return lstatSync(path);
@@ -38,25 +38,25 @@ function entryAt(path: string): Stats | undefined {
   }
 }
 
-/** For its owner alone, as are those above it that are missing. */
+/** Creates the directory and any missing parents with mode 0700. */
 export function makeClosedDirectory(path: string): void {
   makeDirectory(path, 0o700);
   syncPath(dirname(path));
 }
 
-/** Gives a whole directory its own name, durably; an empty one that has it gives way. */
+/** Replaces `to` if it is an empty directory. */
 export function moveInPlace(from: string, to: string): void {
   if (lookAt(to) === "empty directory") rmdirSync(to);
   renameSync(from, to);
   syncPath(dirname(to));
 }
 
-/** Best effort: what cannot be removed is in nobody's way. */
+/** Best effort: a leftover temporary directory is harmless. */
 export function removeDirectory(path: string): void {
   try {
     rmSync(path, { recursive: true, force: true });
   } catch {
-    // Where its parent is no directory there is nothing to remove.
+    // For example ENOTDIR, in which case there is nothing to remove.
   }
 }
 
@@ -66,12 +66,11 @@ function dataEntries(directory: string): Dirent[] {
   return entries.filter((entry) => !(entry.isSocket() && entry.name.startsWith("LOCK-")));
 }
 
-/** The name of an entry that is no plain file; undefined when all of them are. */
 export function oddEntryIn(directory: string): string | undefined {
   return dataEntries(directory).find((entry) => !entry.isFile())?.name;
 }
 
-/** Copied, and not linked: what is copied stays what it is, whatever becomes of the copy. */
+/** Copies rather than hard-links, so that changes to the copy cannot affect the checkpoint. */
 export function copyFiles(from: string, to: string): void {
   makeClosedDirectory(to);
   for (const { name } of dataEntries(from)) {

@@ -1,8 +1,7 @@
 /**
- * Checkpoints of a node at work: a copy of its directory, tables linked and not copied, under
- * BACKUPS/NAME/node-ID. It is made under another name and gets its own when it is whole, so what
- * bears the name of a checkpoint is one. It holds the cluster's secrets, as the directory does, and
- * so is for its owner alone. restore.ts makes directories of checkpoints again.
+ * Creates checkpoints of a running node in BACKUPS/NAME/node-ID, with tables hard-linked. Each is
+ * built under a temporary name and renamed when complete. It contains cluster secrets, so only its
+ * owner has access. See restore.ts for restoring.
  */
 
 import { basename, dirname, join, resolve } from "node:path";
@@ -22,13 +21,13 @@ export interface CheckpointMade {
   readonly bytes: number;
 }
 
-/** Where a node puts its checkpoints unless it is told: beside its directory, for links. */
+/** A sibling of the data directory, because hard links need the same file system. */
 export function backupsOf(data: string): string {
   const whole = resolve(data);
   return join(dirname(whole), `${basename(whole)}-checkpoints`);
 }
 
-/** Makes them one after the other. A name was checked where the command was taken. */
+/** Returns a function that creates checkpoints one at a time. The caller validates `name`. */
 export function checkpointsOf(
   engine: Pick<Engine, "checkpoint">,
   { backups, id }: { readonly backups: string; readonly id: NodeId },
@@ -51,9 +50,12 @@ async function makeCheckpoint(
   try {
     makeClosedDirectory(parent);
     if (lookAt(path) !== "nothing") {
-      throw new ClusterError("CHECKPOINT_EXISTS", `${path} is there already; take another name`);
+      throw new ClusterError(
+        "CHECKPOINT_EXISTS",
+        `${path} already exists; choose another checkpoint name`,
+      );
     }
-    // What an earlier process did not finish.
+    // Remove a partial checkpoint left by a crash.
     removeDirectory(partial);
     makeClosedDirectory(partial);
     await engine.checkpoint(partial);
@@ -62,7 +64,7 @@ async function makeCheckpoint(
   } catch (error) {
     if (error instanceof ClusterError) throw error;
     removeDirectory(partial);
-    throw new ClusterError("IO", `no checkpoint at ${path}: ${whyOf(error)}`, {
+    throw new ClusterError("IO", `cannot create checkpoint ${path}: ${whyOf(error)}`, {
       cause: error,
       applied: "no",
     });
@@ -72,5 +74,5 @@ async function makeCheckpoint(
 function whyOf(error: unknown): string {
   const text = messageOf(error);
   if (!text.includes("EXDEV")) return text;
-  return `it must be on the file system of the node's directory, for links (${text})`;
+  return `hard links require backups and data to be on the same file system (${text})`;
 }

@@ -1,7 +1,6 @@
 /**
- * What a node has done since it started, counted by kind: commands of clients, messages to other
- * nodes, and what the core took notice of. A count costs a look into a map, some 10 ns a message;
- * how much a request costs in messages can be told of any cluster for that.
+ * Counts client commands, peer messages and core notices by kind since startup. An increment costs
+ * about 10 ns, so the counters are always on and show any cluster's messages per request.
  */
 
 type Tally = Map<string, number>;
@@ -11,17 +10,16 @@ export class Counts {
   readonly #sent: Tally = new Map();
   readonly #notices: Tally = new Map();
 
-  /** A client's command, which may be an operator's. */
+  /** Includes admin commands. */
   request(kind: string): void {
     count(this.#requests, kind);
   }
 
-  /** A message to another node; what a node tells itself is none. */
+  /** Excludes messages that the node sends to itself. */
   sent(kind: string): void {
     count(this.#sent, kind);
   }
 
-  /** `hedged` and `read-repair` among others. */
   notice(kind: string): void {
     count(this.#notices, kind);
   }
@@ -35,7 +33,7 @@ export class Counts {
   }
 }
 
-/** The kinds are those of closed unions, so a tally stays small. */
+/** Kinds come from closed unions, so the map stays small. */
 function count(tally: Tally, kind: string): void {
   tally.set(kind, (tally.get(kind) ?? 0) + 1);
 }

@@ -1,13 +1,13 @@
 /**
- * Says once that the disk is full, and once that there is room again, also where nobody writes.
- * What was deleted meanwhile takes its room until it is merged away, which would wait for more
- * writes: on a full disk it is done at once.
+ * Logs when the disk becomes full and when it has space again, even on an idle node. Forces
+ * compaction on a full disk, because deleted data would otherwise keep its space until further
+ * writes trigger one.
  */
 import type { Engine } from "../../../native-free-engine/index.ts";
 import type { Log } from "../logging/log.ts";
 
 const lookMs = 1_000;
-/** Between two merges of everything: each may read and write much. */
+/** Minimum time between full compactions, which are I/O-intensive. */
 const pauseMs = 30_000;
 
 export class DiskWatch {
@@ -16,10 +16,9 @@ export class DiskWatch {
   readonly #log: Log;
   readonly #timer: NodeJS.Timeout;
   #wasFull = false;
-  /** Bytes written before the last merge. */
   #mergedBytes = 0;
   #mergesFrom = 0;
-  /** That the last merge failed. */
+  /** Suppresses repeated warnings while compactions keep failing. */
   #isTold = false;
 
   constructor(engine: Pick<Engine, "stats" | "compact">, directory: string, log: Log) {

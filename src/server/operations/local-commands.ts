@@ -35,14 +35,13 @@ export function runLocalCommand(
 async function rotateContextKey({ contextKeys, log }: LocalNode, by: string): Promise<Result> {
   const result = await contextKeys.rotate().then(
     (number): Result => ({ kind: "answer", json: JSON.stringify({ number }) }),
-    (error) => failed("IO", `the new key could not be kept: ${messageOf(error)}`),
+    (error) => failed("IO", `cannot save the new context key: ${messageOf(error)}`),
   );
   const outcome = result.kind === "failed" ? result.code : "ok";
   log.audit("command.done", { act: "rotate-context-key", by, outcome });
   return result;
 }
 
-/** The answer to an operator's command `stats`: counts, and what the process has used so far. */
 function statsOf(node: NodeId, stats: EngineStats, counts: Counts) {
   const { levels: _, backgroundError: __, ...engine } = stats;
   const { user, system } = process.cpuUsage();

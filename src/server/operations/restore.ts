@@ -1,15 +1,14 @@
 /**
- * Makes a node's directory of a checkpoint (checkpoint.ts): read and checked whole, copied beside
- * its place, brought in line, and moved there when all of it is durable.
+ * Restores a data directory from a checkpoint: verifies the checkpoint, copies it to a temporary
+ * directory, updates its metadata, and renames it into place once durable.
  *
- * One node: it takes its place in the cluster that it belongs to. The copy lacks what the node has
- * acknowledged and voted since, so what it says of itself is not believed (../store/distrust.ts).
+ * A single restored node returns to its cluster. It lacks the writes and votes since the
+ * checkpoint, so it is marked as rolled back and recovers both from its peers.
  *
- * A whole cluster: each node is restored from its own checkpoint of one name, under one label. That
- * makes a new cluster id of the old one, the same at every node: nodes and clients that
- * are left over from before are strangers to it, and no context of theirs is taken. What was
- * acknowledged before the checkpoint was begun is in it; hints are still delivered; nothing is
- * filled, since the copies are as complete as they were.
+ * For a whole cluster, every node is restored from the same named checkpoint with the same label.
+ * The label derives a new cluster ID, which fences off old nodes, clients and causal contexts.
+ * Writes acknowledged before the checkpoint began are present, and hints are still delivered.
+ * Replicas are as complete as they were, so none is rebuilt.
  */
 
 import { createHash } from "node:crypto";
@@ -34,13 +33,16 @@ import { encodeIdentity, type Identity, identityName } from "../membership/ident
 import { copyFiles, lookAt, moveInPlace, oddEntryIn, removeDirectory } from "./checkpoint-files.ts";
 
 export interface RestoreOptions {
-  /** The directory node-ID of the checkpoint. */
+  /** Path of the checkpoint's `node-ID` directory. */
   readonly checkpoint: string;
-  /** The directory to be made; absent or empty. */
+  /** The data directory to create. It must be missing or empty. */
   readonly data: string;
-  /** The whole cluster is restored, under this label. */
+  /**
+   * A label for restoring the whole cluster under a new cluster ID. Use the same label on every
+   * node. Default: restore one node into its existing cluster.
+   */
   readonly whole?: string | undefined;
-  /** With `whole`: where members are to be reached from now on, by number. */
+  /** With `whole`: new `HOST:PORT` addresses by node ID. Default: addresses do not change. */
   readonly addresses?: ReadonlyMap<NodeId, string> | undefined;
 }
 
@@ -57,7 +59,7 @@ interface Past {
   readonly ring: RingState;
 }
 
-/** Throws CHECKPOINT_INVALID or DATA_DIR_NOT_EMPTY, and leaves nothing behind. */
+/** Throws CHECKPOINT_INVALID or DATA_DIR_NOT_EMPTY. Removes its partial copy on failure. */
 export async function restoreNode(options: RestoreOptions): Promise<Restored> {
   for (const [id, address] of options.addresses ?? []) {
     if (parseAddress(address) !== undefined) continue;
@@ -84,15 +86,18 @@ export async function restoreNode(options: RestoreOptions): Promise<Restored> {
 
 function refuseFull(path: string): void {
   if (["nothing", "empty directory"].includes(lookAt(path))) return;
-  throw new ClusterError("DATA_DIR_NOT_EMPTY", `${path} is there and holds something`);
+  throw new ClusterError(
+    "DATA_DIR_NOT_EMPTY",
+    `${path} already exists and is not an empty directory`,
+  );
 }
 
-/** Every byte is read: a backup that is damaged is better known before the node stands on it. */
+/** Verifies every byte, so that damage is found before a node depends on the data. */
 async function checkCheckpoint(path: string): Promise<void> {
   const found = lookAt(path);
   if (found !== "directory") throw invalid(path, found === "other" ? "a file" : found);
   const odd = oddEntryIn(path);
-  if (odd !== undefined) throw invalid(path, `${join(path, odd)} is no plain file`);
+  if (odd !== undefined) throw invalid(path, `${join(path, odd)} is not a regular file`);
   const report = await verifyEngine(path).catch((error: unknown) => {
     throw invalid(path, messageOf(error));
   });
@@ -101,7 +106,7 @@ async function checkCheckpoint(path: string): Promise<void> {
 }
 
 function invalid(path: string, why: string): ClusterError {
-  return new ClusterError("CHECKPOINT_INVALID", `${path} is no whole checkpoint: ${why}`);
+  return new ClusterError("CHECKPOINT_INVALID", `${path} is not a valid checkpoint: ${why}`);
 }
 
 async function bringInLine(path: string, options: RestoreOptions): Promise<Past> {
@@ -123,12 +128,12 @@ async function readPast(engine: Engine, path: string): Promise<Past> {
   const bytes = await engine.get(metaKey("ring"));
   const ring = bytes === undefined ? undefined : decodeRing(bytes);
   if (identity === undefined || ring === undefined || checkRing(ring).length > 0) {
-    throw invalid(path, "it is not of a node that belongs to a cluster");
+    throw invalid(path, "the node identity or ring is missing or damaged");
   }
   return { identity, ring };
 }
 
-/** The same past in a cluster of its own. */
+/** Rewrites the identity, ring and vote with the new cluster ID and addresses. */
 async function renew(
   engine: Engine,
   { identity, ring }: Past,
@@ -144,15 +149,15 @@ async function renew(
   };
   const next = moved(ring);
   const self = next.members.find(({ id }) => id === identity.id);
-  if (self === undefined) throw invalid(checkpoint, "its ring does not know its node");
-  // The ring was sound before it got these addresses.
+  if (self === undefined) throw invalid(checkpoint, "the saved ring does not list the node");
+  // The saved ring was valid, so any problem comes from the new addresses.
   const [fault] = checkRing(next);
   if (fault !== undefined) {
-    throw new ClusterError("INVALID_ARGUMENT", `nodes cannot be at these addresses: ${fault}`);
+    throw new ClusterError("INVALID_ARGUMENT", `invalid node addresses: ${fault}`);
   }
   const unknown = [...addresses.keys()].find((id) => !ring.members.some((one) => one.id === id));
   if (unknown !== undefined) {
-    throw new ClusterError("NODE_UNKNOWN", `node ${unknown} is no member of the cluster`);
+    throw new ClusterError("NODE_UNKNOWN", `node ${unknown} is not a member of the cluster`);
   }
   const known: Identity = { ...identity, clusterId, address: self.address };
   const bytes = await engine.get(metaKey("vote"));
@@ -169,7 +174,7 @@ async function renew(
       kept === undefined
         ? { type: "del", key: metaKey("vote") }
         : { type: "put", key: metaKey("vote"), value: encodeVote(kept) },
-      // They tell of each other's lives since their copies, which are of different moments.
+      // Nodes take checkpoints at different times, so these records could falsely show a rollback.
       { type: "del", key: metaKey(ownIncarnationsRecordName) },
       { type: "del", key: metaKey(peerIncarnationsRecordName) },
     ],
@@ -178,7 +183,7 @@ async function renew(
   return { identity: known, ring: next };
 }
 
-/** 128 bits that nobody had before, and every node of the restored cluster comes to. */
+/** Deterministic, so that every restored node derives the same new 128-bit ID. */
 function clusterIdOf(before: string, label: string): string {
   return createHash("sha256").update(`${before}\0${label}`).digest("hex").slice(0, 32);
 }
