@@ -15,28 +15,28 @@ export class NodeClock {
   readonly #wall: () => number;
   readonly #elapsed: () => number;
   /** This clock's reading at the last sync. */
-  #time: number;
-  #since: number;
+  #timeAtSync: number;
+  #elapsedAtSync: number;
   #rate = 1;
 
   constructor(wall: () => number = Date.now, elapsed: () => number = () => performance.now()) {
     this.#wall = wall;
     this.#elapsed = elapsed;
-    this.#time = wall();
-    this.#since = elapsed();
+    this.#timeAtSync = wall();
+    this.#elapsedAtSync = elapsed();
   }
 
   now(): Millis {
-    return this.#time + (this.#elapsed() - this.#since) * this.#rate;
+    return this.#timeAtSync + (this.#elapsed() - this.#elapsedAtSync) * this.#rate;
   }
 
   /** Adjusts towards the wall clock. Called once per tick. */
-  follow(): void {
+  syncToWallClock(): void {
     const elapsed = this.#elapsed();
-    const time = this.#time + (elapsed - this.#since) * this.#rate;
+    const time = this.#timeAtSync + (elapsed - this.#elapsedAtSync) * this.#rate;
     const ahead = this.#wall() - time;
-    this.#time = ahead > aheadMsMax ? time + ahead : time;
-    this.#since = elapsed;
+    this.#timeAtSync = ahead > aheadMsMax ? time + ahead : time;
+    this.#elapsedAtSync = elapsed;
     this.#rate = ahead < -behindMsMax ? slowRate : 1;
   }
 }
@@ -46,7 +46,7 @@ let lastActorAt = 0;
 /** A process-unique actor ID: a 42-bit time in ms, so dots sort by age, and 22 random bits. */
 export function newActor(): Actor {
   lastActorAt = Math.max(Date.now(), lastActorAt + 1);
-  const chance = randomBytes(3).readUIntBE(0, 3) & 0x3fffff;
-  const value = (BigInt(lastActorAt) << 22n) | BigInt(chance);
+  const randomBits = randomBytes(3).readUIntBE(0, 3) & 0x3fffff;
+  const value = (BigInt(lastActorAt) << 22n) | BigInt(randomBits);
   return BigInt.asUintN(64, value).toString(16).padStart(16, "0");
 }

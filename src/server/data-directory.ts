@@ -4,10 +4,10 @@ import { type ClusterCode, ClusterError } from "../errors.ts";
 import { metaKey } from "../store/keyspace.ts";
 import { checkFormat } from "../store/store-format.ts";
 import type { Settings } from "./config/config.ts";
-import { checkOpenFiles, prepareDirectory } from "./files.ts";
-import { decodeIdentity, type Identity, identityName } from "./membership/identity.ts";
+import { checkOpenFileLimit, prepareDirectory } from "./files.ts";
+import { decodeIdentity, type Identity, identityRecordName } from "./membership/identity.ts";
 
-const codes: Readonly<Record<string, ClusterCode>> = {
+const clusterCodeByEngineCode: Readonly<Record<string, ClusterCode>> = {
   LOCKED: "DATA_DIR_LOCKED",
   DIRECTORY_INVALID: "DATA_DIR_INVALID",
   FORMAT_TOO_NEW: "FORMAT_TOO_NEW",
@@ -21,7 +21,7 @@ const codes: Readonly<Record<string, ClusterCode>> = {
 };
 
 export async function openNodeEngine(settings: Settings): Promise<Engine> {
-  checkOpenFiles();
+  checkOpenFileLimit();
   prepareDirectory(settings.data);
   const { memtableBytes, cacheBytes, durability } = settings;
   try {
@@ -32,7 +32,9 @@ export async function openNodeEngine(settings: Settings): Promise<Engine> {
     });
   } catch (error) {
     if (!isEngineError(error)) throw error;
-    throw new ClusterError(codes[error.code] ?? "INTERNAL", error.message, { cause: error });
+    throw new ClusterError(clusterCodeByEngineCode[error.code] ?? "INTERNAL", error.message, {
+      cause: error,
+    });
   }
 }
 
@@ -42,6 +44,6 @@ export async function readIdentity(
   directory: string,
 ): Promise<Identity | undefined> {
   await checkFormat(engine);
-  const bytes = await engine.get(metaKey(identityName));
+  const bytes = await engine.get(metaKey(identityRecordName));
   return bytes === undefined ? undefined : decodeIdentity(bytes, directory);
 }

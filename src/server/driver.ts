@@ -11,20 +11,20 @@ import type { Effect, Event, Notice, StoreOutcome, StoreWork } from "../core/eve
 import type { Message } from "../core/messages.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import type { NodeClock } from "./clock.ts";
-import { type Log, seldom } from "./logging/log.ts";
-import type { Counts } from "./operations/counters.ts";
+import { type Log, throttleLog } from "./logging/log.ts";
+import type { NodeCounters } from "./operations/counters.ts";
 
 export interface Core {
   start(now: Millis): readonly Effect[];
   step(event: Event): readonly Effect[];
 }
 
-export interface DriverParts {
+export interface DriverDeps {
   readonly self: NodeId;
   readonly core: Core;
   readonly clock: NodeClock;
   readonly log: Log;
-  readonly counts: Counts;
+  readonly counters: NodeCounters;
   readonly store: { run(work: StoreWork, done: (outcome: StoreOutcome) => void): void };
   send(to: NodeId, message: Message): void;
   reply(id: RequestId, result: Result): void;
@@ -33,28 +33,28 @@ export interface DriverParts {
 }
 
 /** Schedules microtasks. `queueMicrotask` creates an async resource, which costs 1 µs per call. */
-const settled = Promise.resolve();
+const resolvedPromise = Promise.resolve();
 
 export class Driver {
-  readonly #parts: DriverParts;
+  readonly #deps: DriverDeps;
   /** Events raised while another is being handled. The core is not reentrant. */
   readonly #queue: Event[] = [];
   #isHandling = false;
-  readonly #sayRefused: (refused: { readonly what: string; readonly why: string }) => void;
+  readonly #logRefusal: (refused: { readonly what: string; readonly why: string }) => void;
   readonly #ticker = new Ticker((everyMs) => this.#tick(everyMs));
   #isStopped = false;
-  #time: Millis = 0;
-  #isTimely = false;
+  #cachedTime: Millis = 0;
+  #isTimeCached = false;
 
-  constructor(parts: DriverParts) {
-    this.#parts = parts;
-    this.#sayRefused = seldom((refused, suppressed) =>
-      parts.log.warn("core.refused", { ...refused, suppressed }),
+  constructor(deps: DriverDeps) {
+    this.#deps = deps;
+    this.#logRefusal = throttleLog((refused, suppressed) =>
+      deps.log.warn("core.refused", { ...refused, suppressed }),
     );
   }
 
   start(): void {
-    const { core } = this.#parts;
+    const { core } = this.#deps;
     this.#isHandling = true;
     this.#perform(core.start(this.#now()));
     this.#drain();
@@ -72,37 +72,37 @@ export class Driver {
   }
 
   request(id: RequestId, command: Command, by: string): void {
-    this.#parts.counts.request(command.kind);
-    this.#ticker.stir();
+    this.#deps.counters.countRequest(command.kind);
+    this.#ticker.markActive();
     this.#dispatch({ kind: "request", now: this.#now(), id, command, by });
   }
 
-  damage(partition: Partition): void {
+  onDamage(partition: Partition): void {
     this.#dispatch({ kind: "damage", now: this.#now(), partition });
   }
 
-  link(peer: NodeId, up: boolean): void {
+  onLinkChanged(peer: NodeId, up: boolean): void {
     this.#dispatch({ kind: "link", now: this.#now(), peer, up });
   }
 
   #tick(everyMs: Millis): void {
-    this.#parts.clock.follow();
-    this.#isTimely = false;
+    this.#deps.clock.syncToWallClock();
+    this.#isTimeCached = false;
     this.#dispatch({ kind: "tick", now: this.#now(), everyMs });
   }
 
   /** Caches the time until the next microtask; a clock read costs as much as some events do. */
   #now(): Millis {
-    if (!this.#isTimely) {
-      this.#isTimely = true;
-      this.#time = this.#parts.clock.now();
-      void settled.then(this.#timePasses);
+    if (!this.#isTimeCached) {
+      this.#isTimeCached = true;
+      this.#cachedTime = this.#deps.clock.now();
+      void resolvedPromise.then(this.#invalidateTime);
     }
-    return this.#time;
+    return this.#cachedTime;
   }
 
-  readonly #timePasses = (): void => {
-    this.#isTimely = false;
+  readonly #invalidateTime = (): void => {
+    this.#isTimeCached = false;
   };
 
   #dispatch(event: Event): void {
@@ -127,9 +127,9 @@ export class Driver {
   #handle(event: Event): void {
     if (this.#isStopped) return;
     try {
-      this.#perform(this.#parts.core.step(event));
+      this.#perform(this.#deps.core.step(event));
     } catch (error) {
-      this.#failed(event, error);
+      this.#onCoreError(event, error);
     }
   }
 
@@ -137,52 +137,52 @@ export class Driver {
     for (const effect of effects) {
       switch (effect.kind) {
         case "send":
-          if (effect.to === this.#parts.self) this.message(effect.to, effect.message);
+          if (effect.to === this.#deps.self) this.message(effect.to, effect.message);
           else this.#send(effect.to, effect.message);
           break;
         case "store":
           this.#store(effect.ticket, effect.work);
           break;
         case "reply":
-          this.#parts.reply(effect.id, effect.result);
+          this.#deps.reply(effect.id, effect.result);
           break;
         case "ring":
-          this.#parts.ringChanged(effect.state);
+          this.#deps.ringChanged(effect.state);
           break;
         case "down":
-          this.#parts.downChanged([...effect.nodes, ...effect.filling]);
+          this.#deps.downChanged([...effect.nodes, ...effect.filling]);
           break;
         case "notice":
-          this.#notice(effect.notice);
+          this.#logNotice(effect.notice);
           break;
       }
     }
   }
 
   #send(to: NodeId, message: Message): void {
-    this.#parts.counts.sent(message.kind);
-    this.#ticker.sent(message);
-    this.#parts.send(to, message);
+    this.#deps.counters.countSent(message.kind);
+    this.#ticker.onSend(message);
+    this.#deps.send(to, message);
   }
 
   #store(ticket: number, work: StoreWork): void {
-    this.#parts.store.run(work, (outcome) =>
+    this.#deps.store.run(work, (outcome) =>
       this.#dispatch({ kind: "stored", now: this.#now(), ticket, outcome }),
     );
   }
 
-  #failed(event: Event, error: unknown): void {
+  #onCoreError(event: Event, error: unknown): void {
     const what = error instanceof Error ? (error.stack ?? error.message) : String(error);
-    this.#parts.log.error("core.failed", { event: event.kind, what });
+    this.#deps.log.error("core.failed", { event: event.kind, what });
     if (event.kind !== "request") return;
     const message = "internal error; see the node's log for details";
-    this.#parts.reply(event.id, failed("INTERNAL", message, { applied: "maybe" }));
+    this.#deps.reply(event.id, failed("INTERNAL", message, { applied: "maybe" }));
   }
 
-  #notice(notice: Notice): void {
+  #logNotice(notice: Notice): void {
     const { kind, ...fields } = notice;
-    const { log, counts } = this.#parts;
-    counts.notice(kind);
+    const { log, counters } = this.#deps;
+    counters.countNotice(kind);
     switch (notice.kind) {
       case "down":
       case "up":
@@ -197,7 +197,7 @@ export class Driver {
         log.warn("node.moves-stuck", fields);
         break;
       case "refused":
-        this.#sayRefused({ what: notice.what, why: notice.why });
+        this.#logRefusal({ what: notice.what, why: notice.why });
         break;
       case "audit":
         log.audit("command.done", fields);
@@ -214,13 +214,13 @@ export class Driver {
 
 /** Tick intervals. An idle node ticks less often, because wake-ups dominate its CPU use. */
 
-const atWorkMs = 10;
-const atRestMs = 50;
+const activeTickMs = 10;
+const idleTickMs = 50;
 /** Ticks without activity before switching to `idleTickMs`. */
 const idleTicks = 100;
 
 /** Messages that idle nodes also exchange. They do not count as activity. */
-const smallTalk: ReadonlySet<Message["kind"]> = new Set<Message["kind"]>([
+const backgroundMessageKinds: ReadonlySet<Message["kind"]> = new Set<Message["kind"]>([
   "ping",
   "pong",
   "gossip",
@@ -237,7 +237,7 @@ class Ticker {
   readonly #tick: (everyMs: Millis) => void;
   #timer: NodeJS.Timeout | undefined;
   #everyMs = 0;
-  #idle = 0;
+  #ticksSinceActivity = 0;
 
   /** `everyMs` is the time until the next tick. */
   constructor(tick: (everyMs: Millis) => void) {
@@ -245,7 +245,7 @@ class Ticker {
   }
 
   start(): void {
-    this.#run(atWorkMs);
+    this.#schedule(activeTickMs);
   }
 
   stop(): void {
@@ -253,24 +253,25 @@ class Ticker {
     this.#everyMs = 0;
   }
 
-  stir(): void {
-    this.#idle = 0;
-    if (this.#everyMs === atRestMs) this.#run(atWorkMs);
+  markActive(): void {
+    this.#ticksSinceActivity = 0;
+    if (this.#everyMs === idleTickMs) this.#schedule(activeTickMs);
   }
 
-  sent({ kind }: Message): void {
-    if (!smallTalk.has(kind)) this.stir();
+  onSend({ kind }: Message): void {
+    if (!backgroundMessageKinds.has(kind)) this.markActive();
   }
 
-  #run(everyMs: Millis): void {
+  #schedule(everyMs: Millis): void {
     clearInterval(this.#timer);
     this.#everyMs = everyMs;
-    this.#timer = setInterval(() => this.#look(), everyMs);
+    this.#timer = setInterval(() => this.#onTimer(), everyMs);
   }
 
-  #look(): void {
-    this.#idle += 1;
-    if (this.#idle === idleTicks && this.#everyMs === atWorkMs) this.#run(atRestMs);
+  #onTimer(): void {
+    this.#ticksSinceActivity += 1;
+    if (this.#ticksSinceActivity === idleTicks && this.#everyMs === activeTickMs)
+      this.#schedule(idleTickMs);
     this.#tick(this.#everyMs);
   }
 }

@@ -12,7 +12,7 @@ const openFilesMin = 1024;
 /** Group read is allowed: Kubernetes mounts secrets with mode 0440 under `fsGroup`. */
 const worldRead = 0o004;
 const othersWrite = 0o022;
-const others = 0o077;
+const groupAndWorldAccess = 0o077;
 const fileBytesMax = 4 << 20;
 
 /** Creates the data directory if needed. It holds secrets, so only its owner may have access. */
@@ -22,17 +22,21 @@ export function prepareDirectory(path: string): void {
     // Restricting an empty directory cannot take away access to existing files.
     if (readdirSync(path).length === 0) chmodSync(path, 0o700);
   } catch (error) {
-    const said = messageOf(error);
-    throw new ClusterError("DATA_DIR_INVALID", `cannot use ${path} as a data directory: ${said}`, {
-      cause: error,
-    });
+    const detail = messageOf(error);
+    throw new ClusterError(
+      "DATA_DIR_INVALID",
+      `cannot use ${path} as a data directory: ${detail}`,
+      {
+        cause: error,
+      },
+    );
   }
   const mode = statSync(path).mode & 0o777;
-  if (process.platform !== "win32" && (mode & others) !== 0) {
-    const digits = mode.toString(8).padStart(4, "0");
+  if (process.platform !== "win32" && (mode & groupAndWorldAccess) !== 0) {
+    const octal = mode.toString(8).padStart(4, "0");
     throw new ClusterError(
       "INSECURE_PERMISSIONS",
-      `${path} is mode ${digits}, but contains cluster secrets; run chmod 700 ${path}`,
+      `${path} is mode ${octal}, but contains cluster secrets; run chmod 700 ${path}`,
     );
   }
 }
@@ -46,9 +50,9 @@ export function readConfigFile(path: string): Readonly<Record<string, unknown>> 
     throw invalidConfig([`${path}: ${messageOf(error)}`]);
   }
   // The file contains no secrets, but write access to it gives control of the node.
-  refuseOpenFile(path, {
+  checkPermissions(path, {
     bits: othersWrite,
-    why: "other users must not be able to change node settings",
+    reason: "other users must not be able to change node settings",
   });
   if (typeof value === "object" && value !== null && !Array.isArray(value)) {
     return value as Readonly<Record<string, unknown>>;
@@ -59,7 +63,7 @@ export function readConfigFile(path: string): Readonly<Record<string, unknown>> 
 /** Throws CONFIG_INVALID if the file is unreadable, or INSECURE_PERMISSIONS. */
 export function readSecretFile(path: string, decode = decodeSettings): string {
   const text = readSettingFile(path, decode);
-  refuseOpenFile(path, { bits: worldRead | othersWrite, why: "contains secrets" });
+  checkPermissions(path, { bits: worldRead | othersWrite, reason: "contains secrets" });
   return text;
 }
 
@@ -77,7 +81,7 @@ export function readSettingFile(path: string, decode = decodeSettings): string {
 }
 
 /** Returns a string that changes when the file does, or "none" for a missing file. */
-export function markOfFile(path: string): string {
+export function fingerprintFile(path: string): string {
   try {
     const { mtimeMs, ctimeMs, size, ino } = statSync(path);
     return [mtimeMs, ctimeMs, size, ino].join(" ");
@@ -86,19 +90,19 @@ export function markOfFile(path: string): string {
   }
 }
 
-function refuseOpenFile(
+function checkPermissions(
   path: string,
-  { bits, why }: { readonly bits: number; readonly why: string },
+  { bits: forbiddenBits, reason }: { readonly bits: number; readonly reason: string },
 ): void {
   const mode = statSync(path).mode & 0o777;
-  if (process.platform === "win32" || (mode & bits) === 0) return;
-  const digits = mode.toString(8).padStart(4, "0");
-  const message = `${path} is mode ${digits}, but ${why}; run chmod 600 ${path}`;
+  if (process.platform === "win32" || (mode & forbiddenBits) === 0) return;
+  const octal = mode.toString(8).padStart(4, "0");
+  const message = `${path} is mode ${octal}, but ${reason}; run chmod 600 ${path}`;
   throw new ClusterError("INSECURE_PERMISSIONS", message);
 }
 
 /** Fails at startup, because running out of descriptors later would fail flushes and accepts. */
-export function checkOpenFiles(): void {
+export function checkOpenFileLimit(): void {
   let limits: string;
   try {
     limits = readFileSync("/proc/self/limits", "utf8");

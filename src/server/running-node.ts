@@ -13,35 +13,39 @@ import type { Member, RingState } from "../core/ring/ring-state.ts";
 import { cleanupDefaults } from "../core/tombstone-gc/collector.ts";
 import { ClusterError, messageOf } from "../errors.ts";
 import { Store } from "../store/store.ts";
-import { decodeHello, encodeHello, isNewcomer } from "../transport/handshake.ts";
+import { decodeHello, encodeHello, isJoiningHello } from "../transport/handshake.ts";
 import { KeepAlive } from "../transport/keep-alive.ts";
-import { Turn } from "../transport/outbox.ts";
+import { OutboxFlusher } from "../transport/outbox.ts";
 import type { RunningNode } from "./api.ts";
-import type { Gate } from "./auth/authenticator.ts";
+import type { Authenticator } from "./auth/authenticator.ts";
 import type { ContextKeys } from "./auth/context-keys.ts";
 import { type NodeClock, newActor } from "./clock.ts";
 import type { Settings } from "./config/config.ts";
-import { tuningOf } from "./config/config.ts";
+import { extractTuning } from "./config/config.ts";
 import { clientLimits } from "./connections/client-connection.ts";
 import { Clients } from "./connections/clients.ts";
 import { Peers } from "./connections/peers.ts";
 import { Driver } from "./driver.ts";
-import type { Admission, Incoming, Listener } from "./listener/listener.ts";
+import type { Admission, IncomingConnection, Listener } from "./listener/listener.ts";
 import type { Log } from "./logging/log.ts";
-import { type Claim, isNewAndAlone, markDuplicate } from "./membership/duplicate-cluster.ts";
-import { contextKeysOf } from "./membership/identity.ts";
-import { Welcome } from "./membership/join-handler.ts";
-import { Belonging } from "./membership/membership-status.ts";
+import {
+  type ForeignClaim,
+  isNewSingleNodeCluster,
+  markDuplicate,
+} from "./membership/duplicate-cluster.ts";
+import { createContextKeys } from "./membership/identity.ts";
+import { JoinHandler } from "./membership/join-handler.ts";
+import { MembershipStatus } from "./membership/membership-status.ts";
 import type { Membership } from "./membership/startup.ts";
-import { backupsOf, checkpointsOf } from "./operations/checkpoint.ts";
-import { Counts } from "./operations/counters.ts";
-import { DiskWatch } from "./operations/disk-monitor.ts";
+import { createCheckpointer, defaultBackupsDirectory } from "./operations/checkpoint.ts";
+import { NodeCounters } from "./operations/counters.ts";
+import { DiskMonitor } from "./operations/disk-monitor.ts";
 import { runLocalCommand } from "./operations/local-commands.ts";
 
-export interface RunningParts {
+export interface NodeServerDeps {
   readonly engine: Engine;
   readonly listener: Listener;
-  readonly gate: Gate;
+  readonly auth: Authenticator;
   readonly membership: Membership;
   readonly settings: Settings;
   readonly log: Log;
@@ -51,53 +55,53 @@ export interface RunningParts {
 /** How long shutdown waits for requests in flight. */
 const drainMsMax = 5_000;
 
-export class Running implements RunningNode {
+export class NodeServer implements RunningNode {
   readonly address: string;
   readonly id: NodeId;
   readonly clusterId: string;
   readonly died: Promise<ClusterError>;
-  readonly #parts: RunningParts;
+  readonly #deps: NodeServerDeps;
   readonly #keepAlive = new KeepAlive();
-  readonly #diskWatch: DiskWatch;
+  readonly #diskMonitor: DiskMonitor;
   readonly #store: Store;
   readonly #peers: Peers;
   readonly #clients: Clients;
   readonly #driver: Driver;
   readonly #contextKeys: ContextKeys;
-  readonly #belonging: Belonging;
+  readonly #membershipStatus: MembershipStatus;
   #resolveDied: (error: ClusterError) => void = () => undefined;
   #ring: RingState;
   #closing: Promise<void> | undefined;
 
-  static async start(parts: RunningParts): Promise<Running> {
-    const { engine, membership, log, settings } = parts;
+  static async start(deps: NodeServerDeps): Promise<NodeServer> {
+    const { engine, membership, log, settings } = deps;
     const { vectorEntriesMax } = settings;
     const store = await Store.open({
       engine,
       newActor,
       partitions: membership.ring.owners.length,
       ...(vectorEntriesMax === undefined ? {} : { vectorEntriesMax }),
-      checkpoint: checkpointsOf(engine, {
-        backups: settings.backups ?? backupsOf(settings.data),
+      checkpoint: createCheckpointer(engine, {
+        backups: settings.backups ?? defaultBackupsDirectory(settings.data),
         id: membership.identity.id,
       }),
       onFatal: (error) => {
         const why = messageOf(error);
         log.error("node.died", { why });
-        running.#abort(new ClusterError("LOG_FAILED", why, { cause: error }));
+        server.#abort(new ClusterError("LOG_FAILED", why, { cause: error }));
       },
       onDamage: (partition, error) => {
         log.error("node.damage", { partition, why: messageOf(error) });
-        if (partition !== undefined) running.#driver.damage(partition);
+        if (partition !== undefined) server.#driver.onDamage(partition);
       },
     });
-    const running = new Running(parts, store);
-    running.#serve();
-    return running;
+    const server = new NodeServer(deps, store);
+    server.#serve();
+    return server;
   }
 
-  private constructor(parts: RunningParts, store: Store) {
-    const { engine, membership, settings, log, clock, gate } = parts;
+  private constructor(deps: NodeServerDeps, store: Store) {
+    const { engine, membership, settings, log, clock, auth } = deps;
     const { identity, ring } = membership;
     const majority = Math.floor(ring.n / 2) + 1;
     this.address = identity.address;
@@ -107,18 +111,18 @@ export class Running implements RunningNode {
       this.#resolveDied = resolve;
     });
     this.#ring = ring;
-    this.#parts = parts;
+    this.#deps = deps;
     this.#store = store;
-    this.#diskWatch = new DiskWatch(engine, settings.data, log);
-    const shared = { ring, turn: new Turn(), keepAlive: this.#keepAlive, log, gate };
+    this.#diskMonitor = new DiskMonitor(engine, settings.data, log);
+    const shared = { ring, turn: new OutboxFlusher(), keepAlive: this.#keepAlive, log, gate: auth };
     const now = (): number => clock.now();
-    this.#contextKeys = contextKeysOf(identity, engine, log, (keys) =>
-      this.#peers.tell({ kind: "context-keys", keys }),
+    this.#contextKeys = createContextKeys(identity, engine, log, (keys) =>
+      this.#peers.broadcast({ kind: "context-keys", keys }),
     );
-    this.#belonging = this.#follow();
-    const counts = new Counts();
-    const local = { id: this.id, engine, counts, contextKeys: this.#contextKeys, log };
-    const welcome = new Welcome({
+    this.#membershipStatus = this.#createMembershipStatus();
+    const counters = new NodeCounters();
+    const local = { id: this.id, engine, counts: counters, contextKeys: this.#contextKeys, log };
+    const joinHandler = new JoinHandler({
       ring: () => this.#ring,
       contextKeys: () => this.#contextKeys.keys,
       now,
@@ -129,8 +133,8 @@ export class Running implements RunningNode {
       contexts: this.#contextKeys,
       limits: clientLimits,
       submit: (id, command, by) => this.#driver.request(id, command, by),
-      answerOwn: (command, by, answer) =>
-        runLocalCommand(local, command.name, by, answer) || welcome.answer(command, answer),
+      handleLocally: (command, by, answer) =>
+        runLocalCommand(local, command.name, by, answer) || joinHandler.handle(command, answer),
     });
     this.#peers = new Peers({
       ...shared,
@@ -138,23 +142,23 @@ export class Running implements RunningNode {
       started: identity.started,
       now,
       deliver: (from, message, epoch) => this.#driver.message(from, message, epoch),
-      doubted: (by, at) => void this.#belonging.doubted(by, at),
-      claimed: (claim) => void this.#giveWay(claim),
-      linkChanged: (peer, up) => {
-        this.#driver.link(peer, up);
+      onRefusedAsUnknown: (by, at) => void this.#membershipStatus.fetchRing(by, at),
+      onForeignClaim: (claim) => void this.#stopIfDuplicate(claim),
+      onLinkChanged: (peer, up) => {
+        this.#driver.onLinkChanged(peer, up);
         const { keys } = this.#contextKeys;
         if (up) this.#peers.send(peer, { kind: "context-keys", keys });
       },
-      contextKeys: (keys) => this.#contextKeys.learn(keys),
+      onContextKeys: (keys) => this.#contextKeys.merge(keys),
     });
     const { r = majority, w = majority } = settings;
     const { id: self, started } = identity;
     const random = seededRandom(randomBytes(4).readUInt32LE());
-    const cleanup = tuningOf("cleanup", cleanupDefaults, settings.tuning);
+    const cleanup = extractTuning("cleanup", cleanupDefaults, settings.tuning);
     this.#driver = new Driver({
       self,
       core: new Node({ self, started, ring, random, r, w, cleanup }),
-      counts,
+      counters,
       clock,
       log,
       store,
@@ -166,25 +170,25 @@ export class Running implements RunningNode {
   }
 
   get state(): Member["state"] {
-    return this.#belonging.state;
+    return this.#membershipStatus.state;
   }
 
   get joined(): Promise<void> {
-    return this.#belonging.joined;
+    return this.#membershipStatus.joined;
   }
 
   get left(): Promise<void> {
-    return this.#belonging.left;
+    return this.#membershipStatus.left;
   }
 
   async client(options?: ConnectOptions): Promise<Client> {
     const { connect } = await import("../client/client.ts");
-    const tls = this.#parts.gate.tls();
+    const tls = this.#deps.auth.tls();
     return connect(this.address, { ...(tls && { tls: { ca: tls.ca } }), ...options });
   }
 
   reload(): void {
-    this.#parts.gate.reload();
+    this.#deps.auth.reload();
   }
 
   close(): Promise<void> {
@@ -197,37 +201,38 @@ export class Running implements RunningNode {
   }
 
   #serve(): void {
-    const { listener, log, gate } = this.#parts;
+    const { listener, log, auth } = this.#deps;
     this.#driver.start();
     listener.setAdmit((incoming) => this.#admit(incoming));
-    gate.onLook((changed) => {
-      if (changed.has("authority") || changed.has("secrets")) this.#peers.judgeAgain();
-      this.#clients.judgeAgain(changed.has("authority") ? "doubt-certificates" : undefined);
+    auth.onFilesChecked((changed) => {
+      if (changed.has("authority") || changed.has("secrets")) this.#peers.revalidate();
+      this.#clients.revalidate(changed.has("authority") ? "doubt-certificates" : undefined);
     });
     log.info("node.serving", { id: this.id, address: this.address, clusterId: this.clusterId });
   }
 
-  #follow(): Belonging {
-    const { membership, log, clock, gate } = this.#parts;
+  #createMembershipStatus(): MembershipStatus {
+    const { membership, log, clock, auth } = this.#deps;
     const { id } = membership.identity;
-    const parts = {
+    const deps = {
       self: id,
-      gate,
+      gate: auth,
       now: () => clock.now(),
-      onRefused: () => this.#abort(refusedError(id)),
+      onRefused: () => this.#abort(joinAbortedError(id)),
       onLeft: () => log.warn("node.left", { id }),
       onRing: (from: NodeId, state: RingState) =>
         this.#driver.message(from, { kind: "ring", state }),
     };
-    return new Belonging(parts, membership.ring);
+    return new MembershipStatus(deps, membership.ring);
   }
 
   /** Stops this node if it has just created a cluster but another cluster lists it as a member. */
-  async #giveWay(claim: Claim): Promise<void> {
-    const { membership, engine, log, clock } = this.#parts;
+  async #stopIfDuplicate(claim: ForeignClaim): Promise<void> {
+    const { membership, engine, log, clock } = this.#deps;
     const { identity, isFounder = false } = membership;
     const ageMs = clock.now() - identity.started;
-    if (this.#closing !== undefined || !isNewAndAlone(this.#ring, { isFounder, ageMs })) return;
+    if (this.#closing !== undefined || !isNewSingleNodeCluster(this.#ring, { isFounder, ageMs }))
+      return;
     this.#abort(await markDuplicate(claim, engine, log));
   }
 
@@ -237,25 +242,25 @@ export class Running implements RunningNode {
     void this.close().then(done, done);
   }
 
-  #admit(incoming: Incoming): Admission {
+  #admit(incoming: IncomingConnection): Admission {
     if (incoming.protocol === "client") return this.#clients.admit(incoming);
     const hello = decodeHello(incoming.headers);
-    if (hello === undefined || !isNewcomer(hello)) return this.#peers.admit(incoming);
-    const verdict = this.#parts.gate.judgePeer(incoming, encodeHello(hello));
-    if (verdict.kind === "refused") return verdict;
-    return this.#clients.admitNewcomer(incoming, verdict.headers);
+    if (hello === undefined || !isJoiningHello(hello)) return this.#peers.admit(incoming);
+    const result = this.#deps.auth.authenticatePeer(incoming, encodeHello(hello));
+    if (result.kind === "refused") return result;
+    return this.#clients.admitJoiningNode(incoming, result.headers);
   }
 
   #ringChanged(state: RingState): void {
     this.#ring = state;
-    this.#belonging.follow(state);
+    this.#membershipStatus.setRing(state);
     this.#peers.setRing(state);
     this.#clients.setRing(state);
   }
 
   async #shutDown(): Promise<void> {
-    const { listener, engine, log, gate } = this.#parts;
-    gate.close();
+    const { listener, engine, log, auth } = this.#deps;
+    auth.close();
     this.#contextKeys.close();
     listener.stopAccepting();
     await this.#clients.drain(drainMsMax);
@@ -263,7 +268,7 @@ export class Running implements RunningNode {
     this.#clients.close();
     this.#peers.close();
     this.#keepAlive.stop();
-    this.#diskWatch.stop();
+    this.#diskMonitor.stop();
     try {
       await this.#store.close();
     } finally {
@@ -276,7 +281,7 @@ export class Running implements RunningNode {
   }
 }
 
-function refusedError(id: NodeId): ClusterError {
+function joinAbortedError(id: NodeId): ClusterError {
   const message = `the staged join of node ${id} was aborted`;
   return new ClusterError("JOIN_ABORTED", `${message}; use an empty data directory to join again`);
 }

@@ -1,5 +1,5 @@
 /** Starts a node for `kvctl serve` from a configuration file, environment variables and flags. */
-import { gatherConfig, type NodeConfig } from "./config/config.ts";
+import { mergeConfigSources, type NodeConfig } from "./config/config.ts";
 import { readConfigFile } from "./files.ts";
 import { type RunningNode, startNode } from "./server.ts";
 
@@ -19,7 +19,7 @@ const defaults = { logLevel: "info" } as const;
 export async function serveNode(sources: ServeSources): Promise<RunningNode> {
   const { environment, flags } = sources;
   const file = sources.file === undefined ? {} : readConfigFile(sources.file);
-  const gathered = gatherConfig({ file: { ...defaults, ...file }, environment, flags });
+  const config = mergeConfigSources({ file: { ...defaults, ...file }, environment, flags });
   // The cast is safe because startNode validates the configuration before using it.
-  return startNode(gathered as unknown as NodeConfig);
+  return startNode(config as unknown as NodeConfig);
 }

@@ -16,8 +16,8 @@ export function parseAddress(text: string): Address | undefined {
   const match = /^(?:\[([0-9A-Fa-f:.%]+)\]|([^\s:/[\]@?#]+)):(\d{1,5})$/.exec(text);
   const host = match?.[1] ?? match?.[2];
   const port = Number(match?.[3]);
-  const isWrong = host === undefined || port > 65_535 || text.length > addressLengthMax;
-  return isWrong || !URL.canParse(`ws://${text}/`) || hasPortAsHost(text)
+  const isInvalid = host === undefined || port > 65_535 || text.length > addressLengthMax;
+  return isInvalid || !URL.canParse(`ws://${text}/`) || hasPortAsHost(text)
     ? undefined
     : { host, port };
 }
@@ -50,12 +50,12 @@ export function isWildcard(host: string): boolean {
  * Returns the key for per-address limits. IPv6 addresses are grouped by /64 prefix, because one
  * host usually controls a whole /64. An IPv4-mapped address counts as its IPv4 address.
  */
-export function networkOf(address: string): string {
+export function rateLimitKey(address: string): string {
   const mapped = /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(address)?.[1];
   if (mapped !== undefined) return mapped;
   if (!address.includes(":")) return address;
-  const [plain = ""] = address.split("%");
-  const [head = "", tail] = plain.split("::");
+  const [withoutZone = ""] = address.split("%");
+  const [head = "", tail] = withoutZone.split("::");
   const before = head === "" ? [] : head.split(":");
   const after = tail === undefined || tail === "" ? [] : tail.split(":");
   const gap = tail === undefined ? 0 : Math.max(0, 8 - before.length - after.length);

@@ -29,15 +29,15 @@ export const addressHeader = "everwrite-address";
 export const skewMsMax = 60_000;
 
 const lanes: readonly Lane[] = ["control", "data", "bulk"];
-const nobody = 0;
+const unassignedNodeId = 0;
 
 /** The hello of a node that has no cluster ID or node ID yet. */
-export function newcomersHello(now: number): Hello {
+export function joiningHello(now: number): Hello {
   const clock = Math.floor(now);
   return {
     clusterId: "0".repeat(32),
-    node: nobody,
-    to: nobody,
+    node: unassignedNodeId,
+    to: unassignedNodeId,
     started: clock,
     epoch: 0,
     lane: "control",
@@ -45,8 +45,8 @@ export function newcomersHello(now: number): Hello {
   };
 }
 
-export function isNewcomer(hello: Hello | undefined): boolean {
-  return hello?.node === nobody;
+export function isJoiningHello(hello: Hello | undefined): boolean {
+  return hello?.node === unassignedNodeId;
 }
 
 export function encodeHello(hello: Hello): Headers {
@@ -66,9 +66,9 @@ export function decodeHello(headers: Readonly<Record<string, unknown>>): Hello |
   const clusterId = headers["everwrite-cluster"];
   const lane = lanes.find((known) => known === headers["everwrite-lane"]);
   const [node, to, started, epoch, clock] = ["node", "to", "started", "epoch", "clock"].map(
-    (name) => integerOf(headers[`everwrite-${name}`]),
+    (name) => parseIntegerHeader(headers[`everwrite-${name}`]),
   );
-  const isWhole =
+  const isValid =
     typeof clusterId === "string" &&
     /^[0-9a-f]{32}$/.test(clusterId) &&
     lane !== undefined &&
@@ -77,11 +77,11 @@ export function decodeHello(headers: Readonly<Record<string, unknown>>): Hello |
     started !== undefined &&
     epoch !== undefined &&
     clock !== undefined;
-  return isWhole ? { clusterId, node, to, started, epoch, lane, clock } : undefined;
+  return isValid ? { clusterId, node, to, started, epoch, lane, clock } : undefined;
 }
 
 /** Returns a refusal, or undefined if the sender may connect to node `self`. */
-export function refusalOfHello(
+export function checkHello(
   hello: Hello | undefined,
   { ring, self }: { readonly ring: RingState; readonly self: NodeId },
 ): Refusal | undefined {
@@ -115,11 +115,11 @@ export function refusalOfHello(
 }
 
 /** Refuses a peer that negotiated a protocol older than the cluster protocol. */
-export function refusalOfVersion(version: number, ring: RingState): Refusal | undefined {
+export function checkPeerVersion(version: number, ring: RingState): Refusal | undefined {
   const message = protocolMismatch(ring, version);
   return message === undefined ? undefined : { status: 400, code: "PROTOCOL_UNSUPPORTED", message };
 }
 
-function integerOf(header: unknown): number | undefined {
+function parseIntegerHeader(header: unknown): number | undefined {
   return typeof header === "string" && /^\d{1,15}$/.test(header) ? Number(header) : undefined;
 }

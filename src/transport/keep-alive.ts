@@ -2,7 +2,7 @@
  * Terminates connections that miss two consecutive probes, as after a network failure or a frozen
  * peer. A stall of the local process resets the count, because replies could not be read.
  */
-export interface Probed {
+export interface ProbeTarget {
   /** Sends a ping. Returns false if nothing was received since the previous probe. */
   probe(): boolean;
   terminate(): void;
@@ -11,22 +11,22 @@ export interface Probed {
 const missesMax = 2;
 
 export class KeepAlive {
-  readonly #everyMs: number;
-  readonly #misses = new Map<Probed, number>();
+  readonly #intervalMs: number;
+  readonly #misses = new Map<ProbeTarget, number>();
   readonly #timer: NodeJS.Timeout;
-  #lastAt = performance.now();
+  #lastSweepAt = performance.now();
 
-  constructor(everyMs = 5_000) {
-    this.#everyMs = everyMs;
-    this.#timer = setInterval(() => this.#sweep(), everyMs);
+  constructor(intervalMs = 5_000) {
+    this.#intervalMs = intervalMs;
+    this.#timer = setInterval(() => this.#sweep(), intervalMs);
     this.#timer.unref();
   }
 
-  add(socket: Probed): void {
+  add(socket: ProbeTarget): void {
     this.#misses.set(socket, 0);
   }
 
-  delete(socket: Probed): void {
+  delete(socket: ProbeTarget): void {
     this.#misses.delete(socket);
   }
 
@@ -37,11 +37,11 @@ export class KeepAlive {
 
   #sweep(): void {
     const now = performance.now();
-    const stoodStill = now - this.#lastAt > 1.5 * this.#everyMs;
-    this.#lastAt = now;
+    const wasStalled = now - this.#lastSweepAt > 1.5 * this.#intervalMs;
+    this.#lastSweepAt = now;
     for (const [socket, misses] of this.#misses) {
-      const isHeard = socket.probe();
-      if (isHeard || stoodStill) this.#misses.set(socket, 0);
+      const isAlive = socket.probe();
+      if (isAlive || wasStalled) this.#misses.set(socket, 0);
       else if (misses + 1 >= missesMax) socket.terminate();
       else this.#misses.set(socket, misses + 1);
     }

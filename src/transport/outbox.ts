@@ -9,22 +9,22 @@ import type { FrameWriter } from "../core/protocol/codec.ts";
 import type { Socket } from "./sockets.ts";
 
 /** Flushes all pending outboxes from one `setImmediate` callback. */
-export class Turn {
-  #due: Outbox[] = [];
-  readonly #end = (): void => {
-    const due = this.#due;
-    this.#due = [];
-    for (const outbox of due) outbox.flush();
+export class OutboxFlusher {
+  #scheduled: Outbox[] = [];
+  readonly #flushAll = (): void => {
+    const scheduled = this.#scheduled;
+    this.#scheduled = [];
+    for (const outbox of scheduled) outbox.flush();
   };
 
-  add(outbox: Outbox): void {
-    if (this.#due.length === 0) setImmediate(this.#end);
-    this.#due.push(outbox);
+  schedule(outbox: Outbox): void {
+    if (this.#scheduled.length === 0) setImmediate(this.#flushAll);
+    this.#scheduled.push(outbox);
   }
 }
 
-export interface OutboxParts {
-  readonly turn: Turn;
+export interface OutboxDeps {
+  readonly flusher: OutboxFlusher;
   readonly socket: Socket;
   /** Limit on buffered bytes, including the open frame. One message may overshoot it. */
   readonly bytesMax: number;
@@ -32,13 +32,13 @@ export interface OutboxParts {
 }
 
 export class Outbox {
-  readonly #parts: OutboxParts;
-  #isDue = false;
+  readonly #deps: OutboxDeps;
+  #isFlushScheduled = false;
   #buffered = 0;
   #dropped = 0;
 
-  constructor(parts: OutboxParts) {
-    this.#parts = parts;
+  constructor(deps: OutboxDeps) {
+    this.#deps = deps;
   }
 
   /** The socket's buffered bytes as of the last flush or `pendingBytes` call. Cheap to read. */
@@ -52,8 +52,8 @@ export class Outbox {
 
   /** Returns false if the message was dropped: the buffer is full or the message is too large. */
   send(message: Message): boolean {
-    const { frame, turn, bytesMax } = this.#parts;
-    if (this.#buffered + frame.bytesHeld > bytesMax && this.waiting() > bytesMax) {
+    const { frame, flusher, bytesMax } = this.#deps;
+    if (this.#buffered + frame.bytesHeld > bytesMax && this.pendingBytes() > bytesMax) {
       this.#dropped += 1;
       return false;
     }
@@ -62,22 +62,22 @@ export class Outbox {
       return false;
     }
     if (frame.bytesHeld >= frameBytesTarget) this.flush();
-    else if (!this.#isDue) {
-      this.#isDue = true;
-      turn.add(this);
+    else if (!this.#isFlushScheduled) {
+      this.#isFlushScheduled = true;
+      flusher.schedule(this);
     }
     return true;
   }
 
   /** The bytes currently in the socket buffer and the open frame. */
-  waiting(): number {
-    this.#buffered = this.#parts.socket.bufferedBytes;
-    return this.#buffered + this.#parts.frame.bytesHeld;
+  pendingBytes(): number {
+    this.#buffered = this.#deps.socket.bufferedBytes;
+    return this.#buffered + this.#deps.frame.bytesHeld;
   }
 
   flush(): void {
-    this.#isDue = false;
-    const { frame, socket } = this.#parts;
+    this.#isFlushScheduled = false;
+    const { frame, socket } = this.#deps;
     if (frame.bytesHeld === 0) return;
     for (const bytes of frame.take()) socket.send(bytes);
     this.#buffered = socket.bufferedBytes;

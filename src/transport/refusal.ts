@@ -15,7 +15,7 @@ export interface Refusal {
 
 const refusalBytesMax = 4096;
 
-export function refuse(socket: Duplex, { status, code, message, clock }: Refusal): void {
+export function sendRefusal(socket: Duplex, { status, code, message, clock }: Refusal): void {
   const body = JSON.stringify({ code, message, clock });
   socket.once("finish", () => socket.destroy());
   socket.end(
@@ -30,15 +30,15 @@ export function refuse(socket: Duplex, { status, code, message, clock }: Refusal
   );
 }
 
-export interface ReadRefusal {
+export interface ReceivedRefusal {
   readonly message: string;
   readonly code: string | undefined;
   readonly clock?: number | undefined;
 }
 
 /** Accepts any response, because the remote end may be an unrelated HTTP server. */
-export async function readRefusal(response: IncomingMessage): Promise<ReadRefusal> {
-  const otherwise = `not an Everwrite node (responded with HTTP status ${response.statusCode})`;
+export async function readRefusal(response: IncomingMessage): Promise<ReceivedRefusal> {
+  const fallback = `not an Everwrite node (responded with HTTP status ${response.statusCode})`;
   try {
     let text = "";
     for await (const chunk of response) {
@@ -52,5 +52,5 @@ export async function readRefusal(response: IncomingMessage): Promise<ReadRefusa
   } catch {
     // The body is not an Everwrite refusal, so report only the HTTP status.
   }
-  return { message: otherwise, code: undefined };
+  return { message: fallback, code: undefined };
 }

@@ -16,7 +16,7 @@ import {
 } from "../core/base/limits.ts";
 import { protocolVersionMax } from "../core/base/protocol-version.ts";
 import { readRefusal } from "./refusal.ts";
-import { type DialFailure, dialFailureOf } from "./tls-failure.ts";
+import { classifyDialError, type DialFailure } from "./tls-failure.ts";
 
 // Importing CommonJS makes Node scan the source for exports. Using require saves 38 ms of CPU time
 // at every kvctl start.
@@ -49,7 +49,7 @@ export interface SocketEvents {
    * Called exactly once, even if the connection never opened. `code` is the remote refusal's code
    * or TLS_FAILED, if either applies. `clock` is the refusing node's time.
    */
-  onClose(why: string, code: string | undefined, clock?: number): void;
+  onClose(reason: string, code: string | undefined, clock?: number): void;
 }
 
 /** TLS options of an outbound connection. Certificates and keys are PEM-encoded. */
@@ -98,7 +98,7 @@ const closeMsMax = 2_000;
 const fragmentsMax = 4;
 
 /** Frames up to this size are copied into one buffer with their header. Must fit in 16 bits. */
-const wholeBytesMax = 16 << 10;
+const singleWriteBytesMax = 16 << 10;
 
 /** The largest frame, and enough network reads to receive it in packets of the usual size. */
 function receiveLimits({ protocol, version }: Subprotocol): Record<string, number> {
@@ -123,15 +123,17 @@ export function dial(options: DialOptions): Socket {
     // Masking protects proxies from browser scripts. This is not a browser, so use a zero mask.
     generateMask: (mask) => void mask.fill(0),
   });
-  let answered: IncomingMessage | undefined;
+  let upgradeResponse: IncomingMessage | undefined;
   const explain = (error: Error): DialFailure =>
-    answered === undefined ? dialFailureOf(error, { isTls: tls !== undefined }) : plainly(error);
-  const connection = new Connection(socket, options, address, explain);
+    upgradeResponse === undefined
+      ? classifyDialError(error, { isTls: tls !== undefined })
+      : genericFailure(error);
+  const connection = new WebSocketConnection(socket, options, address, explain);
   socket.on("upgrade", (response) => {
-    answered = response;
-    connection.writesTo(response.socket, { isMasked: true });
+    upgradeResponse = response;
+    connection.attachStream(response.socket, { isMasked: true });
   });
-  socket.on("open", () => options.onOpen(answered?.headers ?? {}));
+  socket.on("open", () => options.onOpen(upgradeResponse?.headers ?? {}));
   socket.on("unexpected-response", (_request, response) => {
     void readRefusal(response).then(({ code, message, clock }) => {
       connection.end(`${address}: ${message}`, code, clock);
@@ -142,7 +144,7 @@ export function dial(options: DialOptions): Socket {
 }
 
 /** An inbound connection that passed admission. */
-export interface Admitted {
+export interface AdmittedConnection {
   /** Added to the upgrade response. */
   readonly headers: Headers;
   attach(socket: Socket): SocketEvents;
@@ -155,10 +157,10 @@ interface UpgradeRequest {
 }
 
 /** The incoming connections of one subprotocol. */
-export class Upgrades {
+export class UpgradeHandler {
   readonly #server: Ws.WebSocketServer;
-  readonly #answers = new WeakMap<IncomingMessage, Headers>();
-  readonly #open = new Set<Connection>();
+  readonly #responseHeaders = new WeakMap<IncomingMessage, Headers>();
+  readonly #open = new Set<WebSocketConnection>();
 
   constructor(subprotocol: Subprotocol) {
     this.#server = new WebSocketServer({
@@ -170,30 +172,30 @@ export class Upgrades {
       handleProtocols: () => subprotocol.name,
     });
     this.#server.on("headers", (lines, request) => {
-      for (const [name, value] of Object.entries(this.#answers.get(request) ?? {})) {
+      for (const [name, value] of Object.entries(this.#responseHeaders.get(request) ?? {})) {
         lines.push(`${name}: ${value}`);
       }
     });
   }
 
-  accept({ request, socket, head }: UpgradeRequest, { attach, headers }: Admitted): void {
-    this.#answers.set(request, headers);
+  accept({ request, socket, head }: UpgradeRequest, { attach, headers }: AdmittedConnection): void {
+    this.#responseHeaders.set(request, headers);
     const { remoteAddress: address = "", remotePort } = request.socket;
     const remote = `${address}:${remotePort}`;
     this.#server.handleUpgrade(request, socket, head, (opened) => {
       let events: SocketEvents | undefined;
-      const connection = new Connection(
+      const connection = new WebSocketConnection(
         opened,
         {
           onMessage: (bytes) => events?.onMessage(bytes),
-          onClose: (why, code) => {
+          onClose: (reason, code) => {
             this.#open.delete(connection);
-            events?.onClose(why, code);
+            events?.onClose(reason, code);
           },
         },
         remote,
       );
-      connection.writesTo(socket, { isMasked: false });
+      connection.attachStream(socket, { isMasked: false });
       this.#open.add(connection);
       events = attach(connection);
     });
@@ -204,11 +206,11 @@ export class Upgrades {
   }
 }
 
-function plainly(error: Error): DialFailure {
+function genericFailure(error: Error): DialFailure {
   return { message: error.message, code: undefined };
 }
 
-class Connection implements Socket {
+class WebSocketConnection implements Socket {
   readonly #socket: Ws.WebSocket;
   readonly #events: SocketEvents;
   /** The underlying TCP or TLS stream, once the connection is open. */
@@ -216,30 +218,35 @@ class Connection implements Socket {
   #isMasked = false;
   #isEnded = false;
   #isClosing = false;
-  #wasHeard = true;
+  #receivedSinceProbe = true;
 
-  constructor(socket: Ws.WebSocket, events: SocketEvents, remote: string, explain = plainly) {
+  constructor(
+    socket: Ws.WebSocket,
+    events: SocketEvents,
+    remote: string,
+    explain = genericFailure,
+  ) {
     this.#socket = socket;
     this.#events = events;
     let failure: DialFailure | undefined;
     socket.on("message", (bytes: Buffer, isBinary: boolean) => {
-      this.#wasHeard = true;
+      this.#receivedSinceProbe = true;
       if (this.#isEnded || this.#isClosing) return;
       // Pass a Uint8Array: `Buffer.slice` returns a view, which would pin the whole network chunk.
       if (isBinary) events.onMessage(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length));
       else this.close(1003, "binary frames only");
     });
     socket.on("pong", () => {
-      this.#wasHeard = true;
+      this.#receivedSinceProbe = true;
     });
     socket.on("error", (error) => {
       failure ??= explain(error);
     });
     socket.on("close", (code, reason) => {
-      const said = reason.length === 0 ? "" : ` (${reason.toString()})`;
-      const why = failure?.message ?? `closed with ${code}${said}`;
+      const detail = reason.length === 0 ? "" : ` (${reason.toString()})`;
+      const message = failure?.message ?? `closed with ${code}${detail}`;
       // OS error messages often include the address already.
-      this.end(why.includes(remote) ? why : `${remote}: ${why}`, failure?.code);
+      this.end(message.includes(remote) ? message : `${remote}: ${message}`, failure?.code);
     });
   }
 
@@ -251,15 +258,15 @@ class Connection implements Socket {
     return this.#socket.bufferedAmount;
   }
 
-  writesTo(stream: Duplex, { isMasked }: { readonly isMasked: boolean }): void {
+  attachStream(stream: Duplex, { isMasked }: { readonly isMasked: boolean }): void {
     this.#stream = stream;
     this.#isMasked = isMasked;
   }
 
   send(bytes: Uint8Array): void {
     if (this.#socket.readyState !== WebSocket.OPEN) return;
-    if (this.#stream === undefined || bytes.length > wholeBytesMax) this.#socket.send(bytes);
-    else this.#stream.write(framed(bytes, { isMasked: this.#isMasked }));
+    if (this.#stream === undefined || bytes.length > singleWriteBytesMax) this.#socket.send(bytes);
+    else this.#stream.write(encodeWebSocketFrame(bytes, { isMasked: this.#isMasked }));
   }
 
   pause(): void {
@@ -273,10 +280,10 @@ class Connection implements Socket {
   probe(): boolean {
     const { readyState } = this.#socket;
     if (readyState !== WebSocket.OPEN) return readyState === WebSocket.CONNECTING;
-    const wasHeard = this.#wasHeard;
-    this.#wasHeard = false;
+    const received = this.#receivedSinceProbe;
+    this.#receivedSinceProbe = false;
     this.#socket.ping();
-    return wasHeard;
+    return received;
   }
 
   close(code: number, reason: string): void {
@@ -293,10 +300,10 @@ class Connection implements Socket {
   }
 
   /** Calls `onClose` at most once. */
-  end(why: string, code: string | undefined, clock?: number): void {
+  end(reason: string, code: string | undefined, clock?: number): void {
     if (this.#isEnded) return;
     this.#isEnded = true;
-    this.#events.onClose(why, code, clock);
+    this.#events.onClose(reason, code, clock);
   }
 }
 
@@ -304,7 +311,10 @@ class Connection implements Socket {
  * Encodes a binary frame (RFC 6455, section 5.2) of up to 65,535 bytes, with a zero mask if masked.
  * `ws` writes header and payload separately, which is slower than copying a small payload.
  */
-function framed(bytes: Uint8Array, { isMasked }: { readonly isMasked: boolean }): Buffer {
+function encodeWebSocketFrame(
+  bytes: Uint8Array,
+  { isMasked }: { readonly isMasked: boolean },
+): Buffer {
   const { length } = bytes;
   const lengthBytes = length < 126 ? 1 : 3;
   const start = 1 + lengthBytes + (isMasked ? 4 : 0);

@@ -6,18 +6,18 @@ export interface DialFailure {
 }
 
 /** Keyed by Node.js error code. */
-const verdicts: Readonly<Record<string, string>> = {
+const certificateErrors: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: "the server certificate has expired; issue a new one for the node",
   CERT_NOT_YET_VALID: "the server certificate is not valid yet; check the clocks of both machines",
   INVALID_PURPOSE: "the server certificate does not allow server authentication",
   CERT_REVOKED: "the server certificate was revoked",
 };
 
-const strangers =
+const untrustedCaPattern =
   /^(UNABLE_TO_|SELF_SIGNED_|DEPTH_ZERO_|CERT_UNTRUSTED|CERT_SIGNATURE_|INVALID_CA)/;
 
 /** TLS alerts and non-TLS responses, matched by OpenSSL's error text. */
-const remarks: readonly (readonly [RegExp, string])[] = [
+const handshakeErrors: readonly (readonly [RegExp, string])[] = [
   [
     /wrong version number|packet length too long|http request/,
     "the server does not use TLS; connect without it",
@@ -30,9 +30,9 @@ const remarks: readonly (readonly [RegExp, string])[] = [
 ];
 
 /** Corruption in transit is transient, so it is not reported as the permanent TLS_FAILED. */
-const spoilt = /bad record mac/;
+const corruptionPattern = /bad record mac/;
 
-export function dialFailureOf(
+export function classifyDialError(
   error: NodeJS.ErrnoException,
   { isTls }: { isTls: boolean },
 ): DialFailure {
@@ -42,21 +42,23 @@ export function dialFailureOf(
     const message = "the server closed without responding; if it requires TLS, connect with tls";
     return { message: isUnanswered ? message : error.message, code: undefined };
   }
-  if (spoilt.test(error.message)) {
+  if (corruptionPattern.test(error.message)) {
     return { message: "TLS: data was corrupted in transit", code: undefined };
   }
-  const why = verdictOf(error) ?? remarks.find(([pattern]) => pattern.test(error.message))?.[1];
-  if (why !== undefined) return { message: `TLS: ${why}`, code: "TLS_FAILED" };
-  const isOfTls = code === "EPROTO" || /^ERR_(SSL|TLS)_/.test(code);
-  if (!isOfTls) return { message: error.message, code: undefined };
+  const reason =
+    describeCertificateError(error) ??
+    handshakeErrors.find(([pattern]) => pattern.test(error.message))?.[1];
+  if (reason !== undefined) return { message: `TLS: ${reason}`, code: "TLS_FAILED" };
+  const isTlsError = code === "EPROTO" || /^ERR_(SSL|TLS)_/.test(code);
+  if (!isTlsError) return { message: error.message, code: undefined };
   // Fall back to OpenSSL's reason, without its source locations and addresses.
-  const [, said = error.message] = /:([a-z][^:]*):[^:]*\.c:/.exec(error.message) ?? [];
-  return { message: `TLS: ${said.trim()}`, code: "TLS_FAILED" };
+  const [, detail = error.message] = /:([a-z][^:]*):[^:]*\.c:/.exec(error.message) ?? [];
+  return { message: `TLS: ${detail.trim()}`, code: "TLS_FAILED" };
 }
 
-function verdictOf(error: NodeJS.ErrnoException): string | undefined {
+function describeCertificateError(error: NodeJS.ErrnoException): string | undefined {
   const code = error.code ?? "";
-  if (strangers.test(code)) {
+  if (untrustedCaPattern.test(code)) {
     return "the server certificate is not signed by a trusted CA; pass the cluster's CA as ca";
   }
   if (code === "ERR_TLS_CERT_ALTNAME_INVALID") {
@@ -64,5 +66,5 @@ function verdictOf(error: NodeJS.ErrnoException): string | undefined {
     const names = typeof cert?.subjectaltname === "string" ? ` (${cert.subjectaltname})` : "";
     return `the server certificate is for other hosts${names}; use one of them or reissue it`;
   }
-  return verdicts[code];
+  return certificateErrors[code];
 }

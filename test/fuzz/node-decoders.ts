@@ -7,9 +7,9 @@ import { Trace } from "../../src/core/requests/trace.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { parseSecrets } from "../../src/server/auth/peer-proof.ts";
 import { parseScope, parseTokens } from "../../src/server/auth/tokens.ts";
-import { checkConfig, gatherConfig } from "../../src/server/config/config.ts";
+import { checkConfig, mergeConfigSources } from "../../src/server/config/config.ts";
 import { parseStrictJson } from "../../src/server/config/strict-json.ts";
-import { networkOf, parseAddress } from "../../src/transport/address.ts";
+import { parseAddress, rateLimitKey } from "../../src/transport/address.ts";
 import { decodeHello, encodeHello, type Hello } from "../../src/transport/handshake.ts";
 import { readRefusal } from "../../src/transport/refusal.ts";
 import { mutateSample } from "./bytes-mutator.ts";
@@ -61,7 +61,7 @@ function settingsCases(): CaseGenerator {
       try {
         const environment = { [name]: mutated };
         const file = isFile ? parseStrictJson(mutated) : settings;
-        await checkConfig(isFile ? file : gatherConfig({ file: settings, environment }));
+        await checkConfig(isFile ? file : mergeConfigSources({ file: settings, environment }));
         return true;
       } catch (error) {
         const isRefused = isClusterError(error, "CONFIG_INVALID") || error instanceof SyntaxError;
@@ -174,10 +174,10 @@ function addressCases(): CaseGenerator {
   return (random) => {
     const text = mutateText(random, texts);
     return textCase(text, () => {
-      networkOf(text);
+      rateLimitKey(text);
       const address = parseAddress(text);
       if (address === undefined) return false;
-      networkOf(address.host);
+      rateLimitKey(address.host);
       return URL.canParse(`ws://${text}/`);
     });
   };

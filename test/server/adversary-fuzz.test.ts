@@ -21,8 +21,8 @@ import {
 import { childElements } from "../../bin/lib/certificates/der.ts";
 import { tlsFrom } from "../../src/client/tls.ts";
 import { isClusterError } from "../../src/errors.ts";
-import { holderOf } from "../../src/server/auth/certificates.ts";
-import { ProofJudge, parseSecrets, prove } from "../../src/server/auth/peer-proof.ts";
+import { parseCertificateIdentity } from "../../src/server/auth/certificates.ts";
+import { ProofVerifier, parseSecrets, prove } from "../../src/server/auth/peer-proof.ts";
 import { parseTokens } from "../../src/server/auth/tokens.ts";
 import { checkConfig } from "../../src/server/config/config.ts";
 import { parseStrictJson } from "../../src/server/config/strict-json.ts";
@@ -188,18 +188,18 @@ describe("the hello of a node", () => {
     if (secrets === undefined) throw new Error("a secret is a secret");
     const now = 1_700_000_000_500;
     const proved = prove(headers, secrets, now).headers;
-    const judge = new ProofJudge(now - 1_000_000);
+    const judge = new ProofVerifier(now - 1_000_000);
     for (const name of Object.keys(proved)) {
       await each(proved[name] ?? "", (mutated) => {
         if (mutated === proved[name]) return;
-        const verdict = judge.judge(
+        const verdict = judge.verify(
           { ...proved, [name]: mutated },
           { claims: headers, secrets, now },
         );
         expect(verdict.kind).toBe("refused");
       });
     }
-    expect(judge.judge(proved, { claims: headers, secrets, now }).kind).toBe("proved");
+    expect(judge.verify(proved, { claims: headers, secrets, now }).kind).toBe("proved");
   });
 });
 
@@ -215,7 +215,7 @@ describe("a certificate", () => {
     const keys = generateKeyPairSync("ec", { namedCurve: "P-256" });
     const signer = { name: encodeDistinguishedName({ commonName: "CA" }), ...keys };
     const made = (commonName: string, uri: string, hosts: readonly string[] = []) =>
-      holderOf(
+      parseCertificateIdentity(
         new X509Certificate(
           makeCertificate(
             { commonName, organization: undefined, uri, hosts, use: "client", ...validFor(9) },

@@ -17,7 +17,7 @@ import { FrameWriter } from "../../src/core/protocol/codec.ts";
 import { parseSecrets, prove } from "../../src/server/auth/peer-proof.ts";
 import type { NodeConfig } from "../../src/server/config/config.ts";
 import type { RunningNode } from "../../src/server/server.ts";
-import { encodeHello, type Hello, newcomersHello } from "../../src/transport/handshake.ts";
+import { encodeHello, type Hello, joiningHello } from "../../src/transport/handshake.ts";
 import type { DialTls, Headers } from "../../src/transport/sockets.ts";
 import { ClosedTown } from "../support/closed-town.ts";
 import { frameOf, type KnockOptions, knock, newAddress } from "../support/knock.ts";
@@ -276,7 +276,7 @@ describe("a node is refused", () => {
         }),
       },
     });
-    const headers = encodeHello(newcomersHello(Date.now()));
+    const headers = encodeHello(joiningHello(Date.now()));
     expect(await knocked({ protocol: peer, headers, behind: joining })).toEqual(refusal);
     // An administrator among the clients may much, but is no node.
     await expect(admin.admin("join", { address: "127.0.0.1:9" })).rejects.toMatchObject({

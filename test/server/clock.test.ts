@@ -21,7 +21,7 @@ class Machine {
   errorAfter(ms: number): number {
     for (let passed = 0; passed < ms; passed += 10) {
       this.elapsed += 10;
-      for (const look of [() => {}, () => this.clock.follow()]) {
+      for (const look of [() => {}, () => this.clock.syncToWallClock()]) {
         look();
         const now = this.clock.now();
         expect(now).toBeGreaterThanOrEqual(this.#last);

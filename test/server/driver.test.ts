@@ -5,7 +5,7 @@ import type { Effect, Event, StoreOutcome, StoreWork } from "../../src/core/even
 import { NodeClock, newActor } from "../../src/server/clock.ts";
 import { type Core, Driver } from "../../src/server/driver.ts";
 import { type Log, silentLog } from "../../src/server/logging/log.ts";
-import { Counts } from "../../src/server/operations/counters.ts";
+import { NodeCounters } from "../../src/server/operations/counters.ts";
 
 afterEach(() => vi.useRealTimers());
 
@@ -13,7 +13,7 @@ interface World {
   readonly driver: Driver;
   readonly events: Event[];
   readonly done: string[];
-  readonly counts: Counts;
+  readonly counts: NodeCounters;
 }
 
 function world(
@@ -33,11 +33,11 @@ function world(
       return step(event);
     },
   };
-  const counts = new Counts();
+  const counters = new NodeCounters();
   const driver = new Driver({
     self: 1,
     core,
-    counts,
+    counters,
     clock: new NodeClock(),
     log: parts.log ?? silentLog,
     store: { run: parts.run ?? ((_work, answer) => answer({ kind: "durable" })) },
@@ -46,7 +46,7 @@ function world(
     ringChanged: ({ epoch }) => done.push(`epoch ${epoch}`),
     downChanged: (nodes) => done.push(`down ${nodes.join()}`),
   });
-  return { driver, events, done, counts };
+  return { driver, events, done, counts: counters };
 }
 
 const ping = (to: number): Effect => ({
@@ -73,7 +73,7 @@ test("requests, messages to others and notices are counted by kind", () => {
   );
   const command = { kind: "admin", name: "ring", arguments: "", deadlineMs: 100 } as const;
   for (const id of [1, 2]) driver.request(id, command, "ada");
-  expect(counts.all()).toEqual({
+  expect(counts.snapshot()).toEqual({
     requests: { admin: 2 },
     sent: { ping: 4 },
     notices: { hedged: 2 },
@@ -96,7 +96,7 @@ test("work is answered by its ticket, whether at once or later, and as often as 
       },
     },
   );
-  driver.link(2, true);
+  driver.onLinkChanged(2, true);
   answers[1]?.({ kind: "durable" });
   answers[1]?.({ kind: "durable" });
   const stored = events.filter((event) => event.kind === "stored");
@@ -126,7 +126,7 @@ test("at rest they come five times less, and as before once there is work", () =
   };
   expect(ticksWithin(1_000)).toBe(100);
   // That two nodes tell each other that they live is no work.
-  driver.link(2, true);
+  driver.onLinkChanged(2, true);
   expect(ticksWithin(1_000)).toBe(20);
   expect(events.at(-1)).toMatchObject({ everyMs: 50 });
   driver.request(1, { kind: "admin", name: "ring", arguments: "", deadlineMs: 100 }, "ada");
@@ -166,7 +166,7 @@ test("what starting asks for is done before anything that follows from it", () =
 test("a stopped node hears nothing any more", () => {
   const { driver, events } = world(() => []);
   driver.stop();
-  driver.link(2, true);
+  driver.onLinkChanged(2, true);
   expect(events).toEqual([]);
 });
 
@@ -180,10 +180,10 @@ test("time follows a wall clock that ran ahead, and never one that was set back"
   expect(clock.now()).toBe(1_000_000);
   wall -= 5_000;
   elapsed += 10;
-  clock.follow();
+  clock.syncToWallClock();
   expect(clock.now()).toBe(1_000_010);
   wall += 60_000;
-  clock.follow();
+  clock.syncToWallClock();
   expect(clock.now()).toBe(wall);
 });
 

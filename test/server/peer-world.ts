@@ -2,12 +2,12 @@
 import { WebSocket } from "ws";
 import type { Message } from "../../src/core/messages.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
-import { type PeerGate, Peers } from "../../src/server/connections/peers.ts";
+import { type PeerAuthenticator, Peers } from "../../src/server/connections/peers.ts";
 import { type Log, silentLog } from "../../src/server/logging/log.ts";
-import type { Claim } from "../../src/server/membership/duplicate-cluster.ts";
+import type { ForeignClaim } from "../../src/server/membership/duplicate-cluster.ts";
 import { encodeHello } from "../../src/transport/handshake.ts";
 import { KeepAlive } from "../../src/transport/keep-alive.ts";
-import { Turn } from "../../src/transport/outbox.ts";
+import { OutboxFlusher } from "../../src/transport/outbox.ts";
 import { clusterId, openGate, openPort, ringOf } from "./wires.ts";
 
 /** What the tests opened, closed after each. */
@@ -51,7 +51,7 @@ export interface Started {
   /** Members that refused this node as one that they do not know. */
   readonly doubts: number[];
   /** Members of other clusters that took this node for theirs. */
-  readonly claims: Claim[];
+  readonly claims: ForeignClaim[];
 }
 
 export function start(
@@ -60,14 +60,14 @@ export function start(
   more: {
     readonly started?: number;
     readonly now?: () => number;
-    readonly gate?: PeerGate;
+    readonly gate?: PeerAuthenticator;
   } = {},
 ): Started {
   const received: { from: number; message: Message }[] = [];
   const epochs: number[] = [];
   const links: string[] = [];
   const doubts: number[] = [];
-  const claims: Claim[] = [];
+  const claims: ForeignClaim[] = [];
   const note = (event: string, fields?: object) =>
     void logged.push({ event, fields: { ...fields } });
   const log: Log = { ...silentLog, warn: note, error: note };
@@ -76,19 +76,19 @@ export function start(
     self,
     started: more.started ?? 1000 + self,
     ring,
-    turn: new Turn(),
+    flusher: new OutboxFlusher(),
     keepAlive,
     log,
-    gate: more.gate ?? openGate,
+    auth: more.gate ?? openGate,
     now: more.now ?? Date.now,
     deliver: (from, message, epoch) => {
       received.push({ from, message });
       epochs.push(epoch);
     },
-    linkChanged: (peer, up) => links.push(`${peer} ${up ? "up" : "down"}`),
-    contextKeys: () => undefined,
-    doubted: (by) => doubts.push(by),
-    claimed: (claim) => claims.push(claim),
+    onLinkChanged: (peer, up) => links.push(`${peer} ${up ? "up" : "down"}`),
+    onContextKeys: () => undefined,
+    onRefusedAsUnknown: (by) => doubts.push(by),
+    onForeignClaim: (claim) => claims.push(claim),
   });
   const port = ports[self - 1];
   if (port !== undefined) port.admit = (incoming) => peers.admit(incoming);

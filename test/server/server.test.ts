@@ -3,8 +3,8 @@ import fs from "node:fs";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { openEngine } from "../../native-free-engine/index.ts";
 import type { NodeConfig } from "../../src/server/config/config.ts";
-import { identityName } from "../../src/server/membership/identity.ts";
-import { ask } from "../../src/server/membership/seed-request.ts";
+import { identityRecordName } from "../../src/server/membership/identity.ts";
+import { sendSeedRequest } from "../../src/server/membership/seed-request.ts";
 import type { RunningNode } from "../../src/server/server.ts";
 import { metaKey } from "../../src/store/keyspace.ts";
 import { closedAddress } from "../support/closed-address.ts";
@@ -272,7 +272,7 @@ describe("a node that cannot start says why, and leaves nothing open", () => {
   ])("the record of its identity: %s", async (_name, record, code) => {
     await (await start("a")).close();
     const engine = await openEngine(world.path("a"));
-    await engine.put(metaKey(identityName), record);
+    await engine.put(metaKey(identityRecordName), record);
     await engine.close();
     expect(await refusal({ data: "a" })).toMatchObject({ code });
   });
@@ -293,7 +293,10 @@ describe("letting a node in", () => {
       [300_000, "ahead"],
       [-300_000, "behind"],
     ] as const) {
-      const answer = await ask(node.address, asked({ address, clock: Date.now() + skew }));
+      const answer = await sendSeedRequest(
+        node.address,
+        asked({ address, clock: Date.now() + skew }),
+      );
       expect(answer).toMatchObject({ code: "CLOCK_SKEW", message: expect.stringContaining(word) });
     }
   });
@@ -302,16 +305,19 @@ describe("letting a node in", () => {
     const node = await start("a");
     const address = unreachable;
     const [first, same] = await Promise.all([
-      ask(node.address, asked({ address })),
-      ask(node.address, asked({ address })),
+      sendSeedRequest(node.address, asked({ address })),
+      sendSeedRequest(node.address, asked({ address })),
     ]);
     expect(first).toMatchObject({ kind: "answer", json: { id: 2 } });
     expect(same).toEqual(first);
-    expect(await ask(node.address, asked({ address }))).toEqual(first);
-    const other = await ask(node.address, asked({ address, attempt: "two" }));
+    expect(await sendSeedRequest(node.address, asked({ address }))).toEqual(first);
+    const other = await sendSeedRequest(node.address, asked({ address, attempt: "two" }));
     expect(other).toMatchObject({ kind: "answer", json: { id: 2 } });
     // It owns nothing yet, so it is not waited for either when somebody else comes.
-    const third = await ask(node.address, asked({ address: alsoUnreachable, attempt: "three" }));
+    const third = await sendSeedRequest(
+      node.address,
+      asked({ address: alsoUnreachable, attempt: "three" }),
+    );
     expect(third).toMatchObject({ kind: "answer", json: { id: 3 } });
   });
 
@@ -323,7 +329,9 @@ describe("letting a node in", () => {
     [{ address: unreachable, weight: -1 }],
   ])("%j is no way to ask", async (wrong) => {
     const node = await start("a");
-    expect(await ask(node.address, asked(wrong))).toMatchObject({ code: "INVALID_ARGUMENT" });
+    expect(await sendSeedRequest(node.address, asked(wrong))).toMatchObject({
+      code: "INVALID_ARGUMENT",
+    });
     await (await connect(node)).put("key", "still serves");
   });
 });

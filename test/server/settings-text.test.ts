@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import type { Invocation } from "../../bin/lib/command.ts";
 import { loadClientCredentials } from "../../bin/lib/connection.ts";
 import { parseSecrets } from "../../src/server/auth/peer-proof.ts";
-import { gatherConfig } from "../../src/server/config/config.ts";
+import { mergeConfigSources } from "../../src/server/config/config.ts";
 import { readConfigFile, readSecretFile } from "../../src/server/files.ts";
 import { kvctlHere, scratch } from "../cli/run-kvctl.ts";
 
@@ -64,7 +64,7 @@ test("a configuration file may have a BOM but no comments", () => {
 
 test("invalid UTF-8 in a node's environment is refused", () => {
   const environment = { EVERWRITE_DATA: "B\ufffdcher" };
-  expect(() => gatherConfig({ environment })).toThrow("EVERWRITE_DATA is not valid UTF-8");
+  expect(() => mergeConfigSources({ environment })).toThrow("EVERWRITE_DATA is not valid UTF-8");
 });
 
 test("a client token file may have comments and be group-readable", async () => {

@@ -1,25 +1,29 @@
 /** What the tests of the runtime share: a ring, a listener at a free port, waiting for a fact. */
 import { expect } from "vitest";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
-import { openDialler } from "../../src/server/auth/authenticator.ts";
-import type { ClientGate } from "../../src/server/connections/clients.ts";
-import type { PeerGate } from "../../src/server/connections/peers.ts";
-import type { Admission, Incoming, Listener } from "../../src/server/listener/listener.ts";
+import { noOutboundAuth } from "../../src/server/auth/authenticator.ts";
+import type { ClientAuthenticator } from "../../src/server/connections/clients.ts";
+import type { PeerAuthenticator } from "../../src/server/connections/peers.ts";
+import type {
+  Admission,
+  IncomingConnection,
+  Listener,
+} from "../../src/server/listener/listener.ts";
 import { listen } from "../../src/server/listener/listener.ts";
 import { formatAddress } from "../../src/transport/address.ts";
 
 export const clusterId = "0123456789abcdef0123456789abcdef";
 
 /** Lets everybody in. */
-export const openGate: ClientGate & PeerGate = {
-  ...openDialler,
-  judgePeer: () => ({ kind: "proved", headers: {}, grounds: undefined }),
-  holds: () => true,
-  judgeClient: () => ({
+export const openGate: ClientAuthenticator & PeerAuthenticator = {
+  ...noOutboundAuth,
+  authenticatePeer: () => ({ kind: "proved", headers: {}, credential: undefined }),
+  isPeerCredentialValid: () => true,
+  authenticateClient: () => ({
     kind: "pass",
     principal: { name: "anyone", role: "admin", scopes: undefined },
   }),
-  judgeAgain: (pass) => pass,
+  revalidateClient: (pass) => pass,
 };
 
 /** Members at these addresses, numbered from 1, which all own everything. */
@@ -55,16 +59,16 @@ export async function until(isTrue: () => boolean, timeout = 10_000): Promise<vo
 export async function openPort(port = 0): Promise<{
   readonly listener: Listener;
   readonly address: string;
-  admit: (incoming: Incoming) => Admission;
+  admit: (incoming: IncomingConnection) => Admission;
 }> {
   const opened = {
-    admit: (_incoming: Incoming): Admission => ({
+    admit: (_incoming: IncomingConnection): Admission => ({
       kind: "refused",
       status: 503,
       code: "NOT_READY",
       message: "not yet",
     }),
-  } as { admit: (incoming: Incoming) => Admission };
+  } as { admit: (incoming: IncomingConnection) => Admission };
   const listener = await listen({
     host: "127.0.0.1",
     port,

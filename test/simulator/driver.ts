@@ -38,7 +38,7 @@ export class Driver {
       if (host.life !== life) return;
       timeline.afterQuietly(tickMs, tick);
       if (host.backlog !== undefined) return;
-      life.clock.follow();
+      life.clock.syncToWallClock();
       this.step(host, life, { kind: "tick", everyMs: tickMs });
     };
     timeline.afterQuietly(tickMs, tick);

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { parseEndpoints } from "../../src/client/endpoints.ts";
 import { restoreNode } from "../../src/index.ts";
 import { checkConfig } from "../../src/server/config/config.ts";
-import { networkOf } from "../../src/transport/address.ts";
+import { rateLimitKey } from "../../src/transport/address.ts";
 
 test.each([
   ["10.1.2.3", "10.1.2.3"],
@@ -17,7 +17,7 @@ test.each([
   ["fe80::1%eth0", "fe80:0:0:0"],
   ["", ""],
 ])("%s counts as %s", (address, network) => {
-  expect(networkOf(address)).toBe(network);
+  expect(rateLimitKey(address)).toBe(network);
 });
 
 test.each(["7400", "0", "74007401", ":7400", "7400:7400", "7400.", "0x1ce8", "７４００"])(

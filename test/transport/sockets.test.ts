@@ -4,7 +4,7 @@ import { afterEach, expect, test } from "vitest";
 import { WebSocket } from "ws";
 import {
   type Admission,
-  type Incoming,
+  type IncomingConnection,
   type Listener,
   listen,
 } from "../../src/server/listener/listener.ts";
@@ -25,7 +25,9 @@ interface Opened {
   readonly ends: string[];
 }
 
-async function open(admit?: (incoming: Incoming) => Admission | undefined): Promise<Opened> {
+async function open(
+  admit?: (incoming: IncomingConnection) => Admission | undefined,
+): Promise<Opened> {
   const received: Uint8Array[] = [];
   const sockets: Socket[] = [];
   const ends: string[] = [];

@@ -1,9 +1,9 @@
 /** Which failures of TLS are final: only those that trying again cannot mend. */
 import { expect, test } from "vitest";
-import { dialFailureOf } from "../../src/transport/tls-failure.ts";
+import { classifyDialError } from "../../src/transport/tls-failure.ts";
 
 function failureOf(code: string, message: string) {
-  return dialFailureOf(Object.assign(new Error(message), { code }), { isTls: true });
+  return classifyDialError(Object.assign(new Error(message), { code }), { isTls: true });
 }
 
 test.each([

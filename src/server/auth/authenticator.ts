@@ -8,87 +8,91 @@
  * config/bind-policy.ts then restricts the node to loopback by default.
  */
 import type { ClusterCode } from "../../errors.ts";
-import { networkOf } from "../../transport/address.ts";
+import { rateLimitKey } from "../../transport/address.ts";
 import type { Refusal } from "../../transport/refusal.ts";
 import type { DialTls, Headers } from "../../transport/sockets.ts";
-import { type Log, seldom } from "../logging/log.ts";
+import { type Log, throttleLog } from "../logging/log.ts";
 import type { Principal } from "./authorization.ts";
-import { type Holder, holderOf, type Shown } from "./certificates.ts";
 import {
+  type CertificateIdentity,
+  type PresentedCertificate,
+  parseCertificateIdentity,
+} from "./certificates.ts";
+import {
+  CredentialFiles,
+  type CredentialKind,
+  type CredentialPaths,
   type NodeTls,
-  type Part,
-  ProtectionFiles,
-  type ProtectionPaths,
 } from "./credential-files.ts";
-import { type Proof, ProofJudge, prove } from "./peer-proof.ts";
+import { type Proof, ProofVerifier, prove } from "./peer-proof.ts";
 import type { TokenEntry } from "./tokens.ts";
 
-export interface Knock {
+export interface ConnectionRequest {
   readonly headers: Readonly<Record<string, unknown>>;
   readonly remote: string;
-  readonly shown: Shown | undefined;
+  readonly presented: PresentedCertificate | undefined;
 }
 
 /** An authenticated client and its credential, which is kept for revalidation. */
-export interface Pass {
+export interface ClientGrant {
   readonly principal: Principal;
   readonly entry?: TokenEntry | undefined;
-  readonly holder?: Holder | undefined;
+  readonly holder?: CertificateIdentity | undefined;
 }
 
-export type ClientVerdict =
-  | ({ readonly kind: "pass" } & Pass)
+export type ClientAuthResult =
+  | ({ readonly kind: "pass" } & ClientGrant)
   | ({ readonly kind: "refused" } & Refusal);
 
 /** The secret or CA certificate that authenticated a peer. Undefined if none is required. */
-export type Grounds = Buffer | string | undefined;
+export type PeerCredential = Buffer | string | undefined;
 
 /** `name` is the node name in the peer's certificate, if the peer presented one. */
-export type PeerVerdict =
+export type PeerAuthResult =
   | {
       readonly kind: "proved";
       readonly headers: Headers;
-      readonly grounds: Grounds;
+      readonly credential: PeerCredential;
       readonly name?: string | undefined;
     }
   | ({ readonly kind: "refused" } & Refusal);
 
 /** Supplies this node's credentials for outbound connections. */
-export interface Dialler {
+export interface OutboundAuth {
   /** Undefined for plaintext connections. */
   tls(): DialTls | undefined;
   /** `clockOffsetMs` is the peer's clock minus the local clock, learned from a refusal. */
-  prove(claims: Headers, ahead: number): Proof;
+  prove(claims: Headers, clockOffsetMs: number): Proof;
 }
 
-export interface GateParts {
+export interface AuthenticatorDeps {
   readonly log: Log;
   now(): number;
 }
 
-const anyone: Principal = { name: "anyone", role: "admin", scopes: undefined };
-const unproved: Proof = { headers: {}, isAnswered: () => true };
+const anonymousPrincipal: Principal = { name: "anyone", role: "admin", scopes: undefined };
+const emptyProof: Proof = { headers: {}, verifyResponse: () => true };
 
-export const openDialler: Dialler = { tls: () => undefined, prove: () => unproved };
+export const noOutboundAuth: OutboundAuth = { tls: () => undefined, prove: () => emptyProof };
 
-export class Gate implements Dialler {
-  readonly #parts: GateParts;
-  readonly #files: ProtectionFiles;
-  readonly #failures = new Failures();
-  readonly #proofs: ProofJudge;
-  readonly #listeners: ((changed: ReadonlySet<Part>) => void)[] = [];
-  readonly #sayRefused: (said: object) => void;
+export class Authenticator implements OutboundAuth {
+  readonly #deps: AuthenticatorDeps;
+  readonly #files: CredentialFiles;
+  readonly #backoff = new AuthBackoff();
+  readonly #proofVerifier: ProofVerifier;
+  readonly #listeners: ((changed: ReadonlySet<CredentialKind>) => void)[] = [];
+  readonly #logRefusal: (fields: object) => void;
 
   /** Throws if a credential file is unreadable, invalid or has insecure permissions. */
-  constructor(paths: ProtectionPaths, parts: GateParts) {
-    this.#parts = parts;
-    this.#proofs = new ProofJudge(parts.now());
-    this.#sayRefused = seldom((said, suppressed) =>
-      parts.log.audit("auth.refused", { ...said, suppressed }),
+  constructor(paths: CredentialPaths, deps: AuthenticatorDeps) {
+    this.#deps = deps;
+    this.#proofVerifier = new ProofVerifier(deps.now());
+    this.#logRefusal = throttleLog((fields, suppressed) =>
+      deps.log.audit("auth.refused", { ...fields, suppressed }),
     );
-    this.#files = new ProtectionFiles(paths, {
-      log: parts.log,
-      onLook: (changed) => {
+    this.#files = new CredentialFiles(paths, {
+      log: deps.log,
+      onChecked: (changed) => {
         for (const listener of this.#listeners) listener(changed);
       },
     });
@@ -99,12 +103,12 @@ export class Gate implements Dialler {
   }
 
   /** Calls `listener` after every file check, even without changes, since credentials expire. */
-  onLook(listener: (changed: ReadonlySet<Part>) => void): void {
+  onFilesChecked(listener: (changed: ReadonlySet<CredentialKind>) => void): void {
     this.#listeners.push(listener);
   }
 
   reload(): void {
-    this.#files.look();
+    this.#files.reloadChanged();
   }
 
   close(): void {
@@ -119,139 +123,150 @@ export class Gate implements Dialler {
     return secrets === undefined && ca !== undefined ? { ca, cert, key } : { ca };
   }
 
-  prove(claims: Headers, ahead: number): Proof {
+  prove(claims: Headers, clockOffsetMs: number): Proof {
     const { secrets } = this.#files.current;
-    if (secrets === undefined) return unproved;
-    return prove(claims, secrets, this.#parts.now() + ahead);
+    if (secrets === undefined) return emptyProof;
+    return prove(claims, secrets, this.#deps.now() + clockOffsetMs);
   }
 
-  judgePeer(knock: Knock, claims: Headers): PeerVerdict {
+  authenticatePeer(request: ConnectionRequest, claims: Headers): PeerAuthResult {
     const { tls, secrets, tokens } = this.#files.current;
-    const { shown } = knock;
-    const isByCertificate = tls?.ca !== undefined;
-    const holder = shown && isByCertificate ? holderOf(shown.certificate) : undefined;
-    const name = holder?.name;
-    if (shown !== undefined && isByCertificate) {
-      const why = shown.problem ?? whyNoNode(holder);
-      if (why !== undefined) return this.#refused(knock, "PEER_AUTH_FAILED", `certificate: ${why}`);
+    const { presented } = request;
+    const hasCa = tls?.ca !== undefined;
+    const identity =
+      presented && hasCa ? parseCertificateIdentity(presented.certificate) : undefined;
+    const name = identity?.name;
+    if (presented !== undefined && hasCa) {
+      const problem = presented.problem ?? checkNodeIdentity(identity);
+      if (problem !== undefined)
+        return this.#refuse(request, "PEER_AUTH_FAILED", `certificate: ${problem}`);
     }
     if (secrets !== undefined) {
-      const now = this.#parts.now();
-      const verdict = this.#proofs.judge(knock.headers, { claims, secrets, now });
-      if (verdict.kind === "proved") return { ...verdict, grounds: verdict.secret, name };
-      const refusal = this.#refused(knock, "PEER_AUTH_FAILED", verdict.why);
+      const now = this.#deps.now();
+      const result = this.#proofVerifier.verify(request.headers, { claims, secrets, now });
+      if (result.kind === "proved") return { ...result, credential: result.secret, name };
+      const refusal = this.#refuse(request, "PEER_AUTH_FAILED", result.reason);
       // The peer knows the secret, so send the local time without backoff and let it retry.
-      return verdict.isStale ? { ...refusal, delayMs: 0 } : refusal;
+      return result.isStale ? { ...refusal, delayMs: 0 } : refusal;
     }
-    if (isByCertificate && shown === undefined) {
+    if (hasCa && presented === undefined) {
       const message = "peers must present a node certificate signed by the cluster's CA";
-      return this.#refused(knock, "PEER_AUTH_FAILED", message);
+      return this.#refuse(request, "PEER_AUTH_FAILED", message);
     }
-    if (!isByCertificate && tokens !== undefined) {
+    if (!hasCa && tokens !== undefined) {
       const message =
         "no credential is configured for authenticating peers; " +
         "start all nodes with --peer-secret-file, or with an admin token that never expires";
-      return this.#refused(knock, "PEER_AUTH_FAILED", message);
+      return this.#refuse(request, "PEER_AUTH_FAILED", message);
     }
-    return { kind: "proved", headers: {}, grounds: tls?.ca, name };
+    return { kind: "proved", headers: {}, credential: tls?.ca, name };
   }
 
-  holds(grounds: Grounds): boolean {
+  isPeerCredentialValid(credential: PeerCredential): boolean {
     const { tls, secrets } = this.#files.current;
-    if (secrets === undefined) return grounds === tls?.ca;
-    return Buffer.isBuffer(grounds) && secrets.some((secret) => secret.equals(grounds));
+    if (secrets === undefined) return credential === tls?.ca;
+    return Buffer.isBuffer(credential) && secrets.some((secret) => secret.equals(credential));
   }
 
-  judgeClient(knock: Knock): ClientVerdict {
+  authenticateClient(request: ConnectionRequest): ClientAuthResult {
     const { tls, tokens } = this.#files.current;
-    const isByCertificate = tls?.ca !== undefined;
-    const holder = isByCertificate && knock.shown ? holderOf(knock.shown.certificate) : undefined;
-    if (isByCertificate && knock.shown !== undefined) {
-      const why = knock.shown.problem ?? whyNoClient(holder);
-      if (why !== undefined) return this.#refused(knock, "AUTH_FAILED", `certificate: ${why}`);
+    const hasCa = tls?.ca !== undefined;
+    const identity =
+      hasCa && request.presented
+        ? parseCertificateIdentity(request.presented.certificate)
+        : undefined;
+    if (hasCa && request.presented !== undefined) {
+      const problem = request.presented.problem ?? checkClientIdentity(identity);
+      if (problem !== undefined)
+        return this.#refuse(request, "AUTH_FAILED", `certificate: ${problem}`);
     }
-    const token = tokens === undefined ? undefined : tokenIn(knock.headers);
+    const token = tokens === undefined ? undefined : parseBearerToken(request.headers);
     if (tokens !== undefined && token !== undefined) {
       const entry = tokens.find(token);
-      const pass = entry === undefined ? undefined : this.#passOf({ entry });
-      if (pass !== undefined) return { kind: "pass", ...pass };
+      const grant = entry === undefined ? undefined : this.#grantFor({ entry });
+      if (grant !== undefined) return { kind: "pass", ...grant };
       // Unknown and expired tokens get the same message, to reveal nothing about the token file.
-      return this.#refused(knock, "AUTH_FAILED", "the token is not valid");
+      return this.#refuse(request, "AUTH_FAILED", "the token is not valid");
     }
-    if (holder !== undefined) {
-      const pass = this.#passOf({ holder });
-      if (pass !== undefined) return { kind: "pass", ...pass };
-      return this.#refused(knock, "AUTH_FAILED", `the certificate of ${holder.name} has no role`);
+    if (identity !== undefined) {
+      const grant = this.#grantFor({ holder: identity });
+      if (grant !== undefined) return { kind: "pass", ...grant };
+      return this.#refuse(
+        request,
+        "AUTH_FAILED",
+        `the certificate of ${identity.name} has no role`,
+      );
     }
-    if (tokens === undefined && !isByCertificate) return { kind: "pass", principal: anyone };
-    const ways = [
+    if (tokens === undefined && !hasCa) return { kind: "pass", principal: anonymousPrincipal };
+    const methods = [
       ...(tokens === undefined ? [] : ["a token"]),
-      ...(isByCertificate ? ["a client certificate"] : []),
+      ...(hasCa ? ["a client certificate"] : []),
     ];
-    return this.#refused(knock, "AUTH_REQUIRED", `this node requires ${ways.join(" or ")}`);
+    return this.#refuse(request, "AUTH_REQUIRED", `this node requires ${methods.join(" or ")}`);
   }
 
   /** Returns the client's current permissions, or undefined if they were revoked or expired. */
-  judgeAgain({ principal, entry, holder }: Pass): Pass | undefined {
-    if (entry === undefined && holder === undefined) return { principal };
-    if (holder !== undefined) return this.#passOf({ holder });
+  revalidateClient({ principal, entry, holder: identity }: ClientGrant): ClientGrant | undefined {
+    if (entry === undefined && identity === undefined) return { principal };
+    if (identity !== undefined) return this.#grantFor({ holder: identity });
     const { tokens } = this.#files.current;
-    const successor = entry === undefined ? undefined : tokens?.successorOf(entry);
-    return successor === undefined ? undefined : this.#passOf({ entry: successor });
+    const current = entry === undefined ? undefined : tokens?.findCurrent(entry);
+    return current === undefined ? undefined : this.#grantFor({ entry: current });
   }
 
-  #passOf({ entry, holder }: Omit<Pass, "principal">): Pass | undefined {
-    const now = this.#parts.now();
-    if (holder !== undefined) {
-      if (holder.kind !== "client" || holder.until <= now) return undefined;
+  #grantFor({ entry, holder: identity }: Omit<ClientGrant, "principal">): ClientGrant | undefined {
+    const now = this.#deps.now();
+    if (identity !== undefined) {
+      if (identity.kind !== "client" || identity.until <= now) return undefined;
       // The token file overrides the certificate's role, which allows revoking a certificate.
-      const ruling = this.#files.current.tokens?.ofCertificate(holder.name);
-      const role = ruling?.role ?? holder.role;
-      if (role === undefined || (ruling !== undefined && ruling.expires <= now)) return undefined;
-      const name = `certificate ${holder.name}`;
-      return { holder, principal: { name, role, scopes: ruling?.scopes } };
+      const fileEntry = this.#files.current.tokens?.findByCertificate(identity.name);
+      const role = fileEntry?.role ?? identity.role;
+      if (role === undefined || (fileEntry !== undefined && fileEntry.expires <= now))
+        return undefined;
+      const name = `certificate ${identity.name}`;
+      return { holder: identity, principal: { name, role, scopes: fileEntry?.scopes } };
     }
     if (entry === undefined || entry.expires <= now) return undefined;
     const { name, role, scopes } = entry;
     return { entry, principal: { name: `token ${name}`, role, scopes } };
   }
 
-  #refused(
-    { remote }: Knock,
+  #refuse(
+    { remote }: ConnectionRequest,
     code: ClusterCode,
     message: string,
   ): { readonly kind: "refused" } & Refusal {
-    const delayMs = this.#failures.delayOf(networkOf(remote), performance.now());
-    this.#sayRefused({ remote, code, why: message });
+    const delayMs = this.#backoff.recordFailure(rateLimitKey(remote), performance.now());
+    this.#logRefusal({ remote, code, why: message });
     const status = delayMs > 0 ? 429 : code === "AUTH_REQUIRED" ? 401 : 403;
-    const clock = code === "PEER_AUTH_FAILED" ? Math.floor(this.#parts.now()) : undefined;
+    const clock = code === "PEER_AUTH_FAILED" ? Math.floor(this.#deps.now()) : undefined;
     return { kind: "refused", status, code, message, delayMs, clock };
   }
 }
 
-function whyNoNode(holder: Holder | undefined): string | undefined {
-  if (holder?.kind === "node") return undefined;
-  return holder === undefined
+function checkNodeIdentity(identity: CertificateIdentity | undefined): string | undefined {
+  if (identity?.kind === "node") return undefined;
+  return identity === undefined
     ? "not an Everwrite node certificate"
     : "client certificates cannot authenticate nodes";
 }
 
-function whyNoClient(holder: Holder | undefined): string | undefined {
-  if (holder?.kind === "client") return undefined;
-  return holder === undefined
+function checkClientIdentity(identity: CertificateIdentity | undefined): string | undefined {
+  if (identity?.kind === "client") return undefined;
+  return identity === undefined
     ? "not an Everwrite client certificate"
     : "node certificates cannot authenticate clients";
 }
 
 /** Returns undefined without an Authorization header, and "" (invalid) for a malformed one. */
-function tokenIn(headers: Readonly<Record<string, unknown>>): string | undefined {
+function parseBearerToken(headers: Readonly<Record<string, unknown>>): string | undefined {
   const { authorization } = headers;
   if (authorization === undefined) return undefined;
   return /^Bearer ([\x21-\x7e]{1,512})$/i.exec(String(authorization))?.[1] ?? "";
 }
 
 /** Failures per address and window that are answered without delay. */
-const freeMax = 10;
+const undelayedFailuresMax = 10;
 const windowMs = 60_000;
 const delayMsMin = 100;
 const delayMsMax = 4_000;
@@ -260,25 +275,26 @@ const addressesMax = 4_096;
 
 interface FailureCount {
   failures: number;
-  since: number;
+  windowStart: number;
 }
 
-export class Failures {
+export class AuthBackoff {
   readonly #records = new Map<string, FailureCount>();
 
   /**
    * Records a failure and returns the delay for the response, in ms. Exponential backoff slows down
    * guessing and retry loops. Valid credentials from the same address are never delayed.
    */
-  delayOf(address: string, now: number): number {
+  recordFailure(address: string, now: number): number {
     let record = this.#records.get(address);
     this.#records.delete(address);
-    if (record === undefined || now - record.since > windowMs) record = { failures: 0, since: now };
+    if (record === undefined || now - record.windowStart > windowMs)
+      record = { failures: 0, windowStart: now };
     record.failures += 1;
     this.#records.set(address, record);
     const [oldest] = this.#records.keys();
     if (this.#records.size > addressesMax && oldest !== undefined) this.#records.delete(oldest);
-    const extra = record.failures - freeMax;
+    const extra = record.failures - undelayedFailuresMax;
     return extra <= 0 ? 0 : Math.min(delayMsMax, delayMsMin * 2 ** Math.min(extra - 1, 10));
   }
 }

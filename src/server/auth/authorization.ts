@@ -26,25 +26,39 @@ export interface Principal {
 }
 
 /** Open to every role, because any client can get the same information by watching the ring. */
-const forEverybody: ReadonlySet<string> = new Set(["ring", "ring-record", "status", "bucket-list"]);
-const ofNewcomers: ReadonlySet<string> = new Set(["ring", "ring-record", "join"]);
+const unprivilegedCommands: ReadonlySet<string> = new Set([
+  "ring",
+  "ring-record",
+  "status",
+  "bucket-list",
+]);
+const joinCommands: ReadonlySet<string> = new Set(["ring", "ring-record", "join"]);
 
 /** Returns a FORBIDDEN failure, or undefined if the command is allowed. */
-export function refusalOfCommand(principal: Principal, command: Command): Failed | undefined {
+export function authorizeCommand(principal: Principal, command: Command): Failed | undefined {
   const { role, name } = principal;
   switch (command.kind) {
     case "get":
-      return refusalOfData(principal, "get", { bucket: command.key.bucket, at: command.key.bytes });
+      return authorizeDataAccess(principal, "get", {
+        bucket: command.key.bucket,
+        keyOrPrefix: command.key.bytes,
+      });
     case "scan":
-      return refusalOfData(principal, "scan", { bucket: command.bucket, at: command.prefix });
+      return authorizeDataAccess(principal, "scan", {
+        bucket: command.bucket,
+        keyOrPrefix: command.prefix,
+      });
     case "put": {
       const verb = command.value === undefined ? "delete" : "put";
       if (role === "read") return forbidden(`${name} is read-only and may not ${verb}`);
-      return refusalOfData(principal, verb, { bucket: command.key.bucket, at: command.key.bytes });
+      return authorizeDataAccess(principal, verb, {
+        bucket: command.key.bucket,
+        keyOrPrefix: command.key.bytes,
+      });
     }
     case "admin": {
       if (role === "newcomer") {
-        if (ofNewcomers.has(command.name)) return undefined;
+        if (joinCommands.has(command.name)) return undefined;
         return forbidden(`a joining node may not run ${command.name}`);
       }
       // The reply contains the context signing keys, which even admin clients must not see.
@@ -53,7 +67,7 @@ export function refusalOfCommand(principal: Principal, command: Command): Failed
         if (principal.scopes === undefined) return undefined;
         return forbidden(`${name} is limited to key prefixes and may not scan all buckets`);
       }
-      if (role === "admin" || forEverybody.has(command.name)) return undefined;
+      if (role === "admin" || unprivilegedCommands.has(command.name)) return undefined;
       return forbidden(`${name} has the role ${role}, but ${command.name} requires admin`);
     }
     default:
@@ -61,20 +75,25 @@ export function refusalOfCommand(principal: Principal, command: Command): Failed
   }
 }
 
-function refusalOfData(
+function authorizeDataAccess(
   { role, name, scopes }: Principal,
   verb: string,
-  { bucket, at }: { readonly bucket: string; readonly at: Uint8Array },
+  { bucket, keyOrPrefix }: { readonly bucket: string; readonly keyOrPrefix: Uint8Array },
 ): Failed | undefined {
   if (role === "newcomer") return forbidden("a joining node may not read or write data");
-  if (scopes === undefined || scopes.some((scope) => holds(scope, bucket, at))) return undefined;
-  const what = verb === "scan" ? "a scan of this prefix" : `${verb} of this key`;
-  return forbidden(`${name} is limited to key prefixes that do not allow ${what}`);
+  if (scopes === undefined || scopes.some((scope) => scopeContains(scope, bucket, keyOrPrefix)))
+    return undefined;
+  const action = verb === "scan" ? "a scan of this prefix" : `${verb} of this key`;
+  return forbidden(`${name} is limited to key prefixes that do not allow ${action}`);
 }
 
-function holds({ bucket, prefix }: Scope, wanted: string, at: Uint8Array): boolean {
-  if (bucket !== wanted || at.length < prefix.length) return false;
-  return prefix.every((byte, i) => byte === at[i]);
+function scopeContains(
+  { bucket, prefix }: Scope,
+  requestedBucket: string,
+  keyOrPrefix: Uint8Array,
+): boolean {
+  if (bucket !== requestedBucket || keyOrPrefix.length < prefix.length) return false;
+  return prefix.every((byte, i) => byte === keyOrPrefix[i]);
 }
 
 function forbidden(message: string): Failed {

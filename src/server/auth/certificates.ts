@@ -6,7 +6,7 @@
 import type { X509Certificate } from "node:crypto";
 import { type Role, roles } from "./authorization.ts";
 
-export type Holder =
+export type CertificateIdentity =
   | { readonly kind: "node"; readonly name: string; readonly until: number }
   | {
       readonly kind: "client";
@@ -15,26 +15,30 @@ export type Holder =
       readonly until: number;
     };
 
-export interface Shown {
+export interface PresentedCertificate {
   readonly certificate: X509Certificate;
   /** The verification failure, such as an unknown CA or expiry. Undefined if valid. */
   readonly problem: string | undefined;
 }
 
-const ours = /^URI:everwrite:\/\/(node|client)\/([A-Za-z0-9._-]{1,64})$/;
+const identityUriPattern = /^URI:everwrite:\/\/(node|client)\/([A-Za-z0-9._-]{1,64})$/;
 
 /** Returns undefined unless the certificate has exactly one everwrite:// URI. */
-export function holderOf(certificate: X509Certificate): Holder | undefined {
+export function parseCertificateIdentity(
+  certificate: X509Certificate,
+): CertificateIdentity | undefined {
   const names = certificate.subjectAltName ?? "";
   // Node.js quotes names with special characters such as commas, which could hide a forged URI.
   if (names.includes('"')) return undefined;
-  const matches = names.split(", ").flatMap((name) => [ours.exec(name) ?? []].filter(isMatch));
+  const matches = names
+    .split(", ")
+    .flatMap((name) => [identityUriPattern.exec(name) ?? []].filter(isMatch));
   const [match, second] = matches;
   if (match === undefined || second !== undefined) return undefined;
   const [, kind, name = ""] = match;
-  const until = Date.parse(certificate.validTo);
-  if (kind === "node") return { kind, name, until };
-  return { kind: "client", name, role: roleIn(certificate.subject), until };
+  const expiresAt = Date.parse(certificate.validTo);
+  if (kind === "node") return { kind, name, until: expiresAt };
+  return { kind: "client", name, role: parseRole(certificate.subject), until: expiresAt };
 }
 
 function isMatch(match: readonly string[]): boolean {
@@ -42,13 +46,13 @@ function isMatch(match: readonly string[]): boolean {
 }
 
 /** Node.js formats `subject` with one field per line. */
-function roleIn(subject: string | undefined): Role | undefined {
+function parseRole(subject: string | undefined): Role | undefined {
   const organizations = (subject ?? "").split("\n").filter((line) => line.startsWith("O="));
   const [only] = organizations;
   return organizations.length === 1 ? roles.find((role) => `O=${role}` === only) : undefined;
 }
 
-const reasons: Readonly<Record<string, string>> = {
+const verifyErrorMessages: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: "expired",
   CERT_NOT_YET_VALID: "not yet valid",
   INVALID_PURPOSE: "key usage does not allow client authentication",
@@ -60,6 +64,6 @@ const reasons: Readonly<Record<string, string>> = {
   CERT_SIGNATURE_FAILURE: "not signed by this cluster's CA",
 };
 
-export function problemOf(reason: string): string {
-  return reasons[reason] ?? `verification failed (${reason})`;
+export function describeVerifyError(reason: string): string {
+  return verifyErrorMessages[reason] ?? `verification failed (${reason})`;
 }

@@ -14,99 +14,99 @@ import {
   sealContext,
 } from "../../core/protocol/context-token.ts";
 
-export interface ContextKeysParts {
+export interface ContextKeysDeps {
   readonly clusterId: string;
   readonly keys: MacKeys;
   newKey(number: number): MacKey;
   save(keys: MacKeys): Promise<void>;
-  tell(keys: MacKeys): void;
+  broadcast(keys: MacKeys): void;
   failed(error: unknown): void;
 }
 
-const keptMax = 2;
+const keysMax = 2;
 /** A new key verifies immediately, but signs only after this delay, so peers can learn it. */
-const settleMs = 5_000;
+const activationDelayMs = 5_000;
 
-export class ContextKeys implements Contexts {
-  readonly #parts: ContextKeysParts;
+export class ContextKeys implements ContextSigner {
+  readonly #deps: ContextKeysDeps;
   #keys: MacKeys;
-  #contexts: Contexts;
+  #signer: ContextSigner;
   /** Serializes updates, because each builds on the previously saved keys. */
   #saving: Promise<unknown> = Promise.resolve();
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(parts: ContextKeysParts) {
-    this.#parts = parts;
-    this.#keys = parts.keys;
-    this.#contexts = contextsOf(parts.clusterId, parts.keys);
+  constructor(deps: ContextKeysDeps) {
+    this.#deps = deps;
+    this.#keys = deps.keys;
+    this.#signer = createContextSigner(deps.clusterId, deps.keys);
   }
 
   get keys(): MacKeys {
     return this.#keys;
   }
 
-  readonly seal: Contexts["seal"] = (seen, key) => this.#contexts.seal(seen, key);
-  readonly open: Contexts["open"] = (token, key) => this.#contexts.open(token, key);
+  readonly seal: ContextSigner["seal"] = (seen, key) => this.#signer.seal(seen, key);
+  readonly open: ContextSigner["open"] = (token, key) => this.#signer.open(token, key);
 
   /** Returns the new key's number. Rejects and changes nothing if the key cannot be saved. */
   rotate(): Promise<number> {
-    return this.#change(() => {
+    return this.#update(() => {
       const [newest] = this.#keys;
-      return [this.#parts.newKey(newest.number + 1)];
+      return [this.#deps.newKey(newest.number + 1)];
     }).then(() => this.#keys[0].number);
   }
 
   /** Merges keys received from a peer. */
-  learn(keys: readonly MacKey[]): void {
-    this.#change(() => keys).catch((error: unknown) => this.#parts.failed(error));
+  merge(keys: readonly MacKey[]): void {
+    this.#update(() => keys).catch((error: unknown) => this.#deps.failed(error));
   }
 
   close(): void {
     clearTimeout(this.#timer);
   }
 
-  #change(more: () => readonly MacKey[]): Promise<void> {
+  #update(newKeys: () => readonly MacKey[]): Promise<void> {
     const changed = this.#saving.then(async () => {
-      const keys = merged(this.#keys, more());
-      if (isSame(keys, this.#keys)) return;
-      await this.#parts.save(keys);
-      this.#adopt(keys);
+      const keys = mergeKeys(this.#keys, newKeys());
+      if (keysEqual(keys, this.#keys)) return;
+      await this.#deps.save(keys);
+      this.#activate(keys);
     });
     this.#saving = changed.catch(() => undefined);
     return changed;
   }
 
-  #adopt(keys: MacKeys): void {
-    const { clusterId, tell } = this.#parts;
-    const sealing = this.#keys[0];
+  #activate(keys: MacKeys): void {
+    const { clusterId, broadcast } = this.#deps;
+    const signingKey = this.#keys[0];
     this.#keys = keys;
     // Keep signing with the previous key during the delay, if that key is still accepted.
-    const before = keys.filter(({ number }) => number === sealing.number);
-    const others = keys.filter(({ number }) => number !== sealing.number);
+    const before = keys.filter(({ number }) => number === signingKey.number);
+    const others = keys.filter(({ number }) => number !== signingKey.number);
     const [first, ...rest] = [...before, ...others];
-    if (first !== undefined) this.#contexts = contextsOf(clusterId, [first, ...rest]);
+    if (first !== undefined) this.#signer = createContextSigner(clusterId, [first, ...rest]);
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => {
-      this.#contexts = contextsOf(clusterId, this.#keys);
-    }, settleMs).unref();
-    tell(keys);
+      this.#signer = createContextSigner(clusterId, this.#keys);
+    }, activationDelayMs).unref();
+    broadcast(keys);
   }
 }
 
 /** Concurrent rotations can produce two keys with one number. Every node keeps the larger key. */
-function merged(known: MacKeys, told: readonly MacKey[]): MacKeys {
+function mergeKeys(known: MacKeys, received: readonly MacKey[]): MacKeys {
   const byNumber = new Map<number, MacKey>(known.map((key) => [key.number, key]));
-  for (const key of told) {
+  for (const key of received) {
     const other = byNumber.get(key.number);
     if (other === undefined || Buffer.compare(other.bytes, key.bytes) < 0) {
       byNumber.set(key.number, key);
     }
   }
   const [newest = known[0], ...older] = [...byNumber.values()].sort((a, b) => b.number - a.number);
-  return [newest, ...older.slice(0, keptMax - 1)];
+  return [newest, ...older.slice(0, keysMax - 1)];
 }
 
-function isSame(a: MacKeys, b: MacKeys): boolean {
+function keysEqual(a: MacKeys, b: MacKeys): boolean {
   return (
     a.length === b.length &&
     a.every(({ number, bytes }, i) => {
@@ -119,12 +119,12 @@ function isSame(a: MacKeys, b: MacKeys): boolean {
 /** Ordered newest first. */
 export type MacKeys = readonly [MacKey, ...MacKey[]];
 
-export interface Contexts {
+export interface ContextSigner {
   seal(seen: Seen, key: Key): Uint8Array;
   open(token: Uint8Array, key: Key): Opened;
 }
 
-export function contextsOf(clusterId: string, keys: MacKeys): Contexts {
+export function createContextSigner(clusterId: string, keys: MacKeys): ContextSigner {
   return {
     seal: (seen, key) => sealContext(seen, { clusterId, key }, keys),
     open: (token, key) => openContext(token, { clusterId, key }, keys),

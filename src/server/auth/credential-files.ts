@@ -9,10 +9,10 @@ import { isShortage } from "../../../native-free-engine/errors.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
 import { decodePem } from "../../settings-text.ts";
 import { invalidConfig, type NodeConfig } from "../config/config.ts";
-import { markOfFile, readSecretFile, readSettingFile } from "../files.ts";
+import { fingerprintFile, readSecretFile, readSettingFile } from "../files.ts";
 import type { Log } from "../logging/log.ts";
-import { type PeerSecrets, parseSecrets, secretsOf } from "./peer-proof.ts";
-import { parseTokens, type TokenBook } from "./tokens.ts";
+import { derivePeerSecrets, type PeerSecrets, parseSecrets } from "./peer-proof.ts";
+import { parseTokens, type TokenRegistry } from "./tokens.ts";
 
 /** PEM-encoded. */
 export interface NodeTls {
@@ -21,73 +21,76 @@ export interface NodeTls {
   readonly ca: string | undefined;
 }
 
-export interface Protection {
+export interface NodeCredentials {
   readonly tls: NodeTls | undefined;
   readonly secrets: PeerSecrets | undefined;
-  readonly tokens: TokenBook | undefined;
+  readonly tokens: TokenRegistry | undefined;
 }
 
-export type ProtectionPaths = Pick<
+export type CredentialPaths = Pick<
   NodeConfig,
   "tlsCert" | "tlsKey" | "tlsCa" | "peerSecretFile" | "tokenFile"
 >;
 
 /** `authority` is the CA certificate. */
-export type Part = "tls" | "authority" | "secrets" | "tokens";
+export type CredentialKind = "tls" | "authority" | "secrets" | "tokens";
 
-const lookMs = 2_000;
+const checkIntervalMs = 2_000;
 const dayMs = 86_400_000;
-const warnDays = 14;
+const expiryWarningDays = 14;
 
-interface Watched {
+interface WatchedFiles {
   readonly paths: readonly string[];
   /** If this throws, the current credentials are unchanged. */
-  load(): readonly Part[];
-  marks: string;
+  load(): readonly CredentialKind[];
+  fingerprint: string;
 }
 
-export class ProtectionFiles {
+export class CredentialFiles {
   readonly #log: Log;
-  readonly #watched: readonly Watched[];
-  readonly #onLook: (changed: ReadonlySet<Part>) => void;
+  readonly #watched: readonly WatchedFiles[];
+  readonly #onChecked: (changed: ReadonlySet<CredentialKind>) => void;
   readonly #timer: NodeJS.Timeout;
-  #current: Protection = { tls: undefined, secrets: undefined, tokens: undefined };
+  #current: NodeCredentials = { tls: undefined, secrets: undefined, tokens: undefined };
 
   /** Throws CONFIG_INVALID or INSECURE_PERMISSIONS. Calls `onChecked` after each later check. */
   constructor(
-    paths: ProtectionPaths,
-    { log, onLook }: { readonly log: Log; onLook(changed: ReadonlySet<Part>): void },
+    paths: CredentialPaths,
+    {
+      log,
+      onChecked,
+    }: { readonly log: Log; onChecked(changed: ReadonlySet<CredentialKind>): void },
   ) {
     this.#log = log;
-    this.#onLook = onLook;
+    this.#onChecked = onChecked;
     this.#watched = this.#watch(paths);
     for (const watched of this.#watched) {
-      watched.marks = marksOf(watched.paths);
+      watched.fingerprint = fingerprintFiles(watched.paths);
       watched.load();
     }
-    this.#timer = setInterval(() => this.look(), lookMs).unref();
+    this.#timer = setInterval(() => this.reloadChanged(), checkIntervalMs).unref();
   }
 
-  get current(): Protection {
+  get current(): NodeCredentials {
     return this.#current;
   }
 
-  look(): void {
-    const changed = new Set<Part>();
+  reloadChanged(): void {
+    const changed = new Set<CredentialKind>();
     for (const watched of this.#watched) {
-      const marks = marksOf(watched.paths);
-      if (marks === watched.marks) continue;
-      watched.marks = marks;
+      const fingerprint = fingerprintFiles(watched.paths);
+      if (fingerprint === watched.fingerprint) continue;
+      watched.fingerprint = fingerprint;
       for (const part of this.#reload(watched)) changed.add(part);
     }
-    this.#onLook(changed);
+    this.#onChecked(changed);
   }
 
   close(): void {
     clearInterval(this.#timer);
   }
 
-  #reload(watched: Watched): readonly Part[] {
+  #reload(watched: WatchedFiles): readonly CredentialKind[] {
     const { paths, load } = watched;
     try {
       const parts = load();
@@ -97,31 +100,31 @@ export class ProtectionFiles {
       const why = messageOf(error);
       this.#log.error("protection.kept", { paths, why });
       // Retry at the next check, or a token revoked during a descriptor shortage would stay valid.
-      if (error instanceof Error && isShortage(error.cause)) watched.marks = "";
+      if (error instanceof Error && isShortage(error.cause)) watched.fingerprint = "";
       return [];
     }
   }
 
-  #watch({ tlsCert, tlsKey, tlsCa, peerSecretFile, tokenFile }: ProtectionPaths): Watched[] {
-    const watched: Watched[] = [];
+  #watch({ tlsCert, tlsKey, tlsCa, peerSecretFile, tokenFile }: CredentialPaths): WatchedFiles[] {
+    const watched: WatchedFiles[] = [];
     if (tlsCert !== undefined && tlsKey !== undefined) {
       const paths = [tlsCert, tlsKey, ...(tlsCa === undefined ? [] : [tlsCa])];
-      const load = (): readonly Part[] => this.#loadTls({ tlsCert, tlsKey, tlsCa });
-      watched.push({ paths, load, marks: "" });
+      const load = (): readonly CredentialKind[] => this.#loadTls({ tlsCert, tlsKey, tlsCa });
+      watched.push({ paths, load, fingerprint: "" });
     }
     if (peerSecretFile !== undefined) {
-      const load = (): readonly Part[] => {
+      const load = (): readonly CredentialKind[] => {
         this.#current = { ...this.#current, secrets: readSecrets(peerSecretFile) };
         return ["secrets"];
       };
-      watched.push({ paths: [peerSecretFile], load, marks: "" });
+      watched.push({ paths: [peerSecretFile], load, fingerprint: "" });
     }
     if (tokenFile !== undefined) {
-      const load = (): readonly Part[] => {
+      const load = (): readonly CredentialKind[] => {
         const tokens = parseTokens(readSecretFile(tokenFile), tokenFile);
         this.#current = { ...this.#current, tokens };
         if ((peerSecretFile ?? tlsCa) !== undefined) return ["tokens"];
-        const secrets = secretsOf(tokens.forNodes);
+        const secrets = derivePeerSecrets(tokens.permanentAdminDigests);
         if (secrets === undefined && this.#current.secrets !== undefined) {
           // Keep the previous secrets, or peers could no longer authenticate each other.
           const why = "no non-expiring admin token remains; peers keep using the previous one";
@@ -131,7 +134,7 @@ export class ProtectionFiles {
         this.#current = { ...this.#current, secrets };
         return ["tokens", "secrets"];
       };
-      watched.push({ paths: [tokenFile], load, marks: "" });
+      watched.push({ paths: [tokenFile], load, fingerprint: "" });
     }
     return watched;
   }
@@ -140,22 +143,22 @@ export class ProtectionFiles {
     readonly tlsCert: string;
     readonly tlsKey: string;
     readonly tlsCa: string | undefined;
-  }): readonly Part[] {
+  }): readonly CredentialKind[] {
     const { tlsCert, tlsKey, tlsCa } = paths;
     const cert = readSettingFile(tlsCert, decodePem);
     const key = readSecretFile(tlsKey, decodePem);
     const ca = tlsCa === undefined ? undefined : readSettingFile(tlsCa, decodePem);
     checkTls({ cert, key, ca }, paths);
-    this.#warnOfEnd(tlsCert, new X509Certificate(cert));
+    this.#warnIfExpiring(tlsCert, new X509Certificate(cert));
     const before = this.#current.tls;
     this.#current = { ...this.#current, tls: { cert, key, ca } };
     return before !== undefined && before.ca !== ca ? ["tls", "authority"] : ["tls"];
   }
 
-  #warnOfEnd(path: string, { validTo }: X509Certificate): void {
+  #warnIfExpiring(path: string, { validTo }: X509Certificate): void {
     const days = Math.floor((Date.parse(validTo) - Date.now()) / dayMs);
     if (days < 0) this.#log.error("certificate.expired", { path, validTo });
-    else if (days < warnDays) this.#log.warn("certificate.expires", { path, validTo });
+    else if (days < expiryWarningDays) this.#log.warn("certificate.expires", { path, validTo });
   }
 }
 
@@ -188,16 +191,16 @@ function checkTls(
       () => ca === undefined || new X509Certificate(ca),
     ],
   ];
-  for (const [must, attempt] of steps) {
+  for (const [requirement, attempt] of steps) {
     try {
       attempt();
     } catch (cause) {
-      const said = messageOf(cause);
-      throw new ClusterError("CONFIG_INVALID", `${must} (${said})`, { cause });
+      const detail = messageOf(cause);
+      throw new ClusterError("CONFIG_INVALID", `${requirement} (${detail})`, { cause });
     }
   }
 }
 
-function marksOf(paths: readonly string[]): string {
-  return paths.map(markOfFile).join("\n");
+function fingerprintFiles(paths: readonly string[]): string {
+  return paths.map(fingerprintFile).join("\n");
 }

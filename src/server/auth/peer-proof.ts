@@ -14,7 +14,7 @@ export const proofHeader = "everwrite-proof";
 export const timeHeader = "everwrite-time";
 
 /** Maximum difference between a proof's timestamp and the verifier's clock. */
-export const proofMsMax = 10_000;
+export const proofSkewMsMax = 10_000;
 /** Only nonces of valid proofs are stored, so reaching this limit requires the secret. */
 const noncesMax = 1 << 16;
 
@@ -29,19 +29,19 @@ export function parseSecrets(text: string): PeerSecrets | undefined {
   if (first === undefined) return undefined;
   const all = [first, ...others];
   if (all.some(({ length }) => length < secretBytesMin)) return undefined;
-  return [keyOf(first), ...others.map(keyOf)];
+  return [deriveKey(first), ...others.map(deriveKey)];
 }
 
 /** Derives peer secrets from admin token hashes, for clusters without a secret file or CA. */
-export function secretsOf(digests: readonly Buffer[]): PeerSecrets | undefined {
-  const [first, ...others] = digests.map(keyOf);
+export function derivePeerSecrets(digests: readonly Buffer[]): PeerSecrets | undefined {
+  const [first, ...others] = digests.map(deriveKey);
   return first === undefined ? undefined : [first, ...others];
 }
 
 export interface Proof {
   readonly headers: Headers;
   /** Returns true if the response proves that the peer also knows the secret. */
-  isAnswered(headers: Readonly<Record<string, unknown>>): boolean;
+  verifyResponse(headers: Readonly<Record<string, unknown>>): boolean;
 }
 
 /** `claims` are the headers of the hello, which the proof covers. */
@@ -49,33 +49,33 @@ export function prove(claims: Headers, secrets: PeerSecrets, time: number): Proo
   const nonce = randomBytes(16).toString("hex");
   const stamp = { nonce, time: String(Math.floor(time)) };
   const [newest] = secrets;
-  const proof = markOf(newest, "hello", textOf(claims, stamp)).toString("hex");
+  const proof = computeMac(newest, "hello", signedText(claims, stamp)).toString("hex");
   return {
     headers: { [nonceHeader]: nonce, [timeHeader]: stamp.time, [proofHeader]: proof },
-    isAnswered: (headers) => {
+    verifyResponse: (headers) => {
       const answer = headers[proofHeader];
-      return secrets.some((secret) => isMark(answer, answerTo(secret, nonce, claims)));
+      return secrets.some((secret) => macMatches(answer, responseMac(secret, nonce, claims)));
     },
   };
 }
 
-export type ProofVerdict =
+export type ProofResult =
   | { readonly kind: "proved"; readonly headers: Headers; readonly secret: Buffer }
   /** `isStale`: the signature is valid, but the timestamp or nonce was rejected. */
-  | { readonly kind: "refused"; readonly why: string; readonly isStale: boolean };
+  | { readonly kind: "refused"; readonly reason: string; readonly isStale: boolean };
 
 /** Verifies proofs and remembers their nonces for as long as a replay would be accepted. */
-export class ProofJudge {
+export class ProofVerifier {
   readonly #startedAt: number;
   /** Expiry time by nonce, oldest first. */
-  readonly #taken = new Map<string, number>();
+  readonly #usedNonces = new Map<string, number>();
 
   constructor(now: number) {
     this.#startedAt = now;
   }
 
-  judge(
-    shown: Readonly<Record<string, unknown>>,
+  verify(
+    requestHeaders: Readonly<Record<string, unknown>>,
     {
       claims,
       secrets,
@@ -85,44 +85,45 @@ export class ProofJudge {
       readonly secrets: PeerSecrets;
       readonly now: number;
     },
-  ): ProofVerdict {
-    const { [nonceHeader]: nonce, [proofHeader]: proof, [timeHeader]: time } = shown;
+  ): ProofResult {
+    const { [nonceHeader]: nonce, [proofHeader]: proof, [timeHeader]: time } = requestHeaders;
     if (typeof nonce !== "string" || typeof time !== "string" || proof === undefined) {
       return refused("peers must prove that they know the cluster's peer secret");
     }
     if (!/^[0-9a-f]{32}$/.test(nonce) || !/^\d{1,15}$/.test(time)) {
       return refused("the peer secret proof is malformed");
     }
-    const text = textOf(claims, { nonce, time });
-    const secret = secrets.find((one) => isMark(proof, markOf(one, "hello", text)));
+    const text = signedText(claims, { nonce, time });
+    const secret = secrets.find((one) => macMatches(proof, computeMac(one, "hello", text)));
     if (secret === undefined)
       return refused("the peer secret does not match; use the same secret on all nodes");
     const age = now - Number(time);
     // Nonces do not survive a restart, so reject proofs that predate this process.
-    if (Math.abs(age) > proofMsMax || Number(time) < this.#startedAt - 1) {
+    if (Math.abs(age) > proofSkewMsMax || Number(time) < this.#startedAt - 1) {
       return stale(`the peer secret proof's timestamp is ${Math.round(Math.abs(age))} ms off`);
     }
-    this.#forget(now);
-    if (this.#taken.has(nonce)) return stale("the peer secret proof was already used");
-    if (this.#taken.size >= noncesMax) return stale("too many recent peer handshakes; retry later");
-    this.#taken.set(nonce, now + 2 * proofMsMax);
-    const headers = { [proofHeader]: answerTo(secret, nonce, claims).toString("hex") };
+    this.#expireNonces(now);
+    if (this.#usedNonces.has(nonce)) return stale("the peer secret proof was already used");
+    if (this.#usedNonces.size >= noncesMax)
+      return stale("too many recent peer handshakes; retry later");
+    this.#usedNonces.set(nonce, now + 2 * proofSkewMsMax);
+    const headers = { [proofHeader]: responseMac(secret, nonce, claims).toString("hex") };
     return { kind: "proved", headers, secret };
   }
 
-  #forget(now: number): void {
-    for (const [nonce, until] of this.#taken) {
-      if (until > now) return;
-      this.#taken.delete(nonce);
+  #expireNonces(now: number): void {
+    for (const [nonce, expiresAt] of this.#usedNonces) {
+      if (expiresAt > now) return;
+      this.#usedNonces.delete(nonce);
     }
   }
 }
 
-function answerTo(secret: Buffer, nonce: string, claims: Headers): Buffer {
-  return markOf(secret, "answer", textOf(claims, { nonce, time: "" }));
+function responseMac(secret: Buffer, nonce: string, claims: Headers): Buffer {
+  return computeMac(secret, "answer", signedText(claims, { nonce, time: "" }));
 }
 
-function textOf(
+function signedText(
   claims: Headers,
   { nonce, time }: { readonly nonce: string; readonly time: string },
 ): string {
@@ -130,23 +131,23 @@ function textOf(
   return [...lines.sort(), nonce, time].join("\n");
 }
 
-function keyOf(line: Buffer): Buffer {
+function deriveKey(line: Buffer): Buffer {
   return createHash("sha256").update("everwrite peer secret 1\0").update(line).digest();
 }
 
-function markOf(secret: Buffer, direction: "hello" | "answer", text: string): Buffer {
+function computeMac(secret: Buffer, direction: "hello" | "answer", text: string): Buffer {
   return createHmac("sha256", secret).update(`${direction}\n${text}`).digest();
 }
 
-function isMark(given: unknown, expected: Buffer): boolean {
+function macMatches(given: unknown, expected: Buffer): boolean {
   if (typeof given !== "string" || !/^[0-9a-f]{64}$/.test(given)) return false;
   return timingSafeEqual(Buffer.from(given, "hex"), expected);
 }
 
-function refused(why: string): ProofVerdict {
-  return { kind: "refused", why, isStale: false };
+function refused(reason: string): ProofResult {
+  return { kind: "refused", reason, isStale: false };
 }
 
-function stale(why: string): ProofVerdict {
-  return { kind: "refused", why, isStale: true };
+function stale(reason: string): ProofResult {
+  return { kind: "refused", reason, isStale: true };
 }

@@ -27,10 +27,10 @@ export interface TokenEntry {
 
 const entriesMax = 10_000;
 const prefixesMax = 100;
-const nameForm = /^[A-Za-z0-9._@-]{1,64}$/;
+const namePattern = /^[A-Za-z0-9._@-]{1,64}$/;
 const fields = ["name", "sha256", "certificate", "role", "prefixes", "expires"];
 
-export class TokenBook {
+export class TokenRegistry {
   readonly #byDigest: ReadonlyMap<string, TokenEntry>;
   readonly #byName: ReadonlyMap<string, TokenEntry>;
   readonly #byCertificate: ReadonlyMap<string, TokenEntry>;
@@ -38,7 +38,7 @@ export class TokenBook {
   constructor(entries: readonly TokenEntry[]) {
     this.#byDigest = new Map(
       entries.flatMap((entry) =>
-        entry.digest === undefined ? [] : [[headOf(entry.digest), entry] as const],
+        entry.digest === undefined ? [] : [[digestPrefix(entry.digest), entry] as const],
       ),
     );
     this.#byName = new Map(entries.map((entry) => [entry.name, entry]));
@@ -54,27 +54,27 @@ export class TokenBook {
   }
 
   /** Hashes of the non-expiring admin tokens, which can serve as peer secrets. */
-  get forNodes(): readonly Buffer[] {
-    const held = this.all.filter(
+  get permanentAdminDigests(): readonly Buffer[] {
+    const admins = this.all.filter(
       ({ role, expires }) => role === "admin" && !Number.isFinite(expires),
     );
-    return held.flatMap(({ digest }) => (digest === undefined ? [] : [digest]));
+    return admins.flatMap(({ digest }) => (digest === undefined ? [] : [digest]));
   }
 
   /** Lookup timing can leak only part of a hash, which does not reveal the token. */
   find(token: string): TokenEntry | undefined {
     const digest = createHash("sha256").update(token).digest();
-    const entry = this.#byDigest.get(headOf(digest));
+    const entry = this.#byDigest.get(digestPrefix(digest));
     if (entry?.digest === undefined) return undefined;
     return timingSafeEqual(entry.digest, digest) ? entry : undefined;
   }
 
-  ofCertificate(name: string): TokenEntry | undefined {
+  findByCertificate(name: string): TokenEntry | undefined {
     return this.#byCertificate.get(name);
   }
 
   /** Returns the current version of an entry from before a reload, or undefined if revoked. */
-  successorOf(earlier: TokenEntry): TokenEntry | undefined {
+  findCurrent(earlier: TokenEntry): TokenEntry | undefined {
     const entry = this.#byName.get(earlier.name);
     if (entry === undefined || entry.certificate !== earlier.certificate) return undefined;
     const isSame = entry.digest?.equals(earlier.digest ?? Buffer.alloc(0)) ?? true;
@@ -83,7 +83,7 @@ export class TokenBook {
 }
 
 /** Throws CONFIG_INVALID listing every problem. `path` is used only in messages. */
-export function parseTokens(text: string, path: string): TokenBook {
+export function parseTokens(text: string, path: string): TokenRegistry {
   let value: unknown;
   try {
     value = parseStrictJson(text);
@@ -97,20 +97,22 @@ export function parseTokens(text: string, path: string): TokenBook {
   const problems: string[] = [];
   const entries: TokenEntry[] = [];
   for (const [i, item] of list.entries()) {
-    const entry = entryOf(item, (what) => problems.push(`${path}: token ${i + 1}: ${what}`));
+    const entry = parseEntry(item, (problem) =>
+      problems.push(`${path}: token ${i + 1}: ${problem}`),
+    );
     if (entry !== undefined) entries.push(entry);
   }
-  problems.push(...doubles(entries).map((what) => `${path}: ${what}`));
+  problems.push(...findDuplicates(entries).map((problem) => `${path}: ${problem}`));
   if (problems.length > 0) throw invalidConfig(problems);
-  return new TokenBook(entries);
+  return new TokenRegistry(entries);
 }
 
 /** Parses `bucket:prefix`. Both allow %hh escapes; a colon in the bucket name must be escaped. */
 export function parseScope(text: string): Scope | undefined {
   const colon = text.indexOf(":");
   if (colon < 0) return undefined;
-  const bucket = bytesOf(text.slice(0, colon));
-  const prefix = bytesOf(text.slice(colon + 1));
+  const bucket = percentDecode(text.slice(0, colon));
+  const prefix = percentDecode(text.slice(colon + 1));
   if (bucket === undefined || prefix === undefined || bucket.length > bucketBytesMax) {
     return undefined;
   }
@@ -121,86 +123,89 @@ export function parseScope(text: string): Scope | undefined {
   }
 }
 
-function entryOf(item: unknown, complain: (what: string) => void): TokenEntry | undefined {
+function parseEntry(item: unknown, onProblem: (problem: string) => void): TokenEntry | undefined {
   if (!isObject(item)) {
-    complain("must be an object");
+    onProblem("must be an object");
     return undefined;
   }
-  let isWrong = false;
-  const wrong = (what: string): void => {
-    isWrong = true;
-    complain(what);
+  let isInvalid = false;
+  const report = (problem: string): void => {
+    isInvalid = true;
+    onProblem(problem);
   };
   for (const field of Object.keys(item)) {
-    if (!fields.includes(field)) wrong(`${field} is unknown; valid fields: ${fields.join(", ")}`);
+    if (!fields.includes(field)) report(`${field} is unknown; valid fields: ${fields.join(", ")}`);
   }
   const { name, sha256, certificate, prefixes, expires } = item;
   const role = roles.find((known) => known === item["role"]);
-  if (typeof name !== "string" || !nameForm.test(name)) {
-    wrong("name must be 1 to 64 letters, digits, '.', '_', '@' or '-'");
+  if (typeof name !== "string" || !namePattern.test(name)) {
+    report("name must be 1 to 64 letters, digits, '.', '_', '@' or '-'");
   }
   if ((sha256 === undefined) === (certificate === undefined)) {
-    wrong("set either sha256 or certificate, but not both");
+    report("set either sha256 or certificate, but not both");
   }
   // Do not quote the value: it may be the token itself, pasted by mistake.
   if (sha256 !== undefined && !(typeof sha256 === "string" && /^[0-9a-f]{64}$/i.test(sha256))) {
-    wrong("sha256 must be the 64 hex digits of the token's hash, not the token");
+    report("sha256 must be the 64 hex digits of the token's hash, not the token");
   }
   if (certificate !== undefined && !(typeof certificate === "string" && certificate !== "")) {
-    wrong("certificate must be the name in a client's certificate");
+    report("certificate must be the name in a client's certificate");
   }
-  if (role === undefined) wrong("role must be read, write or admin");
+  if (role === undefined) report("role must be read, write or admin");
   if (prefixes !== undefined && role === "admin")
-    wrong("the admin role cannot be limited to prefixes");
-  const scopes = scopesOf(prefixes, wrong);
-  const end = expires === undefined ? Number.POSITIVE_INFINITY : dateOf(expires);
-  if (Number.isNaN(end)) wrong("expires must be a time such as 2030-01-31T00:00:00Z");
-  if (isWrong || role === undefined) return undefined;
+    report("the admin role cannot be limited to prefixes");
+  const scopes = parseScopes(prefixes, report);
+  const expiresAt = expires === undefined ? Number.POSITIVE_INFINITY : parseDate(expires);
+  if (Number.isNaN(expiresAt)) report("expires must be a time such as 2030-01-31T00:00:00Z");
+  if (isInvalid || role === undefined) return undefined;
   return {
     name: String(name),
     digest: typeof sha256 === "string" ? Buffer.from(sha256, "hex") : undefined,
     certificate: typeof certificate === "string" ? certificate : undefined,
     role,
     scopes,
-    expires: end,
+    expires: expiresAt,
   };
 }
 
-function scopesOf(prefixes: unknown, wrong: (what: string) => void): readonly Scope[] | undefined {
+function parseScopes(
+  prefixes: unknown,
+  report: (problem: string) => void,
+): readonly Scope[] | undefined {
   if (prefixes === undefined) return undefined;
   const scopes = Array.isArray(prefixes)
     ? prefixes.map((text) => (typeof text === "string" ? parseScope(text) : undefined))
     : [];
-  const isWhole = scopes.length > 0 && scopes.length <= prefixesMax && !scopes.includes(undefined);
-  if (!isWhole) wrong(`prefixes must be 1 to ${prefixesMax} strings of the form BUCKET:PREFIX`);
+  const isValid = scopes.length > 0 && scopes.length <= prefixesMax && !scopes.includes(undefined);
+  if (!isValid) report(`prefixes must be 1 to ${prefixesMax} strings of the form BUCKET:PREFIX`);
   return scopes.filter((scope) => scope !== undefined);
 }
 
 /** The first 128 bits of the hash. Collisions are too unlikely to handle. */
-function headOf(digest: Buffer): string {
+function digestPrefix(digest: Buffer): string {
   return digest.toString("hex", 0, 16);
 }
 
-function doubles(entries: readonly TokenEntry[]): readonly string[] {
+function findDuplicates(entries: readonly TokenEntry[]): readonly string[] {
   const seen = new Set<string>();
   const found: string[] = [];
   for (const { name, digest, certificate } of entries) {
-    const whom = digest === undefined ? `certificate ${certificate}` : digest.toString("hex");
-    for (const mark of [`name ${name}`, `for ${whom}`]) {
-      if (seen.has(mark)) found.push(`token ${name} appears twice`);
-      seen.add(mark);
+    const credential = digest === undefined ? `certificate ${certificate}` : digest.toString("hex");
+    for (const key of [`name ${name}`, `for ${credential}`]) {
+      if (seen.has(key)) found.push(`token ${name} appears twice`);
+      seen.add(key);
     }
   }
   return found;
 }
 
-function dateOf(value: unknown): number {
+function parseDate(value: unknown): number {
   const form = /^\d{4}-\d\d-\d\d(T[\d:.]+(Z|[+-]\d\d:\d\d))?$/;
   return typeof value === "string" && form.test(value) ? Date.parse(value) : Number.NaN;
 }
 
 /** Undefined when a % is not followed by two hex digits. */
-function bytesOf(text: string): Uint8Array | undefined {
+function percentDecode(text: string): Uint8Array | undefined {
   if (/%(?![0-9A-Fa-f]{2})/.test(text)) return undefined;
   const parts = text.split(/%([0-9A-Fa-f]{2})/);
   return Buffer.concat(

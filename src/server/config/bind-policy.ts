@@ -2,7 +2,7 @@
 import { ClusterError } from "../../errors.ts";
 import { isLoopback, parseAddress } from "../../transport/address.ts";
 
-export interface Closing {
+export interface SecuritySettings {
   readonly insecure: boolean;
   readonly tlsCert?: string | undefined;
   readonly tlsCa?: string | undefined;
@@ -11,9 +11,12 @@ export interface Closing {
 }
 
 /** Lists the missing flags and their purposes. Empty for a loopback address. */
-export function lackingAt(listen: string, closing: Closing): readonly string[] {
+export function missingSecurityFlags(
+  listen: string,
+  security: SecuritySettings,
+): readonly string[] {
   if (isLoopback(parseAddress(listen)?.host ?? "")) return [];
-  const { tlsCert, tlsCa, peerSecretFile, tokenFile } = closing;
+  const { tlsCert, tlsCa, peerSecretFile, tokenFile } = security;
   return [
     ...(tlsCert === undefined ? ["--tls-cert and --tls-key, to encrypt connections"] : []),
     ...((peerSecretFile ?? tlsCa) === undefined
@@ -26,12 +29,12 @@ export function lackingAt(listen: string, closing: Closing): readonly string[] {
 }
 
 /** Throws INSECURE_BIND if security settings are missing and `insecure` is not set. */
-export function refuseOpenAddress(listen: string, closing: Closing): void {
-  const lacking = lackingAt(listen, closing);
-  if (closing.insecure || lacking.length === 0) return;
+export function enforceBindPolicy(listen: string, security: SecuritySettings): void {
+  const missing = missingSecurityFlags(listen, security);
+  if (security.insecure || missing.length === 0) return;
   throw new ClusterError(
     "INSECURE_BIND",
-    `refusing to listen on non-loopback address ${listen}; missing: ${lacking.join("; ")}. ` +
+    `refusing to listen on non-loopback address ${listen}; missing: ${missing.join("; ")}. ` +
       "Listen on 127.0.0.1, or pass --insecure (insecure: true) on a trusted network",
   );
 }

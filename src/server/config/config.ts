@@ -6,7 +6,7 @@ import { deadlineMsMax, nDefault, nMax } from "../../core/base/limits.ts";
 import { ClusterError } from "../../errors.ts";
 import { isWildcard, parseAddress } from "../../transport/address.ts";
 import type { LogLevel } from "../logging/log.ts";
-import { refuseOpenAddress } from "./bind-policy.ts";
+import { enforceBindPolicy } from "./bind-policy.ts";
 
 export interface NodeConfig {
   /** The node's data directory, created with mode 0700 if missing. Required. */
@@ -116,13 +116,13 @@ export interface Settings extends NodeConfig {
 export const listenDefault = "127.0.0.1:7400";
 
 type Field = keyof NodeConfig;
-type Given = Partial<Record<Field, unknown>>;
+type RawConfig = Partial<Record<Field, unknown>>;
 
 /** Parsers for non-string settings given as flags or environment variables. */
-const readers: Partial<Record<Field, (text: string) => unknown>> = {
+const parsers: Partial<Record<Field, (text: string) => unknown>> = {
   join: (text) => text.split(",").map((seed) => seed.trim()),
-  insecure: switchIn,
-  stage: switchIn,
+  insecure: parseBoolean,
+  stage: parseBoolean,
   ...Object.fromEntries(
     [
       "weight",
@@ -139,7 +139,7 @@ const readers: Partial<Record<Field, (text: string) => unknown>> = {
 };
 
 /** The valid values of each setting, as worded in error messages. */
-const rules: Readonly<Record<Field, string>> = {
+const validValues: Readonly<Record<Field, string>> = {
   data: "the path of a directory",
   listen: "HOST:PORT with a port from 0 to 65535",
   advertise: "a reachable HOST:PORT with a port from 1 to 65535",
@@ -168,41 +168,41 @@ const rules: Readonly<Record<Field, string>> = {
   tuning: "an object of numbers",
 };
 
-function switchIn(text: string): unknown {
+function parseBoolean(text: string): unknown {
   return { true: true, "1": true, false: false, "0": false }[text] ?? text;
 }
 
 /** Merges the sources and converts strings to each setting's type, without validating values. */
-export function gatherConfig(sources: {
+export function mergeConfigSources(sources: {
   readonly file?: Readonly<Record<string, unknown>> | undefined;
   readonly environment?: Readonly<Record<string, string | undefined>> | undefined;
   readonly flags?: Readonly<Record<string, unknown>> | undefined;
 }): Readonly<Record<string, unknown>> {
-  const gathered: Record<string, unknown> = { ...sources.file };
-  for (const field of Object.keys(rules) as Field[]) {
+  const merged: Record<string, unknown> = { ...sources.file };
+  for (const field of Object.keys(validValues) as Field[]) {
     const name = `EVERWRITE_${field.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()}`;
     const text = sources.environment?.[name];
     // Node replaces invalid UTF-8 in the environment with U+FFFD.
     if (text?.includes("\ufffd") && sources.flags?.[field] === undefined) {
       throw invalidConfig([`${name} is not valid UTF-8, or contains U+FFFD; convert it to UTF-8`]);
     }
-    if (text !== undefined && text !== "") gathered[field] = readers[field]?.(text) ?? text;
+    if (text !== undefined && text !== "") merged[field] = parsers[field]?.(text) ?? text;
   }
   for (const [flag, value] of Object.entries(sources.flags ?? {})) {
     if (value === undefined) continue;
-    const read = readers[flag as Field];
-    gathered[flag] = typeof value === "string" && read !== undefined ? read(value) : value;
+    const read = parsers[flag as Field];
+    merged[flag] = typeof value === "string" && read !== undefined ? read(value) : value;
   }
-  return gathered;
+  return merged;
 }
 
 /** Throws CONFIG_INVALID with every problem, or INSECURE_BIND. */
-export async function checkConfig(given: unknown): Promise<Settings> {
+export async function checkConfig(input: unknown): Promise<Settings> {
   const { z } = await import("zod");
   const address = (portMin: number) =>
     z.string().refine((text) => (parseAddress(text)?.port ?? -1) >= portMin);
   const name = z.string().regex(/^[A-Za-z0-9._-]{1,64}$/);
-  const whole = (min: number, max: number) => z.int().min(min).max(max);
+  const integer = (min: number, max: number) => z.int().min(min).max(max);
   const schema = z.strictObject({
     data: z.string().min(1),
     listen: address(0).optional(),
@@ -211,10 +211,10 @@ export async function checkConfig(given: unknown): Promise<Settings> {
     dc: name.default("dc1"),
     rack: name.default("rack1"),
     weight: z.number().gt(0).max(100).default(1),
-    n: whole(1, nMax).optional(),
-    r: whole(1, nMax).optional(),
-    w: whole(1, nMax).optional(),
-    partitions: whole(2, 4096)
+    n: integer(1, nMax).optional(),
+    r: integer(1, nMax).optional(),
+    w: integer(1, nMax).optional(),
+    partitions: integer(2, 4096)
       .refine((count) => (count & (count - 1)) === 0)
       .optional(),
     durability: z.enum(["sync", "interval", "os"]).default("sync"),
@@ -225,21 +225,21 @@ export async function checkConfig(given: unknown): Promise<Settings> {
     tokenFile: z.string().min(1).optional(),
     insecure: z.boolean().default(false),
     stage: z.boolean().default(false),
-    memtableBytes: whole(65_536, 2 ** 30).optional(),
-    cacheBytes: whole(0, 2 ** 40).optional(),
-    vectorEntriesMax: whole(1, 1000).optional(),
-    joinMsMax: whole(0, 3_600_000).default(deadlineMsMax),
+    memtableBytes: integer(65_536, 2 ** 30).optional(),
+    cacheBytes: integer(0, 2 ** 40).optional(),
+    vectorEntriesMax: integer(1, 1000).optional(),
+    joinMsMax: integer(0, 3_600_000).default(deadlineMsMax),
     backups: z.string().min(1).optional(),
     logLevel: z.enum(["silent", "error", "warn", "info", "debug"]).default("silent"),
     tuning: z.record(z.string(), z.number()).default({}),
   });
-  const parsed = schema.safeParse(given);
+  const parsed = schema.safeParse(input);
   const problems = parsed.success
-    ? contradictions(parsed.data as Settings)
-    : problemsOf(parsed.error.issues, given);
+    ? findConflicts(parsed.data as Settings)
+    : describeIssues(parsed.error.issues, input);
   if (!parsed.success || problems.length > 0) throw invalidConfig(problems);
   const settings = parsed.data as Settings;
-  refuseOpenAddress(settings.listen ?? listenDefault, settings);
+  enforceBindPolicy(settings.listen ?? listenDefault, settings);
   return settings;
 }
 
@@ -258,22 +258,22 @@ interface Issue {
   readonly keys?: readonly string[];
 }
 
-function problemsOf(issues: readonly Issue[], given: unknown): readonly string[] {
-  if (typeof given !== "object" || given === null) return ["the settings must be an object"];
+function describeIssues(issues: readonly Issue[], input: unknown): readonly string[] {
+  if (typeof input !== "object" || input === null) return ["the settings must be an object"];
   const problems = issues.flatMap((issue) => {
     if (issue.code === "unrecognized_keys") {
-      const known = Object.keys(rules).join(", ");
+      const known = Object.keys(validValues).join(", ");
       return (issue.keys ?? []).map((key) => `${key} is unknown; valid settings: ${known}`);
     }
     const [field] = issue.path as [Field];
-    const value = (given as Given)[field];
-    if (value === undefined) return [`${field} is missing: it must be ${rules[field]}`];
-    return [`${field} must be ${rules[field]}, got ${shown(value)}`];
+    const value = (input as RawConfig)[field];
+    if (value === undefined) return [`${field} is missing: it must be ${validValues[field]}`];
+    return [`${field} must be ${validValues[field]}, got ${previewValue(value)}`];
   });
   return [...new Set(problems)];
 }
 
-function contradictions(settings: Settings): readonly string[] {
+function findConflicts(settings: Settings): readonly string[] {
   const { n = nDefault, r = 1, w = 1, listen = listenDefault, advertise, join } = settings;
   const { tlsCert, tlsKey, tlsCa } = settings;
   const problems: string[] = [];
@@ -293,17 +293,17 @@ function contradictions(settings: Settings): readonly string[] {
     problems.push(`advertise is missing: it is required with the wildcard address ${listen}`);
   }
   if (isWildcard(parseAddress(advertise ?? "")?.host ?? "")) {
-    problems.push(`advertise must be ${rules.advertise}, got ${advertise}`);
+    problems.push(`advertise must be ${validValues.advertise}, got ${advertise}`);
   }
   return problems;
 }
 
-function shown(value: unknown): string {
-  const text = textOf(value);
+function previewValue(value: unknown): string {
+  const text = safeStringify(value);
   return text.length > 64 ? `${text.slice(0, 64)}…` : text;
 }
 
-function textOf(value: unknown): string {
+function safeStringify(value: unknown): string {
   try {
     return JSON.stringify(value) ?? String(value);
   } catch {
@@ -313,13 +313,13 @@ function textOf(value: unknown): string {
 }
 
 /** Extracts the known `tuning` keys of one core component, such as `cleanup.intervalMs`. */
-export function tuningOf<Tuning extends Readonly<Record<keyof Tuning, number>>>(
-  machine: string,
+export function extractTuning<Tuning extends Readonly<Record<keyof Tuning, number>>>(
+  component: string,
   defaults: Tuning,
-  given: Readonly<Record<string, number>>,
+  input: Readonly<Record<string, number>>,
 ): Partial<Tuning> {
   const known = Object.keys(defaults).flatMap((name) => {
-    const value = given[`${machine}.${name}`];
+    const value = input[`${component}.${name}`];
     return value === undefined ? [] : [[name, value] as const];
   });
   return Object.fromEntries(known) as Partial<Tuning>;

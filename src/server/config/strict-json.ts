@@ -15,25 +15,25 @@ export function parseStrictJson(text: string): unknown {
     throw new SyntaxError(`line ${comment + 1} is a comment, which JSON does not allow; remove it`);
   }
   const value: unknown = JSON.parse(text);
-  const field = doubledField(text);
+  const field = findDuplicateField(text);
   if (field === undefined) return value;
   throw new SyntaxError(`the field ${JSON.stringify(field)} appears twice`);
 }
 
 /** Scans only strings, brackets and commas, so `text` must be valid JSON. */
-function doubledField(text: string): string | undefined {
-  const open: (Set<string> | undefined)[] = [];
+function findDuplicateField(text: string): string | undefined {
+  const stack: (Set<string> | undefined)[] = [];
   let isNameNext = false;
   for (const [token] of text.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\],]/g)) {
     if (token === "{" || token === "[") {
-      open.push(token === "{" ? new Set() : undefined);
-      if (open.length > depthMax)
+      stack.push(token === "{" ? new Set() : undefined);
+      if (stack.length > depthMax)
         throw new SyntaxError(`JSON is nested more than ${depthMax} levels deep`);
       isNameNext = token === "{";
       continue;
     }
-    const names = open.at(-1);
-    if (token === "}" || token === "]") open.pop();
+    const names = stack.at(-1);
+    if (token === "}" || token === "]") stack.pop();
     else if (token === ",") {
       isNameNext = names !== undefined;
       continue;

@@ -9,7 +9,7 @@ import { NumberTable } from "../../core/base/number-table.ts";
 import type { Result } from "../../core/commands.ts";
 import type { Message } from "../../core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
-import { Outbox, type Turn } from "../../transport/outbox.ts";
+import { Outbox, type OutboxFlusher } from "../../transport/outbox.ts";
 import type { Socket } from "../../transport/sockets.ts";
 
 export interface ClientLimits {
@@ -29,39 +29,44 @@ export const clientLimits: ClientLimits = {
   bufferedBytesMax: 128 << 20,
 };
 
-export interface ClientLinkParts {
+export interface ClientConnectionDeps {
   readonly socket: Socket;
-  readonly turn: Turn;
+  readonly flusher: OutboxFlusher;
   readonly limits: ClientLimits;
   /** Handles a message. Returns a description if the message violates the protocol. */
   receive(message: Message): string | undefined;
   /** Called when the server closes the connection for a protocol violation or a slow reader. */
-  onEnd(why: string): void;
+  onAbort(reason: string): void;
 }
 
 /** A result with its causal context moved into the signed `token`. */
-export interface Sent {
+export interface SignedResult {
   readonly result: Result;
   readonly token: Uint8Array | undefined;
 }
 
-const lookMs = 20;
+const drainCheckIntervalMs = 20;
 
-export class ClientLink {
-  readonly #parts: ClientLinkParts;
+export class ClientConnection {
+  readonly #deps: ClientConnectionDeps;
   readonly #outbox: Outbox;
   readonly #inFlight = new NumberTable<true>();
   /** Polls the send buffer while reading is paused. */
-  #timer: NodeJS.Timeout | undefined;
+  #drainTimer: NodeJS.Timeout | undefined;
   #pausedAt = 0;
   #isClosed = false;
-  isWatching = false;
+  isWatchingRing = false;
 
-  constructor(parts: ClientLinkParts) {
-    this.#parts = parts;
-    const { socket, turn } = parts;
+  constructor(deps: ClientConnectionDeps) {
+    this.#deps = deps;
+    const { socket, flusher } = deps;
     const bytesMax = Number.POSITIVE_INFINITY;
-    this.#outbox = new Outbox({ socket, turn, bytesMax, frame: new FrameWriter(socket.version) });
+    this.#outbox = new Outbox({
+      socket,
+      flusher,
+      bytesMax,
+      frame: new FrameWriter(socket.version),
+    });
   }
 
   get inFlight(): number {
@@ -69,13 +74,13 @@ export class ClientLink {
   }
 
   /** Returns false if the request ID is already in flight. */
-  begin(request: RequestId): boolean {
+  beginRequest(request: RequestId): boolean {
     if (this.#inFlight.get(request) !== undefined) return false;
     this.#inFlight.add(request, true);
     return true;
   }
 
-  answer(request: RequestId, { result, token }: Sent): void {
+  respond(request: RequestId, { result, token }: SignedResult): void {
     this.#inFlight.take(request);
     if (this.send({ kind: "result", request, result, token })) return;
     const tooLong = failed("INTERNAL", "the response exceeds the maximum frame size");
@@ -91,69 +96,70 @@ export class ClientLink {
   send(message: Message): boolean {
     if (this.#isClosed) return true;
     const isSent = this.#outbox.send(message);
-    if (this.#outbox.buffered > this.#parts.limits.pauseBytes) this.#hold();
+    if (this.#outbox.buffered > this.#deps.limits.pauseBytes) this.#applyBackpressure();
     return isSent;
   }
 
   onMessage(bytes: Uint8Array): void {
     if (this.#isClosed) return;
-    const frame = decodeFrame(bytes, this.#parts.socket.version);
+    const frame = decodeFrame(bytes, this.#deps.socket.version);
     if (frame.kind === "invalid") {
-      this.#end(1002, `FRAME_INVALID at byte ${frame.at}: ${frame.why}`);
+      this.#abort(1002, `FRAME_INVALID at byte ${frame.at}: ${frame.why}`);
       return;
     }
     for (const reply of frame.rejections ?? []) this.send(reply);
     for (const message of frame.messages) {
-      const why = this.#parts.receive(message);
-      if (why !== undefined) this.#end(1002, `FRAME_INVALID: ${why}`);
+      const reason = this.#deps.receive(message);
+      if (reason !== undefined) this.#abort(1002, `FRAME_INVALID: ${reason}`);
       if (this.#isClosed) return;
     }
   }
 
   close(code: number, reason: string): void {
     this.#outbox.flush();
-    this.closed();
-    this.#parts.socket.close(code, reason);
+    this.markClosed();
+    this.#deps.socket.close(code, reason);
   }
 
   /** Later results are dropped. */
-  closed(): void {
+  markClosed(): void {
     this.#isClosed = true;
-    clearInterval(this.#timer);
-    this.#timer = undefined;
+    clearInterval(this.#drainTimer);
+    this.#drainTimer = undefined;
     this.#inFlight.clear();
   }
 
-  #end(code: number, why: string): void {
-    this.#parts.onEnd(why);
-    this.close(code, why.slice(0, 120));
+  #abort(code: number, reason: string): void {
+    this.#deps.onAbort(reason);
+    this.close(code, reason.slice(0, 120));
   }
 
-  #hold(): void {
-    const { limits, socket } = this.#parts;
-    const waiting = this.#outbox.waiting();
-    if (waiting > limits.bufferedBytesMax) this.#sendAway(waiting);
-    else if (waiting > limits.pauseBytes && this.#timer === undefined) {
+  #applyBackpressure(): void {
+    const { limits, socket } = this.#deps;
+    const pendingBytes = this.#outbox.pendingBytes();
+    if (pendingBytes > limits.bufferedBytesMax) this.#closeSlowReader(pendingBytes);
+    else if (pendingBytes > limits.pauseBytes && this.#drainTimer === undefined) {
       socket.pause();
       this.#pausedAt = performance.now();
-      this.#timer = setInterval(() => this.#look(), lookMs);
+      this.#drainTimer = setInterval(() => this.#checkDrained(), drainCheckIntervalMs);
     }
   }
 
-  #look(): void {
-    const { limits, socket } = this.#parts;
-    const waiting = this.#outbox.waiting();
-    if (waiting < limits.pauseBytes / 2) {
-      clearInterval(this.#timer);
-      this.#timer = undefined;
+  #checkDrained(): void {
+    const { limits, socket } = this.#deps;
+    const pendingBytes = this.#outbox.pendingBytes();
+    if (pendingBytes < limits.pauseBytes / 2) {
+      clearInterval(this.#drainTimer);
+      this.#drainTimer = undefined;
       socket.resume();
-    } else if (performance.now() - this.#pausedAt > limits.pauseMsMax) this.#sendAway(waiting);
+    } else if (performance.now() - this.#pausedAt > limits.pauseMsMax)
+      this.#closeSlowReader(pendingBytes);
   }
 
-  #sendAway(waiting: number): void {
-    const why = `slow reader: ${waiting} bytes of responses were not read`;
-    this.#parts.onEnd(why);
-    this.closed();
-    this.#parts.socket.close(1013, why);
+  #closeSlowReader(pendingBytes: number): void {
+    const reason = `slow reader: ${pendingBytes} bytes of responses were not read`;
+    this.#deps.onAbort(reason);
+    this.markClosed();
+    this.#deps.socket.close(1013, reason);
   }
 }

@@ -13,143 +13,143 @@ import type { Seen } from "../../core/protocol/context-token.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { type CausalContext, emptyContext } from "../../core/versions/versions.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
-import type { Turn } from "../../transport/outbox.ts";
+import type { OutboxFlusher } from "../../transport/outbox.ts";
 import type { Headers } from "../../transport/sockets.ts";
-import type { ClientVerdict, Knock, Pass } from "../auth/authenticator.ts";
-import { type Principal, refusalOfCommand } from "../auth/authorization.ts";
-import type { Contexts } from "../auth/context-keys.ts";
-import type { Admission, Incoming } from "../listener/listener.ts";
-import { type Log, seldom } from "../logging/log.ts";
-import { type ClientLimits, ClientLink, type Sent } from "./client-connection.ts";
+import type { ClientAuthResult, ClientGrant, ConnectionRequest } from "../auth/authenticator.ts";
+import { authorizeCommand, type Principal } from "../auth/authorization.ts";
+import type { ContextSigner } from "../auth/context-keys.ts";
+import type { Admission, IncomingConnection } from "../listener/listener.ts";
+import { type Log, throttleLog } from "../logging/log.ts";
+import { ClientConnection, type ClientLimits, type SignedResult } from "./client-connection.ts";
 
 type AdminCommand = Command & { readonly kind: "admin" };
 type PutCommand = Command & { readonly kind: "put" };
 type Found = Result & { readonly kind: "found" };
 type Stored = Result & { readonly kind: "stored" };
 
-export interface ClientGate {
-  judgeClient(knock: Knock): ClientVerdict;
-  judgeAgain(pass: Pass): Pass | undefined;
+export interface ClientAuthenticator {
+  authenticateClient(request: ConnectionRequest): ClientAuthResult;
+  revalidateClient(grant: ClientGrant): ClientGrant | undefined;
 }
 
-export interface ClientsParts {
+export interface ClientsDeps {
   readonly ring: RingState;
-  readonly contexts: Contexts;
-  readonly turn: Turn;
+  readonly contexts: ContextSigner;
+  readonly flusher: OutboxFlusher;
   readonly keepAlive: KeepAlive;
   readonly log: Log;
   readonly limits: ClientLimits;
-  readonly gate: ClientGate;
+  readonly auth: ClientAuthenticator;
   /** `by` names the caller in the audit log. */
   submit(id: RequestId, command: Command, by: string): void;
   /** Handles a server-level command, such as join. Returns false if the core must handle it. */
-  answerOwn(command: AdminCommand, by: string, answer: (result: Result) => void): boolean;
+  handleLocally(command: AdminCommand, by: string, answer: (result: Result) => void): boolean;
 }
 
 /** The recipient of a result: a connection or an in-process callback. */
-type Waiting =
+type ReplyTarget =
   | {
-      readonly link: ClientLink;
+      readonly connection: ClientConnection;
       readonly request: RequestId;
       readonly key: Key | undefined;
     }
-  | { readonly link: undefined; readonly answer: (result: Result) => void };
+  | { readonly connection: undefined; readonly answer: (result: Result) => void };
 
-interface Visit {
+interface Caller {
   readonly remote: string;
-  pass: Pass;
+  grant: ClientGrant;
   /** The caller's name in the audit log. */
   by: string;
 }
 
 const retryAfterMs = 50;
-const refusedMs = 1_000;
+const refusalLogIntervalMs = 1_000;
 
 export class Clients {
-  readonly #parts: ClientsParts;
-  readonly #sayRefused: (said: object) => void;
-  readonly #links = new Map<ClientLink, Visit>();
-  readonly #waiting = new NumberTable<Waiting>();
-  #last: RequestId = 0;
+  readonly #deps: ClientsDeps;
+  readonly #logRefusal: (fields: object) => void;
+  readonly #connections = new Map<ClientConnection, Caller>();
+  readonly #replyTargets = new NumberTable<ReplyTarget>();
+  #lastRequestId: RequestId = 0;
   #ring: RingState;
   #down: readonly NodeId[] = [];
-  #isLeaving = false;
+  #isDraining = false;
   #onIdle: (() => void) | undefined;
 
-  constructor(parts: ClientsParts) {
-    this.#parts = parts;
-    this.#sayRefused = seldom(
-      (said, suppressed) => parts.log.audit("command.refused", { ...said, suppressed }),
-      refusedMs,
+  constructor(deps: ClientsDeps) {
+    this.#deps = deps;
+    this.#logRefusal = throttleLog(
+      (fields, suppressed) => deps.log.audit("command.refused", { ...fields, suppressed }),
+      refusalLogIntervalMs,
     );
-    this.#ring = parts.ring;
+    this.#ring = deps.ring;
   }
 
   get connections(): number {
-    return this.#links.size;
+    return this.#connections.size;
   }
 
   get inFlight(): number {
-    return this.#waiting.size;
+    return this.#replyTargets.size;
   }
 
-  admit(incoming: Incoming): Admission {
-    const verdict = this.#parts.gate.judgeClient(incoming);
-    if (verdict.kind === "refused") return verdict;
-    return this.#admitted(incoming, { pass: verdict, headers: {} });
+  admit(incoming: IncomingConnection): Admission {
+    const result = this.#deps.auth.authenticateClient(incoming);
+    if (result.kind === "refused") return result;
+    return this.#accept(incoming, { grant: result, headers: {} });
   }
 
   /** Accepts a joining node, which uses the client messages. `headers` respond to its proof. */
-  admitNewcomer(incoming: Incoming, headers: Headers): Admission {
-    return this.#admitted(incoming, { pass: { principal: newcomer }, headers });
+  admitJoiningNode(incoming: IncomingConnection, headers: Headers): Admission {
+    return this.#accept(incoming, { grant: { principal: joiningNodePrincipal }, headers });
   }
 
   /**
    * Closes connections with a revoked or expired credential. After a CA change, `ca-changed` closes
    * all certificate-authenticated connections, so that TLS verifies them again.
    */
-  judgeAgain(more?: "doubt-certificates"): void {
-    for (const [link, visit] of this.#links) {
-      const isDoubted = more !== undefined && visit.pass.holder !== undefined;
-      const pass = isDoubted ? undefined : this.#parts.gate.judgeAgain(visit.pass);
-      if (pass === undefined) {
-        this.#parts.log.audit("auth.ended", { by: visit.by });
-        link.close(1008, "AUTH_FAILED: the token or certificate is no longer valid");
+  revalidate(cause?: "doubt-certificates"): void {
+    for (const [connection, caller] of this.#connections) {
+      const mustReconnect = cause !== undefined && caller.grant.holder !== undefined;
+      const grant = mustReconnect ? undefined : this.#deps.auth.revalidateClient(caller.grant);
+      if (grant === undefined) {
+        this.#deps.log.audit("auth.ended", { by: caller.by });
+        connection.close(1008, "AUTH_FAILED: the token or certificate is no longer valid");
       } else {
-        visit.pass = pass;
-        visit.by = nameOf(pass, visit.remote);
+        caller.grant = grant;
+        caller.by = auditName(grant, caller.remote);
       }
     }
   }
 
-  #admitted(
-    { remote }: Incoming,
-    { pass, headers }: { readonly pass: Pass; readonly headers: Headers },
+  #accept(
+    { remote }: IncomingConnection,
+    { grant, headers }: { readonly grant: ClientGrant; readonly headers: Headers },
   ): Admission {
-    const { turn, keepAlive, limits } = this.#parts;
-    const visit: Visit = { remote, pass, by: nameOf(pass, remote) };
+    const { flusher, keepAlive, limits } = this.#deps;
+    const caller: Caller = { remote, grant, by: auditName(grant, remote) };
     return {
       kind: "admitted",
       headers,
       attach: (socket) => {
-        const link: ClientLink = new ClientLink({
+        const connection: ClientConnection = new ClientConnection({
           socket,
-          turn,
+          flusher,
           limits,
-          receive: (message) => this.#receive(link, visit, message),
-          onEnd: (why) => {
-            this.#parts.log.warn("client.closed", { why });
+          receive: (message) => this.#receive(connection, caller, message),
+          onAbort: (why) => {
+            this.#deps.log.warn("client.closed", { why });
           },
         });
-        this.#links.set(link, visit);
+        this.#connections.set(connection, caller);
         keepAlive.add(socket);
-        if (this.#isLeaving) link.send({ kind: "go-away" });
+        if (this.#isDraining) connection.send({ kind: "go-away" });
         return {
-          onMessage: (bytes) => link.onMessage(bytes),
+          onMessage: (bytes) => connection.onMessage(bytes),
           onClose: () => {
             keepAlive.delete(socket);
-            link.closed();
-            this.#links.delete(link);
+            connection.markClosed();
+            this.#connections.delete(connection);
           },
         };
       },
@@ -158,33 +158,33 @@ export class Clients {
 
   /** Submits an in-process request. */
   request(command: Command, by: string, answer: (result: Result) => void): void {
-    this.#submit(command, { link: undefined, answer }, by);
+    this.#submit(command, { connection: undefined, answer }, by);
   }
 
   /** Delivers a result from the core. The client may have disconnected. */
   reply(id: RequestId, result: Result): void {
-    const waiting = this.#waiting.take(id);
-    if (waiting === undefined) return;
-    if (waiting.link === undefined) waiting.answer(result);
-    else this.#answer(waiting, result);
-    if (this.#waiting.size === 0) this.#onIdle?.();
+    const target = this.#replyTargets.take(id);
+    if (target === undefined) return;
+    if (target.connection === undefined) target.answer(result);
+    else this.#respond(target, result);
+    if (this.#replyTargets.size === 0) this.#onIdle?.();
   }
 
   setRing(ring: RingState): void {
     this.#ring = ring;
-    this.#tell();
+    this.#notifyRingWatchers();
   }
 
   setDown(nodes: readonly NodeId[]): void {
     this.#down = nodes;
-    this.#tell();
+    this.#notifyRingWatchers();
   }
 
   /** Tells clients to use other nodes, then waits up to `timeoutMs` for requests in flight. */
   drain(timeoutMs: number): Promise<void> {
-    this.#isLeaving = true;
-    for (const link of this.#links.keys()) link.send({ kind: "go-away" });
-    if (this.#waiting.size === 0) return Promise.resolve();
+    this.#isDraining = true;
+    for (const connection of this.#connections.keys()) connection.send({ kind: "go-away" });
+    if (this.#replyTargets.size === 0) return Promise.resolve();
     return new Promise((resolve) => {
       const timer = setTimeout(resolve, timeoutMs);
       this.#onIdle = () => {
@@ -195,103 +195,108 @@ export class Clients {
   }
 
   close(): void {
-    this.#isLeaving = true;
-    for (const id of this.#waiting.keys()) {
-      this.reply(id, failed("CLOSED", "the node stopped before the request completed", maybe));
+    this.#isDraining = true;
+    for (const id of this.#replyTargets.keys()) {
+      this.reply(
+        id,
+        failed("CLOSED", "the node stopped before the request completed", maybeApplied),
+      );
     }
-    for (const link of this.#links.keys()) link.close(1001, "the node is shutting down");
+    for (const connection of this.#connections.keys())
+      connection.close(1001, "the node is shutting down");
   }
 
-  #receive(link: ClientLink, visit: Visit, message: Message): string | undefined {
+  #receive(connection: ClientConnection, caller: Caller, message: Message): string | undefined {
     if (message.kind === "request") {
-      const refusal = this.#admitRequest(link, visit, message);
-      if (refusal !== undefined) link.refuse(message.request, refusal);
+      const refusal = this.#admitRequest(connection, caller, message);
+      if (refusal !== undefined) connection.refuse(message.request, refusal);
       return undefined;
     }
     if (message.kind !== "watch-ring") return `clients may not send ${message.kind} messages`;
-    link.isWatching = true;
-    link.send({ kind: "ring-news", state: this.#ring, down: this.#down });
+    connection.isWatchingRing = true;
+    connection.send({ kind: "ring-news", state: this.#ring, down: this.#down });
     return undefined;
   }
 
   #admitRequest(
-    link: ClientLink,
-    visit: Visit,
+    connection: ClientConnection,
+    caller: Caller,
     { request, command, token }: Message & { readonly kind: "request" },
   ): Failed | undefined {
-    if (this.#isLeaving) return failed("CLOSED", "the node is shutting down; try another node");
-    const { inFlightMax } = this.#parts.limits;
-    if (link.inFlight >= inFlightMax) {
+    if (this.#isDraining) return failed("CLOSED", "the node is shutting down; try another node");
+    const { inFlightMax } = this.#deps.limits;
+    if (connection.inFlight >= inFlightMax) {
       const message = `the connection is at its limit of ${inFlightMax} requests in flight`;
       return failed("OVERLOADED", message, { retryAfterMs });
     }
-    if (!link.begin(request)) {
+    if (!connection.beginRequest(request)) {
       return failed("INVALID_ARGUMENT", `request ID ${request} is already in use`);
     }
-    const opened = this.#allowed(visit, command) ?? this.#opened(command, token);
-    if (opened.kind === "failed") {
-      link.answer(request, { result: opened, token: undefined });
+    const verified = this.#authorize(caller, command) ?? this.#verifyContext(command, token);
+    if (verified.kind === "failed") {
+      connection.respond(request, { result: verified, token: undefined });
       return undefined;
     }
-    const key = "key" in opened ? opened.key : undefined;
-    const { by } = visit;
-    const waiting = { link, request, key };
-    const isOwn =
-      opened.kind === "admin" &&
-      this.#parts.answerOwn(opened, by, (result) => this.#answer(waiting, result));
-    if (!isOwn) this.#submit(opened, waiting, by);
+    const key = "key" in verified ? verified.key : undefined;
+    const { by } = caller;
+    const target = { link: connection, request, key };
+    const isLocal =
+      verified.kind === "admin" &&
+      this.#deps.handleLocally(verified, by, (result) => this.#respond(target, result));
+    if (!isLocal) this.#submit(verified, target, by);
     return undefined;
   }
 
-  #answer(
-    { link, request, key }: Extract<Waiting, { readonly request: RequestId }>,
+  #respond(
+    { connection, request, key }: Extract<ReplyTarget, { readonly request: RequestId }>,
     result: Result,
   ): void {
-    link.answer(request, this.#sealed(result, key));
+    connection.respond(request, this.#signContext(result, key));
   }
 
   /** Returns undefined if the command is allowed. */
-  #allowed(visit: Visit, command: Command): Failed | undefined {
-    const refusal = refusalOfCommand(visit.pass.principal, command);
+  #authorize(caller: Caller, command: Command): Failed | undefined {
+    const refusal = authorizeCommand(caller.grant.principal, command);
     if (refusal === undefined) return undefined;
     const act = command.kind === "admin" ? command.name : command.kind;
-    this.#sayRefused({ by: visit.by, act, outcome: refusal.code, why: refusal.message });
+    this.#logRefusal({ by: caller.by, act, outcome: refusal.code, why: refusal.message });
     return refusal;
   }
 
-  #submit(command: Command, waiting: Waiting, by: string): void {
-    this.#last += 1;
-    this.#waiting.add(this.#last, waiting);
-    this.#parts.submit(this.#last, command, by);
+  #submit(command: Command, target: ReplyTarget, by: string): void {
+    this.#lastRequestId += 1;
+    this.#replyTargets.add(this.#lastRequestId, target);
+    this.#deps.submit(this.#lastRequestId, command, by);
   }
 
   /** Verifies `token` and returns the command with the causal context that the token contains. */
-  #opened(command: Command, token: Uint8Array | undefined): Command | Failed {
+  #verifyContext(command: Command, token: Uint8Array | undefined): Command | Failed {
     if (command.kind !== "put") return command;
     if (token === undefined || token.length === 0) {
       // Ignore an unsigned context, because it could be forged.
       return command.context === undefined ? command : { ...command, context: undefined };
     }
-    const opened = this.#parts.contexts.open(token, command.key);
-    if (opened.kind === "failed") return opened;
-    return withContext(command, opened);
+    const verified = this.#deps.contexts.open(token, command.key);
+    if (verified.kind === "failed") return verified;
+    return withContext(command, verified);
   }
 
-  #sealed(result: Result, key: Key | undefined): Sent {
+  #signContext(result: Result, key: Key | undefined): SignedResult {
     if (result.kind !== "found" && result.kind !== "stored") return { result, token: undefined };
     if (key === undefined || isEmpty(result.context)) return { result, token: undefined };
-    const token = this.#parts.contexts.seal(result, key);
+    const token = this.#deps.contexts.seal(result, key);
     return { result: withoutContext(result), token };
   }
 
-  #tell(): void {
-    const news = { kind: "ring-news", state: this.#ring, down: this.#down } as const;
-    for (const link of this.#links.keys()) if (link.isWatching) link.send(news);
+  #notifyRingWatchers(): void {
+    const update = { kind: "ring-news", state: this.#ring, down: this.#down } as const;
+    for (const connection of this.#connections.keys())
+      if (connection.isWatchingRing) connection.send(update);
   }
 }
 
-const newcomer: Principal = { name: "node", role: "newcomer", scopes: undefined };
-const maybe = { applied: "maybe" } as const;
+const joiningNodePrincipal: Principal = { name: "node", role: "newcomer", scopes: undefined };
+const maybeApplied = { applied: "maybe" } as const;
 
 /**
  * Copies fields explicitly. A spread with an override takes V8's slow path and also slows later
@@ -336,7 +341,7 @@ function withoutContext(result: Found | Stored): Result {
   return { kind, values, context, fastest, degraded, written, expiries, trace };
 }
 
-function nameOf({ principal }: Pass, remote: string): string {
+function auditName({ principal }: ClientGrant, remote: string): string {
   return `${principal.name} at ${remote}`;
 }
 

@@ -11,60 +11,60 @@ import type { Message } from "../../core/messages.ts";
 import type { FrameWriter } from "../../core/protocol/codec.ts";
 import { addressHeader } from "../../transport/handshake.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
-import { Outbox, type Turn } from "../../transport/outbox.ts";
+import { Outbox, type OutboxFlusher } from "../../transport/outbox.ts";
 import { type DialTls, dial, type Headers, type Socket } from "../../transport/sockets.ts";
 import type { Proof } from "../auth/peer-proof.ts";
 
-export interface LaneParts {
+export interface PeerConnectionDeps {
   readonly address: string;
   /** This node's advertised address. */
   readonly ownAddress: string;
   readonly bytesMax: number;
-  readonly turn: Turn;
+  readonly flusher: OutboxFlusher;
   readonly keepAlive: KeepAlive;
   tls(): DialTls | undefined;
   hello(): Headers;
   /** `clockOffsetMs` is the peer's clock minus the local clock, learned from a refusal. */
-  prove(hello: Headers, ahead: number): Proof;
+  prove(hello: Headers, clockOffsetMs: number): Proof;
   now(): number;
   /** The oldest protocol version that the peer may select. */
   versionMin(): number;
   newFrame(version: number): FrameWriter;
   /** Called when the connection or an attempt fails. `code` is set if the peer refused. */
-  onDown(why: string, code: string | undefined): void;
+  onDown(reason: string, code: string | undefined): void;
   onUp(headers: Readonly<Record<string, unknown>>): void;
 }
 
 /** Messages queued before the protocol version is known. `sizer` only measures their size. */
-interface EarlyMessages {
+interface InitialQueue {
   readonly messages: Message[];
   readonly sizer: FrameWriter;
 }
 
-const pauseMsMin = 20;
-const pauseMsMax = 2_000;
+const backoffMsMin = 20;
+const backoffMsMax = 2_000;
 /** A connection that lasts this long resets the backoff. */
-const goodMs = 1_000;
+const stableAfterMs = 1_000;
 /** How long messages stay queued for the first connection. */
-const earlyMsMax = 2_000;
+const initialQueueMsMax = 2_000;
 
-export class LaneLink {
-  readonly #parts: LaneParts;
+export class PeerConnection {
+  readonly #deps: PeerConnectionDeps;
   #socket: Socket | undefined;
   #outbox: Outbox | undefined;
   /** Undefined once the first connection has opened or the queue was discarded. */
-  #early: EarlyMessages | undefined;
-  readonly #earlyUntil = performance.now() + earlyMsMax;
-  #timer: NodeJS.Timeout | undefined;
-  #pauseMs = pauseMsMin;
-  #ahead = 0;
+  #initialQueue: InitialQueue | undefined;
+  readonly #initialQueueDeadline = performance.now() + initialQueueMsMax;
+  #reconnectTimer: NodeJS.Timeout | undefined;
+  #backoffMs = backoffMsMin;
+  #clockOffsetMs = 0;
   #dialledAt = 0;
   #dropped = 0;
   #isClosed = false;
 
-  constructor(parts: LaneParts) {
-    this.#parts = parts;
-    this.#early = { messages: [], sizer: parts.newFrame(protocolVersionMax) };
+  constructor(deps: PeerConnectionDeps) {
+    this.#deps = deps;
+    this.#initialQueue = { messages: [], sizer: deps.newFrame(protocolVersionMax) };
     this.#dial();
   }
 
@@ -78,13 +78,14 @@ export class LaneLink {
 
   send(message: Message): void {
     if (this.#outbox !== undefined) this.#outbox.send(message);
-    else if (!this.#waits(message)) this.#dropped += 1;
+    else if (!this.#tryQueue(message)) this.#dropped += 1;
   }
 
   /** Skips the remaining backoff, unless the last attempt was under `backoffMsMin` ago. */
-  hurry(): void {
-    if (this.#timer === undefined || performance.now() - this.#dialledAt < pauseMsMin) return;
-    clearTimeout(this.#timer);
+  reconnectNow(): void {
+    if (this.#reconnectTimer === undefined || performance.now() - this.#dialledAt < backoffMsMin)
+      return;
+    clearTimeout(this.#reconnectTimer);
     this.#dial();
   }
 
@@ -94,68 +95,72 @@ export class LaneLink {
 
   close(): void {
     this.#isClosed = true;
-    clearTimeout(this.#timer);
+    clearTimeout(this.#reconnectTimer);
     this.#outbox?.flush();
     this.#socket?.close(1001, "the node is shutting down");
   }
 
-  #waits(message: Message): boolean {
-    const early = this.#early;
-    if (early === undefined || early.sizer.bytesHeld >= this.#parts.bytesMax) return false;
-    if (!early.sizer.add(message)) return false;
-    early.messages.push(message);
+  #tryQueue(message: Message): boolean {
+    const queue = this.#initialQueue;
+    if (queue === undefined || queue.sizer.bytesHeld >= this.#deps.bytesMax) return false;
+    if (!queue.sizer.add(message)) return false;
+    queue.messages.push(message);
     return true;
   }
 
   #dial(): void {
-    this.#timer = undefined;
+    this.#reconnectTimer = undefined;
     this.#dialledAt = performance.now();
-    const { address, keepAlive, turn, bytesMax, now } = this.#parts;
-    const hello = this.#parts.hello();
-    const proof = this.#parts.prove(hello, this.#ahead);
+    const { address, keepAlive, flusher, bytesMax, now } = this.#deps;
+    const hello = this.#deps.hello();
+    const proof = this.#deps.prove(hello, this.#clockOffsetMs);
     const socket = dial({
       address,
       protocol: "peer",
-      versionMin: this.#parts.versionMin(),
-      tls: this.#parts.tls(),
-      headers: { ...hello, [addressHeader]: this.#parts.ownAddress, ...proof.headers },
+      versionMin: this.#deps.versionMin(),
+      tls: this.#deps.tls(),
+      headers: { ...hello, [addressHeader]: this.#deps.ownAddress, ...proof.headers },
       onOpen: (headers) => {
         if (this.#isClosed) return;
-        if (!proof.isAnswered(headers)) {
+        if (!proof.verifyResponse(headers)) {
           socket.close(1008, "PEER_AUTH_FAILED");
-          this.#lost(`${address} did not prove that it knows the peer secret`, "PEER_AUTH_FAILED");
+          this.#onDisconnect(
+            `${address} did not prove that it knows the peer secret`,
+            "PEER_AUTH_FAILED",
+          );
           return;
         }
-        const frame = this.#parts.newFrame(socket.version);
-        for (const message of this.#early?.messages ?? []) frame.add(message);
-        this.#early = undefined;
-        this.#outbox = new Outbox({ turn, socket, bytesMax, frame });
+        const frame = this.#deps.newFrame(socket.version);
+        for (const message of this.#initialQueue?.messages ?? []) frame.add(message);
+        this.#initialQueue = undefined;
+        this.#outbox = new Outbox({ flusher, socket, bytesMax, frame });
         this.#outbox.flush();
         keepAlive.add(socket);
-        this.#parts.onUp(headers);
+        this.#deps.onUp(headers);
       },
       // The peer sends only on its own outbound connections.
       onMessage: () => undefined,
-      onClose: (why, code, clock) => {
-        if (clock !== undefined) this.#ahead = clock - now();
+      onClose: (reason, code, clock) => {
+        if (clock !== undefined) this.#clockOffsetMs = clock - now();
         keepAlive.delete(socket);
-        if (this.#socket === socket) this.#lost(why, code);
+        if (this.#socket === socket) this.#onDisconnect(reason, code);
       },
     });
     this.#socket = socket;
   }
 
-  #lost(why: string, code: string | undefined): void {
+  #onDisconnect(reason: string, code: string | undefined): void {
     this.#dropped += this.#outbox?.dropped ?? 0;
-    const wasGood = this.isUp && performance.now() - this.#dialledAt > goodMs;
+    const wasStable = this.isUp && performance.now() - this.#dialledAt > stableAfterMs;
     this.#outbox = undefined;
     this.#socket = undefined;
     // Keep the queue only while the peer reports that it is starting.
-    if (code !== "NOT_READY" || performance.now() > this.#earlyUntil) this.#early = undefined;
+    if (code !== "NOT_READY" || performance.now() > this.#initialQueueDeadline)
+      this.#initialQueue = undefined;
     if (this.#isClosed) return;
-    this.#pauseMs = wasGood ? pauseMsMin : Math.min(pauseMsMax, 2 * this.#pauseMs);
-    const pause = this.#pauseMs * (0.5 + Math.random() / 2);
-    this.#timer = setTimeout(() => this.#dial(), pause);
-    this.#parts.onDown(why, code);
+    this.#backoffMs = wasStable ? backoffMsMin : Math.min(backoffMsMax, 2 * this.#backoffMs);
+    const delayMs = this.#backoffMs * (0.5 + Math.random() / 2);
+    this.#reconnectTimer = setTimeout(() => this.#dial(), delayMs);
+    this.#deps.onDown(reason, code);
   }
 }

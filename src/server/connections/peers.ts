@@ -13,50 +13,55 @@ import { clusterProtocolOf, type RingState } from "../../core/ring/ring-state.ts
 import { parseAddress } from "../../transport/address.ts";
 import {
   addressHeader,
+  checkHello,
+  checkPeerVersion,
   decodeHello,
   encodeHello,
   type Hello,
-  refusalOfHello,
-  refusalOfVersion,
   skewMsMax,
 } from "../../transport/handshake.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
-import type { Turn } from "../../transport/outbox.ts";
+import type { OutboxFlusher } from "../../transport/outbox.ts";
 import type { Refusal } from "../../transport/refusal.ts";
 import type { Headers, Socket } from "../../transport/sockets.ts";
-import type { Dialler, Grounds, Knock, PeerVerdict } from "../auth/authenticator.ts";
-import type { Admission, Incoming } from "../listener/listener.ts";
-import { type Log, seldom } from "../logging/log.ts";
-import type { Claim } from "../membership/duplicate-cluster.ts";
-import { Visitors } from "./inbound-peers.ts";
-import { LaneLink } from "./peer-connection.ts";
+import type {
+  ConnectionRequest,
+  OutboundAuth,
+  PeerAuthResult,
+  PeerCredential,
+} from "../auth/authenticator.ts";
+import type { Admission, IncomingConnection } from "../listener/listener.ts";
+import { type Log, throttleLog } from "../logging/log.ts";
+import type { ForeignClaim } from "../membership/duplicate-cluster.ts";
+import { InboundPeers } from "./inbound-peers.ts";
+import { PeerConnection } from "./peer-connection.ts";
 
-export interface PeerGate extends Dialler {
-  judgePeer(knock: Knock, claims: Headers): PeerVerdict;
-  holds(grounds: Grounds): boolean;
+export interface PeerAuthenticator extends OutboundAuth {
+  authenticatePeer(request: ConnectionRequest, claims: Headers): PeerAuthResult;
+  isPeerCredentialValid(credential: PeerCredential): boolean;
 }
 
-export interface PeersParts {
+export interface PeersDeps {
   readonly self: NodeId;
   readonly started: number;
   readonly ring: RingState;
-  readonly turn: Turn;
+  readonly flusher: OutboxFlusher;
   readonly keepAlive: KeepAlive;
   readonly log: Log;
-  readonly gate: PeerGate;
+  readonly auth: PeerAuthenticator;
   now(): number;
   deliver(from: NodeId, message: Message, epoch: number): void;
   /** Called when a peer refuses this node with NODE_UNKNOWN. */
-  doubted(by: NodeId, address: string): void;
+  onRefusedAsUnknown(by: NodeId, address: string): void;
   /** Called when an authenticated node of another cluster addresses this node as its peer. */
-  claimed(claim: Claim): void;
+  onForeignClaim(claim: ForeignClaim): void;
   /** `up` is true if all three lanes to the peer are open. */
-  linkChanged(peer: NodeId, up: boolean): void;
-  contextKeys(keys: readonly MacKey[]): void;
+  onLinkChanged(peer: NodeId, up: boolean): void;
+  onContextKeys(keys: readonly MacKey[]): void;
 }
 
 const lanes: readonly Lane[] = ["control", "data", "bulk"];
-const bytesMaxOf: Readonly<Record<Lane, number>> = {
+const bufferBytesMaxByLane: Readonly<Record<Lane, number>> = {
   control: 4 << 20,
   data: 32 << 20,
   bulk: 8 << 20,
@@ -64,30 +69,30 @@ const bytesMaxOf: Readonly<Record<Lane, number>> = {
 
 interface Peer {
   readonly address: string;
-  readonly links: Readonly<Record<Lane, LaneLink>>;
+  readonly links: Readonly<Record<Lane, PeerConnection>>;
   /** The link state last reported to the core. */
   isUp: boolean | undefined;
 }
 
 export class Peers {
-  readonly #parts: PeersParts;
+  readonly #deps: PeersDeps;
   readonly #peers = new Map<NodeId, Peer>();
-  readonly #incoming: Visitors;
-  readonly #grounds = new Map<Socket, Grounds>();
+  readonly #inbound: InboundPeers;
+  readonly #credentials = new Map<Socket, PeerCredential>();
   /** The certificate name that each node ID first connected with. */
-  readonly #names = new Map<NodeId, string>();
-  readonly #sayDropped: (dropped: { readonly messages: number }) => void;
+  readonly #certificateNames = new Map<NodeId, string>();
+  readonly #logDropped: (dropped: { readonly messages: number }) => void;
   #ring: RingState;
   #clusterTag: number;
   #isClosed = false;
 
-  constructor(parts: PeersParts) {
-    this.#parts = parts;
-    this.#ring = parts.ring;
-    this.#clusterTag = tagOf(parts.ring);
-    this.#incoming = new Visitors(parts.keepAlive);
-    this.#sayDropped = seldom((dropped) => parts.log.warn("peer.dropped", dropped));
-    this.setRing(parts.ring);
+  constructor(deps: PeersDeps) {
+    this.#deps = deps;
+    this.#ring = deps.ring;
+    this.#clusterTag = clusterTagOf(deps.ring);
+    this.#inbound = new InboundPeers(deps.keepAlive);
+    this.#logDropped = throttleLog((dropped) => deps.log.warn("peer.dropped", dropped));
+    this.setRing(deps.ring);
   }
 
   /** Number of dropped messages to the current peers. */
@@ -104,22 +109,22 @@ export class Peers {
     // Open frames carry the old epoch. Strict quorums rely on a reply never understating its epoch.
     this.flush();
     this.#ring = ring;
-    this.#clusterTag = tagOf(ring);
-    const wanted = new Map(
+    this.#clusterTag = clusterTagOf(ring);
+    const toDial = new Map(
       ring.members
-        .filter(({ id, state }) => id !== this.#parts.self && state !== "left")
+        .filter(({ id, state }) => id !== this.#deps.self && state !== "left")
         .map(({ id, address }) => [id, address]),
     );
     for (const [id, peer] of this.#peers) {
-      if (wanted.get(id) === peer.address) wanted.delete(id);
-      else this.#hangUp(id, peer);
+      if (toDial.get(id) === peer.address) toDial.delete(id);
+      else this.#disconnect(id, peer);
     }
     // Skip an invalid address, because dialling it would throw and crash this node.
-    for (const [id, address] of wanted) if (parseAddress(address)) this.#dial(id, address);
+    for (const [id, address] of toDial) if (parseAddress(address)) this.#dial(id, address);
     // A removed node may have missed its removal. Refusing its connections makes it fetch the ring.
-    const { self } = this.#parts;
-    this.#incoming.judgeAgain(
-      (hello, version) => refusalOfHello(hello, { ring, self }) ?? refusalOfVersion(version, ring),
+    const { self } = this.#deps;
+    this.#inbound.revalidate(
+      (hello, version) => checkHello(hello, { ring, self }) ?? checkPeerVersion(version, ring),
     );
   }
 
@@ -129,40 +134,43 @@ export class Peers {
     if (link === undefined) return;
     const before = link.dropped;
     link.send(message);
-    if (link.dropped > before && link.isUp) this.#sayDropped({ messages: this.dropped });
+    if (link.dropped > before && link.isUp) this.#logDropped({ messages: this.dropped });
   }
 
   /** Accepts or refuses an inbound peer connection. */
-  admit(incoming: Incoming): Admission {
+  admit(incoming: IncomingConnection): Admission {
     const { headers, remote } = incoming;
-    const { self, log, gate } = this.#parts;
+    const { self, log, auth } = this.#deps;
     const hello = decodeHello(headers);
     const ring = this.#ring;
     // Authenticate first, because the other refusals reveal details of the cluster.
-    const verdict = hello && gate.judgePeer(incoming, encodeHello(hello));
-    if (verdict?.kind === "refused") return verdict;
+    const authResult = hello && auth.authenticatePeer(incoming, encodeHello(hello));
+    if (authResult?.kind === "refused") return authResult;
     const refusal =
-      refusalOfHello(hello, { ring, self }) ??
-      refusalOfVersion(incoming.version, ring) ??
-      (hello && (this.#refusalOfName(hello, verdict?.name) ?? this.#incoming.refusalOf(hello)));
+      checkHello(hello, { ring, self }) ??
+      checkPeerVersion(incoming.version, ring) ??
+      (hello &&
+        (this.#checkCertificateName(hello, authResult?.name) ??
+          this.#inbound.checkDuplicate(hello)));
     if (refusal !== undefined) {
       log.warn("peer.refused", { remote, node: hello?.node, why: refusal.message });
       if (hello && refusal.code === "CLUSTER_MISMATCH") {
         const { clusterId, node: by } = hello;
-        this.#parts.claimed({ clusterId, by, address: addressIn(headers) });
+        this.#deps.onForeignClaim({ clusterId, by, address: parseAddressHeader(headers) });
       }
       return { kind: "refused", ...refusal };
     }
     const admitted = hello as Hello;
-    this.#compareClocks(admitted.node, admitted.clock);
+    this.#checkClockSkew(admitted.node, admitted.clock);
     return {
       kind: "admitted",
-      headers: { ...this.#hello(admitted.node, admitted.lane), ...verdict?.headers },
+      headers: { ...this.#hello(admitted.node, admitted.lane), ...authResult?.headers },
       attach: (socket) => {
-        this.#incoming.add(admitted, socket);
-        this.#grounds.set(socket, verdict?.grounds);
-        if (verdict?.name !== undefined) this.#names.set(admitted.node, verdict.name);
-        for (const lane of lanes) this.#peers.get(admitted.node)?.links[lane].hurry();
+        this.#inbound.add(admitted, socket);
+        this.#credentials.set(socket, authResult?.credential);
+        if (authResult?.name !== undefined)
+          this.#certificateNames.set(admitted.node, authResult.name);
+        for (const lane of lanes) this.#peers.get(admitted.node)?.links[lane].reconnectNow();
         return {
           onMessage: (bytes) => {
             const why = this.#receive(admitted.node, bytes, incoming.version);
@@ -171,22 +179,23 @@ export class Peers {
             socket.close(1002, why.slice(0, 120));
           },
           onClose: () => {
-            this.#grounds.delete(socket);
-            this.#incoming.delete(admitted, socket);
+            this.#credentials.delete(socket);
+            this.#inbound.delete(admitted, socket);
           },
         };
       },
     };
   }
 
-  tell(message: Message): void {
+  broadcast(message: Message): void {
     for (const id of this.#peers.keys()) this.send(id, message);
   }
 
   /** Closes connections authenticated by a removed secret or CA, forcing a new handshake. */
-  judgeAgain(): void {
-    for (const [socket, grounds] of this.#grounds) {
-      if (!this.#parts.gate.holds(grounds)) socket.close(1008, "PEER_AUTH_FAILED");
+  revalidate(): void {
+    for (const [socket, credential] of this.#credentials) {
+      if (!this.#deps.auth.isPeerCredentialValid(credential))
+        socket.close(1008, "PEER_AUTH_FAILED");
     }
   }
 
@@ -196,8 +205,8 @@ export class Peers {
 
   close(): void {
     this.#isClosed = true;
-    for (const [id, peer] of this.#peers) this.#hangUp(id, peer);
-    this.#incoming.close();
+    for (const [id, peer] of this.#peers) this.#disconnect(id, peer);
+    this.#inbound.close();
   }
 
   /** Delivers a frame's messages. Returns a description if the frame violates the protocol. */
@@ -216,10 +225,10 @@ export class Peers {
         case "go-away":
           return `peers may not send the client message ${message.kind}`;
         case "context-keys":
-          this.#parts.contextKeys(message.keys);
+          this.#deps.onContextKeys(message.keys);
           break;
         default:
-          this.#parts.deliver(from, message, frame.epoch);
+          this.#deps.deliver(from, message, frame.epoch);
       }
     }
     return undefined;
@@ -229,50 +238,50 @@ export class Peers {
    * Pins each node ID to its first certificate name, so a stolen certificate cannot impersonate
    * another node. Nodes may share a certificate. A new name is accepted once this node restarts.
    */
-  #refusalOfName({ node }: Hello, name: string | undefined): Refusal | undefined {
-    const known = this.#names.get(node);
-    if (known === undefined || known === name) return undefined;
-    const shown = name === undefined ? "none" : `certificate ${name}`;
-    const message = `node ${node} previously used certificate ${known}, but now presented ${shown}`;
+  #checkCertificateName({ node }: Hello, name: string | undefined): Refusal | undefined {
+    const pinned = this.#certificateNames.get(node);
+    if (pinned === undefined || pinned === name) return undefined;
+    const presented = name === undefined ? "none" : `certificate ${name}`;
+    const message = `node ${node} previously used certificate ${pinned}, but now presented ${presented}`;
     return { status: 403, code: "PEER_AUTH_FAILED", message };
   }
 
   #dial(id: NodeId, address: string): void {
-    const { turn, keepAlive, log, gate, now } = this.#parts;
-    const sayRefused = seldom((fields: object) => log.warn("peer.refuses-us", fields));
-    const link = (lane: Lane): LaneLink =>
-      new LaneLink({
+    const { flusher, keepAlive, log, auth, now } = this.#deps;
+    const logRefusal = throttleLog((fields: object) => log.warn("peer.refuses-us", fields));
+    const link = (lane: Lane): PeerConnection =>
+      new PeerConnection({
         address,
-        ownAddress: this.#ring.members.find((one) => one.id === this.#parts.self)?.address ?? "",
-        turn,
+        ownAddress: this.#ring.members.find((one) => one.id === this.#deps.self)?.address ?? "",
+        flusher,
         keepAlive,
-        bytesMax: bytesMaxOf[lane],
-        tls: () => gate.tls(),
+        bytesMax: bufferBytesMaxByLane[lane],
+        tls: () => auth.tls(),
         hello: () => this.#hello(id, lane),
-        prove: (hello, ahead) => gate.prove(hello, ahead),
+        prove: (hello, clockOffsetMs) => auth.prove(hello, clockOffsetMs),
         now,
         versionMin: () => clusterProtocolOf(this.#ring),
-        newFrame: (version) => new FrameWriter(version, () => this.#mark()),
+        newFrame: (version) => new FrameWriter(version, () => this.#frameHeader()),
         onUp: (headers) => {
           const hello = decodeHello(headers);
-          if (hello !== undefined) this.#compareClocks(id, hello.clock);
-          this.#judgeLink(id);
+          if (hello !== undefined) this.#checkClockSkew(id, hello.clock);
+          this.#updateLinkState(id);
         },
         onDown: (why, code) => {
           // NOT_READY is normal while a peer starts or stops, and the connection is retried.
           if (code === "NOT_READY") log.debug("peer.not-ready", { node: id });
-          else if (code !== undefined) sayRefused({ node: id, code, why });
-          if (code === "NODE_UNKNOWN") this.#parts.doubted(id, address);
+          else if (code !== undefined) logRefusal({ node: id, code, why });
+          if (code === "NODE_UNKNOWN") this.#deps.onRefusedAsUnknown(id, address);
           // Do not report a peer as down during its startup; it accepts connections shortly.
           const isStarting = code === "NOT_READY" && this.#peers.get(id)?.isUp === undefined;
-          if (!isStarting) this.#judgeLink(id);
+          if (!isStarting) this.#updateLinkState(id);
         },
       });
     const links = { control: link("control"), data: link("data"), bulk: link("bulk") };
     this.#peers.set(id, { address, links, isUp: undefined });
   }
 
-  #judgeLink(id: NodeId): void {
+  #updateLinkState(id: NodeId): void {
     const peer = this.#peers.get(id);
     if (peer === undefined || this.#isClosed) return;
     const up = lanes.filter((lane) => peer.links[lane].isUp).length;
@@ -280,39 +289,39 @@ export class Peers {
     // Do not report the link as down while its lanes are opening for the first time.
     if (isUp === peer.isUp || (!isUp && peer.isUp === undefined && up > 0)) return;
     peer.isUp = isUp;
-    this.#parts.linkChanged(id, isUp);
+    this.#deps.onLinkChanged(id, isUp);
   }
 
-  #hangUp(id: NodeId, { links, isUp }: Peer): void {
+  #disconnect(id: NodeId, { links, isUp }: Peer): void {
     this.#peers.delete(id);
     for (const lane of lanes) links[lane].close();
-    if (isUp === true && !this.#isClosed) this.#parts.linkChanged(id, false);
+    if (isUp === true && !this.#isClosed) this.#deps.onLinkChanged(id, false);
   }
 
   #hello(to: NodeId, lane: Lane) {
-    const { self, started, now } = this.#parts;
+    const { self, started, now } = this.#deps;
     const { clusterId, epoch } = this.#ring;
     const clock = Math.floor(now());
     return encodeHello({ clusterId, node: self, to, started, epoch, lane, clock });
   }
 
-  #mark() {
+  #frameHeader() {
     return { clusterTag: this.#clusterTag, epoch: this.#ring.epoch };
   }
 
   /** Skew is only logged: it affects last-write-wins and expiry, but not causal ordering. */
-  #compareClocks(node: NodeId, theirs: number): void {
-    const skewMs = Math.round(theirs - this.#parts.now());
-    if (Math.abs(skewMs) > skewMsMax) this.#parts.log.error("peer.clock-skew", { node, skewMs });
+  #checkClockSkew(node: NodeId, peerTime: number): void {
+    const skewMs = Math.round(peerTime - this.#deps.now());
+    if (Math.abs(skewMs) > skewMsMax) this.#deps.log.error("peer.clock-skew", { node, skewMs });
   }
 }
 
 /** Validates the address because it appears in a message that operators may paste into a shell. */
-function addressIn(headers: Readonly<Record<string, unknown>>): string | undefined {
+function parseAddressHeader(headers: Readonly<Record<string, unknown>>): string | undefined {
   const address = headers[addressHeader];
   return typeof address === "string" && parseAddress(address) ? address : undefined;
 }
 
-function tagOf({ clusterId }: RingState): number {
+function clusterTagOf({ clusterId }: RingState): number {
   return Number.parseInt(clusterId.slice(0, 8), 16);
 }

@@ -16,33 +16,33 @@ import type { AddressInfo, Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { TLSSocket, type TlsOptions } from "node:tls";
 import { ClusterError } from "../../errors.ts";
-import { type Address, formatAddress, networkOf } from "../../transport/address.ts";
-import { type Refusal, refuse } from "../../transport/refusal.ts";
+import { type Address, formatAddress, rateLimitKey } from "../../transport/address.ts";
+import { type Refusal, sendRefusal } from "../../transport/refusal.ts";
 import {
-  type Admitted,
+  type AdmittedConnection,
   handshakeMsMax,
   type Protocol,
   type Subprotocol,
   subprotocols,
-  Upgrades,
+  UpgradeHandler,
 } from "../../transport/sockets.ts";
-import type { Knock } from "../auth/authenticator.ts";
-import { problemOf, type Shown } from "../auth/certificates.ts";
+import type { ConnectionRequest } from "../auth/authenticator.ts";
+import { describeVerifyError, type PresentedCertificate } from "../auth/certificates.ts";
 import type { NodeTls } from "../auth/credential-files.ts";
 import { HandshakeLimiter } from "./handshake-limiter.ts";
 import { PendingConnections } from "./pending-connections.ts";
 
-export interface Incoming extends Knock {
+export interface IncomingConnection extends ConnectionRequest {
   readonly protocol: Protocol;
   /** The negotiated protocol version. */
   readonly version: number;
 }
 
 export type Admission =
-  | ({ readonly kind: "admitted" } & Admitted)
+  | ({ readonly kind: "admitted" } & AdmittedConnection)
   | ({ readonly kind: "refused" } & Refusal);
 
-type Admit = (incoming: Incoming) => Admission;
+type Admit = (incoming: IncomingConnection) => Admission;
 
 const notReady: Admit = () => ({
   kind: "refused",
@@ -74,7 +74,7 @@ const connectionsMax = 10_000;
 /** At most 500 plaintext or 100 TLS handshakes start per second. */
 const handshakeIntervalMs = { plaintext: 2, tls: 10 };
 
-const greeting =
+const httpBanner =
   "This is a node of an Everwrite cluster. It speaks WebSocket, not plain HTTP:\n" +
   "try kvctl -e HOST:PORT status, or connect() of the npm package everwrite.\n";
 
@@ -84,7 +84,7 @@ const greeting =
  */
 const backlog = 64;
 
-const limits = {
+const httpLimits = {
   maxHeaderSize: 8192,
   headersTimeout: handshakeMsMax,
   requestTimeout: 2 * handshakeMsMax,
@@ -95,28 +95,29 @@ const limits = {
 export function listen(options: ListenOptions): Promise<Listener> {
   const tls = options.tls;
   let admit = options.admit ?? notReady;
-  const https = tls && createHttpsServer({ ...limits, ...tlsOptionsOf(tls) }, greet);
-  const server = https ?? createHttpServer(limits, greet);
+  const https =
+    tls && createHttpsServer({ ...httpLimits, ...tlsOptionsOf(tls) }, handleHttpRequest);
+  const server = https ?? createHttpServer(httpLimits, handleHttpRequest);
   server.maxConnections = connectionsMax;
   const pending = new PendingConnections();
   const limiter = new HandshakeLimiter(handshakeIntervalMs[tls ? "tls" : "plaintext"]);
   limitHandshakes(server, pending, limiter);
-  const upgrades = new Map(subprotocols.map((one) => [one, new Upgrades(one)]));
+  const upgrades = new Map(subprotocols.map((one) => [one, new UpgradeHandler(one)]));
   server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
     socket.on("error", () => socket.destroy());
     const subprotocol = negotiate(request);
-    const verdict = "code" in subprotocol ? subprotocol : judge(admit, request, subprotocol);
-    if ("code" in verdict) {
-      const { delayMs = 0 } = verdict;
-      if (delayMs === 0) refuse(socket, verdict);
-      else setTimeout(() => refuse(socket, verdict), delayMs).unref();
+    const result = "code" in subprotocol ? subprotocol : admitUpgrade(admit, request, subprotocol);
+    if ("code" in result) {
+      const { delayMs = 0 } = result;
+      if (delayMs === 0) sendRefusal(socket, result);
+      else setTimeout(() => sendRefusal(socket, result), delayMs).unref();
       return;
     }
-    pending.delete(nameOf(request.socket));
-    upgrades.get(verdict.subprotocol)?.accept({ request, socket, head }, verdict);
+    pending.delete(connectionId(request.socket));
+    upgrades.get(result.subprotocol)?.accept({ request, socket, head }, result);
   });
   return new Promise((resolve, reject) => {
-    server.once("error", (error) => reject(unavailable(options, error)));
+    server.once("error", (error) => reject(listenError(options, error)));
     server.listen({ host: options.host, port: options.port, backlog }, () => {
       // Later errors, such as EMFILE from accept, are transient.
       server.on("error", ignore);
@@ -155,8 +156,8 @@ function limitHandshakes(
   const handlers = server.listeners("connection");
   server.removeAllListeners("connection");
   server.on("connection", (socket: Socket) => {
-    const id = nameOf(socket);
-    const address = networkOf(socket.remoteAddress ?? "");
+    const id = connectionId(socket);
+    const address = rateLimitKey(socket.remoteAddress ?? "");
     if (!pending.add(id, address, socket)) {
       socket.destroy();
       return;
@@ -175,11 +176,11 @@ function limitHandshakes(
 
 const ignore = (): void => undefined;
 
-const greet: RequestListener = (request, response) => {
+const handleHttpRequest: RequestListener = (request, response) => {
   const isGet = request.method === "GET" || request.method === "HEAD";
   const status = request.headers.origin !== undefined ? 403 : isGet ? 200 : 405;
   response.writeHead(status, { "content-type": "text/plain", connection: "close" });
-  response.end(status === 200 ? greeting : `${STATUS_CODES[status]}\n`);
+  response.end(status === 200 ? httpBanner : `${STATUS_CODES[status]}\n`);
 };
 
 /**
@@ -199,31 +200,40 @@ function tlsOptionsOf({ cert, key, ca }: NodeTls): TlsOptions {
   };
 }
 
-function nameOf({ remoteAddress, remotePort, localAddress }: Socket): string {
+function connectionId({ remoteAddress, remotePort, localAddress }: Socket): string {
   return `${remoteAddress} ${remotePort} ${localAddress}`;
 }
 
-function judge(
+function admitUpgrade(
   admit: Admit,
   request: IncomingMessage,
   subprotocol: Subprotocol,
-): Refusal | (Admitted & { readonly subprotocol: Subprotocol }) {
+): Refusal | (AdmittedConnection & { readonly subprotocol: Subprotocol }) {
   const { protocol, version } = subprotocol;
   const { headers, socket } = request;
   const remote = socket.remoteAddress ?? "";
-  const admission = admit({ protocol, version, headers, remote, shown: shownBy(socket) });
+  const admission = admit({
+    protocol,
+    version,
+    headers,
+    remote,
+    presented: presentedCertificate(socket),
+  });
   return admission.kind === "refused" ? admission : { ...admission, subprotocol };
 }
 
-function shownBy(socket: Socket): Shown | undefined {
+function presentedCertificate(socket: Socket): PresentedCertificate | undefined {
   if (!(socket instanceof TLSSocket)) return undefined;
   const certificate = socket.getPeerX509Certificate();
   if (certificate === undefined) return undefined;
   const { authorized, authorizationError } = socket;
-  return { certificate, problem: authorized ? undefined : problemOf(String(authorizationError)) };
+  return {
+    certificate,
+    problem: authorized ? undefined : describeVerifyError(String(authorizationError)),
+  };
 }
 
-function offered(request: IncomingMessage): readonly string[] {
+function offeredSubprotocols(request: IncomingMessage): readonly string[] {
   const header = String(request.headers["sec-websocket-protocol"] ?? "");
   return header.split(",").map((name) => name.trim());
 }
@@ -234,23 +244,23 @@ function negotiate(request: IncomingMessage): Subprotocol | Refusal {
     const message = "requests with an Origin header (from web pages) are not allowed";
     return { status: 403, code: "ORIGIN_REFUSED", message };
   }
-  const names = offered(request);
+  const names = offeredSubprotocols(request);
   const selected = subprotocols.find(({ name }) => names.includes(name));
   if (selected !== undefined) return selected;
-  const known = subprotocols.map(({ name }) => name).join(", ");
-  const other = JSON.stringify(names.join(", ").slice(0, 64));
-  const message = `unsupported protocol ${other}; this node supports ${known}`;
+  const supported = subprotocols.map(({ name }) => name).join(", ");
+  const requested = JSON.stringify(names.join(", ").slice(0, 64));
+  const message = `unsupported protocol ${requested}; this node supports ${supported}`;
   return { status: 400, code: "PROTOCOL_UNSUPPORTED", message };
 }
 
-function unavailable(address: Address, error: NodeJS.ErrnoException): ClusterError {
+function listenError(address: Address, error: NodeJS.ErrnoException): ClusterError {
   const reasons: Readonly<Record<string, string>> = {
     EADDRINUSE: "the address is already in use",
     EADDRNOTAVAIL: "this machine has no such address",
     EACCES: "permission denied",
     ENOTFOUND: "no such host",
   };
-  const why = reasons[error.code ?? ""] ?? error.message;
-  const message = `cannot listen on ${formatAddress(address)}: ${why}`;
+  const reason = reasons[error.code ?? ""] ?? error.message;
+  const message = `cannot listen on ${formatAddress(address)}: ${reason}`;
   return new ClusterError("ADDRESS_UNAVAILABLE", message, { cause: error });
 }

@@ -18,14 +18,14 @@ export interface Log {
   audit(event: string, fields?: object): void;
 }
 
-const nothing = (): void => undefined;
+const noop = (): void => undefined;
 
 export const silentLog: Log = {
-  debug: nothing,
-  info: nothing,
-  warn: nothing,
-  error: nothing,
-  audit: nothing,
+  debug: noop,
+  info: noop,
+  warn: noop,
+  error: noop,
+  audit: noop,
 };
 /** Higher than all of pino's built-in levels. */
 const auditLevel = 70;
@@ -35,8 +35,8 @@ const stderr = 2;
 export async function openLog(level: LogLevel): Promise<Log> {
   if (level === "silent") return silentLog;
   const { pino } = await import("pino");
-  const lines = logSink(stderr);
-  const inWords = { write: (line: string) => lines.write(lineForPeople(line)) };
+  const sink = logSink(stderr);
+  const terminalSink = { write: (line: string) => sink.write(formatForTerminal(line)) };
   const logger = pino(
     {
       level,
@@ -45,9 +45,9 @@ export async function openLog(level: LogLevel): Promise<Log> {
       customLevels: { audit: auditLevel },
       formatters: { level: (label) => ({ level: label }) },
     },
-    isatty(stderr) ? inWords : lines,
+    isatty(stderr) ? terminalSink : sink,
   );
-  lines.onRecovered = (dropped) => logger.error({ lines: dropped }, "log.dropped");
+  sink.onRecovered = (dropped) => logger.error({ lines: dropped }, "log.dropped");
   return {
     debug: (event, fields) => logger.debug({ ...fields }, event),
     info: (event, fields) => logger.info({ ...fields }, event),
@@ -58,35 +58,35 @@ export async function openLog(level: LogLevel): Promise<Log> {
 }
 
 /** Calls `emit` at most once per `intervalMs`, with the number of calls suppressed in between. */
-export function seldom<Said extends object>(
-  say: (said: Said, suppressed: number) => void,
-  everyMs = 10_000,
-): (said: Said) => void {
-  let next = 0;
+export function throttleLog<Fields extends object>(
+  emit: (fields: Fields, suppressed: number) => void,
+  intervalMs = 10_000,
+): (fields: Fields) => void {
+  let nextAt = 0;
   let suppressed = 0;
-  return (said) => {
+  return (fields) => {
     const now = performance.now();
-    if (now < next) {
+    if (now < nextAt) {
       suppressed += 1;
       return;
     }
-    next = now + everyMs;
-    say(said, suppressed);
+    nextAt = now + intervalMs;
+    emit(fields, suppressed);
     suppressed = 0;
   };
 }
 
 /** Formats a JSON log line as time, level, event and name=value fields. */
-export function lineForPeople(json: string): string {
+export function formatForTerminal(json: string): string {
   const { time, level, event, ...fields } = JSON.parse(json) as Record<string, unknown>;
   const clock = new Date(Number(time)).toISOString().slice(11, 23);
-  const facts = Object.entries(fields).map(([name, value]) => `${name}=${shown(value)}`);
+  const pairs = Object.entries(fields).map(([name, value]) => `${name}=${formatValue(value)}`);
   const head = `${clock} ${String(level).padEnd(5)} ${String(event).padEnd(16)}`;
-  return `${[head, ...facts].join(" ").trimEnd()}\n`;
+  return `${[head, ...pairs].join(" ").trimEnd()}\n`;
 }
 
 /** Quotes strings unless they are printable ASCII without spaces. */
-function shown(value: unknown): string {
+function formatValue(value: unknown): string {
   if (typeof value === "string" && /^[\x21-\x7e]+$/.test(value)) return value;
   return JSON.stringify(value);
 }

@@ -12,7 +12,7 @@ import { metaKey } from "../../store/keyspace.ts";
 import type { Log } from "../logging/log.ts";
 
 /** A connection attempt by a node of another cluster that considers this node its peer. */
-export interface Claim {
+export interface ForeignClaim {
   readonly clusterId: string;
   readonly by: NodeId;
   /** The advertised address of the claiming node, if it sent one. */
@@ -20,25 +20,29 @@ export interface Claim {
 }
 
 /** The metadata record that marks the directory as unusable and stores the reason. */
-export const rivalName = "rival";
+export const duplicateRecordName = "rival";
 /** An older cluster is assumed to be intentional. */
-const newMs = 60_000;
+const newClusterAgeMsMax = 60_000;
 
-export function isNewAndAlone(
+export function isNewSingleNodeCluster(
   { members }: Pick<RingState, "members">,
   { isFounder, ageMs }: { readonly isFounder: boolean; readonly ageMs: number },
 ): boolean {
-  return isFounder && members.length === 1 && ageMs < newMs;
+  return isFounder && members.length === 1 && ageMs < newClusterAgeMsMax;
 }
 
 /** Marks the directory so that restarts fail too. Returns the error to stop the node with. */
-export async function markDuplicate(claim: Claim, engine: Engine, log: Log): Promise<ClusterError> {
+export async function markDuplicate(
+  claim: ForeignClaim,
+  engine: Engine,
+  log: Log,
+): Promise<ClusterError> {
   const { clusterId, by, address = "ADDRESS" } = claim;
   const message =
     `this node created a new cluster, but node ${by} lists it as a member of cluster ` +
     `${clusterId}; restart it with an empty data directory and --join ${address}`;
   log.error("node.rival", { why: message });
   const record = new TextEncoder().encode(message);
-  await engine.put(metaKey(rivalName), record, { sync: true }).catch(() => undefined);
+  await engine.put(metaKey(duplicateRecordName), record, { sync: true }).catch(() => undefined);
   return new ClusterError("IDENTITY_MISMATCH", message);
 }

@@ -23,9 +23,9 @@ export interface Identity {
 }
 
 /** The presence of this metadata record marks a database as a node's data directory. */
-export const identityName = "node";
+export const identityRecordName = "node";
 /** This metadata record stores the join attempt ID until the node has an identity. */
-export const joiningName = "joining";
+export const joinAttemptRecordName = "joining";
 
 const version = 1;
 const macKeyBytes = 16;
@@ -59,14 +59,14 @@ export function decodeIdentity(bytes: Uint8Array, directory: string): Identity {
   }
   const { clusterId, id, address, started } = value;
   const contextKeys = decodeMacKeys(value["contextKeys"]);
-  const isWhole =
+  const isValid =
     typeof clusterId === "string" &&
     /^[0-9a-f]{32}$/.test(clusterId) &&
     typeof id === "number" &&
     typeof address === "string" &&
     typeof started === "number" &&
     contextKeys !== undefined;
-  if (!isWhole) throw new ClusterError("CORRUPTION", damaged);
+  if (!isValid) throw new ClusterError("CORRUPTION", damaged);
   return { clusterId, id, address, started, contextKeys };
 }
 
@@ -89,11 +89,11 @@ export function decodeMacKeys(value: unknown): MacKeys | undefined {
 }
 
 /** Returns context keys that save each change in the identity record. */
-export function contextKeysOf(
+export function createContextKeys(
   identity: Identity,
   engine: Engine,
   log: Log,
-  tell: (keys: MacKeys) => void,
+  broadcast: (keys: MacKeys) => void,
 ): ContextKeys {
   return new ContextKeys({
     clusterId: identity.clusterId,
@@ -101,9 +101,9 @@ export function contextKeysOf(
     newKey: newMacKey,
     save: (contextKeys) => {
       const record = encodeIdentity({ ...identity, contextKeys });
-      return engine.put(metaKey(identityName), record, { sync: true });
+      return engine.put(metaKey(identityRecordName), record, { sync: true });
     },
-    tell,
+    broadcast,
     failed: (error) => log.error("context-key.not-kept", { why: messageOf(error) }),
   });
 }

@@ -12,50 +12,50 @@ import type { MacKeys } from "../auth/context-keys.ts";
 import { encodeMacKeys } from "./identity.ts";
 
 type AdminCommand = Command & { readonly kind: "admin" };
-type Answer = (result: Result) => void;
+type ReplyCallback = (result: Result) => void;
 
-export interface WelcomeParts {
+export interface JoinHandlerDeps {
   ring(): RingState;
   contextKeys(): MacKeys;
   now(): number;
   /** Submits a command to the core. */
-  request(command: Command, answer: Answer): void;
+  request(command: Command, reply: ReplyCallback): void;
 }
 
 /** Number of join attempts remembered for deduplication. */
 const attemptsMax = 64;
 
-interface Attempt {
-  waiting: Answer[];
-  answer: Result | undefined;
+interface JoinAttempt {
+  waiters: ReplyCallback[];
+  result: Result | undefined;
 }
 
-export class Welcome {
-  readonly #parts: WelcomeParts;
-  readonly #attempts = new Map<string, Attempt>();
+export class JoinHandler {
+  readonly #deps: JoinHandlerDeps;
+  readonly #attempts = new Map<string, JoinAttempt>();
 
-  constructor(parts: WelcomeParts) {
-    this.#parts = parts;
+  constructor(deps: JoinHandlerDeps) {
+    this.#deps = deps;
   }
 
   /** Handles `join` and `ring-record`. Returns false for other commands. */
-  answer(command: AdminCommand, answer: Answer): boolean {
-    if (command.name === "ring-record") this.#tellRing(answer);
+  handle(command: AdminCommand, reply: ReplyCallback): boolean {
+    if (command.name === "ring-record") this.#replyWithRing(reply);
     if (command.name !== "join") return command.name === "ring-record";
-    const given = parsed(command.arguments);
-    const refusal = this.#refusalOf(given);
-    if (refusal !== undefined) answer(refusal);
-    else this.#admit(command, String(given["attempt"]), answer);
+    const args = parseArguments(command.arguments);
+    const refusal = this.#validate(args);
+    if (refusal !== undefined) reply(refusal);
+    else this.#admit(command, String(args["attempt"]), reply);
     return true;
   }
 
   /** Replies with the encoded ring, which lets a removed node confirm its removal. */
-  #tellRing(answer: Answer): void {
-    const ring = Buffer.from(encodeRing(this.#parts.ring())).toString("base64");
-    answer({ kind: "answer", json: JSON.stringify({ ring }) });
+  #replyWithRing(reply: ReplyCallback): void {
+    const ring = Buffer.from(encodeRing(this.#deps.ring())).toString("base64");
+    reply({ kind: "answer", json: JSON.stringify({ ring }) });
   }
 
-  #refusalOf({ address, clock, attempt }: Record<string, unknown>): Failed | undefined {
+  #validate({ address, clock, attempt }: Record<string, unknown>): Failed | undefined {
     if (typeof address !== "string" || (parseAddress(address)?.port ?? 0) === 0) {
       return failed("INVALID_ARGUMENT", "join requires the node's address as HOST:PORT");
     }
@@ -65,43 +65,43 @@ export class Welcome {
         "join requires a numeric clock and an attempt ID of up to 64 characters",
       );
     }
-    const skewMs = Math.round(clock - this.#parts.now());
+    const skewMs = Math.round(clock - this.#deps.now());
     if (Math.abs(skewMs) <= skewMsMax) return undefined;
-    const ahead = skewMs > 0 ? "ahead of" : "behind";
-    const message = `the clock of ${address} is ${Math.abs(skewMs)} ms ${ahead} this node's`;
+    const direction = skewMs > 0 ? "ahead of" : "behind";
+    const message = `the clock of ${address} is ${Math.abs(skewMs)} ms ${direction} this node's`;
     return failed("CLOCK_SKEW", `${message}; at most ${skewMsMax} ms are allowed`);
   }
 
-  #admit(command: AdminCommand, name: string, answer: Answer): void {
-    const known = this.#attempts.get(name);
+  #admit(command: AdminCommand, attemptId: string, reply: ReplyCallback): void {
+    const known = this.#attempts.get(attemptId);
     if (known !== undefined) {
-      if (known.answer === undefined) known.waiting.push(answer);
-      else answer(known.answer);
+      if (known.result === undefined) known.waiters.push(reply);
+      else reply(known.result);
       return;
     }
-    const attempt: Attempt = { waiting: [answer], answer: undefined };
-    this.#attempts.set(name, attempt);
+    const attempt: JoinAttempt = { waiters: [reply], result: undefined };
+    this.#attempts.set(attemptId, attempt);
     const [oldest] = this.#attempts.keys();
     if (this.#attempts.size > attemptsMax && oldest !== undefined) this.#attempts.delete(oldest);
-    this.#parts.request(command, (result) => {
-      const whole = result.kind === "answer" ? this.#completed(result.json) : result;
+    this.#deps.request(command, (result) => {
+      const response = result.kind === "answer" ? this.#buildJoinReply(result.json) : result;
       // Forget a failed attempt, so that it can be retried.
-      if (whole.kind === "answer") attempt.answer = whole;
-      else this.#attempts.delete(name);
-      for (const waiting of attempt.waiting.splice(0)) waiting(whole);
+      if (response.kind === "answer") attempt.result = response;
+      else this.#attempts.delete(attemptId);
+      for (const waiters of attempt.waiters.splice(0)) waiters(response);
     });
   }
 
   /** `json` comes from the local core and needs no validation. */
-  #completed(json: string): Result {
+  #buildJoinReply(json: string): Result {
     const { id, ring } = JSON.parse(json) as { id: number; ring: RingState };
-    const contextKeys = encodeMacKeys(this.#parts.contextKeys());
+    const contextKeys = encodeMacKeys(this.#deps.contextKeys());
     const bytes = Buffer.from(encodeRing(ring)).toString("base64");
     return { kind: "answer", json: JSON.stringify({ id, ring: bytes, contextKeys }) };
   }
 }
 
-function parsed(text: string): Record<string, unknown> {
+function parseArguments(text: string): Record<string, unknown> {
   try {
     const value: unknown = JSON.parse(text);
     return typeof value === "object" && value !== null ? (value as Record<string, unknown>) : {};

@@ -10,13 +10,13 @@ import { decodeRing } from "../../core/protocol/ring.ts";
 import { checkRing } from "../../core/ring/check-ring.ts";
 import type { Candidate, RingState } from "../../core/ring/ring-state.ts";
 import { ClusterError, isClusterCode } from "../../errors.ts";
-import type { Dialler } from "../auth/authenticator.ts";
+import type { OutboundAuth } from "../auth/authenticator.ts";
 import type { MacKeys } from "../auth/context-keys.ts";
-import { type Log, seldom } from "../logging/log.ts";
+import { type Log, throttleLog } from "../logging/log.ts";
 import { decodeMacKeys } from "./identity.ts";
-import { type AnswerToAsk, ask } from "./seed-request.ts";
+import { type SeedResponse, sendSeedRequest } from "./seed-request.ts";
 
-export interface Joined {
+export interface JoinResult {
   readonly id: NodeId;
   readonly ring: RingState;
   readonly contextKeys: MacKeys;
@@ -31,30 +31,30 @@ export interface JoinOptions {
   readonly stage: boolean;
   readonly timeoutMs: number;
   readonly log: Log;
-  readonly gate: Dialler;
+  readonly auth: OutboundAuth;
   now(): number;
   /** Throws if the node's settings conflict with the cluster's. Called before the join request. */
-  check(ring: { readonly n: number; readonly partitions: number }): void;
+  checkCompatible(ring: { readonly n: number; readonly partitions: number }): void;
 }
 
-interface Attempt extends JoinOptions {
+interface AttemptOptions extends JoinOptions {
   /** If true, NODE_ID_IN_USE is no longer retried. */
-  readonly isInUse: boolean;
+  readonly isAddressConflictFatal: boolean;
 }
 
-interface Described {
+interface RingParameters {
   readonly n: number;
   readonly partitions: number;
 }
 
-interface Refusal {
+interface SeedFailure {
   readonly code: string;
   /** Starts with the seed's address. */
-  readonly said: string;
+  readonly description: string;
 }
 
-const unheard: ReadonlySet<string> = new Set(["CONNECTION_LOST", "READ_TIMEOUT"]);
-const final: ReadonlySet<string> = new Set([
+const unreachableCodes: ReadonlySet<string> = new Set(["CONNECTION_LOST", "READ_TIMEOUT"]);
+const permanentCodes: ReadonlySet<string> = new Set([
   "CLOCK_SKEW",
   "INVALID_ARGUMENT",
   "PROTOCOL_UNSUPPORTED",
@@ -62,13 +62,13 @@ const final: ReadonlySet<string> = new Set([
   "TLS_FAILED",
 ]);
 
-const attemptMs = 10_000;
+const requestTimeoutMs = 10_000;
 /** How long to retry NODE_ID_IN_USE: a dead member at this address may still count as live. */
-const inUseMsMax = 15_000;
-const pauseMsMin = 100;
-const pauseMsMax = 1_000;
+const addressConflictRetryMsMax = 15_000;
+const backoffMsMin = 100;
+const backoffMsMax = 1_000;
 
-export async function joinCluster(options: JoinOptions): Promise<Joined> {
+export async function joinCluster(options: JoinOptions): Promise<JoinResult> {
   const { address } = options.candidate;
   // All nodes may share one seed list, so skip this node's own address.
   const seeds = options.seeds.filter((seed) => seed !== address);
@@ -79,43 +79,43 @@ export async function joinCluster(options: JoinOptions): Promise<Joined> {
       `${message}; give another seed, or omit join to create a cluster`,
     );
   }
-  const begunAt = performance.now();
-  const until = begunAt + options.timeoutMs;
-  const patientUntil = begunAt + Math.min(inUseMsMax, options.timeoutMs / 2);
-  const sayTried = seldom((said: { readonly tried: readonly string[] }) =>
-    options.log.warn("join.tried", said),
+  const startedAt = performance.now();
+  const deadline = startedAt + options.timeoutMs;
+  const conflictDeadline = startedAt + Math.min(addressConflictRetryMsMax, options.timeoutMs / 2);
+  const logFailures = throttleLog((fields: { readonly tried: readonly string[] }) =>
+    options.log.warn("join.tried", fields),
   );
-  let pauseMs = pauseMsMin;
+  let backoffMs = backoffMsMin;
   for (;;) {
-    const refusals: Refusal[] = [];
+    const failures: SeedFailure[] = [];
     for (const seed of seeds) {
-      const isInUse = performance.now() > patientUntil;
-      const joined = await askSeed(seed, { ...options, isInUse });
+      const isAddressConflictFatal = performance.now() > conflictDeadline;
+      const joined = await joinThroughSeed(seed, { ...options, isAddressConflictFatal });
       if ("id" in joined) return joined;
-      refusals.push(joined);
+      failures.push(joined);
     }
-    const tried = refusals.map(({ said }) => said);
-    sayTried({ tried });
-    if (performance.now() + pauseMs > until) {
-      const code = refusals.map((one) => one.code).find((one) => !unheard.has(one));
+    const tried = failures.map(({ description }) => description);
+    logFailures({ tried });
+    if (performance.now() + backoffMs > deadline) {
+      const code = failures.map((one) => one.code).find((one) => !unreachableCodes.has(one));
       const known = code !== undefined && isClusterCode(code) ? code : "SEED_UNREACHABLE";
       throw new ClusterError(known, `could not join through any seed: ${tried.join("; ")}`);
     }
-    await sleep(pauseMs);
-    pauseMs = Math.min(pauseMsMax, 2 * pauseMs);
+    await sleep(backoffMs);
+    backoffMs = Math.min(backoffMsMax, 2 * backoffMs);
   }
 }
 
-async function askSeed(
+async function joinThroughSeed(
   seed: string,
-  { candidate, attempt, stage, check, now, gate, isInUse }: Attempt,
-): Promise<Joined | Refusal> {
-  const describe = { name: "ring", arguments: {}, timeoutMs: attemptMs };
-  const described = await ask(seed, describe, gate);
-  const ring = described.kind === "answer" ? describedIn(described.json) : undefined;
-  if (ring === undefined) return reason(seed, described);
-  check(ring);
-  const letIn = {
+  { candidate, attempt, stage, checkCompatible, now, auth, isAddressConflictFatal }: AttemptOptions,
+): Promise<JoinResult | SeedFailure> {
+  const ringCommand = { name: "ring", arguments: {}, timeoutMs: requestTimeoutMs };
+  const ringResponse = await sendSeedRequest(seed, ringCommand, auth);
+  const ring = ringResponse.kind === "answer" ? parseRingParameters(ringResponse.json) : undefined;
+  if (ring === undefined) return classifyFailure(seed, ringResponse);
+  checkCompatible(ring);
+  const joinCommand = {
     name: "join",
     arguments: {
       ...candidate,
@@ -124,33 +124,34 @@ async function askSeed(
       stage,
       protocol: protocolVersionMax,
     },
-    timeoutMs: attemptMs,
+    timeoutMs: requestTimeoutMs,
   };
-  const answer = await ask(seed, letIn, gate);
-  const joined = answer.kind === "answer" ? joinedIn(answer.json) : undefined;
+  const response = await sendSeedRequest(seed, joinCommand, auth);
+  const joined = response.kind === "answer" ? parseJoinResult(response.json) : undefined;
   if (joined !== undefined) return joined;
-  const isFinal = answer.kind === "failed" && answer.code === "NODE_ID_IN_USE" && isInUse;
-  if (isFinal) throw new ClusterError("NODE_ID_IN_USE", `${seed}: ${answer.message}`);
-  return reason(seed, answer);
+  const isFinal =
+    response.kind === "failed" && response.code === "NODE_ID_IN_USE" && isAddressConflictFatal;
+  if (isFinal) throw new ClusterError("NODE_ID_IN_USE", `${seed}: ${response.message}`);
+  return classifyFailure(seed, response);
 }
 
-function reason(seed: string, answer: AnswerToAsk): Refusal {
-  if (answer.kind === "answer") {
-    return { code: "FRAME_INVALID", said: `${seed}: malformed response` };
+function classifyFailure(seed: string, response: SeedResponse): SeedFailure {
+  if (response.kind === "answer") {
+    return { code: "FRAME_INVALID", description: `${seed}: malformed response` };
   }
-  const { code, message } = answer;
-  const said = message.startsWith(seed) ? message : `${seed}: ${message}`;
-  if (final.has(code) && isClusterCode(code)) throw new ClusterError(code, said);
-  return { code, said };
+  const { code, message } = response;
+  const description = message.startsWith(seed) ? message : `${seed}: ${message}`;
+  if (permanentCodes.has(code) && isClusterCode(code)) throw new ClusterError(code, description);
+  return { code, description };
 }
 
-function describedIn(json: unknown): Described | undefined {
+function parseRingParameters(json: unknown): RingParameters | undefined {
   const { n, owners } = (json ?? {}) as Record<string, unknown>;
   if (typeof n !== "number" || !Array.isArray(owners)) return undefined;
   return { n, partitions: owners.length };
 }
 
-function joinedIn(json: unknown): Joined | undefined {
+function parseJoinResult(json: unknown): JoinResult | undefined {
   const { id, ring, contextKeys } = (json ?? {}) as Record<string, unknown>;
   const keys = decodeMacKeys(contextKeys);
   if (typeof id !== "number" || typeof ring !== "string" || keys === undefined) return undefined;

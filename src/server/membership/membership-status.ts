@@ -5,77 +5,79 @@
 import type { NodeId } from "../../core/base/ids.ts";
 import { decodeRing } from "../../core/protocol/ring.ts";
 import type { Member, RingState } from "../../core/ring/ring-state.ts";
-import type { Dialler } from "../auth/authenticator.ts";
-import { ask } from "./seed-request.ts";
+import type { OutboundAuth } from "../auth/authenticator.ts";
+import { sendSeedRequest } from "./seed-request.ts";
 
-export interface BelongingParts {
+export interface MembershipStatusDeps {
   readonly self: NodeId;
-  readonly gate: Dialler;
+  readonly auth: OutboundAuth;
   now(): number;
   /** Called if this node's staged join is aborted. */
-  onRefused(): void;
+  onJoinAborted(): void;
   onLeft(): void;
   /** Called with the ring fetched from the address of peer `from`. */
   onRing(from: NodeId, state: RingState): void;
 }
 
-const askMsMin = 2_000;
-const answerMs = 5_000;
+const fetchIntervalMsMin = 2_000;
+const fetchTimeoutMs = 5_000;
 
-export class Belonging {
+export class MembershipStatus {
   /** Resolves when the node is a member: immediately, unless its join is staged. */
   readonly joined: Promise<void>;
   readonly left: Promise<void>;
-  readonly #parts: BelongingParts;
+  readonly #deps: MembershipStatusDeps;
   #state: Member["state"];
-  #onJoined: () => void = () => undefined;
-  #onLeft: () => void = () => undefined;
-  #askAt = 0;
+  #resolveJoined: () => void = () => undefined;
+  #resolveLeft: () => void = () => undefined;
+  #nextFetchAt = 0;
   #members: readonly Member[] = [];
 
-  constructor(parts: BelongingParts, ring: RingState) {
-    this.#parts = parts;
+  constructor(deps: MembershipStatusDeps, ring: RingState) {
+    this.#deps = deps;
     this.joined = new Promise((resolve) => {
-      this.#onJoined = resolve;
+      this.#resolveJoined = resolve;
     });
     this.left = new Promise((resolve) => {
-      this.#onLeft = resolve;
+      this.#resolveLeft = resolve;
     });
     this.#state = "joining";
-    this.follow(ring);
+    this.setRing(ring);
   }
 
   get state(): Member["state"] {
     return this.#state;
   }
 
-  follow({ members }: RingState): void {
+  setRing({ members }: RingState): void {
     this.#members = members;
     const before = this.#state;
-    const member = members.find(({ id }) => id === this.#parts.self);
+    const member = members.find(({ id }) => id === this.#deps.self);
     this.#state = member?.state ?? "left";
-    if (this.#state === "member" || this.#state === "leaving") this.#onJoined();
+    if (this.#state === "member" || this.#state === "leaving") this.#resolveJoined();
     if (this.#state !== "left" || before === "left") return;
-    if (before === "joining") this.#parts.onRefused();
+    if (before === "joining") this.#deps.onJoinAborted();
     else {
-      this.#parts.onLeft();
-      this.#onLeft();
+      this.#deps.onLeft();
+      this.#resolveLeft();
     }
   }
 
   /** Fetches the ring from a peer that refused this node with NODE_UNKNOWN. */
-  async doubted(by: NodeId, address: string): Promise<void> {
-    const { gate, now } = this.#parts;
-    if (now() < this.#askAt || this.#state === "left") return;
+  async fetchRing(by: NodeId, address: string): Promise<void> {
+    const { auth, now } = this.#deps;
+    if (now() < this.#nextFetchAt || this.#state === "left") return;
     // A staged replacement shares the old member's address, so the refusal may not be from `by`.
-    const there = this.#members.filter((one) => one.address === address && one.state !== "left");
-    if (there.length > 1) return;
-    this.#askAt = now() + askMsMin;
-    const command = { name: "ring-record", arguments: {}, timeoutMs: answerMs };
-    const answer = await ask(address, command, gate);
+    const membersAtAddress = this.#members.filter(
+      (one) => one.address === address && one.state !== "left",
+    );
+    if (membersAtAddress.length > 1) return;
+    this.#nextFetchAt = now() + fetchIntervalMsMin;
+    const command = { name: "ring-record", arguments: {}, timeoutMs: fetchTimeoutMs };
+    const answer = await sendSeedRequest(address, command, auth);
     const record = answer.kind === "answer" ? (answer.json as { ring?: unknown } | null) : null;
     if (typeof record?.ring !== "string") return;
     const state = decodeRing(new Uint8Array(Buffer.from(record.ring, "base64")));
-    if (state !== undefined) this.#parts.onRing(by, state);
+    if (state !== undefined) this.#deps.onRing(by, state);
   }
 }

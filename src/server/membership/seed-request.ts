@@ -4,64 +4,67 @@
  */
 import { type Failed, failed } from "../../core/base/failure.ts";
 import { decodeFrame, FrameWriter } from "../../core/protocol/codec.ts";
-import { encodeHello, newcomersHello } from "../../transport/handshake.ts";
+import { encodeHello, joiningHello } from "../../transport/handshake.ts";
 import { dial } from "../../transport/sockets.ts";
-import { type Dialler, openDialler } from "../auth/authenticator.ts";
+import { noOutboundAuth, type OutboundAuth } from "../auth/authenticator.ts";
 
-export type AnswerToAsk = { readonly kind: "answer"; readonly json: unknown } | Failed;
+export type SeedResponse = { readonly kind: "answer"; readonly json: unknown } | Failed;
 
-interface AskedCommand {
+interface SeedCommand {
   readonly name: string;
   readonly arguments: object;
   readonly timeoutMs: number;
 }
 
 /** Never rejects. An unreachable node yields a CONNECTION_LOST failure. */
-export async function ask(
+export async function sendSeedRequest(
   address: string,
-  command: AskedCommand,
-  dialler: Dialler = openDialler,
-): Promise<AnswerToAsk> {
-  const first = await attempt(address, { command, dialler, ahead: 0 });
-  if (first.clock === undefined) return first.answer;
+  command: SeedCommand,
+  auth: OutboundAuth = noOutboundAuth,
+): Promise<SeedResponse> {
+  const first = await sendOnce(address, { command, auth, clockOffsetMs: 0 });
+  if (first.clock === undefined) return first.response;
   // Clock skew may have invalidated the proof. Retry with the seed's time.
-  const ahead = first.clock - Date.now();
-  return (await attempt(address, { command, dialler, ahead })).answer;
+  const clockOffsetMs = first.clock - Date.now();
+  return (await sendOnce(address, { command, auth, clockOffsetMs })).response;
 }
 
-interface Attempt {
-  readonly command: AskedCommand;
-  readonly dialler: Dialler;
-  readonly ahead: number;
+interface AttemptOptions {
+  readonly command: SeedCommand;
+  readonly auth: OutboundAuth;
+  readonly clockOffsetMs: number;
 }
 
-interface Attempted {
-  readonly answer: AnswerToAsk;
+interface AttemptResult {
+  readonly response: SeedResponse;
   /** The seed's time, if it refused authentication. */
   readonly clock: number | undefined;
 }
 
-function attempt(address: string, { command, dialler, ahead }: Attempt): Promise<Attempted> {
+function sendOnce(
+  address: string,
+  { command, auth, clockOffsetMs }: AttemptOptions,
+): Promise<AttemptResult> {
   return new Promise((resolve) => {
-    const settle = (answer: AnswerToAsk, clock?: number): void => {
+    const settle = (response: SeedResponse, clock?: number): void => {
       clearTimeout(timer);
-      resolve({ answer, clock });
+      resolve({ response, clock });
       socket.close(1000, "done");
     };
     const { timeoutMs } = command;
     const timer = setTimeout(() => {
       settle(failed("READ_TIMEOUT", `${address}: no response within ${timeoutMs} ms`));
     }, timeoutMs);
-    const hello = encodeHello(newcomersHello(Date.now()));
-    const proof = dialler.prove(hello, ahead);
+    const hello = encodeHello(joiningHello(Date.now()));
+    const proof = auth.prove(hello, clockOffsetMs);
     const socket = dial({
       address,
       protocol: "peer",
-      tls: dialler.tls(),
+      tls: auth.tls(),
       headers: { ...hello, ...proof.headers },
       onOpen: (headers) => {
-        if (proof.isAnswered(headers))
-          for (const bytes of frameOf(command, socket.version)) socket.send(bytes);
+        if (proof.verifyResponse(headers))
+          for (const bytes of encodeRequest(command, socket.version)) socket.send(bytes);
         else
           settle(
             failed("PEER_AUTH_FAILED", `${address} did not prove that it knows the peer secret`),
@@ -69,16 +72,16 @@ function attempt(address: string, { command, dialler, ahead }: Attempt): Promise
       },
       onMessage: (bytes) =>
         settle(
-          answerIn(bytes, socket.version) ??
+          decodeResponse(bytes, socket.version) ??
             failed("FRAME_INVALID", "the response contains no result"),
         ),
-      onClose: (why, code, clock) => settle(failed(code ?? "CONNECTION_LOST", why), clock),
+      onClose: (reason, code, clock) => settle(failed(code ?? "CONNECTION_LOST", reason), clock),
     });
   });
 }
 
-function frameOf(
-  { name, timeoutMs, arguments: given }: AskedCommand,
+function encodeRequest(
+  { name, timeoutMs, arguments: args }: SeedCommand,
   version: number,
 ): readonly Uint8Array[] {
   const frame = new FrameWriter(version);
@@ -88,24 +91,24 @@ function frameOf(
     kind: "request",
     request: 1,
     token: undefined,
-    command: { kind: "admin", name, arguments: JSON.stringify(given), deadlineMs },
+    command: { kind: "admin", name, arguments: JSON.stringify(args), deadlineMs },
   });
   return frame.take();
 }
 
-function answerIn(bytes: Uint8Array, version: number): AnswerToAsk | undefined {
+function decodeResponse(bytes: Uint8Array, version: number): SeedResponse | undefined {
   const frame = decodeFrame(bytes, version);
   if (frame.kind === "invalid") return failed("FRAME_INVALID", frame.why);
   for (const message of frame.messages) {
     if (message.kind !== "result") continue;
     const { result } = message;
     if (result.kind === "failed") return result;
-    if (result.kind === "answer") return parsed(result.json);
+    if (result.kind === "answer") return parseResponseJson(result.json);
   }
   return undefined;
 }
 
-function parsed(json: string): AnswerToAsk {
+function parseResponseJson(json: string): SeedResponse {
   try {
     return { kind: "answer", json: JSON.parse(json) };
   } catch {

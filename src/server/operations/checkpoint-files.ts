@@ -18,17 +18,17 @@ import { dirname, join } from "node:path";
 import { makeDirectory } from "../../../native-free-engine/base/make-directory.ts";
 
 /** Symbolic links are not followed and count as `other`. */
-export type Found = "nothing" | "empty directory" | "directory" | "other";
+export type PathKind = "nothing" | "empty directory" | "directory" | "other";
 
-export function lookAt(path: string): Found {
-  const found = entryAt(path);
-  if (found === undefined) return "nothing";
-  if (!found.isDirectory()) return "other";
+export function pathKind(path: string): PathKind {
+  const stats = lstatIfExists(path);
+  if (stats === undefined) return "nothing";
+  if (!stats.isDirectory()) return "other";
   return readdirSync(path).length === 0 ? "empty directory" : "directory";
 }
 
 /** Returns undefined for a missing path, including one below a regular file (ENOTDIR). */
-function entryAt(path: string): Stats | undefined {
+function lstatIfExists(path: string): Stats | undefined {
   try {
     return lstatSync(path);
   } catch (error) {
@@ -39,14 +39,14 @@ function entryAt(path: string): Stats | undefined {
 }
 
 /** Creates the directory and any missing parents with mode 0700. */
-export function makeClosedDirectory(path: string): void {
+export function makePrivateDirectory(path: string): void {
   makeDirectory(path, 0o700);
   syncPath(dirname(path));
 }
 
 /** Replaces `to` if it is an empty directory. */
-export function moveInPlace(from: string, to: string): void {
-  if (lookAt(to) === "empty directory") rmdirSync(to);
+export function renameDurably(from: string, to: string): void {
+  if (pathKind(to) === "empty directory") rmdirSync(to);
   renameSync(from, to);
   syncPath(dirname(to));
 }
@@ -66,13 +66,13 @@ function dataEntries(directory: string): Dirent[] {
   return entries.filter((entry) => !(entry.isSocket() && entry.name.startsWith("LOCK-")));
 }
 
-export function oddEntryIn(directory: string): string | undefined {
+export function findNonRegularFile(directory: string): string | undefined {
   return dataEntries(directory).find((entry) => !entry.isFile())?.name;
 }
 
 /** Copies rather than hard-links, so that changes to the copy cannot affect the checkpoint. */
 export function copyFiles(from: string, to: string): void {
-  makeClosedDirectory(to);
+  makePrivateDirectory(to);
   for (const { name } of dataEntries(from)) {
     copyFileSync(join(from, name), join(to, name), constants.COPYFILE_FICLONE);
     syncPath(join(to, name));
@@ -80,7 +80,7 @@ export function copyFiles(from: string, to: string): void {
   syncPath(to);
 }
 
-export function bytesIn(directory: string): number {
+export function totalFileBytes(directory: string): number {
   const sizes = readdirSync(directory).map((name) => statSync(join(directory, name)).size);
   return sizes.reduce((sum, size) => sum + size, 0);
 }

@@ -9,34 +9,34 @@ import type { Engine } from "../../../native-free-engine/index.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
 import {
-  bytesIn,
-  lookAt,
-  makeClosedDirectory,
-  moveInPlace,
+  makePrivateDirectory,
+  pathKind,
   removeDirectory,
+  renameDurably,
+  totalFileBytes,
 } from "./checkpoint-files.ts";
 
-export interface CheckpointMade {
+export interface CreatedCheckpoint {
   readonly path: string;
   readonly bytes: number;
 }
 
 /** A sibling of the data directory, because hard links need the same file system. */
-export function backupsOf(data: string): string {
-  const whole = resolve(data);
-  return join(dirname(whole), `${basename(whole)}-checkpoints`);
+export function defaultBackupsDirectory(data: string): string {
+  const absolute = resolve(data);
+  return join(dirname(absolute), `${basename(absolute)}-checkpoints`);
 }
 
 /** Returns a function that creates checkpoints one at a time. The caller validates `name`. */
-export function checkpointsOf(
+export function createCheckpointer(
   engine: Pick<Engine, "checkpoint">,
   { backups, id }: { readonly backups: string; readonly id: NodeId },
-): (name: string) => Promise<CheckpointMade> {
+): (name: string) => Promise<CreatedCheckpoint> {
   let last: Promise<unknown> = Promise.resolve();
   return (name) => {
-    const made = last.then(() => makeCheckpoint(engine, join(resolve(backups), name), id));
-    last = made.catch(() => undefined);
-    return made;
+    const created = last.then(() => makeCheckpoint(engine, join(resolve(backups), name), id));
+    last = created.catch(() => undefined);
+    return created;
   };
 }
 
@@ -44,12 +44,12 @@ async function makeCheckpoint(
   engine: Pick<Engine, "checkpoint">,
   parent: string,
   id: NodeId,
-): Promise<CheckpointMade> {
+): Promise<CreatedCheckpoint> {
   const path = join(parent, `node-${id}`);
   const partial = join(parent, `.node-${id}.partial`);
   try {
-    makeClosedDirectory(parent);
-    if (lookAt(path) !== "nothing") {
+    makePrivateDirectory(parent);
+    if (pathKind(path) !== "nothing") {
       throw new ClusterError(
         "CHECKPOINT_EXISTS",
         `${path} already exists; choose another checkpoint name`,
@@ -57,21 +57,21 @@ async function makeCheckpoint(
     }
     // Remove a partial checkpoint left by a crash.
     removeDirectory(partial);
-    makeClosedDirectory(partial);
+    makePrivateDirectory(partial);
     await engine.checkpoint(partial);
-    moveInPlace(partial, path);
-    return { path, bytes: bytesIn(path) };
+    renameDurably(partial, path);
+    return { path, bytes: totalFileBytes(path) };
   } catch (error) {
     if (error instanceof ClusterError) throw error;
     removeDirectory(partial);
-    throw new ClusterError("IO", `cannot create checkpoint ${path}: ${whyOf(error)}`, {
+    throw new ClusterError("IO", `cannot create checkpoint ${path}: ${describeError(error)}`, {
       cause: error,
       applied: "no",
     });
   }
 }
 
-function whyOf(error: unknown): string {
+function describeError(error: unknown): string {
   const text = messageOf(error);
   if (!text.includes("EXDEV")) return text;
   return `hard links require backups and data to be on the same file system (${text})`;

@@ -3,28 +3,28 @@
  * about 10 ns, so the counters are always on and show any cluster's messages per request.
  */
 
-type Tally = Map<string, number>;
+type CountsByKind = Map<string, number>;
 
-export class Counts {
-  readonly #requests: Tally = new Map();
-  readonly #sent: Tally = new Map();
-  readonly #notices: Tally = new Map();
+export class NodeCounters {
+  readonly #requests: CountsByKind = new Map();
+  readonly #sent: CountsByKind = new Map();
+  readonly #notices: CountsByKind = new Map();
 
   /** Includes admin commands. */
-  request(kind: string): void {
-    count(this.#requests, kind);
+  countRequest(kind: string): void {
+    increment(this.#requests, kind);
   }
 
   /** Excludes messages that the node sends to itself. */
-  sent(kind: string): void {
-    count(this.#sent, kind);
+  countSent(kind: string): void {
+    increment(this.#sent, kind);
   }
 
-  notice(kind: string): void {
-    count(this.#notices, kind);
+  countNotice(kind: string): void {
+    increment(this.#notices, kind);
   }
 
-  all() {
+  snapshot() {
     return {
       requests: Object.fromEntries(this.#requests),
       sent: Object.fromEntries(this.#sent),
@@ -34,6 +34,6 @@ export class Counts {
 }
 
 /** Kinds come from closed unions, so the map stays small. */
-function count(tally: Tally, kind: string): void {
-  tally.set(kind, (tally.get(kind) ?? 0) + 1);
+function increment(counts: CountsByKind, kind: string): void {
+  counts.set(kind, (counts.get(kind) ?? 0) + 1);
 }

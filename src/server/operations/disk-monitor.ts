@@ -6,26 +6,26 @@
 import type { Engine } from "../../../native-free-engine/index.ts";
 import type { Log } from "../logging/log.ts";
 
-const lookMs = 1_000;
+const checkIntervalMs = 1_000;
 /** Minimum time between full compactions, which are I/O-intensive. */
-const pauseMs = 30_000;
+const compactionIntervalMsMin = 30_000;
 
-export class DiskWatch {
+export class DiskMonitor {
   readonly #engine: Pick<Engine, "stats" | "compact">;
   readonly #directory: string;
   readonly #log: Log;
   readonly #timer: NodeJS.Timeout;
   #wasFull = false;
-  #mergedBytes = 0;
-  #mergesFrom = 0;
+  #userBytesAtLastCompaction = 0;
+  #nextCompactionAt = 0;
   /** Suppresses repeated warnings while compactions keep failing. */
-  #isTold = false;
+  #isFailureLogged = false;
 
   constructor(engine: Pick<Engine, "stats" | "compact">, directory: string, log: Log) {
     this.#engine = engine;
     this.#directory = directory;
     this.#log = log;
-    this.#timer = setInterval(() => this.#look(), lookMs);
+    this.#timer = setInterval(() => this.#check(), checkIntervalMs);
     this.#timer.unref();
   }
 
@@ -33,24 +33,25 @@ export class DiskWatch {
     clearInterval(this.#timer);
   }
 
-  #look(): void {
+  #check(): void {
     const { diskFull, userBytes } = this.#engine.stats();
     if (diskFull !== this.#wasFull) {
       this.#log.warn(diskFull ? "disk.full" : "disk.has-room", { directory: this.#directory });
     }
     this.#wasFull = diskFull;
-    const isDue = userBytes > this.#mergedBytes && performance.now() >= this.#mergesFrom;
-    if (diskFull && isDue) void this.#merge(userBytes);
+    const isDue =
+      userBytes > this.#userBytesAtLastCompaction && performance.now() >= this.#nextCompactionAt;
+    if (diskFull && isDue) void this.#compact(userBytes);
   }
 
-  async #merge(userBytes: number): Promise<void> {
-    this.#mergesFrom = Number.POSITIVE_INFINITY;
-    this.#mergedBytes = userBytes;
+  async #compact(userBytes: number): Promise<void> {
+    this.#nextCompactionAt = Number.POSITIVE_INFINITY;
+    this.#userBytesAtLastCompaction = userBytes;
     const why = await this.#engine.compact().then(() => undefined, String);
-    if (why !== undefined && !this.#isTold) {
+    if (why !== undefined && !this.#isFailureLogged) {
       this.#log.warn("disk.not-merged", { directory: this.#directory, why });
     }
-    this.#isTold = why !== undefined;
-    this.#mergesFrom = performance.now() + pauseMs;
+    this.#isFailureLogged = why !== undefined;
+    this.#nextCompactionAt = performance.now() + compactionIntervalMsMin;
   }
 }

@@ -7,12 +7,12 @@ import { messageOf } from "../../errors.ts";
 import type { ContextKeys } from "../auth/context-keys.ts";
 import type { Log } from "../logging/log.ts";
 import { droppedLogLines } from "../logging/log-sink.ts";
-import type { Counts } from "./counters.ts";
+import type { NodeCounters } from "./counters.ts";
 
 interface LocalNode {
   readonly id: NodeId;
   readonly engine: Engine;
-  readonly counts: Counts;
+  readonly counters: NodeCounters;
   readonly contextKeys: ContextKeys;
   readonly log: Log;
 }
@@ -25,7 +25,7 @@ export function runLocalCommand(
   reply: (result: Result) => void,
 ): boolean {
   if (name === "stats") {
-    const stats = statsOf(node.id, node.engine.stats(), node.counts);
+    const stats = collectStats(node.id, node.engine.stats(), node.counters);
     reply({ kind: "answer", json: JSON.stringify(stats) });
   } else if (name === "rotate-context-key") void rotateContextKey(node, by).then(reply);
   else return false;
@@ -42,7 +42,7 @@ async function rotateContextKey({ contextKeys, log }: LocalNode, by: string): Pr
   return result;
 }
 
-function statsOf(node: NodeId, stats: EngineStats, counts: Counts) {
+function collectStats(node: NodeId, stats: EngineStats, counters: NodeCounters) {
   const { levels: _, backgroundError: __, ...engine } = stats;
   const { user, system } = process.cpuUsage();
   return {
@@ -51,7 +51,7 @@ function statsOf(node: NodeId, stats: EngineStats, counts: Counts) {
     cpuMs: Math.round((user + system) / 1000),
     residentBytes: process.memoryUsage.rss(),
     droppedLogLines: droppedLogLines(),
-    ...counts.all(),
+    ...counters.snapshot(),
     engine,
   };
 }

@@ -29,8 +29,14 @@ import { distrust } from "../../store/mark-incomplete.ts";
 import { parseAddress } from "../../transport/address.ts";
 import { readIdentity } from "../data-directory.ts";
 import { prepareDirectory } from "../files.ts";
-import { encodeIdentity, type Identity, identityName } from "../membership/identity.ts";
-import { copyFiles, lookAt, moveInPlace, oddEntryIn, removeDirectory } from "./checkpoint-files.ts";
+import { encodeIdentity, type Identity, identityRecordName } from "../membership/identity.ts";
+import {
+  copyFiles,
+  findNonRegularFile,
+  pathKind,
+  removeDirectory,
+  renameDurably,
+} from "./checkpoint-files.ts";
 
 export interface RestoreOptions {
   /** Path of the checkpoint's `node-ID` directory. */
@@ -54,7 +60,7 @@ export interface Restored {
   readonly data: string;
 }
 
-interface Past {
+interface SavedMembership {
   readonly identity: Identity;
   readonly ring: RingState;
 }
@@ -67,25 +73,25 @@ export async function restoreNode(options: RestoreOptions): Promise<Restored> {
     throw new ClusterError("INVALID_ARGUMENT", message);
   }
   const data = resolve(options.data);
-  refuseFull(data);
-  await checkCheckpoint(options.checkpoint);
+  requireEmpty(data);
+  await verifyCheckpoint(options.checkpoint);
   const partial = `${data}.restoring`;
-  refuseFull(partial);
+  requireEmpty(partial);
   try {
     prepareDirectory(partial);
     copyFiles(options.checkpoint, partial);
-    const past = await bringInLine(partial, options);
-    moveInPlace(partial, data);
-    const { id, clusterId, address } = past.identity;
-    return { id, clusterId, address, epoch: past.ring.epoch, data };
+    const saved = await updateMetadata(partial, options);
+    renameDurably(partial, data);
+    const { id, clusterId, address } = saved.identity;
+    return { id, clusterId, address, epoch: saved.ring.epoch, data };
   } catch (error) {
     removeDirectory(partial);
     throw error;
   }
 }
 
-function refuseFull(path: string): void {
-  if (["nothing", "empty directory"].includes(lookAt(path))) return;
+function requireEmpty(path: string): void {
+  if (["nothing", "empty directory"].includes(pathKind(path))) return;
   throw new ClusterError(
     "DATA_DIR_NOT_EMPTY",
     `${path} already exists and is not an empty directory`,
@@ -93,97 +99,99 @@ function refuseFull(path: string): void {
 }
 
 /** Verifies every byte, so that damage is found before a node depends on the data. */
-async function checkCheckpoint(path: string): Promise<void> {
-  const found = lookAt(path);
-  if (found !== "directory") throw invalid(path, found === "other" ? "a file" : found);
-  const odd = oddEntryIn(path);
-  if (odd !== undefined) throw invalid(path, `${join(path, odd)} is not a regular file`);
+async function verifyCheckpoint(path: string): Promise<void> {
+  const kind = pathKind(path);
+  if (kind !== "directory") throw invalidCheckpoint(path, kind === "other" ? "a file" : kind);
+  const nonRegular = findNonRegularFile(path);
+  if (nonRegular !== undefined)
+    throw invalidCheckpoint(path, `${join(path, nonRegular)} is not a regular file`);
   const report = await verifyEngine(path).catch((error: unknown) => {
-    throw invalid(path, messageOf(error));
+    throw invalidCheckpoint(path, messageOf(error));
   });
   const [problem] = report.problems;
-  if (problem !== undefined) throw invalid(path, problem.what);
+  if (problem !== undefined) throw invalidCheckpoint(path, problem.what);
 }
 
-function invalid(path: string, why: string): ClusterError {
-  return new ClusterError("CHECKPOINT_INVALID", `${path} is not a valid checkpoint: ${why}`);
+function invalidCheckpoint(path: string, reason: string): ClusterError {
+  return new ClusterError("CHECKPOINT_INVALID", `${path} is not a valid checkpoint: ${reason}`);
 }
 
-async function bringInLine(path: string, options: RestoreOptions): Promise<Past> {
+async function updateMetadata(path: string, options: RestoreOptions): Promise<SavedMembership> {
   const engine = await openEngine(path, { createIfMissing: false, durability: "sync" });
   try {
-    const past = await readPast(engine, options.checkpoint);
+    const saved = await readMembership(engine, options.checkpoint);
     if (options.whole === undefined) await distrust(engine);
-    else return await renew(engine, past, { ...options, label: options.whole });
-    return past;
+    else return await assignNewCluster(engine, saved, { ...options, label: options.whole });
+    return saved;
   } finally {
     await engine.close();
   }
 }
 
-async function readPast(engine: Engine, path: string): Promise<Past> {
+async function readMembership(engine: Engine, path: string): Promise<SavedMembership> {
   const identity = await readIdentity(engine, path).catch((error: Error) => {
-    throw invalid(path, error.message);
+    throw invalidCheckpoint(path, error.message);
   });
   const bytes = await engine.get(metaKey("ring"));
   const ring = bytes === undefined ? undefined : decodeRing(bytes);
   if (identity === undefined || ring === undefined || checkRing(ring).length > 0) {
-    throw invalid(path, "the node identity or ring is missing or damaged");
+    throw invalidCheckpoint(path, "the node identity or ring is missing or damaged");
   }
   return { identity, ring };
 }
 
 /** Rewrites the identity, ring and vote with the new cluster ID and addresses. */
-async function renew(
+async function assignNewCluster(
   engine: Engine,
-  { identity, ring }: Past,
+  { identity, ring }: SavedMembership,
   { label, addresses = new Map(), checkpoint }: RestoreOptions & { readonly label: string },
-): Promise<Past> {
-  const clusterId = clusterIdOf(ring.clusterId, label);
-  const moved = (state: RingState): RingState => {
+): Promise<SavedMembership> {
+  const clusterId = deriveClusterId(ring.clusterId, label);
+  const rewriteRing = (state: RingState): RingState => {
     const members = state.members.map((member) => {
       const address = member.state === "left" ? undefined : addresses.get(member.id);
       return address === undefined ? member : { ...member, address };
     });
     return { ...state, clusterId, members };
   };
-  const next = moved(ring);
+  const next = rewriteRing(ring);
   const self = next.members.find(({ id }) => id === identity.id);
-  if (self === undefined) throw invalid(checkpoint, "the saved ring does not list the node");
+  if (self === undefined)
+    throw invalidCheckpoint(checkpoint, "the saved ring does not list the node");
   // The saved ring was valid, so any problem comes from the new addresses.
-  const [fault] = checkRing(next);
-  if (fault !== undefined) {
-    throw new ClusterError("INVALID_ARGUMENT", `invalid node addresses: ${fault}`);
+  const [problem] = checkRing(next);
+  if (problem !== undefined) {
+    throw new ClusterError("INVALID_ARGUMENT", `invalid node addresses: ${problem}`);
   }
   const unknown = [...addresses.keys()].find((id) => !ring.members.some((one) => one.id === id));
   if (unknown !== undefined) {
     throw new ClusterError("NODE_UNKNOWN", `node ${unknown} is not a member of the cluster`);
   }
-  const known: Identity = { ...identity, clusterId, address: self.address };
+  const newIdentity: Identity = { ...identity, clusterId, address: self.address };
   const bytes = await engine.get(metaKey("vote"));
   const vote = bytes === undefined ? undefined : decodeVote(bytes);
   const { accepted } = vote ?? {};
-  const kept = vote && {
+  const newVote = vote && {
     ...vote,
-    accepted: accepted && { ...accepted, state: moved(accepted.state) },
+    accepted: accepted && { ...accepted, state: rewriteRing(accepted.state) },
   };
   await engine.batch(
     [
-      { type: "put", key: metaKey(identityName), value: encodeIdentity(known) },
+      { type: "put", key: metaKey(identityRecordName), value: encodeIdentity(newIdentity) },
       { type: "put", key: metaKey("ring"), value: encodeRing(next) },
-      kept === undefined
+      newVote === undefined
         ? { type: "del", key: metaKey("vote") }
-        : { type: "put", key: metaKey("vote"), value: encodeVote(kept) },
+        : { type: "put", key: metaKey("vote"), value: encodeVote(newVote) },
       // Nodes take checkpoints at different times, so these records could falsely show a rollback.
       { type: "del", key: metaKey(ownIncarnationsRecordName) },
       { type: "del", key: metaKey(peerIncarnationsRecordName) },
     ],
     { sync: true },
   );
-  return { identity: known, ring: next };
+  return { identity: newIdentity, ring: next };
 }
 
 /** Deterministic, so that every restored node derives the same new 128-bit ID. */
-function clusterIdOf(before: string, label: string): string {
-  return createHash("sha256").update(`${before}\0${label}`).digest("hex").slice(0, 32);
+function deriveClusterId(oldClusterId: string, label: string): string {
+  return createHash("sha256").update(`${oldClusterId}\0${label}`).digest("hex").slice(0, 32);
 }

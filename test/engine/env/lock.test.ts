@@ -13,7 +13,7 @@ import { destroyDatabase } from "../../../native-free-engine/destroy.ts";
 import type { LockRecord } from "../../../native-free-engine/env/lock-record.ts";
 import { nodeDisk } from "../../../native-free-engine/env/node-disk.ts";
 import { lockDirectory } from "../../../native-free-engine/env/node-lock.ts";
-import { copyFiles, oddEntryIn } from "../../../src/server/operations/checkpoint-files.ts";
+import { copyFiles, findNonRegularFile } from "../../../src/server/operations/checkpoint-files.ts";
 import { buildReleased } from "../../compat/released.mjs";
 // @ts-expect-error: a script without type declarations.
 import { cachedNode, lockTestVersions } from "../../support/nodes.mjs";
@@ -154,7 +154,7 @@ describe.runIf(isLinux)("takeover", () => {
   test("restore skips the lock socket, and its copy is not locked", async () => {
     cleanups.push(await hold());
     const original = directory;
-    expect(oddEntryIn(original)).toBeUndefined();
+    expect(findNonRegularFile(original)).toBeUndefined();
     directory = join(scratch, "copy");
     copyFiles(original, directory);
     await expectLockable();

@@ -6,12 +6,12 @@ import {
   issueCertificate,
   validFor,
 } from "../../../bin/lib/certificates/authority.ts";
-import { holderOf } from "../../../src/server/auth/certificates.ts";
+import { parseCertificateIdentity } from "../../../src/server/auth/certificates.ts";
 
 const authority = createAuthority(validFor(1));
 
 function read(holder: Parameters<typeof issueCertificate>[1]) {
-  return holderOf(
+  return parseCertificateIdentity(
     new X509Certificate(issueCertificate(authority, holder, validFor(1)).certificate),
   );
 }
@@ -46,7 +46,7 @@ test.each([
   ["not at the beginning", "URI:https://x/?URI:everwrite://node/n1"],
 ])("%s is nobody of ours", (_what, subjectAltName) => {
   const subject = "CN=everwrite://node/n1";
-  expect(holderOf(made({ subjectAltName, subject }))).toBeUndefined();
+  expect(parseCertificateIdentity(made({ subjectAltName, subject }))).toBeUndefined();
 });
 
 test.each([
@@ -56,5 +56,7 @@ test.each([
   ["one inside another field", "CN=x O=admin"],
 ])("a client with %s has no role", (_what, subject) => {
   const subjectAltName = "URI:everwrite://client/ada";
-  expect(holderOf(made({ subjectAltName, subject }))).toMatchObject({ role: undefined });
+  expect(parseCertificateIdentity(made({ subjectAltName, subject }))).toMatchObject({
+    role: undefined,
+  });
 });

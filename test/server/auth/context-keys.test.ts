@@ -25,7 +25,7 @@ function member(keys: MacKeys = founding, save: (keys: MacKeys) => Promise<void>
       await save(all);
       saved.push(all);
     },
-    tell: (all) => void told.push(all),
+    broadcast: (all) => void told.push(all),
     failed: (error) => void failures.push(error),
   });
   const seal = () => own.seal({ context, fastest: 1 }, key);
@@ -87,14 +87,14 @@ describe("between nodes", () => {
     const [here, away] = [member(), member()];
     await here.own.rotate();
     await here.own.rotate();
-    away.own.learn(here.own.keys);
-    here.own.learn(away.own.keys);
+    away.own.merge(here.own.keys);
+    here.own.merge(away.own.keys);
     await expect.poll(() => away.own.keys.map(({ number }) => number)).toEqual([3, 2]);
     expect(away.own.keys).toEqual(here.own.keys);
     expect(here.own.keys.map(({ number }) => number)).toEqual([3, 2]);
     // Told on, so that it reaches those whom the first cannot.
     expect(away.told).toHaveLength(1);
-    away.own.learn(here.own.keys);
+    away.own.merge(here.own.keys);
     await Promise.resolve();
     expect(away.told).toHaveLength(1);
     for (const { own } of [here, away]) own.close();
@@ -105,10 +105,10 @@ describe("between nodes", () => {
     const [a, b, c] = nodes;
     await Promise.all([a.own.rotate(), b.own.rotate()]);
     const [ofA, ofB] = [a.own.keys, b.own.keys];
-    a.own.learn(ofB);
-    b.own.learn(ofA);
-    c.own.learn(ofA);
-    c.own.learn(ofB);
+    a.own.merge(ofB);
+    b.own.merge(ofA);
+    c.own.merge(ofA);
+    c.own.merge(ofB);
     // Each change is saved first, so all of them are a moment away.
     const distinct = (): number => new Set(nodes.map(({ own }) => told(own.keys))).size;
     await expect.poll(distinct).toBe(1);

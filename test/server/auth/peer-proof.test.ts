@@ -5,10 +5,10 @@ import { describe, expect, test } from "vitest";
 import {
   nonceHeader,
   type PeerSecrets,
-  ProofJudge,
+  ProofVerifier,
   parseSecrets,
   proofHeader,
-  proofMsMax,
+  proofSkewMsMax,
   prove,
   timeHeader,
 } from "../../../src/server/auth/peer-proof.ts";
@@ -29,9 +29,9 @@ const now = 1_700_000_000_000;
 
 function judged(
   headers: Readonly<Record<string, unknown>>,
-  more: Partial<Parameters<ProofJudge["judge"]>[1]> = {},
+  more: Partial<Parameters<ProofVerifier["verify"]>[1]> = {},
 ) {
-  return new ProofJudge(now - 60_000).judge(headers, { claims, secrets, now, ...more });
+  return new ProofVerifier(now - 60_000).verify(headers, { claims, secrets, now, ...more });
 }
 
 test("both sides prove that they hold the secret, and neither sends it", () => {
@@ -39,11 +39,11 @@ test("both sides prove that they hold the secret, and neither sends it", () => {
   const verdict = judged(proof.headers);
   expect(verdict.kind).toBe("proved");
   const answer = verdict.kind === "proved" ? verdict.headers : {};
-  expect(proof.isAnswered(answer)).toBe(true);
-  expect(proof.isAnswered({})).toBe(false);
+  expect(proof.verifyResponse(answer)).toBe(true);
+  expect(proof.verifyResponse({})).toBe(false);
   // A mirror of what was sent proves nothing.
-  expect(proof.isAnswered(proof.headers)).toBe(false);
-  expect(prove(claims, secrets, now).isAnswered(answer)).toBe(false);
+  expect(proof.verifyResponse(proof.headers)).toBe(false);
+  expect(prove(claims, secrets, now).verifyResponse(answer)).toBe(false);
   expect(JSON.stringify([proof.headers, answer])).not.toContain("a secret");
 });
 
@@ -69,9 +69,9 @@ test("another secret is refused, by both", () => {
   const proof = prove(claims, others, now);
   expect(judged(proof.headers)).toMatchObject({ kind: "refused" });
   const verdict = judged(proof.headers, { secrets: others });
-  expect(verdict.kind === "proved" && prove(claims, secrets, now).isAnswered(verdict.headers)).toBe(
-    false,
-  );
+  expect(
+    verdict.kind === "proved" && prove(claims, secrets, now).verifyResponse(verdict.headers),
+  ).toBe(false);
 });
 
 test("every claim is covered", () => {
@@ -106,26 +106,26 @@ test("whatever the headers hold, the judge says no and does not throw", () => {
 
 describe("a recorded proof", () => {
   test("is taken once, for as long as its time would be", () => {
-    const judge = new ProofJudge(now - 60_000);
+    const judge = new ProofVerifier(now - 60_000);
     const { headers } = prove(claims, secrets, now);
-    const at = (later: number) => judge.judge(headers, { claims, secrets, now: now + later });
+    const at = (later: number) => judge.verify(headers, { claims, secrets, now: now + later });
     expect(at(0).kind).toBe("proved");
-    for (const later of [0, 1, proofMsMax - 1, proofMsMax, proofMsMax + 1, 60_000]) {
+    for (const later of [0, 1, proofSkewMsMax - 1, proofSkewMsMax, proofSkewMsMax + 1, 60_000]) {
       expect(at(later)).toMatchObject({ kind: "refused" });
     }
   });
 
   test("from before this process is worth nothing", () => {
     const { headers } = prove(claims, secrets, now);
-    const judge = new ProofJudge(now + 100);
-    expect(judge.judge(headers, { claims, secrets, now: now + 200 })).toMatchObject({
+    const judge = new ProofVerifier(now + 100);
+    expect(judge.verify(headers, { claims, secrets, now: now + 200 })).toMatchObject({
       kind: "refused",
       why: expect.stringContaining("ms off"),
     });
   });
 
   test("of another time is refused; a dialler that is told the judge's clock gets in", () => {
-    for (const skew of [-3_600_000, -proofMsMax - 1, proofMsMax + 1, 3_600_000]) {
+    for (const skew of [-3_600_000, -proofSkewMsMax - 1, proofSkewMsMax + 1, 3_600_000]) {
       const theirs = now + skew;
       expect(judged(prove(claims, secrets, theirs).headers)).toMatchObject({ kind: "refused" });
       const ahead = now - theirs;
@@ -144,7 +144,7 @@ test("while a secret is changed, both are taken, and the newest signs", () => {
   ] as const) {
     const proof = prove(claims, theirs, now);
     const verdict = judged(proof.headers, { secrets: ours });
-    expect(verdict.kind === "proved" && proof.isAnswered(verdict.headers)).toBe(true);
+    expect(verdict.kind === "proved" && proof.verifyResponse(verdict.headers)).toBe(true);
   }
 });
 

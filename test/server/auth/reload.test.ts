@@ -4,10 +4,10 @@ import { rmSync, utimesSync } from "node:fs";
 import { connect as connectTls, type TLSSocket } from "node:tls";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { createAuthority, validFor } from "../../../bin/lib/certificates/authority.ts";
-import { Gate } from "../../../src/server/auth/authenticator.ts";
+import { Authenticator } from "../../../src/server/auth/authenticator.ts";
 import { silentLog } from "../../../src/server/logging/log.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
-import { encodeHello, newcomersHello } from "../../../src/transport/handshake.ts";
+import { encodeHello, joiningHello } from "../../../src/transport/handshake.ts";
 import { ClosedWorld } from "../closed-world.ts";
 
 let world: ClosedWorld;
@@ -153,13 +153,13 @@ test("a secret that is taken away proves nothing any more, nor does what it prov
   const [old, next] = ["o".repeat(40), "n".repeat(40)];
   const peerSecretFile = world.secret("s", old);
   const parts = { log: silentLog, now: Date.now };
-  const gate = new Gate({ peerSecretFile }, parts);
-  const other = new Gate({ peerSecretFile: world.secret("t", old) }, parts);
+  const gate = new Authenticator({ peerSecretFile }, parts);
+  const other = new Authenticator({ peerSecretFile: world.secret("t", old) }, parts);
   world.later(() => gate.close());
   world.later(() => other.close());
-  const claims = encodeHello(newcomersHello(Date.now()));
+  const claims = encodeHello(joiningHello(Date.now()));
   const knock = () => ({ headers: other.prove(claims, 0).headers, remote: "x", shown: undefined });
-  const verdict = gate.judgePeer(knock(), claims);
+  const verdict = gate.authenticatePeer(knock(), claims);
   if (verdict.kind === "refused") return expect.unreachable(verdict.message);
   const steps = [
     [old, true],
@@ -170,8 +170,8 @@ test("a secret that is taken away proves nothing any more, nor does what it prov
     world.secret("s", content);
     touch(peerSecretFile);
     gate.reload();
-    expect(gate.holds(verdict.grounds)).toBe(isTaken);
-    expect(gate.judgePeer(knock(), claims).kind).toBe(isTaken ? "proved" : "refused");
+    expect(gate.isPeerCredentialValid(verdict.credential)).toBe(isTaken);
+    expect(gate.authenticatePeer(knock(), claims).kind).toBe(isTaken ? "proved" : "refused");
   }
 });
 

@@ -5,7 +5,7 @@ import { createAuthority, validFor } from "../../../bin/lib/certificates/authori
 import type { Client } from "../../../src/client/api.ts";
 import type { NodeConfig } from "../../../src/server/config/config.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
-import { encodeHello, newcomersHello } from "../../../src/transport/handshake.ts";
+import { encodeHello, joiningHello } from "../../../src/transport/handshake.ts";
 import { ClosedWorld } from "../closed-world.ts";
 
 let world: ClosedWorld;
@@ -129,7 +129,7 @@ describe("a node that does not prove to be one of the cluster", () => {
   test("shows no certificate, a client's, a foreign or an expired one", async () => {
     const { tlsCa } = world;
     const first = await world.start("a", { ...world.tls(), tlsCa });
-    const hello = encodeHello(newcomersHello(Date.now()));
+    const hello = encodeHello(joiningHello(Date.now()));
     const ca = world.authority.certificate;
     const knock = (tls: object) =>
       world.knock(first, { protocol: "everwrite.peer.2", headers: hello, tls });
@@ -165,13 +165,13 @@ describe("a node that does not prove to be one of the cluster", () => {
   });
 
   test("a recorded proof is taken once", async () => {
-    const { Gate } = await import("../../../src/server/auth/authenticator.ts");
+    const { Gate: Authenticator } = await import("../../../src/server/auth/authenticator.ts");
     const { silentLog } = await import("../../../src/server/logging/log.ts");
     const peerSecretFile = world.secret();
     const node = await world.start("a", { peerSecretFile });
     const gate = new Gate({ peerSecretFile }, { log: silentLog, now: Date.now });
     world.later(() => gate.close());
-    const hello = encodeHello(newcomersHello(Date.now()));
+    const hello = encodeHello(joiningHello(Date.now()));
     const headers = { ...hello, ...gate.prove(hello, 0).headers };
     const knock = { protocol: "everwrite.peer.2", headers } as const;
     expect(await world.knock(node, knock)).toMatchObject({ status: 101 });

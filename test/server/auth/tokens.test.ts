@@ -15,18 +15,18 @@ test("a token is found by its hash, and nothing else is", () => {
   const book = parsed(good, { name: "bob", certificate: "bob", role: "read" });
   expect(book.find("t0ken")).toMatchObject({ name: "ada", role: "write", expires: Infinity });
   for (const wrong of ["", "t0ke", "t0kenn", sha256]) expect(book.find(wrong)).toBeUndefined();
-  expect(book.ofCertificate("bob")).toMatchObject({ role: "read" });
-  expect(book.ofCertificate("ada")).toBeUndefined();
+  expect(book.findByCertificate("bob")).toMatchObject({ role: "read" });
+  expect(book.findByCertificate("ada")).toBeUndefined();
 });
 
 test("an entry is followed to its successor; one for another token is not", () => {
   const before = parsed(good).find("t0ken");
   if (before === undefined) return expect.unreachable("it is there");
-  expect(parsed({ ...good, role: "read" }).successorOf(before)?.role).toBe("read");
-  expect(parsed({ ...good, sha256: hashOf("new") }).successorOf(before)).toBeUndefined();
-  expect(parsed({ ...good, name: "eve" }).successorOf(before)).toBeUndefined();
+  expect(parsed({ ...good, role: "read" }).findCurrent(before)?.role).toBe("read");
+  expect(parsed({ ...good, sha256: hashOf("new") }).findCurrent(before)).toBeUndefined();
+  expect(parsed({ ...good, name: "eve" }).findCurrent(before)).toBeUndefined();
   const turned = { name: "ada", certificate: "ada", role: "write" };
-  expect(parsed(turned).successorOf(before)).toBeUndefined();
+  expect(parsed(turned).findCurrent(before)).toBeUndefined();
 });
 
 describe("each of these is refused, and says why", () => {

@@ -3,7 +3,7 @@ import { chmodSync, mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } fr
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import { checkConfig, gatherConfig } from "../../../src/server/config/config.ts";
+import { checkConfig, mergeConfigSources } from "../../../src/server/config/config.ts";
 import { prepareDirectory, readConfigFile, readSecretFile } from "../../../src/server/files.ts";
 
 const base = mkdtempSync(join(tmpdir(), "everwrite-config-"));
@@ -32,7 +32,7 @@ test("a directory is enough: the rest has safe defaults", async () => {
 });
 
 test("flags win over the environment, and that over the file", async () => {
-  const gathered = gatherConfig({
+  const gathered = mergeConfigSources({
     file: { data: "file", rack: "file", dc: "file" },
     environment: {
       EVERWRITE_DATA: "env",

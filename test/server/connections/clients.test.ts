@@ -14,7 +14,7 @@ import {
 import { Clients } from "../../../src/server/connections/clients.ts";
 import { type Log, silentLog } from "../../../src/server/logging/log.ts";
 import { KeepAlive } from "../../../src/transport/keep-alive.ts";
-import { Turn } from "../../../src/transport/outbox.ts";
+import { OutboxFlusher } from "../../../src/transport/outbox.ts";
 import { openGate, openPort, ringOf, until } from "../wires.ts";
 
 const closers: (() => unknown)[] = [];
@@ -43,11 +43,11 @@ async function edge(limits: Partial<ClientLimits> = {}): Promise<Edge> {
   const log: Log = { ...silentLog, warn: (_event, fields) => logged.push(JSON.stringify(fields)) };
   const clients = new Clients({
     ring: ringOf([port.address]),
-    turn: new Turn(),
+    flusher: new OutboxFlusher(),
     keepAlive,
     log,
     limits: { ...clientLimits, ...limits },
-    gate: openGate,
+    auth: openGate,
     contexts: {
       seal: () => sealed,
       open: (token) =>
@@ -56,7 +56,7 @@ async function edge(limits: Partial<ClientLimits> = {}): Promise<Edge> {
           : failed("CONTEXT_INVALID", "no context of ours"),
     },
     submit: (id, command) => submitted.push({ id, command }),
-    answerOwn: (command, _by, answer) => {
+    handleLocally: (command, _by, answer) => {
       if (command.name === "own") answer({ kind: "answer", json: '"own"' });
       return command.name === "own";
     },

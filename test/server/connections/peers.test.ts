@@ -4,11 +4,11 @@ import type { Message } from "../../../src/core/messages.ts";
 import { FrameWriter } from "../../../src/core/protocol/codec.ts";
 import {
   type PeerSecrets,
-  ProofJudge,
+  ProofVerifier,
   parseSecrets,
   prove,
 } from "../../../src/server/auth/peer-proof.ts";
-import type { PeerGate } from "../../../src/server/connections/peers.ts";
+import type { PeerAuthenticator } from "../../../src/server/connections/peers.ts";
 import {
   closeAll,
   closers,
@@ -145,33 +145,35 @@ test("nothing is sent to whoever answers at a member's address without its proof
 test("connections end whose proof does not hold any more, and no others", async () => {
   const world = await portsFor(2);
   const proofs = { hold: true };
-  const first = start(world, 1, { gate: { ...openGate, holds: () => proofs.hold } });
+  const first = start(world, 1, {
+    gate: { ...openGate, isPeerCredentialValid: () => proofs.hold },
+  });
   const second = start(world, 2);
   await until(() => second.links.includes("1 up"));
-  first.peers.judgeAgain();
+  first.peers.revalidate();
   // Nothing comes through a connection that was ended before.
   second.peers.send(1, ping(1));
   await until(() => first.received.length === 1);
   expect(second.links).toEqual(["1 up"]);
   proofs.hold = false;
-  first.peers.judgeAgain();
+  first.peers.revalidate();
   await until(() => second.links.includes("1 down"));
 });
 
 test("a member whose clock is off proves itself by the time that it is told", async () => {
   const world = await portsFor(2);
   const secret = "a secret of the cluster";
-  const gateAt = (ahead: number): PeerGate => {
+  const gateAt = (ahead: number): PeerAuthenticator => {
     const secrets = parseSecrets(secret) as PeerSecrets;
-    const judge = new ProofJudge(Date.now() + ahead - 60_000);
+    const judge = new ProofVerifier(Date.now() + ahead - 60_000);
     return {
       ...openGate,
       prove: (claims, more) => prove(claims, secrets, Date.now() + ahead + more),
-      judgePeer: ({ headers }, claims) => {
+      authenticatePeer: ({ headers }, claims) => {
         const now = Date.now() + ahead;
-        const verdict = judge.judge(headers, { claims, secrets, now });
-        if (verdict.kind === "proved") return { ...verdict, grounds: verdict.secret };
-        const refusal = { status: 403, code: "PEER_AUTH_FAILED", message: verdict.why } as const;
+        const verdict = judge.verify(headers, { claims, secrets, now });
+        if (verdict.kind === "proved") return { ...verdict, credential: verdict.secret };
+        const refusal = { status: 403, code: "PEER_AUTH_FAILED", message: verdict.reason } as const;
         return { kind: "refused", ...refusal, clock: now };
       },
     };
@@ -204,8 +206,8 @@ describe("these are refused, before any frame is read", () => {
     const address = world.ports[0]?.address ?? "";
     const theirs = { clusterId: clusterId.replace("0", "f") };
     const why = { status: 403, code: "PEER_AUTH_FAILED", message: "no" } as const;
-    const judgePeer = () => ({ kind: "refused", ...why }) as const;
-    const { claims: unheard } = start(world, 1, { gate: { ...openGate, judgePeer } });
+    const authenticatePeer = () => ({ kind: "refused", ...why }) as const;
+    const { claims: unheard } = start(world, 1, { gate: { ...openGate, authenticatePeer } });
     expect((await knock(address, theirs)).status).toBe(403);
     expect(unheard).toEqual([]);
     const { claims } = start(world, 1);
@@ -223,9 +225,9 @@ describe("these are refused, before any frame is read", () => {
 test("the certificate of one node does not open the door for the number of another", async () => {
   const world = await portsFor(2);
   const shown: { name: string | undefined } = { name: "two" };
-  const judgePeer = () =>
+  const authenticatePeer = () =>
     ({ kind: "proved", headers: {}, grounds: undefined, name: shown.name }) as const;
-  start(world, 1, { gate: { ...openGate, judgePeer } });
+  start(world, 1, { gate: { ...openGate, authenticatePeer } });
   const address = world.ports[0]?.address ?? "";
   expect((await knock(address)).status).toBe(101);
   for (const name of ["three", undefined]) {

@@ -1,7 +1,7 @@
 /** Limits on unauthenticated connections, and backoff after failed authentication. */
 import { connect as connectTcp, type Socket } from "node:net";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { Failures } from "../../../src/server/auth/authenticator.ts";
+import { AuthBackoff } from "../../../src/server/auth/authenticator.ts";
 import { PendingConnections } from "../../../src/server/listener/pending-connections.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
 import { ClosedWorld } from "../closed-world.ts";
@@ -51,20 +51,20 @@ describe("pending connections", () => {
 
 describe("failures", () => {
   test("ten a minute are answered at once, later ones ever later, others as before", () => {
-    const failures = new Failures();
-    const delays = Array.from({ length: 20 }, () => failures.delayOf("a", 1_000));
+    const failures = new AuthBackoff();
+    const delays = Array.from({ length: 20 }, () => failures.recordFailure("a", 1_000));
     expect(delays.slice(0, 10)).toEqual(new Array(10).fill(0));
     expect(delays.slice(10, 17)).toEqual([100, 200, 400, 800, 1_600, 3_200, 4_000]);
     expect(Math.max(...delays)).toBe(4_000);
-    expect(failures.delayOf("b", 1_000)).toBe(0);
-    expect(failures.delayOf("a", 61_001)).toBe(0);
+    expect(failures.recordFailure("b", 1_000)).toBe(0);
+    expect(failures.recordFailure("a", 61_001)).toBe(0);
   });
 
   test("a flood of addresses is forgotten, the oldest first", () => {
-    const failures = new Failures();
-    for (let i = 0; i < 11; i++) failures.delayOf("a", 0);
-    for (let i = 0; i < 5_000; i++) failures.delayOf(`address ${i}`, 0);
-    expect(failures.delayOf("a", 0)).toBe(0);
+    const failures = new AuthBackoff();
+    for (let i = 0; i < 11; i++) failures.recordFailure("a", 0);
+    for (let i = 0; i < 5_000; i++) failures.recordFailure(`address ${i}`, 0);
+    expect(failures.recordFailure("a", 0)).toBe(0);
   });
 });
 

@@ -3,7 +3,7 @@ import { cpSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Client } from "../../../src/client/api.ts";
 import type { NodeConfig } from "../../../src/server/config/config.ts";
-import { isNewAndAlone } from "../../../src/server/membership/duplicate-cluster.ts";
+import { isNewSingleNodeCluster } from "../../../src/server/membership/duplicate-cluster.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
 import { closedAddress } from "../../support/closed-address.ts";
 import { sized } from "../../support/test-size.ts";
@@ -116,11 +116,11 @@ test("only a cluster that is new and has one node gives way to another", () => {
   const one = { id: 1, address: "a:1", dc: "", rack: "", weight: 1, state: "member" } as const;
   const members = [one];
   const isFounder = true;
-  expect(isNewAndAlone({ members }, { isFounder, ageMs: 59_999 })).toBe(true);
-  expect(isNewAndAlone({ members }, { isFounder, ageMs: 60_000 })).toBe(false);
-  expect(isNewAndAlone({ members }, { isFounder: false, ageMs: 0 })).toBe(false);
+  expect(isNewSingleNodeCluster({ members }, { isFounder, ageMs: 59_999 })).toBe(true);
+  expect(isNewSingleNodeCluster({ members }, { isFounder, ageMs: 60_000 })).toBe(false);
+  expect(isNewSingleNodeCluster({ members }, { isFounder: false, ageMs: 0 })).toBe(false);
   const two = { members: [one, { ...one, id: 2, state: "joining" } as const] };
-  expect(isNewAndAlone(two, { isFounder, ageMs: 0 })).toBe(false);
+  expect(isNewSingleNodeCluster(two, { isFounder, ageMs: 0 })).toBe(false);
 });
 
 describe("a node that only proposes to join", () => {

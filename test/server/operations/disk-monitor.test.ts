@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import type { EngineStats } from "../../../native-free-engine/index.ts";
 import { silentLog } from "../../../src/server/logging/log.ts";
-import { DiskWatch } from "../../../src/server/operations/disk-monitor.ts";
+import { DiskMonitor } from "../../../src/server/operations/disk-monitor.ts";
 
 beforeEach(
   () => void vi.useFakeTimers({ toFake: ["setInterval", "clearInterval", "performance"] }),
@@ -16,7 +16,7 @@ test("one line says that the disk is full, that merges fail, that it has room", 
   });
   const warn = vi.fn();
   const engine = { compact, stats: () => stats as unknown as EngineStats };
-  const watch = new DiskWatch(engine, "n1", { ...silentLog, warn });
+  const watch = new DiskMonitor(engine, "n1", { ...silentLog, warn });
   const pass = (ms: number) => vi.advanceTimersByTimeAsync(ms);
   await pass(100_000);
   expect(warn).not.toHaveBeenCalled();
