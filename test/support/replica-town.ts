@@ -231,9 +231,9 @@ export class Town {
     const transfers = new Transfers({ ...common, standing, share, tuning });
     const filling = {
       of: (partition: Partition) => standing.of(partition),
-      fillings: () => transfers.streamed(),
-      visited: (partition: Partition, peer: NodeId, begunAt: number): void =>
-        standing.visited(partition, peer, begunAt),
+      pendingRebuilds: () => transfers.streamed(),
+      recordExchange: (partition: Partition, peer: NodeId, begunAt: number): void =>
+        standing.recordExchange(partition, peer, begunAt),
     };
     const exchanges = new Exchanges({
       ...common,

@@ -116,7 +116,7 @@ export class Standing implements ReplicaStateView {
   }
 
   /** What has to be compared with whom, so that filling can end; near owners come first. */
-  *fillings(): IterableIterator<PendingRebuild> {
+  *pendingRebuilds(): IterableIterator<PendingRebuild> {
     for (const [partition, visits] of this.#visits) {
       const missing = (): readonly NodeId[] => this.#missing(partition, visits);
       // Of most of them nobody asks that, many times a second.
@@ -144,7 +144,7 @@ export class Standing implements ReplicaStateView {
   }
 
   /** A comparison that began at `begunAt` has brought over all that the peer had then. */
-  visited(partition: Partition, peer: NodeId, begunAt: Millis): void {
+  recordExchange(partition: Partition, peer: NodeId, begunAt: Millis): void {
     const visits = this.#visits.get(partition);
     if (visits === undefined || begunAt < visits.since) return;
     visits.peers.add(peer);

@@ -35,7 +35,7 @@ export const transferDefaults: TransferTuning = {
 };
 
 export interface TransferParts extends NodeContext {
-  readonly standing: ReplicaStateView & { fillings(): Iterable<PendingRebuild> };
+  readonly standing: ReplicaStateView & { pendingRebuilds(): Iterable<PendingRebuild> };
   readonly tuning: TransferTuning;
 }
 
@@ -114,7 +114,7 @@ export class Transfers {
 
   /** Partitions whose stream is over, and which have to be compared now. */
   *streamed(): IterableIterator<PendingRebuild> {
-    for (const filling of this.#parts.standing.fillings()) {
+    for (const filling of this.#parts.standing.pendingRebuilds()) {
       if (filling.since > this.#now) continue;
       if (this.#arrivals.get(filling.partition)?.isStreamed === true) yield filling;
     }
@@ -127,7 +127,7 @@ export class Transfers {
   /** What is to be filled, and nothing else, has an arrival. */
   #follow(): void {
     const wanted = new Set<Partition>();
-    for (const { partition } of this.#parts.standing.fillings()) {
+    for (const { partition } of this.#parts.standing.pendingRebuilds()) {
       wanted.add(partition);
       if (!this.#arrivals.has(partition)) this.#expect(partition);
     }

@@ -45,9 +45,9 @@ class Bench {
       liveness: {
         isLive: (node: number) => !this.down.has(node),
         latencyMs: () => 1,
-        late: () => false,
-        answered: () => {},
-        missed: () => {},
+        recordSlowRequest: () => false,
+        recordReply: () => {},
+        recordTimeout: () => {},
       },
       out: {
         send: () => {},

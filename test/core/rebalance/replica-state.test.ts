@@ -320,9 +320,9 @@ describe("a new owner", () => {
       moves: state.owners.map((owners, partition) => ({ partition, to: [4, ...owners.slice(1)] })),
     }));
     const { standing } = town.life(4);
-    for (const peer of [1, 2, 3]) standing.visited(0, peer, town.now + 999);
+    for (const peer of [1, 2, 3]) standing.recordExchange(0, peer, town.now + 999);
     expect(standing.of(0)).toBe("rebuilding");
-    for (const peer of [1, 2, 3]) standing.visited(0, peer, town.now + 1_000);
+    for (const peer of [1, 2, 3]) standing.recordExchange(0, peer, town.now + 1_000);
     expect(standing.of(0)).not.toBe("rebuilding");
   });
 
