@@ -1,4 +1,4 @@
-/** Comparing and trading what two replicas hold of one partition. */
+/** Encodes and decodes anti-entropy messages. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Hash } from "../base/ids.ts";
 import type { KeyDigest, TreeMessage } from "../messages.ts";
@@ -71,11 +71,11 @@ export function readTree(reader: Reader, code: number): TreeMessage {
       return { kind: "tree-push", ...about, entries: readEntries(reader), round };
     }
     case kinds["tree-close"]: {
-      const outcome = outcomes[reader.below(4, "end of an exchange")]!;
+      const outcome = outcomes[reader.below(4, "exchange outcome")]!;
       return { kind: "tree-close", ...about, outcome };
     }
     default:
-      return reader.fail(`${code} is no kind of message`);
+      return reader.fail(`unknown message kind ${code}`);
   }
 }
 

@@ -1,4 +1,4 @@
-/** Between a client and a node: commands and results, each with its sealed context beside it. */
+/** Encodes and decodes messages between a client and a node. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { ClientMessage } from "../messages.ts";
 import { readCommand, writeCommand } from "./command.ts";
@@ -52,7 +52,7 @@ export function readClient(reader: Reader, code: number): ClientMessage {
     case kinds["go-away"]:
       return { kind: "go-away" };
     default:
-      return reader.fail(`${code} is no kind of message`);
+      return reader.fail(`unknown message kind ${code}`);
   }
 }
 
@@ -62,5 +62,5 @@ function writeToken(writer: Writer, token: Uint8Array | undefined): void {
 }
 
 function readToken(reader: Reader): Uint8Array | undefined {
-  return reader.below(2, "kind of context") === 0 ? undefined : reader.block();
+  return reader.below(2, "context flag") === 0 ? undefined : reader.block();
 }

@@ -1,7 +1,6 @@
 /**
- * The one place where messages become bytes and bytes messages; ../../WIRE.md shows each of them.
- * A frame is a header and messages, each behind its length. Decoding gives a message or says what
- * is wrong and where: it never throws, and never believes a count that the bytes cannot hold.
+ * Encodes and decodes frames: a header followed by length-prefixed messages (see
+ * docs/formats/protocol.md). Malformed input produces an `invalid` result, not an exception.
  */
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
@@ -25,11 +24,10 @@ import { TooLong, Writer } from "./writer.ts";
 
 export { laneOf } from "./kinds.ts";
 
-/** What the sender of a frame says of itself; zeros say nothing. */
+/** The sender's cluster and epoch. Clients send zeros. */
 export interface Mark {
   /** The first 32 bits of the cluster's id. */
   readonly clusterTag: number;
-  /** The epoch in which it acts. */
   readonly epoch: number;
 }
 
@@ -42,16 +40,16 @@ export type Frame =
       /** Error replies to the requests in the frame that this release does not understand. */
       readonly rejections?: readonly Message[];
     }
-  /** `at` is the offset in the frame where nothing made sense any more. */
+  /** `at` is the frame offset at which decoding failed. */
   | { readonly kind: "invalid"; readonly at: number; readonly why: string };
 
 const knownKinds: ReadonlySet<number> = new Set(Object.values(kinds));
 const lengthBytes = 4;
-/** More than fit into a frame of the usual size. */
+/** Messages per frame. A frame of `frameBytesTarget` bytes cannot reach this limit. */
 const messagesMax = 1 << 14;
 const unmarked: Mark = { clusterTag: 0, epoch: 0 };
 
-/** The message that was written last, and where it still stands, if it does. */
+/** The last encoded message and its byte range. `frame` is cleared when those bytes are reused. */
 const last: {
   message: Message | undefined;
   frame: FrameWriter | undefined;
@@ -59,7 +57,7 @@ const last: {
   end: number;
 } = { message: undefined, frame: undefined, start: 0, end: 0 };
 
-/** Gathers messages into frames of about frameBytesAim. */
+/** Batches messages into frames of about `frameBytesTarget` bytes. */
 export class FrameWriter {
   readonly version: number;
   readonly #mark: () => Mark;
@@ -68,7 +66,7 @@ export class FrameWriter {
   #full: Uint8Array[] = [];
   #fullBytes = 0;
 
-  /** `version` is the protocol version of the connection. `mark` is called once per frame. */
+  /** `version` is the connection's protocol version. `getHeader` is called once per frame. */
   constructor(version = 1, mark: () => Mark = () => unmarked) {
     this.version = version;
     this.#mark = mark;
@@ -111,7 +109,7 @@ export class FrameWriter {
     return true;
   }
 
-  /** The frames of all that was added since, mostly one. They belong to the caller. */
+  /** Removes and returns the buffered frames. The caller owns them. */
   take(): readonly Uint8Array[] {
     if (this.#messages > 0) this.#finish();
     const frames = this.#full;
@@ -129,7 +127,7 @@ export class FrameWriter {
     writer.u32(epoch);
   }
 
-  /** What goes to several peers is encoded once: a copy takes a fifth of the time. */
+  /** Reuses the encoding of a message sent to several peers. Copying is five times faster. */
   #copy(frame: FrameWriter): void {
     const { bytes } = frame.#writer;
     const { start, end } = last;
@@ -144,7 +142,7 @@ export class FrameWriter {
     this.#fullBytes += frame.length;
     this.#messages = 0;
     writer.at = 0;
-    // One long message must not keep its space for ever.
+    // Shrink the buffer after a large message.
     if (writer.bytes.length > 4 * frameBytesTarget) writer.bytes = new Uint8Array(frameBytesTarget);
   }
 }
@@ -155,7 +153,8 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
   const messages: Message[] = [];
   const rejections: Message[] = [];
   try {
-    if (bytes.length > frameBytesMax) reader.fail(`a frame of ${bytes.length} bytes`);
+    if (bytes.length > frameBytesMax)
+      reader.fail(`frame is ${bytes.length} bytes, limit ${frameBytesMax}`);
     const version = reader.u8();
     if (version < 1 || version > versionMax) {
       reader.fail(`frame version ${version} on a version ${versionMax} connection`, 0);
@@ -170,7 +169,10 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
       const start = at + lengthBytes;
       const rest = bytes.length - start;
       if (length > rest || count === messagesMax) {
-        reader.fail(`a message of ${length} bytes, where ${rest} remain`, at);
+        reader.fail(
+          `message ${count + 1} (limit ${messagesMax}) needs ${length} bytes; ${rest} remain`,
+          at,
+        );
       }
       at = start + length;
       reader.enter(bytes, start, at);
@@ -286,7 +288,7 @@ function writeMessage(writer: Writer, message: Message): void {
   }
 }
 
-/** The high digit of the kind is the group; each group refuses the kinds that it has not. */
+/** The high four bits of the kind select the message group. */
 function readMessage(reader: Reader, code: number): Message {
   switch (code >> 4) {
     case 0:
@@ -308,6 +310,6 @@ function readMessage(reader: Reader, code: number): Message {
     case 8:
       return readCleanup(reader, code);
     default:
-      return reader.fail(`${code} is no kind of message`);
+      return reader.fail(`unknown message kind ${code}`);
   }
 }

@@ -1,4 +1,4 @@
-/** A client's wish. Whether its numbers make sense is for the coordinator to say, in words. */
+/** Encodes and decodes client commands. The coordinator validates their arguments. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Command } from "../commands.ts";
 import { readBucket, readNamedKey, writeNamedKey } from "./key.ts";
@@ -12,7 +12,7 @@ const commands = { get: 1, put: 2, scan: 3, admin: 4 } as const;
 
 const isStrict = 1;
 const isTraced = 2;
-/** Of a put: */
+/** Flags that only a put uses. */
 const hasContext = 4;
 const hasValue = 8;
 const isRetried = 16;
@@ -52,7 +52,7 @@ export function readCommand(reader: Reader): Command {
   const code = reader.u8();
   switch (code) {
     case commands.get: {
-      const flags = reader.below(4, "kind of get");
+      const flags = reader.below(4, "get flags");
       const key = readNamedKey(reader);
       const r = readOptional(reader);
       const deadlineMs = reader.varint();
@@ -63,7 +63,7 @@ export function readCommand(reader: Reader): Command {
       return readPut(reader);
     case commands.scan: {
       const partition = reader.varint();
-      const after = reader.below(2, "beginning of a page") === 1 ? readNamedKey(reader) : undefined;
+      const after = reader.below(2, "cursor flag") === 1 ? readNamedKey(reader) : undefined;
       const limit = reader.varint();
       const bucket = readBucket(reader);
       const prefix = reader.block();
@@ -99,7 +99,7 @@ function writePut(writer: Writer, command: Of<"put">): void {
 }
 
 function readPut(reader: Reader): Command {
-  const flags = reader.below(32, "kind of put");
+  const flags = reader.below(32, "put flags");
   const key = readNamedKey(reader);
   const context = (flags & hasContext) === 0 ? undefined : readContext(reader);
   const value = (flags & hasValue) === 0 ? undefined : reader.block();
@@ -112,7 +112,7 @@ function readPut(reader: Reader): Command {
   return { kind: "put", key, context, value, ttlMs, operation, w, strict, deadlineMs, trace };
 }
 
-/** One more than the number, so that 0 says that there is none. */
+/** Writes the number plus 1, or 0 for undefined. */
 function writeOptional(writer: Writer, number: number | undefined): void {
   writer.varint(number === undefined ? 0 : number + 1);
 }

@@ -1,4 +1,4 @@
-/** The keys that seal contexts, from node to node: never to a client. */
+/** Encodes and decodes the MAC keys that sign causal contexts. Clients never receive them. */
 import type { ContextKeysMessage } from "../messages.ts";
 import type { Reader } from "./reader.ts";
 import type { Writer } from "./writer.ts";
@@ -19,7 +19,8 @@ export function readKeys(reader: Reader): ContextKeysMessage {
   for (let left = reader.count(2 + macKeyBytes, keysMax); left > 0; left--) {
     const number = reader.varint();
     const bytes = reader.block();
-    if (bytes.length !== macKeyBytes) reader.fail(`a key of ${bytes.length} bytes`);
+    if (bytes.length !== macKeyBytes)
+      reader.fail(`MAC key is ${bytes.length} bytes, expected ${macKeyBytes}`);
     keys.push({ number, bytes });
   }
   return { kind: "context-keys", keys };

@@ -1,10 +1,10 @@
 /**
- * A context as a client holds it: sealed, so that none can be made up, altered, or used for another
- * key or cluster. Whoever holds it can read it; it protects the database and hides nothing.
+ * Signed causal contexts. The MAC stops clients from forging or altering a context, or using it
+ * with another key or cluster. Contexts are not encrypted.
  *
- * Layout: version, number of the MAC key, 4 bytes each of the cluster's id and of the key's token
- * (these two only to say what went wrong), the fastest node, the context, 8 bytes of SipHash. The
- * hash covers all before it and, unseen, the cluster's id, the bucket and the key.
+ * Layout: version, MAC key number, 4 bytes each of the cluster ID and the key's token (only for
+ * error messages), the fastest node, the context, and 8 bytes of SipHash. The MAC covers the
+ * preceding bytes plus the full cluster ID, bucket and key.
  */
 
 import { type Failed, failed } from "../base/failure.ts";
@@ -18,20 +18,19 @@ import { Malformed, Reader } from "./reader.ts";
 import { readContext as readFields, writeContext } from "./versions.ts";
 import { Writer } from "./writer.ts";
 
-/** What a reader learnt of one key. */
 export interface Seen {
   readonly context: CausalContext;
-  /** The node that answered fastest, which the next put should be coordinated by; 0: none. */
+  /** The preferred coordinator for the next put, or 0 for none. */
   readonly fastest: NodeId;
 }
 
-/** What a token is bound to. */
+/** The cluster and key for which a token is valid. */
 export interface Place {
   readonly clusterId: string;
   readonly key: Key;
 }
 
-/** Numbered from 1 in the order they were minted; tokens carry the number's last byte. */
+/** Keys are numbered from 1 in creation order. A token stores the number's low byte. */
 export interface MacKey {
   readonly number: number;
   readonly bytes: Uint8Array;
@@ -42,24 +41,22 @@ export type Opened = ({ readonly kind: "context" } & Seen) | Failed;
 const version = 1;
 const headBytes = 10;
 const macBytes = 8;
-/** Of the operations that a key remembers a token holds those among the newest so many. */
+/** A token keeps the newest 8 operation IDs, and the retried ones among the newest 64. */
 const operationsMax = 8;
 const retriedMax = 64;
-const readAgain = "read the key again and use the context that comes with it";
+const readAgain = "read the key again and use the returned context";
 
-/** Tokens are made one at a time, in the same place. */
+/** Sharing one buffer is safe because signing and verification are synchronous. */
 const writer = new Writer(1024);
 
-/** The cluster asked for last, nearly always the same: reading its digits would take 0.2 µs. */
+/** Caches the last parsed cluster ID, which saves 0.2 µs per token. */
 let clusterId = "";
 let clusterTag = 0;
 let clusterBytes = new Uint8Array(16);
 
 /**
- * Sealed with the newest key, which comes first. Of operations only the newest go along, and those
- * that were retried: the others are remembered by the replicas, which is where a late copy of one
- * comes to. A context that would be refused when it comes back leaves out what it can do without:
- * times of entries, and all operations, of which a late copy may then become a sibling.
+ * Signs with the first (newest) MAC key. If the token would exceed `contextBytesMax`, omits vector
+ * times and operation IDs; a late duplicate of a write may then become a sibling.
  */
 export function sealContext(
   seen: Seen,
@@ -77,7 +74,7 @@ export function sealContext(
   );
 }
 
-/** With as many operations as a key has that is written now and then; 32 take six times as long. */
+/** Drops older operation IDs, which replicas still have. Keeping 32 takes six times as long. */
 function recent(seen: Seen): Seen {
   const { vector, dots, operations } = seen.context;
   if (operations.length <= operationsMax) return seen;
@@ -108,17 +105,17 @@ function sealed(
   return copyToSlab(writer.bytes, writer.at);
 }
 
-/** Accepts what any of the keys sealed: the cluster keeps the last two. */
+/** Accepts a signature from any of `macKeys`. The cluster keeps the newest two. */
 export function openContext(token: Uint8Array, place: Place, macKeys: readonly MacKey[]): Opened {
   const { key } = place;
   const { length } = token;
   useCluster(place.clusterId);
   if (length > contextBytesMax) {
-    const message = `the context has ${length} bytes, more than ${contextBytesMax}; ${readAgain}`;
+    const message = `context is ${length} bytes, limit ${contextBytesMax}; ${readAgain}`;
     return failed("CONTEXT_TOO_LARGE", message);
   }
   if (length < headBytes + macBytes || token[0] !== version) {
-    return invalid(`the ${length} bytes given are no context of this version`);
+    return invalid(`context of ${length} bytes is truncated or has an unknown version`);
   }
   const reader = new Reader(token);
   reader.at = 2;
@@ -126,7 +123,7 @@ export function openContext(token: Uint8Array, place: Place, macKeys: readonly M
   if (tag !== clusterTag) {
     return failed(
       "CONTEXT_WRONG_CLUSTER",
-      `the context is of cluster ${short(tag)}…, this is ${short(clusterTag)}…; ${readAgain}`,
+      `context is from cluster ${short(tag)}…, not ${short(clusterTag)}…; ${readAgain}`,
     );
   }
   if (reader.u32() !== key.low) {
@@ -134,19 +131,17 @@ export function openContext(token: Uint8Array, place: Place, macKeys: readonly M
   }
   const number = token[1];
   const macKey = macKeys.find((known) => (known.number & 0xff) === number);
-  if (macKey === undefined) return invalid("the context was sealed too long ago");
+  if (macKey === undefined) return invalid("the context's signing key is expired or unknown");
   writer.at = 0;
   writer.raw(token);
   const expected = macOf(length - macBytes, key, macKey);
-  if (!isMac(token, length - macBytes, expected)) return invalid("the context was altered");
+  if (!isMac(token, length - macBytes, expected))
+    return invalid("the context's signature does not match");
   const seen = seenIn(token);
   return seen === undefined ? invalid("the context is malformed") : { kind: "context", ...seen };
 }
 
-/**
- * What a token says, on its word: for a client that compares its own. Empty for no token, and for
- * one of a version unknown here.
- */
+/** Decodes a token so that clients can compare contexts. Returns an empty context if invalid. */
 export function readContext(token: Uint8Array): CausalContext {
   return seenIn(token)?.context ?? emptyContext;
 }
@@ -167,7 +162,7 @@ function seenIn(token: Uint8Array): Seen | undefined {
   }
 }
 
-/** Over the first bytes in the writer, and the place behind them. */
+/** Computes the MAC of the writer's first `end` bytes, the cluster ID, the bucket and the key. */
 function macOf(end: number, key: Key, { bytes }: MacKey): Hash {
   writer.at = end;
   writer.raw(clusterBytes);
@@ -176,7 +171,7 @@ function macOf(end: number, key: Key, { bytes }: MacKey): Hash {
   return sipHash(bytes, writer.bytes, writer.at);
 }
 
-/** Looks at all bytes in any case, so that the time it takes says nothing. */
+/** Compares in constant time to prevent timing attacks. */
 function isMac(token: Uint8Array, at: number, { high, low }: Hash): boolean {
   let difference = 0;
   for (let i = 0; i < macBytes; i++) {

@@ -1,4 +1,4 @@
-/** Agreement on the next epoch. */
+/** Encodes and decodes Paxos and ring messages. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Ballot, EpochMessage } from "../messages.ts";
 import { kinds } from "./kinds.ts";
@@ -63,7 +63,7 @@ export function readEpoch(reader: Reader, code: number): EpochMessage {
     case kinds.ring:
       return { kind: "ring", state: readRing(reader) };
     default:
-      return reader.fail(`${code} is no kind of message`);
+      return reader.fail(`unknown message kind ${code}`);
   }
 }
 

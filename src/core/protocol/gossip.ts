@@ -1,4 +1,4 @@
-/** Heartbeats, probes, past lives, and what an administrator asks of everybody. */
+/** Encodes and decodes gossip, probe, incarnation and survey messages. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { membersMax, ownIncarnationsMax } from "../base/limits.ts";
 import type { GossipMessage, Heartbeat, IncarnationMessage, SurveyMessage } from "../messages.ts";
@@ -68,7 +68,7 @@ export function readGossip(reader: Reader, code: number): GossipMessage | Incarn
       return { kind: "lives", started, forgotten: readLives(reader, ownIncarnationsMax) };
     }
     default:
-      return reader.fail(`${code} is no kind of message`);
+      return reader.fail(`unknown message kind ${code}`);
   }
 }
 
@@ -83,7 +83,7 @@ export function readSurvey(reader: Reader, code: number): SurveyMessage {
   if (code === kinds["survey-reply"]) {
     return { kind: "survey-reply", request, answer: reader.text() };
   }
-  return reader.fail(`${code} is no kind of message`);
+  return reader.fail(`unknown message kind ${code}`);
 }
 
 function writeHeartbeat(writer: Writer, heartbeat: Heartbeat): void {

@@ -1,4 +1,4 @@
-/** Hints on their way to their owner. */
+/** Encodes and decodes hinted handoff messages. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { HintMessage } from "../messages.ts";
 import { kinds } from "./kinds.ts";
@@ -6,7 +6,7 @@ import type { Reader } from "./reader.ts";
 import { readEntries, writeEntries } from "./versions.ts";
 import type { Writer } from "./writer.ts";
 
-/** No member has this number. */
+/** Node IDs start at 1. */
 const nobody = 0;
 
 export function writeHint(writer: Writer, message: HintMessage): void {
@@ -39,11 +39,11 @@ export function readHint(reader: Reader, code: number): HintMessage {
     }
     case kinds["hints-reply"]: {
       const request = reader.varint();
-      return { kind: "hints-reply", request, stored: reader.below(2, "answer to hints") === 1 };
+      return { kind: "hints-reply", request, stored: reader.below(2, "stored flag") === 1 };
     }
     case kinds["no-hints"]:
       return { kind: "no-hints", since: reader.varint() };
     default:
-      return reader.fail(`${code} is no kind of message`);
+      return reader.fail(`unknown message kind ${code}`);
   }
 }

@@ -1,4 +1,4 @@
-/** Lives of a node, in messages and in its records alike. */
+/** Encodes and decodes incarnation lists, for both messages and stored records. */
 import type { Incarnation } from "../messages.ts";
 import type { Reader } from "./reader.ts";
 import type { Writer } from "./writer.ts";

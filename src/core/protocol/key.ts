@@ -1,4 +1,4 @@
-/** Keys, with their tokens between nodes and without them from clients. */
+/** Encodes and decodes keys and hashes. */
 
 import type { Hash } from "../base/ids.ts";
 import { type Key, keyOf } from "../base/key.ts";
@@ -6,10 +6,10 @@ import { bucketBytesMax, keyBytesMax } from "../base/limits.ts";
 import type { Reader } from "./reader.ts";
 import type { Writer } from "./writer.ts";
 
-/** A bucket's length, a key's length, a byte of key, a token. */
+/** Smallest encoded key: two length bytes, one key byte and the 8-byte token. */
 export const keyBytesMin = 11;
 
-/** Between nodes: the token travels along, so that it is computed once for each request. */
+/** Peer encoding. Includes the token, so that the key is hashed once per request. */
 export function writeKey(writer: Writer, key: Key): void {
   writer.text(key.bucket);
   writer.block(key.bytes);
@@ -21,18 +21,18 @@ export function readKey(reader: Reader): Key {
   const start = reader.place;
   const bytes = reader.block();
   if (bytes.length === 0 || bytes.length > keyBytesMax) {
-    reader.fail(`a key of ${bytes.length} bytes`, start);
+    reader.fail(`key must be 1..${keyBytesMax} bytes, got ${bytes.length}`, start);
   }
   return { bucket, bytes, high: reader.word(), low: reader.word() };
 }
 
-/** From a client: whoever may send anything does not get to choose where a key lies. */
+/** Client encoding. Omits the token, so that clients cannot choose a key's ring position. */
 export function writeNamedKey(writer: Writer, key: Key): void {
   writer.text(key.bucket);
   writer.block(key.bytes);
 }
 
-/** A key of the wrong length is answered in words by the coordinator, not refused here. */
+/** Does not check the key length; the coordinator does, and returns a descriptive error. */
 export function readNamedKey(reader: Reader): Key {
   const bucket = readBucket(reader);
   return keyOf(bucket, reader.block());
@@ -42,7 +42,7 @@ export function readBucket(reader: Reader): string {
   const start = reader.place;
   const bucket = reader.text();
   if (reader.place - start <= bucketBytesMax + 1 && !bucket.includes("\0")) return bucket;
-  return reader.fail("a bucket's name that is too long or has a zero byte", start);
+  return reader.fail(`bucket name is over ${bucketBytesMax} bytes or contains a zero byte`, start);
 }
 
 export function writeHash(writer: Writer, { high, low }: Hash): void {

@@ -1,9 +1,9 @@
-/** The byte that names each kind of message, and the lane on which it travels. */
+/** The wire code and lane of each message kind. */
 import type { Lane, Message } from "../messages.ts";
 
 export type Kind = Message["kind"];
 
-/** The high digit is the group. A number that was ever given away is never used for another. */
+/** The high four bits are the message group. Never reuse a released code. */
 export const kinds = {
   read: 0x01,
   "read-reply": 0x02,
@@ -60,7 +60,7 @@ export const kinds = {
   rounds: 0x87,
 } as const satisfies Record<Kind, number>;
 
-/** Whatever a client waits for is data; what keeps the cluster together is never behind it. */
+/** Indexed by message group. Consensus and probes must not queue behind client traffic. */
 const laneOfGroup: readonly Lane[] = [
   "data",
   "bulk",
@@ -74,7 +74,7 @@ const laneOfGroup: readonly Lane[] = [
 ];
 
 export function laneOf(kind: Kind): Lane {
-  // Pages of a scan are long, and a get must not wait for them.
+  // Scan pages are large and must not delay point reads.
   if (kind === "list" || kind === "list-reply") return "bulk";
   return laneOfGroup[kinds[kind] >> 4] ?? "data";
 }

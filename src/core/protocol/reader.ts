@@ -1,18 +1,15 @@
 /**
- * Bytes on their way in. Every step is checked against the end, and whatever a writer of ours would
- * not have written is `Malformed`: nothing is guessed, and no list is believed before its elements
- * could be there. Only decoders see the exception; they turn it into a value.
+ * A bounds-checked reader for the wire format. Truncated or non-canonical input throws
+ * `MalformedError`, which the decoders convert to a result.
  *
- * Keys and values outlive the frame, which is a view of a whole read of a socket. The first that is
- * taken from a message copies the rest of the message once, small ones side by side into a slab,
- * and all are views of that. A copy for each would cost 600 ns at 100 bytes, where a view is 30 ns;
- * views of the frame would hold 64 KiB for the shortest value.
+ * A view of a frame would retain the whole 64 KiB socket buffer. The first `block()` call therefore
+ * copies the rest of the message (into a slab if small), and all blocks are views of that copy. A
+ * view costs 30 ns, against 600 ns for a separate copy of 100 bytes.
  */
 import { countMax } from "./writer.ts";
 
 export class Malformed extends Error {
   override readonly name = "Malformed";
-  /** The offset at which nothing made sense any more. */
   readonly place: number;
 
   constructor(place: number, why: string) {
@@ -34,7 +31,7 @@ const double = new Float64Array(1);
 const doubleBytes = new Uint8Array(double.buffer);
 const none = new Uint8Array(0);
 
-/** Actors seen of late, by a hash of their two words, so that few are ever spelt out again. */
+/** A direct-mapped cache of actor IDs, which avoids formatting the same hex string repeatedly. */
 const actorSlots = 1024;
 const actorHighs = new Int32Array(actorSlots);
 const actorLows = new Int32Array(actorSlots);
@@ -43,9 +40,9 @@ const actorNames: string[] = new Array(actorSlots).fill("0".repeat(16));
 export class Reader {
   bytes: Uint8Array;
   at: number;
-  /** Nothing is read from here on: the end of the message in hand. */
+  /** End offset of the current message, exclusive. */
   end: number;
-  /** From offsets in `bytes` to those in what the caller gave. */
+  /** Add to an offset in `bytes` to get the offset in the original input. */
   #shift = 0;
   #isOwned = false;
 
@@ -55,7 +52,7 @@ export class Reader {
     this.end = bytes.length;
   }
 
-  /** The offset in what the caller gave. */
+  /** The current offset in the original input. */
   get place(): number {
     return this.at + this.#shift;
   }
@@ -64,12 +61,12 @@ export class Reader {
     throw new Malformed(place, why);
   }
 
-  /** The whole of a message must have been read. */
+  /** Throws if the message has unread bytes. */
   finish(): void {
-    if (this.at !== this.end) this.fail(`${this.end - this.at} bytes too many`);
+    if (this.at !== this.end) this.fail(`${this.end - this.at} trailing bytes`);
   }
 
-  /** Goes to a message in the frame itself. */
+  /** Restricts the reader to the range [at, end) of `frame`. */
   enter(frame: Uint8Array, at: number, end: number): void {
     this.bytes = frame;
     this.at = at;
@@ -79,15 +76,15 @@ export class Reader {
   }
 
   u8(): number {
-    if (this.at >= this.end) this.fail("cut short");
+    if (this.at >= this.end) this.fail("unexpected end of message");
     return this.bytes[this.at++]!;
   }
 
-  /** A byte that names one of so many things, from 0. */
+  /** Reads a byte that must be less than `bound`. */
   below(bound: number, what: string): number {
     const value = this.u8();
     if (value < bound) return value;
-    return this.fail(`${value} is no ${what}`, this.place - 1);
+    return this.fail(`invalid ${what}: ${value}`, this.place - 1);
   }
 
   /** Skips a byte that every release writes as 0. */
@@ -103,7 +100,7 @@ export class Reader {
     return (low | (bytes[at + 3]! << 24)) >>> 0;
   }
 
-  /** The most significant byte first. */
+  /** Reads a big-endian unsigned 32-bit integer. */
   word(): number {
     this.#need(4);
     const { bytes, at } = this;
@@ -128,19 +125,22 @@ export class Reader {
       scale *= 128;
       if (scale > 2 ** 49) break;
     }
-    return this.fail("a number that is too large or in more bytes than it needs", start);
+    return this.fail("varint exceeds 53 bits or is not minimally encoded", start);
   }
 
-  /** How many elements follow, each of at least so many bytes. */
+  /** Reads a list length and checks that the elements, at `bytesMin` each, fit in the message. */
   count(bytesMin: number, countAtMost = countMax): number {
     const start = this.place;
     const count = this.varint();
     const rest = this.end - this.at;
     if (count <= countAtMost && count * bytesMin <= rest) return count;
-    return this.fail(`${count} elements, where ${rest} bytes remain`, start);
+    return this.fail(
+      `list is too long: ${count} elements (limit ${countAtMost}) in ${rest} bytes`,
+      start,
+    );
   }
 
-  /** Sixteen digits; the same string for the same actor, mostly. */
+  /** Reads an actor ID as 16 hex digits. */
   actor(): string {
     const high = this.word() | 0;
     const low = this.word() | 0;
@@ -165,7 +165,7 @@ export class Reader {
     return double[0]!;
   }
 
-  /** Bytes that stay what they are when the frame is gone. */
+  /** Reads length-prefixed bytes. The result stays valid after the frame buffer is reused. */
   block(): Uint8Array {
     const length = this.length();
     if (length === 0) return none;
@@ -185,7 +185,7 @@ export class Reader {
       this.at = end;
       return text;
     } catch {
-      return this.fail("text that is no UTF-8", start);
+      return this.fail("text is not valid UTF-8", start);
     }
   }
 
@@ -195,11 +195,11 @@ export class Reader {
     const length = this.varint();
     const rest = this.end - this.at;
     if (length <= rest) return length;
-    return this.fail(`a length of ${length}, where ${rest} bytes remain`, start);
+    return this.fail(`length ${length} exceeds the remaining ${rest} bytes`, start);
   }
 
   #need(length: number): void {
-    if (this.end - this.at < length) this.fail("cut short");
+    if (this.end - this.at < length) this.fail("unexpected end of message");
   }
 
   #own(): void {

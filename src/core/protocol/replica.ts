@@ -1,4 +1,4 @@
-/** Messages about one key at one replica, and pages of a partition. */
+/** Encodes and decodes messages between a coordinator and a replica. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { NodeId } from "../base/ids.ts";
 import { membersMax } from "../base/limits.ts";
@@ -74,13 +74,13 @@ export function readReplica(reader: Reader, code: number): ReplicaMessage {
   const request = reader.varint();
   switch (code) {
     case kinds.read: {
-      const full = reader.below(2, "kind of read") === 1;
+      const full = reader.below(2, "read flags") === 1;
       return { kind: "read", request, key: readKey(reader), full, deadlineMs: reader.varint() };
     }
     case kinds["read-reply"]:
       return readReadReply(reader, request);
     case kinds.write: {
-      const flags = reader.below(4, "kind of write");
+      const flags = reader.below(4, "write flags");
       return {
         kind: "write",
         request,
@@ -94,7 +94,7 @@ export function readReplica(reader: Reader, code: number): ReplicaMessage {
       };
     }
     case kinds["write-reply"]: {
-      const flags = reader.below(8, "outcome of a write");
+      const flags = reader.below(8, "write-reply flags");
       const outcome = outcomes[flags & 3]!;
       const failure = (flags & 4) === 0 ? undefined : reader.text();
       return { kind: "write-reply", request, outcome, failure };
@@ -111,7 +111,7 @@ export function readReplica(reader: Reader, code: number): ReplicaMessage {
       return { kind: "forward-reply", request, result: readResult(reader) };
     case kinds.list: {
       const partition = reader.varint();
-      const after = reader.below(2, "beginning of a page") === 1 ? readKey(reader) : undefined;
+      const after = reader.below(2, "cursor flag") === 1 ? readKey(reader) : undefined;
       return { kind: "list", request, partition, after, limit: reader.varint() };
     }
     case kinds["list-reply"]: {
@@ -123,7 +123,7 @@ export function readReplica(reader: Reader, code: number): ReplicaMessage {
       return { kind: "list-reply", request, standing, entries, isEnd, failure };
     }
     default:
-      return reader.fail(`${code} is no kind of message`);
+      return reader.fail(`unknown message kind ${code}`);
   }
 }
 
@@ -138,11 +138,11 @@ export function readNodes(reader: Reader): readonly NodeId[] {
   return nodes;
 }
 
-/** Where there is nobody to pass a write on to, its flags say so: every message has one form. */
+/** Rejects an empty list, because the canonical encoding clears the relay flag instead. */
 function readRelay(reader: Reader): readonly NodeId[] {
   const start = reader.place;
   const nodes = readNodes(reader);
-  if (nodes.length === 0) reader.fail("a write to be passed on to nobody", start);
+  if (nodes.length === 0) reader.fail("relay flag is set but the relay list is empty", start);
   return nodes;
 }
 
@@ -157,9 +157,9 @@ function writeReadReply(writer: Writer, message: Of<"read-reply">): void {
 }
 
 function readReadReply(reader: Reader, request: number): ReplicaMessage {
-  const flags = reader.below(16, "answer to a read");
+  const flags = reader.below(16, "read-reply flags");
   const standing = standings[flags & 3];
-  if (standing === undefined) return reader.fail("3 is no standing");
+  if (standing === undefined) return reader.fail("invalid replica state: 3");
   return {
     kind: "read-reply",
     request,

@@ -1,4 +1,4 @@
-/** What became of a client's wish. */
+/** Encodes and decodes the results of client commands. */
 import { assert, unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Failed } from "../base/failure.ts";
 import type { Actor, Millis } from "../base/ids.ts";
@@ -15,7 +15,7 @@ const applieds: readonly Failed["applied"][] = ["no", "maybe", "yes"];
 
 const isTraced = 1;
 const isDegraded = 2;
-/** A length, a time and an actor. */
+/** Smallest encoded value: a length byte, a time byte and the 8-byte actor. */
 const foundBytesMin = 10;
 
 export function writeResult(writer: Writer, result: Result): void {
@@ -56,7 +56,7 @@ export function readResult(reader: Reader): Result {
     case results.found:
       return readFound(reader);
     case results.stored: {
-      const flags = reader.below(2, "kind of write");
+      const flags = reader.below(2, "put result flags");
       const context = readContext(reader);
       const fastest = reader.varint();
       const acks = reader.varint();
@@ -64,25 +64,25 @@ export function readResult(reader: Reader): Result {
       return { kind: "stored", context, fastest, acks, trace };
     }
     case results.page: {
-      const hasNext = reader.below(2, "end of a page") === 1;
+      const hasNext = reader.below(2, "cursor flag") === 1;
       const entries = readEntries(reader);
       return { kind: "page", entries, next: hasNext ? readKey(reader) : undefined };
     }
     case results.answer:
       return { kind: "answer", json: reader.text() };
     case results.failed: {
-      const applied = applieds[reader.below(applieds.length, "answer to whether it was applied")]!;
+      const applied = applieds[reader.below(applieds.length, "applied status")]!;
       const failure = { code: reader.text(), message: reader.text() };
       return { kind: "failed", ...failure, applied, retryAfterMs: reader.varint() };
     }
     default:
-      return reader.fail(`${code} is no result`);
+      return reader.fail(`unknown result kind ${code}`);
   }
 }
 
 function writeFound(writer: Writer, result: Of<"found">): void {
   const { values, written, trace } = result;
-  assert(values.length === written.length, "each value says when it was written");
+  assert(values.length === written.length, "each value must have a write time");
   writer.u8((trace === undefined ? 0 : isTraced) | (result.degraded ? isDegraded : 0));
   writeContext(writer, result.context);
   writer.varint(result.fastest);
@@ -96,7 +96,7 @@ function writeFound(writer: Writer, result: Of<"found">): void {
 }
 
 function readFound(reader: Reader): Result {
-  const flags = reader.below(4, "kind of answer");
+  const flags = reader.below(4, "get result flags");
   const context = readContext(reader);
   const fastest = reader.varint();
   const values: Uint8Array[] = [];

@@ -1,6 +1,6 @@
 /**
- * A ring state in bytes, on the wire and as a node saves it. What is checked here is its form; that
- * owners are distinct members and the like is checked by whoever takes it into force.
+ * Encodes and decodes rings for the wire and for storage. Checks only the format; invariants such
+ * as distinct owners are checked when a ring is installed.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
@@ -22,9 +22,8 @@ import { Writer } from "./writer.ts";
 const states: readonly Member["state"][] = ["member", "leaving", "left", "joining"];
 const resolvers: readonly Resolver[] = ["siblings", "lww", "union", "counter"];
 const changes: readonly StagedChange["kind"][] = ["join", "leave", "remove", "weight"];
-/** Beside the state of a member: its weight before follows. */
+/** Flag in a member's state byte: `weightBefore` follows the weight. */
 const hasWeightBefore = 4;
-/** Partitions are a power of two of at least 2 and at most 2^12. */
 const partitionBitsMax = 12;
 const weightMax = 100;
 const memberBytesMin = 13;
@@ -38,7 +37,7 @@ export function encodeRing(state: RingState): Uint8Array {
   return writer.bytes.slice(0, writer.at);
 }
 
-/** Undefined when the bytes are no ring state that this version knows. */
+/** Returns undefined if the bytes are malformed or have an unsupported version. */
 export function decodeRing(bytes: Uint8Array): RingState | undefined {
   const reader = new Reader(bytes);
   try {
@@ -53,10 +52,7 @@ export function decodeRing(bytes: Uint8Array): RingState | undefined {
   }
 }
 
-/**
- * A new ring is saved, and told to each peer and client: it is put into bytes once for all, and
- * never where it was read from bytes, of which each state has only one form.
- */
+/** Caches each ring's canonical encoding, since a ring is saved and sent to every connection. */
 const written = new WeakMap<RingState, Uint8Array>();
 
 export function writeRing(writer: Writer, state: RingState): void {
@@ -75,7 +71,7 @@ function writeState(writer: Writer, state: RingState): void {
   const bits = Math.log2(owners.length);
   assert(
     Number.isInteger(bits) && bits >= 1 && bits <= partitionBitsMax,
-    "partitions are 2 to 2^12",
+    "partition count must be a power of two from 2 to 2^12",
   );
   writer.hex(state.clusterId, 16);
   writer.varint(state.generation);
@@ -124,14 +120,15 @@ function readState(reader: Reader): RingState {
     members.push(readMember(reader));
   }
   const bits = reader.below(partitionBitsMax + 1, "number of partition bits");
-  if (bits === 0) reader.fail("a ring of one partition");
+  if (bits === 0) reader.fail("ring must have at least 2 partitions");
   const partitions = 1 << bits;
   const owners: (readonly number[])[] = [];
   while (owners.length < partitions) owners.push(readNodes(reader));
   const moves: Move[] = [];
   for (let left = reader.count(2, partitions); left > 0; left--) {
     const partition = reader.varint();
-    if (partition >= partitions) reader.fail(`${partition} is no partition of ${partitions}`);
+    if (partition >= partitions)
+      reader.fail(`partition ${partition} is out of range 0..${partitions - 1}`);
     moves.push({ partition, to: readNodes(reader) });
   }
   const buckets: BucketRecord[] = [];
@@ -153,9 +150,9 @@ function readBucket(reader: Reader): BucketRecord {
 }
 
 function readChange(reader: Reader): StagedChange {
-  const kind = changes[reader.below(changes.length, "kind of a staged change")]!;
+  const kind = changes[reader.below(changes.length, "staged change kind")]!;
   const node = reader.varint();
-  if (node === 0) reader.fail("0 is no number of a member");
+  if (node === 0) reader.fail("invalid node ID: 0");
   if (kind === "join") {
     const replaced = reader.varint();
     return { kind, node, replaces: replaced === 0 ? undefined : replaced };
@@ -165,7 +162,8 @@ function readChange(reader: Reader): StagedChange {
 
 function readWeight(reader: Reader): number {
   const weight = reader.float64();
-  if (!(weight > 0 && weight <= weightMax)) reader.fail(`${weight} is no weight`);
+  if (!(weight > 0 && weight <= weightMax))
+    reader.fail(`weight ${weight} is out of range (0, ${weightMax}]`);
   return weight;
 }
 
@@ -182,8 +180,8 @@ function writeMember(writer: Writer, member: Member): void {
 
 function readMember(reader: Reader): Member {
   const id = reader.varint();
-  if (id === 0) reader.fail("0 is no number of a member");
-  const flags = reader.below(2 * hasWeightBefore, "state of a member");
+  if (id === 0) reader.fail("invalid node ID: 0");
+  const flags = reader.below(2 * hasWeightBefore, "member state");
   const state = states[flags % hasWeightBefore]!;
   const weight = readWeight(reader);
   const before = flags < hasWeightBefore ? {} : { weightBefore: readWeight(reader) };

@@ -1,4 +1,4 @@
-/** Clean-up rounds: what was seen, what is in the way, and the floors that come of it. */
+/** Encodes and decodes tombstone GC messages. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { GcMessage, PartitionRound } from "../messages.ts";
 import type { Dot } from "../versions/versions.ts";
@@ -72,7 +72,7 @@ export function readCleanup(reader: Reader, code: number): GcMessage {
         expiredBefore: reader.varint(),
       };
     case kinds.cut: {
-      const isReady = reader.below(2, "answer to a cut") === 1;
+      const isReady = reader.below(2, "ready flag") === 1;
       const [round, promised] = [reader.varint(), reader.varint()];
       return { kind: "cut", ...about, isReady, round, promised, events: readEvents(reader) };
     }
@@ -83,9 +83,9 @@ export function readCleanup(reader: Reader, code: number): GcMessage {
     case kinds.seal:
       return { kind: "seal", ...about, epoch: reader.varint(), round: reader.varint() };
     case kinds.sealed:
-      return { kind: "sealed", ...about, isSealed: reader.below(2, "answer to a seal") === 1 };
+      return { kind: "sealed", ...about, isSealed: reader.below(2, "sealed flag") === 1 };
     default:
-      return reader.fail(`${code} is no kind of message`);
+      return reader.fail(`unknown message kind ${code}`);
   }
 }
 
@@ -103,9 +103,9 @@ function readEvents(reader: Reader): readonly Dot[] {
     const start = reader.place;
     const actor = reader.actor();
     const last = events.at(-1);
-    if (last !== undefined && last.actor >= actor) reader.fail("events out of order", start);
+    if (last !== undefined && last.actor >= actor) reader.fail("dots out of order", start);
     const counter = reader.varint();
-    if (counter === 0) reader.fail("an event with the counter 0", start);
+    if (counter === 0) reader.fail("dot counter must be at least 1", start);
     events.push({ actor, counter });
   }
   return events;

@@ -1,4 +1,4 @@
-/** Partitions on their way to other owners. */
+/** Encodes and decodes partition transfer messages. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { TransferMessage } from "../messages.ts";
 import { readNumbers, writeNumbers } from "./anti-entropy.ts";
@@ -65,7 +65,7 @@ export function readTransfer(reader: Reader, code: number): TransferMessage {
     }
     case kinds["transfer-close"]: {
       const about = { transfer: reader.varint(), partition: reader.varint() };
-      const outcome = outcomes[reader.below(4, "end of a transfer")]!;
+      const outcome = outcomes[reader.below(4, "transfer outcome")]!;
       return { kind: "transfer-close", ...about, outcome };
     }
     case kinds["filled-ask"]:
@@ -73,10 +73,10 @@ export function readTransfer(reader: Reader, code: number): TransferMessage {
     case kinds.filled:
       return { kind: "filled", epoch: reader.varint(), partitions: readNumbers(reader) };
     default:
-      return reader.fail(`${code} is no kind of message`);
+      return reader.fail(`unknown message kind ${code}`);
   }
 }
 
 function readPlace(reader: Reader) {
-  return reader.below(2, "place in a partition") === 1 ? readKey(reader) : undefined;
+  return reader.below(2, "cursor flag") === 1 ? readKey(reader) : undefined;
 }

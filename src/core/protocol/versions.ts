@@ -1,6 +1,6 @@
 /**
- * Versions and contexts in bytes, in one form each: sorted as they are in memory, and an actor of
- * the vector is named by its place there.
+ * The canonical encoding of versions and causal contexts. Lists keep their in-memory sort order,
+ * and a dot refers to its actor by vector index where possible.
  */
 
 import type { Actor } from "../base/ids.ts";
@@ -24,7 +24,7 @@ const hasOperation = 1;
 const isRetried = 2;
 const expires = 4;
 
-/** The least that each element of a list takes. */
+/** Minimum encoded sizes, used to validate list lengths. */
 const entryBytesMin = 10;
 const dotBytesMin = 2;
 const operationBytesMin = 5;
@@ -43,7 +43,7 @@ export function writeContext(writer: Writer, context: CausalContext): void {
   writer.count(operations.length);
   let before = 0;
   for (const { at, nonce, retried } of operations) {
-    // Newest first, so that the others are told by how much earlier they are.
+    // Times are sorted newest first and delta-encoded. The low bit is the `retried` flag.
     writer.varint(2 * (before === 0 ? at : before - at) + Number(retried));
     writer.u32(nonce);
     before = at;
@@ -125,7 +125,10 @@ function readDot(reader: Reader, vector: Vector): Dot {
   const named = vector[place - 1];
   const actor = place === 0 ? reader.actor() : named?.actor;
   if (actor === undefined || (place === 0 && placeOf(vector, actor) !== -1)) {
-    return reader.fail("an actor that the vector does not have, or has already", start);
+    return reader.fail(
+      "actor index is out of range, or an inline actor is already in the vector",
+      start,
+    );
   }
   return { actor, counter: readCounter(reader) };
 }
@@ -134,12 +137,12 @@ function readVector(reader: Reader): Vector {
   const count = reader.count(entryBytesMin);
   if (count === 0) return emptyVector;
   let last = readVectorEntry(reader);
-  // One element in the literal: an empty array makes room for 17 at the first.
+  // Start with one element, because V8 reserves 17 slots on the first push to an empty array.
   const vector: VectorEntry[] = [last];
   while (vector.length < count) {
     const start = reader.place;
     const entry = readVectorEntry(reader);
-    if (last.actor >= entry.actor) outOfOrder(reader, start, "a vector");
+    if (last.actor >= entry.actor) outOfOrder(reader, start, "vector entries");
     vector.push(entry);
     last = entry;
   }
@@ -185,28 +188,30 @@ function readOperations(reader: Reader): Operations {
 }
 
 function readSibling(reader: Reader, vector: Vector): Sibling {
-  const flags = reader.below(8, "kind of sibling");
-  if ((flags & (hasOperation | isRetried)) === isRetried) reader.fail("a retry of nothing");
+  const flags = reader.below(8, "sibling flags");
+  if ((flags & (hasOperation | isRetried)) === isRetried)
+    reader.fail("retried flag is set without an operation ID");
   const dot = readDot(reader, vector);
   const time = reader.varint();
   const operation =
     (flags & hasOperation) === 0 ? undefined : readOperation(reader, (flags & isRetried) !== 0);
   const expiresAt = (flags & expires) === 0 ? 0 : reader.varint();
-  if ((flags & expires) !== 0 && expiresAt === 0) reader.fail("an expiry that is none");
+  if ((flags & expires) !== 0 && expiresAt === 0)
+    reader.fail("expiry flag is set but the expiry time is 0");
   return { dot, operation, time, expiresAt, value: reader.block() };
 }
 
-/** As a sibling or a command has it. Beyond 48 bits the list of operations could not hold it. */
+/** Reads the operation ID of a sibling or command. Its time must fit the 48 bits of an ID list. */
 export function readOperation(reader: Reader, retried: boolean): Operation {
   const start = reader.place;
   const at = reader.varint();
-  if (at >= 2 ** 48) reader.fail(`${at} is no time of an operation`, start);
+  if (at >= 2 ** 48) reader.fail(`operation time ${at} exceeds 48 bits`, start);
   return { at, nonce: reader.u32(), retried };
 }
 
 function readCounter(reader: Reader): number {
   const counter = reader.varint();
-  if (counter === 0) reader.fail("an event with the counter 0");
+  if (counter === 0) reader.fail("dot counter must be at least 1");
   return counter;
 }
 
@@ -214,7 +219,7 @@ function isNewer(a: Operation, b: Operation): boolean {
   return a.at === b.at ? a.nonce > b.nonce : a.at > b.at;
 }
 
-/** Where the actor stands in a vector, which is sorted; -1 when it does not. */
+/** Binary search. Returns -1 if the actor is absent. */
 function placeOf(vector: Vector, actor: Actor): number {
   let low = 0;
   let high = vector.length - 1;

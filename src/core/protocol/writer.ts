@@ -1,14 +1,14 @@
 /**
- * Bytes on their way out: one growing buffer that is used again and again. Numbers that the wire
- * cannot hold are bugs of the caller and are asserted on; what is only too long is `TooLong`.
+ * A growable, reusable buffer for the wire format. An unencodable number is a caller bug and fails
+ * an assertion. Oversized data throws `TooLongError`.
  */
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import { frameBytesMax } from "../base/limits.ts";
 
-/** Elements of one list. Frames of ours never come near; it bounds what a decoder may build. */
+/** Maximum elements per list. Far above normal use; it bounds a decoder's allocations. */
 export const countMax = 1 << 16;
 
-/** A message that no frame can hold. Nobody could read it, so it must not be sent. */
+/** The message exceeds a frame or list limit and must not be sent. */
 export class TooLong extends Error {
   override readonly name = "TooLong";
 }
@@ -29,7 +29,7 @@ export class Writer {
     this.bytes = new Uint8Array(capacity);
   }
 
-  /** Makes sure that so many bytes more can be written. */
+  /** Ensures capacity for `length` more bytes. */
   room(length: number): void {
     if (this.at + length > this.bytes.length) this.#grow(this.at + length);
   }
@@ -51,13 +51,13 @@ export class Writer {
 
   /** LEB128 of an unsigned integer of up to 53 bits. */
   varint(value: number): void {
-    assert(Number.isSafeInteger(value) && value >= 0, "the wire holds whole numbers from 0");
+    assert(Number.isSafeInteger(value) && value >= 0, "varint must be a non-negative safe integer");
     this.room(8);
     const { bytes } = this;
     let at = this.at;
     let rest = value;
     if (value >= 0x10000000) {
-      // The lowest 28 bits; what is above them fits bitwise operators again.
+      // Write the low 28 bits first, so that the rest fits 32-bit operators.
       const low = value % 0x10000000;
       bytes[at] = (low & 0x7f) | 0x80;
       bytes[at + 1] = ((low >>> 7) & 0x7f) | 0x80;
@@ -74,18 +74,18 @@ export class Writer {
     this.at = at;
   }
 
-  /** A stretch of time by the sender's clock: rounded up, so that it is never longer cut short. */
+  /** Writes a duration, rounded up so that a deadline is never shortened. */
   millis(value: number): void {
     this.varint(value > 0 ? Math.ceil(value) : 0);
   }
 
-  /** The length of a list whose elements follow. */
+  /** Writes a list length. */
   count(value: number): void {
-    if (value > countMax) throw new TooLong(`a list of ${value}`);
+    if (value > countMax) throw new TooLong(`list has ${value} elements, limit ${countMax}`);
     this.varint(value);
   }
 
-  /** Two words as eight bytes, the most significant first, as tokens and hashes are printed. */
+  /** Writes two 32-bit words big-endian, the order in which tokens and hashes are printed. */
   words(high: number, low: number): void {
     this.room(8);
     const { bytes, at } = this;
@@ -100,9 +100,9 @@ export class Writer {
     this.at = at + 8;
   }
 
-  /** So many bytes from their hex digits: 16 digits of an actor, 32 of a cluster's id. */
+  /** Writes a hex string as `length` bytes: 8 for an actor, 16 for a cluster ID. */
   hex(text: string, length: number): void {
-    assert(text.length === 2 * length, "an id has a fixed number of hex digits");
+    assert(text.length === 2 * length, "ID has the wrong number of hex digits");
     this.room(length);
     const { bytes, at } = this;
     let seen = 0;
@@ -112,7 +112,7 @@ export class Writer {
       seen |= high | low;
       bytes[at + i] = (high << 4) | low;
     }
-    assert(seen < 16, "an id is made of lower-case hex digits");
+    assert(seen < 16, "ID must consist of lower-case hex digits");
     this.at = at + length;
   }
 
@@ -121,24 +121,24 @@ export class Writer {
     this.raw(doubleBytes);
   }
 
-  /** Bytes whose length the reader knows. */
+  /** Writes bytes without a length prefix. */
   raw(value: Uint8Array): void {
     const { length } = value;
     this.room(length);
     const { bytes, at } = this;
-    // Setting up a copy of few bytes costs more than the loop.
+    // A loop is faster than `set` for short arrays.
     if (length < 48) for (let i = 0; i < length; i++) bytes[at + i] = value[i]!;
     else bytes.set(value, at);
     this.at = at + length;
   }
 
-  /** Bytes behind their length. */
+  /** Writes length-prefixed bytes. */
   block(value: Uint8Array): void {
     this.varint(value.length);
     this.raw(value);
   }
 
-  /** UTF-8 behind its length in bytes. */
+  /** Writes UTF-8, prefixed with its length in bytes. */
   text(value: string): void {
     const { length } = value;
     const start = this.at;
@@ -158,7 +158,7 @@ export class Writer {
   }
 
   #grow(needed: number): void {
-    if (needed > frameBytesMax) throw new TooLong(`a frame of more than ${frameBytesMax} bytes`);
+    if (needed > frameBytesMax) throw new TooLong(`frame exceeds ${frameBytesMax} bytes`);
     const grown = new Uint8Array(Math.min(frameBytesMax, Math.max(needed, 2 * this.bytes.length)));
     grown.set(this.bytes.subarray(0, this.at));
     this.bytes = grown;

@@ -1,7 +1,6 @@
 /**
- * The requests that this node coordinates: their table, its ceiling, and their time-outs. A client
- * may ask any node. Reads are coordinated by whoever is asked; writes by an owner of the key, to
- * which a node that owns no copy passes them on.
+ * Tracks the requests that this node coordinates, runs their timers and sheds load. Any node
+ * coordinates reads. A write is forwarded unless this node is an owner with a complete replica.
  */
 
 import { failed } from "../base/failure.ts";
@@ -25,9 +24,9 @@ import { Scan } from "./scan.ts";
 import { Wheel } from "./timer-wheel.ts";
 import { type DataCommand, refusalOf } from "./validate.ts";
 
-/** Starts of so many requests are remembered, to time answers that come after the end. */
+/** Request start times kept to measure the latency of replies that arrive after completion. */
 const startsKept = 4_096;
-/** How soon a client that was turned away may come back: from, and up to so much later. */
+/** Minimum and random jitter of the retry delay in an OVERLOADED error. */
 const retryMsMin = 20;
 const retryMsSpread = 80;
 
@@ -41,10 +40,10 @@ interface Reply {
 export class Coordinator {
   readonly #parts: FlightParts;
   readonly #flights = new NumberTable<PendingRequest>();
-  /** All flights of some moment, the oldest first, and how many of them were looked at since. */
+  /** A snapshot of pending request IDs, oldest first, consumed by `#oldestAnswered`. */
   #line: readonly RequestId[] = [];
   #looked = 0;
-  /** By number: what is over must not stay in memory until its slot comes. */
+  /** Holds IDs, not requests, so that a finished request can be freed before its timer fires. */
   readonly #wheel = new Wheel<RequestId>();
   readonly #starts = new Float64Array(startsKept);
   readonly #forwarded: Forwarded;
@@ -58,7 +57,7 @@ export class Coordinator {
 
   constructor(parts: CoordinatorParts) {
     const tuning = parts.tuning ?? quorumDefaults;
-    // Not from 0: an acknowledgement to an earlier process of this node must find no request.
+    // Start at a random ID so that replies to a previous incarnation match no request.
     this.#lastId = parts.random.below(2 ** 30);
     this.#parts = {
       hedges: new HedgeBudget(tuning.hedgeOneIn),
@@ -109,7 +108,7 @@ export class Coordinator {
     return true;
   }
 
-  /** Delivers the deferred replies whose epoch is installed or whose request has been answered. */
+  /** Delivers each deferred reply once its epoch is installed or its request is answered. */
   deliverDeferred(now: Millis): void {
     if (this.#deferred.length === 0) return;
     const replies = this.#deferred;
@@ -125,12 +124,12 @@ export class Coordinator {
     this.#advance(now);
   }
 
-  /** Requests of clients that have no answer yet. */
+  /** Number of client requests waiting for a result. */
   get unanswered(): number {
     return this.#unanswered;
   }
 
-  /** Those, and requests that still wait for replicas after their answer. */
+  /** Number of pending requests, including answered ones that still wait for replicas. */
   get inFlight(): number {
     return this.#flights.size;
   }
@@ -166,16 +165,13 @@ export class Coordinator {
     if (!flight.isOver) this.#wheel.add(flight.id, wakeAt);
   }
 
-  /** A write from another data centre, to be passed on in this one. */
+  /** Relays a write from another data centre to the local owners. */
   #pass(now: Millis, from: NodeId, message: RelayedWrite): void {
     this.#launch(now, new Relay(this.#parts, this.#nextId(), from, message));
     this.#hurry();
   }
 
-  /**
-   * A present owner that holds what it should. One that is rebuilding could write too, but would
-   * not see siblings, nor that an operation was done before.
-   */
+  /** Excludes rebuilding owners, which could miss siblings and duplicate operations. */
   #mayCoordinate({ key }: PutCommand): boolean {
     const ring = this.#parts.ring();
     const partition = ring.partitionOf(key);
@@ -190,11 +186,10 @@ export class Coordinator {
 
   #overloaded() {
     const { random } = this.#parts;
-    const why = `${this.#unanswered} requests wait here already; one more would wait too long`;
+    const why = `node is overloaded with ${this.#unanswered} pending requests; retry later`;
     return failed("OVERLOADED", why, { retryAfterMs: retryMsMin + random.below(retryMsSpread) });
   }
 
-  /** What is answered but still at work for replicas has a ceiling too: the oldest must hurry. */
   #answered(): void {
     this.#unanswered -= 1;
     if (this.#unanswered > 0) this.#pace.answered(this.#now);
@@ -207,7 +202,7 @@ export class Coordinator {
     this.#oldestAnswered()?.hurry?.(this.#now);
   }
 
-  /** Looks at what is under way alone: from its number on, millions since may be over. */
+  /** Walks a snapshot of the table, because the ID range may span millions of finished requests. */
   #oldestAnswered(): PendingRequest | undefined {
     for (let isNew = false; ; isNew = true) {
       while (this.#looked < this.#line.length) {
@@ -232,7 +227,7 @@ export class Coordinator {
     if (!flight.isOver) this.#wheel.add(flight.id, wakeAt);
   }
 
-  /** The request is over, but the peer lives, and took so long. */
+  /** Records the latency of a reply to a finished request. */
   #timeLate(now: Millis, from: NodeId, request: RequestId): void {
     const isRemembered = request > this.#lastId - startsKept && request <= this.#lastId;
     const startedAt = this.#starts[request % startsKept];

@@ -1,7 +1,7 @@
 /**
- * A write on its way to a node that can coordinate it, because this one owns no copy of the key.
- * It is passed on once: the receiver coordinates it and never forwards (riak_kv#1188). When no
- * answer comes it goes elsewhere under the same operation, so that it still takes effect once.
+ * Forwards a write to an owner for coordination. The receiver never forwards it again
+ * (riak_kv#1188). After a timeout, the next owner gets the same operation ID, so the write applies
+ * only once.
  */
 
 import { type Failed, failed } from "../base/failure.ts";
@@ -15,7 +15,7 @@ import { readersOf } from "./placement.ts";
 import { Trace } from "./trace.ts";
 import type { DataCommand } from "./validate.ts";
 
-/** The receiver's own trouble: another node may fare better. */
+/** Errors specific to the receiving node, after which another owner may succeed. */
 const codesElsewhere: ReadonlySet<string> = new Set([
   "OVERLOADED",
   "NOT_READY",
@@ -30,11 +30,11 @@ const codesElsewhere: ReadonlySet<string> = new Set([
 ]);
 
 export class Forward extends PendingCommand<PutCommand> {
-  /** Who has been asked, the present target last. */
+  /** Nodes tried so far. The last one is the current target. */
   readonly #tried: NodeId[] = [];
   #trace: Trace | undefined;
   #sentAt: Millis = 0;
-  /** An earlier target may have written it. */
+  /** An earlier target may have applied the write. */
   #isInDoubt = false;
   #lastFailure: Failed | undefined;
 
@@ -53,7 +53,7 @@ export class Forward extends PendingCommand<PutCommand> {
       this.#finish(now, from, result);
       return;
     }
-    this.#trace?.add(now, from, `refuses: ${result.code}`);
+    this.#trace?.add(now, from, `rejected: ${result.code}`);
     this.#lastFailure = result;
     if (result.applied !== "no") this.#isInDoubt = true;
     if (from === this.#tried.at(-1)) this.#next(now);
@@ -68,7 +68,7 @@ export class Forward extends PendingCommand<PutCommand> {
     if (now - this.startedAt >= deadlineMs) this.#expire(deadlineMs);
     else if (target !== undefined && (isDead || now - this.#sentAt >= patienceMs)) {
       if (!isDead) liveness.recordTimeout(target, now);
-      this.#trace?.add(now, target, isDead ? "is dead" : "does not answer");
+      this.#trace?.add(now, target, isDead ? "is down" : "timed out");
       this.#isInDoubt = true;
       this.#lastFailure = undefined;
       this.#next(now);
@@ -93,7 +93,7 @@ export class Forward extends PendingCommand<PutCommand> {
     else this.#finish(now, this.parts.self, this.#lastFailure);
   }
 
-  /** Who answered the client's read fastest, then the other owners by latency. */
+  /** Prefers the owner that answered the client's read first, then the lowest latency. */
   #choose(): NodeId | undefined {
     const { liveness, self } = this.parts;
     const { key, fastest } = this.command;
@@ -105,9 +105,9 @@ export class Forward extends PendingCommand<PutCommand> {
     return left[0];
   }
 
-  /** No owner answers, or none is ready to coordinate: this node stands in for them. */
+  /** Coordinates the write as a fallback node, because no owner is reachable and ready. */
   #takeOver(now: Millis, deadlineMs: Millis): void {
-    this.#trace?.add(now, this.parts.self, "coordinates as a stand-in");
+    this.#trace?.add(now, this.parts.self, "coordinates as a fallback node");
     const command = { ...this.#repeated(), deadlineMs };
     const answer: ResultCallback = (result) => {
       this.#trace?.append("trace" in result ? result.trace : undefined, now);
@@ -129,7 +129,7 @@ export class Forward extends PendingCommand<PutCommand> {
   }
 
   #finish(now: Millis, from: NodeId, result: Result): void {
-    this.#trace?.add(now, from, result.kind === "failed" ? result.code : "has stored it");
+    this.#trace?.add(now, from, result.kind === "failed" ? result.code : "stored the write");
     this.#trace?.append("trace" in result ? result.trace : undefined, this.#sentAt);
     this.reply(this.#inDoubt(this.#traced(result)));
   }
@@ -150,22 +150,18 @@ export class Forward extends PendingCommand<PutCommand> {
   }
 }
 
-/**
- * Writes from nodes that own no copy: coordinated here, whatever this node owns, never passed on.
- * The one who sent it tells a client how it went, so nothing may be done later that it was told
- * will not be.
- */
+/** Starts coordinating a command on this node, without forwarding it. */
 
 type Begin = (now: Millis, command: DataCommand, answer: ResultCallback) => void;
 type ForwardMessage = ReplicaMessage & { readonly kind: "forward" };
 
-/** Refusals that are remembered: as many as a busy node gives in some seconds. */
+/** Covers a few seconds of rejections on a busy node. */
 const refusalsKept = 4_096;
 
 export class Forwarded {
   readonly #parts: NodeContext;
   readonly #begin: Begin;
-  /** A second copy of a refused write may come when it could be done, but nobody expects that. */
+  /** The client was told that these writes were not applied, so duplicates must be rejected too. */
   readonly #refused = new Map<string, Failed>();
 
   constructor(parts: NodeContext, begin: Begin) {
@@ -176,8 +172,8 @@ export class Forwarded {
   receive(now: Millis, from: NodeId, message: ForwardMessage): void {
     const { request, started, receiver, command } = message;
     const present = this.#parts.startedOf(from);
-    // What an earlier process of that node sent may be late by more than a key remembers operations
-    // for, and nobody waits for it.
+    // Ignore earlier incarnations of the sender. No client is waiting, and the write may be too old
+    // for deduplication.
     if (present !== undefined && started < present) return;
     const name = `${from} ${started} ${request}`;
     const answer: ResultCallback = (result) => {
@@ -199,9 +195,11 @@ export class Forwarded {
   }
 }
 
-/** What the process before refused is forgotten with it; what it did may not be. */
+/**
+ * A restart clears the rejection cache, and the previous incarnation may have applied the write.
+ */
 function meantForAnother(receiver: Millis): Failed {
-  const why = "this node has started since it was last heard of";
+  const why = "the write was forwarded to a different incarnation of this node; retry";
   return failed("NOT_READY", why, { applied: receiver === 0 ? "no" : "maybe" });
 }
 
@@ -210,9 +208,9 @@ function refusalOf(
   present: Millis | undefined,
 ): Failed | undefined {
   if (command.kind === "admin") {
-    return failed("INVALID_ARGUMENT", "an operator's command is not forwarded");
+    return failed("INVALID_ARGUMENT", "admin commands cannot be forwarded");
   }
-  // Whether its sender still runs cannot be said: another owner will know.
+  // Until gossip reports the sender's incarnation, this node cannot detect a stale message.
   if (present !== undefined) return undefined;
-  return failed("NOT_READY", "this node has just started, and has yet to hear of the others");
+  return failed("NOT_READY", "node is starting and has no heartbeat from the sender yet; retry");
 }

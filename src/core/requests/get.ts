@@ -1,10 +1,10 @@
 /**
- * One read in flight. It asks as many replicas as it needs, one for the whole and the others for
- * digests; the dead, the slow and those whose word does not count are replaced by the next. Where
- * digests differ it fetches and merges all of them. After the answer it repairs who is behind.
+ * Coordinates one read. Queries r replicas: one for its versions and the rest for digests. A
+ * replica that is down, slow or incomplete is replaced by the next one. On a digest mismatch,
+ * fetches and merges the versions, replies, and then repairs the stale replicas.
  *
- * While the partition moves, a strict read needs r replies from the present owners and r from the
- * future owners: the move may already have finished in an epoch that this node has not seen.
+ * During a move, a strict read needs r replies from the current owners and r from the pending
+ * owners, because the move may have finished in an epoch that this node has not seen.
  */
 
 import { failed } from "../base/failure.ts";
@@ -35,25 +35,24 @@ import { foundOf } from "./visible.ts";
 export type GetCommand = Command & { readonly kind: "get" };
 type ReadReply = ReplicaMessage & { readonly kind: "read-reply" };
 
-/** How long a read waits for late replies to repair after it has answered. */
+/** How long an answered read waits for late replies, to repair those replicas too. */
 const repairWaitMs = 1_000;
 const noNodes: readonly NodeId[] = [];
 
 export class Get extends PendingCommand<GetCommand> {
   readonly #asked: Asked[] = [];
-  /** As it was at the start: readers are of that ring. */
+  /** The ring from which the candidates were chosen. */
   #ring: RingView | undefined;
   #readers: Readers = { nodes: [], owners: 0, farOwners: 0, reachable: 0 };
-  /** Readers before this one have been asked. */
   #next = 0;
   #need = 0;
   #owners = noNodes;
   /** The second half of a joint quorum; empty unless the read is strict and the partition moves. */
   #futureOwners = noNodes;
   #futureNeed = 0;
-  /** When another replica is asked, if the budget allows; 0 once that is decided. */
+  /** When to consider a hedged read, or 0 once that is decided. */
   #hedgeAt: Millis = 0;
-  /** When it was last looked at, one that is waited for had said nothing since it was asked. */
+  /** At the last hedge check, some queried replica had sent nothing since it was queried. */
   #isOneMute = false;
   #fastest: NodeId | undefined;
   #trace: Trace | undefined;
@@ -131,7 +130,7 @@ export class Get extends PendingCommand<GetCommand> {
     const { liveness, self } = this.parts;
     this.#futureOwners = future;
     this.#futureNeed = Math.min(r, future.length);
-    this.#trace?.add(now, self, `joint quorum: future owners ${future.join(" ")}`);
+    this.#trace?.add(now, self, `joint quorum: pending owners ${future.join(" ")}`);
     const live = future.filter((node) => liveness.isLive(node));
     if (live.length < this.#futureNeed) {
       this.#failFutureQuorum(now, "QUORUM_UNAVAILABLE", "can be reached", live.length);
@@ -157,14 +156,14 @@ export class Get extends PendingCommand<GetCommand> {
     return this.isStrict ? countStrictVotes(this.#asked, this.#owners) : countVotes(this.#asked);
   }
 
-  /** Rebuilding future owners count: the present owners cover all writes before the switch. */
+  /** Rebuilding pending owners count, because the current owners cover all earlier writes. */
   #hasFutureQuorum(): boolean {
     if (this.#futureNeed === 0) return true;
     return countReplies(this.#asked, this.#futureOwners) >= this.#futureNeed;
   }
 
   #failFutureQuorum(now: Millis, code: string, why: string, got: number): void {
-    const problem = `${got} of ${this.#futureNeed} required future owners ${why}`;
+    const problem = `${got} of ${this.#futureNeed} required pending owners ${why}`;
     const move = `the partition is moving to nodes ${this.#futureOwners.join(", ")}`;
     this.#replyAt(now, failed(code, `${problem} (${move}); retry, or read without strict`));
     this.end();
@@ -176,7 +175,7 @@ export class Get extends PendingCommand<GetCommand> {
     asked.failure = message.failure;
     if (message.failure !== undefined) {
       asked.state = message.failure === "NOT_READY" ? "starting" : "failed";
-      this.#trace?.add(now, asked.node, `fails: ${message.failure}`);
+      this.#trace?.add(now, asked.node, `failed: ${message.failure}`);
       return;
     }
     asked.state = "answered";
@@ -200,7 +199,7 @@ export class Get extends PendingCommand<GetCommand> {
     if (count.waiting === 0) this.#conclude(now, count, "QUORUM_UNAVAILABLE", "answered");
   }
 
-  /** Nobody is left to ask: the weak votes count now, or it was not enough. */
+  /** Called when no more replies are expected. Counts weak votes too, and succeeds or fails. */
   #conclude(now: Millis, { strong, weak }: Count, code: string, why: string): void {
     if (strong + weak < this.#need) this.#giveUp(code, why, []);
     else if (this.#hasFutureQuorum()) this.#succeed(now, true);
@@ -215,17 +214,17 @@ export class Get extends PendingCommand<GetCommand> {
     this.#conclude(now, this.#count(), "READ_TIMEOUT", why);
   }
 
-  /** Digests that differ from all that is known: their replicas are asked for the whole. */
+  /** Requests full versions from each replica with a digest that matches no known versions. */
   #fetchUnknown(now: Millis): void {
     const isMismatch = this.#asked.some(({ versions }) => versions !== undefined);
     for (const asked of this.#asked) {
       if (asked.state !== "answered" || isKnown(asked, this.#asked)) continue;
-      // The whole is still on its way, and may well be what this digest stands for.
+      // A full read is still pending and may match this digest.
       if (!isMismatch && this.#hasFull()) continue;
       asked.wantsFull = true;
       asked.state = "waiting";
       asked.sentAt = now;
-      this.#trace?.add(now, asked.node, "its digest differs: asked for the whole");
+      this.#trace?.add(now, asked.node, "digest mismatch: asked for full data");
       this.#send(asked.node, true, now);
     }
   }
@@ -237,7 +236,7 @@ export class Get extends PendingCommand<GetCommand> {
     );
   }
 
-  /** Asks the next live reader; false when there is none. */
+  /** Queries the next live candidate. Returns false if there is none. */
   #askNext(now: Millis, wantsFull: boolean): boolean {
     for (;;) {
       if (this.#next === this.#readers.nodes.length) this.#findStandIns();
@@ -255,7 +254,7 @@ export class Get extends PendingCommand<GetCommand> {
     }
   }
 
-  /** Where all owners lived, nobody has looked for them yet. */
+  /** Appends the fallback nodes, which `readCandidatesOf` omits when all owners are live. */
   #findStandIns(): void {
     const { liveness } = this.parts;
     const { key, strict } = this.command;
@@ -274,7 +273,7 @@ export class Get extends PendingCommand<GetCommand> {
     this.parts.out.send(to, { kind: "read", request: this.id, key, full, deadlineMs });
   }
 
-  /** The dead are replaced at once, and so are those that miss their time. */
+  /** Replaces replicas that are down or overdue, and retries those that were starting. */
   #look(now: Millis): void {
     const { liveness, tuning } = this.parts;
     const missAfterMs = Math.min(tuning.missAfterMs, this.command.deadlineMs / 2);
@@ -306,9 +305,9 @@ export class Get extends PendingCommand<GetCommand> {
   }
 
   /**
-   * Slower than usual: one owner more is asked, for the whole, within the budget. Beyond it only
-   * where a node is still silent at a second look: those who read later ask it last, so that they
-   * are few; and at the first this node may itself have stood still, with answers unread.
+   * Sends a full read to one more owner if the hedge budget allows. A replica that is silent at two
+   * consecutive checks bypasses the budget; later reads rank it last, so the extra load is small.
+   * One check is not enough, because this node may have paused with replies still unread.
    */
   #hedge(now: Millis): void {
     const wasMute = this.#isOneMute;
@@ -334,7 +333,7 @@ export class Get extends PendingCommand<GetCommand> {
     this.#merged = mergeAll(this.#asked);
     this.#mergedDigest = digestIn(this.#asked, this.#merged);
     const behind = this.#asked.filter((asked) => isBehind(asked, this.#mergedDigest));
-    for (const { node } of behind) this.#trace?.add(now, node, "is behind: repaired afterwards");
+    for (const { node } of behind) this.#trace?.add(now, node, "is stale: read repair scheduled");
     this.#trace?.add(now, self, `answers: ${this.#merged.siblings.length} values`);
     const fastest = this.#fastest ?? self;
     const degraded = isWeak && isEmpty(this.#merged);

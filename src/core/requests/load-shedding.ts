@@ -1,22 +1,21 @@
 /**
- * How long one more request would wait here, by how many wait and how fast answers leave (Little's
- * law). A node that takes more than it can answer in time answers nothing in time: all of its work
- * is in vain, and stays so after the load has gone, because clients ask again.
+ * Estimates a new request's queueing delay from queue length and throughput (Little's law). Without
+ * load shedding, an overloaded node misses every deadline, and client retries keep it overloaded
+ * after the original load has gone.
  */
 import type { Millis } from "../base/ids.ts";
 
-/** Answers are counted over at least so long: they come in bursts. */
+/** Minimum window for measuring throughput, since requests complete in bursts. */
 const spanMs = 250;
-/** Ticks so far apart say that the node has too much to do; that counts for so long. */
+/** A longer gap between ticks marks the node as busy for `busyMs`. */
 const lateMs = 100;
 const busyMs = 1_000;
-/** So many may always wait: a few slow ones say nothing of others. */
+/** Never shed below this queue length, since a few slow requests do not indicate overload. */
 const waitingFree = 64;
-/** Of the time that a request has, so much may pass with waiting. */
+/** Fraction of its deadline that a request may spend queued. */
 const waitShare = 0.5;
 
 export class Pace {
-  /** When the first of the counted answers left; those after it are counted. */
   #since: Millis | undefined;
   #answers = 0;
   #msEach = 0;
@@ -28,7 +27,7 @@ export class Pace {
     this.#tickAt = now;
   }
 
-  /** Nothing waits any more: idle time is not slow. */
+  /** Resets the window when the queue empties, so that idle time does not lower the throughput. */
   idle(): void {
     this.#since = undefined;
   }
@@ -48,8 +47,8 @@ export class Pace {
   }
 
   /**
-   * Whether a request that has `deadlineMs` would wait too long behind so many others. Not where
-   * the node has time: then they wait for a peer that may be dead, and will all end together.
+   * Whether a new request would queue for too much of its deadline. Always false if the node is not
+   * busy: the queue is then waiting for an unresponsive peer and will drain all at once.
    */
   isTooSlow(now: Millis, waiting: number, deadlineMs: Millis): boolean {
     if (now >= this.#busyUntil || waiting < waitingFree) return false;

@@ -1,4 +1,4 @@
-/** What requests in flight have in common: what they may use, and what their table asks of them. */
+/** Base classes, dependencies and timeouts shared by all pending requests. */
 
 import type { HedgeBudget } from "../base/hedge-budget.ts";
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
@@ -12,24 +12,23 @@ import type { Resolver } from "../ring/ring-state.ts";
 import type { DataCommand } from "./validate.ts";
 
 export const quorumDefaults = {
-  /** A read asks one replica more when an answer takes so many times longer than usual … */
+  /** Hedge a read after this multiple of the slowest queried replica's average latency. */
   hedgeFactor: 3,
-  /** … and at least so long. */
   hedgeMsMin: 2,
   hedgeOneIn,
-  /** A replica that has not answered after so long is given up for this request. */
+  /** Timeout for one replica's reply. */
   missAfterMs: 1_000,
-  /** A replica that has only just started is asked again after so long. */
+  /** Retry delay for a replica that is still starting. */
   startingMs: 100,
-  /** After success a copy that is not acknowledged for so long becomes a hint. */
+  /** An answered write stores hints for replicas that have not acknowledged within this time. */
   hintAfterMs: 2_000,
-  /** An owner in another data centre that was to pass a write on is given up after so long. */
+  /** Timeout for a relay node in another data centre. */
   relayAfterMs: 4_000,
-  /** A node that was to coordinate in our stead is given up after so long. */
+  /** Timeout for a forwarded write, after which the next owner is tried. */
   forwardAfterMs: 1_500,
-  /** Requests of clients not answered yet. */
+  /** Limit on unanswered client requests. */
   requestsMax,
-  /** Answered writes that still wait for a copy; beyond it the oldest become hints at once. */
+  /** Limit on answered requests still waiting for replicas. Above it, the oldest finish early. */
   tailsMax: 8_192,
 };
 
@@ -37,26 +36,25 @@ export type QuorumTuning = Readonly<typeof quorumDefaults>;
 
 export interface CoordinatorParts extends NodeContext {
   readonly standing: ReplicaStateView;
-  /** Quorums of requests that name none. */
+  /** Default read and write quorums. */
   readonly r: number;
   readonly w: number;
   readonly tuning?: QuorumTuning;
 }
 
-/** The coordinator's parts as each of its requests sees them. */
 export interface FlightParts extends CoordinatorParts {
   readonly tuning: QuorumTuning;
   readonly hedges: HedgeBudget;
   readonly table: Table;
 }
 
-/** What a request in flight tells the table that holds it. */
+/** Callbacks from a pending request to the coordinator. */
 export interface Table {
-  /** The client has its answer; what remains is repair. */
+  /** The client has its result. Replication or read repair may continue. */
   answered(): void;
-  /** Nothing is waited for any more. */
+  /** Removes a finished request. */
   over(id: RequestId): void;
-  /** Takes the command over, at this node and nowhere else. */
+  /** Coordinates the command on this node, without forwarding it. */
   coordinate(now: Millis, command: DataCommand, answer: ResultCallback): void;
 }
 
@@ -119,7 +117,7 @@ export abstract class PendingCommand<C extends DataCommand> extends PendingReque
   }
 }
 
-/** What a request gets that does not say: its bucket's, else the node's own. */
+/** Settings for a request that omits them: the bucket's if set, otherwise the node's. */
 
 export interface Defaults {
   readonly r: number;

@@ -1,11 +1,10 @@
 /**
- * Where the copies of one write go, and who is asked by one read: the first n healthy nodes of the
- * preference list (Dynamo, section 4.6). Values in, values out.
+ * Chooses the replicas for a read or write: the first n live nodes of the preference list in the
+ * coordinator's data centre (Dynamo, section 4.6). remote-replicas.ts handles other data centres.
  *
- * Each dead owner is replaced by one stand-in, which keeps a hint for it and counts in its place.
- * When stand-ins are too few they share; when there is none the coordinator keeps the hint, which
- * is no copy more. All of this is within one data centre, the coordinator's: owners elsewhere get
- * their copies by far.ts, and are asked only when no owner is left here.
+ * Each unreachable owner is replaced by a fallback node, which stores a hint and counts towards the
+ * quorum. If fallback nodes are scarce, one covers several owners. If there are none, the
+ * coordinator stores the hint, which does not count as an extra replica.
  */
 import type { NodeId, Partition } from "../base/ids.ts";
 import type { LivenessView } from "../node-context.ts";
@@ -13,32 +12,32 @@ import { isSameSet, unionOf } from "../ring/check-ring.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { Tally } from "./quorum.ts";
 
-/** Sets of owners as bits: a copy counts in those sets where its node owns or stands in. */
+/** Bit flags for the two owner sets of a joint quorum. */
 export const inPresent = 1;
 export const inFuture = 2;
 
-/** One copy on its way. The write in flight changes what is not `readonly`. */
+/** The state of a write on one node. */
 export interface Copy {
   readonly node: NodeId;
-  /** Holds the partition itself, in its own right. */
+  /** The node is an owner or a pending owner of the partition. */
   readonly isHolder: boolean;
-  /** In whose place it keeps a hint, besides. */
+  /** Owners for which the node stores a hint. */
   readonly hintFor: NodeId[];
-  /** `inPresent`, `inFuture`, both or none. */
+  /** The quorums that this write counts towards: `currentOwnersBit` and `pendingOwnersBit`. */
   sets: number;
   state: "waiting" | "acked" | "failed";
-  /** Somebody else was asked in its place, or a hint is kept for it. */
+  /** The write was redirected to a fallback node or stored as a local hint. */
   isReplaced: boolean;
 }
 
 export interface Placement {
-  /** The coordinator's own comes first. */
+  /** The first element is the coordinator's local write. */
   readonly copies: Copy[];
-  /** Owners for whom the coordinator itself keeps hints, for want of a stand-in. */
+  /** Owners that have no fallback node, so the coordinator stores their hints. */
   readonly kept: NodeId[];
-  /** Sets in which the coordinator's copy will count once those hints are durable. */
+  /** Owner sets in which the local write counts once the local hints are durable. */
   keptSets: number;
-  /** Nodes that may still step in, best first; undefined until the first is needed. */
+  /** Unused fallback nodes in preference order. Computed on first use. */
   spare: NodeId[] | undefined;
   readonly surroundings: Surroundings;
   present: readonly NodeId[];
@@ -49,18 +48,18 @@ export interface Surroundings {
   readonly ring: RingView;
   readonly partition: Partition;
   readonly liveness: LivenessView;
-  /** Only owners count, and nobody stands in. */
+  /** Count only owners and use no fallback nodes. */
   readonly strict: boolean;
 }
 
 interface ReadSurroundings extends Surroundings {
-  /** This node lost what it held, or never had it: it is asked when no other owner is left. */
+  /** Query this node after the other owners, because its replica is rebuilding. */
   readonly isSelfLast?: boolean;
-  /** Spreads reads over owners that are alike: a number from the key. */
+  /** A hash of the key, used to spread reads over owners with similar latency. */
   readonly turn?: number;
 }
 
-/** Of two owners neither is the nearer if the answers of one take less than so much longer. */
+/** Latencies count as similar if they are within this factor or within `similarLatencyMs`. */
 const alikeFactor = 1.5;
 const alikeMs = 1;
 
@@ -130,7 +129,7 @@ export function updateOwners(placement: Placement, ring: RingView): readonly Cop
   return added;
 }
 
-/** Owners that this node's own ring does not name yet. */
+/** Adds writes for owners that the local ring does not list yet. */
 export function addHolders(placement: Placement, nodes: readonly NodeId[]): void {
   for (const node of nodes) {
     const isKnown = [...placement.present, ...placement.future].includes(node);
@@ -138,7 +137,7 @@ export function addHolders(placement: Placement, nodes: readonly NodeId[]): void
   }
 }
 
-/** The next live stand-in takes the owner's copy; undefined when there is none left. */
+/** Assigns the owner's write to the next live fallback node. Returns undefined if there is none. */
 export function standIn(placement: Placement, owner: NodeId): Copy | undefined {
   placement.spare ??= sparesOf(placement);
   for (;;) {
@@ -165,7 +164,7 @@ function setsOf({ present, future }: Placement, node: NodeId): number {
   return (present.includes(node) ? inPresent : 0) | (future.includes(node) ? inFuture : 0);
 }
 
-/** How the copies stand within one set of owners; undefined where there is no such set. */
+/** Counts acks and failures in one owner set. Undefined for the pending set outside a move. */
 export function tallyOf(placement: Placement, set: number, w: number): Tally | undefined {
   const { copies, keptSets, present, future } = placement;
   const size = set === inPresent ? present.length : future.length;
@@ -186,17 +185,15 @@ export function tallyOf(placement: Placement, set: number, w: number): Tally | u
 }
 
 /**
- * Whom a read asks, best first: live owners by latency, this node before all; then stand-ins, if
- * an owner is dead. Where no near owner lives, far ones come last. Of owners that are alike each is
- * the first for its part of the keys, always the same: none has all the reads of its partitions,
- * now or when another dies.
+ * The nodes that a read may query, in order: live owners (this node first, then by latency),
+ * fallback nodes if an owner is down, and remote owners if all local ones are down.
  */
 export interface Readers {
   readonly nodes: readonly NodeId[];
-  /** So many of them, the first, are near owners; and so many, the last, are far ones. */
+  /** `nodes` starts with `owners` local owners and ends with `remoteOwners` remote ones. */
   readonly owners: number;
   readonly farOwners: number;
-  /** So many can stand for the whole: live owners, and a stand-in for each dead one. */
+  /** The largest possible quorum: live owners plus one substitute per unreachable owner. */
   readonly reachable: number;
 }
 
@@ -212,22 +209,22 @@ export function readersOf({
   const owners = ring.near(partition);
   const nodes = livingOf(owners, self, liveness);
   takeTurns(nodes, { ring, liveness }, turn);
-  // It comes first, if it is one of them.
+  // `liveByLatency` puts this node first if it is an owner.
   if (isSelfLast && nodes[0] === self) nodes.push(...nodes.splice(0, 1));
   const live = nodes.length;
-  // With all owners there hardly any read asks a stand-in: who does looks for it then.
+  // With all owners live, reads rarely need fallback nodes, so they look them up on demand.
   if (strict || live === owners.length) {
     return { nodes, owners: live, farOwners: 0, reachable: live };
   }
   nodes.push(...standInsOf({ ring, partition, liveness }));
-  // Stand-ins know only what was written since: a late answer is better than a wrong "absent".
+  // Fallback nodes have only recent writes. A slow remote read is better than a false "not found".
   const far = live > 0 ? [] : livingOf(ring.far(partition).flat(), self, liveness);
   nodes.push(...far.slice(0, owners.length));
   const farOwners = Math.min(far.length, owners.length);
   return { nodes, owners: live, farOwners, reachable: Math.min(nodes.length, owners.length) };
 }
 
-/** Live ones that may answer for owners, at most as many as there are owners, the first first. */
+/** Returns live fallback nodes in preference order, at most one per owner. */
 export function standInsOf({
   ring,
   partition,
@@ -238,12 +235,12 @@ export function standInsOf({
   return ring.preference(partition).filter(isFit).slice(0, owners.length);
 }
 
-/** The live among the nodes, the fastest first. */
+/** Returns the live nodes: this node first, then by ascending latency. */
 function livingOf(nodes: readonly NodeId[], self: NodeId, liveness: LivenessView): NodeId[] {
   const living: NodeId[] = [];
   for (const node of nodes) {
     if (!liveness.isLive(node)) continue;
-    // Insertion: there are few of them.
+    // Insertion sort, because the list is short.
     let at = living.length;
     while (at > 0 && isBetter(node, living[at - 1], self, liveness)) at -= 1;
     living.splice(at, 0, node);
@@ -251,7 +248,7 @@ function livingOf(nodes: readonly NodeId[], self: NodeId, liveness: LivenessView
   return living;
 }
 
-/** The fastest but this node, and those as fast as it, change places by turns. */
+/** Rotates the fastest peers by key hash, so that no owner serves all reads of a partition. */
 function takeTurns(
   nodes: NodeId[],
   { ring, liveness }: Pick<Surroundings, "ring" | "liveness">,
@@ -287,8 +284,8 @@ function copyOf(placement: Placement, node: NodeId, isHolder: boolean): Copy {
 }
 
 /**
- * The coordinator owns nothing here. It keeps what it writes for every absent owner, and counts
- * for those. Where all owners are well it counts for none: no read would ask it.
+ * Makes a coordinator that is not an owner the fallback node for all unreachable owners. If all
+ * owners are live, its hints do not count towards the quorum, because no read would query it.
  */
 function standInItself(
   placement: Placement,
@@ -299,13 +296,13 @@ function standInItself(
   for (const node of dead) own.sets |= setsOf(placement, node);
 }
 
-/** Stand-ins are too few: the one with the fewest hints takes one more and counts for it too. */
+/** Adds the owner's hint to the write with the fewest hints, once fallback nodes run out. */
 function sharer(placement: Placement, owner: NodeId): Copy | undefined {
   const sets = setsOf(placement, owner);
   let best: Copy | undefined;
   for (const copy of placement.copies) {
     if (copy.node === placement.copies[0]?.node) continue;
-    // A holder helps out only where its copy did not count yet.
+    // An owner is useful only if it does not already count in these owner sets.
     if (copy.isHolder && (copy.sets & sets) === sets) continue;
     if (best === undefined || rank(copy) < rank(best)) best = copy;
   }

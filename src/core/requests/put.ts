@@ -1,8 +1,7 @@
 /**
- * One write in flight. The coordinator makes the new version in its own store under a new dot and
- * sends it to all other owners, and to stand-ins of those that are dead. The client has its answer
- * once `w` copies are durable; after that the write goes on until each owner has its copy, or a
- * hint is kept for it.
+ * Coordinates one write. Applies it locally under a new dot, sends the result to the other owners
+ * or their fallback nodes, and replies once `w` replicas are durable. The request then continues
+ * until every owner has the write or a hint is stored for it.
  */
 
 import { failed } from "../base/failure.ts";
@@ -33,7 +32,7 @@ export class Put extends PendingCommand<PutCommand> {
   #copies: Copies | undefined;
   #far: FarCopies | undefined;
   #context: CausalContext = emptyContext;
-  /** Who would not take a copy, and why: in words. */
+  /** Replica errors, formatted for the error message. */
   #refusals = "";
 
   constructor(parts: FlightParts, id: RequestId, command: PutCommand, answer: ResultCallback) {
@@ -69,13 +68,13 @@ export class Put extends PendingCommand<PutCommand> {
       this.#far = new FarCopies(this.parts, { id, key, deadlineMs, groups, trace });
     }
     this.#trace?.add(now, self, `coordinates: ${described(placement, partition)} w=${this.#w}`);
-    // Before anything is written: what cannot succeed must leave no trace (Jepsen on Riak's PW).
+    // Fail before writing, so that a rejected write has no effect (see Jepsen on Riak's PW).
     if (this.#copies.verdict() === "impossible") this.#refuse(placement);
     else if (!own.isHolder && !canStoreHints(ring)) {
-      const message = `node ${self} is about to leave, and keeps nothing for others`;
-      this.#fail(failed("QUORUM_UNAVAILABLE", `${message}; ask another node`));
+      const message = `node ${self} is leaving and no longer stores hints`;
+      this.#fail(failed("QUORUM_UNAVAILABLE", `${message}; retry on another node`));
     } else {
-      // Who is away, in whichever data centre, may hold a second copy; so may this node, as a hint.
+      // An unreachable owner in any data centre, or a local hint, may hold a duplicate write.
       const isAnyAway = ring.holders(partition).some((node) => !liveness.isLive(node));
       this.#write(now, own.hintFor, isAnyAway || own.hintFor.length > 0);
     }
@@ -119,8 +118,8 @@ export class Put extends PendingCommand<PutCommand> {
     const { key, context = emptyContext, operation, value, olderSiblings } = this.command;
     const ttlMs = this.command.ttlMs ?? this.#defaults.ttlMs;
     const expiresAt = this.command.expiresAt ?? (ttlMs === 0 ? 0 : Math.ceil(now + ttlMs));
-    // A retry may come after writes that saw its first copy: were each to replace the other, both
-    // would be gone.
+    // Only the first attempt may overwrite everything. A newer write may already supersede that
+    // attempt; if the retry superseded the newer write in turn, both values would be lost.
     const isFirst = this.command.context === undefined && !operation.retried;
     const replacesAll = isFirst && this.#defaults.resolver === "lww" && !olderSiblings?.length;
     const time = Math.floor(now);
@@ -132,12 +131,14 @@ export class Put extends PendingCommand<PutCommand> {
     );
   }
 
-  /** Called twice when all is well: once the version is known, and once it is durable here. */
+  /** Called twice for a successful local write: with `written`, then with `durable`. */
   #stored(now: Millis, outcome: StoreOutcome): void {
     const copies = this.#copies;
     if (this.isOver || copies === undefined) return;
     if (outcome.kind === "written") {
-      const what = outcome.isDuplicate ? "was written before; sends it again" : "sends the version";
+      const what = outcome.isDuplicate
+        ? "duplicate operation: resends the version"
+        : "sends the version";
       this.#trace?.add(now, this.parts.self, what);
       if (copies.written !== undefined) return;
       this.#context = outcome.context;
@@ -147,7 +148,7 @@ export class Put extends PendingCommand<PutCommand> {
       copies.acknowledge(now, this.parts.self, undefined);
     } else if (outcome.kind === "too-many-siblings") {
       const has = `key would have ${outcome.siblings} siblings of ${outcome.bytes} bytes`;
-      const why = `${has}, limit ${siblingsMax} of ${siblingBytesMax} bytes together`;
+      const why = `${has}, limit ${siblingsMax} siblings or ${siblingBytesMax} bytes in total`;
       this.#fail(failed("TOO_MANY_SIBLINGS", `${why}; read and resolve first`));
       return;
     } else if (outcome.kind === "failed") {
@@ -188,7 +189,7 @@ export class Put extends PendingCommand<PutCommand> {
     });
   }
 
-  /** Something was sent or stored, so it may still come to be. The rest still gets its hints. */
+  /** The write was already sent or stored, so it may apply. Hints are still stored afterwards. */
   #expire(why: string): void {
     const shortfall = this.#copies?.shortfall();
     const message = `${shortfall} ${why}${this.#refusals}; the write may still be applied`;
@@ -207,7 +208,7 @@ export class Put extends PendingCommand<PutCommand> {
     this.#fail(failed("QUORUM_UNAVAILABLE", message));
   }
 
-  /** Ends without a copy anywhere. A client whose deadline has passed has its answer already. */
+  /** Ends a write that was never replicated. Replies unless the request already timed out. */
   #fail(result: Result): void {
     if (!this.isAnswered) this.reply(result);
     this.end();
@@ -236,7 +237,7 @@ function described({ present, copies, kept }: Placement, partition: number): str
   const standIns = copies.filter(({ hintFor }) => hintFor.length > 0);
   const lines = [`partition ${partition}, owners ${present.join(" ")}`];
   for (const { node, hintFor } of standIns)
-    lines.push(`${node} stands in for ${hintFor.join(" ")}`);
-  if (kept.length > 0) lines.push(`hints kept here for ${kept.join(" ")}`);
+    lines.push(`${node} is the fallback for ${hintFor.join(" ")}`);
+  if (kept.length > 0) lines.push(`local hints for ${kept.join(" ")}`);
   return lines.join(", ");
 }

@@ -1,4 +1,4 @@
-/** Whether a quorum is met, may still be met, or cannot be: from counts alone. */
+/** Decides whether a quorum is met, still pending or impossible. */
 import { assert } from "../../../native-free-engine/base/assert.ts";
 
 export type Verdict = "pending" | "met" | "impossible";
@@ -12,15 +12,12 @@ export interface Tally {
 
 /** Works from counts alone, so a test can enumerate every outcome for every n up to 7. */
 export function judge({ need, asked, acked, failed }: Tally): Verdict {
-  assert(acked + failed <= asked, "more answers than questions");
+  assert(acked + failed <= asked, "replies must not outnumber requests");
   if (acked >= need) return "met";
   return asked - failed < need ? "impossible" : "pending";
 }
 
-/**
- * While a partition moves, a write needs its quorum among the present owners and among the future
- * ones: whichever set a later read asks, it finds the write.
- */
+/** During a move, a write needs both quorums, so that a read of either owner set finds it. */
 export function judgeJointly(present: Tally, future: Tally | undefined): Verdict {
   const one = judge(present);
   if (future === undefined) return one;

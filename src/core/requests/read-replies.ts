@@ -1,22 +1,22 @@
-/** What the answers to one read amount to: whose word counts, and who is behind. Pure. */
+/** Decides which read replies count towards the quorum and which replicas are stale. */
 
 import type { Hash, Millis, NodeId } from "../base/ids.ts";
 import type { ReplicaStatus } from "../messages.ts";
 import { digestOf, isSameHash } from "../versions/digest.ts";
 import { merge, noVersions, type Versions } from "../versions/versions.ts";
 
-/** One replica that was asked. The read in flight changes what is not `readonly`. */
+/** The state of a read on one replica. */
 export interface Asked {
   readonly node: NodeId;
   readonly isOwner: boolean;
-  /** An owner of another data centre, where no near one lives. */
+  /** The node is an owner in another data centre. */
   readonly isFar: boolean;
   sentAt: Millis;
-  /** The whole was asked for, not only a digest. */
+  /** The request was for the versions, not just their digest. */
   wantsFull: boolean;
-  /** `starting`: it cannot say anything yet, and is asked again. */
+  /** `starting`: the replica replied NOT_READY and will be retried. */
   state: "waiting" | "answered" | "starting" | "failed";
-  /** It takes so long that another was asked in its place; its answer still counts. */
+  /** The replica timed out and was replaced. A late reply still counts. */
   isOverdue: boolean;
   standing: ReplicaStatus;
   digest: Hash;
@@ -27,16 +27,17 @@ export interface Asked {
 export const emptyDigest = digestOf(noVersions);
 
 /**
- * `strong`: the replica has all that it ever acknowledged. `weak`: what it has counts in need, but
- * it may lack what was written while it was away, or was never told. `none`: it may not say
- * "absent", for it has lost what it held (riak_cs#170).
+ * How a reply counts towards the read quorum.
+ * - `strong`: always, because the replica has every write that it acknowledged.
+ * - `weak`: only as a last resort, because the replica may have missed writes.
+ * - `none`: never, because "not found" from a replica that lost data is unreliable (riak_cs#170).
  */
 export type Vote = "strong" | "weak" | "none";
 
 export function voteOf({ isOwner, isFar, standing, digest }: Asked): Vote {
   const hasSomething = !isSameHash(digest, emptyDigest);
   if (!isOwner) return hasSomething ? "strong" : "weak";
-  // What was acknowledged here may not have come there yet.
+  // An acknowledged write may not have reached the remote data centre yet.
   if (isFar && !hasSomething) return standing === "rebuilding" ? "none" : "weak";
   if (standing === "current") return "strong";
   if (standing === "catching-up") return hasSomething ? "strong" : "weak";
@@ -66,7 +67,7 @@ export function askedOf(
 export interface Count {
   readonly strong: number;
   readonly weak: number;
-  /** Strong votes that may still come, from those overdue none; and all that were not heard. */
+  /** Strong votes that may still arrive. Unlike `waiting`, excludes overdue replicas. */
   readonly expected: number;
   readonly waiting: number;
 }
@@ -84,7 +85,7 @@ export function countVotes(asked: readonly Asked[], weigh = voteOf): Count {
       waiting += 1;
     } else if (each.state === "answered") {
       const vote = weigh(each);
-      // A digest counts once someone has sent what it stands for.
+      // A digest counts only after some replica has sent the matching versions.
       if (!isKnown(each, asked)) expected += Number(vote === "strong");
       else if (vote === "strong") strong += 1;
       else if (vote === "weak") weak += 1;
@@ -112,7 +113,7 @@ export function countReplies(asked: readonly Asked[], nodes: readonly NodeId[]):
   ).length;
 }
 
-/** Some replica has sent the versions that this digest stands for. */
+/** Whether the versions that match this reply's digest are available. */
 export function isKnown({ versions, digest }: Asked, asked: readonly Asked[]): boolean {
   if (versions !== undefined || isSameHash(digest, emptyDigest)) return true;
   for (const other of asked) {
@@ -121,20 +122,20 @@ export function isKnown({ versions, digest }: Asked, asked: readonly Asked[]): b
   return false;
 }
 
-/** Everything that anybody answered, whether its word counts or not. */
+/** Merges the versions of all replies, including those that do not count towards the quorum. */
 export function mergeAll(asked: readonly Asked[]): Versions {
   let merged = noVersions;
   for (const { versions } of asked) if (versions !== undefined) merged = merge(merged, versions);
   return merged;
 }
 
-/** The digest of what they amount to: mostly what one of them answered, who told it as well. */
+/** Returns the digest of `merged`, reusing a reply's digest where possible. */
 export function digestIn(asked: readonly Asked[], merged: Versions): Hash {
   for (const { versions, digest } of asked) if (versions === merged) return digest;
   return digestOf(merged);
 }
 
-/** An owner that answered something else than what is known now. */
+/** Whether the reply is from an owner and differs from the merged result. */
 export function isBehind({ state, isOwner, digest }: Asked, merged: Hash): boolean {
   return state === "answered" && isOwner && !isSameHash(digest, merged);
 }

@@ -1,8 +1,7 @@
 /**
- * A write that came from another data centre, passed on within this one: this node stores it, sends
- * it to the other owners here, and to stand-ins or into hints for those that are absent. It tells
- * the sender once, when the own copy is durable and nobody else is waited for: one copy and one
- * acknowledgement cross between data centres, however many owners there are.
+ * Replicates a write from another data centre within this one, using fallback nodes or hints for
+ * unreachable owners. Acknowledges once the local write is durable and no other is pending. Only
+ * one write and one ack cross between the data centres, regardless of the number of owners.
  */
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
@@ -20,7 +19,7 @@ export class Relay extends PendingRequest {
   readonly #message: RelayedWrite;
   #copies: Copies | undefined;
   #hasReplied = false;
-  /** No client waits, so that it may be hurried from the start. */
+  /** No client waits for a relay, so the coordinator may finish it early at any time. */
   override isAnswered = true;
 
   constructor(parts: FlightParts, id: RequestId, from: NodeId, message: RelayedWrite) {
@@ -41,7 +40,7 @@ export class Relay extends PendingRequest {
       this.end();
       return now;
     }
-    // The sender may know of an epoch that this node has not heard of.
+    // The sender may have a newer ring with additional owners.
     addHolders(
       placement,
       relay.filter((node) => ring.dcOf(node) === ring.dcOf(ring.self)),

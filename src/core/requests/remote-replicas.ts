@@ -1,9 +1,7 @@
 /**
- * The copies of one write for other data centres: one message each, to one owner there, which
- * passes it on to the others and acknowledges once for all of them (relay.ts). No client waits for
- * these. Who does not answer is followed by another owner of that data centre. Where none is left
- * to ask, this node keeps one hint for all of them, under the name of the first: it is delivered
- * like the write itself, to one of them that passes it on.
+ * Replicates a write asynchronously to other data centres. One owner in each relays it (relay.ts).
+ * If that owner fails, another is tried. After that, this node stores one hint for the whole data
+ * centre, addressed to its first owner; hinted handoff delivers it through a relay too.
  */
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
@@ -11,21 +9,21 @@ import type { FlightParts } from "./pending-request.ts";
 import type { Trace } from "./trace.ts";
 import type { Written } from "./write-replicas.ts";
 
-/** Owners asked in one data centre before the write becomes a hint. */
+/** Relay attempts per data centre before the write is stored as a hint. */
 const triesMax = 2;
 
 export interface FarOptions {
   readonly id: RequestId;
   readonly key: Key;
   readonly deadlineMs: Millis;
-  /** For each other data centre its holders of the key. */
+  /** The key's replicas, grouped by remote data centre. */
   readonly groups: readonly (readonly NodeId[])[];
   readonly trace: Trace | undefined;
 }
 
 interface Group {
   readonly holders: readonly NodeId[];
-  /** Who was asked, the last of them now. */
+  /** Relay nodes tried so far. The last one is current. */
   readonly tried: NodeId[];
   sentAt: Millis;
   isSettled: boolean;
@@ -63,7 +61,7 @@ export class FarCopies {
     } else if (from === group.tried.at(-1)) this.#next(now, group);
   }
 
-  /** The dead are followed by another at once, the silent after their time. */
+  /** Replaces relay nodes that are down or have timed out. */
   look(now: Millis): void {
     if (this.#written === undefined) return;
     const { liveness, tuning } = this.#parts;
@@ -73,12 +71,11 @@ export class FarCopies {
       const isDead = !liveness.isLive(asked);
       if (!isDead && now - group.sentAt < tuning.relayAfterMs) continue;
       if (!isDead) liveness.recordTimeout(asked, now);
-      this.#options.trace?.add(now, asked, isDead ? "is dead" : "does not answer");
+      this.#options.trace?.add(now, asked, isDead ? "is down" : "timed out");
       this.#next(now, group);
     }
   }
 
-  /** What is not acknowledged becomes a hint: the write need not be remembered here any longer. */
   giveUp(now: Millis): void {
     for (const group of this.#groups) if (!group.isSettled) this.#keepHint(now, group);
   }
@@ -110,7 +107,7 @@ export class FarCopies {
     });
   }
 
-  /** One write after the other begins with another owner: all carry their part of the traffic. */
+  /** Rotates by request ID to spread relay traffic over the owners. */
   #choose({ holders, tried }: Group): NodeId | undefined {
     const { liveness } = this.#parts;
     for (let i = 0; i < holders.length; i++) {
@@ -120,7 +117,7 @@ export class FarCopies {
     return undefined;
   }
 
-  /** When there is no room for it, comparing the copies brings the write there later. */
+  /** If the hint cannot be stored, anti-entropy delivers the write later. */
   #keepHint(now: Millis, group: Group): void {
     group.isSettled = true;
     const [target] = group.holders;
@@ -128,7 +125,7 @@ export class FarCopies {
     const { key, trace } = this.#options;
     const { versions } = this.#written;
     const { out, self } = this.#parts;
-    trace?.add(now, self, `keeps a hint for the data centre of ${target}`);
+    trace?.add(now, self, `stores a hint for the data centre of ${target}`);
     out.store({ kind: "keep-hints", targets: [target], entry: { key, versions } }, ({ kind }) => {
       if (kind === "durable") out.notice({ kind: "hint-kept", target });
     });

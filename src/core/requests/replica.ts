@@ -1,7 +1,6 @@
 /**
- * Serves peers, this node itself among them: message in, store work, answer out. A write is
- * acknowledged after the store has said that it is durable, never before: this is the one place
- * where that order is to be seen.
+ * Serves reads, writes and scan pages for coordinators, including the local one. A write is
+ * acknowledged only after the store reports that it is durable.
  */
 
 import { type Millis, type NodeId, type Partition, zeroHash } from "../base/ids.ts";
@@ -12,11 +11,11 @@ import type { ReplicaMessage } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { digestOf } from "../versions/digest.ts";
 
-/** Store work in hand beyond which repairs are dropped: the exchange finds what they would. */
+/** Drop read repairs at this many pending store operations. Anti-entropy repairs the keys later. */
 const pendingForRepairsMax = 512;
 const listKeysMax = 1_000;
 
-/** From a node that does not know yet whether others have cleaned up while it was away. */
+/** Sent until this node knows whether it missed a tombstone GC round while it was down. */
 const unsettled = {
   ...({ kind: "read-reply", standing: "rebuilding", round: 0, digest: zeroHash } as const),
   ...({ versions: undefined, failure: "NOT_READY" } as const),
@@ -34,7 +33,6 @@ export interface ReplicaParts extends NodeContext {
 
 export class Replica {
   readonly #parts: ReplicaParts;
-  /** Pieces of store work not answered yet. */
   #pending = 0;
 
   constructor(parts: ReplicaParts) {
@@ -69,13 +67,13 @@ export class Replica {
     this.#pending += 1;
     out.store({ kind: "read", key, targets: isHolder ? [] : holders }, (outcome, at) => {
       this.#pending -= 1;
-      // Whoever asked has given up.
+      // The coordinator's deadline has passed.
       if (at - now > deadlineMs) return;
       const isFound = outcome.kind === "versions";
       out.send(from, {
         kind: "read-reply",
         request,
-        // Whoever holds nothing by right cannot know that there is nothing.
+        // A fallback node has only hints, so its "not found" is not authoritative.
         standing: isHolder ? standing.of(partition) : "rebuilding",
         round: isFound ? outcome.round : 0,
         digest: isFound ? digestOf(outcome.versions) : zeroHash,
@@ -109,7 +107,7 @@ export class Replica {
     });
   }
 
-  /** Acknowledges once all parts of the write are durable; the first that is not decides. */
+  /** Returns a callback that acks after `count` durable outcomes, or reports the first failure. */
   #whenAll(from: NodeId, message: Write, parts: number): (outcome: StoreOutcome) => void {
     let left = parts;
     let isRefused = false;
@@ -125,7 +123,7 @@ export class Replica {
     };
   }
 
-  /** Nobody waits for the outcome of a repair. */
+  /** Read repairs are not acknowledged. */
   #answer(from: NodeId, message: Write, outcome: Refusal, failure: string | undefined): void {
     if (message.repair) return;
     const { request } = message;

@@ -1,6 +1,6 @@
 /**
- * One page of a partition in flight: listed by as many owners as a read asks, merged, and cut where
- * the shortest list ends. Stand-ins list nothing: hints are not a partition.
+ * Coordinates one page of a partition scan by merging the pages of r owners. Fallback nodes are not
+ * queried, because they have only hints.
  */
 
 import { failed } from "../base/failure.ts";
@@ -20,13 +20,13 @@ export type ScanCommand = Command & {
 };
 type ListReply = ReplicaMessage & { readonly kind: "list-reply" };
 
-/** Keys of one page at most; its bytes are bounded by the replicas. */
+/** Keys per page. Replicas also limit a page's size in bytes. */
 const pageKeysMax = 1_000;
 
 interface Lister {
   readonly node: NodeId;
   sentAt: Millis;
-  /** It was starting, and is asked again. */
+  /** The replica replied NOT_READY and will be retried. */
   isStarting: boolean;
   isGivenUp: boolean;
   reply: ListReply | undefined;
@@ -118,7 +118,7 @@ export class Scan extends PendingCommand<ScanCommand> {
 
   #ask(now: Millis, lister: Lister): void {
     const { partition, after, bucket, prefix } = this.command;
-    // Where most keys are filtered out, a page of the replicas is as large as it may be.
+    // A filter may discard most keys, so request the largest page.
     const isFiltered = prefix.length > 0 || bucket !== "";
     const limit = isFiltered ? pageKeysMax : Math.min(this.command.limit, pageKeysMax);
     lister.sentAt = now;
@@ -146,7 +146,7 @@ export class Scan extends PendingCommand<ScanCommand> {
   }
 }
 
-/** What a rebuilding owner lists is used, but it may lack anything. */
+/** A rebuilding owner's entries are merged, but its page may be incomplete. */
 function counts(reply: ListReply | undefined): boolean {
   return isUsable(reply) && reply.standing !== "rebuilding";
 }
@@ -158,8 +158,6 @@ function isUsable(reply: ListReply | undefined): reply is ListReply {
 function isExpected({ reply, isStarting, isGivenUp }: Lister): boolean {
   return reply === undefined && !isStarting && !isGivenUp;
 }
-
-/** One page of a partition from what several replicas listed. Pure. */
 
 export interface Listed {
   readonly entries: readonly Entry[];
@@ -180,8 +178,8 @@ export interface Page {
 }
 
 /**
- * Merged by token up to where every list reaches: beyond its last key a list that does not end
- * there may hold older or deleted versions of what another one shows.
+ * Merges the replicas' pages up to the last key that all of them cover. Beyond that key, a replica
+ * may hold versions or tombstones that it has not sent yet.
  */
 export function pageOf(lists: readonly Listed[], wish: PageWish): Page {
   const reach = reachOf(lists);
@@ -210,7 +208,7 @@ export function pageOf(lists: readonly Listed[], wish: PageWish): Page {
   return { entries: shown, next: reach };
 }
 
-/** The smallest last key of the lists that go on; undefined when all of them end. */
+/** The smallest last key among pages that have a continuation. Undefined if none has one. */
 function reachOf(lists: readonly Listed[]): Key | undefined {
   let reach: Key | undefined;
   for (const { entries, isEnd } of lists) {
@@ -226,8 +224,6 @@ function isWanted({ bucket, bytes }: Key, wish: PageWish): boolean {
   if (bytes.length < wish.prefix.length) return false;
   return wish.prefix.every((byte, at) => bytes[at] === byte);
 }
-
-/** The order of keys within a partition: by token, then bucket, then key; as stores keep them. */
 
 const encoder = new TextEncoder();
 

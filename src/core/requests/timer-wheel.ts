@@ -1,12 +1,11 @@
 /**
- * What is to be woken when: slots of a few milliseconds in a circle, instead of a timer for each
- * request. Adding costs a push, and nothing is ever removed: what is over when its slot comes is
- * dropped by whoever is woken. What lies further ahead than the circle reaches is woken early.
+ * A timer wheel for request timeouts. Adding a timer is one array push. Timers cannot be cancelled,
+ * so the callback must ignore finished items. Timers beyond the wheel's range fire early.
  */
 import type { Millis } from "../base/ids.ts";
 
 const slotMs = 2;
-/** A power of two: the circle reaches about two seconds ahead. */
+/** Must be a power of two. The wheel spans about two seconds. */
 const slotsCount = 1024;
 
 export class Wheel<T> {
@@ -20,11 +19,11 @@ export class Wheel<T> {
     this.#slots[slot & (slotsCount - 1)]?.push(item);
   }
 
-  /** Wakes everything that is due. What wakes may add again. */
+  /** Fires all due timers. The callback may add new ones. */
   advance(now: Millis, wake: (item: T) => void): void {
     const last = Math.floor(now / slotMs);
     if (last <= this.#current) return;
-    // After a long pause each slot of the circle is drained once.
+    // After a long pause, drain each slot only once.
     const first = Math.max(this.#current + 1, last - slotsCount + 1);
     for (let slot = first; slot <= last; slot++) {
       const at = slot & (slotsCount - 1);

@@ -1,4 +1,4 @@
-/** The time line of one request, kept only for requests that ask for it (`kvctl trace`). */
+/** Records the timeline of a traced request (`kvctl trace`). */
 import type { Millis, NodeId } from "../base/ids.ts";
 
 interface Line {
@@ -19,7 +19,7 @@ export class Trace {
     this.#lines.push({ atMs: rounded(now - this.#startedAt), node, what });
   }
 
-  /** The lines of the node that coordinated in our stead, on our clock: it began at `from`. */
+  /** Adds a forwarded request's trace, shifted to start at local time `from`. */
   append(text: string | undefined, from: Millis): void {
     for (const line of linesOf(text)) {
       this.#lines.push({ ...line, atMs: rounded(line.atMs + from - this.#startedAt) });
@@ -32,7 +32,7 @@ export class Trace {
   }
 }
 
-/** From a peer, so it may be anything. */
+/** The text comes from a peer, so malformed entries are ignored. */
 function linesOf(text: string | undefined): Line[] {
   if (text === undefined) return [];
   try {

@@ -1,4 +1,4 @@
-/** Refuses what cannot be done as it was asked, before anything is sent or stored. */
+/** Validates client commands before anything is sent or stored. */
 import { type Failed, failed } from "../base/failure.ts";
 import type { Key } from "../base/key.ts";
 import {
@@ -12,7 +12,6 @@ import {
 } from "../base/limits.ts";
 import type { Command, ExpiringValue } from "../commands.ts";
 
-/** The commands on data, which a coordinator takes. */
 export type DataCommand = Command & { readonly kind: "get" | "put" | "scan" };
 
 export interface Bounds {
@@ -20,7 +19,7 @@ export interface Bounds {
   readonly partitions: number;
 }
 
-/** Why the command is refused; undefined when it is well-formed. */
+/** Returns the first error, or undefined if the command is valid. */
 export function refusalOf(command: DataCommand, bounds: Bounds): Failed | undefined {
   const { deadlineMs } = command;
   if (!(deadlineMs >= deadlineMsMin && deadlineMs <= deadlineMsMax)) {
@@ -57,7 +56,7 @@ function refusedKey({ bucket, bytes }: Key): Failed | undefined {
 function refusedQuorum(name: string, value: number | undefined, n: number): Failed | undefined {
   if (value === undefined || (Number.isInteger(value) && value >= 1 && value <= n))
     return undefined;
-  const why = value > n ? `${name}=${value} exceeds n=${n}` : `${name}=${value} is not from 1 to n`;
+  const why = value > n ? `${name}=${value} exceeds n=${n}` : `${name}=${value} is invalid`;
   return failed("QUORUM_INVALID", `${why}; ${name} must be an integer from 1 to ${n}`);
 }
 
@@ -88,8 +87,8 @@ function refusedPage(
 ): Failed | undefined {
   if (!(Number.isInteger(partition) && partition >= 0 && partition < partitions)) {
     const range = `0..${partitions - 1}`;
-    return failed("RANGE_INVALID", `there is no partition ${partition}, only ${range}`);
+    return failed("RANGE_INVALID", `partition ${partition} is out of range ${range}`);
   }
   if (Number.isInteger(limit) && limit >= 1) return undefined;
-  return failed("RANGE_INVALID", `the limit of a page must be at least 1, got ${limit}`);
+  return failed("RANGE_INVALID", `page limit must be at least 1, got ${limit}`);
 }

@@ -1,7 +1,4 @@
-/**
- * What a client is shown: neither deleted nor expired values, but all of the context. Where the
- * last write wins, one that has expired still does: what is older stays hidden.
- */
+/** Hides expired values from clients. Under last-write-wins, they also hide older siblings. */
 
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Result } from "../commands.ts";
@@ -16,7 +13,6 @@ import {
   type Versions,
 } from "../versions/versions.ts";
 
-/** When it is looked at, and how the bucket makes one value of several. */
 export interface Seen {
   readonly now: Millis;
   readonly resolver: Resolver;
@@ -35,7 +31,7 @@ export function foundOf(
   return {
     kind: "found",
     values: shown.map(({ value }) => value),
-    // Of the expired ones too, so that the next write replaces them.
+    // The context covers expired siblings too, so that the next write supersedes them.
     context: contextOf(versions),
     fastest,
     degraded,
@@ -45,7 +41,7 @@ export function foundOf(
   };
 }
 
-/** The same versions with hidden siblings gone, and their dots known: as if they were deleted. */
+/** Removes hidden siblings but keeps their dots in the context, as a delete would. */
 export function withoutHidden(versions: Versions, seen: Seen): Versions {
   const { vector, dots, operations } = versions;
   const siblings = shownOf(versions.siblings, seen);

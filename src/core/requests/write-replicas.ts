@@ -1,6 +1,6 @@
 /**
- * The copies of one write: sends them, replaces those that will not come to be, and keeps hints
- * where nobody else can. Whether they are enough for the client is judged by put.ts.
+ * Replicates one write within the local data centre: tracks acknowledgements, replaces failed
+ * replicas with fallback nodes, and stores local hints as a last resort.
  */
 
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
@@ -21,7 +21,7 @@ import {
 import { judgeJointly, type Tally, type Verdict } from "./quorum.ts";
 import type { Trace } from "./trace.ts";
 
-/** What the write has made of the key. */
+/** The key's versions after the local write, and the partition's tombstone GC round. */
 export interface Written {
   readonly versions: Versions;
   readonly round: number;
@@ -37,20 +37,19 @@ export interface CopiesOptions {
   readonly deadlineMs: Millis;
   readonly placement: Placement;
   readonly trace: Trace | undefined;
-  /** A hint was kept or refused: the quorum may stand otherwise. */
+  /** Called after a local hint is stored or fails, which may change the quorum status. */
   settle(now: Millis): void;
 }
 
 export class Copies {
   readonly #parts: FlightParts;
   readonly #options: CopiesOptions;
-  /** The coordinator's own. */
+  /** The coordinator's own write. */
   readonly own: Copy;
   written: Written | undefined;
   #sentAt: Millis = 0;
-  /** Hints that are being made durable here. */
   #keeping = 0;
-  /** No stand-in is asked any more: what is missing becomes hints. */
+  /** Once closed, failed writes become local hints instead of going to fallback nodes. */
   #isClosed = false;
   /** The ring that the placement's owner sets come from. */
   #ring: RingView;
@@ -76,28 +75,28 @@ export class Copies {
     for (const copy of updateOwners(this.#options.placement, ring)) this.#send(copy, this.written);
   }
 
-  /** The set of owners that is short of acknowledgements, in words: "1 of 2 acks". */
+  /** Describes the owner set that lacks a quorum, for example "1 of 2 acks". */
   shortfall(): string {
     const { placement, w } = this.#options;
     const present = tallyOf(placement, inPresent, w) ?? noTally;
     const future = tallyOf(placement, inFuture, w);
     if (present.acked < present.need || future === undefined) return words(present);
-    return `${words(future)} among the partition's future owners`;
+    return `${words(future)} among the partition's pending owners`;
   }
 
-  /** Nodes with a durable copy. */
+  /** Returns the number of nodes on which the write is durable. */
   acks(): number {
     let acks = 0;
     for (const { state } of this.#options.placement.copies) if (state === "acked") acks += 1;
     return acks;
   }
 
-  /** The version is known: on to all others, while this node's own copy becomes durable. */
+  /** Sends the write to the other replicas without waiting for local durability. */
   send(now: Millis, written: Written): void {
     const { copies, kept } = this.#options.placement;
     this.written = written;
     this.#sentAt = now;
-    // The same to all owners, so that it is encoded once.
+    // Share one message object between owners, so that it is encoded once.
     const plain = this.#messageFor(noHints, written);
     for (const copy of copies) {
       if (copy === this.own) continue;
@@ -115,7 +114,7 @@ export class Copies {
     else this.lose(copy);
   }
 
-  /** The dead are replaced at once; the slow too, but their acknowledgement still counts. */
+  /** Replaces replicas that are down or slow. A slow replica's late ack still counts. */
   look(now: Millis, slowAfterMs: Millis): void {
     if (this.written === undefined) return;
     const { liveness } = this.#parts;
@@ -123,7 +122,7 @@ export class Copies {
     for (const copy of [...this.#options.placement.copies]) {
       if (copy.state !== "waiting" || copy === this.own) continue;
       if (!liveness.isLive(copy.node)) {
-        this.#options.trace?.add(now, copy.node, "is dead");
+        this.#options.trace?.add(now, copy.node, "is down");
         this.lose(copy);
       } else if (isSlow && !copy.isReplaced && !this.#isClosed) {
         liveness.recordTimeout(copy.node, now);
@@ -133,7 +132,7 @@ export class Copies {
     }
   }
 
-  /** The copy will not come to be there: somebody else takes it, or this node remembers. */
+  /** Redirects a failed write to a fallback node, or stores it as a local hint. */
   lose(copy: Copy): void {
     copy.state = "failed";
     if (copy.isReplaced) return;
@@ -145,7 +144,7 @@ export class Copies {
     );
   }
 
-  /** From now on nobody new is asked. */
+  /** Stops assigning fallback nodes. */
   close(): void {
     this.#isClosed = true;
   }
@@ -156,17 +155,15 @@ export class Copies {
     );
   }
 
-  /** Hints that are not durable yet are part of the write too. */
   get isKeeping(): boolean {
     return this.#keeping > 0;
   }
 
-  /** Since the copies were sent; nothing is waited for before that. */
+  /** Returns the time since the write was sent, or 0 if it has not been sent. */
   waitedMs(now: Millis): Millis {
     return this.written === undefined ? 0 : now - this.#sentAt;
   }
 
-  /** Whoever has no copy yet gets a hint: the write need not be remembered here any longer. */
   giveUp(now: Millis): void {
     this.close();
     if (this.written === undefined) return;
@@ -203,7 +200,7 @@ export class Copies {
     return copy !== undefined;
   }
 
-  /** `sets`: where the coordinator's own copy counts once these hints are durable. */
+  /** The local write counts in the owner sets `sets` once these hints are durable. */
   #keepHints(targets: readonly NodeId[], sets: number): void {
     if (this.written === undefined || targets.length === 0) return;
     const { placement, key, trace } = this.#options;
@@ -213,10 +210,10 @@ export class Copies {
       this.#keeping -= 1;
       if (outcome.kind === "durable") {
         for (const target of targets) this.#parts.out.notice({ kind: "hint-kept", target });
-        trace?.add(now, this.#parts.self, `keeps a hint for ${targets.join(", ")}`);
+        trace?.add(now, this.#parts.self, `stores a hint for ${targets.join(", ")}`);
         this.own.sets |= sets;
       } else if (outcome.kind === "failed") {
-        trace?.add(now, this.#parts.self, `keeps no hint: ${outcome.code}`);
+        trace?.add(now, this.#parts.self, `failed to store a hint: ${outcome.code}`);
       }
       if (sets !== 0) placement.keptSets = 0;
       this.#options.settle(now);
@@ -224,7 +221,7 @@ export class Copies {
   }
 }
 
-/** For whom a copy stands: its node itself, and those it stands in for. */
+/** The owners that a write covers: its node, if that is an owner, and its hint targets. */
 function targetsOf({ node, isHolder, hintFor }: Copy): NodeId[] {
   return isHolder ? [node, ...hintFor] : [...hintFor];
 }
