@@ -95,7 +95,7 @@ export class Connection {
 
   get isUsable(): boolean {
     if (!this.isUp || this.#waiters.size >= this.#window.size) return false;
-    return this.#socket.bufferedBytes + this.#frame.bytesHeld <= bufferedBytesMax;
+    return this.#socket.bufferedBytes + this.#frame.bufferedBytes <= bufferedBytesMax;
   }
 
   /** A running mean of how long answers take; until there are some, no less than the way there. */

@@ -4,7 +4,7 @@
  * fails with SESSION_NOT_SATISFIED when even they know less (too many of them are away).
  */
 
-import { readContext } from "../core/protocol/context-token.ts";
+import { decodeUnverifiedContext } from "../core/protocol/context-token.ts";
 import { type CausalContext, includesContext } from "../core/versions/versions.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type {
@@ -175,7 +175,7 @@ function notSatisfied(cause?: unknown): ClusterError {
 }
 
 function openContext({ bytes }: Context): CausalContext {
-  return readContext(bytes);
+  return decodeUnverifiedContext(bytes);
 }
 
 function nameOf(key: Uint8Array): string {

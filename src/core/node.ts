@@ -25,7 +25,7 @@ import { versionRequiredByCommand } from "./protocol/extensions.ts";
 import { isTransfer, Relocation } from "./rebalance/rebalancer.ts";
 import { Standing } from "./rebalance/replica-state.ts";
 import { Coordinator } from "./requests/coordinator.ts";
-import { Replica } from "./requests/replica.ts";
+import { ReplicaHandler } from "./requests/replica.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
 import {
@@ -67,7 +67,7 @@ export class Node implements EffectSink {
   readonly #handoff: HintedHandoff;
   readonly #antiEntropy: Exchanges;
   readonly #coordinator: Coordinator;
-  readonly #replica: Replica;
+  readonly #replica: ReplicaHandler;
   readonly #admin: Admin;
   readonly #tombstoneGc: Cleanup;
   readonly #budget = new BackgroundBudget();
@@ -138,7 +138,11 @@ export class Node implements EffectSink {
       ...context,
     });
     this.#coordinator = new Coordinator({ standing: replicaState, r, w, ...context });
-    this.#replica = new Replica({ cleanup: this.#tombstoneGc, standing: replicaState, ...context });
+    this.#replica = new ReplicaHandler({
+      cleanup: this.#tombstoneGc,
+      standing: replicaState,
+      ...context,
+    });
     this.#admin = new Admin({
       r,
       w,

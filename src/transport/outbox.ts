@@ -53,7 +53,7 @@ export class Outbox {
   /** Returns false if the message was dropped: the buffer is full or the message is too large. */
   send(message: Message): boolean {
     const { frame, flusher, bytesMax } = this.#deps;
-    if (this.#buffered + frame.bytesHeld > bytesMax && this.pendingBytes() > bytesMax) {
+    if (this.#buffered + frame.bufferedBytes > bytesMax && this.pendingBytes() > bytesMax) {
       this.#dropped += 1;
       return false;
     }
@@ -61,7 +61,7 @@ export class Outbox {
       this.#dropped += 1;
       return false;
     }
-    if (frame.bytesHeld >= frameBytesTarget) this.flush();
+    if (frame.bufferedBytes >= frameBytesTarget) this.flush();
     else if (!this.#isFlushScheduled) {
       this.#isFlushScheduled = true;
       flusher.schedule(this);
@@ -72,13 +72,13 @@ export class Outbox {
   /** The bytes currently in the socket buffer and the open frame. */
   pendingBytes(): number {
     this.#buffered = this.#deps.socket.bufferedBytes;
-    return this.#buffered + this.#deps.frame.bytesHeld;
+    return this.#buffered + this.#deps.frame.bufferedBytes;
   }
 
   flush(): void {
     this.#isFlushScheduled = false;
     const { frame, socket } = this.#deps;
-    if (frame.bytesHeld === 0) return;
+    if (frame.bufferedBytes === 0) return;
     for (const bytes of frame.take()) socket.send(bytes);
     this.#buffered = socket.bufferedBytes;
   }

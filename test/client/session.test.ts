@@ -7,7 +7,7 @@ import { ClusterSession } from "../../src/client/session.ts";
 import { Update } from "../../src/client/update.ts";
 import { Turns } from "../../src/client/update-queue.ts";
 import { keyOf } from "../../src/core/base/key.ts";
-import { readContext, sealContext } from "../../src/core/protocol/context-token.ts";
+import { decodeUnverifiedContext, signContext } from "../../src/core/protocol/context-token.ts";
 import {
   applyWrite,
   contextOf,
@@ -45,7 +45,7 @@ class Replicas {
     this.timeouts.push(timeoutMs);
     this.#writes += 1;
     const at = this.#writes;
-    const seen = readContext(context?.bytes ?? new Uint8Array(0));
+    const seen = decodeUnverifiedContext(context?.bytes ?? new Uint8Array(0));
     const dot = { actor: `000000000000000${replica}`, counter: at };
     const written = applyWrite(this.held[replica] as Versions, seen, dot, {
       operation: { at, nonce: at, retried: false },
@@ -75,9 +75,9 @@ class Replicas {
   }
 }
 
-function sealed(context: Parameters<typeof sealContext>[0]["context"]): Context {
+function sealed(context: Parameters<typeof signContext>[0]["context"]): Context {
   const key = keyOf("", new Uint8Array([1]));
-  return new Context(sealContext({ context, fastest: 1 }, { clusterId, key }, macKeys));
+  return new Context(signContext({ context, fastest: 1 }, { clusterId, key }, macKeys));
 }
 
 function session(replicas: Replicas, token?: string): ClusterSession {

@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
 import type { Message } from "../../src/core/messages.ts";
-import type { Kind } from "../../src/core/protocol/kinds.ts";
+import type { MessageKind } from "../../src/core/protocol/kinds.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { Operation } from "../../src/core/versions/operations.ts";
 import {
@@ -222,13 +222,13 @@ const heartbeats = fc.array(
   { maxLength: 4 },
 );
 
-type Fields<K extends Kind> = {
+type Fields<K extends MessageKind> = {
   readonly [F in keyof Omit<Extract<Message, { kind: K }>, "kind">]: fc.Arbitrary<
     Extract<Message, { kind: K }>[F]
   >;
 };
 
-const fields: { readonly [K in Kind]: Fields<K> } = {
+const fields: { readonly [K in MessageKind]: Fields<K> } = {
   read: { request: whole, key: anyKey, full: fc.boolean(), deadlineMs: whole },
   "read-reply": {
     request: whole,
@@ -354,9 +354,9 @@ const fields: { readonly [K in Kind]: Fields<K> } = {
   "go-away": {},
 };
 
-export const everyKind = Object.keys(fields) as readonly Kind[];
+export const everyKind = Object.keys(fields) as readonly MessageKind[];
 
-export function anyMessageOf(kind: Kind): fc.Arbitrary<Message> {
+export function anyMessageOf(kind: MessageKind): fc.Arbitrary<Message> {
   return fc.record({ kind: fc.constant(kind), ...fields[kind] }) as fc.Arbitrary<Message>;
 }
 

@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Message } from "../../src/core/messages.ts";
-import { Replica } from "../../src/core/requests/replica.ts";
+import { ReplicaHandler } from "../../src/core/requests/replica.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, Move } from "../../src/core/ring/ring-state.ts";
 import { noVersions } from "../../src/core/versions/versions.ts";
@@ -27,7 +27,7 @@ function answerOf(state: Member["state"], moves: readonly Move[]): readonly Mess
     },
     3,
   );
-  const replica = new Replica({
+  const replica = new ReplicaHandler({
     ...stubContext(),
     self: 3,
     out: {

@@ -5,8 +5,12 @@ import { Context } from "../../src/client/context.ts";
 import { ClusterSession } from "../../src/client/session.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import { sipHash } from "../../src/core/base/siphash.ts";
-import { openContext, readContext, sealContext } from "../../src/core/protocol/context-token.ts";
-import { Writer } from "../../src/core/protocol/writer.ts";
+import {
+  decodeUnverifiedContext,
+  signContext,
+  verifyContext,
+} from "../../src/core/protocol/context-token.ts";
+import { WireWriter } from "../../src/core/protocol/writer.ts";
 import { clusterCodes, isClusterError } from "../../src/errors.ts";
 import { decodeIdentity, encodeIdentity, newMacKey } from "../../src/server/membership/identity.ts";
 import { ActorTable } from "../../src/store/actor-table.ts";
@@ -39,13 +43,13 @@ const macKey = { number: 7, bytes: new Uint8Array(16).fill(7) };
 function contextTokens(): readonly Uint8Array[] {
   return fc
     .sample(anyContext, { seed: sampleSeed, numRuns: 40 })
-    .map((context, i) => sealContext({ context, fastest: i }, scope, [macKey]));
+    .map((context, i) => signContext({ context, fastest: i }, scope, [macKey]));
 }
 
 function contextCases(): CaseGenerator {
   const tokens = contextTokens();
   const samples = tokens.map((bytes) =>
-    annotateSample(bytes, () => openContext(bytes, scope, [macKey])),
+    annotateSample(bytes, () => verifyContext(bytes, scope, [macKey])),
   );
   const known = new Set(tokens.map((bytes) => Buffer.from(bytes).toString("hex")));
   return (random) => {
@@ -53,8 +57,8 @@ function contextCases(): CaseGenerator {
     const isSigned = random() < 0.7;
     if (isSigned) sign(bytes);
     return bytesCase(bytes, () => {
-      readContext(bytes);
-      const opened = openContext(bytes, scope, [macKey]);
+      decodeUnverifiedContext(bytes);
+      const opened = verifyContext(bytes, scope, [macKey]);
       if (opened.kind === "failed") {
         if (!Object.hasOwn(clusterCodes, opened.code))
           throw new Error(`unknown error code ${opened.code}`);
@@ -63,7 +67,7 @@ function contextCases(): CaseGenerator {
       if (!isSigned && !known.has(Buffer.from(bytes).toString("hex"))) {
         throw new Error("accepted a context without a valid signature");
       }
-      expectSameBytes(sealContext(opened, scope, [macKey]), bytes);
+      expectSameBytes(signContext(opened, scope, [macKey]), bytes);
       return true;
     });
   };
@@ -73,13 +77,13 @@ function contextCases(): CaseGenerator {
 function sign(token: Uint8Array): void {
   const end = token.length - macBytes;
   if (end < 10) return;
-  const covered = new Writer();
+  const covered = new WireWriter();
   covered.raw(token.subarray(0, end));
   covered.hex(clusterId, 16);
   covered.text(key.bucket);
   covered.block(key.bytes);
   const { high, low } = sipHash(macKey.bytes, covered.bytes, covered.at);
-  const mac = new Writer();
+  const mac = new WireWriter();
   mac.words(high, low);
   token.set(mac.bytes.subarray(0, macBytes), end);
 }
@@ -91,7 +95,7 @@ function contextStringCases(): CaseGenerator {
     return textCase(text, () =>
       isAccepted(["CONTEXT_INVALID"], () => {
         const context = Context.parse(text);
-        readContext(context.bytes);
+        decodeUnverifiedContext(context.bytes);
         // Compare bytes, not text, because base64 can end in unused bits.
         expectSameBytes(Context.parse(String(context)).bytes, context.bytes);
       }),

@@ -11,8 +11,8 @@ import {
   encodeIncarnations,
 } from "../../src/core/failure-detector/incarnations.ts";
 import type { Message } from "../../src/core/messages.ts";
-import { decodeFrame, FrameWriter, type Mark } from "../../src/core/protocol/codec.ts";
-import { Reader } from "../../src/core/protocol/reader.ts";
+import { decodeFrame, type FrameHeader, FrameWriter } from "../../src/core/protocol/codec.ts";
+import { WireReader } from "../../src/core/protocol/reader.ts";
 import { decodeRing, encodeRing } from "../../src/core/protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../../src/core/ring/check-ring.ts";
 import { anyMessageOf, anyRing, everyKind } from "../core/any-message.ts";
@@ -99,7 +99,7 @@ function checkFrame(bytes: Uint8Array, version: number): boolean {
   return true;
 }
 
-let mark: Mark = { clusterTag: 0, epoch: 0 };
+let mark: FrameHeader = { clusterTag: 0, epoch: 0 };
 const writer = new FrameWriter(1, () => mark);
 
 function frameOf(messages: readonly Message[], version: number): Uint8Array {
@@ -206,17 +206,17 @@ export function annotateSample(
   others: readonly NumericField[] = [],
 ): FuzzSample {
   const fields: NumericField[] = [...others];
-  const { varint } = Reader.prototype;
-  Reader.prototype.varint = function (this: Reader): number {
-    const at = this.place;
+  const { varint } = WireReader.prototype;
+  WireReader.prototype.varint = function (this: WireReader): number {
+    const at = this.offset;
     const value = varint.call(this);
-    fields.push({ at, end: this.place, form: "varint" });
+    fields.push({ at, end: this.offset, form: "varint" });
     return value;
   };
   try {
     decode();
   } finally {
-    Reader.prototype.varint = varint;
+    WireReader.prototype.varint = varint;
   }
   return { bytes, fields: fields.sort((a, b) => a.at - b.at) };
 }

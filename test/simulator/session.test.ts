@@ -9,7 +9,7 @@ import { ClusterSession } from "../../src/client/session.ts";
 import type { Key } from "../../src/core/base/key.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
-import { readContext, sealContext } from "../../src/core/protocol/context-token.ts";
+import { decodeUnverifiedContext, signContext } from "../../src/core/protocol/context-token.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
 import { ClusterError, isClusterError } from "../../src/errors.ts";
 import { cuts } from "./faults/network.ts";
@@ -36,10 +36,10 @@ function bucketOf(world: World, random: Random): Bucket {
     throw new ClusterError("READ_TIMEOUT", result === undefined ? "no answer" : result.kind);
   };
   const sealed = (key: Key, context: CausalContext): Context =>
-    new Context(sealContext({ context, fastest: 0 }, { clusterId, key }, macKeys));
+    new Context(signContext({ context, fastest: 0 }, { clusterId, key }, macKeys));
   const write = async (name: string, value: Uint8Array | undefined, context?: Context) => {
     const key = keyFrom(name);
-    const seen = context === undefined ? undefined : readContext(context.bytes);
+    const seen = context === undefined ? undefined : decodeUnverifiedContext(context.bytes);
     const operation = {
       at: Math.floor(world.timeline.now),
       nonce: random.below(2 ** 32),
@@ -88,12 +88,12 @@ class Program {
     try {
       const { values, context } = await this.#session.get(key);
       this.counts.read += 1;
-      this.#judge(key, readContext(context.bytes), values.map(textOf));
+      this.#judge(key, decodeUnverifiedContext(context.bytes), values.map(textOf));
       if (this.#random.below(3) === 0) return;
       const value = `${this.#name}.${this.counts.read}`;
       const stored = await this.#session.put(key, value, { context });
       this.counts.wrote += 1;
-      this.#judge(key, readContext(stored.context.bytes), undefined);
+      this.#judge(key, decodeUnverifiedContext(stored.context.bytes), undefined);
     } catch (error) {
       const isToldSo = isClusterError(error, "SESSION_NOT_SATISFIED");
       this.counts[isToldSo ? "refused" : "failed"] += 1;

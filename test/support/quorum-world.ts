@@ -13,7 +13,7 @@ import type { Message, ReplicaMessage, ReplicaStatus } from "../../src/core/mess
 import type { LivenessView } from "../../src/core/node-context.ts";
 import { Coordinator } from "../../src/core/requests/coordinator.ts";
 import { type QuorumTuning, quorumDefaults } from "../../src/core/requests/pending-request.ts";
-import { Replica } from "../../src/core/requests/replica.ts";
+import { ReplicaHandler } from "../../src/core/requests/replica.ts";
 import type { DataCommand } from "../../src/core/requests/validate.ts";
 import { Ring, type RingView } from "../../src/core/ring/ring.ts";
 import type { CausalContext, Versions } from "../../src/core/versions/versions.ts";
@@ -53,7 +53,7 @@ export class QuorumNode {
   /** It has not met its peers yet: it says nothing of what it holds. */
   isStarting = false;
   readonly coordinator: Coordinator;
-  readonly replica: Replica;
+  readonly replica: ReplicaHandler;
 
   constructor(world: QuorumWorld, id: NodeId, { r, w, tuning }: WorldOptions) {
     this.store = new QuorumStore(id);
@@ -81,7 +81,7 @@ export class QuorumNode {
       tuning: { ...quorumDefaults, ...tuning },
     };
     this.coordinator = new Coordinator(parts);
-    this.replica = new Replica(parts);
+    this.replica = new ReplicaHandler(parts);
   }
 }
 

@@ -16,8 +16,8 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { Ballot, EpochMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import { Malformed, Reader } from "../protocol/reader.ts";
-import { Writer } from "../protocol/writer.ts";
+import { MalformedError, WireReader } from "../protocol/reader.ts";
+import { WireWriter } from "../protocol/writer.ts";
 import { type Accepted, compareBallots, latestAccepted } from "./vote.ts";
 
 export interface VoteRecoveryDeps extends NodeContext {
@@ -152,7 +152,7 @@ export class VoteRecovery {
 
   /** Ignores write errors. If the end of recovery is not saved, the next start repeats it. */
   #save(): void {
-    const writer = new Writer(16);
+    const writer = new WireWriter(16);
     writer.u8(recordVersion);
     writer.varint(
       Number.isFinite(this.#lastAffectedEpoch) ? this.#lastAffectedEpoch : unknownEpoch,
@@ -166,14 +166,14 @@ export class VoteRecovery {
 function decodeLastAffectedEpoch(outcome: StoreOutcome): number {
   if (outcome.kind !== "meta") return Number.POSITIVE_INFINITY;
   if (outcome.bytes === undefined) return noVotesLost;
-  const reader = new Reader(outcome.bytes);
+  const reader = new WireReader(outcome.bytes);
   try {
     if (reader.u8() !== recordVersion) return Number.POSITIVE_INFINITY;
     const lastEpoch = reader.varint();
     reader.finish();
     return lastEpoch === unknownEpoch ? Number.POSITIVE_INFINITY : lastEpoch;
   } catch (error) {
-    if (error instanceof Malformed) return Number.POSITIVE_INFINITY;
+    if (error instanceof MalformedError) return Number.POSITIVE_INFINITY;
     throw error;
   }
 }

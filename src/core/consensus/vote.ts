@@ -7,9 +7,9 @@
  */
 
 import type { Ballot } from "../messages.ts";
-import { Malformed, Reader } from "../protocol/reader.ts";
+import { MalformedError, WireReader } from "../protocol/reader.ts";
 import { decodeRing, encodeRing } from "../protocol/ring.ts";
-import { Writer } from "../protocol/writer.ts";
+import { WireWriter } from "../protocol/writer.ts";
 import type { RingState } from "../ring/ring-state.ts";
 
 export interface Accepted {
@@ -45,7 +45,7 @@ export function latestAccepted(accepted: readonly (Accepted | undefined)[]): Acc
 
 export function encodeVote(vote: Vote): Uint8Array {
   const { generation, epoch, promised, accepted } = vote;
-  const writer = new Writer(64);
+  const writer = new WireWriter(64);
   writer.u8(recordVersion);
   for (const number of [generation, epoch, promised.round, promised.node]) writer.varint(number);
   writer.u8(accepted === undefined ? 0 : 1);
@@ -59,13 +59,13 @@ export function encodeVote(vote: Vote): Uint8Array {
 
 /** Returns undefined for a malformed record. */
 export function decodeVote(bytes: Uint8Array): Vote | undefined {
-  const reader = new Reader(bytes);
+  const reader = new WireReader(bytes);
   try {
     if (reader.u8() !== recordVersion) return undefined;
     const generation = reader.varint();
     const epoch = reader.varint();
     const promised = { round: reader.varint(), node: reader.varint() };
-    if (reader.below(2, "vote") === 0) {
+    if (reader.u8Below(2, "vote") === 0) {
       reader.finish();
       return { generation, epoch, promised, accepted: undefined };
     }
@@ -75,7 +75,7 @@ export function decodeVote(bytes: Uint8Array): Vote | undefined {
       ? undefined
       : { generation, epoch, promised, accepted: { ballot, state } };
   } catch (error) {
-    if (error instanceof Malformed) return undefined;
+    if (error instanceof MalformedError) return undefined;
     throw error;
   }
 }

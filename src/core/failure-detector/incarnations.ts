@@ -22,9 +22,9 @@ import type { Millis, NodeId } from "../base/ids.ts";
 import { membersMax, ownIncarnationsMax, peerIncarnationsMax } from "../base/limits.ts";
 import type { Heartbeat, Incarnation, IncarnationMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
-import { readLives, writeLives } from "../protocol/incarnations.ts";
-import { Malformed, Reader } from "../protocol/reader.ts";
-import { Writer } from "../protocol/writer.ts";
+import { readIncarnations, writeIncarnations } from "../protocol/incarnations.ts";
+import { MalformedError, WireReader } from "../protocol/reader.ts";
+import { WireWriter } from "../protocol/writer.ts";
 import type { RingView } from "../ring/ring.ts";
 
 const tuning = {
@@ -237,26 +237,26 @@ const recordVersion = 1;
 const nodeBytesMin = 2;
 
 export function encodeIncarnations(incarnations: readonly Incarnation[]): Uint8Array {
-  const writer = new Writer(64);
+  const writer = new WireWriter(64);
   writer.u8(recordVersion);
-  writeLives(writer, incarnations);
+  writeIncarnations(writer, incarnations);
   return writer.bytes.slice(0, writer.at);
 }
 
 /** Returns an empty list for a missing or corrupt record, so peers will report a rollback. */
 export function decodeIncarnations(bytes: Uint8Array | undefined): readonly Incarnation[] {
-  return decodeRecord(bytes, (reader) => readLives(reader, ownIncarnationsMax)) ?? [];
+  return decodeRecord(bytes, (reader) => readIncarnations(reader, ownIncarnationsMax)) ?? [];
 }
 
 export function encodePeerIncarnations(
   seen: ReadonlyMap<NodeId, readonly Incarnation[]>,
 ): Uint8Array {
-  const writer = new Writer(256);
+  const writer = new WireWriter(256);
   writer.u8(recordVersion);
   writer.count(seen.size);
   for (const [node, incarnations] of seen) {
     writer.varint(node);
-    writeLives(writer, incarnations);
+    writeIncarnations(writer, incarnations);
   }
   return writer.bytes.slice(0, writer.at);
 }
@@ -267,7 +267,7 @@ export function decodePeerIncarnations(
   const seen = decodeRecord(bytes, (reader) => {
     const incarnations = new Map<NodeId, readonly Incarnation[]>();
     for (let left = reader.count(nodeBytesMin, membersMax); left > 0; left--) {
-      incarnations.set(reader.varint(), readLives(reader, peerIncarnationsMax));
+      incarnations.set(reader.varint(), readIncarnations(reader, peerIncarnationsMax));
     }
     return incarnations;
   });
@@ -303,17 +303,17 @@ export function withIncarnation(
 
 function decodeRecord<T>(
   bytes: Uint8Array | undefined,
-  read: (reader: Reader) => T,
+  read: (reader: WireReader) => T,
 ): T | undefined {
   if (bytes === undefined) return undefined;
-  const reader = new Reader(bytes);
+  const reader = new WireReader(bytes);
   try {
     if (reader.u8() !== recordVersion) return undefined;
     const value = read(reader);
     reader.finish();
     return value;
   } catch (error) {
-    if (error instanceof Malformed) return undefined;
+    if (error instanceof MalformedError) return undefined;
     throw error;
   }
 }

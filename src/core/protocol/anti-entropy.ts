@@ -4,15 +4,15 @@ import type { Hash } from "../base/ids.ts";
 import type { KeyDigest, TreeMessage } from "../messages.ts";
 import { readHash, writeHash } from "./key.ts";
 import { kinds } from "./kinds.ts";
-import type { Reader } from "./reader.ts";
+import type { WireReader } from "./reader.ts";
 import { readEntries, writeEntries } from "./versions.ts";
-import type { Writer } from "./writer.ts";
+import type { WireWriter } from "./writer.ts";
 
 type Close = Extract<TreeMessage, { readonly kind: "tree-close" }>;
 
 const outcomes: readonly Close["outcome"][] = ["equal", "repaired", "busy", "refused"];
 
-export function writeTree(writer: Writer, message: TreeMessage): void {
+export function writeTree(writer: WireWriter, message: TreeMessage): void {
   writer.varint(message.exchange);
   writer.varint(message.partition);
   switch (message.kind) {
@@ -48,60 +48,60 @@ export function writeTree(writer: Writer, message: TreeMessage): void {
   }
 }
 
-export function readTree(reader: Reader, code: number): TreeMessage {
+export function readTree(reader: WireReader, code: number): TreeMessage {
   const exchange = reader.varint();
   const partition = reader.varint();
-  const about = { exchange, partition };
+  const header = { exchange, partition };
   switch (code) {
     case kinds["tree-open"]:
-      return { kind: "tree-open", ...about, round: reader.varint(), root: readHash(reader) };
+      return { kind: "tree-open", ...header, round: reader.varint(), root: readHash(reader) };
     case kinds["tree-nodes"]: {
       const level = reader.varint();
       const parents = readNumbers(reader);
-      return { kind: "tree-nodes", ...about, level, parents, hashes: readHashes(reader) };
+      return { kind: "tree-nodes", ...header, level, parents, hashes: readHashes(reader) };
     }
     case kinds["tree-leaves"]: {
       const leaves = readNumbers(reader);
-      return { kind: "tree-leaves", ...about, leaves, digests: readDigests(reader) };
+      return { kind: "tree-leaves", ...header, leaves, digests: readDigests(reader) };
     }
     case kinds["tree-pull"]:
-      return { kind: "tree-pull", ...about, tokens: readHashes(reader) };
+      return { kind: "tree-pull", ...header, tokens: readHashes(reader) };
     case kinds["tree-push"]: {
       const round = reader.varint();
-      return { kind: "tree-push", ...about, entries: readEntries(reader), round };
+      return { kind: "tree-push", ...header, entries: readEntries(reader), round };
     }
     case kinds["tree-close"]: {
-      const outcome = outcomes[reader.below(4, "exchange outcome")]!;
-      return { kind: "tree-close", ...about, outcome };
+      const outcome = outcomes[reader.u8Below(4, "exchange outcome")]!;
+      return { kind: "tree-close", ...header, outcome };
     }
     default:
       return reader.fail(`unknown message kind ${code}`);
   }
 }
 
-export function writeNumbers(writer: Writer, numbers: readonly number[]): void {
+export function writeNumbers(writer: WireWriter, numbers: readonly number[]): void {
   writer.count(numbers.length);
   for (const number of numbers) writer.varint(number);
 }
 
-export function readNumbers(reader: Reader): readonly number[] {
+export function readNumbers(reader: WireReader): readonly number[] {
   const numbers: number[] = [];
   for (let left = reader.count(1); left > 0; left--) numbers.push(reader.varint());
   return numbers;
 }
 
-function writeHashes(writer: Writer, hashes: readonly Hash[]): void {
+function writeHashes(writer: WireWriter, hashes: readonly Hash[]): void {
   writer.count(hashes.length);
   for (const hash of hashes) writeHash(writer, hash);
 }
 
-function readHashes(reader: Reader): readonly Hash[] {
+function readHashes(reader: WireReader): readonly Hash[] {
   const hashes: Hash[] = [];
   for (let left = reader.count(8); left > 0; left--) hashes.push(readHash(reader));
   return hashes;
 }
 
-function readDigests(reader: Reader): readonly KeyDigest[] {
+function readDigests(reader: WireReader): readonly KeyDigest[] {
   const digests: KeyDigest[] = [];
   for (let left = reader.count(16); left > 0; left--) {
     digests.push({ token: readHash(reader), digest: readHash(reader) });

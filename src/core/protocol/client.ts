@@ -3,13 +3,13 @@ import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { ClientMessage } from "../messages.ts";
 import { readCommand, writeCommand } from "./command.ts";
 import { kinds } from "./kinds.ts";
-import type { Reader } from "./reader.ts";
+import type { WireReader } from "./reader.ts";
 import { readNodes, writeNodes } from "./replica.ts";
 import { readResult, writeResult } from "./result.ts";
 import { readRing, writeRing } from "./ring.ts";
-import type { Writer } from "./writer.ts";
+import type { WireWriter } from "./writer.ts";
 
-export function writeClient(writer: Writer, message: ClientMessage): void {
+export function writeClient(writer: WireWriter, message: ClientMessage): void {
   switch (message.kind) {
     case "request":
       writer.varint(message.request);
@@ -33,7 +33,7 @@ export function writeClient(writer: Writer, message: ClientMessage): void {
   }
 }
 
-export function readClient(reader: Reader, code: number): ClientMessage {
+export function readClient(reader: WireReader, code: number): ClientMessage {
   switch (code) {
     case kinds.request: {
       const request = reader.varint();
@@ -56,11 +56,11 @@ export function readClient(reader: Reader, code: number): ClientMessage {
   }
 }
 
-function writeToken(writer: Writer, token: Uint8Array | undefined): void {
+function writeToken(writer: WireWriter, token: Uint8Array | undefined): void {
   writer.u8(token === undefined ? 0 : 1);
   if (token !== undefined) writer.block(token);
 }
 
-function readToken(reader: Reader): Uint8Array | undefined {
-  return reader.below(2, "context flag") === 0 ? undefined : reader.block();
+function readToken(reader: WireReader): Uint8Array | undefined {
+  return reader.u8Below(2, "context flag") === 0 ? undefined : reader.block();
 }

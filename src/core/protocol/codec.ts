@@ -10,22 +10,22 @@ import { protocolVersionMax } from "../base/protocol-version.ts";
 import type { Message } from "../messages.ts";
 import { readTree, writeTree } from "./anti-entropy.ts";
 import { readClient, writeClient } from "./client.ts";
-import { readKeys, writeKeys } from "./context-keys.ts";
+import { readContextKeys, writeContextKeys } from "./context-keys.ts";
 import { readEpoch, writeEpoch } from "./epoch.ts";
 import { readExtensions, versionRequiredBy, writeExtensions } from "./extensions.ts";
 import { readGossip, readSurvey, writeGossip, writeSurvey } from "./gossip.ts";
 import { readHint, writeHint } from "./hint.ts";
 import { kinds } from "./kinds.ts";
-import { Malformed, Reader, Unsupported } from "./reader.ts";
+import { MalformedError, UnsupportedError, WireReader } from "./reader.ts";
 import { readReplica, writeReplica } from "./replica.ts";
-import { readCleanup, writeCleanup } from "./tombstone-gc.ts";
+import { readGcMessage, writeGcMessage } from "./tombstone-gc.ts";
 import { readTransfer, writeTransfer } from "./transfer.ts";
-import { TooLong, Writer } from "./writer.ts";
+import { TooLongError, WireWriter } from "./writer.ts";
 
 export { laneOf } from "./kinds.ts";
 
 /** The sender's cluster and epoch. Clients send zeros. */
-export interface Mark {
+export interface FrameHeader {
   /** The first 32 bits of the cluster's id. */
   readonly clusterTag: number;
   readonly epoch: number;
@@ -47,10 +47,10 @@ const knownKinds: ReadonlySet<number> = new Set(Object.values(kinds));
 const lengthBytes = 4;
 /** Messages per frame. A frame of `frameBytesTarget` bytes cannot reach this limit. */
 const messagesMax = 1 << 14;
-const unmarked: Mark = { clusterTag: 0, epoch: 0 };
+const emptyHeader: FrameHeader = { clusterTag: 0, epoch: 0 };
 
 /** The last encoded message and its byte range. `frame` is cleared when those bytes are reused. */
-const last: {
+const lastEncoded: {
   message: Message | undefined;
   frame: FrameWriter | undefined;
   start: number;
@@ -60,20 +60,20 @@ const last: {
 /** Batches messages into frames of about `frameBytesTarget` bytes. */
 export class FrameWriter {
   readonly version: number;
-  readonly #mark: () => Mark;
-  readonly #writer = new Writer(1024);
-  #messages = 0;
-  #full: Uint8Array[] = [];
-  #fullBytes = 0;
+  readonly #getHeader: () => FrameHeader;
+  readonly #writer = new WireWriter(1024);
+  #messageCount = 0;
+  #finishedFrames: Uint8Array[] = [];
+  #finishedBytes = 0;
 
   /** `version` is the connection's protocol version. `getHeader` is called once per frame. */
-  constructor(version = 1, mark: () => Mark = () => unmarked) {
+  constructor(version = 1, getHeader: () => FrameHeader = () => emptyHeader) {
     this.version = version;
-    this.#mark = mark;
+    this.#getHeader = getHeader;
   }
 
-  get bytesHeld(): number {
-    return this.#fullBytes + this.#writer.at;
+  get bufferedBytes(): number {
+    return this.#finishedBytes + this.#writer.at;
   }
 
   /** Returns false and adds nothing if the message is too long or needs a newer protocol. */
@@ -81,66 +81,66 @@ export class FrameWriter {
     const version = this.version;
     if (version < protocolVersionMax && versionRequiredBy(message) > version) return false;
     const writer = this.#writer;
-    if (writer.at === 0) this.#begin();
+    if (writer.at === 0) this.#beginFrame();
     const start = writer.at;
     try {
-      const source = last.message === message ? last.frame : undefined;
-      if (source !== undefined && source.version === version) this.#copy(source);
+      const source = lastEncoded.message === message ? lastEncoded.frame : undefined;
+      if (source !== undefined && source.version === version) this.#copyLastEncoded(source);
       else {
         writer.u32(0);
         writeMessage(writer, message);
         if (version > 1) writeExtensions(writer, message);
       }
     } catch (error) {
-      writer.at = this.#messages === 0 ? 0 : start;
-      if (error instanceof TooLong) return false;
+      writer.at = this.#messageCount === 0 ? 0 : start;
+      if (error instanceof TooLongError) return false;
       throw error;
     }
     const end = writer.at;
     writer.at = start;
     writer.u32(end - start - lengthBytes);
     writer.at = end;
-    last.message = message;
-    last.frame = this;
-    last.start = start;
-    last.end = end;
-    this.#messages += 1;
-    if (end >= frameBytesTarget || this.#messages === messagesMax) this.#finish();
+    lastEncoded.message = message;
+    lastEncoded.frame = this;
+    lastEncoded.start = start;
+    lastEncoded.end = end;
+    this.#messageCount += 1;
+    if (end >= frameBytesTarget || this.#messageCount === messagesMax) this.#finishFrame();
     return true;
   }
 
   /** Removes and returns the buffered frames. The caller owns them. */
   take(): readonly Uint8Array[] {
-    if (this.#messages > 0) this.#finish();
-    const frames = this.#full;
-    this.#full = [];
-    this.#fullBytes = 0;
+    if (this.#messageCount > 0) this.#finishFrame();
+    const frames = this.#finishedFrames;
+    this.#finishedFrames = [];
+    this.#finishedBytes = 0;
     return frames;
   }
 
-  #begin(): void {
+  #beginFrame(): void {
     const writer = this.#writer;
     writer.u8(this.version);
     writer.u8(0);
-    const { clusterTag, epoch } = this.#mark();
+    const { clusterTag, epoch } = this.#getHeader();
     writer.u32(clusterTag);
     writer.u32(epoch);
   }
 
   /** Reuses the encoding of a message sent to several peers. Copying is five times faster. */
-  #copy(frame: FrameWriter): void {
+  #copyLastEncoded(frame: FrameWriter): void {
     const { bytes } = frame.#writer;
-    const { start, end } = last;
+    const { start, end } = lastEncoded;
     this.#writer.raw(new Uint8Array(bytes.buffer, bytes.byteOffset + start, end - start));
   }
 
-  #finish(): void {
-    if (last.frame === this) last.frame = undefined;
+  #finishFrame(): void {
+    if (lastEncoded.frame === this) lastEncoded.frame = undefined;
     const writer = this.#writer;
     const frame = writer.bytes.slice(0, writer.at);
-    this.#full.push(frame);
-    this.#fullBytes += frame.length;
-    this.#messages = 0;
+    this.#finishedFrames.push(frame);
+    this.#finishedBytes += frame.length;
+    this.#messageCount = 0;
     writer.at = 0;
     // Shrink the buffer after a large message.
     if (writer.bytes.length > 4 * frameBytesTarget) writer.bytes = new Uint8Array(frameBytesTarget);
@@ -149,7 +149,7 @@ export class FrameWriter {
 
 /** `versionMax` is the protocol version of the connection. */
 export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
-  const reader = new Reader(bytes);
+  const reader = new WireReader(bytes);
   const messages: Message[] = [];
   const rejections: Message[] = [];
   try {
@@ -159,12 +159,12 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
     if (version < 1 || version > versionMax) {
       reader.fail(`frame version ${version} on a version ${versionMax} connection`, 0);
     }
-    reader.below(1, "flag");
+    reader.u8Below(1, "flag");
     const clusterTag = reader.u32();
     const epoch = reader.u32();
     let at = reader.at;
     for (let count = 0; at < bytes.length; count++) {
-      reader.enter(bytes, at, bytes.length);
+      reader.setRange(bytes, at, bytes.length);
       const length = reader.u32();
       const start = at + lengthBytes;
       const rest = bytes.length - start;
@@ -175,7 +175,7 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
         );
       }
       at = start + length;
-      reader.enter(bytes, start, at);
+      reader.setRange(bytes, start, at);
       const code = reader.u8();
       if (version > 1 && !knownKinds.has(code)) continue;
       try {
@@ -184,8 +184,8 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
         reader.finish();
         messages.push(message);
       } catch (error) {
-        if (version === 1 || !(error instanceof Unsupported)) throw error;
-        reader.enter(bytes, start + 1, at);
+        if (version === 1 || !(error instanceof UnsupportedError)) throw error;
+        reader.setRange(bytes, start + 1, at);
         const reply = rejectionOf(reader, code, error);
         if (reply !== undefined) rejections.push(reply);
       }
@@ -193,13 +193,18 @@ export function decodeFrame(bytes: Uint8Array, versionMax = 1): Frame {
     const frame = { kind: "frame", clusterTag, epoch, messages } as const;
     return rejections.length === 0 ? frame : { ...frame, rejections };
   } catch (error) {
-    if (error instanceof Malformed) return { kind: "invalid", at: error.place, why: error.message };
+    if (error instanceof MalformedError)
+      return { kind: "invalid", at: error.offset, why: error.message };
     throw error;
   }
 }
 
 /** The reply to an unsupported message, if it carries a command. Both kinds start with an ID. */
-function rejectionOf(reader: Reader, code: number, error: Unsupported): Message | undefined {
+function rejectionOf(
+  reader: WireReader,
+  code: number,
+  error: UnsupportedError,
+): Message | undefined {
   if (code !== kinds.request && code !== kinds.forward) return undefined;
   const request = reader.varint();
   const result = failed("PROTOCOL_UNSUPPORTED", `${error.message}; upgrade Everwrite on the node`);
@@ -207,7 +212,7 @@ function rejectionOf(reader: Reader, code: number, error: Unsupported): Message 
   return { kind: "result", request, result, token: undefined };
 }
 
-function writeMessage(writer: Writer, message: Message): void {
+function writeMessage(writer: WireWriter, message: Message): void {
   writer.u8(kinds[message.kind]);
   switch (message.kind) {
     case "read":
@@ -255,7 +260,7 @@ function writeMessage(writer: Writer, message: Message): void {
     case "sealed":
     case "floor":
     case "rounds":
-      writeCleanup(writer, message);
+      writeGcMessage(writer, message);
       break;
     case "prepare":
     case "promise":
@@ -281,7 +286,7 @@ function writeMessage(writer: Writer, message: Message): void {
       writeSurvey(writer, message);
       break;
     case "context-keys":
-      writeKeys(writer, message);
+      writeContextKeys(writer, message);
       break;
     default:
       unreachable(message);
@@ -289,7 +294,7 @@ function writeMessage(writer: Writer, message: Message): void {
 }
 
 /** The high four bits of the kind select the message group. */
-function readMessage(reader: Reader, code: number): Message {
+function readMessage(reader: WireReader, code: number): Message {
   switch (code >> 4) {
     case 0:
       return readReplica(reader, code);
@@ -302,13 +307,13 @@ function readMessage(reader: Reader, code: number): Message {
     case 4:
       return readGossip(reader, code);
     case 5:
-      return code === kinds["context-keys"] ? readKeys(reader) : readSurvey(reader, code);
+      return code === kinds["context-keys"] ? readContextKeys(reader) : readSurvey(reader, code);
     case 6:
       return readClient(reader, code);
     case 7:
       return readTransfer(reader, code);
     case 8:
-      return readCleanup(reader, code);
+      return readGcMessage(reader, code);
     default:
       return reader.fail(`unknown message kind ${code}`);
   }

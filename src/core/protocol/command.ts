@@ -1,14 +1,14 @@
 /** Encodes and decodes client commands. The coordinator validates their arguments. */
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Command } from "../commands.ts";
-import { readBucket, readNamedKey, writeNamedKey } from "./key.ts";
-import { type Reader, Unsupported } from "./reader.ts";
+import { readBucket, readClientKey, writeClientKey } from "./key.ts";
+import { UnsupportedError, type WireReader } from "./reader.ts";
 import { readContext, readOperation, writeContext } from "./versions.ts";
-import type { Writer } from "./writer.ts";
+import type { WireWriter } from "./writer.ts";
 
-type Of<K extends Command["kind"]> = Extract<Command, { readonly kind: K }>;
+type CommandOf<K extends Command["kind"]> = Extract<Command, { readonly kind: K }>;
 
-const commands = { get: 1, put: 2, scan: 3, admin: 4 } as const;
+const commandCodes = { get: 1, put: 2, scan: 3, admin: 4 } as const;
 
 const isStrict = 1;
 const isTraced = 2;
@@ -17,12 +17,12 @@ const hasContext = 4;
 const hasValue = 8;
 const isRetried = 16;
 
-export function writeCommand(writer: Writer, command: Command): void {
-  writer.u8(commands[command.kind]);
+export function writeCommand(writer: WireWriter, command: Command): void {
+  writer.u8(commandCodes[command.kind]);
   switch (command.kind) {
     case "get":
       writer.u8((command.strict ? isStrict : 0) | (command.trace ? isTraced : 0));
-      writeNamedKey(writer, command.key);
+      writeClientKey(writer, command.key);
       writeOptional(writer, command.r);
       writer.millis(command.deadlineMs);
       break;
@@ -32,7 +32,7 @@ export function writeCommand(writer: Writer, command: Command): void {
     case "scan":
       writer.varint(command.partition);
       writer.u8(command.after === undefined ? 0 : 1);
-      if (command.after !== undefined) writeNamedKey(writer, command.after);
+      if (command.after !== undefined) writeClientKey(writer, command.after);
       writer.varint(command.limit);
       writer.text(command.bucket);
       writer.block(command.prefix);
@@ -48,38 +48,38 @@ export function writeCommand(writer: Writer, command: Command): void {
   }
 }
 
-export function readCommand(reader: Reader): Command {
+export function readCommand(reader: WireReader): Command {
   const code = reader.u8();
   switch (code) {
-    case commands.get: {
-      const flags = reader.below(4, "get flags");
-      const key = readNamedKey(reader);
+    case commandCodes.get: {
+      const flags = reader.u8Below(4, "get flags");
+      const key = readClientKey(reader);
       const r = readOptional(reader);
       const deadlineMs = reader.varint();
       const strict = (flags & isStrict) !== 0;
       return { kind: "get", key, r, strict, deadlineMs, trace: (flags & isTraced) !== 0 };
     }
-    case commands.put:
+    case commandCodes.put:
       return readPut(reader);
-    case commands.scan: {
+    case commandCodes.scan: {
       const partition = reader.varint();
-      const after = reader.below(2, "cursor flag") === 1 ? readNamedKey(reader) : undefined;
+      const after = reader.u8Below(2, "cursor flag") === 1 ? readClientKey(reader) : undefined;
       const limit = reader.varint();
       const bucket = readBucket(reader);
       const prefix = reader.block();
       const deadlineMs = reader.varint();
       return { kind: "scan", partition, after, limit, bucket, prefix, deadlineMs };
     }
-    case commands.admin: {
+    case commandCodes.admin: {
       const name = reader.text();
       return { kind: "admin", name, arguments: reader.text(), deadlineMs: reader.varint() };
     }
     default:
-      throw new Unsupported(reader.place, `unknown command ${code}`);
+      throw new UnsupportedError(reader.offset, `unknown command ${code}`);
   }
 }
 
-function writePut(writer: Writer, command: Of<"put">): void {
+function writePut(writer: WireWriter, command: CommandOf<"put">): void {
   const { context, value, operation } = command;
   writer.u8(
     (command.strict ? isStrict : 0) |
@@ -88,7 +88,7 @@ function writePut(writer: Writer, command: Of<"put">): void {
       (value === undefined ? 0 : hasValue) |
       (operation.retried ? isRetried : 0),
   );
-  writeNamedKey(writer, command.key);
+  writeClientKey(writer, command.key);
   if (context !== undefined) writeContext(writer, context);
   if (value !== undefined) writer.block(value);
   writeOptional(writer, command.ttlMs);
@@ -98,9 +98,9 @@ function writePut(writer: Writer, command: Of<"put">): void {
   writer.millis(command.deadlineMs);
 }
 
-function readPut(reader: Reader): Command {
-  const flags = reader.below(32, "put flags");
-  const key = readNamedKey(reader);
+function readPut(reader: WireReader): Command {
+  const flags = reader.u8Below(32, "put flags");
+  const key = readClientKey(reader);
   const context = (flags & hasContext) === 0 ? undefined : readContext(reader);
   const value = (flags & hasValue) === 0 ? undefined : reader.block();
   const ttlMs = readOptional(reader);
@@ -113,11 +113,11 @@ function readPut(reader: Reader): Command {
 }
 
 /** Writes the number plus 1, or 0 for undefined. */
-function writeOptional(writer: Writer, number: number | undefined): void {
+function writeOptional(writer: WireWriter, number: number | undefined): void {
   writer.varint(number === undefined ? 0 : number + 1);
 }
 
-function readOptional(reader: Reader): number | undefined {
+function readOptional(reader: WireReader): number | undefined {
   const number = reader.varint();
   return number === 0 ? undefined : number - 1;
 }

@@ -1,12 +1,12 @@
 /** Encodes and decodes the MAC keys that sign causal contexts. Clients never receive them. */
 import type { ContextKeysMessage } from "../messages.ts";
-import type { Reader } from "./reader.ts";
-import type { Writer } from "./writer.ts";
+import type { WireReader } from "./reader.ts";
+import type { WireWriter } from "./writer.ts";
 
 const macKeyBytes = 16;
 const keysMax = 8;
 
-export function writeKeys(writer: Writer, { keys }: ContextKeysMessage): void {
+export function writeContextKeys(writer: WireWriter, { keys }: ContextKeysMessage): void {
   writer.count(keys.length);
   for (const { number, bytes } of keys) {
     writer.varint(number);
@@ -14,7 +14,7 @@ export function writeKeys(writer: Writer, { keys }: ContextKeysMessage): void {
   }
 }
 
-export function readKeys(reader: Reader): ContextKeysMessage {
+export function readContextKeys(reader: WireReader): ContextKeysMessage {
   const keys: { number: number; bytes: Uint8Array }[] = [];
   for (let left = reader.count(2 + macKeyBytes, keysMax); left > 0; left--) {
     const number = reader.varint();

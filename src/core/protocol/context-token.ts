@@ -14,18 +14,18 @@ import { contextBytesMax } from "../base/limits.ts";
 import { sipHash } from "../base/siphash.ts";
 import { copyToSlab } from "../base/slab.ts";
 import { type CausalContext, emptyContext } from "../versions/versions.ts";
-import { Malformed, Reader } from "./reader.ts";
+import { MalformedError, WireReader } from "./reader.ts";
 import { readContext as readFields, writeContext } from "./versions.ts";
-import { Writer } from "./writer.ts";
+import { WireWriter } from "./writer.ts";
 
-export interface Seen {
+export interface ContextPayload {
   readonly context: CausalContext;
   /** The preferred coordinator for the next put, or 0 for none. */
   readonly fastest: NodeId;
 }
 
 /** The cluster and key for which a token is valid. */
-export interface Place {
+export interface ContextScope {
   readonly clusterId: string;
   readonly key: Key;
 }
@@ -36,10 +36,10 @@ export interface MacKey {
   readonly bytes: Uint8Array;
 }
 
-export type Opened = ({ readonly kind: "context" } & Seen) | Failed;
+export type ContextVerification = ({ readonly kind: "context" } & ContextPayload) | Failed;
 
 const version = 1;
-const headBytes = 10;
+const headerBytes = 10;
 const macBytes = 8;
 /** A token keeps the newest 8 operation IDs, and the retried ones among the newest 64. */
 const operationsMax = 8;
@@ -47,7 +47,7 @@ const retriedMax = 64;
 const readAgain = "read the key again and use the returned context";
 
 /** Sharing one buffer is safe because signing and verification are synchronous. */
-const writer = new Writer(1024);
+const writer = new WireWriter(1024);
 
 /** Caches the last parsed cluster ID, which saves 0.2 µs per token. */
 let clusterId = "";
@@ -58,39 +58,39 @@ let clusterBytes = new Uint8Array(16);
  * Signs with the first (newest) MAC key. If the token would exceed `contextBytesMax`, omits vector
  * times and operation IDs; a late duplicate of a write may then become a sibling.
  */
-export function sealContext(
-  seen: Seen,
-  place: Place,
+export function signContext(
+  payload: ContextPayload,
+  scope: ContextScope,
   macKeys: readonly [MacKey, ...MacKey[]],
 ): Uint8Array {
-  const whole = sealed(recent(seen), place, macKeys);
-  if (whole.length <= contextBytesMax) return whole;
-  const { context, fastest } = seen;
+  const token = encodeAndSign(trimOperations(payload), scope, macKeys);
+  if (token.length <= contextBytesMax) return token;
+  const { context, fastest } = payload;
   const vector = context.vector.map(({ actor, counter }) => ({ actor, counter, time: 0 }));
-  return sealed(
+  return encodeAndSign(
     { context: { vector, dots: context.dots, operations: [] }, fastest },
-    place,
+    scope,
     macKeys,
   );
 }
 
 /** Drops older operation IDs, which replicas still have. Keeping 32 takes six times as long. */
-function recent(seen: Seen): Seen {
-  const { vector, dots, operations } = seen.context;
-  if (operations.length <= operationsMax) return seen;
+function trimOperations(payload: ContextPayload): ContextPayload {
+  const { vector, dots, operations } = payload.context;
+  if (operations.length <= operationsMax) return payload;
   const kept = operations.filter(
     ({ retried }, rank) => rank < (retried ? retriedMax : operationsMax),
   );
-  return { context: { vector, dots, operations: kept }, fastest: seen.fastest };
+  return { context: { vector, dots, operations: kept }, fastest: payload.fastest };
 }
 
-function sealed(
-  { context, fastest }: Seen,
-  place: Place,
+function encodeAndSign(
+  { context, fastest }: ContextPayload,
+  scope: ContextScope,
   [newest]: readonly [MacKey, ...MacKey[]],
 ): Uint8Array {
-  const { key } = place;
-  useCluster(place.clusterId);
+  const { key } = scope;
+  useCluster(scope.clusterId);
   writer.at = 0;
   writer.u8(version);
   writer.u8(newest.number & 0xff);
@@ -106,24 +106,28 @@ function sealed(
 }
 
 /** Accepts a signature from any of `macKeys`. The cluster keeps the newest two. */
-export function openContext(token: Uint8Array, place: Place, macKeys: readonly MacKey[]): Opened {
-  const { key } = place;
+export function verifyContext(
+  token: Uint8Array,
+  scope: ContextScope,
+  macKeys: readonly MacKey[],
+): ContextVerification {
+  const { key } = scope;
   const { length } = token;
-  useCluster(place.clusterId);
+  useCluster(scope.clusterId);
   if (length > contextBytesMax) {
     const message = `context is ${length} bytes, limit ${contextBytesMax}; ${readAgain}`;
     return failed("CONTEXT_TOO_LARGE", message);
   }
-  if (length < headBytes + macBytes || token[0] !== version) {
-    return invalid(`context of ${length} bytes is truncated or has an unknown version`);
+  if (length < headerBytes + macBytes || token[0] !== version) {
+    return invalidContext(`context of ${length} bytes is truncated or has an unknown version`);
   }
-  const reader = new Reader(token);
+  const reader = new WireReader(token);
   reader.at = 2;
   const tag = reader.u32();
   if (tag !== clusterTag) {
     return failed(
       "CONTEXT_WRONG_CLUSTER",
-      `context is from cluster ${short(tag)}…, not ${short(clusterTag)}…; ${readAgain}`,
+      `context is from cluster ${formatTag(tag)}…, not ${formatTag(clusterTag)}…; ${readAgain}`,
     );
   }
   if (reader.u32() !== key.low) {
@@ -131,25 +135,28 @@ export function openContext(token: Uint8Array, place: Place, macKeys: readonly M
   }
   const number = token[1];
   const macKey = macKeys.find((known) => (known.number & 0xff) === number);
-  if (macKey === undefined) return invalid("the context's signing key is expired or unknown");
+  if (macKey === undefined)
+    return invalidContext("the context's signing key is expired or unknown");
   writer.at = 0;
   writer.raw(token);
   const expected = macOf(length - macBytes, key, macKey);
-  if (!isMac(token, length - macBytes, expected))
-    return invalid("the context's signature does not match");
-  const seen = seenIn(token);
-  return seen === undefined ? invalid("the context is malformed") : { kind: "context", ...seen };
+  if (!macMatches(token, length - macBytes, expected))
+    return invalidContext("the context's signature does not match");
+  const payload = decodePayload(token);
+  return payload === undefined
+    ? invalidContext("the context is malformed")
+    : { kind: "context", ...payload };
 }
 
 /** Decodes a token so that clients can compare contexts. Returns an empty context if invalid. */
-export function readContext(token: Uint8Array): CausalContext {
-  return seenIn(token)?.context ?? emptyContext;
+export function decodeUnverifiedContext(token: Uint8Array): CausalContext {
+  return decodePayload(token)?.context ?? emptyContext;
 }
 
-function seenIn(token: Uint8Array): Seen | undefined {
-  if (token.length < headBytes + macBytes || token[0] !== version) return undefined;
-  const reader = new Reader(token);
-  reader.at = headBytes;
+function decodePayload(token: Uint8Array): ContextPayload | undefined {
+  if (token.length < headerBytes + macBytes || token[0] !== version) return undefined;
+  const reader = new WireReader(token);
+  reader.at = headerBytes;
   reader.end = token.length - macBytes;
   try {
     const fastest = reader.varint();
@@ -157,7 +164,7 @@ function seenIn(token: Uint8Array): Seen | undefined {
     reader.finish();
     return { context, fastest };
   } catch (error) {
-    if (error instanceof Malformed) return undefined;
+    if (error instanceof MalformedError) return undefined;
     throw error;
   }
 }
@@ -172,7 +179,7 @@ function macOf(end: number, key: Key, { bytes }: MacKey): Hash {
 }
 
 /** Compares in constant time to prevent timing attacks. */
-function isMac(token: Uint8Array, at: number, { high, low }: Hash): boolean {
+function macMatches(token: Uint8Array, at: number, { high, low }: Hash): boolean {
   let difference = 0;
   for (let i = 0; i < macBytes; i++) {
     const word = i < 4 ? high : low;
@@ -190,10 +197,10 @@ function useCluster(id: string): void {
   clusterId = id;
 }
 
-function short(tag: number): string {
+function formatTag(tag: number): string {
   return tag.toString(16).padStart(8, "0");
 }
 
-function invalid(why: string): Failed {
-  return failed("CONTEXT_INVALID", `${why}; ${readAgain}`);
+function invalidContext(reason: string): Failed {
+  return failed("CONTEXT_INVALID", `${reason}; ${readAgain}`);
 }

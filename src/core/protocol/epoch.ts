@@ -2,11 +2,11 @@
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Ballot, EpochMessage } from "../messages.ts";
 import { kinds } from "./kinds.ts";
-import type { Reader } from "./reader.ts";
+import type { WireReader } from "./reader.ts";
 import { readRing, writeRing } from "./ring.ts";
-import type { Writer } from "./writer.ts";
+import type { WireWriter } from "./writer.ts";
 
-export function writeEpoch(writer: Writer, message: EpochMessage): void {
+export function writeEpoch(writer: WireWriter, message: EpochMessage): void {
   switch (message.kind) {
     case "prepare":
     case "accepted":
@@ -37,7 +37,7 @@ export function writeEpoch(writer: Writer, message: EpochMessage): void {
   }
 }
 
-export function readEpoch(reader: Reader, code: number): EpochMessage {
+export function readEpoch(reader: WireReader, code: number): EpochMessage {
   switch (code) {
     case kinds.prepare:
       return { kind: "prepare", epoch: reader.varint(), ballot: readBallot(reader) };
@@ -45,7 +45,7 @@ export function readEpoch(reader: Reader, code: number): EpochMessage {
       const epoch = reader.varint();
       const ballot = readBallot(reader);
       const accepted =
-        reader.below(2, "promise") === 0
+        reader.u8Below(2, "promise") === 0
           ? undefined
           : { ballot: readBallot(reader), state: readRing(reader) };
       return { kind: "promise", epoch, ballot, accepted };
@@ -67,11 +67,11 @@ export function readEpoch(reader: Reader, code: number): EpochMessage {
   }
 }
 
-function writeBallot(writer: Writer, { round, node }: Ballot): void {
+function writeBallot(writer: WireWriter, { round, node }: Ballot): void {
   writer.varint(round);
   writer.varint(node);
 }
 
-function readBallot(reader: Reader): Ballot {
+function readBallot(reader: WireReader): Ballot {
   return { round: reader.varint(), node: reader.varint() };
 }

@@ -9,8 +9,8 @@ import { siblingSetMax } from "../base/limits.ts";
 import type { Command, ExpiringValue, PutCommand } from "../commands.ts";
 import type { Message } from "../messages.ts";
 import { clusterProtocolOf, type RingState } from "../ring/ring-state.ts";
-import { type Reader, Unsupported } from "./reader.ts";
-import { Writer } from "./writer.ts";
+import { UnsupportedError, type WireReader } from "./reader.ts";
+import { WireWriter } from "./writer.ts";
 
 const tags = { expiries: 1, clusterProtocol: 2, expiresAt: 4, olderSiblings: 6 } as const;
 
@@ -30,7 +30,7 @@ export function versionRequiredByCommand(command: Command): number {
   return command.expiresAt === undefined && command.olderSiblings === undefined ? 1 : 2;
 }
 
-export function writeExtensions(writer: Writer, message: Message): void {
+export function writeExtensions(writer: WireWriter, message: Message): void {
   if (message.kind === "result" && message.result.kind === "found") {
     writeNumbers(writer, tags.expiries, message.result.expiries);
     return;
@@ -43,23 +43,23 @@ export function writeExtensions(writer: Writer, message: Message): void {
 }
 
 /** Reads the rest of a freshly decoded message and adds the known fields to it in place. */
-export function readExtensions(reader: Reader, message: Message): void {
+export function readExtensions(reader: WireReader, message: Message): void {
   for (let previous = 0; reader.at < reader.end; ) {
     const tag = reader.varint();
     if (tag <= previous) reader.fail(`extension field ${tag} is out of order`);
     previous = tag;
     const length = reader.length();
-    const end = reader.place + length;
+    const end = reader.offset + length;
     if (!readField(reader, tag, message)) {
-      if (tag % 2 === 0) throw new Unsupported(reader.place, `unknown required field ${tag}`);
+      if (tag % 2 === 0) throw new UnsupportedError(reader.offset, `unknown required field ${tag}`);
       reader.at += length;
     }
-    if (reader.place !== end) reader.fail(`extension field ${tag} has the wrong length`);
+    if (reader.offset !== end) reader.fail(`extension field ${tag} has the wrong length`);
   }
 }
 
 /** Returns false, having read nothing, if the tag is unknown for this kind of message. */
-function readField(reader: Reader, tag: number, message: Message): boolean {
+function readField(reader: WireReader, tag: number, message: Message): boolean {
   const ring = ringIn(message);
   const put = putIn(message);
   if (tag === tags.expiries && message.kind === "result" && message.result.kind === "found") {
@@ -78,17 +78,21 @@ function readField(reader: Reader, tag: number, message: Message): boolean {
 }
 
 /** Reused by `writeNumbers`, which saves an allocation in every reply to a read. */
-const scratch = new Writer();
+const scratch = new WireWriter();
 
-function writeNumbers(writer: Writer, tag: number, numbers: readonly number[] | undefined): void {
+function writeNumbers(
+  writer: WireWriter,
+  tag: number,
+  numbers: readonly number[] | undefined,
+): void {
   if (numbers === undefined) return;
   scratch.at = 0;
   for (const number of numbers) scratch.varint(number);
   writeField(writer, tag, scratch);
 }
 
-function writeSiblings(writer: Writer, siblings: readonly ExpiringValue[]): void {
-  const field = new Writer();
+function writeSiblings(writer: WireWriter, siblings: readonly ExpiringValue[]): void {
+  const field = new WireWriter();
   field.count(siblings.length);
   for (const { expiresAt, value } of siblings) {
     field.varint(expiresAt);
@@ -97,7 +101,7 @@ function writeSiblings(writer: Writer, siblings: readonly ExpiringValue[]): void
   writeField(writer, tags.olderSiblings, field);
 }
 
-function writeField(writer: Writer, tag: number, field: Writer): void {
+function writeField(writer: WireWriter, tag: number, field: WireWriter): void {
   writer.varint(tag);
   writer.block(field.bytes.subarray(0, field.at));
 }

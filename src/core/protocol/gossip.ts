@@ -2,15 +2,15 @@
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { membersMax, ownIncarnationsMax } from "../base/limits.ts";
 import type { GossipMessage, Heartbeat, IncarnationMessage, SurveyMessage } from "../messages.ts";
-import { readLives, writeLives } from "./incarnations.ts";
+import { readIncarnations, writeIncarnations } from "./incarnations.ts";
 import { kinds } from "./kinds.ts";
-import type { Reader } from "./reader.ts";
+import type { WireReader } from "./reader.ts";
 import { readNodes, writeNodes } from "./replica.ts";
-import type { Writer } from "./writer.ts";
+import type { WireWriter } from "./writer.ts";
 
 const heartbeatBytesMin = 7;
 
-export function writeGossip(writer: Writer, message: GossipMessage | IncarnationMessage): void {
+export function writeGossip(writer: WireWriter, message: GossipMessage | IncarnationMessage): void {
   switch (message.kind) {
     case "gossip":
     case "gossip-reply":
@@ -31,18 +31,18 @@ export function writeGossip(writer: Writer, message: GossipMessage | Incarnation
       break;
     case "lives-ask":
       writer.varint(message.started);
-      writeLives(writer, message.lives);
+      writeIncarnations(writer, message.lives);
       break;
     case "lives":
       writer.varint(message.started);
-      writeLives(writer, message.forgotten);
+      writeIncarnations(writer, message.forgotten);
       break;
     default:
       unreachable(message);
   }
 }
 
-export function readGossip(reader: Reader, code: number): GossipMessage | IncarnationMessage {
+export function readGossip(reader: WireReader, code: number): GossipMessage | IncarnationMessage {
   switch (code) {
     case kinds.gossip:
       return { kind: "gossip", heartbeats: readHeartbeats(reader) };
@@ -61,23 +61,23 @@ export function readGossip(reader: Reader, code: number): GossipMessage | Incarn
       return { kind: "pong-for", sequence: reader.varint(), target: reader.varint() };
     case kinds["lives-ask"]: {
       const started = reader.varint();
-      return { kind: "lives-ask", started, lives: readLives(reader, ownIncarnationsMax) };
+      return { kind: "lives-ask", started, lives: readIncarnations(reader, ownIncarnationsMax) };
     }
     case kinds.lives: {
       const started = reader.varint();
-      return { kind: "lives", started, forgotten: readLives(reader, ownIncarnationsMax) };
+      return { kind: "lives", started, forgotten: readIncarnations(reader, ownIncarnationsMax) };
     }
     default:
       return reader.fail(`unknown message kind ${code}`);
   }
 }
 
-export function writeSurvey(writer: Writer, message: SurveyMessage): void {
+export function writeSurvey(writer: WireWriter, message: SurveyMessage): void {
   writer.varint(message.request);
   writer.text(message.kind === "survey" ? message.question : message.answer);
 }
 
-export function readSurvey(reader: Reader, code: number): SurveyMessage {
+export function readSurvey(reader: WireReader, code: number): SurveyMessage {
   const request = reader.varint();
   if (code === kinds.survey) return { kind: "survey", request, question: reader.text() };
   if (code === kinds["survey-reply"]) {
@@ -86,7 +86,7 @@ export function readSurvey(reader: Reader, code: number): SurveyMessage {
   return reader.fail(`unknown message kind ${code}`);
 }
 
-function writeHeartbeat(writer: Writer, heartbeat: Heartbeat): void {
+function writeHeartbeat(writer: WireWriter, heartbeat: Heartbeat): void {
   writer.varint(heartbeat.node);
   writer.varint(heartbeat.started);
   writer.varint(heartbeat.heartbeat);
@@ -96,7 +96,7 @@ function writeHeartbeat(writer: Writer, heartbeat: Heartbeat): void {
   writeNodes(writer, heartbeat.suspects);
 }
 
-function readHeartbeats(reader: Reader): readonly Heartbeat[] {
+function readHeartbeats(reader: WireReader): readonly Heartbeat[] {
   const heartbeats: Heartbeat[] = [];
   for (let left = reader.count(heartbeatBytesMin, membersMax); left > 0; left--) {
     heartbeats.push({

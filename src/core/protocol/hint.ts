@@ -2,19 +2,19 @@
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { HintMessage } from "../messages.ts";
 import { kinds } from "./kinds.ts";
-import type { Reader } from "./reader.ts";
+import type { WireReader } from "./reader.ts";
 import { readEntries, writeEntries } from "./versions.ts";
-import type { Writer } from "./writer.ts";
+import type { WireWriter } from "./writer.ts";
 
 /** Node IDs start at 1. */
-const nobody = 0;
+const noNode = 0;
 
-export function writeHint(writer: Writer, message: HintMessage): void {
+export function writeHint(writer: WireWriter, message: HintMessage): void {
   switch (message.kind) {
     case "hints":
       writer.varint(message.request);
       writer.u8(0); // Reserved.
-      writer.varint(message.keepFor ?? nobody);
+      writer.varint(message.keepFor ?? noNode);
       writeEntries(writer, message.entries);
       break;
     case "hints-reply":
@@ -29,7 +29,7 @@ export function writeHint(writer: Writer, message: HintMessage): void {
   }
 }
 
-export function readHint(reader: Reader, code: number): HintMessage {
+export function readHint(reader: WireReader, code: number): HintMessage {
   switch (code) {
     case kinds.hints: {
       const request = reader.varint();
@@ -39,7 +39,7 @@ export function readHint(reader: Reader, code: number): HintMessage {
     }
     case kinds["hints-reply"]: {
       const request = reader.varint();
-      return { kind: "hints-reply", request, stored: reader.below(2, "stored flag") === 1 };
+      return { kind: "hints-reply", request, stored: reader.u8Below(2, "stored flag") === 1 };
     }
     case kinds["no-hints"]:
       return { kind: "no-hints", since: reader.varint() };

@@ -3,52 +3,52 @@
 import type { Hash } from "../base/ids.ts";
 import { type Key, keyOf } from "../base/key.ts";
 import { bucketBytesMax, keyBytesMax } from "../base/limits.ts";
-import type { Reader } from "./reader.ts";
-import type { Writer } from "./writer.ts";
+import type { WireReader } from "./reader.ts";
+import type { WireWriter } from "./writer.ts";
 
 /** Smallest encoded key: two length bytes, one key byte and the 8-byte token. */
-export const keyBytesMin = 11;
+export const encodedKeyBytesMin = 11;
 
 /** Peer encoding. Includes the token, so that the key is hashed once per request. */
-export function writeKey(writer: Writer, key: Key): void {
+export function writeKey(writer: WireWriter, key: Key): void {
   writer.text(key.bucket);
   writer.block(key.bytes);
   writer.words(key.high, key.low);
 }
 
-export function readKey(reader: Reader): Key {
+export function readKey(reader: WireReader): Key {
   const bucket = readBucket(reader);
-  const start = reader.place;
+  const start = reader.offset;
   const bytes = reader.block();
   if (bytes.length === 0 || bytes.length > keyBytesMax) {
     reader.fail(`key must be 1..${keyBytesMax} bytes, got ${bytes.length}`, start);
   }
-  return { bucket, bytes, high: reader.word(), low: reader.word() };
+  return { bucket, bytes, high: reader.u32BigEndian(), low: reader.u32BigEndian() };
 }
 
 /** Client encoding. Omits the token, so that clients cannot choose a key's ring position. */
-export function writeNamedKey(writer: Writer, key: Key): void {
+export function writeClientKey(writer: WireWriter, key: Key): void {
   writer.text(key.bucket);
   writer.block(key.bytes);
 }
 
 /** Does not check the key length; the coordinator does, and returns a descriptive error. */
-export function readNamedKey(reader: Reader): Key {
+export function readClientKey(reader: WireReader): Key {
   const bucket = readBucket(reader);
   return keyOf(bucket, reader.block());
 }
 
-export function readBucket(reader: Reader): string {
-  const start = reader.place;
+export function readBucket(reader: WireReader): string {
+  const start = reader.offset;
   const bucket = reader.text();
-  if (reader.place - start <= bucketBytesMax + 1 && !bucket.includes("\0")) return bucket;
+  if (reader.offset - start <= bucketBytesMax + 1 && !bucket.includes("\0")) return bucket;
   return reader.fail(`bucket name is over ${bucketBytesMax} bytes or contains a zero byte`, start);
 }
 
-export function writeHash(writer: Writer, { high, low }: Hash): void {
+export function writeHash(writer: WireWriter, { high, low }: Hash): void {
   writer.words(high, low);
 }
 
-export function readHash(reader: Reader): Hash {
-  return { high: reader.word(), low: reader.word() };
+export function readHash(reader: WireReader): Hash {
+  return { high: reader.u32BigEndian(), low: reader.u32BigEndian() };
 }

@@ -1,7 +1,7 @@
 /** The wire code and lane of each message kind. */
 import type { Lane, Message } from "../messages.ts";
 
-export type Kind = Message["kind"];
+export type MessageKind = Message["kind"];
 
 /** The high four bits are the message group. Never reuse a released code. */
 export const kinds = {
@@ -58,7 +58,7 @@ export const kinds = {
   sealed: 0x85,
   floor: 0x86,
   rounds: 0x87,
-} as const satisfies Record<Kind, number>;
+} as const satisfies Record<MessageKind, number>;
 
 /** Indexed by message group. Consensus and probes must not queue behind client traffic. */
 const laneOfGroup: readonly Lane[] = [
@@ -73,7 +73,7 @@ const laneOfGroup: readonly Lane[] = [
   "bulk",
 ];
 
-export function laneOf(kind: Kind): Lane {
+export function laneOf(kind: MessageKind): Lane {
   // Scan pages are large and must not delay point reads.
   if (kind === "list" || kind === "list-reply") return "bulk";
   return laneOfGroup[kinds[kind] >> 4] ?? "data";

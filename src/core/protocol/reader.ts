@@ -6,20 +6,20 @@
  * copies the rest of the message (into a slab if small), and all blocks are views of that copy. A
  * view costs 30 ns, against 600 ns for a separate copy of 100 bytes.
  */
-import { countMax } from "./writer.ts";
+import { listLengthMax } from "./writer.ts";
 
-export class Malformed extends Error {
+export class MalformedError extends Error {
   override readonly name = "Malformed";
-  readonly place: number;
+  readonly offset: number;
 
-  constructor(place: number, why: string) {
-    super(why);
-    this.place = place;
+  constructor(offset: number, reason: string) {
+    super(reason);
+    this.offset = offset;
   }
 }
 
 /** A command or a required field that only a newer release understands. */
-export class Unsupported extends Malformed {}
+export class UnsupportedError extends MalformedError {}
 
 const slabBytes = 16 << 10;
 const sharedBytesMax = 2 << 10;
@@ -29,7 +29,7 @@ let slabAt = 0;
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const double = new Float64Array(1);
 const doubleBytes = new Uint8Array(double.buffer);
-const none = new Uint8Array(0);
+const emptyBytes = new Uint8Array(0);
 
 /** A direct-mapped cache of actor IDs, which avoids formatting the same hex string repeatedly. */
 const actorSlots = 1024;
@@ -37,14 +37,14 @@ const actorHighs = new Int32Array(actorSlots);
 const actorLows = new Int32Array(actorSlots);
 const actorNames: string[] = new Array(actorSlots).fill("0".repeat(16));
 
-export class Reader {
+export class WireReader {
   bytes: Uint8Array;
   at: number;
   /** End offset of the current message, exclusive. */
   end: number;
   /** Add to an offset in `bytes` to get the offset in the original input. */
   #shift = 0;
-  #isOwned = false;
+  #isCopied = false;
 
   constructor(bytes: Uint8Array) {
     this.bytes = bytes;
@@ -53,12 +53,12 @@ export class Reader {
   }
 
   /** The current offset in the original input. */
-  get place(): number {
+  get offset(): number {
     return this.at + this.#shift;
   }
 
-  fail(why: string, place = this.place): never {
-    throw new Malformed(place, why);
+  fail(reason: string, offset = this.offset): never {
+    throw new MalformedError(offset, reason);
   }
 
   /** Throws if the message has unread bytes. */
@@ -67,12 +67,12 @@ export class Reader {
   }
 
   /** Restricts the reader to the range [at, end) of `frame`. */
-  enter(frame: Uint8Array, at: number, end: number): void {
+  setRange(frame: Uint8Array, at: number, end: number): void {
     this.bytes = frame;
     this.at = at;
     this.end = end;
     this.#shift = 0;
-    this.#isOwned = false;
+    this.#isCopied = false;
   }
 
   u8(): number {
@@ -81,19 +81,19 @@ export class Reader {
   }
 
   /** Reads a byte that must be less than `bound`. */
-  below(bound: number, what: string): number {
+  u8Below(bound: number, fieldName: string): number {
     const value = this.u8();
     if (value < bound) return value;
-    return this.fail(`invalid ${what}: ${value}`, this.place - 1);
+    return this.fail(`invalid ${fieldName}: ${value}`, this.offset - 1);
   }
 
   /** Skips a byte that every release writes as 0. */
   reserved(): void {
-    if (this.u8() !== 0) this.fail("reserved byte is not 0", this.place - 1);
+    if (this.u8() !== 0) this.fail("reserved byte is not 0", this.offset - 1);
   }
 
   u32(): number {
-    this.#need(4);
+    this.#requireBytes(4);
     const { bytes, at } = this;
     this.at = at + 4;
     const low = bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16);
@@ -101,8 +101,8 @@ export class Reader {
   }
 
   /** Reads a big-endian unsigned 32-bit integer. */
-  word(): number {
-    this.#need(4);
+  u32BigEndian(): number {
+    this.#requireBytes(4);
     const { bytes, at } = this;
     this.at = at + 4;
     const high = (bytes[at]! << 24) | (bytes[at + 1]! << 16) | (bytes[at + 2]! << 8);
@@ -112,7 +112,7 @@ export class Reader {
   varint(): number {
     const first = this.u8();
     if (first < 0x80) return first;
-    const start = this.place - 1;
+    const start = this.offset - 1;
     let value = first & 0x7f;
     let scale = 128;
     for (;;) {
@@ -129,8 +129,8 @@ export class Reader {
   }
 
   /** Reads a list length and checks that the elements, at `bytesMin` each, fit in the message. */
-  count(bytesMin: number, countAtMost = countMax): number {
-    const start = this.place;
+  count(bytesMin: number, countAtMost = listLengthMax): number {
+    const start = this.offset;
     const count = this.varint();
     const rest = this.end - this.at;
     if (count <= countAtMost && count * bytesMin <= rest) return count;
@@ -142,8 +142,8 @@ export class Reader {
 
   /** Reads an actor ID as 16 hex digits. */
   actor(): string {
-    const high = this.word() | 0;
-    const low = this.word() | 0;
+    const high = this.u32BigEndian() | 0;
+    const low = this.u32BigEndian() | 0;
     const slot = (low ^ (low >>> 11) ^ Math.imul(high, 31)) & (actorSlots - 1);
     if (actorHighs[slot] !== high || actorLows[slot] !== low) {
       actorHighs[slot] = high;
@@ -154,7 +154,7 @@ export class Reader {
   }
 
   hex(length: number): string {
-    this.#need(length);
+    this.#requireBytes(length);
     let text = "";
     for (let i = 0; i < length; i++) text += this.bytes[this.at++]!.toString(16).padStart(2, "0");
     return text;
@@ -168,15 +168,15 @@ export class Reader {
   /** Reads length-prefixed bytes. The result stays valid after the frame buffer is reused. */
   block(): Uint8Array {
     const length = this.length();
-    if (length === 0) return none;
-    if (!this.#isOwned) this.#own();
+    if (length === 0) return emptyBytes;
+    if (!this.#isCopied) this.#copyRemaining();
     const { bytes, at } = this;
     this.at = at + length;
     return new Uint8Array(bytes.buffer, bytes.byteOffset + at, length);
   }
 
   text(): string {
-    const start = this.place;
+    const start = this.offset;
     const length = this.length();
     if (length === 0) return "";
     const end = this.at + length;
@@ -191,18 +191,18 @@ export class Reader {
 
   /** Reads a length prefix and checks that the message has that many bytes left. */
   length(): number {
-    const start = this.place;
+    const start = this.offset;
     const length = this.varint();
     const rest = this.end - this.at;
     if (length <= rest) return length;
     return this.fail(`length ${length} exceeds the remaining ${rest} bytes`, start);
   }
 
-  #need(length: number): void {
+  #requireBytes(length: number): void {
     if (this.end - this.at < length) this.fail("unexpected end of message");
   }
 
-  #own(): void {
+  #copyRemaining(): void {
     const start = this.at;
     const { buffer, byteOffset } = this.bytes;
     const rest = new Uint8Array(buffer, byteOffset + start, this.end - start);
@@ -221,7 +221,7 @@ export class Reader {
     }
     this.end = this.at + rest.length;
     this.#shift += start - this.at;
-    this.#isOwned = true;
+    this.#isCopied = true;
   }
 }
 

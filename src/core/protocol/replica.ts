@@ -6,22 +6,22 @@ import type { ReplicaMessage, ReplicaStatus } from "../messages.ts";
 import { readCommand, writeCommand } from "./command.ts";
 import { readHash, readKey, writeHash, writeKey } from "./key.ts";
 import { kinds } from "./kinds.ts";
-import type { Reader } from "./reader.ts";
+import type { WireReader } from "./reader.ts";
 import { readResult, writeResult } from "./result.ts";
 import { readEntries, readVersions, writeEntries, writeVersions } from "./versions.ts";
-import type { Writer } from "./writer.ts";
+import type { WireWriter } from "./writer.ts";
 
-type Of<K extends ReplicaMessage["kind"]> = Extract<ReplicaMessage, { readonly kind: K }>;
+type MessageOf<K extends ReplicaMessage["kind"]> = Extract<ReplicaMessage, { readonly kind: K }>;
 
-const standings: readonly ReplicaStatus[] = ["current", "catching-up", "rebuilding"];
-const outcomes: readonly Of<"write-reply">["outcome"][] = [
+const replicaStates: readonly ReplicaStatus[] = ["current", "catching-up", "rebuilding"];
+const outcomes: readonly MessageOf<"write-reply">["outcome"][] = [
   "stored",
   "stale-round",
   "not-owner",
   "refused",
 ];
 
-export function writeReplica(writer: Writer, message: ReplicaMessage): void {
+export function writeReplica(writer: WireWriter, message: ReplicaMessage): void {
   writer.varint(message.request);
   switch (message.kind) {
     case "read":
@@ -60,7 +60,7 @@ export function writeReplica(writer: Writer, message: ReplicaMessage): void {
       writer.varint(message.limit);
       break;
     case "list-reply":
-      writer.u8(standings.indexOf(message.standing));
+      writer.u8(replicaStates.indexOf(message.standing));
       writer.u8(Number(message.isEnd) | (message.failure === undefined ? 0 : 2));
       writeEntries(writer, message.entries);
       if (message.failure !== undefined) writer.text(message.failure);
@@ -70,17 +70,17 @@ export function writeReplica(writer: Writer, message: ReplicaMessage): void {
   }
 }
 
-export function readReplica(reader: Reader, code: number): ReplicaMessage {
+export function readReplica(reader: WireReader, code: number): ReplicaMessage {
   const request = reader.varint();
   switch (code) {
     case kinds.read: {
-      const full = reader.below(2, "read flags") === 1;
+      const full = reader.u8Below(2, "read flags") === 1;
       return { kind: "read", request, key: readKey(reader), full, deadlineMs: reader.varint() };
     }
     case kinds["read-reply"]:
       return readReadReply(reader, request);
     case kinds.write: {
-      const flags = reader.below(4, "write flags");
+      const flags = reader.u8Below(4, "write flags");
       return {
         kind: "write",
         request,
@@ -94,7 +94,7 @@ export function readReplica(reader: Reader, code: number): ReplicaMessage {
       };
     }
     case kinds["write-reply"]: {
-      const flags = reader.below(8, "write-reply flags");
+      const flags = reader.u8Below(8, "write-reply flags");
       const outcome = outcomes[flags & 3]!;
       const failure = (flags & 4) === 0 ? undefined : reader.text();
       return { kind: "write-reply", request, outcome, failure };
@@ -111,12 +111,12 @@ export function readReplica(reader: Reader, code: number): ReplicaMessage {
       return { kind: "forward-reply", request, result: readResult(reader) };
     case kinds.list: {
       const partition = reader.varint();
-      const after = reader.below(2, "cursor flag") === 1 ? readKey(reader) : undefined;
+      const after = reader.u8Below(2, "cursor flag") === 1 ? readKey(reader) : undefined;
       return { kind: "list", request, partition, after, limit: reader.varint() };
     }
     case kinds["list-reply"]: {
-      const standing = standings[reader.below(3, "standing")]!;
-      const flags = reader.below(4, "page");
+      const standing = replicaStates[reader.u8Below(3, "standing")]!;
+      const flags = reader.u8Below(4, "page");
       const entries = readEntries(reader);
       const isEnd = (flags & 1) !== 0;
       const failure = (flags & 2) === 0 ? undefined : reader.text();
@@ -127,38 +127,38 @@ export function readReplica(reader: Reader, code: number): ReplicaMessage {
   }
 }
 
-export function writeNodes(writer: Writer, nodes: readonly NodeId[]): void {
+export function writeNodes(writer: WireWriter, nodes: readonly NodeId[]): void {
   writer.count(nodes.length);
   for (const node of nodes) writer.varint(node);
 }
 
-export function readNodes(reader: Reader): readonly NodeId[] {
+export function readNodes(reader: WireReader): readonly NodeId[] {
   const nodes: NodeId[] = [];
   for (let left = reader.count(1, membersMax); left > 0; left--) nodes.push(reader.varint());
   return nodes;
 }
 
 /** Rejects an empty list, because the canonical encoding clears the relay flag instead. */
-function readRelay(reader: Reader): readonly NodeId[] {
-  const start = reader.place;
+function readRelay(reader: WireReader): readonly NodeId[] {
+  const start = reader.offset;
   const nodes = readNodes(reader);
   if (nodes.length === 0) reader.fail("relay flag is set but the relay list is empty", start);
   return nodes;
 }
 
-function writeReadReply(writer: Writer, message: Of<"read-reply">): void {
+function writeReadReply(writer: WireWriter, message: MessageOf<"read-reply">): void {
   const { versions, failure } = message;
-  const more = (versions === undefined ? 0 : 4) | (failure === undefined ? 0 : 8);
-  writer.u8(standings.indexOf(message.standing) | more);
+  const flags = (versions === undefined ? 0 : 4) | (failure === undefined ? 0 : 8);
+  writer.u8(replicaStates.indexOf(message.standing) | flags);
   writer.varint(message.round);
   writeHash(writer, message.digest);
   if (versions !== undefined) writeVersions(writer, versions);
   if (failure !== undefined) writer.text(failure);
 }
 
-function readReadReply(reader: Reader, request: number): ReplicaMessage {
-  const flags = reader.below(16, "read-reply flags");
-  const standing = standings[flags & 3];
+function readReadReply(reader: WireReader, request: number): ReplicaMessage {
+  const flags = reader.u8Below(16, "read-reply flags");
+  const standing = replicaStates[flags & 3];
   if (standing === undefined) return reader.fail("invalid replica state: 3");
   return {
     kind: "read-reply",

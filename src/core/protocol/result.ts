@@ -4,22 +4,22 @@ import type { Failed } from "../base/failure.ts";
 import type { Actor, Millis } from "../base/ids.ts";
 import type { Result } from "../commands.ts";
 import { readKey, writeKey } from "./key.ts";
-import type { Reader } from "./reader.ts";
+import type { WireReader } from "./reader.ts";
 import { readContext, readEntries, writeContext, writeEntries } from "./versions.ts";
-import type { Writer } from "./writer.ts";
+import type { WireWriter } from "./writer.ts";
 
-type Of<K extends Result["kind"]> = Extract<Result, { readonly kind: K }>;
+type ResultOf<K extends Result["kind"]> = Extract<Result, { readonly kind: K }>;
 
-const results = { found: 1, stored: 2, page: 3, answer: 4, failed: 5 } as const;
-const applieds: readonly Failed["applied"][] = ["no", "maybe", "yes"];
+const resultCodes = { found: 1, stored: 2, page: 3, answer: 4, failed: 5 } as const;
+const appliedStates: readonly Failed["applied"][] = ["no", "maybe", "yes"];
 
 const isTraced = 1;
 const isDegraded = 2;
 /** Smallest encoded value: a length byte, a time byte and the 8-byte actor. */
 const foundBytesMin = 10;
 
-export function writeResult(writer: Writer, result: Result): void {
-  writer.u8(results[result.kind]);
+export function writeResult(writer: WireWriter, result: Result): void {
+  writer.u8(resultCodes[result.kind]);
   switch (result.kind) {
     case "found":
       writeFound(writer, result);
@@ -40,7 +40,7 @@ export function writeResult(writer: Writer, result: Result): void {
       writer.text(result.json);
       break;
     case "failed":
-      writer.u8(applieds.indexOf(result.applied));
+      writer.u8(appliedStates.indexOf(result.applied));
       writer.text(result.code);
       writer.text(result.message);
       writer.millis(result.retryAfterMs);
@@ -50,28 +50,28 @@ export function writeResult(writer: Writer, result: Result): void {
   }
 }
 
-export function readResult(reader: Reader): Result {
+export function readResult(reader: WireReader): Result {
   const code = reader.u8();
   switch (code) {
-    case results.found:
+    case resultCodes.found:
       return readFound(reader);
-    case results.stored: {
-      const flags = reader.below(2, "put result flags");
+    case resultCodes.stored: {
+      const flags = reader.u8Below(2, "put result flags");
       const context = readContext(reader);
       const fastest = reader.varint();
       const acks = reader.varint();
       const trace = (flags & isTraced) === 0 ? undefined : reader.text();
       return { kind: "stored", context, fastest, acks, trace };
     }
-    case results.page: {
-      const hasNext = reader.below(2, "cursor flag") === 1;
+    case resultCodes.page: {
+      const hasNext = reader.u8Below(2, "cursor flag") === 1;
       const entries = readEntries(reader);
       return { kind: "page", entries, next: hasNext ? readKey(reader) : undefined };
     }
-    case results.answer:
+    case resultCodes.answer:
       return { kind: "answer", json: reader.text() };
-    case results.failed: {
-      const applied = applieds[reader.below(applieds.length, "applied status")]!;
+    case resultCodes.failed: {
+      const applied = appliedStates[reader.u8Below(appliedStates.length, "applied status")]!;
       const failure = { code: reader.text(), message: reader.text() };
       return { kind: "failed", ...failure, applied, retryAfterMs: reader.varint() };
     }
@@ -80,7 +80,7 @@ export function readResult(reader: Reader): Result {
   }
 }
 
-function writeFound(writer: Writer, result: Of<"found">): void {
+function writeFound(writer: WireWriter, result: ResultOf<"found">): void {
   const { values, written, trace } = result;
   assert(values.length === written.length, "each value must have a write time");
   writer.u8((trace === undefined ? 0 : isTraced) | (result.degraded ? isDegraded : 0));
@@ -95,8 +95,8 @@ function writeFound(writer: Writer, result: Of<"found">): void {
   if (trace !== undefined) writer.text(trace);
 }
 
-function readFound(reader: Reader): Result {
-  const flags = reader.below(4, "get result flags");
+function readFound(reader: WireReader): Result {
+  const flags = reader.u8Below(4, "get result flags");
   const context = readContext(reader);
   const fastest = reader.varint();
   const values: Uint8Array[] = [];

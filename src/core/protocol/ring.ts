@@ -15,9 +15,9 @@ import type {
   StagedChange,
 } from "../ring/ring-state.ts";
 import { clusterProtocolOf } from "../ring/ring-state.ts";
-import { Malformed, Reader } from "./reader.ts";
+import { MalformedError, WireReader } from "./reader.ts";
 import { readNodes, writeNodes } from "./replica.ts";
-import { Writer } from "./writer.ts";
+import { WireWriter } from "./writer.ts";
 
 const states: readonly Member["state"][] = ["member", "leaving", "left", "joining"];
 const resolvers: readonly Resolver[] = ["siblings", "lww", "union", "counter"];
@@ -31,7 +31,7 @@ const bucketBytesMin = 5;
 
 /** A saved ring starts with its cluster protocol version, which is also its format version. */
 export function encodeRing(state: RingState): Uint8Array {
-  const writer = new Writer(2048);
+  const writer = new WireWriter(2048);
   writer.u8(clusterProtocolOf(state));
   writeRing(writer, state);
   return writer.bytes.slice(0, writer.at);
@@ -39,7 +39,7 @@ export function encodeRing(state: RingState): Uint8Array {
 
 /** Returns undefined if the bytes are malformed or have an unsupported version. */
 export function decodeRing(bytes: Uint8Array): RingState | undefined {
-  const reader = new Reader(bytes);
+  const reader = new WireReader(bytes);
   try {
     const protocol = reader.u8();
     if (protocol < 1 || protocol > protocolVersionMax) return undefined;
@@ -47,26 +47,26 @@ export function decodeRing(bytes: Uint8Array): RingState | undefined {
     reader.finish();
     return protocol === 1 ? state : Object.assign(state, { protocol });
   } catch (error) {
-    if (error instanceof Malformed) return undefined;
+    if (error instanceof MalformedError) return undefined;
     throw error;
   }
 }
 
 /** Caches each ring's canonical encoding, since a ring is saved and sent to every connection. */
-const written = new WeakMap<RingState, Uint8Array>();
+const encodedRings = new WeakMap<RingState, Uint8Array>();
 
-export function writeRing(writer: Writer, state: RingState): void {
-  const known = written.get(state);
-  if (known !== undefined) {
-    writer.raw(known);
+export function writeRing(writer: WireWriter, state: RingState): void {
+  const cached = encodedRings.get(state);
+  if (cached !== undefined) {
+    writer.raw(cached);
     return;
   }
   const from = writer.at;
   writeState(writer, state);
-  written.set(state, writer.bytes.slice(from, writer.at));
+  encodedRings.set(state, writer.bytes.slice(from, writer.at));
 }
 
-function writeState(writer: Writer, state: RingState): void {
+function writeState(writer: WireWriter, state: RingState): void {
   const { members, owners, moves } = state;
   const bits = Math.log2(owners.length);
   assert(
@@ -103,14 +103,14 @@ function writeState(writer: Writer, state: RingState): void {
   }
 }
 
-export function readRing(reader: Reader): RingState {
+export function readRing(reader: WireReader): RingState {
   const { bytes, at } = reader;
   const state = readState(reader);
-  if (reader.bytes === bytes) written.set(state, bytes.slice(at, reader.at));
+  if (reader.bytes === bytes) encodedRings.set(state, bytes.slice(at, reader.at));
   return state;
 }
 
-function readState(reader: Reader): RingState {
+function readState(reader: WireReader): RingState {
   const clusterId = reader.hex(16);
   const generation = reader.varint();
   const epoch = reader.varint();
@@ -119,7 +119,7 @@ function readState(reader: Reader): RingState {
   for (let left = reader.count(memberBytesMin, membersMax); left > 0; left--) {
     members.push(readMember(reader));
   }
-  const bits = reader.below(partitionBitsMax + 1, "number of partition bits");
+  const bits = reader.u8Below(partitionBitsMax + 1, "number of partition bits");
   if (bits === 0) reader.fail("ring must have at least 2 partitions");
   const partitions = 1 << bits;
   const owners: (readonly number[])[] = [];
@@ -141,16 +141,16 @@ function readState(reader: Reader): RingState {
   return { clusterId, generation, epoch, n, members, owners, moves, buckets, staged };
 }
 
-function readBucket(reader: Reader): BucketRecord {
+function readBucket(reader: WireReader): BucketRecord {
   const name = reader.text();
   const r = reader.varint();
   const w = reader.varint();
-  const resolver = resolvers[reader.below(resolvers.length, "resolver")]!;
+  const resolver = resolvers[reader.u8Below(resolvers.length, "resolver")]!;
   return { name, r, w, resolver, ttlMs: reader.varint() };
 }
 
-function readChange(reader: Reader): StagedChange {
-  const kind = changes[reader.below(changes.length, "staged change kind")]!;
+function readChange(reader: WireReader): StagedChange {
+  const kind = changes[reader.u8Below(changes.length, "staged change kind")]!;
   const node = reader.varint();
   if (node === 0) reader.fail("invalid node ID: 0");
   if (kind === "join") {
@@ -160,14 +160,14 @@ function readChange(reader: Reader): StagedChange {
   return kind === "weight" ? { kind, node, weight: readWeight(reader) } : { kind, node };
 }
 
-function readWeight(reader: Reader): number {
+function readWeight(reader: WireReader): number {
   const weight = reader.float64();
   if (!(weight > 0 && weight <= weightMax))
     reader.fail(`weight ${weight} is out of range (0, ${weightMax}]`);
   return weight;
 }
 
-function writeMember(writer: Writer, member: Member): void {
+function writeMember(writer: WireWriter, member: Member): void {
   const { id, address, dc, rack, weight, weightBefore, state } = member;
   writer.varint(id);
   writer.u8(states.indexOf(state) + (weightBefore === undefined ? 0 : hasWeightBefore));
@@ -178,13 +178,13 @@ function writeMember(writer: Writer, member: Member): void {
   writer.text(rack);
 }
 
-function readMember(reader: Reader): Member {
+function readMember(reader: WireReader): Member {
   const id = reader.varint();
   if (id === 0) reader.fail("invalid node ID: 0");
-  const flags = reader.below(2 * hasWeightBefore, "member state");
+  const flags = reader.u8Below(2 * hasWeightBefore, "member state");
   const state = states[flags % hasWeightBefore]!;
   const weight = readWeight(reader);
   const before = flags < hasWeightBefore ? {} : { weightBefore: readWeight(reader) };
-  const place = { address: reader.text(), dc: reader.text(), rack: reader.text() };
-  return { id, ...place, weight, state, ...before };
+  const location = { address: reader.text(), dc: reader.text(), rack: reader.text() };
+  return { id, ...location, weight, state, ...before };
 }

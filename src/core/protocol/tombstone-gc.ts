@@ -3,12 +3,12 @@ import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { GcMessage, PartitionRound } from "../messages.ts";
 import type { Dot } from "../versions/versions.ts";
 import { kinds } from "./kinds.ts";
-import type { Reader } from "./reader.ts";
-import type { Writer } from "./writer.ts";
+import type { WireReader } from "./reader.ts";
+import type { WireWriter } from "./writer.ts";
 
-const eventBytesMin = 9;
+const dotBytesMin = 9;
 
-export function writeCleanup(writer: Writer, message: GcMessage): void {
+export function writeGcMessage(writer: WireWriter, message: GcMessage): void {
   if (message.kind === "rounds") {
     writer.count(message.rounds.length);
     for (const { partition, round } of message.rounds) {
@@ -21,7 +21,7 @@ export function writeCleanup(writer: Writer, message: GcMessage): void {
   if (message.kind === "floor") {
     writer.varint(message.floor.round);
     writer.varint(message.floor.expiredBefore);
-    writeEvents(writer, message.floor.events);
+    writeDots(writer, message.floor.events);
     return;
   }
   writer.varint(message.attempt);
@@ -34,7 +34,7 @@ export function writeCleanup(writer: Writer, message: GcMessage): void {
       writer.u8(Number(message.isReady));
       writer.varint(message.round);
       writer.varint(message.promised);
-      writeEvents(writer, message.events);
+      writeDots(writer, message.events);
       break;
     case "loose-ask":
       writer.varint(message.epoch);
@@ -54,42 +54,42 @@ export function writeCleanup(writer: Writer, message: GcMessage): void {
   }
 }
 
-export function readCleanup(reader: Reader, code: number): GcMessage {
+export function readGcMessage(reader: WireReader, code: number): GcMessage {
   if (code === kinds.rounds) return { kind: "rounds", rounds: readRounds(reader) };
   const partition = reader.varint();
   if (code === kinds.floor) {
     const [round, expiredBefore] = [reader.varint(), reader.varint()];
-    const floor = { round, expiredBefore, events: readEvents(reader) };
+    const floor = { round, expiredBefore, events: readDots(reader) };
     return { kind: "floor", partition, floor };
   }
-  const about = { partition, attempt: reader.varint() };
+  const header = { partition, attempt: reader.varint() };
   switch (code) {
     case kinds["cut-ask"]:
       return {
         kind: "cut-ask",
-        ...about,
+        ...header,
         epoch: reader.varint(),
         expiredBefore: reader.varint(),
       };
     case kinds.cut: {
-      const isReady = reader.below(2, "ready flag") === 1;
+      const isReady = reader.u8Below(2, "ready flag") === 1;
       const [round, promised] = [reader.varint(), reader.varint()];
-      return { kind: "cut", ...about, isReady, round, promised, events: readEvents(reader) };
+      return { kind: "cut", ...header, isReady, round, promised, events: readDots(reader) };
     }
     case kinds["loose-ask"]:
-      return { kind: "loose-ask", ...about, epoch: reader.varint() };
+      return { kind: "loose-ask", ...header, epoch: reader.varint() };
     case kinds.loose:
-      return { kind: "loose", ...about, isFree: reader.below(2, "answer") === 1 };
+      return { kind: "loose", ...header, isFree: reader.u8Below(2, "answer") === 1 };
     case kinds.seal:
-      return { kind: "seal", ...about, epoch: reader.varint(), round: reader.varint() };
+      return { kind: "seal", ...header, epoch: reader.varint(), round: reader.varint() };
     case kinds.sealed:
-      return { kind: "sealed", ...about, isSealed: reader.below(2, "sealed flag") === 1 };
+      return { kind: "sealed", ...header, isSealed: reader.u8Below(2, "sealed flag") === 1 };
     default:
       return reader.fail(`unknown message kind ${code}`);
   }
 }
 
-function writeEvents(writer: Writer, events: readonly Dot[]): void {
+function writeDots(writer: WireWriter, events: readonly Dot[]): void {
   writer.count(events.length);
   for (const { actor, counter } of events) {
     writer.hex(actor, 8);
@@ -97,10 +97,10 @@ function writeEvents(writer: Writer, events: readonly Dot[]): void {
   }
 }
 
-function readEvents(reader: Reader): readonly Dot[] {
+function readDots(reader: WireReader): readonly Dot[] {
   const events: Dot[] = [];
-  for (let left = reader.count(eventBytesMin); left > 0; left--) {
-    const start = reader.place;
+  for (let left = reader.count(dotBytesMin); left > 0; left--) {
+    const start = reader.offset;
     const actor = reader.actor();
     const last = events.at(-1);
     if (last !== undefined && last.actor >= actor) reader.fail("dots out of order", start);
@@ -111,7 +111,7 @@ function readEvents(reader: Reader): readonly Dot[] {
   return events;
 }
 
-function readRounds(reader: Reader): readonly PartitionRound[] {
+function readRounds(reader: WireReader): readonly PartitionRound[] {
   const rounds: PartitionRound[] = [];
   for (let left = reader.count(2); left > 0; left--) {
     rounds.push({ partition: reader.varint(), round: reader.varint() });

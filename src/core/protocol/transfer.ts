@@ -4,15 +4,15 @@ import type { TransferMessage } from "../messages.ts";
 import { readNumbers, writeNumbers } from "./anti-entropy.ts";
 import { readHash, readKey, writeHash, writeKey } from "./key.ts";
 import { kinds } from "./kinds.ts";
-import type { Reader } from "./reader.ts";
+import type { WireReader } from "./reader.ts";
 import { readEntries, writeEntries } from "./versions.ts";
-import type { Writer } from "./writer.ts";
+import type { WireWriter } from "./writer.ts";
 
 type Close = Extract<TransferMessage, { readonly kind: "transfer-close" }>;
 
 const outcomes: readonly Close["outcome"][] = ["equal", "differs", "busy", "refused"];
 
-export function writeTransfer(writer: Writer, message: TransferMessage): void {
+export function writeTransfer(writer: WireWriter, message: TransferMessage): void {
   switch (message.kind) {
     case "transfer-ask":
       writer.varint(message.transfer);
@@ -47,26 +47,33 @@ export function writeTransfer(writer: Writer, message: TransferMessage): void {
   }
 }
 
-export function readTransfer(reader: Reader, code: number): TransferMessage {
+export function readTransfer(reader: WireReader, code: number): TransferMessage {
   switch (code) {
     case kinds["transfer-ask"]: {
-      const about = { transfer: reader.varint(), partition: reader.varint() };
+      const header = { transfer: reader.varint(), partition: reader.varint() };
       const root = readHash(reader);
       const skip = reader.block();
       const chunks = reader.varint();
-      return { kind: "transfer-ask", ...about, root, skip, chunks, after: readPlace(reader) };
+      return { kind: "transfer-ask", ...header, root, skip, chunks, after: readCursor(reader) };
     }
     case kinds["transfer-chunk"]: {
-      const about = { transfer: reader.varint(), partition: reader.varint() };
+      const header = { transfer: reader.varint(), partition: reader.varint() };
       const index = reader.varint();
       const round = reader.varint();
-      const next = readPlace(reader);
-      return { kind: "transfer-chunk", ...about, index, round, next, entries: readEntries(reader) };
+      const next = readCursor(reader);
+      return {
+        kind: "transfer-chunk",
+        ...header,
+        index,
+        round,
+        next,
+        entries: readEntries(reader),
+      };
     }
     case kinds["transfer-close"]: {
-      const about = { transfer: reader.varint(), partition: reader.varint() };
-      const outcome = outcomes[reader.below(4, "transfer outcome")]!;
-      return { kind: "transfer-close", ...about, outcome };
+      const header = { transfer: reader.varint(), partition: reader.varint() };
+      const outcome = outcomes[reader.u8Below(4, "transfer outcome")]!;
+      return { kind: "transfer-close", ...header, outcome };
     }
     case kinds["filled-ask"]:
       return { kind: "filled-ask", epoch: reader.varint(), partitions: readNumbers(reader) };
@@ -77,6 +84,6 @@ export function readTransfer(reader: Reader, code: number): TransferMessage {
   }
 }
 
-function readPlace(reader: Reader) {
-  return reader.below(2, "cursor flag") === 1 ? readKey(reader) : undefined;
+function readCursor(reader: WireReader) {
+  return reader.u8Below(2, "cursor flag") === 1 ? readKey(reader) : undefined;
 }

@@ -6,10 +6,10 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 import { frameBytesMax } from "../base/limits.ts";
 
 /** Maximum elements per list. Far above normal use; it bounds a decoder's allocations. */
-export const countMax = 1 << 16;
+export const listLengthMax = 1 << 16;
 
 /** The message exceeds a frame or list limit and must not be sent. */
-export class TooLong extends Error {
+export class TooLongError extends Error {
   override readonly name = "TooLong";
 }
 
@@ -21,7 +21,7 @@ const doubleBytes = new Uint8Array(double.buffer);
 const digits = new Uint8Array(128).fill(255);
 for (let digit = 0; digit < 16; digit++) digits["0123456789abcdef".charCodeAt(digit)] = digit;
 
-export class Writer {
+export class WireWriter {
   bytes: Uint8Array;
   at = 0;
 
@@ -30,7 +30,7 @@ export class Writer {
   }
 
   /** Ensures capacity for `length` more bytes. */
-  room(length: number): void {
+  reserve(length: number): void {
     if (this.at + length > this.bytes.length) this.#grow(this.at + length);
   }
 
@@ -40,7 +40,7 @@ export class Writer {
   }
 
   u32(value: number): void {
-    this.room(4);
+    this.reserve(4);
     const { bytes, at } = this;
     bytes[at] = value;
     bytes[at + 1] = value >>> 8;
@@ -52,7 +52,7 @@ export class Writer {
   /** LEB128 of an unsigned integer of up to 53 bits. */
   varint(value: number): void {
     assert(Number.isSafeInteger(value) && value >= 0, "varint must be a non-negative safe integer");
-    this.room(8);
+    this.reserve(8);
     const { bytes } = this;
     let at = this.at;
     let rest = value;
@@ -81,13 +81,14 @@ export class Writer {
 
   /** Writes a list length. */
   count(value: number): void {
-    if (value > countMax) throw new TooLong(`list has ${value} elements, limit ${countMax}`);
+    if (value > listLengthMax)
+      throw new TooLongError(`list has ${value} elements, limit ${listLengthMax}`);
     this.varint(value);
   }
 
   /** Writes two 32-bit words big-endian, the order in which tokens and hashes are printed. */
   words(high: number, low: number): void {
-    this.room(8);
+    this.reserve(8);
     const { bytes, at } = this;
     bytes[at] = high >>> 24;
     bytes[at + 1] = high >>> 16;
@@ -103,16 +104,16 @@ export class Writer {
   /** Writes a hex string as `length` bytes: 8 for an actor, 16 for a cluster ID. */
   hex(text: string, length: number): void {
     assert(text.length === 2 * length, "ID has the wrong number of hex digits");
-    this.room(length);
+    this.reserve(length);
     const { bytes, at } = this;
-    let seen = 0;
+    let digitBits = 0;
     for (let i = 0; i < length; i++) {
       const high = digits[text.charCodeAt(2 * i) & 127]!;
       const low = digits[text.charCodeAt(2 * i + 1) & 127]!;
-      seen |= high | low;
+      digitBits |= high | low;
       bytes[at + i] = (high << 4) | low;
     }
-    assert(seen < 16, "ID must consist of lower-case hex digits");
+    assert(digitBits < 16, "ID must consist of lower-case hex digits");
     this.at = at + length;
   }
 
@@ -124,7 +125,7 @@ export class Writer {
   /** Writes bytes without a length prefix. */
   raw(value: Uint8Array): void {
     const { length } = value;
-    this.room(length);
+    this.reserve(length);
     const { bytes, at } = this;
     // A loop is faster than `set` for short arrays.
     if (length < 48) for (let i = 0; i < length; i++) bytes[at + i] = value[i]!;
@@ -143,7 +144,7 @@ export class Writer {
     const { length } = value;
     const start = this.at;
     this.varint(length);
-    this.room(length);
+    this.reserve(length);
     const { bytes, at } = this;
     for (let i = 0; i < length; i++) {
       const code = value.charCodeAt(i);
@@ -158,7 +159,7 @@ export class Writer {
   }
 
   #grow(needed: number): void {
-    if (needed > frameBytesMax) throw new TooLong(`frame exceeds ${frameBytesMax} bytes`);
+    if (needed > frameBytesMax) throw new TooLongError(`frame exceeds ${frameBytesMax} bytes`);
     const grown = new Uint8Array(Math.min(frameBytesMax, Math.max(needed, 2 * this.bytes.length)));
     grown.set(this.bytes.subarray(0, this.at));
     this.bytes = grown;

@@ -9,28 +9,28 @@ import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import { NumberTable } from "../base/number-table.ts";
 import type { PutCommand, ResultCallback } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
-import { Forward, Forwarded } from "./forward.ts";
-import { Get } from "./get.ts";
-import { Pace } from "./load-shedding.ts";
+import { ForwardReceiver, PendingForward } from "./forward.ts";
+import { PendingGet } from "./get.ts";
+import { LoadShedder } from "./load-shedding.ts";
 import {
-  type CoordinatorParts,
-  type FlightParts,
+  type CoordinatorDeps,
   PendingRequest,
   quorumDefaults,
+  type RequestDeps,
 } from "./pending-request.ts";
-import { Put } from "./put.ts";
-import { Relay, type RelayedWrite } from "./relay.ts";
-import { Scan } from "./scan.ts";
-import { Wheel } from "./timer-wheel.ts";
-import { type DataCommand, refusalOf } from "./validate.ts";
+import { PendingPut } from "./put.ts";
+import { PendingRelay, type RelayedWrite } from "./relay.ts";
+import { PendingScan } from "./scan.ts";
+import { TimerWheel } from "./timer-wheel.ts";
+import { type DataCommand, validateCommand } from "./validate.ts";
 
 /** Request start times kept to measure the latency of replies that arrive after completion. */
-const startsKept = 4_096;
+const startTimesKept = 4_096;
 /** Minimum and random jitter of the retry delay in an OVERLOADED error. */
 const retryMsMin = 20;
-const retryMsSpread = 80;
+const retryJitterMs = 80;
 
-interface Reply {
+interface ReplicaReply {
   readonly from: NodeId;
   /** The replica's epoch when it sent the reply. */
   readonly epoch: number;
@@ -38,60 +38,61 @@ interface Reply {
 }
 
 export class Coordinator {
-  readonly #parts: FlightParts;
-  readonly #flights = new NumberTable<PendingRequest>();
+  readonly #deps: RequestDeps;
+  readonly #pending = new NumberTable<PendingRequest>();
   /** A snapshot of pending request IDs, oldest first, consumed by `#oldestAnswered`. */
-  #line: readonly RequestId[] = [];
-  #looked = 0;
+  #shedQueue: readonly RequestId[] = [];
+  #shedCursor = 0;
   /** Holds IDs, not requests, so that a finished request can be freed before its timer fires. */
-  readonly #wheel = new Wheel<RequestId>();
-  readonly #starts = new Float64Array(startsKept);
-  readonly #forwarded: Forwarded;
-  readonly #pace = new Pace();
+  readonly #timers = new TimerWheel<RequestId>();
+  readonly #startTimes = new Float64Array(startTimesKept);
+  readonly #forwardReceiver: ForwardReceiver;
+  readonly #loadShedder = new LoadShedder();
   /** Replies to unanswered strict requests, waiting for this node to install their epoch. */
-  #deferred: Reply[] = [];
+  #deferred: ReplicaReply[] = [];
   #unanswered = 0;
   #lastId: RequestId;
   #now: Millis = 0;
-  readonly #wake = (id: RequestId): void => this.#wakeOne(id);
+  readonly #onTimer = (id: RequestId): void => this.#fireTimer(id);
 
-  constructor(parts: CoordinatorParts) {
-    const tuning = parts.tuning ?? quorumDefaults;
+  constructor(deps: CoordinatorDeps) {
+    const tuning = deps.tuning ?? quorumDefaults;
     // Start at a random ID so that replies to a previous incarnation match no request.
-    this.#lastId = parts.random.below(2 ** 30);
-    this.#parts = {
-      hedges: new HedgeBudget(tuning.hedgeOneIn),
-      ...parts,
+    this.#lastId = deps.random.below(2 ** 30);
+    this.#deps = {
+      hedgeBudget: new HedgeBudget(tuning.hedgeOneIn),
+      ...deps,
       tuning,
       table: {
-        answered: () => this.#answered(),
-        over: (id) => void this.#flights.take(id),
-        coordinate: (now, command, answer) => this.#launch(now, this.#own(command, answer)),
+        onAnswered: () => this.#onAnswered(),
+        remove: (id) => void this.#pending.take(id),
+        coordinate: (now, command, answer) =>
+          this.#launch(now, this.#createRequest(command, answer)),
       },
     };
-    this.#forwarded = new Forwarded(this.#parts, (now, command, answer) => {
-      this.#begin(now, command, answer, false);
+    this.#forwardReceiver = new ForwardReceiver(this.#deps, (now, command, answer) => {
+      this.#admit(now, command, answer, false);
     });
   }
 
   /** `answer` is called once, perhaps before this returns. */
   request(now: Millis, command: DataCommand, answer: ResultCallback): void {
-    this.#begin(now, command, answer, true);
+    this.#admit(now, command, answer, true);
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
-    this.#advance(now);
+    this.#advanceTimers(now);
     if (message.kind === "forward") {
-      this.#forwarded.receive(now, from, message);
+      this.#forwardReceiver.receive(now, from, message);
       return;
     }
     if (message.kind === "write") {
-      if (message.deadlineMs > 0) this.#pass(now, from, message);
+      if (message.deadlineMs > 0) this.#relay(now, from, message);
       return;
     }
-    const flight = this.#flights.get(message.request);
-    if (flight !== undefined) flight.receive(now, from, message);
-    else if (message.kind === "read-reply") this.#timeLate(now, from, message.request);
+    const pending = this.#pending.get(message.request);
+    if (pending !== undefined) pending.receive(now, from, message);
+    else if (message.kind === "read-reply") this.#recordLateReply(now, from, message.request);
   }
 
   /**
@@ -100,10 +101,10 @@ export class Coordinator {
    * intersect a quorum of its current owners. The coordinator makes this check because replica
    * requests carry no strict flag, and non-strict requests must succeed with an outdated ring.
    */
-  defer(reply: Reply): boolean {
-    if (reply.epoch <= this.#parts.ring().state.epoch) return false;
-    const flight = this.#flights.get(reply.message.request);
-    if (flight?.isStrict !== true || flight.isAnswered) return false;
+  defer(reply: ReplicaReply): boolean {
+    if (reply.epoch <= this.#deps.ring().state.epoch) return false;
+    const pending = this.#pending.get(reply.message.request);
+    if (pending?.isStrict !== true || pending.isAnswered) return false;
     this.#deferred.push(reply);
     return true;
   }
@@ -120,8 +121,8 @@ export class Coordinator {
 
   tick(now: Millis): void {
     this.deliverDeferred(now);
-    this.#pace.tick(now);
-    this.#advance(now);
+    this.#loadShedder.tick(now);
+    this.#advanceTimers(now);
   }
 
   /** Number of client requests waiting for a result. */
@@ -131,108 +132,110 @@ export class Coordinator {
 
   /** Number of pending requests, including answered ones that still wait for replicas. */
   get inFlight(): number {
-    return this.#flights.size;
+    return this.#pending.size;
   }
 
-  #begin(now: Millis, command: DataCommand, answer: ResultCallback, mayForward: boolean): void {
-    this.#advance(now);
-    const { state, partitions } = this.#parts.ring();
-    const refusal = refusalOf(command, { n: state.n, partitions });
-    if (refusal !== undefined) answer(refusal);
-    else if (this.#isFull(now, command.deadlineMs)) answer(this.#overloaded());
+  #admit(now: Millis, command: DataCommand, answer: ResultCallback, mayForward: boolean): void {
+    this.#advanceTimers(now);
+    const { state, partitions } = this.#deps.ring();
+    const error = validateCommand(command, { n: state.n, partitions });
+    if (error !== undefined) answer(error);
+    else if (this.#isOverloaded(now, command.deadlineMs)) answer(this.#overloadedError());
     else if (command.kind === "put" && mayForward && !this.#mayCoordinate(command)) {
-      this.#launch(now, new Forward(this.#parts, this.#nextId(), command, answer));
-    } else this.#launch(now, this.#own(command, answer));
+      this.#launch(now, new PendingForward(this.#deps, this.#nextId(), command, answer));
+    } else this.#launch(now, this.#createRequest(command, answer));
   }
 
-  #own(command: DataCommand, answer: ResultCallback): PendingRequest {
+  #createRequest(command: DataCommand, answer: ResultCallback): PendingRequest {
     const id = this.#nextId();
     switch (command.kind) {
       case "get":
-        return new Get(this.#parts, id, command, answer);
+        return new PendingGet(this.#deps, id, command, answer);
       case "put":
-        return new Put(this.#parts, id, command, answer);
+        return new PendingPut(this.#deps, id, command, answer);
       default:
-        return new Scan(this.#parts, id, command, answer);
+        return new PendingScan(this.#deps, id, command, answer);
     }
   }
 
-  #launch(now: Millis, flight: PendingRequest): void {
-    if (!flight.isAnswered) this.#unanswered += 1;
-    this.#flights.add(flight.id, flight);
-    this.#starts[flight.id % startsKept] = now;
-    const wakeAt = flight.start(now);
-    if (!flight.isOver) this.#wheel.add(flight.id, wakeAt);
+  #launch(now: Millis, pending: PendingRequest): void {
+    if (!pending.isAnswered) this.#unanswered += 1;
+    this.#pending.add(pending.id, pending);
+    this.#startTimes[pending.id % startTimesKept] = now;
+    const wakeAt = pending.start(now);
+    if (!pending.isDone) this.#timers.add(pending.id, wakeAt);
   }
 
   /** Relays a write from another data centre to the local owners. */
-  #pass(now: Millis, from: NodeId, message: RelayedWrite): void {
-    this.#launch(now, new Relay(this.#parts, this.#nextId(), from, message));
-    this.#hurry();
+  #relay(now: Millis, from: NodeId, message: RelayedWrite): void {
+    this.#launch(now, new PendingRelay(this.#deps, this.#nextId(), from, message));
+    this.#shedOldest();
   }
 
   /** Excludes rebuilding owners, which could miss siblings and duplicate operations. */
   #mayCoordinate({ key }: PutCommand): boolean {
-    const ring = this.#parts.ring();
+    const ring = this.#deps.ring();
     const partition = ring.partitionOf(key);
     const isOwner = ring.owners(partition).includes(ring.self);
-    return isOwner && this.#parts.standing.of(partition) !== "rebuilding";
+    return isOwner && this.#deps.standing.of(partition) !== "rebuilding";
   }
 
-  #isFull(now: Millis, deadlineMs: Millis): boolean {
-    if (this.#unanswered >= this.#parts.tuning.requestsMax) return true;
-    return this.#pace.isTooSlow(now, this.#unanswered, deadlineMs);
+  #isOverloaded(now: Millis, deadlineMs: Millis): boolean {
+    if (this.#unanswered >= this.#deps.tuning.requestsMax) return true;
+    return this.#loadShedder.shouldShed(now, this.#unanswered, deadlineMs);
   }
 
-  #overloaded() {
-    const { random } = this.#parts;
-    const why = `node is overloaded with ${this.#unanswered} pending requests; retry later`;
-    return failed("OVERLOADED", why, { retryAfterMs: retryMsMin + random.below(retryMsSpread) });
+  #overloadedError() {
+    const { random } = this.#deps;
+    const message = `node is overloaded with ${this.#unanswered} pending requests; retry later`;
+    return failed("OVERLOADED", message, {
+      retryAfterMs: retryMsMin + random.below(retryJitterMs),
+    });
   }
 
-  #answered(): void {
+  #onAnswered(): void {
     this.#unanswered -= 1;
-    if (this.#unanswered > 0) this.#pace.answered(this.#now);
-    else this.#pace.idle();
-    this.#hurry();
+    if (this.#unanswered > 0) this.#loadShedder.recordCompletion(this.#now);
+    else this.#loadShedder.onIdle();
+    this.#shedOldest();
   }
 
-  #hurry(): void {
-    if (this.#flights.size - this.#unanswered <= this.#parts.tuning.tailsMax) return;
-    this.#oldestAnswered()?.hurry?.(this.#now);
+  #shedOldest(): void {
+    if (this.#pending.size - this.#unanswered <= this.#deps.tuning.backgroundRequestsMax) return;
+    this.#oldestAnswered()?.finishEarly?.(this.#now);
   }
 
   /** Walks a snapshot of the table, because the ID range may span millions of finished requests. */
   #oldestAnswered(): PendingRequest | undefined {
-    for (let isNew = false; ; isNew = true) {
-      while (this.#looked < this.#line.length) {
-        const flight = this.#flights.get(this.#line[this.#looked++] ?? 0);
-        if (flight?.isAnswered) return flight;
+    for (let isRefreshed = false; ; isRefreshed = true) {
+      while (this.#shedCursor < this.#shedQueue.length) {
+        const pending = this.#pending.get(this.#shedQueue[this.#shedCursor++] ?? 0);
+        if (pending?.isAnswered) return pending;
       }
-      if (isNew) return undefined;
-      this.#line = this.#flights.keys();
-      this.#looked = 0;
+      if (isRefreshed) return undefined;
+      this.#shedQueue = this.#pending.keys();
+      this.#shedCursor = 0;
     }
   }
 
-  #advance(now: Millis): void {
+  #advanceTimers(now: Millis): void {
     this.#now = now;
-    this.#wheel.advance(now, this.#wake);
+    this.#timers.advance(now, this.#onTimer);
   }
 
-  #wakeOne(id: RequestId): void {
-    const flight = this.#flights.get(id);
-    if (flight === undefined) return;
-    const wakeAt = flight.wake(this.#now);
-    if (!flight.isOver) this.#wheel.add(flight.id, wakeAt);
+  #fireTimer(id: RequestId): void {
+    const pending = this.#pending.get(id);
+    if (pending === undefined) return;
+    const wakeAt = pending.onTimer(this.#now);
+    if (!pending.isDone) this.#timers.add(pending.id, wakeAt);
   }
 
   /** Records the latency of a reply to a finished request. */
-  #timeLate(now: Millis, from: NodeId, request: RequestId): void {
-    const isRemembered = request > this.#lastId - startsKept && request <= this.#lastId;
-    const startedAt = this.#starts[request % startsKept];
-    if (!isRemembered || startedAt === undefined || from === this.#parts.self) return;
-    this.#parts.liveness.recordReply(from, now, now - startedAt);
+  #recordLateReply(now: Millis, from: NodeId, request: RequestId): void {
+    const isRemembered = request > this.#lastId - startTimesKept && request <= this.#lastId;
+    const startedAt = this.#startTimes[request % startTimesKept];
+    if (!isRemembered || startedAt === undefined || from === this.#deps.self) return;
+    this.#deps.liveness.recordReply(from, now, now - startedAt);
   }
 
   #nextId(): RequestId {

@@ -11,12 +11,12 @@ import type { PutCommand, Result, ResultCallback } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { PendingCommand, timeoutCheckIntervalMs } from "./pending-request.ts";
-import { readersOf } from "./placement.ts";
+import { readCandidatesOf } from "./placement.ts";
 import { Trace } from "./trace.ts";
 import type { DataCommand } from "./validate.ts";
 
 /** Errors specific to the receiving node, after which another owner may succeed. */
-const codesElsewhere: ReadonlySet<string> = new Set([
+const failoverCodes: ReadonlySet<string> = new Set([
   "OVERLOADED",
   "NOT_READY",
   "QUORUM_UNAVAILABLE",
@@ -29,119 +29,119 @@ const codesElsewhere: ReadonlySet<string> = new Set([
   "INTERNAL",
 ]);
 
-export class Forward extends PendingCommand<PutCommand> {
+export class PendingForward extends PendingCommand<PutCommand> {
   /** Nodes tried so far. The last one is the current target. */
   readonly #tried: NodeId[] = [];
   #trace: Trace | undefined;
   #sentAt: Millis = 0;
   /** An earlier target may have applied the write. */
-  #isInDoubt = false;
+  #mayBeApplied = false;
   #lastFailure: Failed | undefined;
 
   start(now: Millis): Millis {
     this.startedAt = now;
     if (this.command.trace) this.#trace = new Trace(now);
-    this.#next(now);
+    this.#tryNextOwner(now);
     return now + Math.min(timeoutCheckIntervalMs, this.command.deadlineMs);
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
-    if (message.kind !== "forward-reply" || this.isOver || !this.#tried.includes(from)) return;
+    if (message.kind !== "forward-reply" || this.isDone || !this.#tried.includes(from)) return;
     const { result } = message;
-    const isElsewhere = result.kind === "failed" && codesElsewhere.has(result.code);
-    if (!isElsewhere) {
+    const shouldFailOver = result.kind === "failed" && failoverCodes.has(result.code);
+    if (!shouldFailOver) {
       this.#finish(now, from, result);
       return;
     }
     this.#trace?.add(now, from, `rejected: ${result.code}`);
     this.#lastFailure = result;
-    if (result.applied !== "no") this.#isInDoubt = true;
-    if (from === this.#tried.at(-1)) this.#next(now);
+    if (result.applied !== "no") this.#mayBeApplied = true;
+    if (from === this.#tried.at(-1)) this.#tryNextOwner(now);
   }
 
-  wake(now: Millis): Millis {
+  onTimer(now: Millis): Millis {
     const target = this.#tried.at(-1);
-    const { liveness, tuning } = this.parts;
+    const { liveness, tuning } = this.deps;
     const { deadlineMs } = this.command;
     const isDead = target !== undefined && !liveness.isLive(target);
-    const patienceMs = Math.min(tuning.forwardAfterMs, deadlineMs * 0.4);
-    if (now - this.startedAt >= deadlineMs) this.#expire(deadlineMs);
-    else if (target !== undefined && (isDead || now - this.#sentAt >= patienceMs)) {
+    const timeoutMs = Math.min(tuning.forwardTimeoutMs, deadlineMs * 0.4);
+    if (now - this.startedAt >= deadlineMs) this.#failWithTimeout(deadlineMs);
+    else if (target !== undefined && (isDead || now - this.#sentAt >= timeoutMs)) {
       if (!isDead) liveness.recordTimeout(target, now);
       this.#trace?.add(now, target, isDead ? "is down" : "timed out");
-      this.#isInDoubt = true;
+      this.#mayBeApplied = true;
       this.#lastFailure = undefined;
-      this.#next(now);
+      this.#tryNextOwner(now);
     }
     return Math.min(now + timeoutCheckIntervalMs, this.startedAt + deadlineMs);
   }
 
-  #next(now: Millis): void {
-    const target = this.#choose();
+  #tryNextOwner(now: Millis): void {
+    const target = this.#chooseOwner();
     const deadlineMs = this.startedAt + this.command.deadlineMs - now;
-    if (deadlineMs < deadlineMsMin) this.#expire(this.command.deadlineMs);
+    if (deadlineMs < deadlineMsMin) this.#failWithTimeout(this.command.deadlineMs);
     else if (target !== undefined) {
       this.#tried.push(target);
       this.#sentAt = now;
       this.#trace?.add(now, target, "asked to coordinate");
-      const command = { ...this.#repeated(), deadlineMs };
-      const { started, startedOf, out } = this.parts;
+      const command = { ...this.#commandForAttempt(), deadlineMs };
+      const { started, startedOf, out } = this.deps;
       const receiver = startedOf(target) ?? 0;
       out.send(target, { kind: "forward", request: this.id, started, receiver, command });
     } else if (this.#lastFailure === undefined || this.#lastFailure.code === "NOT_READY")
-      this.#takeOver(now, deadlineMs);
-    else this.#finish(now, this.parts.self, this.#lastFailure);
+      this.#coordinateLocally(now, deadlineMs);
+    else this.#finish(now, this.deps.self, this.#lastFailure);
   }
 
   /** Prefers the owner that answered the client's read first, then the lowest latency. */
-  #choose(): NodeId | undefined {
-    const { liveness, self } = this.parts;
+  #chooseOwner(): NodeId | undefined {
+    const { liveness, self } = this.deps;
     const { key, fastest } = this.command;
-    const ring = this.parts.ring();
+    const ring = this.deps.ring();
     const partition = ring.partitionOf(key);
-    const { nodes } = readersOf({ ring, partition, liveness, strict: true });
-    const left = nodes.filter((node) => node !== self && !this.#tried.includes(node));
-    if (fastest !== undefined && left.includes(fastest)) return fastest;
-    return left[0];
+    const { nodes } = readCandidatesOf({ ring, partition, liveness, strict: true });
+    const untried = nodes.filter((node) => node !== self && !this.#tried.includes(node));
+    if (fastest !== undefined && untried.includes(fastest)) return fastest;
+    return untried[0];
   }
 
   /** Coordinates the write as a fallback node, because no owner is reachable and ready. */
-  #takeOver(now: Millis, deadlineMs: Millis): void {
-    this.#trace?.add(now, this.parts.self, "coordinates as a fallback node");
-    const command = { ...this.#repeated(), deadlineMs };
+  #coordinateLocally(now: Millis, deadlineMs: Millis): void {
+    this.#trace?.add(now, this.deps.self, "coordinates as a fallback node");
+    const command = { ...this.#commandForAttempt(), deadlineMs };
     const answer: ResultCallback = (result) => {
       this.#trace?.append("trace" in result ? result.trace : undefined, now);
-      this.answer(this.#inDoubt(this.#traced(result)));
+      this.answer(this.#withAppliedStatus(this.#withTrace(result)));
     };
     this.replaceWith(now, command, answer);
   }
 
-  #repeated(): PutCommand {
+  #commandForAttempt(): PutCommand {
     const { operation } = this.command;
-    if (!this.#isInDoubt || operation.retried) return this.command;
+    if (!this.#mayBeApplied || operation.retried) return this.command;
     return { ...this.command, operation: { ...operation, retried: true } };
   }
 
-  #expire(deadlineMs: Millis): void {
-    const who = this.#tried.map((node) => `node ${node}`).join(", ");
-    const why = `no answer from ${who} within ${deadlineMs} ms; the write may still be applied`;
-    this.reply(failed("WRITE_TIMEOUT", why, { applied: "maybe" }));
+  #failWithTimeout(deadlineMs: Millis): void {
+    const nodes = this.#tried.map((node) => `node ${node}`).join(", ");
+    const message = `no answer from ${nodes} within ${deadlineMs} ms; the write may still be applied`;
+    this.reply(failed("WRITE_TIMEOUT", message, { applied: "maybe" }));
   }
 
   #finish(now: Millis, from: NodeId, result: Result): void {
     this.#trace?.add(now, from, result.kind === "failed" ? result.code : "stored the write");
     this.#trace?.append("trace" in result ? result.trace : undefined, this.#sentAt);
-    this.reply(this.#inDoubt(this.#traced(result)));
+    this.reply(this.#withAppliedStatus(this.#withTrace(result)));
   }
 
-  #traced(result: Result): Result {
+  #withTrace(result: Result): Result {
     if (this.#trace === undefined || result.kind !== "stored") return result;
     return { ...result, trace: this.#trace.text() };
   }
 
-  #inDoubt(result: Result): Result {
-    const isWrong = this.#isInDoubt && result.kind === "failed" && result.applied === "no";
-    return isWrong ? { ...result, applied: "maybe" } : result;
+  #withAppliedStatus(result: Result): Result {
+    const isUncertain = this.#mayBeApplied && result.kind === "failed" && result.applied === "no";
+    return isUncertain ? { ...result, applied: "maybe" } : result;
   }
 
   protected override reply(result: Result): void {
@@ -152,65 +152,68 @@ export class Forward extends PendingCommand<PutCommand> {
 
 /** Starts coordinating a command on this node, without forwarding it. */
 
-type Begin = (now: Millis, command: DataCommand, answer: ResultCallback) => void;
+type Coordinate = (now: Millis, command: DataCommand, answer: ResultCallback) => void;
 type ForwardMessage = ReplicaMessage & { readonly kind: "forward" };
 
 /** Covers a few seconds of rejections on a busy node. */
-const refusalsKept = 4_096;
+const rejectionsKept = 4_096;
 
-export class Forwarded {
-  readonly #parts: NodeContext;
-  readonly #begin: Begin;
+export class ForwardReceiver {
+  readonly #context: NodeContext;
+  readonly #coordinate: Coordinate;
   /** The client was told that these writes were not applied, so duplicates must be rejected too. */
-  readonly #refused = new Map<string, Failed>();
+  readonly #rejections = new Map<string, Failed>();
 
-  constructor(parts: NodeContext, begin: Begin) {
-    this.#parts = parts;
-    this.#begin = begin;
+  constructor(context: NodeContext, coordinate: Coordinate) {
+    this.#context = context;
+    this.#coordinate = coordinate;
   }
 
   receive(now: Millis, from: NodeId, message: ForwardMessage): void {
     const { request, started, receiver, command } = message;
-    const present = this.#parts.startedOf(from);
+    const senderStarted = this.#context.startedOf(from);
     // Ignore earlier incarnations of the sender. No client is waiting, and the write may be too old
     // for deduplication.
-    if (present !== undefined && started < present) return;
-    const name = `${from} ${started} ${request}`;
+    if (senderStarted !== undefined && started < senderStarted) return;
+    const cacheKey = `${from} ${started} ${request}`;
     const answer: ResultCallback = (result) => {
-      if (result.kind === "failed" && result.applied === "no") this.#remember(name, result);
-      this.#parts.out.send(from, { kind: "forward-reply", request, result });
+      if (result.kind === "failed" && result.applied === "no")
+        this.#cacheRejection(cacheKey, result);
+      this.#context.out.send(from, { kind: "forward-reply", request, result });
     };
-    const refusal =
-      this.#refused.get(name) ??
-      (receiver === this.#parts.started ? refusalOf(command, present) : meantForAnother(receiver));
-    if (refusal !== undefined) answer(refusal);
-    else if (command.kind !== "admin") this.#begin(now, command, answer);
+    const rejection =
+      this.#rejections.get(cacheKey) ??
+      (receiver === this.#context.started
+        ? validateForward(command, senderStarted)
+        : wrongIncarnationError(receiver));
+    if (rejection !== undefined) answer(rejection);
+    else if (command.kind !== "admin") this.#coordinate(now, command, answer);
   }
 
-  #remember(name: string, refusal: Failed): void {
-    this.#refused.set(name, refusal);
-    if (this.#refused.size <= refusalsKept) return;
-    const [oldest = ""] = this.#refused.keys();
-    this.#refused.delete(oldest);
+  #cacheRejection(cacheKey: string, rejection: Failed): void {
+    this.#rejections.set(cacheKey, rejection);
+    if (this.#rejections.size <= rejectionsKept) return;
+    const [oldest = ""] = this.#rejections.keys();
+    this.#rejections.delete(oldest);
   }
 }
 
 /**
  * A restart clears the rejection cache, and the previous incarnation may have applied the write.
  */
-function meantForAnother(receiver: Millis): Failed {
-  const why = "the write was forwarded to a different incarnation of this node; retry";
-  return failed("NOT_READY", why, { applied: receiver === 0 ? "no" : "maybe" });
+function wrongIncarnationError(receiver: Millis): Failed {
+  const message = "the write was forwarded to a different incarnation of this node; retry";
+  return failed("NOT_READY", message, { applied: receiver === 0 ? "no" : "maybe" });
 }
 
-function refusalOf(
+function validateForward(
   command: ForwardMessage["command"],
-  present: Millis | undefined,
+  senderStarted: Millis | undefined,
 ): Failed | undefined {
   if (command.kind === "admin") {
     return failed("INVALID_ARGUMENT", "admin commands cannot be forwarded");
   }
   // Until gossip reports the sender's incarnation, this node cannot detect a stale message.
-  if (present !== undefined) return undefined;
+  if (senderStarted !== undefined) return undefined;
   return failed("NOT_READY", "node is starting and has no heartbeat from the sender yet; retry");
 }

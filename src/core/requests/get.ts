@@ -14,23 +14,28 @@ import type { ReplicaMessage } from "../messages.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import type { RingView } from "../ring/ring.ts";
 import { isEmpty, noVersions, type Versions } from "../versions/versions.ts";
-import { defaultsOf, PendingCommand, timeoutCheckIntervalMs } from "./pending-request.ts";
-import { hasSameQuorums, type Readers, readersOf, standInsOf } from "./placement.ts";
+import { PendingCommand, requestDefaultsOf, timeoutCheckIntervalMs } from "./pending-request.ts";
 import {
-  type Asked,
-  askedOf,
-  type Count,
+  hasSameQuorums,
+  liveFallbacksOf,
+  type ReadCandidates,
+  readCandidatesOf,
+} from "./placement.ts";
+import {
   countReplies,
   countStrictVotes,
   countVotes,
-  digestIn,
   emptyDigest,
-  isBehind,
-  isKnown,
-  mergeAll,
+  isDigestResolved,
+  mergedDigestOf,
+  mergeReplies,
+  needsReadRepair,
+  newReplicaRead,
+  type ReplicaRead,
+  type VoteCount,
 } from "./read-replies.ts";
 import { Trace } from "./trace.ts";
-import { foundOf } from "./visible.ts";
+import { toFoundResult } from "./visible.ts";
 
 export type GetCommand = Command & { readonly kind: "get" };
 type ReadReply = ReplicaMessage & { readonly kind: "read-reply" };
@@ -39,21 +44,21 @@ type ReadReply = ReplicaMessage & { readonly kind: "read-reply" };
 const repairWaitMs = 1_000;
 const noNodes: readonly NodeId[] = [];
 
-export class Get extends PendingCommand<GetCommand> {
-  readonly #asked: Asked[] = [];
+export class PendingGet extends PendingCommand<GetCommand> {
+  readonly #reads: ReplicaRead[] = [];
   /** The ring from which the candidates were chosen. */
   #ring: RingView | undefined;
-  #readers: Readers = { nodes: [], owners: 0, farOwners: 0, reachable: 0 };
-  #next = 0;
-  #need = 0;
+  #candidates: ReadCandidates = { nodes: [], owners: 0, remoteOwners: 0, reachable: 0 };
+  #nextCandidate = 0;
+  #quorum = 0;
   #owners = noNodes;
   /** The second half of a joint quorum; empty unless the read is strict and the partition moves. */
-  #futureOwners = noNodes;
-  #futureNeed = 0;
+  #pendingOwners = noNodes;
+  #pendingQuorum = 0;
   /** When to consider a hedged read, or 0 once that is decided. */
   #hedgeAt: Millis = 0;
   /** At the last hedge check, some queried replica had sent nothing since it was queried. */
-  #isOneMute = false;
+  #sawSilentReplica = false;
   #fastest: NodeId | undefined;
   #trace: Trace | undefined;
   #merged: Versions = noVersions;
@@ -61,90 +66,97 @@ export class Get extends PendingCommand<GetCommand> {
   #answeredAt: Millis = 0;
 
   start(now: Millis): Millis {
-    const { liveness, standing, tuning, hedges } = this.parts;
+    const { liveness, standing, tuning, hedgeBudget } = this.deps;
     const { key, strict, trace, deadlineMs } = this.command;
-    const ring = this.parts.ring();
+    const ring = this.deps.ring();
     const partition = ring.partitionOf(key);
     const owners = ring.near(partition);
     this.#ring = ring;
     this.startedAt = now;
     this.isStrict = strict;
     this.#owners = owners;
-    const r = this.command.r ?? defaultsOf(this.parts, key.bucket).r;
-    this.#need = Math.min(r, owners.length);
+    const r = this.command.r ?? requestDefaultsOf(this.deps, key.bucket).r;
+    this.#quorum = Math.min(r, owners.length);
     const isSelfLast = standing.of(partition) === "rebuilding";
-    this.#readers = readersOf({ ring, partition, liveness, strict, isSelfLast, turn: key.low });
+    this.#candidates = readCandidatesOf({
+      ring,
+      partition,
+      liveness,
+      strict,
+      isSelfLast,
+      keyHash: key.low,
+    });
     if (trace) this.#trace = new Trace(now);
-    const where = `partition ${partition}, owners ${owners.join(" ")}`;
-    this.#trace?.add(now, ring.self, `coordinates: ${where}, r=${this.#need}`);
-    if (this.#readers.reachable < this.#need) {
-      this.#giveUp("QUORUM_UNAVAILABLE", "can be reached", owners);
+    const location = `partition ${partition}, owners ${owners.join(" ")}`;
+    this.#trace?.add(now, ring.self, `coordinates: ${location}, r=${this.#quorum}`);
+    if (this.#candidates.reachable < this.#quorum) {
+      this.#failQuorum("QUORUM_UNAVAILABLE", "can be reached", owners);
       return now;
     }
-    const future = strict ? ring.nearFuture(partition) : undefined;
-    if (future !== undefined) {
-      this.#startJoint(now, future, r);
+    const pending = strict ? ring.nearFuture(partition) : undefined;
+    if (pending !== undefined) {
+      this.#startJoint(now, pending, r);
       return now + Math.min(deadlineMs, timeoutCheckIntervalMs);
     }
     let slowestMs = 0;
-    while (this.#next < this.#need) {
-      const node = this.#readers.nodes[this.#next] ?? ring.self;
+    while (this.#nextCandidate < this.#quorum) {
+      const node = this.#candidates.nodes[this.#nextCandidate] ?? ring.self;
       slowestMs = Math.max(slowestMs, liveness.latencyMs(node));
-      this.#askNext(now, this.#next === 0);
+      this.#queryNext(now, this.#nextCandidate === 0);
     }
-    hedges.recordRead();
+    hedgeBudget.recordRead();
     this.#hedgeAt = now + Math.max(tuning.hedgeMsMin, slowestMs * tuning.hedgeFactor);
     return Math.min(this.#hedgeAt, now + Math.min(deadlineMs, timeoutCheckIntervalMs));
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
-    if (message.kind !== "read-reply" || this.isOver || this.#restartIfMoved(now)) return;
-    const asked = this.#asked.find(({ node }) => node === from);
-    if (asked === undefined || asked.state === "answered") return;
-    if (message.failure === undefined && asked.wantsFull && message.versions === undefined) return;
-    this.#take(now, asked, message);
-    if (this.isAnswered) this.#repairLate(asked);
-    else this.#settle(now);
+    if (message.kind !== "read-reply" || this.isDone || this.#restartIfMoved(now)) return;
+    const read = this.#reads.find(({ node }) => node === from);
+    if (read === undefined || read.state === "answered") return;
+    if (message.failure === undefined && read.wantsFull && message.versions === undefined) return;
+    this.#recordReply(now, read, message);
+    if (this.isAnswered) this.#repairLate(read);
+    else this.#checkQuorum(now);
   }
 
-  wake(now: Millis): Millis {
+  onTimer(now: Millis): Millis {
     if (this.isAnswered) {
       if (now - this.#answeredAt >= repairWaitMs) this.end();
       return now + repairWaitMs;
     }
     if (this.#restartIfMoved(now)) return now;
     const deadlineAt = this.startedAt + this.command.deadlineMs;
-    this.#look(now);
-    if (!this.isAnswered && now >= deadlineAt) this.#expire(now);
+    this.#checkTimeouts(now);
+    if (!this.isAnswered && now >= deadlineAt) this.#onDeadline(now);
     if (!this.isAnswered && this.#hedgeAt !== 0 && now >= this.#hedgeAt) this.#hedge(now);
     const next = Math.min(deadlineAt, now + timeoutCheckIntervalMs);
     return this.#hedgeAt === 0 ? next : Math.min(next, this.#hedgeAt);
   }
 
-  override hurry(): void {
+  override finishEarly(): void {
     if (this.isAnswered) this.end();
   }
 
   /** Queries all live owners of both sets at once, so a joint read needs no hedging. */
-  #startJoint(now: Millis, future: readonly NodeId[], r: number): void {
-    const { liveness, self } = this.parts;
-    this.#futureOwners = future;
-    this.#futureNeed = Math.min(r, future.length);
-    this.#trace?.add(now, self, `joint quorum: pending owners ${future.join(" ")}`);
-    const live = future.filter((node) => liveness.isLive(node));
-    if (live.length < this.#futureNeed) {
-      this.#failFutureQuorum(now, "QUORUM_UNAVAILABLE", "can be reached", live.length);
+  #startJoint(now: Millis, pending: readonly NodeId[], r: number): void {
+    const { liveness, self } = this.deps;
+    this.#pendingOwners = pending;
+    this.#pendingQuorum = Math.min(r, pending.length);
+    this.#trace?.add(now, self, `joint quorum: pending owners ${pending.join(" ")}`);
+    const live = pending.filter((node) => liveness.isLive(node));
+    if (live.length < this.#pendingQuorum) {
+      this.#failPendingQuorum(now, "QUORUM_UNAVAILABLE", "can be reached", live.length);
       return;
     }
-    const nodes = unionOf(this.#readers.nodes, live);
-    this.#readers = { ...this.#readers, nodes };
-    while (this.#next < nodes.length) this.#askNext(now, true);
+    const nodes = unionOf(this.#candidates.nodes, live);
+    this.#candidates = { ...this.#candidates, nodes };
+    while (this.#nextCandidate < nodes.length) this.#queryNext(now, true);
   }
 
   /** Replaces a strict read with a new one if its owners have changed. Returns true if it ended. */
   #restartIfMoved(now: Millis): boolean {
     if (!this.isStrict || this.isAnswered || this.#ring === undefined) return false;
-    const ring = this.parts.ring();
+    const ring = this.deps.ring();
     const partition = ring.partitionOf(this.command.key);
     if (hasSameQuorums(this.#ring, ring, partition)) return false;
     const deadlineMs = Math.max(1, Math.ceil(this.startedAt + this.command.deadlineMs - now));
@@ -152,102 +164,112 @@ export class Get extends PendingCommand<GetCommand> {
     return true;
   }
 
-  #count(): Count {
-    return this.isStrict ? countStrictVotes(this.#asked, this.#owners) : countVotes(this.#asked);
+  #countVotes(): VoteCount {
+    return this.isStrict ? countStrictVotes(this.#reads, this.#owners) : countVotes(this.#reads);
   }
 
   /** Rebuilding pending owners count, because the current owners cover all earlier writes. */
-  #hasFutureQuorum(): boolean {
-    if (this.#futureNeed === 0) return true;
-    return countReplies(this.#asked, this.#futureOwners) >= this.#futureNeed;
+  #hasPendingQuorum(): boolean {
+    if (this.#pendingQuorum === 0) return true;
+    return countReplies(this.#reads, this.#pendingOwners) >= this.#pendingQuorum;
   }
 
-  #failFutureQuorum(now: Millis, code: string, why: string, got: number): void {
-    const problem = `${got} of ${this.#futureNeed} required pending owners ${why}`;
-    const move = `the partition is moving to nodes ${this.#futureOwners.join(", ")}`;
+  #failPendingQuorum(now: Millis, code: string, condition: string, got: number): void {
+    const problem = `${got} of ${this.#pendingQuorum} required pending owners ${condition}`;
+    const move = `the partition is moving to nodes ${this.#pendingOwners.join(", ")}`;
     this.#replyAt(now, failed(code, `${problem} (${move}); retry, or read without strict`));
     this.end();
   }
 
-  #take(now: Millis, asked: Asked, message: ReadReply): void {
-    const tookMs = now - asked.sentAt;
-    if (asked.node !== this.parts.self) this.parts.liveness.recordReply(asked.node, now, tookMs);
-    asked.failure = message.failure;
+  #recordReply(now: Millis, read: ReplicaRead, message: ReadReply): void {
+    const tookMs = now - read.sentAt;
+    if (read.node !== this.deps.self) this.deps.liveness.recordReply(read.node, now, tookMs);
+    read.failure = message.failure;
     if (message.failure !== undefined) {
-      asked.state = message.failure === "NOT_READY" ? "starting" : "failed";
-      this.#trace?.add(now, asked.node, `failed: ${message.failure}`);
+      read.state = message.failure === "NOT_READY" ? "starting" : "failed";
+      this.#trace?.add(now, read.node, `failed: ${message.failure}`);
       return;
     }
-    asked.state = "answered";
-    asked.standing = message.standing;
-    asked.digest = message.digest;
-    asked.versions = message.versions;
-    if (asked.isOwner) this.#fastest ??= asked.node;
-    this.#trace?.add(now, asked.node, described(message));
+    read.state = "answered";
+    read.standing = message.standing;
+    read.digest = message.digest;
+    read.versions = message.versions;
+    if (read.isOwner) this.#fastest ??= read.node;
+    this.#trace?.add(now, read.node, describeReply(message));
   }
 
-  #settle(now: Millis): void {
-    this.#fetchUnknown(now);
-    let count = this.#count();
-    if (count.strong >= this.#need && this.#hasFutureQuorum()) {
+  #checkQuorum(now: Millis): void {
+    this.#fetchMismatches(now);
+    let count = this.#countVotes();
+    if (count.strong >= this.#quorum && this.#hasPendingQuorum()) {
       this.#succeed(now, false);
       return;
     }
-    while (count.strong + count.expected < this.#need && this.#askNext(now, !this.#hasFull())) {
-      count = this.#count();
+    while (
+      count.strong + count.expected < this.#quorum &&
+      this.#queryNext(now, !this.#hasFullRead())
+    ) {
+      count = this.#countVotes();
     }
-    if (count.waiting === 0) this.#conclude(now, count, "QUORUM_UNAVAILABLE", "answered");
+    if (count.waiting === 0)
+      this.#finishWithWeakVotes(now, count, "QUORUM_UNAVAILABLE", "answered");
   }
 
   /** Called when no more replies are expected. Counts weak votes too, and succeeds or fails. */
-  #conclude(now: Millis, { strong, weak }: Count, code: string, why: string): void {
-    if (strong + weak < this.#need) this.#giveUp(code, why, []);
-    else if (this.#hasFutureQuorum()) this.#succeed(now, true);
-    else this.#failFutureQuorum(now, code, why, countReplies(this.#asked, this.#futureOwners));
+  #finishWithWeakVotes(
+    now: Millis,
+    { strong, weak }: VoteCount,
+    code: string,
+    condition: string,
+  ): void {
+    if (strong + weak < this.#quorum) this.#failQuorum(code, condition, []);
+    else if (this.#hasPendingQuorum()) this.#succeed(now, true);
+    else
+      this.#failPendingQuorum(now, code, condition, countReplies(this.#reads, this.#pendingOwners));
   }
 
-  #expire(now: Millis): void {
-    const why = `answered within ${this.command.deadlineMs} ms`;
-    for (const { state, node } of this.#asked) {
-      if (state === "waiting") this.parts.liveness.recordTimeout(node, now);
+  #onDeadline(now: Millis): void {
+    const condition = `answered within ${this.command.deadlineMs} ms`;
+    for (const { state, node } of this.#reads) {
+      if (state === "waiting") this.deps.liveness.recordTimeout(node, now);
     }
-    this.#conclude(now, this.#count(), "READ_TIMEOUT", why);
+    this.#finishWithWeakVotes(now, this.#countVotes(), "READ_TIMEOUT", condition);
   }
 
   /** Requests full versions from each replica with a digest that matches no known versions. */
-  #fetchUnknown(now: Millis): void {
-    const isMismatch = this.#asked.some(({ versions }) => versions !== undefined);
-    for (const asked of this.#asked) {
-      if (asked.state !== "answered" || isKnown(asked, this.#asked)) continue;
+  #fetchMismatches(now: Millis): void {
+    const isMismatch = this.#reads.some(({ versions }) => versions !== undefined);
+    for (const read of this.#reads) {
+      if (read.state !== "answered" || isDigestResolved(read, this.#reads)) continue;
       // A full read is still pending and may match this digest.
-      if (!isMismatch && this.#hasFull()) continue;
-      asked.wantsFull = true;
-      asked.state = "waiting";
-      asked.sentAt = now;
-      this.#trace?.add(now, asked.node, "digest mismatch: asked for full data");
-      this.#send(asked.node, true, now);
+      if (!isMismatch && this.#hasFullRead()) continue;
+      read.wantsFull = true;
+      read.state = "waiting";
+      read.sentAt = now;
+      this.#trace?.add(now, read.node, "digest mismatch: asked for full data");
+      this.#send(read.node, true, now);
     }
   }
 
-  #hasFull(): boolean {
-    return this.#asked.some(
+  #hasFullRead(): boolean {
+    return this.#reads.some(
       ({ state, wantsFull, versions, isOverdue }) =>
         versions !== undefined || (state === "waiting" && wantsFull && !isOverdue),
     );
   }
 
   /** Queries the next live candidate. Returns false if there is none. */
-  #askNext(now: Millis, wantsFull: boolean): boolean {
+  #queryNext(now: Millis, wantsFull: boolean): boolean {
     for (;;) {
-      if (this.#next === this.#readers.nodes.length) this.#findStandIns();
-      const { nodes, owners, farOwners } = this.#readers;
-      const node = nodes[this.#next];
+      if (this.#nextCandidate === this.#candidates.nodes.length) this.#addFallbacks();
+      const { nodes, owners, remoteOwners } = this.#candidates;
+      const node = nodes[this.#nextCandidate];
       if (node === undefined) return false;
-      this.#next += 1;
-      if (!this.parts.liveness.isLive(node)) continue;
-      const isFar = this.#next > nodes.length - farOwners;
-      const isOwner = isFar || this.#next <= owners;
-      this.#asked.push(askedOf(node, { isOwner, isFar, wantsFull }, now));
+      this.#nextCandidate += 1;
+      if (!this.deps.liveness.isLive(node)) continue;
+      const isRemote = this.#nextCandidate > nodes.length - remoteOwners;
+      const isOwner = isRemote || this.#nextCandidate <= owners;
+      this.#reads.push(newReplicaRead(node, { isOwner, isRemote, wantsFull }, now));
       this.#trace?.add(now, node, wantsFull ? "asked" : "asked for a digest");
       this.#send(node, wantsFull, now);
       return true;
@@ -255,53 +277,53 @@ export class Get extends PendingCommand<GetCommand> {
   }
 
   /** Appends the fallback nodes, which `readCandidatesOf` omits when all owners are live. */
-  #findStandIns(): void {
-    const { liveness } = this.parts;
+  #addFallbacks(): void {
+    const { liveness } = this.deps;
     const { key, strict } = this.command;
-    const { nodes, owners } = this.#readers;
+    const { nodes, owners } = this.#candidates;
     const ring = this.#ring;
     if (ring === undefined || strict || nodes.length > owners) return;
     const partition = ring.partitionOf(key);
     if (owners < ring.near(partition).length) return;
-    const standIns = standInsOf({ ring, partition, liveness });
-    this.#readers = { ...this.#readers, nodes: [...nodes, ...standIns] };
+    const fallbacks = liveFallbacksOf({ ring, partition, liveness });
+    this.#candidates = { ...this.#candidates, nodes: [...nodes, ...fallbacks] };
   }
 
   #send(to: NodeId, full: boolean, now: Millis): void {
     const { key } = this.command;
     const deadlineMs = Math.max(1, this.startedAt + this.command.deadlineMs - now);
-    this.parts.out.send(to, { kind: "read", request: this.id, key, full, deadlineMs });
+    this.deps.out.send(to, { kind: "read", request: this.id, key, full, deadlineMs });
   }
 
   /** Replaces replicas that are down or overdue, and retries those that were starting. */
-  #look(now: Millis): void {
-    const { liveness, tuning } = this.parts;
-    const missAfterMs = Math.min(tuning.missAfterMs, this.command.deadlineMs / 2);
+  #checkTimeouts(now: Millis): void {
+    const { liveness, tuning } = this.deps;
+    const missAfterMs = Math.min(tuning.replicaTimeoutMs, this.command.deadlineMs / 2);
     let isChanged = false;
-    for (const asked of this.#asked) {
-      if (asked.state === "starting" && now - asked.sentAt >= tuning.startingMs) {
-        this.#askAgain(now, asked);
+    for (const read of this.#reads) {
+      if (read.state === "starting" && now - read.sentAt >= tuning.notReadyRetryMs) {
+        this.#retryRead(now, read);
       }
-      if (asked.state !== "waiting") continue;
-      if (!liveness.isLive(asked.node)) {
-        asked.state = "failed";
-        asked.failure = "down";
-      } else if (!asked.isOverdue && now - asked.sentAt >= missAfterMs) {
-        liveness.recordTimeout(asked.node, now);
-        asked.isOverdue = true;
+      if (read.state !== "waiting") continue;
+      if (!liveness.isLive(read.node)) {
+        read.state = "failed";
+        read.failure = "down";
+      } else if (!read.isOverdue && now - read.sentAt >= missAfterMs) {
+        liveness.recordTimeout(read.node, now);
+        read.isOverdue = true;
       } else continue;
-      this.#trace?.add(now, asked.node, asked.failure ?? "is overdue");
+      this.#trace?.add(now, read.node, read.failure ?? "is overdue");
       isChanged = true;
     }
-    if (isChanged) this.#settle(now);
+    if (isChanged) this.#checkQuorum(now);
   }
 
-  #askAgain(now: Millis, asked: Asked): void {
-    asked.state = "waiting";
-    asked.failure = undefined;
-    asked.sentAt = now;
-    this.#trace?.add(now, asked.node, "was starting: asked again");
-    this.#send(asked.node, asked.wantsFull, now);
+  #retryRead(now: Millis, read: ReplicaRead): void {
+    read.state = "waiting";
+    read.failure = undefined;
+    read.sentAt = now;
+    this.#trace?.add(now, read.node, "was starting: asked again");
+    this.#send(read.node, read.wantsFull, now);
   }
 
   /**
@@ -310,50 +332,50 @@ export class Get extends PendingCommand<GetCommand> {
    * One check is not enough, because this node may have paused with replies still unread.
    */
   #hedge(now: Millis): void {
-    const wasMute = this.#isOneMute;
-    this.#isOneMute = this.#isAnyMute();
+    const wasSilent = this.#sawSilentReplica;
+    this.#sawSilentReplica = this.#isAnyReplicaSilent();
     this.#hedgeAt = 0;
-    const node = this.#readers.nodes[this.#next];
-    if (node === undefined || this.#next >= this.#readers.owners) return;
-    if (this.parts.hedges.tryAcquire() || (wasMute && this.#isOneMute)) {
-      if (this.#askNext(now, true)) this.parts.out.notice({ kind: "hedged", node });
-    } else if (this.#isOneMute) this.#hedgeAt = now + timeoutCheckIntervalMs;
+    const node = this.#candidates.nodes[this.#nextCandidate];
+    if (node === undefined || this.#nextCandidate >= this.#candidates.owners) return;
+    if (this.deps.hedgeBudget.tryAcquire() || (wasSilent && this.#sawSilentReplica)) {
+      if (this.#queryNext(now, true)) this.deps.out.notice({ kind: "hedged", node });
+    } else if (this.#sawSilentReplica) this.#hedgeAt = now + timeoutCheckIntervalMs;
   }
 
-  #isAnyMute(): boolean {
+  #isAnyReplicaSilent(): boolean {
     let isAny = false;
-    for (const { state, node, sentAt } of this.#asked) {
-      if (state === "waiting" && this.parts.liveness.recordSlowRequest(node, sentAt)) isAny = true;
+    for (const { state, node, sentAt } of this.#reads) {
+      if (state === "waiting" && this.deps.liveness.recordSlowRequest(node, sentAt)) isAny = true;
     }
     return isAny;
   }
 
   #succeed(now: Millis, isWeak: boolean): void {
-    const { self } = this.parts;
-    this.#merged = mergeAll(this.#asked);
-    this.#mergedDigest = digestIn(this.#asked, this.#merged);
-    const behind = this.#asked.filter((asked) => isBehind(asked, this.#mergedDigest));
-    for (const { node } of behind) this.#trace?.add(now, node, "is stale: read repair scheduled");
+    const { self } = this.deps;
+    this.#merged = mergeReplies(this.#reads);
+    this.#mergedDigest = mergedDigestOf(this.#reads, this.#merged);
+    const stale = this.#reads.filter((read) => needsReadRepair(read, this.#mergedDigest));
+    for (const { node } of stale) this.#trace?.add(now, node, "is stale: read repair scheduled");
     this.#trace?.add(now, self, `answers: ${this.#merged.siblings.length} values`);
     const fastest = this.#fastest ?? self;
     const degraded = isWeak && isEmpty(this.#merged);
     const trace = this.#trace?.text();
-    const { resolver } = defaultsOf(this.parts, this.command.key.bucket);
-    this.#replyAt(now, foundOf(this.#merged, { now, resolver, fastest, degraded, trace }));
-    for (const { node } of behind) this.#repair(node);
-    if (!this.#asked.some(({ state }) => state === "waiting")) this.end();
+    const { resolver } = requestDefaultsOf(this.deps, this.command.key.bucket);
+    this.#replyAt(now, toFoundResult(this.#merged, { now, resolver, fastest, degraded, trace }));
+    for (const { node } of stale) this.#repair(node);
+    if (!this.#reads.some(({ state }) => state === "waiting")) this.end();
   }
 
-  #repairLate(asked: Asked): void {
-    if (isBehind(asked, this.#mergedDigest)) this.#repair(asked.node);
-    if (!this.#asked.some(({ state }) => state === "waiting")) this.end();
+  #repairLate(read: ReplicaRead): void {
+    if (needsReadRepair(read, this.#mergedDigest)) this.#repair(read.node);
+    if (!this.#reads.some(({ state }) => state === "waiting")) this.end();
   }
 
   #repair(node: NodeId): void {
     if (isEmpty(this.#merged)) return;
     const { key } = this.command;
-    this.parts.out.notice({ kind: "read-repair", key, node });
-    this.parts.out.send(node, {
+    this.deps.out.notice({ kind: "read-repair", key, node });
+    this.deps.out.send(node, {
       kind: "write",
       request: this.id,
       key,
@@ -366,19 +388,19 @@ export class Get extends PendingCommand<GetCommand> {
     });
   }
 
-  #giveUp(code: string, why: string, owners: readonly NodeId[]): void {
-    const isDead = (node: NodeId): boolean => !this.parts.liveness.isLive(node);
+  #failQuorum(code: string, condition: string, owners: readonly NodeId[]): void {
+    const isDead = (node: NodeId): boolean => !this.deps.liveness.isLive(node);
     const reasons = owners.filter(isDead).map((node) => `node ${node} down`);
-    for (const { node, state, failure, isOwner, standing } of this.#asked) {
+    for (const { node, state, failure, isOwner, standing } of this.#reads) {
       if (failure !== undefined) reasons.push(`node ${node} ${failure}`);
       else if (state === "waiting") reasons.push(`node ${node} no answer`);
       else if (isOwner && standing !== "current") reasons.push(`node ${node} ${standing}`);
     }
-    const { strong, weak } = this.#count();
-    const got = owners.length > 0 ? this.#readers.reachable : strong + weak;
-    const whom = this.command.strict ? "owners" : "replicas";
-    const whose = reasons.length === 0 ? "" : ` (${reasons.join(", ")})`;
-    const message = `${got} of ${this.#need} required ${whom} ${why}${whose}`;
+    const { strong, weak } = this.#countVotes();
+    const got = owners.length > 0 ? this.#candidates.reachable : strong + weak;
+    const role = this.command.strict ? "owners" : "replicas";
+    const details = reasons.length === 0 ? "" : ` (${reasons.join(", ")})`;
+    const message = `${got} of ${this.#quorum} required ${role} ${condition}${details}`;
     this.#replyAt(this.startedAt, failed(code, message));
     this.end();
   }
@@ -389,7 +411,7 @@ export class Get extends PendingCommand<GetCommand> {
   }
 }
 
-function described({ standing, versions }: ReadReply): string {
-  const what = versions === undefined ? "a digest" : `${versions.siblings.length} values`;
-  return standing === "current" ? `answers ${what}` : `answers ${what}, ${standing}`;
+function describeReply({ standing, versions }: ReadReply): string {
+  const content = versions === undefined ? "a digest" : `${versions.siblings.length} values`;
+  return standing === "current" ? `answers ${content}` : `answers ${content}, ${standing}`;
 }

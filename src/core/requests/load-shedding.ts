@@ -6,52 +6,53 @@
 import type { Millis } from "../base/ids.ts";
 
 /** Minimum window for measuring throughput, since requests complete in bursts. */
-const spanMs = 250;
+const windowMs = 250;
 /** A longer gap between ticks marks the node as busy for `busyMs`. */
-const lateMs = 100;
+const tickGapMsMax = 100;
 const busyMs = 1_000;
 /** Never shed below this queue length, since a few slow requests do not indicate overload. */
-const waitingFree = 64;
+const queueLengthMin = 64;
 /** Fraction of its deadline that a request may spend queued. */
 const waitShare = 0.5;
 
-export class Pace {
-  #since: Millis | undefined;
-  #answers = 0;
-  #msEach = 0;
-  #tickAt: Millis | undefined;
+export class LoadShedder {
+  #windowStart: Millis | undefined;
+  #completions = 0;
+  #msPerRequest = 0;
+  #lastTickAt: Millis | undefined;
   #busyUntil: Millis = 0;
 
   tick(now: Millis): void {
-    if (this.#tickAt !== undefined && now - this.#tickAt > lateMs) this.#busyUntil = now + busyMs;
-    this.#tickAt = now;
+    if (this.#lastTickAt !== undefined && now - this.#lastTickAt > tickGapMsMax)
+      this.#busyUntil = now + busyMs;
+    this.#lastTickAt = now;
   }
 
   /** Resets the window when the queue empties, so that idle time does not lower the throughput. */
-  idle(): void {
-    this.#since = undefined;
+  onIdle(): void {
+    this.#windowStart = undefined;
   }
 
-  answered(now: Millis): void {
-    if (this.#since === undefined) {
-      this.#since = now;
-      this.#answers = 0;
+  recordCompletion(now: Millis): void {
+    if (this.#windowStart === undefined) {
+      this.#windowStart = now;
+      this.#completions = 0;
       return;
     }
-    this.#answers += 1;
-    const ms = now - this.#since;
-    if (ms < spanMs) return;
-    this.#msEach = ms / this.#answers;
-    this.#since = now;
-    this.#answers = 0;
+    this.#completions += 1;
+    const ms = now - this.#windowStart;
+    if (ms < windowMs) return;
+    this.#msPerRequest = ms / this.#completions;
+    this.#windowStart = now;
+    this.#completions = 0;
   }
 
   /**
    * Whether a new request would queue for too much of its deadline. Always false if the node is not
    * busy: the queue is then waiting for an unresponsive peer and will drain all at once.
    */
-  isTooSlow(now: Millis, waiting: number, deadlineMs: Millis): boolean {
-    if (now >= this.#busyUntil || waiting < waitingFree) return false;
-    return waiting * this.#msEach > waitShare * deadlineMs;
+  shouldShed(now: Millis, waiting: number, deadlineMs: Millis): boolean {
+    if (now >= this.#busyUntil || waiting < queueLengthMin) return false;
+    return waiting * this.#msPerRequest > waitShare * deadlineMs;
   }
 }

@@ -17,24 +17,24 @@ export const quorumDefaults = {
   hedgeMsMin: 2,
   hedgeOneIn,
   /** Timeout for one replica's reply. */
-  missAfterMs: 1_000,
+  replicaTimeoutMs: 1_000,
   /** Retry delay for a replica that is still starting. */
-  startingMs: 100,
+  notReadyRetryMs: 100,
   /** An answered write stores hints for replicas that have not acknowledged within this time. */
   hintAfterMs: 2_000,
   /** Timeout for a relay node in another data centre. */
-  relayAfterMs: 4_000,
+  relayTimeoutMs: 4_000,
   /** Timeout for a forwarded write, after which the next owner is tried. */
-  forwardAfterMs: 1_500,
+  forwardTimeoutMs: 1_500,
   /** Limit on unanswered client requests. */
   requestsMax,
   /** Limit on answered requests still waiting for replicas. Above it, the oldest finish early. */
-  tailsMax: 8_192,
+  backgroundRequestsMax: 8_192,
 };
 
 export type QuorumTuning = Readonly<typeof quorumDefaults>;
 
-export interface CoordinatorParts extends NodeContext {
+export interface CoordinatorDeps extends NodeContext {
   readonly standing: ReplicaStateView;
   /** Default read and write quorums. */
   readonly r: number;
@@ -42,18 +42,18 @@ export interface CoordinatorParts extends NodeContext {
   readonly tuning?: QuorumTuning;
 }
 
-export interface FlightParts extends CoordinatorParts {
+export interface RequestDeps extends CoordinatorDeps {
   readonly tuning: QuorumTuning;
-  readonly hedges: HedgeBudget;
-  readonly table: Table;
+  readonly hedgeBudget: HedgeBudget;
+  readonly table: RequestTable;
 }
 
 /** Callbacks from a pending request to the coordinator. */
-export interface Table {
+export interface RequestTable {
   /** The client has its result. Replication or read repair may continue. */
-  answered(): void;
+  onAnswered(): void;
   /** Removes a finished request. */
-  over(id: RequestId): void;
+  remove(id: RequestId): void;
   /** Coordinates the command on this node, without forwarding it. */
   coordinate(now: Millis, command: DataCommand, answer: ResultCallback): void;
 }
@@ -64,29 +64,29 @@ export const timeoutCheckIntervalMs = 50;
 /** The state machine of one request in flight (Dynamo, section 5). */
 export abstract class PendingRequest {
   readonly id: RequestId;
-  protected readonly parts: FlightParts;
+  protected readonly deps: RequestDeps;
   isAnswered = false;
-  isOver = false;
+  isDone = false;
   /** Set by strict reads and writes, which must not count replies from a newer epoch. */
   isStrict = false;
 
-  constructor(parts: FlightParts, id: RequestId) {
+  constructor(deps: RequestDeps, id: RequestId) {
     this.id = id;
-    this.parts = parts;
+    this.deps = deps;
   }
 
   /** Returns the time of the first timeout check. */
   abstract start(now: Millis): Millis;
   abstract receive(now: Millis, from: NodeId, message: ReplicaMessage): void;
   /** Checks timeouts and returns the time of the next check. */
-  abstract wake(now: Millis): Millis;
+  abstract onTimer(now: Millis): Millis;
   /** Finishes the work that remains after the reply. Called when the request table is full. */
-  hurry?(now: Millis): void;
+  finishEarly?(now: Millis): void;
 
   protected end(): void {
-    if (this.isOver) return;
-    this.isOver = true;
-    this.parts.table.over(this.id);
+    if (this.isDone) return;
+    this.isDone = true;
+    this.deps.table.remove(this.id);
   }
 }
 
@@ -96,30 +96,30 @@ export abstract class PendingCommand<C extends DataCommand> extends PendingReque
   protected readonly answer: ResultCallback;
   protected startedAt: Millis = 0;
 
-  constructor(parts: FlightParts, id: RequestId, command: C, answer: ResultCallback) {
-    super(parts, id);
+  constructor(deps: RequestDeps, id: RequestId, command: C, answer: ResultCallback) {
+    super(deps, id);
     this.command = command;
     this.answer = answer;
   }
 
   protected reply(result: Result): void {
     this.isAnswered = true;
-    this.parts.table.answered();
+    this.deps.table.onAnswered();
     this.answer(result);
   }
 
   /** Ends this request and starts a new one on this node, which replies instead. */
   protected replaceWith(now: Millis, command: C, answer: ResultCallback): void {
     this.isAnswered = true;
-    this.parts.table.answered();
+    this.deps.table.onAnswered();
     this.end();
-    this.parts.table.coordinate(now, command, answer);
+    this.deps.table.coordinate(now, command, answer);
   }
 }
 
 /** Settings for a request that omits them: the bucket's if set, otherwise the node's. */
 
-export interface Defaults {
+export interface RequestDefaults {
   readonly r: number;
   readonly w: number;
   /** 0: never expires. */
@@ -127,12 +127,12 @@ export interface Defaults {
   readonly resolver: Resolver;
 }
 
-export function defaultsOf(
-  own: { readonly r: number; readonly w: number; ring(): RingView },
+export function requestDefaultsOf(
+  node: { readonly r: number; readonly w: number; ring(): RingView },
   bucket: string,
-): Defaults {
-  const { r, w } = own;
-  const record = bucketIn(own.ring().state, bucket);
+): RequestDefaults {
+  const { r, w } = node;
+  const record = bucketIn(node.ring().state, bucket);
   if (record === undefined) return { r, w, ttlMs: 0, resolver: "siblings" };
   const { ttlMs, resolver } = record;
   return { r: record.r || r, w: record.w || w, ttlMs, resolver };

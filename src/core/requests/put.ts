@@ -14,197 +14,204 @@ import type { ReplicaMessage } from "../messages.ts";
 import { unionOf } from "../ring/check-ring.ts";
 import { type CausalContext, type Change, emptyContext } from "../versions/versions.ts";
 import {
-  type Defaults,
-  defaultsOf,
-  type FlightParts,
   PendingCommand,
+  type RequestDefaults,
+  type RequestDeps,
+  requestDefaultsOf,
   timeoutCheckIntervalMs,
 } from "./pending-request.ts";
-import { type Placement, placeCopies } from "./placement.ts";
-import { FarCopies } from "./remote-replicas.ts";
+import { placeWrite, type WritePlacement } from "./placement.ts";
+import { RemoteReplicas } from "./remote-replicas.ts";
 import { Trace } from "./trace.ts";
-import { Copies } from "./write-replicas.ts";
+import { WriteReplicas } from "./write-replicas.ts";
 
-export class Put extends PendingCommand<PutCommand> {
-  readonly #defaults: Defaults;
+export class PendingPut extends PendingCommand<PutCommand> {
+  readonly #defaults: RequestDefaults;
   readonly #w: number;
   #trace: Trace | undefined;
-  #copies: Copies | undefined;
-  #far: FarCopies | undefined;
+  #replicas: WriteReplicas | undefined;
+  #remoteReplicas: RemoteReplicas | undefined;
   #context: CausalContext = emptyContext;
   /** Replica errors, formatted for the error message. */
-  #refusals = "";
+  #replicaErrors = "";
 
-  constructor(parts: FlightParts, id: RequestId, command: PutCommand, answer: ResultCallback) {
-    super(parts, id, command, answer);
-    this.#defaults = defaultsOf(parts, command.key.bucket);
+  constructor(deps: RequestDeps, id: RequestId, command: PutCommand, answer: ResultCallback) {
+    super(deps, id, command, answer);
+    this.#defaults = requestDefaultsOf(deps, command.key.bucket);
     this.#w = command.w ?? this.#defaults.w;
   }
 
   start(now: Millis): Millis {
-    const { liveness, self } = this.parts;
+    const { liveness, self } = this.deps;
     const { key, strict, trace, deadlineMs } = this.command;
     this.startedAt = now;
     this.isStrict = strict;
     if (trace) this.#trace = new Trace(now);
-    const ring = this.parts.ring();
+    const ring = this.deps.ring();
     const partition = ring.partitionOf(key);
-    const placement = placeCopies({ ring, partition, liveness, strict });
-    const [own] = placement.copies;
-    if (own === undefined) return now;
-    this.#copies = new Copies(this.parts, own, {
+    const placement = placeWrite({ ring, partition, liveness, strict });
+    const [local] = placement.copies;
+    if (local === undefined) return now;
+    this.#replicas = new WriteReplicas(this.deps, local, {
       id: this.id,
       key,
       w: this.#w,
       deadlineMs,
       placement,
       trace: this.#trace,
-      settle: (at) => this.#settle(at),
+      onHintOutcome: (at) => this.#checkQuorum(at),
     });
     const groups = ring.far(partition);
     if (groups.length > 0) {
       const { id } = this;
       const trace = this.#trace;
-      this.#far = new FarCopies(this.parts, { id, key, deadlineMs, groups, trace });
+      this.#remoteReplicas = new RemoteReplicas(this.deps, { id, key, deadlineMs, groups, trace });
     }
-    this.#trace?.add(now, self, `coordinates: ${described(placement, partition)} w=${this.#w}`);
+    this.#trace?.add(
+      now,
+      self,
+      `coordinates: ${describePlacement(placement, partition)} w=${this.#w}`,
+    );
     // Fail before writing, so that a rejected write has no effect (see Jepsen on Riak's PW).
-    if (this.#copies.verdict() === "impossible") this.#refuse(placement);
-    else if (!own.isHolder && !canStoreHints(ring)) {
+    if (this.#replicas.quorumStatus() === "impossible") this.#failUnavailable(placement);
+    else if (!local.isHolder && !canStoreHints(ring)) {
       const message = `node ${self} is leaving and no longer stores hints`;
       this.#fail(failed("QUORUM_UNAVAILABLE", `${message}; retry on another node`));
     } else {
       // An unreachable owner in any data centre, or a local hint, may hold a duplicate write.
-      const isAnyAway = ring.holders(partition).some((node) => !liveness.isLive(node));
-      this.#write(now, own.hintFor, isAnyAway || own.hintFor.length > 0);
+      const isAnyOwnerDown = ring.holders(partition).some((node) => !liveness.isLive(node));
+      this.#writeLocally(now, local.hintFor, isAnyOwnerDown || local.hintFor.length > 0);
     }
     return now + Math.min(timeoutCheckIntervalMs, deadlineMs);
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
-    if (message.kind !== "write-reply" || this.isOver) return;
+    if (message.kind !== "write-reply" || this.isDone) return;
     const { outcome, failure = "" } = message;
     const refusal = outcome === "stored" ? undefined : `${outcome} ${failure}`.trimEnd();
-    if (refusal !== undefined) this.#refusals += `, node ${from} ${refusal}`;
-    this.#copies?.acknowledge(now, from, refusal);
-    this.#far?.acknowledge(now, from, refusal);
-    this.#settle(now);
+    if (refusal !== undefined) this.#replicaErrors += `, node ${from} ${refusal}`;
+    this.#replicas?.acknowledge(now, from, refusal);
+    this.#remoteReplicas?.acknowledge(now, from, refusal);
+    this.#checkQuorum(now);
   }
 
-  wake(now: Millis): Millis {
-    const { missAfterMs, hintAfterMs } = this.parts.tuning;
+  onTimer(now: Millis): Millis {
+    const { replicaTimeoutMs, hintAfterMs } = this.deps.tuning;
     const { deadlineMs } = this.command;
-    this.#copies?.look(now, Math.min(missAfterMs, deadlineMs / 2));
-    this.#far?.look(now);
-    this.#settle(now);
+    this.#replicas?.checkTimeouts(now, Math.min(replicaTimeoutMs, deadlineMs / 2));
+    this.#remoteReplicas?.checkTimeouts(now);
+    this.#checkQuorum(now);
     if (!this.isAnswered && now - this.startedAt >= deadlineMs) {
-      this.#expire(`within ${deadlineMs} ms`);
+      this.#failWithTimeout(`within ${deadlineMs} ms`);
     }
-    if (this.isAnswered && (this.#copies?.waitedMs(now) ?? 0) >= hintAfterMs) {
-      this.#copies?.giveUp(now);
-      this.#settle(now);
+    if (this.isAnswered && (this.#replicas?.waitedMs(now) ?? 0) >= hintAfterMs) {
+      this.#replicas?.convertPendingToHints(now);
+      this.#checkQuorum(now);
     }
     return now + timeoutCheckIntervalMs;
   }
 
-  override hurry(now: Millis): void {
-    if (!this.isAnswered || this.isOver) return;
-    this.#copies?.giveUp(now);
-    this.#far?.giveUp(now);
+  override finishEarly(now: Millis): void {
+    if (!this.isAnswered || this.isDone) return;
+    this.#replicas?.convertPendingToHints(now);
+    this.#remoteReplicas?.convertPendingToHints(now);
     this.end();
   }
 
-  #write(now: Millis, targets: readonly NodeId[], isOwnerAway: boolean): void {
+  #writeLocally(now: Millis, targets: readonly NodeId[], isOwnerAway: boolean): void {
     const { key, context = emptyContext, operation, value, olderSiblings } = this.command;
     const ttlMs = this.command.ttlMs ?? this.#defaults.ttlMs;
     const expiresAt = this.command.expiresAt ?? (ttlMs === 0 ? 0 : Math.ceil(now + ttlMs));
     // Only the first attempt may overwrite everything. A newer write may already supersede that
     // attempt; if the retry superseded the newer write in turn, both values would be lost.
-    const isFirst = this.command.context === undefined && !operation.retried;
-    const replacesAll = isFirst && this.#defaults.resolver === "lww" && !olderSiblings?.length;
+    const isFirstBlindWrite = this.command.context === undefined && !operation.retried;
+    const replacesAll =
+      isFirstBlindWrite && this.#defaults.resolver === "lww" && !olderSiblings?.length;
     const time = Math.floor(now);
     const change = { operation, time, expiresAt, value, isOwnerAway, replacesAll };
     const olderChanges = olderSiblings && changesBefore(change, olderSiblings);
-    this.parts.out.store(
+    this.deps.out.store(
       { kind: "write", key, context, change, olderChanges, targets, siblingsMax, siblingBytesMax },
-      (outcome, at) => this.#stored(at, outcome),
+      (outcome, at) => this.#onStoreOutcome(at, outcome),
     );
   }
 
   /** Called twice for a successful local write: with `written`, then with `durable`. */
-  #stored(now: Millis, outcome: StoreOutcome): void {
-    const copies = this.#copies;
-    if (this.isOver || copies === undefined) return;
+  #onStoreOutcome(now: Millis, outcome: StoreOutcome): void {
+    const copies = this.#replicas;
+    if (this.isDone || copies === undefined) return;
     if (outcome.kind === "written") {
-      const what = outcome.isDuplicate
+      const description = outcome.isDuplicate
         ? "duplicate operation: resends the version"
         : "sends the version";
-      this.#trace?.add(now, this.parts.self, what);
+      this.#trace?.add(now, this.deps.self, description);
       if (copies.written !== undefined) return;
       this.#context = outcome.context;
       copies.send(now, outcome);
-      this.#far?.send(now, outcome);
+      this.#remoteReplicas?.send(now, outcome);
     } else if (outcome.kind === "durable") {
-      copies.acknowledge(now, this.parts.self, undefined);
+      copies.acknowledge(now, this.deps.self, undefined);
     } else if (outcome.kind === "too-many-siblings") {
-      const has = `key would have ${outcome.siblings} siblings of ${outcome.bytes} bytes`;
-      const why = `${has}, limit ${siblingsMax} siblings or ${siblingBytesMax} bytes in total`;
-      this.#fail(failed("TOO_MANY_SIBLINGS", `${why}; read and resolve first`));
+      const problem = `key would have ${outcome.siblings} siblings of ${outcome.bytes} bytes`;
+      const reason = `${problem}, limit ${siblingsMax} siblings or ${siblingBytesMax} bytes in total`;
+      this.#fail(failed("TOO_MANY_SIBLINGS", `${reason}; read and resolve first`));
       return;
     } else if (outcome.kind === "failed") {
       const { code, message, applied } = outcome;
       if (copies.written !== undefined) {
-        this.#refusals += `, node ${this.parts.self} refused ${code}`;
-        copies.lose(copies.own);
+        this.#replicaErrors += `, node ${this.deps.self} refused ${code}`;
+        copies.markFailed(copies.local);
       } else {
         this.#fail(failed(code, message, { applied }));
         return;
       }
     }
-    this.#settle(now);
+    this.#checkQuorum(now);
   }
 
-  #settle(now: Millis): void {
-    const copies = this.#copies;
-    if (copies === undefined || this.isOver) return;
+  #checkQuorum(now: Millis): void {
+    const copies = this.#replicas;
+    if (copies === undefined || this.isDone) return;
     if (!this.isAnswered) {
       if (this.isStrict) copies.reroute();
-      const verdict = copies.verdict();
+      const verdict = copies.quorumStatus();
       if (verdict === "met") this.#succeed(now, copies);
-      else if (verdict === "impossible") this.#expire("and no other replica can be reached");
+      else if (verdict === "impossible")
+        this.#failWithTimeout("and no other replica can be reached");
     }
-    const isAwaited = copies.isAwaited() || (this.#far?.isAwaited() ?? false);
-    if (this.isAnswered && !isAwaited) this.end();
+    const hasPendingAcks =
+      copies.hasPendingAcks() || (this.#remoteReplicas?.hasPendingAcks() ?? false);
+    if (this.isAnswered && !hasPendingAcks) this.end();
   }
 
-  #succeed(now: Millis, copies: Copies): void {
+  #succeed(now: Millis, copies: WriteReplicas): void {
     const acks = copies.acks();
-    this.#trace?.add(now, this.parts.self, `answers after ${acks} acks`);
+    this.#trace?.add(now, this.deps.self, `answers after ${acks} acks`);
     this.reply({
       kind: "stored",
       context: this.#context,
-      fastest: this.parts.self,
+      fastest: this.deps.self,
       acks,
       trace: this.#trace?.text(),
     });
   }
 
   /** The write was already sent or stored, so it may apply. Hints are still stored afterwards. */
-  #expire(why: string): void {
-    const shortfall = this.#copies?.shortfall();
-    const message = `${shortfall} ${why}${this.#refusals}; the write may still be applied`;
+  #failWithTimeout(reason: string): void {
+    const shortfall = this.#replicas?.describeShortfall();
+    const message = `${shortfall} ${reason}${this.#replicaErrors}; the write may still be applied`;
     this.reply(failed("WRITE_TIMEOUT", message, { applied: "maybe" }));
   }
 
-  #refuse(placement: Placement): void {
-    const { present, future } = placement;
-    const { liveness } = this.parts;
-    const dead = unionOf(present, future).filter((node) => !liveness.isLive(node));
-    const who =
+  #failUnavailable(placement: WritePlacement): void {
+    const { currentOwners, pendingOwners } = placement;
+    const { liveness } = this.deps;
+    const dead = unionOf(currentOwners, pendingOwners).filter((node) => !liveness.isLive(node));
+    const details =
       dead.length === 0 ? "" : ` (down: ${dead.map((node) => `node ${node}`).join(", ")})`;
     const kind = this.command.strict ? "owners" : "replicas";
-    const live = placement.copies.filter(({ sets }) => sets !== 0).length;
-    const message = `w=${this.#w}, but only ${live} of the key's ${kind} can be reached${who}`;
+    const live = placement.copies.filter(({ ownerSets }) => ownerSets !== 0).length;
+    const message = `w=${this.#w}, but only ${live} of the key's ${kind} can be reached${details}`;
     this.#fail(failed("QUORUM_UNAVAILABLE", message));
   }
 
@@ -215,7 +222,7 @@ export class Put extends PendingCommand<PutCommand> {
   }
 
   protected override reply(result: Result): void {
-    this.#copies?.close();
+    this.#replicas?.close();
     super.reply(result);
   }
 }
@@ -233,11 +240,14 @@ function changesBefore(newest: Change, siblings: readonly ExpiringValue[]): Chan
   });
 }
 
-function described({ present, copies, kept }: Placement, partition: number): string {
-  const standIns = copies.filter(({ hintFor }) => hintFor.length > 0);
-  const lines = [`partition ${partition}, owners ${present.join(" ")}`];
-  for (const { node, hintFor } of standIns)
+function describePlacement(
+  { currentOwners, copies, localHintTargets }: WritePlacement,
+  partition: number,
+): string {
+  const fallbacks = copies.filter(({ hintFor }) => hintFor.length > 0);
+  const lines = [`partition ${partition}, owners ${currentOwners.join(" ")}`];
+  for (const { node, hintFor } of fallbacks)
     lines.push(`${node} is the fallback for ${hintFor.join(" ")}`);
-  if (kept.length > 0) lines.push(`local hints for ${kept.join(" ")}`);
+  if (localHintTargets.length > 0) lines.push(`local hints for ${localHintTargets.join(" ")}`);
   return lines.join(", ");
 }

@@ -1,9 +1,9 @@
 /** Decides whether a quorum is met, still pending or impossible. */
 import { assert } from "../../../native-free-engine/base/assert.ts";
 
-export type Verdict = "pending" | "met" | "impossible";
+export type QuorumStatus = "pending" | "met" | "impossible";
 
-export interface Tally {
+export interface QuorumTally {
   readonly need: number;
   readonly asked: number;
   readonly acked: number;
@@ -11,17 +11,20 @@ export interface Tally {
 }
 
 /** Works from counts alone, so a test can enumerate every outcome for every n up to 7. */
-export function judge({ need, asked, acked, failed }: Tally): Verdict {
+export function evaluateQuorum({ need, asked, acked, failed }: QuorumTally): QuorumStatus {
   assert(acked + failed <= asked, "replies must not outnumber requests");
   if (acked >= need) return "met";
   return asked - failed < need ? "impossible" : "pending";
 }
 
 /** During a move, a write needs both quorums, so that a read of either owner set finds it. */
-export function judgeJointly(present: Tally, future: Tally | undefined): Verdict {
-  const one = judge(present);
-  if (future === undefined) return one;
-  const other = judge(future);
-  if (one === "impossible" || other === "impossible") return "impossible";
-  return one === "met" && other === "met" ? "met" : "pending";
+export function evaluateJointQuorum(
+  current: QuorumTally,
+  pending: QuorumTally | undefined,
+): QuorumStatus {
+  const currentStatus = evaluateQuorum(current);
+  if (pending === undefined) return currentStatus;
+  const pendingStatus = evaluateQuorum(pending);
+  if (currentStatus === "impossible" || pendingStatus === "impossible") return "impossible";
+  return currentStatus === "met" && pendingStatus === "met" ? "met" : "pending";
 }

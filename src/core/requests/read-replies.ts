@@ -6,11 +6,11 @@ import { digestOf, isSameHash } from "../versions/digest.ts";
 import { merge, noVersions, type Versions } from "../versions/versions.ts";
 
 /** The state of a read on one replica. */
-export interface Asked {
+export interface ReplicaRead {
   readonly node: NodeId;
   readonly isOwner: boolean;
   /** The node is an owner in another data centre. */
-  readonly isFar: boolean;
+  readonly isRemote: boolean;
   sentAt: Millis;
   /** The request was for the versions, not just their digest. */
   wantsFull: boolean;
@@ -32,27 +32,27 @@ export const emptyDigest = digestOf(noVersions);
  * - `weak`: only as a last resort, because the replica may have missed writes.
  * - `none`: never, because "not found" from a replica that lost data is unreliable (riak_cs#170).
  */
-export type Vote = "strong" | "weak" | "none";
+export type ReadVote = "strong" | "weak" | "none";
 
-export function voteOf({ isOwner, isFar, standing, digest }: Asked): Vote {
-  const hasSomething = !isSameHash(digest, emptyDigest);
-  if (!isOwner) return hasSomething ? "strong" : "weak";
+export function voteOf({ isOwner, isRemote, standing, digest }: ReplicaRead): ReadVote {
+  const hasData = !isSameHash(digest, emptyDigest);
+  if (!isOwner) return hasData ? "strong" : "weak";
   // An acknowledged write may not have reached the remote data centre yet.
-  if (isFar && !hasSomething) return standing === "rebuilding" ? "none" : "weak";
+  if (isRemote && !hasData) return standing === "rebuilding" ? "none" : "weak";
   if (standing === "current") return "strong";
-  if (standing === "catching-up") return hasSomething ? "strong" : "weak";
-  return hasSomething ? "weak" : "none";
+  if (standing === "catching-up") return hasData ? "strong" : "weak";
+  return hasData ? "weak" : "none";
 }
 
-export function askedOf(
+export function newReplicaRead(
   node: NodeId,
-  { isOwner, isFar, wantsFull }: Pick<Asked, "isOwner" | "isFar" | "wantsFull">,
+  { isOwner, isRemote, wantsFull }: Pick<ReplicaRead, "isOwner" | "isFar" | "wantsFull">,
   now: Millis,
-): Asked {
+): ReplicaRead {
   return {
     node,
     isOwner,
-    isFar,
+    isRemote,
     wantsFull,
     sentAt: now,
     state: "waiting",
@@ -64,7 +64,7 @@ export function askedOf(
   };
 }
 
-export interface Count {
+export interface VoteCount {
   readonly strong: number;
   readonly weak: number;
   /** Strong votes that may still arrive. Unlike `waiting`, excludes overdue replicas. */
@@ -72,21 +72,21 @@ export interface Count {
   readonly waiting: number;
 }
 
-export function countVotes(asked: readonly Asked[], weigh = voteOf): Count {
+export function countVotes(reads: readonly ReplicaRead[], weigh = voteOf): VoteCount {
   let strong = 0;
   let weak = 0;
   let expected = 0;
   let waiting = 0;
-  for (const each of asked) {
-    if (each.state === "waiting") {
+  for (const read of reads) {
+    if (read.state === "waiting") {
       waiting += 1;
-      if (!each.isOverdue) expected += 1;
-    } else if (each.state === "starting") {
+      if (!read.isOverdue) expected += 1;
+    } else if (read.state === "starting") {
       waiting += 1;
-    } else if (each.state === "answered") {
-      const vote = weigh(each);
+    } else if (read.state === "answered") {
+      const vote = weigh(read);
       // A digest counts only after some replica has sent the matching versions.
-      if (!isKnown(each, asked)) expected += Number(vote === "strong");
+      if (!isDigestResolved(read, reads)) expected += Number(vote === "strong");
       else if (vote === "strong") strong += 1;
       else if (vote === "weak") weak += 1;
     }
@@ -98,44 +98,51 @@ export function countVotes(asked: readonly Asked[], weigh = voteOf): Count {
  * Counts the votes of a strict read among the present `owners`. A rebuilding owner may hold an old
  * version and lack an acknowledged one, so it counts only after every owner has replied.
  */
-export function countStrictVotes(asked: readonly Asked[], owners: readonly NodeId[]): Count {
-  return countVotes(asked, (each) => {
-    if (!each.isOwner) return "none";
-    if (each.standing !== "rebuilding") return voteOf(each);
-    return countReplies(asked, owners) === owners.length ? voteOf(each) : "none";
+export function countStrictVotes(
+  reads: readonly ReplicaRead[],
+  owners: readonly NodeId[],
+): VoteCount {
+  return countVotes(reads, (read) => {
+    if (!read.isOwner) return "none";
+    if (read.standing !== "rebuilding") return voteOf(read);
+    return countReplies(reads, owners) === owners.length ? voteOf(read) : "none";
   });
 }
 
 /** How many of `nodes` have replied with versions, or with the digest of known versions. */
-export function countReplies(asked: readonly Asked[], nodes: readonly NodeId[]): number {
-  return asked.filter(
-    (each) => each.state === "answered" && nodes.includes(each.node) && isKnown(each, asked),
+export function countReplies(reads: readonly ReplicaRead[], nodes: readonly NodeId[]): number {
+  return reads.filter(
+    (read) =>
+      read.state === "answered" && nodes.includes(read.node) && isDigestResolved(read, reads),
   ).length;
 }
 
 /** Whether the versions that match this reply's digest are available. */
-export function isKnown({ versions, digest }: Asked, asked: readonly Asked[]): boolean {
+export function isDigestResolved(
+  { versions, digest }: ReplicaRead,
+  reads: readonly ReplicaRead[],
+): boolean {
   if (versions !== undefined || isSameHash(digest, emptyDigest)) return true;
-  for (const other of asked) {
+  for (const other of reads) {
     if (other.versions !== undefined && isSameHash(other.digest, digest)) return true;
   }
   return false;
 }
 
 /** Merges the versions of all replies, including those that do not count towards the quorum. */
-export function mergeAll(asked: readonly Asked[]): Versions {
+export function mergeReplies(reads: readonly ReplicaRead[]): Versions {
   let merged = noVersions;
-  for (const { versions } of asked) if (versions !== undefined) merged = merge(merged, versions);
+  for (const { versions } of reads) if (versions !== undefined) merged = merge(merged, versions);
   return merged;
 }
 
 /** Returns the digest of `merged`, reusing a reply's digest where possible. */
-export function digestIn(asked: readonly Asked[], merged: Versions): Hash {
-  for (const { versions, digest } of asked) if (versions === merged) return digest;
+export function mergedDigestOf(reads: readonly ReplicaRead[], merged: Versions): Hash {
+  for (const { versions, digest } of reads) if (versions === merged) return digest;
   return digestOf(merged);
 }
 
 /** Whether the reply is from an owner and differs from the merged result. */
-export function isBehind({ state, isOwner, digest }: Asked, merged: Hash): boolean {
+export function needsReadRepair({ state, isOwner, digest }: ReplicaRead, merged: Hash): boolean {
   return state === "answered" && isOwner && !isSameHash(digest, merged);
 }

@@ -7,98 +7,99 @@
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { ReplicaMessage } from "../messages.ts";
-import { type FlightParts, PendingRequest, timeoutCheckIntervalMs } from "./pending-request.ts";
-import { addHolders, placeCopies } from "./placement.ts";
-import { Copies } from "./write-replicas.ts";
+import { PendingRequest, type RequestDeps, timeoutCheckIntervalMs } from "./pending-request.ts";
+import { addOwners, placeWrite } from "./placement.ts";
+import { WriteReplicas } from "./write-replicas.ts";
 
 export type RelayedWrite = ReplicaMessage & { readonly kind: "write" };
 type Outcome = (ReplicaMessage & { readonly kind: "write-reply" })["outcome"];
 
-export class Relay extends PendingRequest {
+export class PendingRelay extends PendingRequest {
   readonly #from: NodeId;
   readonly #message: RelayedWrite;
-  #copies: Copies | undefined;
+  #replicas: WriteReplicas | undefined;
   #hasReplied = false;
   /** No client waits for a relay, so the coordinator may finish it early at any time. */
   override isAnswered = true;
 
-  constructor(parts: FlightParts, id: RequestId, from: NodeId, message: RelayedWrite) {
-    super(parts, id);
+  constructor(deps: RequestDeps, id: RequestId, from: NodeId, message: RelayedWrite) {
+    super(deps, id);
     this.#from = from;
     this.#message = message;
   }
 
   start(now: Millis): Millis {
-    const { liveness, out } = this.parts;
+    const { liveness, out } = this.deps;
     const { key, versions, round, relay, deadlineMs } = this.#message;
-    const ring = this.parts.ring();
+    const ring = this.deps.ring();
     const partition = ring.partitionOf(key);
-    const placement = placeCopies({ ring, partition, liveness, strict: false });
-    const [own] = placement.copies;
-    if (own === undefined || !own.isHolder) {
+    const placement = placeWrite({ ring, partition, liveness, strict: false });
+    const [local] = placement.copies;
+    if (local === undefined || !local.isHolder) {
       this.#reply("not-owner", undefined);
       this.end();
       return now;
     }
     // The sender may have a newer ring with additional owners.
-    addHolders(
+    addOwners(
       placement,
       relay.filter((node) => ring.dcOf(node) === ring.dcOf(ring.self)),
     );
-    this.#copies = new Copies(this.parts, own, {
+    this.#replicas = new WriteReplicas(this.deps, local, {
       id: this.id,
       key,
       w: placement.copies.length,
       deadlineMs,
       placement,
       trace: undefined,
-      settle: () => this.#settle(),
+      onHintOutcome: () => this.#finishIfDone(),
     });
     out.store({ kind: "merge", entries: [{ key, versions }], round }, (outcome) =>
-      this.#stored(outcome),
+      this.#onStoreOutcome(outcome),
     );
-    this.#copies.send(now, { versions, round });
+    this.#replicas.send(now, { versions, round });
     return now + timeoutCheckIntervalMs;
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
-    if (message.kind !== "write-reply" || this.isOver) return;
+    if (message.kind !== "write-reply" || this.isDone) return;
     const { outcome, failure = "" } = message;
-    this.#copies?.acknowledge(now, from, outcome === "stored" ? undefined : outcome + failure);
-    this.#settle();
+    this.#replicas?.acknowledge(now, from, outcome === "stored" ? undefined : outcome + failure);
+    this.#finishIfDone();
   }
 
-  wake(now: Millis): Millis {
-    const { missAfterMs, hintAfterMs } = this.parts.tuning;
-    this.#copies?.look(now, missAfterMs);
-    if ((this.#copies?.waitedMs(now) ?? 0) >= hintAfterMs) this.hurry(now);
-    else this.#settle();
+  onTimer(now: Millis): Millis {
+    const { replicaTimeoutMs, hintAfterMs } = this.deps.tuning;
+    this.#replicas?.checkTimeouts(now, replicaTimeoutMs);
+    if ((this.#replicas?.waitedMs(now) ?? 0) >= hintAfterMs) this.finishEarly(now);
+    else this.#finishIfDone();
     return now + timeoutCheckIntervalMs;
   }
 
-  override hurry(now: Millis): void {
-    this.#copies?.giveUp(now);
-    this.#settle();
+  override finishEarly(now: Millis): void {
+    this.#replicas?.convertPendingToHints(now);
+    this.#finishIfDone();
   }
 
-  #stored(outcome: StoreOutcome): void {
-    const own = this.#copies?.own;
-    if (own === undefined || this.isOver) return;
-    if (outcome.kind === "merged" && outcome.stale === 0) own.state = "acked";
+  #onStoreOutcome(outcome: StoreOutcome): void {
+    const local = this.#replicas?.local;
+    if (local === undefined || this.isDone) return;
+    if (outcome.kind === "merged" && outcome.stale === 0) local.state = "acked";
     else {
-      own.state = "failed";
+      local.state = "failed";
       const isStale = outcome.kind === "merged";
       const code = outcome.kind === "failed" ? outcome.code : undefined;
       this.#reply(isStale ? "stale-round" : "refused", code);
     }
-    this.#settle();
+    this.#finishIfDone();
   }
 
-  #settle(): void {
-    const copies = this.#copies;
-    if (this.isOver || copies === undefined) return;
-    if (copies.own.state === "waiting" || copies.isAwaited() || copies.isKeeping) return;
-    if (copies.own.state === "acked") this.#reply("stored", undefined);
+  #finishIfDone(): void {
+    const copies = this.#replicas;
+    if (this.isDone || copies === undefined) return;
+    if (copies.local.state === "waiting" || copies.hasPendingAcks() || copies.hasPendingHints)
+      return;
+    if (copies.local.state === "acked") this.#reply("stored", undefined);
     this.end();
   }
 
@@ -106,6 +107,6 @@ export class Relay extends PendingRequest {
     if (this.#hasReplied) return;
     this.#hasReplied = true;
     const { request } = this.#message;
-    this.parts.out.send(this.#from, { kind: "write-reply", request, outcome, failure });
+    this.deps.out.send(this.#from, { kind: "write-reply", request, outcome, failure });
   }
 }

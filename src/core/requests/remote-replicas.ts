@@ -5,14 +5,14 @@
  */
 import type { Millis, NodeId, RequestId } from "../base/ids.ts";
 import type { Key } from "../base/key.ts";
-import type { FlightParts } from "./pending-request.ts";
+import type { RequestDeps } from "./pending-request.ts";
 import type { Trace } from "./trace.ts";
-import type { Written } from "./write-replicas.ts";
+import type { WritePayload } from "./write-replicas.ts";
 
 /** Relay attempts per data centre before the write is stored as a hint. */
-const triesMax = 2;
+const attemptsMax = 2;
 
-export interface FarOptions {
+export interface RemoteReplicasOptions {
   readonly id: RequestId;
   readonly key: Key;
   readonly deadlineMs: Millis;
@@ -21,22 +21,22 @@ export interface FarOptions {
   readonly trace: Trace | undefined;
 }
 
-interface Group {
+interface RemoteDc {
   readonly holders: readonly NodeId[];
   /** Relay nodes tried so far. The last one is current. */
   readonly tried: NodeId[];
   sentAt: Millis;
-  isSettled: boolean;
+  isDone: boolean;
 }
 
-export class FarCopies {
-  readonly #parts: FlightParts;
-  readonly #options: FarOptions;
-  readonly #groups: readonly Group[];
-  #written: Written | undefined;
+export class RemoteReplicas {
+  readonly #deps: RequestDeps;
+  readonly #options: RemoteReplicasOptions;
+  readonly #groups: readonly RemoteDc[];
+  #written: WritePayload | undefined;
 
-  constructor(parts: FlightParts, options: FarOptions) {
-    this.#parts = parts;
+  constructor(deps: RequestDeps, options: RemoteReplicasOptions) {
+    this.#deps = deps;
     this.#options = options;
     this.#groups = options.groups.map((holders) => ({
       holders,
@@ -46,55 +46,55 @@ export class FarCopies {
     }));
   }
 
-  send(now: Millis, written: Written): void {
+  send(now: Millis, written: WritePayload): void {
     this.#written = written;
-    for (const group of this.#groups) this.#next(now, group);
+    for (const group of this.#groups) this.#tryNextRelay(now, group);
   }
 
   acknowledge(now: Millis, from: NodeId, refusal: string | undefined): void {
     const group = this.#groups.find(({ tried }) => tried.includes(from));
-    if (group === undefined || group.isSettled) return;
+    if (group === undefined || group.isDone) return;
     this.#options.trace?.add(now, from, refusal ?? "durable in its data centre");
     if (refusal === undefined) {
-      group.isSettled = true;
-      this.#parts.liveness.recordReply(from, now, now - group.sentAt);
-    } else if (from === group.tried.at(-1)) this.#next(now, group);
+      group.isDone = true;
+      this.#deps.liveness.recordReply(from, now, now - group.sentAt);
+    } else if (from === group.tried.at(-1)) this.#tryNextRelay(now, group);
   }
 
   /** Replaces relay nodes that are down or have timed out. */
-  look(now: Millis): void {
+  checkTimeouts(now: Millis): void {
     if (this.#written === undefined) return;
-    const { liveness, tuning } = this.#parts;
+    const { liveness, tuning } = this.#deps;
     for (const group of this.#groups) {
-      const asked = group.tried.at(-1);
-      if (group.isSettled || asked === undefined) continue;
-      const isDead = !liveness.isLive(asked);
-      if (!isDead && now - group.sentAt < tuning.relayAfterMs) continue;
-      if (!isDead) liveness.recordTimeout(asked, now);
-      this.#options.trace?.add(now, asked, isDead ? "is down" : "timed out");
-      this.#next(now, group);
+      const relayNode = group.tried.at(-1);
+      if (group.isDone || relayNode === undefined) continue;
+      const isDead = !liveness.isLive(relayNode);
+      if (!isDead && now - group.sentAt < tuning.relayTimeoutMs) continue;
+      if (!isDead) liveness.recordTimeout(relayNode, now);
+      this.#options.trace?.add(now, relayNode, isDead ? "is down" : "timed out");
+      this.#tryNextRelay(now, group);
     }
   }
 
-  giveUp(now: Millis): void {
-    for (const group of this.#groups) if (!group.isSettled) this.#keepHint(now, group);
+  convertPendingToHints(now: Millis): void {
+    for (const group of this.#groups) if (!group.isDone) this.#storeHint(now, group);
   }
 
-  isAwaited(): boolean {
-    return this.#written !== undefined && this.#groups.some(({ isSettled }) => !isSettled);
+  hasPendingAcks(): boolean {
+    return this.#written !== undefined && this.#groups.some(({ isDone }) => !isDone);
   }
 
-  #next(now: Millis, group: Group): void {
-    const target = group.tried.length < triesMax ? this.#choose(group) : undefined;
+  #tryNextRelay(now: Millis, group: RemoteDc): void {
+    const target = group.tried.length < attemptsMax ? this.#chooseRelay(group) : undefined;
     if (target === undefined || this.#written === undefined) {
-      this.#keepHint(now, group);
+      this.#storeHint(now, group);
       return;
     }
     const { id, key, deadlineMs } = this.#options;
     const { versions, round } = this.#written;
     group.tried.push(target);
     group.sentAt = now;
-    this.#parts.out.send(target, {
+    this.#deps.out.send(target, {
       kind: "write",
       request: id,
       key,
@@ -108,8 +108,8 @@ export class FarCopies {
   }
 
   /** Rotates by request ID to spread relay traffic over the owners. */
-  #choose({ holders, tried }: Group): NodeId | undefined {
-    const { liveness } = this.#parts;
+  #chooseRelay({ holders, tried }: RemoteDc): NodeId | undefined {
+    const { liveness } = this.#deps;
     for (let i = 0; i < holders.length; i++) {
       const node = holders[(this.#options.id + i) % holders.length];
       if (node !== undefined && !tried.includes(node) && liveness.isLive(node)) return node;
@@ -118,13 +118,13 @@ export class FarCopies {
   }
 
   /** If the hint cannot be stored, anti-entropy delivers the write later. */
-  #keepHint(now: Millis, group: Group): void {
-    group.isSettled = true;
+  #storeHint(now: Millis, group: RemoteDc): void {
+    group.isDone = true;
     const [target] = group.holders;
     if (this.#written === undefined || target === undefined) return;
     const { key, trace } = this.#options;
     const { versions } = this.#written;
-    const { out, self } = this.#parts;
+    const { out, self } = this.#deps;
     trace?.add(now, self, `stores a hint for the data centre of ${target}`);
     out.store({ kind: "keep-hints", targets: [target], entry: { key, versions } }, ({ kind }) => {
       if (kind === "durable") out.notice({ kind: "hint-kept", target });

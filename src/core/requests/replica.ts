@@ -12,11 +12,11 @@ import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { digestOf } from "../versions/digest.ts";
 
 /** Drop read repairs at this many pending store operations. Anti-entropy repairs the keys later. */
-const pendingForRepairsMax = 512;
+const repairBacklogMax = 512;
 const listKeysMax = 1_000;
 
 /** Sent until this node knows whether it missed a tombstone GC round while it was down. */
-const unsettled = {
+const notReadyReply = {
   ...({ kind: "read-reply", standing: "rebuilding", round: 0, digest: zeroHash } as const),
   ...({ versions: undefined, failure: "NOT_READY" } as const),
 };
@@ -24,19 +24,19 @@ const unsettled = {
 type Read = ReplicaMessage & { readonly kind: "read" };
 type Write = ReplicaMessage & { readonly kind: "write" };
 type List = ReplicaMessage & { readonly kind: "list" };
-type Refusal = (ReplicaMessage & { readonly kind: "write-reply" })["outcome"];
+type WriteOutcome = (ReplicaMessage & { readonly kind: "write-reply" })["outcome"];
 
-export interface ReplicaParts extends NodeContext {
+export interface ReplicaDeps extends NodeContext {
   readonly standing: ReplicaStateView;
   readonly cleanup: { isSettled(partition: Partition): boolean };
 }
 
-export class Replica {
-  readonly #parts: ReplicaParts;
-  #pending = 0;
+export class ReplicaHandler {
+  readonly #deps: ReplicaDeps;
+  #pendingStoreOps = 0;
 
-  constructor(parts: ReplicaParts) {
-    this.#parts = parts;
+  constructor(deps: ReplicaDeps) {
+    this.#deps = deps;
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
@@ -55,18 +55,18 @@ export class Replica {
   }
 
   #read(now: Millis, from: NodeId, { key, request, full, deadlineMs }: Read): void {
-    const { out, self, standing, cleanup } = this.#parts;
-    const ring = this.#parts.ring();
+    const { out, self, standing, cleanup } = this.#deps;
+    const ring = this.#deps.ring();
     const partition = ring.partitionOf(key);
     const holders = ring.holders(partition);
     const isHolder = holders.includes(self);
     if (isHolder && !cleanup.isSettled(partition)) {
-      out.send(from, { ...unsettled, request });
+      out.send(from, { ...notReadyReply, request });
       return;
     }
-    this.#pending += 1;
+    this.#pendingStoreOps += 1;
     out.store({ kind: "read", key, targets: isHolder ? [] : holders }, (outcome, at) => {
-      this.#pending -= 1;
+      this.#pendingStoreOps -= 1;
       // The coordinator's deadline has passed.
       if (at - now > deadlineMs) return;
       const isFound = outcome.kind === "versions";
@@ -78,25 +78,25 @@ export class Replica {
         round: isFound ? outcome.round : 0,
         digest: isFound ? digestOf(outcome.versions) : zeroHash,
         versions: isFound && full ? outcome.versions : undefined,
-        failure: isFound ? undefined : failureOf(outcome),
+        failure: isFound ? undefined : errorCodeOf(outcome),
       });
     });
   }
 
   #write(from: NodeId, message: Write): void {
-    const { out, self } = this.#parts;
+    const { out, self } = this.#deps;
     const { key, versions, round, repair } = message;
-    const ring = this.#parts.ring();
+    const ring = this.#deps.ring();
     const isHolder = ring.holders(ring.partitionOf(key)).includes(self);
-    const mayKeep = message.hintFor.length > 0 && canStoreHints(ring);
-    const targets = mayKeep ? message.hintFor.filter((node) => node !== self) : [];
+    const acceptsHints = message.hintFor.length > 0 && canStoreHints(ring);
+    const targets = acceptsHints ? message.hintFor.filter((node) => node !== self) : [];
     const entry = { key, versions };
     if (!isHolder && targets.length === 0) {
-      this.#answer(from, message, "not-owner", undefined);
+      this.#sendWriteReply(from, message, "not-owner", undefined);
       return;
     }
-    if (repair && this.#pending >= pendingForRepairsMax) return;
-    const answer = this.#whenAll(from, message, Number(isHolder) + Number(targets.length > 0));
+    if (repair && this.#pendingStoreOps >= repairBacklogMax) return;
+    const answer = this.#ackAfter(from, message, Number(isHolder) + Number(targets.length > 0));
     if (isHolder) out.store({ kind: "merge", entries: [entry], round }, answer);
     if (targets.length === 0) return;
     out.store({ kind: "keep-hints", targets, entry }, (outcome) => {
@@ -108,36 +108,41 @@ export class Replica {
   }
 
   /** Returns a callback that acks after `count` durable outcomes, or reports the first failure. */
-  #whenAll(from: NodeId, message: Write, parts: number): (outcome: StoreOutcome) => void {
-    let left = parts;
+  #ackAfter(from: NodeId, message: Write, count: number): (outcome: StoreOutcome) => void {
+    let remaining = count;
     let isRefused = false;
-    this.#pending += parts;
+    this.#pendingStoreOps += count;
     return (outcome) => {
-      left -= 1;
-      this.#pending -= 1;
+      remaining -= 1;
+      this.#pendingStoreOps -= 1;
       if (isRefused) return;
       const refusal = refusalOf(outcome);
       isRefused = refusal !== undefined;
-      if (refusal !== undefined) this.#answer(from, message, refusal, failureOf(outcome));
-      else if (left === 0) this.#answer(from, message, "stored", undefined);
+      if (refusal !== undefined) this.#sendWriteReply(from, message, refusal, errorCodeOf(outcome));
+      else if (remaining === 0) this.#sendWriteReply(from, message, "stored", undefined);
     };
   }
 
   /** Read repairs are not acknowledged. */
-  #answer(from: NodeId, message: Write, outcome: Refusal, failure: string | undefined): void {
+  #sendWriteReply(
+    from: NodeId,
+    message: Write,
+    outcome: WriteOutcome,
+    failure: string | undefined,
+  ): void {
     if (message.repair) return;
     const { request } = message;
-    this.#parts.out.send(from, { kind: "write-reply", request, outcome, failure });
+    this.#deps.out.send(from, { kind: "write-reply", request, outcome, failure });
   }
 
   #list(from: NodeId, { request, partition, after, limit }: List): void {
-    const { out } = this.#parts;
-    if (!this.#holds(partition)) {
-      this.#listed(from, { request, partition }, undefined, "not-owner");
+    const { out } = this.#deps;
+    if (!this.#isReplicaOf(partition)) {
+      this.#sendListReply(from, { request, partition }, undefined, "not-owner");
       return;
     }
-    if (!this.#parts.cleanup.isSettled(partition)) {
-      this.#listed(from, { request, partition }, undefined, "NOT_READY");
+    if (!this.#deps.cleanup.isSettled(partition)) {
+      this.#sendListReply(from, { request, partition }, undefined, "NOT_READY");
       return;
     }
     const bounded = Math.min(Math.max(1, limit), listKeysMax);
@@ -145,40 +150,40 @@ export class Replica {
       { kind: "list", partition, after, limit: bounded, bytes: pageBytesTarget, isAwaited: true },
       (outcome) => {
         const isPage = outcome.kind === "entries";
-        const failure = isPage ? undefined : failureOf(outcome);
-        this.#listed(from, { request, partition }, isPage ? outcome : undefined, failure);
+        const failure = isPage ? undefined : errorCodeOf(outcome);
+        this.#sendListReply(from, { request, partition }, isPage ? outcome : undefined, failure);
       },
     );
   }
 
-  #listed(
+  #sendListReply(
     from: NodeId,
     { request, partition }: Pick<List, "request" | "partition">,
     page: (StoreOutcome & { readonly kind: "entries" }) | undefined,
     failure: string | undefined,
   ): void {
-    this.#parts.out.send(from, {
+    this.#deps.out.send(from, {
       kind: "list-reply",
       request,
-      standing: this.#holds(partition) ? this.#parts.standing.of(partition) : "rebuilding",
+      standing: this.#isReplicaOf(partition) ? this.#deps.standing.of(partition) : "rebuilding",
       entries: page?.entries ?? [],
       isEnd: page?.isEnd ?? true,
       failure,
     });
   }
 
-  #holds(partition: Partition): boolean {
-    const ring = this.#parts.ring();
-    return partition < ring.partitions && ring.holders(partition).includes(this.#parts.self);
+  #isReplicaOf(partition: Partition): boolean {
+    const ring = this.#deps.ring();
+    return partition < ring.partitions && ring.holders(partition).includes(this.#deps.self);
   }
 }
 
-function refusalOf(outcome: StoreOutcome): Refusal | undefined {
+function refusalOf(outcome: StoreOutcome): WriteOutcome | undefined {
   if (outcome.kind === "durable") return undefined;
   if (outcome.kind !== "merged") return "refused";
   return outcome.stale > 0 ? "stale-round" : undefined;
 }
 
-function failureOf(outcome: StoreOutcome): string | undefined {
+function errorCodeOf(outcome: StoreOutcome): string | undefined {
   return outcome.kind === "failed" ? outcome.code : undefined;
 }

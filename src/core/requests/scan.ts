@@ -9,9 +9,9 @@ import type { Key } from "../base/key.ts";
 import type { Command, Result } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import { type Entry, merge } from "../versions/versions.ts";
-import { defaultsOf, PendingCommand, timeoutCheckIntervalMs } from "./pending-request.ts";
-import { readersOf } from "./placement.ts";
-import { type Seen, withoutHidden } from "./visible.ts";
+import { PendingCommand, requestDefaultsOf, timeoutCheckIntervalMs } from "./pending-request.ts";
+import { readCandidatesOf } from "./placement.ts";
+import { type VisibilityOptions, withoutHidden } from "./visible.ts";
 
 export type ScanCommand = Command & {
   readonly kind: "scan";
@@ -23,121 +23,122 @@ type ListReply = ReplicaMessage & { readonly kind: "list-reply" };
 /** Keys per page. Replicas also limit a page's size in bytes. */
 const pageKeysMax = 1_000;
 
-interface Lister {
+interface ReplicaScan {
   readonly node: NodeId;
   sentAt: Millis;
   /** The replica replied NOT_READY and will be retried. */
   isStarting: boolean;
-  isGivenUp: boolean;
+  isAbandoned: boolean;
   reply: ListReply | undefined;
 }
 
-export class Scan extends PendingCommand<ScanCommand> {
-  readonly #asked: Lister[] = [];
+export class PendingScan extends PendingCommand<ScanCommand> {
+  readonly #scans: ReplicaScan[] = [];
   #owners: readonly NodeId[] = [];
-  #next = 0;
-  #need = 0;
+  #nextOwner = 0;
+  #quorum = 0;
 
   start(now: Millis): Millis {
-    const { liveness } = this.parts;
+    const { liveness } = this.deps;
     const { partition, deadlineMs } = this.command;
-    const ring = this.parts.ring();
+    const ring = this.deps.ring();
     this.startedAt = now;
-    this.#owners = readersOf({ ring, partition, liveness, strict: true }).nodes;
-    this.#need = Math.min(this.#readQuorum(), ring.near(partition).length);
-    if (this.#owners.length < this.#need) this.#giveUp("QUORUM_UNAVAILABLE", "can be reached");
-    while (!this.isOver && this.#next < this.#need) this.#askNext(now);
+    this.#owners = readCandidatesOf({ ring, partition, liveness, strict: true }).nodes;
+    this.#quorum = Math.min(this.#readQuorum(), ring.near(partition).length);
+    if (this.#owners.length < this.#quorum)
+      this.#failQuorum("QUORUM_UNAVAILABLE", "can be reached");
+    while (!this.isDone && this.#nextOwner < this.#quorum) this.#queryNext(now);
     return now + Math.min(timeoutCheckIntervalMs, deadlineMs);
   }
 
   receive(now: Millis, from: NodeId, message: ReplicaMessage): void {
-    if (message.kind !== "list-reply" || this.isOver) return;
-    const lister = this.#asked.find(({ node }) => node === from);
-    if (lister === undefined || lister.reply !== undefined) return;
-    if (message.failure === "NOT_READY") lister.isStarting = true;
-    else lister.reply = message;
-    this.#settle(now);
+    if (message.kind !== "list-reply" || this.isDone) return;
+    const scan = this.#scans.find(({ node }) => node === from);
+    if (scan === undefined || scan.reply !== undefined) return;
+    if (message.failure === "NOT_READY") scan.isStarting = true;
+    else scan.reply = message;
+    this.#checkQuorum(now);
   }
 
-  wake(now: Millis): Millis {
+  onTimer(now: Millis): Millis {
     const { deadlineMs } = this.command;
-    const { liveness, tuning } = this.parts;
-    const patienceMs = Math.min(tuning.missAfterMs, deadlineMs / 2);
-    for (const lister of this.#asked) {
-      if (lister.reply !== undefined || lister.isGivenUp) continue;
-      if (lister.isStarting && now - lister.sentAt >= tuning.startingMs) this.#ask(now, lister);
-      const isDead = !liveness.isLive(lister.node);
-      if (!isDead && now - lister.sentAt < patienceMs) continue;
-      if (!isDead) liveness.recordTimeout(lister.node, now);
-      lister.isGivenUp = true;
+    const { liveness, tuning } = this.deps;
+    const timeoutMs = Math.min(tuning.replicaTimeoutMs, deadlineMs / 2);
+    for (const scan of this.#scans) {
+      if (scan.reply !== undefined || scan.isAbandoned) continue;
+      if (scan.isStarting && now - scan.sentAt >= tuning.notReadyRetryMs) this.#query(now, scan);
+      const isDead = !liveness.isLive(scan.node);
+      if (!isDead && now - scan.sentAt < timeoutMs) continue;
+      if (!isDead) liveness.recordTimeout(scan.node, now);
+      scan.isAbandoned = true;
     }
-    this.#settle(now);
+    this.#checkQuorum(now);
     if (now - this.startedAt >= deadlineMs) {
-      this.#giveUp("READ_TIMEOUT", `answered within ${deadlineMs} ms`);
+      this.#failQuorum("READ_TIMEOUT", `answered within ${deadlineMs} ms`);
     }
     return Math.min(now + timeoutCheckIntervalMs, this.startedAt + deadlineMs);
   }
 
   /** A scan of all buckets uses the largest r, so it sees writes to buckets with a low w. */
   #readQuorum(): number {
-    const { r } = defaultsOf(this.parts, this.command.bucket);
+    const { r } = requestDefaultsOf(this.deps, this.command.bucket);
     if (!this.command.allBuckets) return r;
-    return Math.max(r, ...this.parts.ring().state.buckets.map((bucket) => bucket.r));
+    return Math.max(r, ...this.deps.ring().state.buckets.map((bucket) => bucket.r));
   }
 
-  #settle(now: Millis): void {
-    if (this.isOver) return;
-    const counted = this.#asked.filter(({ reply }) => counts(reply)).length;
-    if (counted >= this.#need) {
-      const lists = this.#asked.flatMap(({ reply }) => (isUsable(reply) ? [reply] : []));
-      const { resolver } = defaultsOf(this.parts, this.command.bucket);
+  #checkQuorum(now: Millis): void {
+    if (this.isDone) return;
+    const counted = this.#scans.filter(({ reply }) => countsTowardsQuorum(reply)).length;
+    if (counted >= this.#quorum) {
+      const lists = this.#scans.flatMap(({ reply }) => (isUsable(reply) ? [reply] : []));
+      const { resolver } = requestDefaultsOf(this.deps, this.command.bucket);
       const resolverOf = this.command.allBuckets
-        ? (bucket: string) => defaultsOf(this.parts, bucket).resolver
+        ? (bucket: string) => requestDefaultsOf(this.deps, bucket).resolver
         : undefined;
-      const page = pageOf(lists, { ...this.command, now, resolver, resolverOf });
+      const page = mergePages(lists, { ...this.command, now, resolver, resolverOf });
       this.reply({ kind: "page", ...page });
       return;
     }
-    let expected = this.#asked.filter((lister) => isExpected(lister)).length;
-    while (counted + expected < this.#need && this.#askNext(now)) expected += 1;
-    const isWaiting = this.#asked.some(
-      ({ reply, node }) => reply === undefined && this.parts.liveness.isLive(node),
+    let expected = this.#scans.filter((scan) => isExpected(scan)).length;
+    while (counted + expected < this.#quorum && this.#queryNext(now)) expected += 1;
+    const isWaiting = this.#scans.some(
+      ({ reply, node }) => reply === undefined && this.deps.liveness.isLive(node),
     );
-    if (!isWaiting) this.#giveUp("QUORUM_UNAVAILABLE", "answered");
+    if (!isWaiting) this.#failQuorum("QUORUM_UNAVAILABLE", "answered");
   }
 
-  #askNext(now: Millis): boolean {
-    const node = this.#owners[this.#next];
+  #queryNext(now: Millis): boolean {
+    const node = this.#owners[this.#nextOwner];
     if (node === undefined) return false;
-    this.#next += 1;
-    const lister = { node, sentAt: now, isStarting: false, isGivenUp: false, reply: undefined };
-    this.#asked.push(lister);
-    this.#ask(now, lister);
+    this.#nextOwner += 1;
+    const scan = { node, sentAt: now, isStarting: false, isGivenUp: false, reply: undefined };
+    this.#scans.push(scan);
+    this.#query(now, scan);
     return true;
   }
 
-  #ask(now: Millis, lister: Lister): void {
+  #query(now: Millis, scan: ReplicaScan): void {
     const { partition, after, bucket, prefix } = this.command;
     // A filter may discard most keys, so request the largest page.
     const isFiltered = prefix.length > 0 || bucket !== "";
     const limit = isFiltered ? pageKeysMax : Math.min(this.command.limit, pageKeysMax);
-    lister.sentAt = now;
-    lister.isStarting = false;
+    scan.sentAt = now;
+    scan.isStarting = false;
     const request = this.id;
-    this.parts.out.send(lister.node, { kind: "list", request, partition, after, limit });
+    this.deps.out.send(scan.node, { kind: "list", request, partition, after, limit });
   }
 
-  #giveUp(code: string, why: string): void {
-    if (this.isOver) return;
+  #failQuorum(code: string, condition: string): void {
+    if (this.isDone) return;
     const got =
-      this.#asked.length === 0
+      this.#scans.length === 0
         ? this.#owners.length
-        : this.#asked.filter(({ reply }) => counts(reply)).length;
-    const failures = this.#asked.flatMap(({ node, reply }) =>
+        : this.#scans.filter(({ reply }) => countsTowardsQuorum(reply)).length;
+    const failures = this.#scans.flatMap(({ node, reply }) =>
       reply?.failure === undefined ? [] : [`node ${node} ${reply.failure}`],
     );
-    const whose = failures.length === 0 ? "" : ` (${failures.join(", ")})`;
-    this.reply(failed(code, `${got} of ${this.#need} required owners ${why}${whose}`));
+    const details = failures.length === 0 ? "" : ` (${failures.join(", ")})`;
+    this.reply(failed(code, `${got} of ${this.#quorum} required owners ${condition}${details}`));
   }
 
   protected override reply(result: Result): void {
@@ -147,7 +148,7 @@ export class Scan extends PendingCommand<ScanCommand> {
 }
 
 /** A rebuilding owner's entries are merged, but its page may be incomplete. */
-function counts(reply: ListReply | undefined): boolean {
+function countsTowardsQuorum(reply: ListReply | undefined): boolean {
   return isUsable(reply) && reply.standing !== "rebuilding";
 }
 
@@ -155,24 +156,24 @@ function isUsable(reply: ListReply | undefined): reply is ListReply {
   return reply !== undefined && reply.failure === undefined;
 }
 
-function isExpected({ reply, isStarting, isGivenUp }: Lister): boolean {
-  return reply === undefined && !isStarting && !isGivenUp;
+function isExpected({ reply, isStarting, isAbandoned }: ReplicaScan): boolean {
+  return reply === undefined && !isStarting && !isAbandoned;
 }
 
-export interface Listed {
+export interface ReplicaPage {
   readonly entries: readonly Entry[];
   readonly isEnd: boolean;
 }
 
-export interface PageWish extends Seen {
+export interface MergePagesOptions extends VisibilityOptions {
   readonly bucket: string;
   readonly prefix: Uint8Array;
   readonly limit: number;
   /** If set, the page covers all buckets, and this replaces `bucket` and `resolver`. */
-  readonly resolverOf?: ((bucket: string) => Seen["resolver"]) | undefined;
+  readonly resolverOf?: ((bucket: string) => VisibilityOptions["resolver"]) | undefined;
 }
 
-export interface Page {
+export interface MergedPage {
   readonly entries: readonly Entry[];
   readonly next: Key | undefined;
 }
@@ -181,48 +182,48 @@ export interface Page {
  * Merges the replicas' pages up to the last key that all of them cover. Beyond that key, a replica
  * may hold versions or tombstones that it has not sent yet.
  */
-export function pageOf(lists: readonly Listed[], wish: PageWish): Page {
-  const reach = reachOf(lists);
+export function mergePages(lists: readonly ReplicaPage[], options: MergePagesOptions): MergedPage {
+  const endKey = commonEndKey(lists);
   const all = lists.flatMap(({ entries }) => entries).sort((a, b) => compareKeys(a.key, b.key));
-  const shown: Entry[] = [];
+  const merged: Entry[] = [];
   let at = 0;
   let last: Key | undefined;
   while (at < all.length) {
     const first = all[at];
     if (first === undefined) break;
-    if (reach !== undefined && compareKeys(first.key, reach) > 0) break;
-    if (shown.length === wish.limit) return { entries: shown, next: last };
+    if (endKey !== undefined && compareKeys(first.key, endKey) > 0) break;
+    if (merged.length === options.limit) return { entries: merged, next: last };
     let { versions } = first;
     for (at += 1; at < all.length; at++) {
-      const twin = all[at];
-      if (twin === undefined || compareKeys(twin.key, first.key) !== 0) break;
-      versions = merge(versions, twin.versions);
+      const duplicate = all[at];
+      if (duplicate === undefined || compareKeys(duplicate.key, first.key) !== 0) break;
+      versions = merge(versions, duplicate.versions);
     }
     last = first.key;
-    const resolver = wish.resolverOf?.(first.key.bucket) ?? wish.resolver;
-    const visible = withoutHidden(versions, { now: wish.now, resolver });
-    if (visible.siblings.length > 0 && isWanted(first.key, wish)) {
-      shown.push({ key: first.key, versions: visible });
+    const resolver = options.resolverOf?.(first.key.bucket) ?? options.resolver;
+    const visible = withoutHidden(versions, { now: options.now, resolver });
+    if (visible.siblings.length > 0 && matchesFilter(first.key, options)) {
+      merged.push({ key: first.key, versions: visible });
     }
   }
-  return { entries: shown, next: reach };
+  return { entries: merged, next: endKey };
 }
 
 /** The smallest last key among pages that have a continuation. Undefined if none has one. */
-function reachOf(lists: readonly Listed[]): Key | undefined {
-  let reach: Key | undefined;
+function commonEndKey(lists: readonly ReplicaPage[]): Key | undefined {
+  let endKey: Key | undefined;
   for (const { entries, isEnd } of lists) {
     const last = entries.at(-1)?.key;
     if (isEnd || last === undefined) continue;
-    if (reach === undefined || compareKeys(last, reach) < 0) reach = last;
+    if (endKey === undefined || compareKeys(last, endKey) < 0) endKey = last;
   }
-  return reach;
+  return endKey;
 }
 
-function isWanted({ bucket, bytes }: Key, wish: PageWish): boolean {
-  if (wish.resolverOf === undefined && bucket !== wish.bucket) return false;
-  if (bytes.length < wish.prefix.length) return false;
-  return wish.prefix.every((byte, at) => bytes[at] === byte);
+function matchesFilter({ bucket, bytes }: Key, options: MergePagesOptions): boolean {
+  if (options.resolverOf === undefined && bucket !== options.bucket) return false;
+  if (bytes.length < options.prefix.length) return false;
+  return options.prefix.every((byte, at) => bytes[at] === byte);
 }
 
 const encoder = new TextEncoder();

@@ -8,7 +8,7 @@ const slotMs = 2;
 /** Must be a power of two. The wheel spans about two seconds. */
 const slotsCount = 1024;
 
-export class Wheel<T> {
+export class TimerWheel<T> {
   readonly #slots: T[][] = Array.from({ length: slotsCount }, () => []);
   /** The newest slot that was drained, counted from time 0. */
   #current = 0;
@@ -20,7 +20,7 @@ export class Wheel<T> {
   }
 
   /** Fires all due timers. The callback may add new ones. */
-  advance(now: Millis, wake: (item: T) => void): void {
+  advance(now: Millis, onTimer: (item: T) => void): void {
     const last = Math.floor(now / slotMs);
     if (last <= this.#current) return;
     // After a long pause, drain each slot only once.
@@ -31,7 +31,7 @@ export class Wheel<T> {
       this.#current = slot;
       if (due === undefined || due.length === 0) continue;
       this.#slots[at] = [];
-      for (const item of due) wake(item);
+      for (const item of due) onTimer(item);
     }
   }
 }

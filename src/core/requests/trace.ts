@@ -1,7 +1,7 @@
 /** Records the timeline of a traced request (`kvctl trace`). */
 import type { Millis, NodeId } from "../base/ids.ts";
 
-interface Line {
+interface TraceEntry {
   readonly atMs: number;
   readonly node: NodeId;
   readonly what: string;
@@ -9,46 +9,49 @@ interface Line {
 
 export class Trace {
   readonly #startedAt: Millis;
-  readonly #lines: Line[] = [];
+  readonly #entries: TraceEntry[] = [];
 
   constructor(startedAt: Millis) {
     this.#startedAt = startedAt;
   }
 
   add(now: Millis, node: NodeId, what: string): void {
-    this.#lines.push({ atMs: rounded(now - this.#startedAt), node, what });
+    this.#entries.push({ atMs: roundToHundredths(now - this.#startedAt), node, what });
   }
 
   /** Adds a forwarded request's trace, shifted to start at local time `from`. */
   append(text: string | undefined, from: Millis): void {
-    for (const line of linesOf(text)) {
-      this.#lines.push({ ...line, atMs: rounded(line.atMs + from - this.#startedAt) });
+    for (const entry of parseEntries(text)) {
+      this.#entries.push({
+        ...entry,
+        atMs: roundToHundredths(entry.atMs + from - this.#startedAt),
+      });
     }
   }
 
   /** JSON: [{ atMs, node, what }], in order of time. */
   text(): string {
-    return JSON.stringify([...this.#lines].sort((a, b) => a.atMs - b.atMs));
+    return JSON.stringify([...this.#entries].sort((a, b) => a.atMs - b.atMs));
   }
 }
 
 /** The text comes from a peer, so malformed entries are ignored. */
-function linesOf(text: string | undefined): Line[] {
+function parseEntries(text: string | undefined): TraceEntry[] {
   if (text === undefined) return [];
   try {
     const value: unknown = JSON.parse(text);
-    return Array.isArray(value) ? value.filter(isLine) : [];
+    return Array.isArray(value) ? value.filter(isTraceEntry) : [];
   } catch {
     return [];
   }
 }
 
-function isLine(value: unknown): value is Line {
+function isTraceEntry(value: unknown): value is TraceEntry {
   if (typeof value !== "object" || value === null) return false;
-  const { atMs, node, what } = value as Partial<Record<keyof Line, unknown>>;
+  const { atMs, node, what } = value as Partial<Record<keyof TraceEntry, unknown>>;
   return typeof atMs === "number" && typeof node === "number" && typeof what === "string";
 }
 
-function rounded(ms: number): number {
+function roundToHundredths(ms: number): number {
   return Math.round(ms * 100) / 100;
 }

@@ -14,13 +14,13 @@ import type { Command, ExpiringValue } from "../commands.ts";
 
 export type DataCommand = Command & { readonly kind: "get" | "put" | "scan" };
 
-export interface Bounds {
+export interface RingLimits {
   readonly n: number;
   readonly partitions: number;
 }
 
 /** Returns the first error, or undefined if the command is valid. */
-export function refusalOf(command: DataCommand, bounds: Bounds): Failed | undefined {
+export function validateCommand(command: DataCommand, limits: RingLimits): Failed | undefined {
   const { deadlineMs } = command;
   if (!(deadlineMs >= deadlineMsMin && deadlineMs <= deadlineMsMax)) {
     const range = `${deadlineMsMin}..${deadlineMsMax} ms`;
@@ -28,22 +28,22 @@ export function refusalOf(command: DataCommand, bounds: Bounds): Failed | undefi
   }
   switch (command.kind) {
     case "get":
-      return refusedKey(command.key) ?? refusedQuorum("r", command.r, bounds.n);
+      return validateKey(command.key) ?? validateQuorum("r", command.r, limits.n);
     case "put":
       return (
-        refusedKey(command.key) ??
-        refusedQuorum("w", command.w, bounds.n) ??
-        refusedValue(command.value) ??
-        refusedTtl(command.ttlMs) ??
-        refusedExpiry(command.expiresAt) ??
-        refusedSiblings(command.olderSiblings)
+        validateKey(command.key) ??
+        validateQuorum("w", command.w, limits.n) ??
+        validateValue(command.value) ??
+        validateTtl(command.ttlMs) ??
+        validateExpiry(command.expiresAt) ??
+        validateSiblings(command.olderSiblings)
       );
     default:
-      return refusedPage(command, bounds.partitions);
+      return validateScan(command, limits.partitions);
   }
 }
 
-function refusedKey({ bucket, bytes }: Key): Failed | undefined {
+function validateKey({ bucket, bytes }: Key): Failed | undefined {
   const { length } = bytes;
   if (length === 0) return failed("KEY_EMPTY", `key must be 1..${keyBytesMax} bytes, got 0`);
   if (length > keyBytesMax) {
@@ -53,35 +53,35 @@ function refusedKey({ bucket, bytes }: Key): Failed | undefined {
   return failed("INVALID_ARGUMENT", `bucket name is longer than ${bucketBytesMax} bytes`);
 }
 
-function refusedQuorum(name: string, value: number | undefined, n: number): Failed | undefined {
+function validateQuorum(name: string, value: number | undefined, n: number): Failed | undefined {
   if (value === undefined || (Number.isInteger(value) && value >= 1 && value <= n))
     return undefined;
-  const why = value > n ? `${name}=${value} exceeds n=${n}` : `${name}=${value} is invalid`;
-  return failed("QUORUM_INVALID", `${why}; ${name} must be an integer from 1 to ${n}`);
+  const problem = value > n ? `${name}=${value} exceeds n=${n}` : `${name}=${value} is invalid`;
+  return failed("QUORUM_INVALID", `${problem}; ${name} must be an integer from 1 to ${n}`);
 }
 
-function refusedValue(value: Uint8Array | undefined): Failed | undefined {
+function validateValue(value: Uint8Array | undefined): Failed | undefined {
   if (value === undefined || value.length <= valueBytesMax) return undefined;
   return failed("VALUE_TOO_LARGE", `value is ${value.length} bytes, limit ${valueBytesMax}`);
 }
 
-function refusedTtl(ttlMs: number | undefined): Failed | undefined {
+function validateTtl(ttlMs: number | undefined): Failed | undefined {
   if (ttlMs === undefined || (ttlMs >= 0 && ttlMs <= ttlMsMax)) return undefined;
   return failed("TTL_INVALID", `ttl must be 0..${ttlMsMax} ms (ten years), got ${ttlMs}`);
 }
 
-function refusedExpiry(expiresAt: number | undefined): Failed | undefined {
+function validateExpiry(expiresAt: number | undefined): Failed | undefined {
   if (expiresAt === undefined || expiresAt <= expiresAtMax) return undefined;
   return failed("TTL_INVALID", `expiry time is ${expiresAt}, over the limit of ${expiresAtMax}`);
 }
 
-function refusedSiblings(siblings: readonly ExpiringValue[] | undefined): Failed | undefined {
+function validateSiblings(siblings: readonly ExpiringValue[] | undefined): Failed | undefined {
   return siblings
-    ?.map(({ value, expiresAt }) => refusedValue(value) ?? refusedExpiry(expiresAt))
-    .find((refusal) => refusal !== undefined);
+    ?.map(({ value, expiresAt }) => validateValue(value) ?? validateExpiry(expiresAt))
+    .find((error) => error !== undefined);
 }
 
-function refusedPage(
+function validateScan(
   { partition, limit }: DataCommand & { readonly kind: "scan" },
   partitions: number,
 ): Failed | undefined {

@@ -13,51 +13,54 @@ import {
   type Versions,
 } from "../versions/versions.ts";
 
-export interface Seen {
+export interface VisibilityOptions {
   readonly now: Millis;
   readonly resolver: Resolver;
 }
 
-export function foundOf(
+export function toFoundResult(
   versions: Versions,
-  more: Seen & {
+  options: VisibilityOptions & {
     readonly fastest: NodeId;
     readonly degraded: boolean;
     readonly trace: string | undefined;
   },
 ): Result & { readonly kind: "found" } {
-  const { fastest, degraded, trace } = more;
-  const shown = shownOf(versions.siblings, more);
+  const { fastest, degraded, trace } = options;
+  const visible = visibleSiblings(versions.siblings, options);
   return {
     kind: "found",
-    values: shown.map(({ value }) => value),
+    values: visible.map(({ value }) => value),
     // The context covers expired siblings too, so that the next write supersedes them.
     context: contextOf(versions),
     fastest,
     degraded,
-    written: shown.map(({ time, dot }) => ({ time, actor: dot.actor })),
-    expiries: shown.map(({ expiresAt }) => expiresAt),
+    written: visible.map(({ time, dot }) => ({ time, actor: dot.actor })),
+    expiries: visible.map(({ expiresAt }) => expiresAt),
     trace,
   };
 }
 
 /** Removes hidden siblings but keeps their dots in the context, as a delete would. */
-export function withoutHidden(versions: Versions, seen: Seen): Versions {
+export function withoutHidden(versions: Versions, options: VisibilityOptions): Versions {
   const { vector, dots, operations } = versions;
-  const siblings = shownOf(versions.siblings, seen);
+  const siblings = visibleSiblings(versions.siblings, options);
   if (siblings === versions.siblings) return versions;
-  const gone = versions.siblings
+  const hiddenDots = versions.siblings
     .filter((sibling) => !siblings.includes(sibling))
     .map(({ dot }) => dot)
     .filter(({ actor, counter }) => counterOf(vector, actor) < counter);
-  return { vector, dots: [...dots, ...gone].sort(compareDots), operations, siblings };
+  return { vector, dots: [...dots, ...hiddenDots].sort(compareDots), operations, siblings };
 }
 
-function shownOf(siblings: readonly Sibling[], { now, resolver }: Seen): readonly Sibling[] {
-  const isShown = (sibling: Sibling): boolean => !isExpired(sibling, now);
-  if (siblings.every(isShown)) return siblings;
-  const shown = siblings.filter(isShown);
-  if (resolver !== "lww") return shown;
-  const expired = siblings.filter((sibling) => !isShown(sibling));
-  return shown.filter((sibling) => !expired.some((one) => isLaterSibling(one, sibling)));
+function visibleSiblings(
+  siblings: readonly Sibling[],
+  { now, resolver }: VisibilityOptions,
+): readonly Sibling[] {
+  const isUnexpired = (sibling: Sibling): boolean => !isExpired(sibling, now);
+  if (siblings.every(isUnexpired)) return siblings;
+  const visible = siblings.filter(isUnexpired);
+  if (resolver !== "lww") return visible;
+  const expired = siblings.filter((sibling) => !isUnexpired(sibling));
+  return visible.filter((sibling) => !expired.some((one) => isLaterSibling(one, sibling)));
 }

@@ -8,80 +8,80 @@ import type { Key } from "../base/key.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { Versions } from "../versions/versions.ts";
-import type { FlightParts } from "./pending-request.ts";
+import type { RequestDeps } from "./pending-request.ts";
 import {
-  type Copy,
-  inFuture,
-  inPresent,
-  type Placement,
-  standIn,
+  assignFallback,
+  currentOwnersBit,
+  pendingOwnersBit,
+  type ReplicaWrite,
   tallyOf,
   updateOwners,
+  type WritePlacement,
 } from "./placement.ts";
-import { judgeJointly, type Tally, type Verdict } from "./quorum.ts";
+import { evaluateJointQuorum, type QuorumStatus, type QuorumTally } from "./quorum.ts";
 import type { Trace } from "./trace.ts";
 
 /** The key's versions after the local write, and the partition's tombstone GC round. */
-export interface Written {
+export interface WritePayload {
   readonly versions: Versions;
   readonly round: number;
 }
 
 const noHints: readonly NodeId[] = [];
-const noTally: Tally = { need: 0, asked: 0, acked: 0, failed: 0 };
+const emptyTally: QuorumTally = { need: 0, asked: 0, acked: 0, failed: 0 };
 
-export interface CopiesOptions {
+export interface WriteReplicasOptions {
   readonly id: RequestId;
   readonly key: Key;
   readonly w: number;
   readonly deadlineMs: Millis;
-  readonly placement: Placement;
+  readonly placement: WritePlacement;
   readonly trace: Trace | undefined;
   /** Called after a local hint is stored or fails, which may change the quorum status. */
-  settle(now: Millis): void;
+  onHintOutcome(now: Millis): void;
 }
 
-export class Copies {
-  readonly #parts: FlightParts;
-  readonly #options: CopiesOptions;
+export class WriteReplicas {
+  readonly #deps: RequestDeps;
+  readonly #options: WriteReplicasOptions;
   /** The coordinator's own write. */
-  readonly own: Copy;
-  written: Written | undefined;
+  readonly local: ReplicaWrite;
+  written: WritePayload | undefined;
   #sentAt: Millis = 0;
-  #keeping = 0;
+  #pendingHints = 0;
   /** Once closed, failed writes become local hints instead of going to fallback nodes. */
   #isClosed = false;
   /** The ring that the placement's owner sets come from. */
   #ring: RingView;
 
-  constructor(parts: FlightParts, own: Copy, options: CopiesOptions) {
-    this.#parts = parts;
-    this.own = own;
+  constructor(deps: RequestDeps, local: ReplicaWrite, options: WriteReplicasOptions) {
+    this.#deps = deps;
+    this.local = local;
     this.#options = options;
-    this.#ring = options.placement.surroundings.ring;
+    this.#ring = options.placement.options.ring;
   }
 
-  verdict(): Verdict {
+  quorumStatus(): QuorumStatus {
     const { placement, w } = this.#options;
-    const present = tallyOf(placement, inPresent, w) ?? noTally;
-    return judgeJointly(present, tallyOf(placement, inFuture, w));
+    const current = tallyOf(placement, currentOwnersBit, w) ?? emptyTally;
+    return evaluateJointQuorum(current, tallyOf(placement, pendingOwnersBit, w));
   }
 
   /** Strict writes only: after an epoch change, counts the quorum among that epoch's owners. */
   reroute(): void {
-    const ring = this.#parts.ring();
+    const ring = this.#deps.ring();
     if (ring === this.#ring || this.written === undefined) return;
     this.#ring = ring;
     for (const copy of updateOwners(this.#options.placement, ring)) this.#send(copy, this.written);
   }
 
   /** Describes the owner set that lacks a quorum, for example "1 of 2 acks". */
-  shortfall(): string {
+  describeShortfall(): string {
     const { placement, w } = this.#options;
-    const present = tallyOf(placement, inPresent, w) ?? noTally;
-    const future = tallyOf(placement, inFuture, w);
-    if (present.acked < present.need || future === undefined) return words(present);
-    return `${words(future)} among the partition's pending owners`;
+    const current = tallyOf(placement, currentOwnersBit, w) ?? emptyTally;
+    const pending = tallyOf(placement, pendingOwnersBit, w);
+    if (current.acked < current.need || pending === undefined) return formatAcks(current);
+    return `${formatAcks(pending)} among the partition's pending owners`;
   }
 
   /** Returns the number of nodes on which the write is durable. */
@@ -92,18 +92,19 @@ export class Copies {
   }
 
   /** Sends the write to the other replicas without waiting for local durability. */
-  send(now: Millis, written: Written): void {
-    const { copies, kept } = this.#options.placement;
+  send(now: Millis, written: WritePayload): void {
+    const { copies, localHintTargets } = this.#options.placement;
     this.written = written;
     this.#sentAt = now;
     // Share one message object between owners, so that it is encoded once.
     const plain = this.#messageFor(noHints, written);
     for (const copy of copies) {
-      if (copy === this.own) continue;
-      if (copy.hintFor.length === 0) this.#parts.out.send(copy.node, plain);
+      if (copy === this.local) continue;
+      if (copy.hintFor.length === 0) this.#deps.out.send(copy.node, plain);
       else this.#send(copy, written);
     }
-    if (kept.length > 0) this.#keepHints(kept, this.#options.placement.keptSets);
+    if (localHintTargets.length > 0)
+      this.#storeHints(localHintTargets, this.#options.placement.localHintSets);
   }
 
   acknowledge(now: Millis, from: NodeId, refusal: string | undefined): void {
@@ -111,35 +112,36 @@ export class Copies {
     if (copy === undefined || copy.state === "acked") return;
     this.#options.trace?.add(now, from, refusal ?? "durable");
     if (refusal === undefined) copy.state = "acked";
-    else this.lose(copy);
+    else this.markFailed(copy);
   }
 
   /** Replaces replicas that are down or slow. A slow replica's late ack still counts. */
-  look(now: Millis, slowAfterMs: Millis): void {
+  checkTimeouts(now: Millis, slowAfterMs: Millis): void {
     if (this.written === undefined) return;
-    const { liveness } = this.#parts;
+    const { liveness } = this.#deps;
     const isSlow = now - this.#sentAt >= slowAfterMs;
     for (const copy of [...this.#options.placement.copies]) {
-      if (copy.state !== "waiting" || copy === this.own) continue;
+      if (copy.state !== "waiting" || copy === this.local) continue;
       if (!liveness.isLive(copy.node)) {
         this.#options.trace?.add(now, copy.node, "is down");
-        this.lose(copy);
+        this.markFailed(copy);
       } else if (isSlow && !copy.isReplaced && !this.#isClosed) {
         liveness.recordTimeout(copy.node, now);
         const targets = targetsOf(copy);
-        copy.isReplaced = targets.filter((owner) => this.#stepIn(owner)).length === targets.length;
+        copy.isReplaced =
+          targets.filter((owner) => this.#sendToFallback(owner)).length === targets.length;
       }
     }
   }
 
   /** Redirects a failed write to a fallback node, or stores it as a local hint. */
-  lose(copy: Copy): void {
+  markFailed(copy: ReplicaWrite): void {
     copy.state = "failed";
     if (copy.isReplaced) return;
     copy.isReplaced = true;
-    const homeless = targetsOf(copy).filter((owner) => !this.#stepIn(owner));
-    this.#keepHints(
-      homeless.filter((owner) => owner !== this.#parts.self),
+    const uncovered = targetsOf(copy).filter((owner) => !this.#sendToFallback(owner));
+    this.#storeHints(
+      uncovered.filter((owner) => owner !== this.#deps.self),
       0,
     );
   }
@@ -149,14 +151,14 @@ export class Copies {
     this.#isClosed = true;
   }
 
-  isAwaited(): boolean {
+  hasPendingAcks(): boolean {
     return this.#options.placement.copies.some(
-      (copy) => copy.state === "waiting" && copy !== this.own,
+      (copy) => copy.state === "waiting" && copy !== this.local,
     );
   }
 
-  get isKeeping(): boolean {
-    return this.#keeping > 0;
+  get hasPendingHints(): boolean {
+    return this.#pendingHints > 0;
   }
 
   /** Returns the time since the write was sent, or 0 if it has not been sent. */
@@ -164,21 +166,21 @@ export class Copies {
     return this.written === undefined ? 0 : now - this.#sentAt;
   }
 
-  giveUp(now: Millis): void {
+  convertPendingToHints(now: Millis): void {
     this.close();
     if (this.written === undefined) return;
     for (const copy of this.#options.placement.copies) {
-      if (copy.state !== "waiting" || copy === this.own) continue;
-      this.#parts.liveness.recordTimeout(copy.node, now);
-      this.lose(copy);
+      if (copy.state !== "waiting" || copy === this.local) continue;
+      this.#deps.liveness.recordTimeout(copy.node, now);
+      this.markFailed(copy);
     }
   }
 
-  #send({ node, hintFor }: Copy, written: Written): void {
-    this.#parts.out.send(node, this.#messageFor(hintFor, written));
+  #send({ node, hintFor }: ReplicaWrite, written: WritePayload): void {
+    this.#deps.out.send(node, this.#messageFor(hintFor, written));
   }
 
-  #messageFor(hintFor: readonly NodeId[], { versions, round }: Written): ReplicaMessage {
+  #messageFor(hintFor: readonly NodeId[], { versions, round }: WritePayload): ReplicaMessage {
     const { id, key, deadlineMs } = this.#options;
     return {
       kind: "write",
@@ -193,39 +195,39 @@ export class Copies {
     };
   }
 
-  #stepIn(owner: NodeId): boolean {
+  #sendToFallback(owner: NodeId): boolean {
     if (this.written === undefined || this.#isClosed) return false;
-    const copy = standIn(this.#options.placement, owner);
+    const copy = assignFallback(this.#options.placement, owner);
     if (copy !== undefined) this.#send(copy, this.written);
     return copy !== undefined;
   }
 
   /** The local write counts in the owner sets `sets` once these hints are durable. */
-  #keepHints(targets: readonly NodeId[], sets: number): void {
+  #storeHints(targets: readonly NodeId[], sets: number): void {
     if (this.written === undefined || targets.length === 0) return;
     const { placement, key, trace } = this.#options;
     const entry = { key, versions: this.written.versions };
-    this.#keeping += 1;
-    this.#parts.out.store({ kind: "keep-hints", targets, entry }, (outcome, now) => {
-      this.#keeping -= 1;
+    this.#pendingHints += 1;
+    this.#deps.out.store({ kind: "keep-hints", targets, entry }, (outcome, now) => {
+      this.#pendingHints -= 1;
       if (outcome.kind === "durable") {
-        for (const target of targets) this.#parts.out.notice({ kind: "hint-kept", target });
-        trace?.add(now, this.#parts.self, `stores a hint for ${targets.join(", ")}`);
-        this.own.sets |= sets;
+        for (const target of targets) this.#deps.out.notice({ kind: "hint-kept", target });
+        trace?.add(now, this.#deps.self, `stores a hint for ${targets.join(", ")}`);
+        this.local.ownerSets |= sets;
       } else if (outcome.kind === "failed") {
-        trace?.add(now, this.#parts.self, `failed to store a hint: ${outcome.code}`);
+        trace?.add(now, this.#deps.self, `failed to store a hint: ${outcome.code}`);
       }
-      if (sets !== 0) placement.keptSets = 0;
-      this.#options.settle(now);
+      if (sets !== 0) placement.localHintSets = 0;
+      this.#options.onHintOutcome(now);
     });
   }
 }
 
 /** The owners that a write covers: its node, if that is an owner, and its hint targets. */
-function targetsOf({ node, isHolder, hintFor }: Copy): NodeId[] {
+function targetsOf({ node, isHolder, hintFor }: ReplicaWrite): NodeId[] {
   return isHolder ? [node, ...hintFor] : [...hintFor];
 }
 
-function words({ acked, need }: Tally): string {
+function formatAcks({ acked, need }: QuorumTally): string {
   return `${acked} of ${need} acks`;
 }

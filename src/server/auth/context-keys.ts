@@ -7,11 +7,11 @@
  */
 import type { Key } from "../../core/base/key.ts";
 import {
+  type ContextPayload,
+  type ContextVerification,
   type MacKey,
-  type Opened,
-  openContext,
-  type Seen,
-  sealContext,
+  signContext,
+  verifyContext,
 } from "../../core/protocol/context-token.ts";
 
 export interface ContextKeysDeps {
@@ -120,13 +120,13 @@ function keysEqual(a: MacKeys, b: MacKeys): boolean {
 export type MacKeys = readonly [MacKey, ...MacKey[]];
 
 export interface ContextSigner {
-  seal(seen: Seen, key: Key): Uint8Array;
-  open(token: Uint8Array, key: Key): Opened;
+  seal(seen: ContextPayload, key: Key): Uint8Array;
+  open(token: Uint8Array, key: Key): ContextVerification;
 }
 
 export function createContextSigner(clusterId: string, keys: MacKeys): ContextSigner {
   return {
-    seal: (seen, key) => sealContext(seen, { clusterId, key }, keys),
-    open: (token, key) => openContext(token, { clusterId, key }, keys),
+    seal: (seen, key) => signContext(seen, { clusterId, key }, keys),
+    open: (token, key) => verifyContext(token, { clusterId, key }, keys),
   };
 }

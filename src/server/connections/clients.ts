@@ -9,7 +9,7 @@ import type { Key } from "../../core/base/key.ts";
 import { NumberTable } from "../../core/base/number-table.ts";
 import type { Command, Result } from "../../core/commands.ts";
 import type { Message } from "../../core/messages.ts";
-import type { Seen } from "../../core/protocol/context-token.ts";
+import type { ContextPayload } from "../../core/protocol/context-token.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { type CausalContext, emptyContext } from "../../core/versions/versions.ts";
 import type { KeepAlive } from "../../transport/keep-alive.ts";
@@ -302,7 +302,7 @@ const maybeApplied = { applied: "maybe" } as const;
  * Copies fields explicitly. A spread with an override takes V8's slow path and also slows later
  * reads of the copy.
  */
-function withContext(put: PutCommand, { context, fastest }: Seen): PutCommand {
+function withContext(put: PutCommand, { context, fastest }: ContextPayload): PutCommand {
   const {
     kind,
     key,

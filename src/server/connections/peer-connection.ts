@@ -102,7 +102,7 @@ export class PeerConnection {
 
   #tryQueue(message: Message): boolean {
     const queue = this.#initialQueue;
-    if (queue === undefined || queue.sizer.bytesHeld >= this.#deps.bytesMax) return false;
+    if (queue === undefined || queue.sizer.bufferedBytes >= this.#deps.bytesMax) return false;
     if (!queue.sizer.add(message)) return false;
     queue.messages.push(message);
     return true;

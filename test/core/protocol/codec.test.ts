@@ -7,7 +7,7 @@ import type { Message } from "../../../src/core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../../src/core/protocol/codec.ts";
 import { kinds, laneOf } from "../../../src/core/protocol/kinds.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
-import { countMax } from "../../../src/core/protocol/writer.ts";
+import { listLengthMax } from "../../../src/core/protocol/writer.ts";
 import { hex } from "../../support/format-page.ts";
 import { sized } from "../../support/test-size.ts";
 import { anyMessageOf, anyRing, everyKind } from "../any-message.ts";
@@ -140,7 +140,7 @@ describe("frames", () => {
     const writer = new FrameWriter();
     const message = pull(100);
     for (let i = 0; i < 500; i++) writer.add(message);
-    const held = writer.bytesHeld;
+    const held = writer.bufferedBytes;
     const frames = writer.take();
     expect(frames.reduce((sum, { length }) => sum + length, 0)).toBe(held);
     expect(frames.flatMap(messagesIn)).toHaveLength(500);
@@ -148,7 +148,7 @@ describe("frames", () => {
       expect(length).toBeGreaterThanOrEqual(frameBytesTarget);
       expect(length).toBeLessThan(frameBytesTarget + 1000);
     }
-    expect([writer.bytesHeld, writer.take()]).toEqual([0, []]);
+    expect([writer.bufferedBytes, writer.take()]).toEqual([0, []]);
   });
 
   test("say the cluster and the epoch of their sender", () => {
@@ -165,10 +165,10 @@ describe("frames", () => {
 
   test("a message that no frame can hold is not added, and hurts no other", () => {
     const writer = new FrameWriter();
-    expect(writer.add(pull(countMax + 1))).toBe(false);
-    expect(writer.bytesHeld).toBe(0);
+    expect(writer.add(pull(listLengthMax + 1))).toBe(false);
+    expect(writer.bufferedBytes).toBe(0);
     writer.add(pull(1));
-    expect(writer.add(pull(countMax + 1))).toBe(false);
+    expect(writer.add(pull(listLengthMax + 1))).toBe(false);
     writer.add(pull(2));
     expect(writer.take().flatMap(messagesIn)).toEqual([pull(1), pull(2)]);
   });

@@ -4,10 +4,10 @@ import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import { contextBytesMax } from "../../../src/core/base/limits.ts";
 import {
+  decodeUnverifiedContext,
   type MacKey,
-  openContext,
-  readContext,
-  sealContext,
+  signContext,
+  verifyContext,
 } from "../../../src/core/protocol/context-token.ts";
 import { type CausalContext, emptyContext } from "../../../src/core/versions/versions.ts";
 import { anyContext, anyKey } from "../any-message.ts";
@@ -33,17 +33,17 @@ function macKey(number: number): MacKey {
 }
 
 function codeOf(token: Uint8Array, other: Partial<typeof place> = {}, accepted = keys): string {
-  const opened = openContext(token, { ...place, ...other }, accepted);
+  const opened = verifyContext(token, { ...place, ...other }, accepted);
   return opened.kind === "failed" ? opened.code : opened.kind;
 }
 
 test("a context comes back as it was sealed, for any key", () => {
   const property = fc.property(anyContext, anyKey, fc.nat({ max: 900 }), (drawn, key, fastest) => {
     const any = { ...drawn, operations: drawn.operations.slice(0, operationsKept) };
-    const token = sealContext({ context: any, fastest }, { clusterId, key }, keys);
-    const opened = openContext(token, { clusterId, key }, keys);
+    const token = signContext({ context: any, fastest }, { clusterId, key }, keys);
+    const opened = verifyContext(token, { clusterId, key }, keys);
     expect(opened).toEqual({ kind: "context", context: any, fastest });
-    expect(readContext(token)).toEqual(any);
+    expect(decodeUnverifiedContext(token)).toEqual(any);
   });
   fc.assert(property, { seed, numRuns: 200 });
 });
@@ -52,10 +52,10 @@ test("of the operations the newest go along, and all that were retried", () => {
   const operations = Array.from({ length: 40 }, (_, i) => {
     return { at: 1_763_700_000_000 - i, nonce: i, retried: i % 10 === 9 };
   });
-  const token = sealContext({ context: { ...context, operations }, fastest: 3 }, place, keys);
+  const token = signContext({ context: { ...context, operations }, fastest: 3 }, place, keys);
   const kept = operations.filter(({ retried }, i) => retried || i < operationsKept);
-  expect(readContext(token)).toEqual({ ...context, operations: kept });
-  expect(openContext(token, place, keys)).toMatchObject({ context: { operations: kept } });
+  expect(decodeUnverifiedContext(token)).toEqual({ ...context, operations: kept });
+  expect(verifyContext(token, place, keys)).toMatchObject({ context: { operations: kept } });
 });
 
 test("a context that is too long leaves out what it can do without", () => {
@@ -64,15 +64,15 @@ test("a context that is too long leaves out what it can do without", () => {
     return { actor: actorOf(i), counter: i + 1, time: 1_763_700_000_000 };
   });
   const long = { ...context, vector: times };
-  const token = sealContext({ context: long, fastest: 3 }, place, keys);
+  const token = signContext({ context: long, fastest: 3 }, place, keys);
   expect(token.length).toBeLessThanOrEqual(contextBytesMax);
   const vector = times.map((entry) => ({ ...entry, time: 0 }));
-  const opened = openContext(token, place, keys);
+  const opened = verifyContext(token, place, keys);
   expect(opened).toMatchObject({ context: { vector, dots: [], operations: [] } });
 });
 
 describe("a context is refused", () => {
-  const token = sealContext(seen, place, keys);
+  const token = signContext(seen, place, keys);
 
   test("of another key", () => {
     const others = [keyOf("", cart.bytes), keyOf("carts", new Uint8Array([1]))];
@@ -107,24 +107,24 @@ describe("a context is refused", () => {
   });
 
   test("with words that say what to do", () => {
-    const opened = openContext(token.slice(1), place, keys);
+    const opened = verifyContext(token.slice(1), place, keys);
     expect(opened).toMatchObject({ applied: "no", message: /read the key again/ });
   });
 });
 
 test("the last two keys are accepted, and older ones are not", () => {
-  const token = sealContext(seen, place, keys);
+  const token = signContext(seen, place, keys);
   expect(codeOf(token, {}, [macKey(9), macKey(8)])).toBe("context");
   expect(codeOf(token, {}, [macKey(10), macKey(9)])).toBe("CONTEXT_INVALID");
 });
 
 test("the number of a key may go beyond a byte", () => {
-  const token = sealContext(seen, place, [macKey(300)]);
+  const token = signContext(seen, place, [macKey(300)]);
   expect(codeOf(token, {}, [macKey(301), macKey(300)])).toBe("context");
 });
 
 test("what is no token reads as a context that knows nothing", () => {
   for (const length of [0, 5, 17, 30]) {
-    expect(readContext(new Uint8Array(length).fill(1))).toEqual(emptyContext);
+    expect(decodeUnverifiedContext(new Uint8Array(length).fill(1))).toEqual(emptyContext);
   }
 });

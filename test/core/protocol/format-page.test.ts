@@ -11,10 +11,10 @@ import {
 } from "../../../src/core/base/limits.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { decodeFrame, FrameWriter } from "../../../src/core/protocol/codec.ts";
-import { openContext, sealContext } from "../../../src/core/protocol/context-token.ts";
-import { type Kind, kinds, laneOf } from "../../../src/core/protocol/kinds.ts";
+import { signContext, verifyContext } from "../../../src/core/protocol/context-token.ts";
+import { kinds, laneOf, type MessageKind } from "../../../src/core/protocol/kinds.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
-import { countMax } from "../../../src/core/protocol/writer.ts";
+import { listLengthMax } from "../../../src/core/protocol/writer.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import type { Versions } from "../../../src/core/versions/versions.ts";
 import { requestFrameBytesMax } from "../../../src/transport/sockets.ts";
@@ -203,8 +203,8 @@ describe("the worked examples", () => {
     const place = { clusterId: ring.clusterId, key: shopCart };
     const key = { number: 3, bytes: Uint8Array.from({ length: 16 }, (_, i) => i) };
     const shown = bytesInPage("context", path);
-    expect(hex(sealContext(seen, place, [key]))).toBe(hex(shown));
-    expect(openContext(shown, place, [key])).toEqual({
+    expect(hex(signContext(seen, place, [key]))).toBe(hex(shown));
+    expect(verifyContext(shown, place, [key])).toEqual({
       kind: "context",
       context: { vector, dots, operations },
       fastest: 2,
@@ -225,7 +225,7 @@ test("the table of kinds and lanes", () => {
     Object.entries(kinds),
   );
   expect(rows.map(([, , name, lane]) => `${name}: ${lane}`)).toEqual(
-    rows.map(([, , name]) => `${name}: ${laneOf(name as Kind)}`),
+    rows.map(([, , name]) => `${name}: ${laneOf(name as MessageKind)}`),
   );
 });
 
@@ -241,7 +241,7 @@ test("the limits", () => {
     `begins a new frame once there are ${frameBytesTarget >> 10} KiB`,
     `at most 16384 messages and ${frameBytesMax >> 20} MiB`,
     `one from a client at most ${requestFrameBytesMax.toLocaleString("en")} bytes`,
-    `at most ${countMax}, then the elements`,
+    `at most ${listLengthMax}, then the elements`,
     `at most ${bucketBytesMax} bytes, no zero byte`,
     `(1 to ${keyBytesMax} bytes)`,
     `at most ${membersMax} heartbeats`,

@@ -234,7 +234,7 @@ describe("ceilings", () => {
   });
 
   test("answered writes that wait for a copy are bounded: the oldest becomes a hint", () => {
-    const world = new QuorumWorld({ ...three, tuning: { tailsMax: 10 } });
+    const world = new QuorumWorld({ ...three, tuning: { backgroundRequestsMax: 10 } });
     world.link(1, 3, "lost");
     for (let i = 0; i < 25; i++) world.request(1, world.put(keyNamed(`key${i}`), "v"));
     expect(world.results.every(({ kind }) => kind === "stored")).toBe(true);
@@ -244,7 +244,7 @@ describe("ceilings", () => {
   });
 
   test("the oldest is found without a look at every request since the start", () => {
-    const world = new QuorumWorld({ ...three, tuning: { tailsMax: 10 } });
+    const world = new QuorumWorld({ ...three, tuning: { backgroundRequestsMax: 10 } });
     for (let i = 0; i < 5000; i++) world.request(1, world.get(cart));
     world.link(1, 3, "lost");
     world.request(1, world.put(cart, "v", { w: 3 }));

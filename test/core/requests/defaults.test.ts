@@ -1,6 +1,6 @@
 /** What holds for a request that does not say: its bucket's word, then the node's. */
 import { expect, test } from "vitest";
-import { defaultsOf } from "../../../src/core/requests/pending-request.ts";
+import { requestDefaultsOf } from "../../../src/core/requests/pending-request.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { memberOf } from "../../support/replica-town.ts";
@@ -25,14 +25,19 @@ function withBucket(more: { readonly r?: number; readonly w?: number; readonly t
 
 test("a bucket's quorums and time to live hold where they are given", () => {
   const own = withBucket({ r: 1, w: 3, ttlMs: 5_000 });
-  expect(defaultsOf(own, "carts")).toEqual({ r: 1, w: 3, ttlMs: 5_000, resolver });
-  expect(defaultsOf(withBucket({ w: 1 }), "carts")).toEqual({ r: 2, w: 1, ttlMs: 0, resolver });
+  expect(requestDefaultsOf(own, "carts")).toEqual({ r: 1, w: 3, ttlMs: 5_000, resolver });
+  expect(requestDefaultsOf(withBucket({ w: 1 }), "carts")).toEqual({
+    r: 2,
+    w: 1,
+    ttlMs: 0,
+    resolver,
+  });
 });
 
 test("elsewhere the node's hold", () => {
   const own = withBucket({ r: 1, w: 3, ttlMs: 5_000 });
   for (const name of ["", "other"]) {
-    expect(defaultsOf(own, name)).toEqual({ r: 2, w: 2, ttlMs: 0, resolver });
+    expect(requestDefaultsOf(own, name)).toEqual({ r: 2, w: 2, ttlMs: 0, resolver });
   }
-  expect(defaultsOf(withBucket({}), "carts")).toEqual({ r: 2, w: 2, ttlMs: 0, resolver });
+  expect(requestDefaultsOf(withBucket({}), "carts")).toEqual({ r: 2, w: 2, ttlMs: 0, resolver });
 });

@@ -1,6 +1,6 @@
 /** When a node turns requests away because it could not answer them in time. */
 import { describe, expect, test } from "vitest";
-import { Pace } from "../../../src/core/requests/load-shedding.ts";
+import { LoadShedder } from "../../../src/core/requests/load-shedding.ts";
 import { keyNamed, QuorumWorld } from "../../support/quorum-world.ts";
 
 const deadlineMs = 2_000;
@@ -8,7 +8,7 @@ const cart = keyNamed("cart");
 
 /** One answer each `eachMs`, to whoever waits longest; requests come in each millisecond. */
 function serve(
-  pace: Pace,
+  pace: LoadShedder,
   load: {
     readonly arriving: number;
     readonly eachMs: number;
@@ -22,21 +22,21 @@ function serve(
   for (let now = 1; now <= load.forMs; now++) {
     if (now % load.tickMs === 0) pace.tick(now);
     for (let i = 0; i < load.arriving; i++) {
-      if (pace.isTooSlow(now, waiting.length, deadlineMs)) refused += 1;
+      if (pace.shouldShed(now, waiting.length, deadlineMs)) refused += 1;
       else waiting.push(now);
     }
     const since = now % load.eachMs === 0 ? waiting.shift() : undefined;
     if (since === undefined) continue;
     waits.push(now - since);
-    if (waiting.length > 0) pace.answered(now);
-    else pace.idle();
+    if (waiting.length > 0) pace.recordCompletion(now);
+    else pace.onIdle();
   }
   return { waits, refused };
 }
 
 describe("the pace of a node", () => {
   test("keeps the wait within half of what a request has, and the node busy", () => {
-    const { waits, refused } = serve(new Pace(), {
+    const { waits, refused } = serve(new LoadShedder(), {
       arriving: 2,
       eachMs: 3,
       forMs: 12_000,
@@ -49,20 +49,20 @@ describe("the pace of a node", () => {
 
   test("refuses nobody while it keeps up, or has time and waits for others", () => {
     const busy = { arriving: 1, eachMs: 1, forMs: 5_000, tickMs: 200 };
-    expect(serve(new Pace(), busy).refused).toBe(0);
+    expect(serve(new LoadShedder(), busy).refused).toBe(0);
     const idle = { arriving: 2, eachMs: 3, forMs: 5_000, tickMs: 10 };
-    expect(serve(new Pace(), idle).refused).toBe(0);
+    expect(serve(new LoadShedder(), idle).refused).toBe(0);
   });
 
   test("always takes a few, and says nothing of a time in which nothing waited", () => {
-    const pace = new Pace();
+    const pace = new LoadShedder();
     serve(pace, { arriving: 2, eachMs: 4, forMs: 2_000, tickMs: 200 });
-    expect(pace.isTooSlow(2_000, 63, 10)).toBe(false);
-    expect(pace.isTooSlow(2_000, 300, deadlineMs)).toBe(true);
-    pace.idle();
-    for (let now = 60_000; now < 61_000; now += 2) pace.answered(now);
+    expect(pace.shouldShed(2_000, 63, 10)).toBe(false);
+    expect(pace.shouldShed(2_000, 300, deadlineMs)).toBe(true);
+    pace.onIdle();
+    for (let now = 60_000; now < 61_000; now += 2) pace.recordCompletion(now);
     pace.tick(61_000);
-    expect(pace.isTooSlow(61_000, 300, deadlineMs)).toBe(false);
+    expect(pace.shouldShed(61_000, 300, deadlineMs)).toBe(false);
   });
 });
 

@@ -6,17 +6,17 @@ import { type Key, keyOf } from "../../../src/core/base/key.ts";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import type { LivenessView } from "../../../src/core/node-context.ts";
 import {
-  inFuture,
-  inPresent,
-  placeCopies,
-  readersOf,
-  standInsOf,
+  currentOwnersBit,
+  liveFallbacksOf,
+  pendingOwnersBit,
+  placeWrite,
+  readCandidatesOf,
   tallyOf,
 } from "../../../src/core/requests/placement.ts";
-import { compareKeys, pageOf } from "../../../src/core/requests/scan.ts";
-import { Wheel } from "../../../src/core/requests/timer-wheel.ts";
+import { compareKeys, mergePages } from "../../../src/core/requests/scan.ts";
+import { TimerWheel } from "../../../src/core/requests/timer-wheel.ts";
 import { Trace } from "../../../src/core/requests/trace.ts";
-import { foundOf, withoutHidden } from "../../../src/core/requests/visible.ts";
+import { toFoundResult, withoutHidden } from "../../../src/core/requests/visible.ts";
 import {
   applyWrite,
   merge,
@@ -67,7 +67,7 @@ describe("placement", () => {
       const around = { self, nodes, owners, dead, strict };
       const given = surroundings(future === undefined ? around : { ...around, future });
       const what = `seed ${seed}, round ${round}: ${JSON.stringify({ ...around, future })}`;
-      const { copies, kept } = placeCopies(given);
+      const { copies, localHintTargets } = placeWrite(given);
       const [own, ...others] = copies;
       const asked = copies.map(({ node }) => node);
       expect(own?.node, what).toBe(self);
@@ -76,7 +76,7 @@ describe("placement", () => {
         others.filter(({ node }) => dead.includes(node)),
         what,
       ).toEqual([]);
-      const hinted = [...kept, ...copies.flatMap(({ hintFor }) => hintFor)];
+      const hinted = [...localHintTargets, ...copies.flatMap(({ hintFor }) => hintFor)];
       const holders = new Set([...owners, ...(future ?? [])]);
       for (const holder of holders) {
         const isThere = copies.some(({ node, isHolder }) => node === holder && isHolder);
@@ -95,10 +95,10 @@ describe("placement", () => {
       for (let self = 1; self <= 7; self++) {
         const dead = [1, 2, 3, 4, 5, 6, 7].filter((node) => node !== self);
         const around = { self, nodes: 7, owners: [1, 2, 3], dead };
-        const placement = placeCopies(
+        const placement = placeWrite(
           surroundings(future === undefined ? around : { ...around, future }),
         );
-        for (const set of [inPresent, inFuture]) {
+        for (const set of [currentOwnersBit, pendingOwnersBit]) {
           const tally = tallyOf(placement, set, 1);
           expect(tally === undefined || tally.asked >= tally.need).toBe(true);
         }
@@ -108,27 +108,31 @@ describe("placement", () => {
 
   test("a stand-in with nobody to stand in for counts for no quorum", () => {
     const around = { self: 4, nodes: 4, owners: [1, 2, 3], dead: [] };
-    const { copies } = placeCopies(surroundings(around));
+    const { copies } = placeWrite(surroundings(around));
     expect(copies[0]).toMatchObject({ node: 4, sets: 0, hintFor: [1, 2, 3] });
-    expect(copies.slice(1).map(({ sets }) => sets)).toEqual([inPresent, inPresent, inPresent]);
+    expect(copies.slice(1).map(({ ownerSets }) => ownerSets)).toEqual([
+      currentOwnersBit,
+      currentOwnersBit,
+      currentOwnersBit,
+    ]);
   });
 
   test("readers: this node first, then owners by latency, then stand-ins clockwise", () => {
     const { ring } = surroundings({ self: 3, nodes: 6, owners: [1, 2, 3], dead: [] });
     const latencyOf = (node: NodeId): number => [0, 9, 5, 7, 1, 1, 1][node] ?? 1;
     const liveness = livenessOf(new Set([1, 4]), latencyOf);
-    const readers = readersOf({ ring, partition: 0, liveness, strict: false });
+    const readers = readCandidatesOf({ ring, partition: 0, liveness, strict: false });
     expect(readers).toEqual({ nodes: [3, 2, 5, 6], owners: 2, farOwners: 0, reachable: 3 });
-    const strictly = readersOf({ ring, partition: 0, liveness, strict: true });
+    const strictly = readCandidatesOf({ ring, partition: 0, liveness, strict: true });
     expect(strictly).toEqual({ nodes: [3, 2], owners: 2, farOwners: 0, reachable: 2 });
   });
 
   test("readers: while all owners live, stand-ins are looked for only when one is asked", () => {
     const { ring } = surroundings({ self: 3, nodes: 6, owners: [1, 2, 3], dead: [] });
     const liveness = livenessOf(new Set([4]), () => 1);
-    const readers = readersOf({ ring, partition: 0, liveness, strict: false });
+    const readers = readCandidatesOf({ ring, partition: 0, liveness, strict: false });
     expect(readers).toEqual({ nodes: [3, 1, 2], owners: 3, farOwners: 0, reachable: 3 });
-    expect(standInsOf({ ring, partition: 0, liveness })).toEqual([5, 6]);
+    expect(liveFallbacksOf({ ring, partition: 0, liveness })).toEqual([5, 6]);
   });
 
   test("readers: owners that are alike take turns, this node first and a slower one last", () => {
@@ -136,7 +140,7 @@ describe("placement", () => {
     const firstsWith = (latencies: readonly number[]): readonly (readonly NodeId[])[] => {
       const liveness = livenessOf(new Set(), (node) => latencies[node] ?? 1);
       const of = { ring, partition: 0, liveness, strict: true };
-      return [6, 7, 8].map((turn) => readersOf({ ...of, turn }).nodes);
+      return [6, 7, 8].map((keyHash) => readCandidatesOf({ ...of, keyHash }).nodes);
     };
     const alike = [0, 3, 2, 0, 3, 1];
     expect(firstsWith(alike)).toEqual([
@@ -156,7 +160,7 @@ describe("placement", () => {
 describe("the wheel", () => {
   test("wakes each item once, not before its time, and at most a slot and a tick late", () => {
     const random = seededRandom(seed);
-    const wheel = new Wheel<{ at: number; woken: number[] }>();
+    const wheel = new TimerWheel<{ at: number; woken: number[] }>();
     const items: { at: number; woken: number[] }[] = [];
     let now = 5_000_000;
     wheel.advance(now, () => {});
@@ -179,7 +183,7 @@ describe("the wheel", () => {
   });
 
   test("wakes early what lies further ahead than it reaches, and all after a long pause", () => {
-    const wheel = new Wheel<string>();
+    const wheel = new TimerWheel<string>();
     const woken: string[] = [];
     wheel.advance(1_000_000, () => {});
     wheel.add("far", 1_060_000);
@@ -216,10 +220,10 @@ describe("pages", () => {
   });
 
   test("end where the shortest list ends, however long the others are", () => {
-    const page = pageOf([listed(keys.slice(0, 10), false), listed(keys, true)], wish);
+    const page = mergePages([listed(keys.slice(0, 10), false), listed(keys, true)], wish);
     expect(page.entries.map(({ key }) => key)).toEqual(keys.slice(0, 10));
     expect(page.next).toBe(keys[9]);
-    expect(pageOf([listed(keys, true), listed(keys, true)], wish).next).toBeUndefined();
+    expect(mergePages([listed(keys, true), listed(keys, true)], wish).next).toBeUndefined();
   });
 
   test("stop at the limit and go on from there without a gap or a repeat", () => {
@@ -231,7 +235,7 @@ describe("pages", () => {
         listed(left.filter((_, i) => i % 2 === 0).slice(0, 9), left.length <= 18),
         listed(left.slice(0, 9), left.length <= 9),
       ];
-      const page = pageOf(lists, { ...wish, limit: 4 });
+      const page = mergePages(lists, { ...wish, limit: 4 });
       seen.push(...page.entries.map(name));
       after = page.next;
     } while (after !== undefined);
@@ -265,7 +269,7 @@ describe("pages", () => {
       { entries: [{ key: keyNamed("a3"), versions: old }], isEnd: true },
     ];
     for (const { entries } of lists) entries.sort((a, b) => compareKeys(a.key, b.key));
-    const page = pageOf(lists, { ...wish, prefix: new TextEncoder().encode("a") });
+    const page = mergePages(lists, { ...wish, prefix: new TextEncoder().encode("a") });
     expect(page.entries.map(name)).toEqual(["a1"]);
     expect(page.entries[0]?.versions).toEqual(merge(first, sibling));
   });
@@ -275,13 +279,13 @@ describe("what is visible", () => {
   test("an expired value is hidden, and its context still covers it", () => {
     const versions = merge(valued("old", 1, 500), valued("new", 2, 1_500));
     const more = { fastest: 1, degraded: false, trace: undefined, resolver };
-    const found = foundOf(versions, { now: 500, ...more });
+    const found = toFoundResult(versions, { now: 500, ...more });
     expect(found.values.map((value) => new TextDecoder().decode(value))).toEqual(["new"]);
     expect(found.written).toHaveLength(1);
     const next = applyWrite(versions, found.context, dotOf(3, 1), changeOf("next")).versions;
     expect(next.siblings).toHaveLength(1);
-    expect(foundOf(versions, { now: 499, ...more }).values).toHaveLength(2);
-    expect(foundOf(versions, { now: 2_000, ...more }).values).toEqual([]);
+    expect(toFoundResult(versions, { now: 499, ...more }).values).toHaveLength(2);
+    expect(toFoundResult(versions, { now: 2_000, ...more }).values).toEqual([]);
   });
 
   test("where the last write wins, it does after it has expired, too", () => {

@@ -1,8 +1,12 @@
 /** The verdict on a quorum, enumerated for every n up to 7, alone and joint. */
 import { describe, expect, test } from "vitest";
-import { judge, judgeJointly, type Tally } from "../../../src/core/requests/quorum.ts";
+import {
+  evaluateJointQuorum,
+  evaluateQuorum,
+  type QuorumTally,
+} from "../../../src/core/requests/quorum.ts";
 
-function* tallies(n: number): Generator<Tally> {
+function* tallies(n: number): Generator<QuorumTally> {
   for (let need = 1; need <= n; need++) {
     for (let acked = 0; acked <= n; acked++) {
       for (let failed = 0; acked + failed <= n; failed++) yield { need, asked: n, acked, failed };
@@ -11,7 +15,7 @@ function* tallies(n: number): Generator<Tally> {
 }
 
 /** By definition: what every way in which the open questions may end has in common. */
-function byTrying({ need, asked, acked, failed }: Tally): string {
+function byTrying({ need, asked, acked, failed }: QuorumTally): string {
   const open = asked - acked - failed;
   const ends = Array.from({ length: open + 1 }, (_, more) => acked + more >= need);
   if (acked >= need) return "met";
@@ -23,7 +27,7 @@ describe("judge", () => {
     let cases = 0;
     for (let n = 1; n <= 7; n++) {
       for (const tally of tallies(n)) {
-        expect(judge(tally)).toBe(byTrying(tally));
+        expect(evaluateQuorum(tally)).toBe(byTrying(tally));
         cases += 1;
       }
     }
@@ -33,15 +37,17 @@ describe("judge", () => {
   test("one answer more never turns a verdict around", () => {
     for (let n = 1; n <= 7; n++) {
       for (const tally of tallies(n)) {
-        if (tally.acked + tally.failed === n || judge(tally) === "pending") continue;
-        expect(judge({ ...tally, acked: tally.acked + 1 })).toBe(judge(tally));
-        expect(judge({ ...tally, failed: tally.failed + 1 })).toBe(judge(tally));
+        if (tally.acked + tally.failed === n || evaluateQuorum(tally) === "pending") continue;
+        expect(evaluateQuorum({ ...tally, acked: tally.acked + 1 })).toBe(evaluateQuorum(tally));
+        expect(evaluateQuorum({ ...tally, failed: tally.failed + 1 })).toBe(evaluateQuorum(tally));
       }
     }
   });
 
   test("more answers than questions is a bug", () => {
-    expect(() => judge({ need: 1, asked: 1, acked: 1, failed: 1 })).toThrow(/more answers/);
+    expect(() => evaluateQuorum({ need: 1, asked: 1, acked: 1, failed: 1 })).toThrow(
+      /more answers/,
+    );
   });
 });
 
@@ -49,12 +55,12 @@ describe("the joint quorum of a move", () => {
   test("is met when both sets have met theirs, and impossible when one cannot", () => {
     for (const present of tallies(3)) {
       for (const future of tallies(4)) {
-        const verdicts = [judge(present), judge(future)];
-        const joint = judgeJointly(present, future);
+        const verdicts = [evaluateQuorum(present), evaluateQuorum(future)];
+        const joint = evaluateJointQuorum(present, future);
         if (verdicts.includes("impossible")) expect(joint).toBe("impossible");
         else expect(joint).toBe(verdicts.includes("pending") ? "pending" : "met");
       }
-      expect(judgeJointly(present, undefined)).toBe(judge(present));
+      expect(evaluateJointQuorum(present, undefined)).toBe(evaluateQuorum(present));
     }
   });
 });

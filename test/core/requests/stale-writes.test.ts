@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
 import type { Message } from "../../../src/core/messages.ts";
-import { Replica } from "../../../src/core/requests/replica.ts";
+import { ReplicaHandler } from "../../../src/core/requests/replica.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { applyWrite, emptyContext, noVersions } from "../../../src/core/versions/versions.ts";
 import { stubContext } from "../../support/node-context.ts";
@@ -30,7 +30,7 @@ const state = {
 function answersTo(stale: number): readonly Message[] {
   const sent: Message[] = [];
   const ring = new Ring(state, 1);
-  const replica = new Replica({
+  const replica = new ReplicaHandler({
     ...stubContext(),
     self: 1,
     out: {

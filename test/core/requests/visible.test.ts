@@ -1,6 +1,6 @@
 /** What a reader is shown of values that have expired, and what it may write over. */
 import { expect, test } from "vitest";
-import { foundOf } from "../../../src/core/requests/visible.ts";
+import { toFoundResult } from "../../../src/core/requests/visible.ts";
 import { coversDot, noVersions, type Versions } from "../../../src/core/versions/versions.ts";
 
 const resolver = "siblings" as const;
@@ -15,12 +15,12 @@ const bare: Versions = {
 };
 
 test("a value is shown until it expires", () => {
-  expect(foundOf(bare, { ...about, now: 99 }).values).toEqual([value]);
-  expect(foundOf(bare, { ...about, now: 100 }).values).toEqual([]);
+  expect(toFoundResult(bare, { ...about, now: 99 }).values).toEqual([value]);
+  expect(toFoundResult(bare, { ...about, now: 100 }).values).toEqual([]);
 });
 
 test("who was shown nothing has seen what expired, and replaces it", () => {
   for (const now of [99, 100]) {
-    expect(coversDot(foundOf(bare, { ...about, now }).context, dot)).toBe(true);
+    expect(coversDot(toFoundResult(bare, { ...about, now }).context, dot)).toBe(true);
   }
 });

@@ -2,9 +2,9 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { retriedOperationsMax } from "../../../src/core/base/limits.ts";
-import { Reader } from "../../../src/core/protocol/reader.ts";
+import { WireReader } from "../../../src/core/protocol/reader.ts";
 import { readVersions, writeVersions } from "../../../src/core/protocol/versions.ts";
-import { Writer } from "../../../src/core/protocol/writer.ts";
+import { WireWriter } from "../../../src/core/protocol/writer.ts";
 import {
   applyWrite,
   type Change,
@@ -72,10 +72,10 @@ function check(world: CausalWorld): void {
 
 /** In the one form that the wire allows. */
 function bytesOf(versions: Versions): string {
-  const writer = new Writer();
+  const writer = new WireWriter();
   writeVersions(writer, versions);
   const bytes = writer.bytes.slice(0, writer.at);
-  const reader = new Reader(bytes);
+  const reader = new WireReader(bytes);
   expect(readVersions(reader)).toEqual(versions);
   reader.finish();
   return hex(bytes);
