@@ -63,7 +63,7 @@ async function writeCheckpointFiles(
   components: EngineComponents,
   { directory, version, reservePath }: CheckpointTarget,
 ): Promise<void> {
-  const { disk, tree, identity, takeNumber } = components;
+  const { disk, tree, identity, allocateFileNumber } = components;
   const sealed = [...tree.sealed].reverse().map((segment) => segment.memtable);
   const oldestMemtable = sealed[0] ?? tree.active.memtable;
   for (const table of version.levels.flat()) {
@@ -73,7 +73,7 @@ async function writeCheckpointFiles(
   for (const { logNumber, arena, end } of sealed) {
     await writeLog(components, reservePath(logName(logNumber)), arena, end);
   }
-  const number = takeNumber();
+  const number = allocateFileNumber();
   reservePath(manifestName(number));
   const manifest = await ManifestWriter.create({
     disk,

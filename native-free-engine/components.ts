@@ -40,11 +40,11 @@ interface SharedState extends Env {
   readonly directory: string;
   readonly settings: EngineSettings;
   readonly identity: DatabaseIdentity;
-  readonly report: RecoveryResult["report"];
+  readonly recoveryReport: RecoveryResult["report"];
   readonly sealedLogs: RecoveryResult["sealedLogs"];
-  readonly turn: EventLoopBudget;
+  readonly budget: EventLoopBudget;
   readonly cache: BlockCache;
-  readonly pace: ReadLatencyMonitor;
+  readonly readLatency: ReadLatencyMonitor;
   readonly files: TableCache;
   readonly descriptors: DescriptorCache;
   readonly tree: LsmTree;
@@ -53,14 +53,14 @@ interface SharedState extends Env {
   readonly space: DiskSpaceMonitor;
   /** Open scans, which are closed together with the engine. */
   readonly scans: Set<EngineScan>;
-  readonly takeNumber: () => number;
+  readonly allocateFileNumber: () => number;
   readonly nextFile: () => number;
 }
 
 interface WritePath {
   readonly segments: SegmentManager;
   readonly commit: GroupCommit;
-  readonly background: JobScheduler;
+  readonly scheduler: JobScheduler;
 }
 
 export interface EngineComponents extends SharedState, WritePath {
@@ -77,7 +77,7 @@ export function createComponents(
   lock: DiskLock | undefined,
 ): EngineComponents {
   const state = createSharedState(env, config, recovered);
-  const { disk, directory, settings, tree, clock, turn, pace, takeNumber } = state;
+  const { disk, directory, settings, tree, clock, budget, readLatency, allocateFileNumber } = state;
   const manifest =
     recovered.manifest === undefined
       ? undefined
@@ -85,13 +85,13 @@ export function createComponents(
           disk,
           directory,
           rollBytes: settings.tuning.manifestRollBytes,
-          takeNumber,
+          allocateFileNumber,
           state: () => manifestState(state),
         });
   const writePath = createWritePath(state, manifest);
   const { hashSeed } = recovered.identity;
   const components: EngineComponents = {
-    reader: new PointReader({ tree, hashSeed, clock, turn, pace }),
+    reader: new PointReader({ tree, hashSeed, clock, budget, readLatency }),
     shutDown: (running) => shutDown(components, running, { manifest, lock }),
     // Keep spreads last. V8 gives each literal that starts with a spread a new hidden class, so
     // opening a second engine would deoptimize the code compiled for the first.
@@ -101,7 +101,7 @@ export function createComponents(
   if (!settings.readOnly) {
     // Flush a large recovered WAL in the background, so that later opens need not replay it.
     if (4 * tree.active.memtable.end > settings.memtableBytes) components.segments.sealActive(0);
-    components.background.scheduleCompaction();
+    components.scheduler.scheduleCompaction();
   }
   return components;
 }
@@ -112,7 +112,7 @@ function createSharedState(
   recovered: RecoveryResult,
 ): SharedState {
   const { clock } = env;
-  const turn = new EventLoopBudget(clock);
+  const budget = new EventLoopBudget(clock);
   const { directory, settings } = config;
   const { hashSeed } = recovered.identity;
   const descriptors = new DescriptorCache(env.disk, clock, settings.maxOpenFiles - reservedFiles);
@@ -121,25 +121,25 @@ function createSharedState(
     openSync: (path, mode) => descriptors.openSync(path, mode),
   };
   const cache = new BlockCache(settings.cacheBytes);
-  const pace = new ReadLatencyMonitor(clock, { startsSlow: true });
-  const files = new TableCache({ disk, directory, hashSeed, cache, pace });
+  const readLatency = new ReadLatencyMonitor(clock, { startsSlow: true });
+  const files = new TableCache({ disk, directory, hashSeed, cache, readLatency });
   const set = TableSet.of(files, recovered.version, { tails: recovered.tails });
   const { reserveBytes } = settings.tuning;
   let nextFile = recovered.nextFile;
   return {
     identity: recovered.identity,
-    report: recovered.report,
+    recoveryReport: recovered.report,
     sealedLogs: recovered.sealedLogs,
-    turn,
+    budget,
     cache,
-    pace,
+    readLatency,
     files,
     tree: new LsmTree(recovered.active, recovered.sealed, set, recovered.sequence),
     snapshots: new SnapshotList(),
     spare: new SpareBuffers(),
-    space: new DiskSpaceMonitor({ disk, directory, clock, turn, reserveBytes }),
+    space: new DiskSpaceMonitor({ disk, directory, clock, budget, reserveBytes }),
     scans: new Set(),
-    takeNumber: () => nextFile++,
+    allocateFileNumber: () => nextFile++,
     nextFile: () => nextFile,
     descriptors,
     ...env,
@@ -150,27 +150,27 @@ function createSharedState(
 
 /** These three components depend on each other, so they receive lazy accessors. */
 function createWritePath(state: SharedState, manifest: RollingManifest | undefined): WritePath {
-  const { clock, turn, workers, space, snapshots } = state;
+  const { clock, budget, workers, space, snapshots } = state;
   const { hashSeed } = state.identity;
   const scheduleSync =
     state.settings.durability === "interval"
-      ? createIntervalSyncer(clock, () => ({ commit, background }))
+      ? createIntervalSyncer(clock, () => ({ commit, scheduler }))
       : undefined;
   const segments: SegmentManager = new SegmentManager({
     hashSeed,
-    background: () => background,
+    scheduler: () => scheduler,
     commit: () => commit,
     onWritten: () => {
       space.onWritten();
-      background.onWritten();
+      scheduler.onWritten();
       scheduleSync?.();
     },
     prepareFlush: () => workers.prepare(),
     onSealed: () => space.refreshInBackground(),
     ...state,
   });
-  const commit: GroupCommit = new GroupCommit({ host: segments, clock, turn });
-  const background: JobScheduler = new JobScheduler({
+  const commit: GroupCommit = new GroupCommit({ host: segments, clock, budget });
+  const scheduler: JobScheduler = new JobScheduler({
     hashSeed,
     commit: () => commit,
     manifest,
@@ -178,7 +178,7 @@ function createWritePath(state: SharedState, manifest: RollingManifest | undefin
     ...state,
     snapshots: () => snapshots.marks(),
   });
-  return { segments, commit, background };
+  return { segments, commit, scheduler };
 }
 
 function manifestState({ identity, tree, nextFile, sealedLogs }: SharedState): ManifestState {
@@ -196,15 +196,15 @@ function manifestState({ identity, tree, nextFile, sealedLogs }: SharedState): M
 /** Returns a post-write callback that syncs the WAL periodically until all writes are durable. */
 function createIntervalSyncer(
   clock: Clock,
-  components: () => Pick<WritePath, "commit" | "background">,
+  components: () => Pick<WritePath, "commit" | "scheduler">,
 ): () => void {
   let running = false;
   // Sync errors are ignored here: GroupCommit records them and rejects later writes.
   const loop = async (): Promise<void> => {
-    const { commit, background } = components();
+    const { commit, scheduler } = components();
     do {
       await clock.sleep(syncIntervalMs);
-      if (background.isStopping) break;
+      if (scheduler.isStopping) break;
       await commit.syncAll().catch(() => {});
     } while (commit.hasUnsyncedWrites && commit.failure === undefined);
     running = false;
@@ -230,27 +230,27 @@ export async function shutDown(
     readonly lock: DiskLock | undefined;
   },
 ): Promise<void> {
-  const { commit, background, files, tree, workers, scans } = components;
+  const { commit, scheduler, files, tree, workers, scans } = components;
   try {
-    background.drain();
+    scheduler.drain();
     for (const scan of [...scans]) await scan.close();
     await Promise.allSettled(calls);
     await commit.waitForWrites();
-    while (commit.hasStalledWrites && background.failure === undefined) {
+    while (commit.hasStalledWrites && scheduler.failure === undefined) {
       // If the flush fails, reject only the stalled writes. Accepted writes are still synced.
-      await background
+      await scheduler
         .waitForFlushes()
         .catch((cause) => commit.rejectStalledWrites(stalledWriteError(cause)));
       await commit.logRetry;
       await commit.waitForWrites();
     }
-    await background.stop();
+    await scheduler.stop();
     if (resources.manifest !== undefined && commit.failure === undefined) {
       await sealLogs(components);
       await resources.manifest.finish();
     }
   } finally {
-    await background.stop();
+    await scheduler.stop();
     files.removesObsolete = false;
     await files.waitForRemovals();
     // Release the tables instead of closing them. A running read could reopen a closed table and
@@ -273,7 +273,7 @@ function stalledWriteError(cause: unknown): EngineError {
 
 /** Syncs the unflushed WALs and records their lengths in the manifest. */
 async function sealLogs(components: EngineComponents): Promise<void> {
-  const { tree, commit, background } = components;
+  const { tree, commit, scheduler } = components;
   if (tree.active.memtable.end > fileHeaderBytes) commit.seal(tree.active);
   if (commit.failure !== undefined) throw commit.failure;
   const unflushed = [tree.active, ...tree.sealed].filter(
@@ -285,5 +285,5 @@ async function sealLogs(components: EngineComponents): Promise<void> {
     number: memtable.logNumber,
     end: memtable.end,
   }));
-  await background.install({ added: [], removed: [], sealedLogs });
+  await scheduler.install({ added: [], removed: [], sealedLogs });
 }

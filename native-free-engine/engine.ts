@@ -184,21 +184,21 @@ export class LsmEngine implements Engine {
   async #flush(): Promise<void> {
     this.#checkWritable();
     this.#components.space.checkWriteAllowed("reserved");
-    const { commit, tree, segments, background } = this.#components;
+    const { commit, tree, segments, scheduler } = this.#components;
     while (!commit.flushGroup()) await commit.waitForWrites();
     if (commit.failure !== undefined) throw commit.failure;
     if (tree.active.memtable.keyCount > 0 && !segments.sealActive(0)) throw commit.failure;
-    await background.waitForFlushes();
+    await scheduler.waitForFlushes();
   }
 
   async #compact(range: Range): Promise<void> {
     rejectUnknownOptions(range, rangeOptionNames);
     const bounds = toScanBounds(range);
     await this.#flush();
-    const { background, tree, snapshots, clock, takeNumber } = this.#components;
-    const before = takeNumber();
+    const { scheduler, tree, snapshots, clock, allocateFileNumber } = this.#components;
+    const before = allocateFileNumber();
     await this.#preloadTableProperties({ smallest: bounds.low, largest: bounds.high });
-    await background.runManualCompaction(() => {
+    await scheduler.runManualCompaction(() => {
       // A full compaction can take minutes, so let close() stop it between steps.
       this.#checkOpen();
       const holdsOld = ({ number }: TableInfo) =>
@@ -206,7 +206,7 @@ export class LsmEngine implements Engine {
       const state = { before, now: clock.now(), holdsOld };
       return pickRange(tree.set.version, bounds, state);
     });
-    if (background.failure !== undefined) throw background.failure;
+    if (scheduler.failure !== undefined) throw scheduler.failure;
   }
 
   /** Loads table properties asynchronously, so the picker does not block on opening tables. */
@@ -260,9 +260,9 @@ function closedError(): EngineError {
 }
 
 export function collectEngineStats(components: EngineComponents): EngineStats {
-  const { tree, segments, background, cache, commit, settings, snapshots, scans, space } =
+  const { tree, segments, scheduler, cache, commit, settings, snapshots, scans, space } =
     components;
-  const { counters } = background;
+  const { counters } = scheduler;
   const userBytes = commit.userBytes;
   const written = segments.logBytes + counters.flushBytesWritten + counters.compactionBytesWritten;
   return {
@@ -279,7 +279,7 @@ export function collectEngineStats(components: EngineComponents): EngineStats {
     flushes: counters.flushes,
     compactions: counters.compactions,
     trivialMoves: counters.trivialMoves,
-    backgroundJobs: background.jobs,
+    backgroundJobs: scheduler.jobs,
     cacheBytes: cache.bytes,
     cacheBytesMax: settings.cacheBytes,
     cacheHits: cache.hits,
@@ -290,8 +290,8 @@ export function collectEngineStats(components: EngineComponents): EngineStats {
     openSnapshots: snapshots.count,
     readOnly: settings.readOnly,
     diskFull: !settings.readOnly && space.isFull,
-    backgroundError: background.failure ?? commit.failure,
-    recovery: components.report,
+    backgroundError: scheduler.failure ?? commit.failure,
+    recovery: components.recoveryReport,
   };
 }
 

@@ -59,7 +59,7 @@ export interface JobSchedulerDeps {
   readonly descriptors: DescriptorCache;
   /** Undefined in read-only mode, where no background jobs run. */
   readonly manifest: RollingManifest | undefined;
-  readonly takeNumber: () => number;
+  readonly allocateFileNumber: () => number;
   readonly snapshots: () => SnapshotMark[];
   /** Called once a segment's operations are durable in tables. */
   readonly onFlushed: (segment: Segment) => void;
@@ -265,7 +265,7 @@ export class JobScheduler {
     const result = await this.#run({
       kind: "flush",
       ...this.#jobBase(0),
-      number: this.#deps.takeNumber(),
+      number: this.#deps.allocateFileNumber(),
       arena: memtable.arena,
       end: memtable.end,
       firstSequence: memtable.firstSequence,
@@ -319,19 +319,19 @@ export class JobScheduler {
       this.counters.trivialMoves += 1;
       return;
     }
-    const { settings, files, takeNumber, clock, workers, tree } = this.#deps;
+    const { settings, files, allocateFileNumber, clock, workers, tree } = this.#deps;
     const { tableBytes } = settings.tuning.limits;
     const { runs, deeper } = plan;
     const budget = await this.#compactionSpace.admit({
       bytes: totalTableBytes(runs.flat()),
       version: tree.set.version,
-      isAsked: this.#manualCompactions > 0,
+      isManual: this.#manualCompactions > 0,
     });
     const job = { ...this.#jobBase(plan.to), runs, tableBytes, deeper };
     const startMs = clock.elapsed();
     const subcompactions = splitCompaction(
       { kind: "compaction", ...job },
-      takeNumber,
+      allocateFileNumber,
       budget.partBytesMax,
     );
     const result = await runSubcompactions(subcompactions, {
@@ -492,7 +492,7 @@ interface SpaceRequest {
   readonly bytes: number;
   readonly version: Version;
   /** Manual compactions are always attempted, and report DISK_FULL to their caller. */
-  readonly isAsked: boolean;
+  readonly isManual: boolean;
 }
 
 export interface SpaceBudget {
@@ -512,7 +512,7 @@ class CompactionSpace {
 
   /** Throws DISK_FULL if there is too little space to start the compaction. */
   async admit(request: SpaceRequest): Promise<SpaceBudget> {
-    const { bytes, version, isAsked } = request;
+    const { bytes, version, isManual } = request;
     const freeBytes = await this.#space.compactionBytesAvailable(request);
     const check = async (count: number): Promise<void> => {
       const left = await this.#space.compactionBytesAvailable(request);
@@ -521,7 +521,7 @@ class CompactionSpace {
     if (bytes <= freeBytes) return { partBytesMax: Number.POSITIVE_INFINITY, check };
     // Two subcompactions may run concurrently.
     const partBytesMax = freeBytes / 2;
-    const wasTried = !isAsked && version === this.#lastAttemptVersion;
+    const wasTried = !isManual && version === this.#lastAttemptVersion;
     if (wasTried || bytes > lowSpaceSubcompactionsMax * partBytesMax)
       throw diskFullError(bytes, freeBytes);
     this.#lastAttemptVersion = version;
@@ -531,6 +531,6 @@ class CompactionSpace {
 
 function diskFullError(bytes: number, freeBytes: number): EngineError {
   const left = formatMebibytes(Math.max(0, freeBytes));
-  const problem = `cannot compact ${mebibytes(bytes)} of tables: only ${left} is free`;
+  const problem = `cannot compact ${formatMebibytes(bytes)} of tables: only ${left} is free`;
   return new EngineError("DISK_FULL", `${problem} beyond the reserve; free some disk space`);
 }

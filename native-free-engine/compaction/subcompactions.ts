@@ -16,7 +16,7 @@ const concurrencyMax = 2;
  */
 export function splitCompaction(
   job: Omit<CompactionJob, "numbers" | "part">,
-  takeNumber: () => number,
+  allocateFileNumber: () => number,
   partBytesMax = Number.POSITIVE_INFINITY,
 ): readonly CompactionJob[] {
   const inputs = job.runs.flat();
@@ -26,7 +26,7 @@ export function splitCompaction(
   const count = Math.max(preferredCount, Math.ceil(bytes / partBytesMax));
   const outputsMax = 2 * Math.ceil(tables) + inputs.length + 2;
   return Array.from({ length: count }, (_, index) => {
-    const numbers = Array.from({ length: outputsMax }, takeNumber);
+    const numbers = Array.from({ length: outputsMax }, allocateFileNumber);
     return count === 1 ? { ...job, numbers } : { ...job, numbers, part: { index, count } };
   });
 }

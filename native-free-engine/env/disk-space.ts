@@ -32,13 +32,13 @@ export class DiskSpaceMonitor {
     readonly directory: string;
     readonly reserveBytes: number;
     readonly clock: Clock;
-    readonly turn: EventLoopBudget;
+    readonly budget: EventLoopBudget;
   }) {
     this.#disk = deps.disk;
     this.#directory = deps.directory;
     this.#reserveBytes = deps.reserveBytes;
     this.#clock = deps.clock;
-    this.#budget = deps.turn;
+    this.#budget = deps.budget;
   }
 
   /** Throws DISK_FULL if space is too low. A "reserved" write may use half of the reserve. */

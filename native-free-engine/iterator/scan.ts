@@ -37,7 +37,7 @@ export interface EngineScanOptions {
   readonly values: boolean;
   readonly expiries: boolean;
   readonly budget: EventLoopBudget;
-  readonly isPatient: boolean;
+  readonly isLowPriority: boolean;
   /** Releases the scan's memtables and tables. Called once. */
   readonly onClose: () => void;
 }
@@ -80,11 +80,11 @@ export class EngineScan implements Scan {
       // Many short scans can block the event loop too. Yield before reading, not after: holding the
       // results of 128 waiting scans spent a third of the time in garbage collection, and a
       // 50-entry scan took 60 µs instead of 25.
-      const { budget, isPatient } = this.#options;
+      const { budget, isLowPriority } = this.#options;
       if (budget.shouldYield(unitsPerCall)) await budget.waitForBudget();
       this.#iterator ??= this.#options.createIterator();
       while (this.#iterator === undefined && !this.#closed) {
-        if (isPatient) await budget.throttle();
+        if (isLowPriority) await budget.throttle();
         else if (budget.shouldYield(unitsPerClockCheck)) await budget.resolveNextTurn(undefined);
         this.#iterator = this.#options.createIterator();
       }

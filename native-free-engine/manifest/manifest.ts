@@ -398,7 +398,7 @@ interface RollingManifestOptions {
   readonly disk: Disk;
   readonly directory: string;
   readonly rollBytes: number;
-  readonly takeNumber: () => number;
+  readonly allocateFileNumber: () => number;
   /** Returns the current state, before the pending edit is applied. */
   readonly state: () => ManifestState;
 }
@@ -438,7 +438,7 @@ export class RollingManifest {
   async #roll(): Promise<void> {
     const previous = this.#current;
     const { disk, directory } = this.#options;
-    const number = this.#options.takeNumber();
+    const number = this.#options.allocateFileNumber();
     let next: ManifestWriter | undefined;
     try {
       next = await ManifestWriter.create({ disk, directory, number, state: this.#options.state() });

@@ -19,7 +19,7 @@ export interface TableCacheDeps {
   readonly directory: string;
   readonly hashSeed: number;
   readonly cache: BlockCache;
-  readonly pace: ReadLatencyMonitor;
+  readonly readLatency: ReadLatencyMonitor;
 }
 
 /** A table file that is opened on first use. `TableCache` closes the least recently used. */
@@ -165,8 +165,15 @@ export class TableCache {
   }
 
   #tableOptions(meta: TableInfo) {
-    const { disk, directory, hashSeed, cache, pace } = this.#deps;
-    return { disk, path: `${directory}/${tableName(meta.number)}`, meta, hashSeed, cache, pace };
+    const { disk, directory, hashSeed, cache, readLatency } = this.#deps;
+    return {
+      disk,
+      path: `${directory}/${tableName(meta.number)}`,
+      meta,
+      hashSeed,
+      cache,
+      readLatency,
+    };
   }
 }
 

@@ -24,8 +24,8 @@ import type { LsmTree, ReadView } from "./tree.ts";
 interface OpenScanDeps {
   readonly tree: LsmTree;
   readonly clock: Clock;
-  readonly turn: EventLoopBudget;
-  readonly pace: ReadLatencyMonitor;
+  readonly budget: EventLoopBudget;
+  readonly readLatency: ReadLatencyMonitor;
   readonly scans: Set<EngineScan>;
 }
 
@@ -54,8 +54,8 @@ export function openScan(
     reverse,
     values: options.values !== false,
     expiries: options.expiries === true,
-    budget: deps.turn,
-    isPatient: (options.lowPriority ?? options.patient) === true,
+    budget: deps.budget,
+    isLowPriority: (options.lowPriority ?? options.patient) === true,
     onClose: () => {
       for (const cursor of cursors) cursor.close();
       view.release();
@@ -139,7 +139,7 @@ function createCursors(
   // A prefix shared by a level's first and last keys is shared by all keys between them.
   for (const run of runs) keys.push(run[0]!.meta.smallest, run.at(-1)!.meta.largest);
   const skip = commonPrefixLength(keys);
-  const mayRead = () => deps.pace.allowsSyncReads();
+  const mayRead = () => deps.readLatency.allowsSyncReads();
   const levelCursor = (tables: readonly TableHandle[]) =>
     new LevelIterator(tables, { skip, mayRead });
   return [

@@ -44,14 +44,14 @@ export class PointReader {
     tree: LsmTree;
     hashSeed: number;
     clock: Clock;
-    turn: EventLoopBudget;
-    pace: ReadLatencyMonitor;
+    budget: EventLoopBudget;
+    readLatency: ReadLatencyMonitor;
   }) {
     this.#tree = deps.tree;
     this.#hashSeed = deps.hashSeed;
     this.#clock = deps.clock;
-    this.#budget = deps.turn;
-    this.#readLatency = deps.pace;
+    this.#budget = deps.budget;
+    this.#readLatency = deps.readLatency;
   }
 
   getSync(key: Key, mark: SnapshotMark | undefined): Value {
@@ -101,7 +101,11 @@ export class PointReader {
   }
 
   /** Fills `sharedResult`, even for a tombstone. Without a latency monitor, reads may block. */
-  #find(key: Key, mark: SnapshotMark | undefined, pace: ReadLatencyMonitor | undefined): number {
+  #find(
+    key: Key,
+    mark: SnapshotMark | undefined,
+    readLatency: ReadLatencyMonitor | undefined,
+  ): number {
     const length = loadKey(key);
     const hash = hash32(keyBuffer, 0, length, this.#hashSeed);
     const tree = this.#tree;
@@ -116,7 +120,7 @@ export class PointReader {
         return present;
       }
     }
-    return findInTables(tree.set, length, hash, end - 1, pace);
+    return findInTables(tree.set, length, hash, end - 1, readLatency);
   }
 
   #copyValue(result: LookupResult, mark: SnapshotMark | undefined): Value {
@@ -194,18 +198,18 @@ function findInTables(
   length: number,
   hash: number,
   sequence: number,
-  pace: ReadLatencyMonitor | undefined,
+  readLatency: ReadLatencyMonitor | undefined,
 ): number {
   const level0 = set.level0;
   for (let i = 0; i < level0.length; i++) {
-    const outcome = findInTable(level0[i]!, length, hash, sequence, pace);
+    const outcome = findInTable(level0[i]!, length, hash, sequence, readLatency);
     if (outcome !== absent) return outcome;
   }
   const runs = set.runs;
   for (let i = 0; i < runs.length; i++) {
     const handle = findTableInRun(runs[i]!, keyBuffer, 0, length);
     if (handle === undefined) continue;
-    const outcome = findInTable(handle, length, hash, sequence, pace);
+    const outcome = findInTable(handle, length, hash, sequence, readLatency);
     if (outcome !== absent) return outcome;
   }
   return absent;
@@ -216,11 +220,11 @@ function findInTable(
   length: number,
   hash: number,
   sequence: number,
-  pace: ReadLatencyMonitor | undefined,
+  readLatency: ReadLatencyMonitor | undefined,
 ): number {
   if (handle.meta.minSequence > sequence) return absent;
   // Check per table, because a slow read of the previous table disables synchronous reads.
-  const mayBlock = pace === undefined || pace.allowsSyncReads();
+  const mayBlock = readLatency === undefined || readLatency.allowsSyncReads();
   if (!(mayBlock || handle.isOpen)) return needsDisk;
   return handle.table().find(keyBuffer, 0, length, hash, sequence, sharedResult, mayBlock);
 }

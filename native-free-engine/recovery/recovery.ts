@@ -114,15 +114,16 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
   const { names, state } = readDirectoryState(disk, directory, settings);
   const start = state ?? initialState(deps.newIdentity());
   let nextFile = Math.max(start.nextFile, highestFileNumber(names) + 1);
-  const takeNumber = (): number => nextFile++;
+  const allocateFileNumber = (): number => nextFile++;
   checkTables(disk, directory, start.version);
   const replay = replayUnflushedLogs(disk, directory, names, start);
-  const rewritten = await rewriteLogs(deps, start, replay, takeNumber);
-  const active = rewritten.active ?? newSegment(deps, takeNumber(), start, replay.nextSequence);
+  const rewritten = await rewriteLogs(deps, start, replay, allocateFileNumber);
+  const active =
+    rewritten.active ?? newSegment(deps, allocateFileNumber(), start, replay.nextSequence);
   // Record the rewritten WAL's length, so that a later open reports any loss as corruption.
   const { logNumber, end } = active.memtable;
   const sealedLogs = rewritten.active === undefined ? [] : [{ number: logNumber, end }];
-  const number = takeNumber();
+  const number = allocateFileNumber();
   const manifest = await ManifestWriter.create({
     disk,
     directory,

@@ -42,20 +42,26 @@ export async function rewriteLogs(
   deps: LogRewriteDeps,
   state: ManifestState,
   replay: ReplayResult,
-  takeNumber: () => number,
+  allocateFileNumber: () => number,
 ): Promise<LogRewriteResult> {
   const logs = replay.logs.filter(({ operations }) => operations > 0);
   const kept = newestLogsThatFit(logs, deps.settings.memtableBytes);
   const tails = new Map<number, CloneableMetadata>();
   let version = state.version;
   for (const log of logs.slice(0, logs.length - kept.length)) {
-    const result = await flushLog(deps, state, log, takeNumber());
+    const result = await flushLog(deps, state, log, allocateFileNumber());
     for (const [number, tail] of result.tails) tails.set(number, tail);
     const added = result.tables.map((table) => ({ level: 0, table }));
     version = applyEdit(version, { added, removed: [] });
   }
   if (kept.length === 0) return { version, tails, active: undefined };
-  const active = newSegment(deps, takeNumber(), state, replay.nextSequence, totalLogBytes(kept));
+  const active = newSegment(
+    deps,
+    allocateFileNumber(),
+    state,
+    replay.nextSequence,
+    totalLogBytes(kept),
+  );
   try {
     await copyRecords(active, kept, state.lastSequence);
   } catch (error) {

@@ -41,7 +41,7 @@ export interface BlockReaderOptions {
   readonly number: number;
   readonly cache: BlockCache;
   /** Receives the duration of each read. */
-  readonly pace?: ReadLatencyMonitor | undefined;
+  readonly readLatency?: ReadLatencyMonitor | undefined;
 }
 
 export class BlockReader {
@@ -119,8 +119,10 @@ export class BlockReader {
     this.retain();
     try {
       const read = () => readFully(this.#open(), bytes, length, at);
-      const { pace } = this.#options;
-      const bytesRead = await (pace === undefined ? read() : pace.timeAsyncRead(read));
+      const { readLatency } = this.#options;
+      const bytesRead = await (readLatency === undefined
+        ? read()
+        : readLatency.timeAsyncRead(read));
       if (bytesRead !== length)
         throw this.corruptionError(first, "unexpected end of file in a block");
     } catch (cause) {
@@ -237,15 +239,15 @@ export class BlockReader {
   }
 
   #readSync(target: Uint8Array, length: number, position: number): void {
-    const { number, pace } = this.#options;
-    const startTime = pace === undefined ? 0 : pace.beginSyncRead();
+    const { number, readLatency } = this.#options;
+    const startTime = readLatency === undefined ? 0 : readLatency.beginSyncRead();
     let bytesRead = 0;
     try {
       bytesRead = readFullySync(this.#open(), target, 0, length, position);
     } catch (cause) {
       throw tableReadError(number, position, cause);
     } finally {
-      pace?.endSyncRead(startTime);
+      readLatency?.endSyncRead(startTime);
     }
     if (bytesRead === length) return;
     throw corruptionError({ file: tableName(number), offset: position }, "unexpected end of file");

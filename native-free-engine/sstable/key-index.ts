@@ -54,7 +54,7 @@ export class KeyIndex {
   static of(keys: readonly Uint8Array[]): KeyIndex {
     const bytes = encodeKeyIndex(keys);
     const index = KeyIndex.read(bytes, 0, bytes.length);
-    if (typeof index === "string") throw new Error(`broken assertion: ${index}`);
+    if (typeof index === "string") throw new Error(`assertion failed: ${index}`);
     return index;
   }
 

@@ -43,7 +43,7 @@ export interface TableOptions {
   readonly hashSeed: number;
   readonly cache: BlockCache;
   /** Receives the duration of each read. */
-  readonly pace?: ReadLatencyMonitor | undefined;
+  readonly readLatency?: ReadLatencyMonitor | undefined;
 }
 
 export class Table {
@@ -70,28 +70,28 @@ export class Table {
 
   /** Opens the file, reads its metadata and checks it against the manifest entry. */
   static open(options: TableOptions): Table {
-    const { disk, path, meta, pace } = options;
+    const { disk, path, meta, readLatency } = options;
     const file = openTableFile(disk, path, meta.number);
-    const startTime = pace?.beginSyncRead() ?? 0;
+    const startTime = readLatency?.beginSyncRead() ?? 0;
     try {
       return Table.#fromOpenFile(options, readMetadata(file, meta), file);
     } catch (cause) {
       file.closeSync();
       throw tableReadError(meta.number, 0, cause);
     } finally {
-      pace?.endSyncRead(startTime);
+      readLatency?.endSyncRead(startTime);
     }
   }
 
   /** Like `open`, but reads without blocking the event loop. */
   static async openAsync(options: TableOptions): Promise<Table> {
-    const { disk, path, meta, pace } = options;
+    const { disk, path, meta, readLatency } = options;
     const file = openTableFile(disk, path, meta.number);
     try {
       const read = () => readMetadataAsync(file, meta);
       return Table.#fromOpenFile(
         options,
-        await (pace === undefined ? read() : pace.timeAsyncRead(read)),
+        await (readLatency === undefined ? read() : readLatency.timeAsyncRead(read)),
         file,
       );
     } catch (cause) {
@@ -245,8 +245,8 @@ function copyCurrentBody(reader: BlockReader) {
 }
 
 function readerOptions(options: TableOptions) {
-  const { disk, path, meta, cache, pace } = options;
-  return { disk, path, number: meta.number, cache, pace };
+  const { disk, path, meta, cache, readLatency } = options;
+  return { disk, path, number: meta.number, cache, readLatency };
 }
 
 function checkAgainstManifest(metadata: TableMetadata, options: TableOptions): void {

@@ -88,10 +88,10 @@ export class GroupCommit {
   /** Encoded size of all operations accepted since opening. */
   #userBytes = 0;
 
-  constructor(deps: { host: GroupCommitHost; clock: Clock; turn: EventLoopBudget }) {
+  constructor(deps: { host: GroupCommitHost; clock: Clock; budget: EventLoopBudget }) {
     this.#host = deps.host;
     this.#clock = deps.clock;
-    this.#budget = deps.turn;
+    this.#budget = deps.budget;
     this.#retries = new ShortageRetries(deps.clock);
     this.#syncer = new WalSyncer({
       syncLatency: new SyncLatencyMonitor(),

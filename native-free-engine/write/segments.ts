@@ -21,8 +21,8 @@ export interface SegmentManagerDeps {
   readonly tree: LsmTree;
   readonly files: TableCache;
   readonly descriptors: DescriptorCache;
-  readonly takeNumber: () => number;
-  readonly background: () => { flushSoon(): void; readonly holdMsPerByte: number };
+  readonly allocateFileNumber: () => number;
+  readonly scheduler: () => { scheduleFlush(): void; readonly stallMsPerByte: number };
   readonly commit: () => GroupCommit;
   /** Called after each group is written to the WAL. */
   readonly onWritten: () => void;
@@ -67,13 +67,13 @@ export class SegmentManager implements GroupCommitHost {
     }
     if (tree.sealed.length < settings.tuning.sealedMax) return this.sealActive(bytes);
     // Flushing may have been paused by a shortage of descriptors or threads.
-    this.#deps.background().flushSoon();
+    this.#deps.scheduler().scheduleFlush();
     return false;
   }
 
   /** Seals the active segment even if the flush queue is full. Returns false if the WAL failed. */
   sealActive(bytes: number): boolean {
-    const { tree, commit, background } = this.#deps;
+    const { tree, commit, scheduler } = this.#deps;
     const full = tree.active;
     commit().seal(full);
     if (commit().failure !== undefined) return false;
@@ -81,7 +81,7 @@ export class SegmentManager implements GroupCommitHost {
     tree.active = this.#createSegment(full, bytes);
     tree.sealed = [full, ...tree.sealed];
     tree.sequence = tree.active.memtable.firstSequence + fileHeaderBytes;
-    background().flushSoon();
+    scheduler().scheduleFlush();
     this.#deps.onSealed();
     return true;
   }
@@ -108,7 +108,7 @@ export class SegmentManager implements GroupCommitHost {
   }
 
   stallMsPerByte(): number {
-    return this.#deps.background().holdMsPerByte;
+    return this.#deps.scheduler().stallMsPerByte;
   }
 
   recordStall(ms: number): void {
@@ -134,10 +134,10 @@ export class SegmentManager implements GroupCommitHost {
   }
 
   #createSegment(previous: Segment, bytes: number): Segment {
-    const { disk, directory, settings, hashSeed, spare, takeNumber } = this.#deps;
+    const { disk, directory, settings, hashSeed, spare, allocateFileNumber } = this.#deps;
     const { memtable } = previous;
     const isEmpty = memtable.end === fileHeaderBytes;
-    const logNumber = isEmpty ? memtable.logNumber : takeNumber();
+    const logNumber = isEmpty ? memtable.logNumber : allocateFileNumber();
     const full = !isEmpty && bytes + memtableOverheadBytes <= settings.memtableBytes;
     const next = new Memtable({
       logNumber,

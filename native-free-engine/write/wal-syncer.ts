@@ -29,13 +29,13 @@ export class WalSyncer {
   constructor(deps: {
     readonly host: WalSyncerHost;
     readonly clock: Clock;
-    readonly turn: EventLoopBudget;
+    readonly budget: EventLoopBudget;
     readonly syncLatency: SyncLatencyMonitor;
     readonly onFailure: (error: EngineError) => void;
   }) {
     this.#host = deps.host;
     this.#clock = deps.clock;
-    this.#budget = deps.turn;
+    this.#budget = deps.budget;
     this.#syncLatency = deps.syncLatency;
     this.#onFailure = deps.onFailure;
   }

@@ -29,7 +29,7 @@ function world() {
       durableSequence: () => durable,
     },
     clock: { elapsed: () => 0 } as never,
-    turn: { shouldYield: () => false } as never,
+    budget: { shouldYield: () => false } as never,
     syncLatency: { isFast: () => false, record: () => {} } as never,
     onFailure: (error) => {
       throw error;
