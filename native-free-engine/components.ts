@@ -123,7 +123,7 @@ function createSharedState(
   const cache = new BlockCache(settings.cacheBytes);
   const readLatency = new ReadLatencyMonitor(clock, { startsSlow: true });
   const files = new TableCache({ disk, directory, hashSeed, cache, readLatency });
-  const set = TableSet.of(files, recovered.version, { tails: recovered.tails });
+  const set = TableSet.of(files, recovered.version, { metadataByTable: recovered.metadataByTable });
   const { reserveBytes } = settings.tuning;
   let nextFile = recovered.nextFile;
   return {

@@ -201,9 +201,9 @@ export class LsmEngine implements Engine {
     await scheduler.runManualCompaction(() => {
       // A full compaction can take minutes, so let close() stop it between steps.
       this.#checkOpen();
-      const holdsOld = ({ number }: TableInfo) =>
-        snapshots.count === 0 && tree.set.handle(number)?.holdsOld === true;
-      const state = { before, now: clock.now(), holdsOld };
+      const hasShadowedVersions = ({ number }: TableInfo) =>
+        snapshots.count === 0 && tree.set.handle(number)?.hasShadowedVersions === true;
+      const state = { before, now: clock.now(), hasShadowedVersions };
       return pickRange(tree.set.version, bounds, state);
     });
     if (scheduler.failure !== undefined) throw scheduler.failure;
@@ -215,7 +215,7 @@ export class LsmEngine implements Engine {
     try {
       for (const handle of set.handles) {
         this.#checkOpen();
-        if (overlaps(handle.meta, bounds)) await handle.loadHasShadowedVersions();
+        if (overlaps(handle.info, bounds)) await handle.loadHasShadowedVersions();
       }
     } finally {
       set.release();

@@ -112,10 +112,7 @@ function* mergeAll(
 export function checkEntryCount(job: CompactionJob, entriesIn: number): void {
   const expected = job.runs.flat().reduce((sum, table) => sum + table.entries, 0);
   if (entriesIn === expected) return;
-  throw corruptInputError(
-    job,
-    `read ${entriesIn} entries, expected ${expected}: entry count mismatch`,
-  );
+  throw corruptInputError(job, `wrong entry count (read ${entriesIn}, expected ${expected})`);
 }
 
 /** Error for corruption that cannot be attributed to a single input table. */
@@ -162,9 +159,9 @@ class CompactionOutputs {
   /** Deletes the output files. Never throws. */
   abandon(): void {
     this.#writer?.abandon();
-    for (const { meta } of this.#built) {
+    for (const { info } of this.#built) {
       try {
-        this.#disk.removeSync(pathIn(this.#job.directory, tableName(meta.number)));
+        this.#disk.removeSync(pathIn(this.#job.directory, tableName(info.number)));
       } catch {
         // The file is not in the manifest, so the next open deletes it.
       }
@@ -179,11 +176,11 @@ class CompactionOutputs {
       if (this.#tablesStarted < this.#job.numbers.length) this.#finishTable();
     }
     if (this.#writer === undefined) {
-      const { directory, numbers, shape } = this.#job;
+      const { directory, numbers, format } = this.#job;
       const number = numbers[this.#tablesStarted++];
       assert(number !== undefined, "compaction job must have an output file number");
       const path = pathIn(directory, tableName(number));
-      this.#writer = new TableWriter({ disk: this.#disk, path, number, shape });
+      this.#writer = new TableWriter({ disk: this.#disk, path, number, format });
     }
     return this.#writer;
   }

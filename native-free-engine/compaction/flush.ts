@@ -30,7 +30,7 @@ export function* flush(disk: Disk, job: FlushJob): Generator<void, JobResult> {
   sortOperations(arena, offsets);
   yield;
   const path = pathIn(job.directory, tableName(job.number));
-  const writer = new TableWriter({ disk, path, number: job.number, shape: job.shape });
+  const writer = new TableWriter({ disk, path, number: job.number, format: job.format });
   try {
     yield* writeEntries(writer, job, arena, offsets);
     if (writer.entries === 0) {
@@ -39,7 +39,7 @@ export function* flush(disk: Disk, job: FlushJob): Generator<void, JobResult> {
     }
     const entriesOut = writer.entries;
     const built = writer.finish({ min: job.firstSequence, max: job.firstSequence + job.end });
-    const bytesWritten = built.meta.bytes;
+    const bytesWritten = built.info.bytes;
     return { ...toJobOutputs([built]), entriesIn, entriesOut, bytesRead: 0, bytesWritten };
   } catch (error) {
     writer.abandon();

@@ -34,7 +34,7 @@ export class CompactionInputs {
     const skip = commonPrefixLength(runs.flat());
     const span = this.#keyRange();
     const options: RunOptions = {
-      open: (meta) => this.#open(meta),
+      open: (info) => this.#open(info),
       buffers: this.buffers,
       skip,
       span,
@@ -53,8 +53,8 @@ export class CompactionInputs {
    * key share a block, which could then exceed the 64 KiB limit when decompressed.
    */
   #keepsPacked(): boolean {
-    const { shape, snapshots } = this.#job;
-    const { compression, blockBytes } = shape;
+    const { format, snapshots } = this.#job;
+    const { compression, blockBytes } = format;
     const isSmall = blockBytes <= passThroughBlockBytesMax;
     return compression === "values" && isSmall && snapshots.length === 0;
   }
@@ -73,29 +73,29 @@ export class CompactionInputs {
       totalTableBytes(b) > totalTableBytes(a) ? b : a,
     );
     let bytes = fraction * totalTableBytes(largest);
-    const meta = largest.find((table) => {
+    const info = largest.find((table) => {
       if (bytes < table.bytes) return true;
       bytes -= table.bytes;
       return false;
     })!;
-    const table = this.#open(meta);
+    const table = this.#open(info);
     try {
-      return table.keyAtFraction(bytes / meta.bytes);
+      return table.keyAtFraction(bytes / info.bytes);
     } finally {
       table.release();
     }
   }
 
-  #open(meta: TableInfo): Table {
-    const { directory, shape } = this.#job;
-    const path = pathIn(directory, tableName(meta.number));
-    const { hashSeed } = shape;
-    return Table.open({ disk: this.#disk, path, meta, hashSeed, cache: this.#cache });
+  #open(info: TableInfo): Table {
+    const { directory, format } = this.#job;
+    const path = pathIn(directory, tableName(info.number));
+    const { hashSeed } = format;
+    return Table.open({ disk: this.#disk, path, info, hashSeed, cache: this.#cache });
   }
 }
 
 interface RunOptions {
-  readonly open: (meta: TableInfo) => Table;
+  readonly open: (info: TableInfo) => Table;
   readonly buffers: ReadBufferPool;
   /** Length of the prefix common to all input keys. */
   readonly skip: number;
@@ -121,9 +121,9 @@ class InputRun implements MergeSource {
     const { open, skip } = this.#options;
     while (this.#blocks?.read(this.columns, skip) !== true) {
       this.close();
-      const meta = this.#tables[this.#next++];
-      if (meta === undefined) return false;
-      const table = open(meta);
+      const info = this.#tables[this.#next++];
+      if (info === undefined) return false;
+      const table = open(info);
       this.#blocks = table.blocks(this.#options);
       table.release();
     }
@@ -156,6 +156,12 @@ export interface MergeSource {
 /** Sorts after every key head, so an exhausted source loses every comparison. */
 const exhaustedHead = Number.POSITIVE_INFINITY;
 
+/**
+ * K-way merge of all versions, ordered by key and then newest source first. It compares key heads
+ * (six key bytes as a number), and full keys only on ties. In the loser tree (Knuth, volume 3,
+ * 5.4.1), source s is leaf k + s. A step replays only the winner's path to the root: 4 comparisons
+ * for 16 sources.
+ */
 export class LoserTreeMerge {
   /** The current entry is at index `at` of this block. */
   columns: BlockColumns;

@@ -15,7 +15,7 @@ export interface KeyRange {
 
 interface JobBase {
   readonly directory: string;
-  readonly shape: TableFormat;
+  readonly format: TableFormat;
   /** Live snapshots in ascending sequence order. */
   readonly snapshots: readonly SnapshotMark[];
   readonly now: number;
@@ -55,7 +55,7 @@ export type Job = FlushJob | CompactionJob;
 
 export interface JobResult {
   readonly tables: readonly TableInfo[];
-  readonly tails: MetadataByTable;
+  readonly metadataByTable: MetadataByTable;
   readonly entriesIn: number;
   readonly entriesOut: number;
   readonly bytesRead: number;
@@ -63,9 +63,11 @@ export interface JobResult {
 }
 
 /** Splits off the index and filter data, so that versions and later jobs do not carry it. */
-export function toJobOutputs(built: readonly BuiltTable[]): Pick<JobResult, "tables" | "tails"> {
+export function toJobOutputs(
+  built: readonly BuiltTable[],
+): Pick<JobResult, "tables" | "metadataByTable"> {
   return {
-    tables: built.map(({ meta }) => meta),
-    tails: new Map(built.map(({ meta, metadata }) => [meta.number, metadata])),
+    tables: built.map(({ info }) => info),
+    metadataByTable: new Map(built.map(({ info, metadata }) => [info.number, metadata])),
   };
 }

@@ -58,7 +58,7 @@ export interface ManualCompactionState {
   /** A file number allocated when the manual compaction began. Lower numbers predate it. */
   readonly before: number;
   /** Whether a table contains overwritten versions that were kept for snapshots. */
-  readonly holdsOld?: (table: TableInfo) => boolean;
+  readonly hasShadowedVersions?: (table: TableInfo) => boolean;
 }
 
 /** Whether to rewrite a table instead of moving it, because a rewrite may drop entries. */
@@ -125,7 +125,7 @@ export function pickRange(
   state: ManualCompactionState,
 ): CompactionPlan | undefined {
   const mayDropEntries: RewritePredicate = (_version, _to, table) =>
-    table.tombstones > 0 || table.firstExpiry > 0 || state.holdsOld?.(table) === true;
+    table.tombstones > 0 || table.firstExpiry > 0 || state.hasShadowedVersions?.(table) === true;
   const within = { smallest: bounds.low, largest: bounds.high };
   const level0 = version.levels[0]!.filter((table) => table.number < state.before);
   if (level0.some((table) => overlaps(table, within))) {
@@ -147,7 +147,7 @@ export function pickRange(
       table.number < state.before &&
       (table.tombstones > 0 ||
         (table.firstExpiry > 0 && table.firstExpiry <= state.now) ||
-        state.holdsOld?.(table) === true),
+        state.hasShadowedVersions?.(table) === true),
   );
   return stale === undefined ? undefined : planMerge(version, lowest, lowest, [[stale]], []);
 }

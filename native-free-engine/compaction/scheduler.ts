@@ -226,13 +226,13 @@ export class JobScheduler {
   }
 
   /** Appends an edit to the manifest, then installs the resulting version. */
-  install(edit: VersionEdit, tails?: MetadataByTable): Promise<void> {
+  install(edit: VersionEdit, metadataByTable?: MetadataByTable): Promise<void> {
     const done = this.#editQueue.then(async () => {
       const { tree, files, manifest, nextFile } = this.#deps;
       assert(manifest !== undefined, "cannot edit the manifest of a read-only database");
       const version = applyEdit(tree.set.version, edit);
       await manifest.append({ nextFile: nextFile(), ...edit });
-      tree.replaceTableSet(TableSet.of(files, version, { previous: tree.set, tails }));
+      tree.replaceTableSet(TableSet.of(files, version, { previous: tree.set, metadataByTable }));
       this.#updateWritePressure();
     });
     this.#editQueue = done.then(
@@ -273,7 +273,7 @@ export class JobScheduler {
     const added = result.tables.map((table) => ({ level: 0, table }));
     const { logNumber, firstSequence } = newer.memtable;
     const edit = { added, removed: [], logNumber, lastSequence: firstSequence };
-    await this.install(edit, result.tails);
+    await this.install(edit, result.metadataByTable);
     this.#flushRate = smoothedRate(this.#flushRate, memtable.end, this.#elapsedSince(startMs));
     this.counters.flushes += 1;
     this.counters.flushBytesWritten += result.bytesWritten;
@@ -350,7 +350,7 @@ export class JobScheduler {
     });
     if (result === undefined) return;
     const added = result.tables.map((table) => ({ level: plan.to, table }));
-    await this.install({ added, removed: plan.removed }, result.tails);
+    await this.install({ added, removed: plan.removed }, result.metadataByTable);
     if (plan.from === 0) {
       const level0Bytes = totalTableBytes(plan.runs.slice(0, -1).flat());
       this.#compactRate = smoothedRate(this.#compactRate, level0Bytes, this.#elapsedSince(startMs));
@@ -392,7 +392,7 @@ export class JobScheduler {
     const compression = codecForLevel(settings, level, estimateUncompressedBytes(tree.set.version));
     return {
       directory,
-      shape: { hashSeed, blockBytes: settings.tuning.blockBytes, compression, level },
+      format: { hashSeed, blockBytes: settings.tuning.blockBytes, compression, level },
       snapshots: snapshots(),
       now: clock.now(),
     };
@@ -457,6 +457,7 @@ export interface IdleDetectorDeps {
   readonly clock: Clock;
 }
 
+/** Detects periods with few writes, when optional and parallel compactions may run. */
 export class IdleDetector {
   readonly #deps: IdleDetectorDeps;
   /** Time and sequence number at the start of the current low-write period. */
@@ -501,6 +502,12 @@ export interface SpaceBudget {
   readonly check: (count: number) => Promise<void>;
 }
 
+/**
+ * Limits compaction on a nearly full disk. Inputs are deleted only after all outputs are written,
+ * and the outputs can be anywhere from empty to as large as the inputs. If the worst case does not
+ * fit, the compaction runs as small subcompactions and is cancelled when the next one may not fit.
+ * The space reserved for deletes stays free.
+ */
 class CompactionSpace {
   readonly #space: DiskSpaceMonitor;
   /** The version of the last low-space attempt. A retry on the same version would fail too. */

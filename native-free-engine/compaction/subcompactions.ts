@@ -84,7 +84,7 @@ function combineResults(results: readonly JobResult[]): JobResult {
     results.reduce((total, result) => total + select(result), 0);
   return {
     tables: results.flatMap(({ tables }) => tables),
-    tails: new Map(results.flatMap(({ tails }) => [...tails])),
+    metadataByTable: new Map(results.flatMap(({ metadataByTable }) => [...metadataByTable])),
     entriesIn: sum(({ entriesIn }) => entriesIn),
     entriesOut: sum(({ entriesOut }) => entriesOut),
     bytesRead: sum(({ bytesRead }) => bytesRead),

@@ -240,6 +240,10 @@ function threadError(cause: unknown): EngineError {
 export const watchdogIntervalMs = 30_000;
 export const missedHeartbeatsMax = 10;
 
+/**
+ * Detects a hung worker: one with running jobs but no heartbeat for 10 consecutive checks. It
+ * counts checks instead of elapsed time, so that a system suspend does not look like a hang.
+ */
 export class WorkerWatchdog {
   /** Incremented by the worker thread after each job step. */
   readonly heartbeat = new Int32Array(new SharedArrayBuffer(4));

@@ -11,7 +11,7 @@ import type { TableInfo } from "../sstable/table-info.ts";
 
 /** A table that is opened on first use. Implemented by `TableHandle`. */
 export interface LazyTable {
-  readonly meta: TableInfo;
+  readonly info: TableInfo;
   readonly isOpen: boolean;
   table(): Table;
   tableAsync(): Promise<Table>;
@@ -194,7 +194,7 @@ export class LevelIterator implements Cursor {
     let high = this.#tables.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      const { smallest } = this.#tables[middle]!.meta;
+      const { smallest } = this.#tables[middle]!.info;
       const order = compareBytes(smallest, 0, smallest.length, key, at, length);
       if (order < 0 || (orEqual && order === 0)) low = middle + 1;
       else high = middle;

@@ -493,7 +493,7 @@ export function checkManifestNotTruncated(
 /** Returns a table's highest sequence number, or 0 if the table is incomplete or corrupt. */
 function readMaxSequence(disk: Disk, path: string, number: number): number {
   try {
-    return describeTable({ disk, path, number }).meta.maxSequence;
+    return describeTable({ disk, path, number }).info.maxSequence;
   } catch (error) {
     if (isEngineError(error, "CORRUPTION")) return 0;
     throw error;

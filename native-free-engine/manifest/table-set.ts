@@ -24,20 +24,20 @@ export interface TableCacheDeps {
 
 /** A table file that is opened on first use. `TableCache` closes the least recently used. */
 export class TableHandle {
-  readonly meta: TableInfo;
+  readonly info: TableInfo;
   readonly #tableCache: TableCache;
   #table: Table | undefined;
   #opening: Promise<Table> | undefined;
-  #holdsOld: boolean | undefined;
+  #hasShadowedVersions: boolean | undefined;
   /** Number of live table sets that contain this table. */
   refCount = 0;
   lastAccess = 0;
 
-  constructor(tableCache: TableCache, meta: TableInfo, tail: CloneableMetadata | undefined) {
+  constructor(tableCache: TableCache, info: TableInfo, metadata: CloneableMetadata | undefined) {
     this.#tableCache = tableCache;
-    this.meta = meta;
-    if (tail !== undefined) {
-      this.#table = tableCache.adopt(meta, tail);
+    this.info = info;
+    if (metadata !== undefined) {
+      this.#table = tableCache.adopt(info, metadata);
       tableCache.trackOpen(this);
     }
   }
@@ -47,7 +47,7 @@ export class TableHandle {
   }
 
   /** Returns the table, opening it asynchronously if necessary. */
-  async tableSlowly(): Promise<Table> {
+  async tableAsync(): Promise<Table> {
     this.lastAccess = ++this.#tableCache.accessCounter;
     if (this.#table !== undefined) return this.#table;
     this.#opening ??= this.#open();
@@ -57,27 +57,27 @@ export class TableHandle {
   table(): Table {
     this.lastAccess = ++this.#tableCache.accessCounter;
     if (this.#table === undefined) {
-      this.#table = this.#tableCache.open(this.meta);
+      this.#table = this.#tableCache.open(this.info);
       this.#tableCache.trackOpen(this);
     }
     return this.#table;
   }
 
   /** Whether the table contains overwritten versions. Cached to avoid reopening the file. */
-  get holdsOld(): boolean {
-    this.#holdsOld ??= this.table().holdsOld;
-    return this.#holdsOld;
+  get hasShadowedVersions(): boolean {
+    this.#hasShadowedVersions ??= this.table().hasShadowedVersions;
+    return this.#hasShadowedVersions;
   }
 
   /** Caches `hasShadowedVersions` without blocking the event loop. */
   async loadHasShadowedVersions(): Promise<void> {
-    this.#holdsOld ??= (await this.tableSlowly()).holdsOld;
+    this.#hasShadowedVersions ??= (await this.tableAsync()).hasShadowedVersions;
   }
 
   /** Shared by concurrent callers. If a synchronous open finishes first, its table is used. */
   async #open(): Promise<Table> {
     try {
-      const table = await this.#tableCache.openAsync(this.meta);
+      const table = await this.#tableCache.openAsync(this.info);
       if (this.#table === undefined) {
         this.#table = table;
         this.#tableCache.trackOpen(this);
@@ -113,16 +113,16 @@ export class TableCache {
     this.#deps = deps;
   }
 
-  open(meta: TableInfo): Table {
-    return Table.open(this.#tableOptions(meta));
+  open(info: TableInfo): Table {
+    return Table.open(this.#tableOptions(info));
   }
 
-  openAsync(meta: TableInfo): Promise<Table> {
-    return Table.openAsync(this.#tableOptions(meta));
+  openAsync(info: TableInfo): Promise<Table> {
+    return Table.openAsync(this.#tableOptions(info));
   }
 
-  adopt(meta: TableInfo, tail: CloneableMetadata): Table {
-    return Table.adopt(this.#tableOptions(meta), tail);
+  adopt(info: TableInfo, metadata: CloneableMetadata): Table {
+    return Table.adopt(this.#tableOptions(info), metadata);
   }
 
   trackOpen(handle: TableHandle): void {
@@ -136,7 +136,7 @@ export class TableCache {
 
   discard(handle: TableHandle): void {
     this.#close(handle);
-    if (this.removesObsolete) this.removeInBackground(tableName(handle.meta.number));
+    if (this.removesObsolete) this.removeInBackground(tableName(handle.info.number));
   }
 
   /** Deletes an unreferenced database file in the background. */
@@ -164,12 +164,12 @@ export class TableCache {
     this.#open.delete(handle);
   }
 
-  #tableOptions(meta: TableInfo) {
+  #tableOptions(info: TableInfo) {
     const { disk, directory, hashSeed, cache, readLatency } = this.#deps;
     return {
       disk,
-      path: `${directory}/${tableName(meta.number)}`,
-      meta,
+      path: `${directory}/${tableName(info.number)}`,
+      info,
       hashSeed,
       cache,
       readLatency,
@@ -180,7 +180,7 @@ export class TableCache {
 /** The tables of one level other than level 0: disjoint and in key order. */
 export interface SortedRun {
   readonly index: KeyIndex;
-  readonly metas: readonly TableInfo[];
+  readonly infos: readonly TableInfo[];
   readonly tables: readonly TableHandle[];
 }
 
@@ -196,14 +196,14 @@ export class TableSet {
   private constructor(version: Version, handles: ReadonlyMap<number, TableHandle>) {
     this.version = version;
     this.#handles = handles;
-    const of = (tables: readonly TableInfo[]) => tables.map((meta) => handles.get(meta.number)!);
+    const of = (tables: readonly TableInfo[]) => tables.map((info) => handles.get(info.number)!);
     this.level0 = of(version.levels[0] ?? []);
     this.runs = version.levels
       .slice(1)
       .filter((tables) => tables.length > 0)
       .map((tables) => ({
         index: KeyIndex.of(tables.map((table) => table.smallest)),
-        metas: tables,
+        infos: tables,
         tables: of(tables),
       }));
     for (const handle of handles.values()) handle.refCount += 1;
@@ -213,15 +213,15 @@ export class TableSet {
   static of(
     tableCache: TableCache,
     version: Version,
-    from?: { readonly previous?: TableSet; readonly tails?: MetadataByTable | undefined },
+    from?: { readonly previous?: TableSet; readonly metadataByTable?: MetadataByTable | undefined },
   ): TableSet {
     const handles = new Map<number, TableHandle>();
     for (const level of version.levels) {
-      for (const meta of level) {
-        const existing = from?.previous?.handle(meta.number);
+      for (const info of level) {
+        const existing = from?.previous?.handle(info.number);
         handles.set(
-          meta.number,
-          existing ?? new TableHandle(tableCache, meta, from?.tails?.get(meta.number)),
+          info.number,
+          existing ?? new TableHandle(tableCache, info, from?.metadataByTable?.get(info.number)),
         );
       }
     }

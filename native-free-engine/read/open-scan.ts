@@ -72,12 +72,12 @@ export function approximateBytes(deps: OpenScanDeps, range: Range): number {
   const { tree } = deps;
   let bytes = 0;
   for (const handle of tree.set.handles) {
-    const { meta } = handle;
-    if (!overlaps(meta, { smallest: low, largest: high })) continue;
+    const { info } = handle;
+    if (!overlaps(info, { smallest: low, largest: high })) continue;
     const table = handle.table();
     const from = low === undefined ? 0 : table.approximateOffsetOf(low, 0, low.length);
-    const endsInTable = high !== undefined && compare(high, meta.largest) <= 0;
-    const to = endsInTable ? table.approximateOffsetOf(high, 0, high.length) : meta.bytes;
+    const endsInTable = high !== undefined && compare(high, info.largest) <= 0;
+    const to = endsInTable ? table.approximateOffsetOf(high, 0, high.length) : info.bytes;
     bytes += Math.max(0, to - from);
   }
   for (const { memtable } of [tree.active, ...tree.sealed]) {
@@ -121,10 +121,10 @@ function createCursors(
 ): Cursor[] {
   const keyRange = { smallest: bounds.low, largest: bounds.high };
   const inRange = (handle: TableHandle) =>
-    handle.meta.minSequence <= sequence && overlaps(handle.meta, keyRange);
+    handle.info.minSequence <= sequence && overlaps(handle.info, keyRange);
   const level0 = view.set.level0.filter(inRange);
   const runs = view.set.runs
-    .map(({ metas, tables }) => tables.slice(...overlapIndexRange(metas, keyRange)))
+    .map(({ infos, tables }) => tables.slice(...overlapIndexRange(infos, keyRange)))
     .filter((tables) => tables.length > 0);
   const memtables = view.memtables.filter(
     (memtable) =>
@@ -135,9 +135,9 @@ function createCursors(
   const keys = memtables.map((memtable) =>
     memtable.order(visibleOffsetLimit(memtable, sequence)).commonPrefix(),
   );
-  for (const { meta } of level0) keys.push(meta.smallest, meta.largest);
+  for (const { info } of level0) keys.push(info.smallest, info.largest);
   // A prefix shared by a level's first and last keys is shared by all keys between them.
-  for (const run of runs) keys.push(run[0]!.meta.smallest, run.at(-1)!.meta.largest);
+  for (const run of runs) keys.push(run[0]!.info.smallest, run.at(-1)!.info.largest);
   const skip = commonPrefixLength(keys);
   const mayRead = () => deps.readLatency.allowsSyncReads();
   const levelCursor = (tables: readonly TableHandle[]) =>

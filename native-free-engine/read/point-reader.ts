@@ -173,9 +173,9 @@ export class PointReader {
   ): Promise<Value> {
     const { sequence } = mark;
     for (const handle of candidateTables(set, key)) {
-      if (handle.meta.minSequence > sequence) continue;
+      if (handle.info.minSequence > sequence) continue;
       const mayBlock = this.#readLatency.allowsSyncReads();
-      const table = mayBlock ? handle.table() : await handle.tableSlowly();
+      const table = mayBlock ? handle.table() : await handle.tableAsync();
       const syncOutcome = table.find(key, 0, key.length, hash, sequence, result, mayBlock);
       // Copy the value before any await, because the cache may evict its block.
       if (syncOutcome === present) return this.#copyValue(result, mark);
@@ -222,7 +222,7 @@ function findInTable(
   sequence: number,
   readLatency: ReadLatencyMonitor | undefined,
 ): number {
-  if (handle.meta.minSequence > sequence) return absent;
+  if (handle.info.minSequence > sequence) return absent;
   // Check per table, because a slow read of the previous table disables synchronous reads.
   const mayBlock = readLatency === undefined || readLatency.allowsSyncReads();
   if (!(mayBlock || handle.isOpen)) return needsDisk;

@@ -44,7 +44,7 @@ export interface RecoveryDeps extends LogRewriteDeps {
 export interface RecoveryResult {
   readonly identity: DatabaseIdentity;
   readonly version: Version;
-  readonly tails: MetadataByTable;
+  readonly metadataByTable: MetadataByTable;
   /** Undefined in read-only mode. */
   readonly manifest: ManifestWriter | undefined;
   readonly active: Segment;
@@ -156,7 +156,7 @@ export async function recover(deps: RecoveryDeps): Promise<RecoveryResult> {
   return {
     identity: { databaseId: start.databaseId, hashSeed: start.hashSeed },
     version: rewritten.version,
-    tails: rewritten.tails,
+    metadataByTable: rewritten.metadataByTable,
     manifest,
     active,
     sealed: [],
@@ -186,7 +186,7 @@ export function recoverReadOnly(deps: RecoveryDeps): RecoveryResult {
   return {
     identity: { databaseId: state.databaseId, hashSeed: state.hashSeed },
     version: state.version,
-    tails: new Map(),
+    metadataByTable: new Map(),
     manifest: undefined,
     active,
     sealed: sealed.reverse(),

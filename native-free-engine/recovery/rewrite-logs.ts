@@ -34,7 +34,7 @@ export interface LogRewriteDeps {
 
 export interface LogRewriteResult {
   readonly version: Version;
-  readonly tails: MetadataByTable;
+  readonly metadataByTable: MetadataByTable;
   readonly active: Segment | undefined;
 }
 
@@ -46,15 +46,15 @@ export async function rewriteLogs(
 ): Promise<LogRewriteResult> {
   const logs = replay.logs.filter(({ operations }) => operations > 0);
   const kept = newestLogsThatFit(logs, deps.settings.memtableBytes);
-  const tails = new Map<number, CloneableMetadata>();
+  const metadataByTable = new Map<number, CloneableMetadata>();
   let version = state.version;
   for (const log of logs.slice(0, logs.length - kept.length)) {
     const result = await flushLog(deps, state, log, allocateFileNumber());
-    for (const [number, tail] of result.tails) tails.set(number, tail);
+    for (const [number, metadata] of result.metadataByTable) metadataByTable.set(number, metadata);
     const added = result.tables.map((table) => ({ level: 0, table }));
     version = applyEdit(version, { added, removed: [] });
   }
-  if (kept.length === 0) return { version, tails, active: undefined };
+  if (kept.length === 0) return { version, metadataByTable, active: undefined };
   const active = newSegment(
     deps,
     allocateFileNumber(),
@@ -69,7 +69,7 @@ export async function rewriteLogs(
     // Report the underlying I/O error. The wrapper describes an open database refusing writes.
     throw error instanceof EngineError && error.cause !== undefined ? error.cause : error;
   }
-  return { version, tails, active };
+  return { version, metadataByTable, active };
 }
 
 /** Deletes a WAL file that no manifest lists, so that failed opens on a full disk leak no files. */
@@ -147,7 +147,7 @@ async function flushLog(
   return workers.run({
     kind: "flush",
     directory,
-    shape: {
+    format: {
       hashSeed: state.hashSeed,
       blockBytes: settings.tuning.blockBytes,
       compression: codecForLevel(settings, 0, 0),

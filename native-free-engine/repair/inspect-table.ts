@@ -50,13 +50,13 @@ export function describeTableFile(
 ): DescribedTable {
   const { number } = file;
   const damage: DescribedDamage[] = [];
-  const tail = tryDecodeMetadata(bytes, number, damage);
+  const metadata = tryDecodeMetadata(bytes, number, damage);
   const blocks: DescribedBlock[] = [];
   const entries: DescribedEntry[] = [];
   const columns = new BlockColumns();
   let blockCount = 0;
   let entryCount = 0;
-  for (const { from, to, isBlock } of tableRegions(bytes, number, tail)) {
+  for (const { from, to, isBlock } of tableRegions(bytes, number, metadata)) {
     // The last region is the table metadata. Its corruption has already been reported.
     if (!isBlock && to === bytes.length) continue;
     const what = isBlock
@@ -82,7 +82,7 @@ export function describeTableFile(
     file: file.name,
     bytes: bytes.length,
     number,
-    ...(tail === undefined ? {} : describeMetadata(tail)),
+    ...(metadata === undefined ? {} : describeMetadata(metadata)),
     blockCount,
     entryCount,
     blocks,
@@ -123,13 +123,13 @@ function tryDecodeMetadata(
 function* tableRegions(
   bytes: Uint8Array,
   number: number,
-  tail: TableMetadata | undefined,
+  metadata: TableMetadata | undefined,
 ): Generator<TableRegion> {
-  if (tail === undefined) {
+  if (metadata === undefined) {
     yield* scanForBlocks(bytes, number);
     return;
   }
-  const { offsets } = tail;
+  const { offsets } = metadata;
   for (let i = 0; i + 1 < offsets.length; i++) {
     yield { from: offsets[i]!, to: offsets[i + 1]!, isBlock: true };
   }

@@ -9,7 +9,7 @@ import { compare } from "../base/bytes.ts";
 import type { TableInfo } from "../sstable/table-info.ts";
 
 export interface TableAge {
-  readonly meta: TableInfo;
+  readonly info: TableInfo;
   /** The original file number, even if salvage has copied the table. */
   readonly number: number;
   /** The level that the table was written for. */
@@ -35,7 +35,7 @@ export function orderByAge(tables: readonly TableAge[]): AgeOrder {
     for (let j = i + 1; j < count; j++) {
       const a = sorted[i]!;
       const b = sorted[j]!;
-      if (!keyRangesOverlap(a.meta, b.meta)) continue;
+      if (!keyRangesOverlap(a.info, b.info)) continue;
       const sequenceOrder = compareBySequence(a, b);
       if (sequenceOrder === 0) inferred = true;
       const [first, second] = sequenceOrder < 0 ? [j, i] : [i, j];
@@ -53,7 +53,7 @@ export function orderByAge(tables: readonly TableAge[]): AgeOrder {
     order.push(sorted[next]!);
     for (const i of older[next]!) newerCounts[i]! -= 1;
   }
-  return { runs: groupIntoRuns(order.map(({ meta }) => meta)), inferred };
+  return { runs: groupIntoRuns(order.map(({ info }) => info)), inferred };
 }
 
 /** Groups consecutive disjoint tables into runs, because fewer runs merge faster. */
@@ -72,8 +72,8 @@ function groupIntoRuns(newestFirst: readonly TableInfo[]): TableInfo[][] {
 /** Returns 1 if `a` is newer, -1 if `b` is newer, or 0 if their sequence ranges do not decide. */
 function compareBySequence(a: TableAge, b: TableAge): number {
   if (!a.hasMetadata || !b.hasMetadata) return 0;
-  if (a.meta.minSequence >= b.meta.maxSequence) return 1;
-  return b.meta.minSequence >= a.meta.maxSequence ? -1 : 0;
+  if (a.info.minSequence >= b.info.maxSequence) return 1;
+  return b.info.minSequence >= a.info.maxSequence ? -1 : 0;
 }
 
 function compareByLevelAndNumber(a: TableAge, b: TableAge): number {

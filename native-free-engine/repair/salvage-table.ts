@@ -39,33 +39,33 @@ export function copyIntactBlocks(
   job: {
     readonly number: number;
     readonly target: number;
-    readonly shape: TableFormat;
+    readonly format: TableFormat;
     /** The original table's sequence range, if known. */
     readonly sequences: { readonly min: number; readonly max: number } | undefined;
     /** The original file size, or 0 if unknown. */
     readonly bytes: number;
   },
 ): CopiedTable {
-  const { number, target, shape } = job;
-  const { bytes, tail } = readTable(disk, directory, number);
+  const { number, target, format } = job;
+  const { bytes, metadata } = readTable(disk, directory, number);
   const sequences = job.sequences ?? {
-    min: tail?.properties.minSequence ?? 0,
-    max: tail?.properties.maxSequence ?? 0,
+    min: metadata?.properties.minSequence ?? 0,
+    max: metadata?.properties.maxSequence ?? 0,
   };
   const path = pathIn(directory, tableName(target));
-  const writer = new TableWriter({ disk, path, number: target, shape });
+  const writer = new TableWriter({ disk, path, number: target, format });
   const lost: LostRegion[] = [];
   try {
     const copier = new BlockCopier(writer, bytes);
-    for (const { from, to, isBlock } of tableRegions(bytes, number, tail)) {
+    for (const { from, to, isBlock } of tableRegions(bytes, number, metadata)) {
       if (isBlock && copier.copyBlock(from, to)) continue;
       lost.push({ file: tableName(number), offset: from, bytes: to - from });
     }
-    if (tail === undefined && job.bytes > bytes.length) {
+    if (metadata === undefined && job.bytes > bytes.length) {
       const offset = bytes.length;
       lost.push({ file: tableName(number), offset, bytes: job.bytes - offset });
     }
-    if (writer.entries > 0) return { built: writer.finish(sequences).meta, lost };
+    if (writer.entries > 0) return { built: writer.finish(sequences).info, lost };
   } catch (error) {
     writer.abandon();
     throw error;
@@ -78,9 +78,9 @@ function readTable(
   disk: Disk,
   directory: string,
   number: number,
-): { readonly bytes: Uint8Array; readonly tail: TableMetadata | undefined } {
+): { readonly bytes: Uint8Array; readonly metadata: TableMetadata | undefined } {
   const bytes = readWholeFile(disk, pathIn(directory, tableName(number)));
-  return { bytes, tail: tryReadMetadata(() => decodeMetadataFromFile(bytes, { number })) };
+  return { bytes, metadata: tryReadMetadata(() => decodeMetadataFromFile(bytes, { number })) };
 }
 
 function tryReadMetadata(read: () => TableMetadata): TableMetadata | undefined {
@@ -95,13 +95,13 @@ function tryReadMetadata(read: () => TableMetadata): TableMetadata | undefined {
 function* tableRegions(
   bytes: Uint8Array,
   number: number,
-  tail: TableMetadata | undefined,
+  metadata: TableMetadata | undefined,
 ): Generator<TableRegion> {
-  if (tail === undefined) {
+  if (metadata === undefined) {
     yield* scanForBlocks(bytes, number);
     return;
   }
-  const { offsets } = tail;
+  const { offsets } = metadata;
   for (let i = 0; i + 1 < offsets.length; i++) {
     const from = offsets[i]!;
     const to = offsets[i + 1]!;

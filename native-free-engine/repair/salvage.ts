@@ -40,6 +40,7 @@ import { type SalvagedLog, salvageLog } from "./salvage-log.ts";
 import { orderByAge, type TableAge } from "./salvage-order.ts";
 import { copyIntactBlocks, type LostRegion } from "./salvage-table.ts";
 
+/** The result of `salvageEngine`. */
 export interface SalvageReport {
   /** Counts of tables left unchanged, rewritten (copied or merged), and lost entirely. */
   readonly tablesKept: number;
@@ -138,12 +139,12 @@ class Salvage {
     for (const [level, tables] of levels.entries()) {
       // Level 0 is ordered by file number, so renumbering a table renumbers all newer ones too.
       let renumber = false;
-      for (const meta of level === 0 ? tables.toReversed() : tables) {
-        const isDamaged = !this.#isTableIntact(meta);
+      for (const info of level === 0 ? tables.toReversed() : tables) {
+        const isDamaged = !this.#isTableIntact(info);
         renumber ||= isDamaged && level === 0;
-        const age = { meta, level, number: meta.number, isKnown: true };
+        const age = { info, level, number: info.number, hasMetadata: true };
         const kept =
-          isDamaged || renumber ? this.#copyTable(age, isDamaged) : this.#keepTable(meta);
+          isDamaged || renumber ? this.#copyTable(age, isDamaged) : this.#keepTable(info);
         for (const table of kept) this.#tables.push({ level, table });
       }
     }
@@ -167,26 +168,26 @@ class Salvage {
     const sources: TableAge[] = [];
     for (const number of this.#inventory.tables) {
       const age = this.#readTableAge(number);
-      if (age.hasMetadata && this.#isTableIntact(age.meta)) sources.push(age);
-      else sources.push(...this.#copyTable(age, true).map((meta) => ({ ...age, meta })));
+      if (age.hasMetadata && this.#isTableIntact(age.info)) sources.push(age);
+      else sources.push(...this.#copyTable(age, true).map((info) => ({ ...age, info })));
     }
-    const newest = Math.max(0, ...sources.map(({ meta }) => meta.maxSequence));
+    const newest = Math.max(0, ...sources.map(({ info }) => info.maxSequence));
     for (const number of this.#inventory.logs) {
       const log = this.#readLog(number);
       // Flushes happen in order, so a table with later sequences proves this WAL was flushed.
       if (log.endSequence <= newest) this.#replacedFiles.add(logName(number));
-      else sources.push(...(await this.#flushLog(log)).map((meta) => flushedTableAge(meta)));
+      else sources.push(...(await this.#flushLog(log)).map((info) => flushedTableAge(info)));
     }
     if (sources.length === 0) return;
     const { runs, inferred } = orderByAge(sources);
     this.#orderInferred = inferred;
-    const inputs = sources.map(({ meta }) => meta);
+    const inputs = sources.map(({ info }) => info);
     const total = inputs.reduce((sum, { bytes }) => sum + bytes, 0);
     const outputsMax = 2 * Math.ceil(total / tableBytes) + inputs.length + 2;
     const built = await this.#run({
       kind: "compaction",
       directory: this.#directory,
-      shape: this.#tableFormat(levelCount - 1),
+      format: this.#tableFormat(levelCount - 1),
       snapshots: [],
       // Time 0 keeps the compaction from dropping expired entries.
       now: 0,
@@ -208,19 +209,19 @@ class Salvage {
 
   /** Copies a table's intact blocks to a new file number. */
   #copyTable(
-    { meta, level, number, hasMetadata }: TableAge,
+    { info, level, number, hasMetadata }: TableAge,
     isDamaged: boolean,
   ): readonly TableInfo[] {
-    const { minSequence: min, maxSequence: max } = meta;
+    const { minSequence: min, maxSequence: max } = info;
     const copied = copyIntactBlocks(this.#disk, this.#directory, {
       number,
       target: this.#nextFile++,
-      shape: this.#tableFormat(level),
+      format: this.#tableFormat(level),
       sequences: hasMetadata ? { min, max } : undefined,
-      bytes: meta.bytes,
+      bytes: info.bytes,
     });
     // If only the table metadata was corrupt, no entries were lost.
-    if (!hasMetadata || copied.built?.entries !== meta.entries) this.#lost.push(...copied.lost);
+    if (!hasMetadata || copied.built?.entries !== info.entries) this.#lost.push(...copied.lost);
     (isDamaged ? this.#damagedFiles : this.#replacedFiles).add(tableName(number));
     this.#sequence = Math.max(this.#sequence, max);
     if (copied.built === undefined) {
@@ -234,21 +235,21 @@ class Salvage {
   #readTableAge(number: number): TableAge {
     try {
       const path = pathIn(this.#directory, tableName(number));
-      const { meta, properties } = describeTable({ disk: this.#disk, path, number });
-      this.#sequence = Math.max(this.#sequence, meta.maxSequence);
-      return { meta, number, level: properties.level, hasMetadata: true };
+      const { info, properties } = describeTable({ disk: this.#disk, path, number });
+      this.#sequence = Math.max(this.#sequence, info.maxSequence);
+      return { info, number, level: properties.level, hasMetadata: true };
     } catch (error) {
       if (!isEngineError(error, "CORRUPTION")) throw error;
-      return { meta: unknownTableInfo, number, level: 0, hasMetadata: false };
+      return { info: unknownTableInfo, number, level: 0, hasMetadata: false };
     }
   }
 
-  #isTableIntact(meta: TableInfo): boolean {
-    const path = pathIn(this.#directory, tableName(meta.number));
+  #isTableIntact(info: TableInfo): boolean {
+    const path = pathIn(this.#directory, tableName(info.number));
     const { hashSeed } = this.#inventory.identity;
     const cache = new BlockCache(0);
     try {
-      const table = Table.open({ disk: this.#disk, path, meta, hashSeed, cache });
+      const table = Table.open({ disk: this.#disk, path, info, hashSeed, cache });
       try {
         table.verify();
       } finally {
@@ -278,7 +279,7 @@ class Salvage {
     return this.#run({
       kind: "flush",
       directory: this.#directory,
-      shape: this.#tableFormat(0),
+      format: this.#tableFormat(0),
       snapshots: [],
       now: 0,
       number: this.#nextFile++,
@@ -378,6 +379,6 @@ const unknownTableInfo: TableInfo = {
   firstExpiry: 0,
 };
 
-function flushedTableAge(meta: TableInfo): TableAge {
-  return { meta, number: meta.number, level: 0, hasMetadata: true };
+function flushedTableAge(info: TableInfo): TableAge {
+  return { info, number: info.number, level: 0, hasMetadata: true };
 }

@@ -21,12 +21,14 @@ import type { TableInfo } from "../sstable/table-info.ts";
 import type { ReplayResult } from "../wal/replay.ts";
 import { describeTableFile } from "./inspect-table.ts";
 
+/** A verification failure: the file, the byte offset if known, and a description. */
 export interface VerifyProblem {
   readonly file: string;
   readonly offset: number | undefined;
   readonly what: string;
 }
 
+/** The result of `verifyEngine`. `ok` is true if `problems` is empty. */
 export interface VerifyReport {
   readonly ok: boolean;
   readonly tables: number;
@@ -57,7 +59,7 @@ export async function verifyDatabase(disk: Disk, directory: string): Promise<Ver
     const found = runCheck(problems, currentName, () =>
       readDirectoryState(disk, directory, settings),
     );
-    const report = verifyFiles({ disk, directory, whole: verifiedTables }, found, problems);
+    const report = verifyFiles({ disk, directory, verifiedTables }, found, problems);
     if (report.ok || attempts === attemptsMax) return report;
     if (fingerprint(tryReadDirectoryState(disk, directory)) === fingerprint(found)) return report;
   }
@@ -67,19 +69,19 @@ function verifyFiles(
   deps: {
     readonly disk: Disk;
     readonly directory: string;
-    readonly whole: Map<number, number>;
+    readonly verifiedTables: Map<number, number>;
   },
   found: DirectoryState | undefined,
   problems: VerifyProblem[],
 ): VerifyReport {
   const state = found?.state;
   if (found === undefined || state === undefined) return buildReport(problems, 0, 0, undefined);
-  const { disk, directory, whole: verifiedTables } = deps;
+  const { disk, directory, verifiedTables } = deps;
   let entries = 0;
   const tables = state.version.levels.flat();
-  for (const meta of tables) {
-    const { number } = meta;
-    const check = () => verifiedTables.get(number) ?? verifyTable(disk, directory, state, meta);
+  for (const info of tables) {
+    const { number } = info;
+    const check = () => verifiedTables.get(number) ?? verifyTable(disk, directory, state, info);
     const tableEntries = runCheck(problems, tableName(number), check);
     if (tableEntries === undefined) {
       addRemainingProblems(problems, disk, directory, number);
@@ -108,15 +110,15 @@ function fingerprint(found: DirectoryState | undefined): string {
   return JSON.stringify([found?.names, numbers, found?.state?.logNumber]);
 }
 
-function verifyTable(disk: Disk, directory: string, state: ManifestState, meta: TableInfo): number {
-  const { number } = meta;
+function verifyTable(disk: Disk, directory: string, state: ManifestState, info: TableInfo): number {
+  const { number } = info;
   const path = `${directory}/${tableName(number)}`;
   const cache = new BlockCache(0);
-  const table = Table.open({ disk, path, meta, hashSeed: state.hashSeed, cache });
+  const table = Table.open({ disk, path, info, hashSeed: state.hashSeed, cache });
   try {
     const { entries } = table.verify();
-    const { smallest, largest } = describeTable({ disk, path, number }).meta;
-    if (compare(smallest, meta.smallest) === 0 && compare(largest, meta.largest) === 0) {
+    const { smallest, largest } = describeTable({ disk, path, number }).info;
+    if (compare(smallest, info.smallest) === 0 && compare(largest, info.largest) === 0) {
       return entries;
     }
     const place = { file: tableName(number), offset: 0 };

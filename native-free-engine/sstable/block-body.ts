@@ -45,6 +45,11 @@ export const compactionReadBytes = 128 << 10;
 /** A compaction has few inputs, and each needs only one read buffer at a time. */
 const freeBuffersMax = 32;
 
+/**
+ * Reuses compaction read buffers, which would otherwise pile up as tens of megabytes of garbage.
+ * The table writer references values until it writes their block, so a retired buffer is not reused
+ * before `recycleRetired`.
+ */
 export class ReadBufferPool {
   readonly #free: Uint8Array[] = [];
   #retired: Uint8Array[] = [];

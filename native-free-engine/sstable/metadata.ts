@@ -55,7 +55,7 @@ export type MetadataByTable = ReadonlyMap<number, CloneableMetadata>;
 
 /** A newly written table, with its metadata so that opening it needs no read. */
 export interface BuiltTable {
-  readonly meta: TableInfo;
+  readonly info: TableInfo;
   readonly metadata: CloneableMetadata;
 }
 
@@ -216,12 +216,12 @@ export function describeTable(options: {
   readonly disk: Disk;
   readonly path: string;
   readonly number: number;
-}): { readonly meta: TableInfo; readonly hashSeed: number; readonly properties: TableProperties } {
+}): { readonly info: TableInfo; readonly hashSeed: number; readonly properties: TableProperties } {
   const file = openTableFile(options.disk, options.path, options.number);
   try {
     const { bytes, hashSeed, properties } = readMetadata(file, options);
     return {
-      meta: toTableInfo(properties, { number: options.number, bytes }),
+      info: toTableInfo(properties, { number: options.number, bytes }),
       hashSeed,
       properties,
     };

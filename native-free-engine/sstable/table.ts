@@ -39,7 +39,7 @@ export {
 export interface TableOptions {
   readonly disk: Disk;
   readonly path: string;
-  readonly meta: TableInfo;
+  readonly info: TableInfo;
   readonly hashSeed: number;
   readonly cache: BlockCache;
   /** Receives the duration of each read. */
@@ -47,7 +47,7 @@ export interface TableOptions {
 }
 
 export class Table {
-  readonly meta: TableInfo;
+  readonly info: TableInfo;
   /** Exposed so that callers can probe the filters of several tables directly. */
   readonly filter: TableFilter;
   readonly #metadata: TableMetadata;
@@ -58,7 +58,7 @@ export class Table {
   readonly #probes: number;
 
   private constructor(options: TableOptions, metadata: TableMetadata, reader: BlockReader) {
-    this.meta = options.meta;
+    this.info = options.info;
     this.filter = metadata.filter;
     this.#metadata = metadata;
     this.#reader = reader;
@@ -70,14 +70,14 @@ export class Table {
 
   /** Opens the file, reads its metadata and checks it against the manifest entry. */
   static open(options: TableOptions): Table {
-    const { disk, path, meta, readLatency } = options;
-    const file = openTableFile(disk, path, meta.number);
+    const { disk, path, info, readLatency } = options;
+    const file = openTableFile(disk, path, info.number);
     const startTime = readLatency?.beginSyncRead() ?? 0;
     try {
-      return Table.#fromOpenFile(options, readMetadata(file, meta), file);
+      return Table.#fromOpenFile(options, readMetadata(file, info), file);
     } catch (cause) {
       file.closeSync();
-      throw tableReadError(meta.number, 0, cause);
+      throw tableReadError(info.number, 0, cause);
     } finally {
       readLatency?.endSyncRead(startTime);
     }
@@ -85,10 +85,10 @@ export class Table {
 
   /** Like `open`, but reads without blocking the event loop. */
   static async openAsync(options: TableOptions): Promise<Table> {
-    const { disk, path, meta, readLatency } = options;
-    const file = openTableFile(disk, path, meta.number);
+    const { disk, path, info, readLatency } = options;
+    const file = openTableFile(disk, path, info.number);
     try {
-      const read = () => readMetadataAsync(file, meta);
+      const read = () => readMetadataAsync(file, info);
       return Table.#fromOpenFile(
         options,
         await (readLatency === undefined ? read() : readLatency.timeAsyncRead(read)),
@@ -96,7 +96,7 @@ export class Table {
       );
     } catch (cause) {
       file.closeSync();
-      throw tableReadError(meta.number, 0, cause);
+      throw tableReadError(info.number, 0, cause);
     }
   }
 
@@ -187,7 +187,7 @@ export class Table {
   }
 
   /** Whether the table contains overwritten versions that were kept for snapshots. */
-  get holdsOld(): boolean {
+  get hasShadowedVersions(): boolean {
     return this.#metadata.properties.entries > this.#metadata.properties.keys;
   }
 
@@ -227,7 +227,7 @@ export class Table {
 
   /** Like `verify`, but yields about every 256 KiB. */
   verifySteps(): Generator<void, { entries: number }> {
-    return verifyTable(this.#metadata, this.#reader, this.meta.number);
+    return verifyTable(this.#metadata, this.#reader, this.info.number);
   }
 
   retain(): void {
@@ -245,23 +245,23 @@ function copyCurrentBody(reader: BlockReader) {
 }
 
 function readerOptions(options: TableOptions) {
-  const { disk, path, meta, cache, readLatency } = options;
-  return { disk, path, number: meta.number, cache, readLatency };
+  const { disk, path, info, cache, readLatency } = options;
+  return { disk, path, number: info.number, cache, readLatency };
 }
 
 function checkAgainstManifest(metadata: TableMetadata, options: TableOptions): void {
-  const { meta, hashSeed } = options;
+  const { info, hashSeed } = options;
   const mismatchError = (problem: string) =>
-    corruptionError({ file: tableName(meta.number), offset: metadata.footerAt }, problem);
+    corruptionError({ file: tableName(info.number), offset: metadata.footerAt }, problem);
   if (metadata.hashSeed !== hashSeed) {
     throw mismatchError("hash seed mismatch: the table belongs to another database");
   }
-  if (metadata.bytes !== meta.bytes) {
-    const problem = `the table has ${metadata.bytes} bytes, but the manifest records ${meta.bytes}`;
+  if (metadata.bytes !== info.bytes) {
+    const problem = `the table has ${metadata.bytes} bytes, but the manifest records ${info.bytes}`;
     throw mismatchError(problem);
   }
   const { entries, maxSequence } = metadata.properties;
-  if (entries !== meta.entries || maxSequence !== meta.maxSequence) {
+  if (entries !== info.entries || maxSequence !== info.maxSequence) {
     throw mismatchError("the table's entry count or sequence range does not match the manifest");
   }
 }

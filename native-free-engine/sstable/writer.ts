@@ -55,7 +55,7 @@ export class TableWriter {
   readonly #disk: Disk;
   readonly #path: string;
   readonly #number: number;
-  readonly #shape: TableFormat;
+  readonly #format: TableFormat;
   readonly #file: DiskFile;
   readonly #builder: BlockBuilder;
   readonly #key = new Uint8Array(keyBytesMax);
@@ -83,13 +83,13 @@ export class TableWriter {
     readonly disk: Disk;
     readonly path: string;
     readonly number: number;
-    readonly shape: TableFormat;
+    readonly format: TableFormat;
   }) {
     this.#disk = options.disk;
     this.#path = options.path;
     this.#number = options.number;
-    this.#shape = options.shape;
-    this.#builder = new BlockBuilder(options.shape.blockBytes - trailerBytes);
+    this.#format = options.format;
+    this.#builder = new BlockBuilder(options.format.blockBytes - trailerBytes);
     this.#file = options.disk.openSync(options.path, "create");
   }
 
@@ -141,7 +141,7 @@ export class TableWriter {
     const shared = this.#entries === 0 ? 0 : builder.sharedWithLast(key, keyAt, keyLength);
     const order = this.#entries === 0 ? -1 : builder.compareLast(key, keyAt, keyLength, shared);
     if (order < 0) {
-      this.#lastHash = hash32(key, keyAt, keyLength, this.#shape.hashSeed);
+      this.#lastHash = hash32(key, keyAt, keyLength, this.#format.hashSeed);
       this.#addKeyHash(this.#lastHash);
       if (!builder.fits(shared, keyLength, valueLength, kind, sequence)) this.#finishBlock();
     } else {
@@ -184,10 +184,10 @@ export class TableWriter {
     const properties = this.#properties(sequences);
     const encoded = encodeMetadata(metadataAt, {
       number: this.#number,
-      hashSeed: this.#shape.hashSeed,
+      hashSeed: this.#format.hashSeed,
       offsets: this.#offsets,
       firstKeys: this.#firstKeys,
-      filter: buildFilter(this.#hashes, this.#keys, this.#shape.hashSeed),
+      filter: buildFilter(this.#hashes, this.#keys, this.#format.hashSeed),
       properties,
     });
     this.#flush();
@@ -196,7 +196,7 @@ export class TableWriter {
     this.#file.closeSync();
     const file = { number: this.#number, bytes: metadataAt + encoded.length };
     const { index, ...rest } = decodeMetadata(encoded, metadataAt, { number: this.#number });
-    return { meta: toTableInfo(properties, file), metadata: { ...rest, index: index.data } };
+    return { info: toTableInfo(properties, file), metadata: { ...rest, index: index.data } };
   }
 
   /** Closes and deletes the file. Never throws. */
@@ -211,7 +211,7 @@ export class TableWriter {
 
   #properties(sequences: { readonly min: number; readonly max: number }): TableProperties {
     return {
-      level: this.#shape.level ?? 0,
+      level: this.#format.level ?? 0,
       entries: this.#entries,
       tombstones: this.#tombstones,
       keys: this.#keys,
@@ -238,7 +238,7 @@ export class TableWriter {
     this.#offsets.push(offset);
     this.#firstKeys.push(builder.firstKey());
     const length = builder.encode(this.#buffer, at) - at;
-    const { compression } = this.#shape;
+    const { compression } = this.#format;
     const { codec, storedBytes, rawBytes } = compress(this.#buffer, at, length, compression);
     this.#rawBytes += rawBytes;
     // Readers only decompress values in blocks that use the `values` codec.

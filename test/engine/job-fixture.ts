@@ -23,7 +23,7 @@ import type { TableInfo } from "../../native-free-engine/sstable/table-info.ts";
 import { recordTypeGroup, writeRecordHeader } from "../../native-free-engine/wal/record.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { keyAt, valueAt } from "./array-cursor.ts";
-import { type Entry, shape, text } from "./table-fixture.ts";
+import { type Entry, format, text } from "./table-fixture.ts";
 
 export interface Operation {
   readonly key: Uint8Array;
@@ -42,7 +42,7 @@ export function filled(
     logNumber: 1,
     firstSequence: options.firstSequence,
     previous: { number: 0, end: 0 },
-    hashSeed: shape.hashSeed,
+    hashSeed: format.hashSeed,
     bytesMax: Math.max(
       bytesMax,
       operations.reduce((sum, { key, value }) => sum + key.length + value.length + 64, 4096),
@@ -70,7 +70,7 @@ export function filled(
 }
 
 export const directory = "/db";
-const frame = { directory, shape, snapshots: [], now: 0 };
+const frame = { directory, format, snapshots: [], now: 0 };
 
 /** A memory disk that knows how many files are open. */
 export class CountingDisk extends MemoryDisk {
@@ -135,8 +135,8 @@ function pathOf({ number }: TableInfo): string {
   return `${directory}/${String(number).padStart(6, "0")}.sst`;
 }
 
-export function openTable(disk: MemoryDisk, meta: TableInfo): Table {
-  const options = { disk, path: pathOf(meta), meta, hashSeed: shape.hashSeed };
+export function openTable(disk: MemoryDisk, info: TableInfo): Table {
+  const options = { disk, path: pathOf(info), info, hashSeed: format.hashSeed };
   return Table.open({ ...options, cache: new BlockCache(0) });
 }
 
@@ -150,8 +150,8 @@ export function del(key: string): Operation {
 }
 
 /** Every entry of a table, versions and all. */
-export function entriesOf(disk: MemoryDisk, meta: TableInfo): Entry[] {
-  const table = openTable(disk, meta);
+export function entriesOf(disk: MemoryDisk, info: TableInfo): Entry[] {
+  const table = openTable(disk, info);
   const cursor = table.cursor({ skip: 0, mayRead: () => true });
   const entries: Entry[] = [];
   for (cursor.first(); cursor.state === atEntry; cursor.next()) {

@@ -21,7 +21,7 @@ export interface Entry {
 
 export const path = "/db/000007.sst";
 export const number = 7;
-export const shape: TableFormat = { hashSeed: 0x5eed, blockBytes: 512, compression: "none" };
+export const format: TableFormat = { hashSeed: 0x5eed, blockBytes: 512, compression: "none" };
 export const everything = Number.MAX_SAFE_INTEGER;
 
 export function text(string: string): Uint8Array {
@@ -44,19 +44,19 @@ export function newDisk(): MemoryDisk {
   return disk;
 }
 
-export type Built = TableInfo & Pick<BuiltTable, "tail">;
+export type Built = TableInfo & Pick<BuiltTable, "metadata">;
 
 export function build(
   disk: MemoryDisk,
   entries: readonly Entry[],
   shaped: Partial<TableFormat> = {},
 ): Built {
-  const writer = new TableWriter({ disk, path, number, shape: { ...shape, ...shaped } });
+  const writer = new TableWriter({ disk, path, number, format: { ...format, ...shaped } });
   for (const { key, value, kind, sequence, expiry } of entries) {
     writer.addFields(key, 0, key.length, value, 0, value.length, kind, sequence, expiry);
   }
-  const { meta, metadata } = writer.finish({ min: 3, max: 900 });
-  return { ...meta, metadata };
+  const { info, metadata } = writer.finish({ min: 3, max: 900 });
+  return { ...info, metadata };
 }
 
 /** Where the blocks end and the tail begins. */
@@ -66,7 +66,7 @@ export function dataBytesOf(built: Built): number {
 
 export function optionsFor(disk: MemoryDisk, built: Built, cacheBytes = 1 << 20) {
   const cache = new BlockCache(cacheBytes);
-  const options: TableOptions = { disk, path, meta: built, hashSeed: shape.hashSeed, cache };
+  const options: TableOptions = { disk, path, info: built, hashSeed: format.hashSeed, cache };
   return options;
 }
 

@@ -52,14 +52,14 @@ function shownTo(
   runs: readonly (readonly TableInfo[])[],
 ): string[] {
   const opened: Table[] = [];
-  const openOne = (meta: TableInfo): Table => {
-    opened.push(openTable(disk, meta));
+  const openOne = (info: TableInfo): Table => {
+    opened.push(openTable(disk, info));
     return opened.at(-1)!;
   };
   const cursors = runs.map((tables) => {
-    const run = tables.map((meta) => {
-      const table = () => openOne(meta);
-      return { meta, isOpen: true, table, tableSlowly: async () => table() };
+    const run = tables.map((info) => {
+      const table = () => openOne(info);
+      return { info, isOpen: true, table, tableAsync: async () => table() };
     });
     return new LevelIterator(run, { skip: 0, mayRead: () => true });
   });
@@ -206,9 +206,9 @@ describe("a compaction", () => {
       const countOut = result.tables.reduce((sum, table) => sum + table.entries, 0);
       expect(result.entriesIn).toBe(countIn);
       expect(result.entriesOut).toBe(countOut);
-      for (const meta of result.tables) {
-        const table = openTable(disk, meta);
-        expect(table.verify()).toEqual({ entries: meta.entries });
+      for (const info of result.tables) {
+        const table = openTable(disk, info);
+        expect(table.verify()).toEqual({ entries: info.entries });
         table.release();
       }
     }

@@ -7,7 +7,7 @@ import {
 } from "../../../native-free-engine/compaction/subcompactions.ts";
 import { isEngineError } from "../../../native-free-engine/errors.ts";
 import type { TableInfo } from "../../../native-free-engine/sstable/table-info.ts";
-import { shape } from "../table-fixture.ts";
+import { format } from "../table-fixture.ts";
 
 const tableBytes = 1000;
 
@@ -19,7 +19,7 @@ function metaOf(number: number, bytes: number): TableInfo {
 
 /** The parts of a compaction of so many bytes, of which each is an entry. */
 function parts(bytes: number, partBytesMax?: number): readonly CompactionJob[] {
-  const frame = { kind: "compaction", directory: "/db", shape, snapshots: [], now: 0 } as const;
+  const frame = { kind: "compaction", directory: "/db", format, snapshots: [], now: 0 } as const;
   let number = 10;
   const job = { ...frame, runs: [[metaOf(1, bytes)]], tableBytes, deeper: [] };
   return splitCompaction(job, () => number++, partBytesMax);
@@ -27,7 +27,14 @@ function parts(bytes: number, partBytesMax?: number): readonly CompactionJob[] {
 
 function resultOf(part: CompactionJob, entriesIn = tableBytes): JobResult {
   const tables = [metaOf(part.numbers[0]!, entriesIn)];
-  return { tables, tails: new Map(), entriesIn, entriesOut: 1, bytesRead: 10, bytesWritten: 20 };
+  return {
+    tables,
+    metadataByTable: new Map(),
+    entriesIn,
+    entriesOut: 1,
+    bytesRead: 10,
+    bytesWritten: 20,
+  };
 }
 
 test("a compaction has as many parts as it makes tables, up to eight", () => {

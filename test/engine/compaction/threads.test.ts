@@ -123,8 +123,8 @@ describe("a job in a thread", () => {
   });
 
   test("hands over the tail of its table in shared memory", async () => {
-    const { tails } = await open().run(flushInto(1));
-    const tail = tails.get(1)!;
+    const { metadataByTable } = await open().run(flushInto(1));
+    const tail = metadataByTable.get(1)!;
     expect(tail.filter.bits.buffer).toBeInstanceOf(SharedArrayBuffer);
     const file = readFileSync(fileOf(1)).subarray(tail.offsets.at(-1));
     expect(Buffer.from(tail.filter.bits.buffer).equals(file)).toBe(true);
@@ -341,9 +341,9 @@ describe("the guard of the threads", () => {
   });
 
   test("hears the steps of jobs in threads", async () => {
-    const before = { job: flushInto(1), beat: new Int32Array(new SharedArrayBuffer(4)) };
+    const before = { job: flushInto(1), heartbeat: new Int32Array(new SharedArrayBuffer(4)) };
     expect(await runTask({ kind: "job", ...before })).toMatchObject({ kind: "done" });
-    expect(before.beat[0]).toBeGreaterThan(2);
+    expect(before.heartbeat[0]).toBeGreaterThan(2);
   });
 });
 

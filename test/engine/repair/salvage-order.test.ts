@@ -99,7 +99,7 @@ function aged(about: {
   readonly keys?: readonly [string, string];
 }): TableAge {
   const { number, level, sequences, keys = ["a", "z"] } = about;
-  const meta = {
+  const info = {
     number,
     bytes: 1000,
     smallest: Buffer.from(keys[0]),
@@ -110,7 +110,7 @@ function aged(about: {
     maxSequence: sequences[1],
     firstExpiry: 0,
   };
-  return { meta, number, level, hasMetadata: true };
+  return { info, number, level, hasMetadata: true };
 }
 
 function orderOf(tables: readonly TableAge[]) {

@@ -30,8 +30,8 @@ const entries: Entry[] = [
 
 test("the code writes the table of the page", () => {
   const disk = newDisk();
-  const shape = { hashSeed, blockBytes: 64, compression: "none" } as const;
-  const writer = new TableWriter({ disk, path, number, shape });
+  const format = { hashSeed, blockBytes: 64, compression: "none" } as const;
+  const writer = new TableWriter({ disk, path, number, format });
   for (const { key, value, kind, sequence, expiry } of entries) {
     writer.addFields(key, 0, key.length, value, 0, value.length, kind, sequence, expiry);
   }
@@ -42,10 +42,10 @@ test("the code writes the table of the page", () => {
 test("the code reads the table of the page", () => {
   const disk = newDisk();
   disk.replace(path, bytesInPage("table-33"));
-  const { meta, hashSeed: seed } = describeTable({ disk, path, number });
+  const { info, hashSeed: seed } = describeTable({ disk, path, number });
   expect(seed).toBe(hashSeed);
-  expect(meta).toMatchObject({ entries: 4, tombstones: 1, minSequence: 0x100, maxSequence: 0x105 });
-  const table = Table.open({ disk, path, meta, hashSeed, cache: new BlockCache(0) });
+  expect(info).toMatchObject({ entries: 4, tombstones: 1, minSequence: 0x100, maxSequence: 0x105 });
+  const table = Table.open({ disk, path, info, hashSeed, cache: new BlockCache(0) });
   expect(table.verify()).toEqual({ entries: 4 });
   const found = emptyFound();
   for (const { key, kind, sequence, expiry } of entries) {

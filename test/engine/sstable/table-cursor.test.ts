@@ -14,12 +14,12 @@ import {
   type Entry,
   entry,
   everything,
+  format,
   newDisk,
   open,
   randomBytes,
   randomEntries,
   seeded,
-  shape,
   text,
 } from "../table-fixture.ts";
 
@@ -149,7 +149,7 @@ describe("reading ahead", () => {
     const table = open(disk, built, 16 << 10);
     const cursor = table.cursor({ skip: 0, mayRead: () => true });
     const key = text("0000000000");
-    const hash = hash32(key, 0, key.length, shape.hashSeed);
+    const hash = hash32(key, 0, key.length, format.hashSeed);
     const find = (mayRead: boolean) =>
       table.find(key, 0, key.length, hash, everything, emptyFound(), mayRead);
     expect(find(true)).toBe(1);

@@ -23,6 +23,7 @@ import {
   type Entry,
   entry,
   everything,
+  format,
   newDisk,
   number,
   open,
@@ -31,7 +32,6 @@ import {
   randomBytes,
   randomEntries,
   seeded,
-  shape,
   text,
 } from "../table-fixture.ts";
 
@@ -44,7 +44,7 @@ beforeAll(async () => {
 
 function lookup(table: Table, key: Uint8Array, sequence = everything) {
   const found = emptyFound();
-  const hash = hash32(key, 0, key.length, shape.hashSeed);
+  const hash = hash32(key, 0, key.length, format.hashSeed);
   const answer = table.find(key, 0, key.length, hash, sequence, found, true);
   if (answer === absent) return undefined;
   expect(answer).toBe(present);
@@ -67,7 +67,7 @@ describe("a lookup", () => {
       for (const one of entries.toReversed()) newest.set(Buffer.from(one.key).toString("hex"), one);
       for (const wanted of entries) {
         expect(lookup(table, wanted.key, wanted.sequence)).toEqual(wanted);
-        expect(table.mayContain(hash32(wanted.key, 0, wanted.key.length, shape.hashSeed))).toBe(
+        expect(table.mayContain(hash32(wanted.key, 0, wanted.key.length, format.hashSeed))).toBe(
           true,
         );
         const other = new Uint8Array([...wanted.key, random(256)]);
@@ -93,7 +93,7 @@ describe("a lookup", () => {
     const disk = newDisk();
     const table = open(disk, build(disk, [entry("same/a"), entry("same/b"), entry("same/c")]));
     const found = emptyFound();
-    const hash = hash32(text("same/b"), 0, 6, shape.hashSeed);
+    const hash = hash32(text("same/b"), 0, 6, format.hashSeed);
     for (const [key, answer] of [
       ["same/b", present],
       ["samf/b", absent],
@@ -111,7 +111,7 @@ describe("a lookup", () => {
     const disk = newDisk();
     const table = open(disk, build(disk, [entry("a", "1"), entry("b", "2")]));
     const key = text("b");
-    const hash = hash32(key, 0, 1, shape.hashSeed);
+    const hash = hash32(key, 0, 1, format.hashSeed);
     const found = emptyFound();
     expect(table.find(key, 0, 1, hash, everything, found, false)).toBe(needsDisk);
     expect(await table.findAsync(key, 0, 1, hash, everything, found)).toBe(present);
@@ -191,8 +191,8 @@ describe("a table that was just built", () => {
     for (const wanted of entries)
       expect(lookup(table, wanted.key, wanted.sequence)).toEqual(wanted);
     const described = describeTable({ disk, path, number });
-    const { metadata, ...meta } = built;
-    expect(described.meta).toEqual(meta);
+    const { metadata, ...info } = built;
+    expect(described.info).toEqual(info);
     expect(metadata.filter.bits.buffer).toBeInstanceOf(SharedArrayBuffer);
     const { index, ...rest } = readMetadata(disk.openSync(path, "read"), { number });
     expect(metadata).toEqual({ ...rest, index: index.data });
@@ -201,21 +201,21 @@ describe("a table that was just built", () => {
 
   test("has bytes close to what its writer estimated", () => {
     const disk = newDisk();
-    const writer = new TableWriter({ disk, path, number, shape: { ...shape, blockBytes: 4096 } });
+    const writer = new TableWriter({ disk, path, number, format: { ...format, blockBytes: 4096 } });
     const value = new Uint8Array(100);
     for (let i = 0; i < 5000; i++) {
       const key = text(String(i).padStart(16, "0"));
       writer.addFields(key, 0, 16, value, 0, 100, 1, 0, 0);
     }
     const estimate = writer.bytes;
-    const built = writer.finish({ min: 1, max: 1 }).meta;
+    const built = writer.finish({ min: 1, max: 1 }).info;
     expect(Math.abs(built.bytes - estimate) / built.bytes).toBeLessThan(0.02);
     expect(writer.entries).toBe(5000);
   });
 
   test("leaves no file behind when it is abandoned", () => {
     const disk = newDisk();
-    const writer = new TableWriter({ disk, path, number, shape });
+    const writer = new TableWriter({ disk, path, number, format });
     writer.addFields(text("k"), 0, 1, text("v"), 0, 1, 1, 0, 0);
     writer.abandon();
     writer.abandon();
@@ -224,9 +224,9 @@ describe("a table that was just built", () => {
 
   test("refuses keys out of order", () => {
     const disk = newDisk();
-    expect(() => build(disk, [entry("b"), entry("a")])).toThrow("keys of a table ascend");
+    expect(() => build(disk, [entry("b"), entry("a")])).toThrow("table keys must ascend");
     disk.removeSync(path);
-    expect(() => build(disk, [entry("a"), entry("a")])).toThrow("versions of a key descend");
+    expect(() => build(disk, [entry("a"), entry("a")])).toThrow("versions of a key must descend");
   });
 });
 
@@ -279,12 +279,12 @@ describe("damage", () => {
     const built = build(disk, [entry("a")]);
     const options = optionsFor(disk, built);
     disk.renameSync(path, "/db/000008.sst");
-    const moved = { ...options, path: "/db/000008.sst", meta: { ...built, number: 8 } };
+    const moved = { ...options, path: "/db/000008.sst", info: { ...built, number: 8 } };
     expectCorruption(() => Table.open(moved), "another number");
     expectCorruption(() => Table.open(options), "missing");
     disk.renameSync("/db/000008.sst", path);
     expectCorruption(() => Table.open({ ...options, hashSeed: 1 }), "another seed");
-    const other = { ...options, meta: { ...built, entries: 2 } };
+    const other = { ...options, info: { ...built, entries: 2 } };
     expectCorruption(() => Table.open(other), "another table");
   });
 
@@ -304,7 +304,7 @@ describe("damage", () => {
   test("below, as an error of the disk, is IO with the cause kept", async () => {
     const disk = newDisk();
     const table = open(disk, build(disk, [entry("a", "1")]));
-    const hash = hash32(text("a"), 0, 1, shape.hashSeed);
+    const hash = hash32(text("a"), 0, 1, format.hashSeed);
     disk.failReadAt(disk.reads + 1, "EIO");
     const code = { code: "IO", cause: expect.objectContaining({ code: "EIO" }) };
     expect(() => lookup(table, text("a"))).toThrow(expect.objectContaining(code));
