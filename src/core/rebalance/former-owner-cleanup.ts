@@ -1,8 +1,8 @@
 /**
- * Partitions that this node holds no longer. What it has of one is given to the owners, as far as
- * they lack it, once the ring has settled: a coordinator that had not heard of the change may have
- * written here and nowhere else. Then, after a time of grace in case the move was a mistake, and
- * while all owners say that they are complete, the data is dropped.
+ * Hands over and then deletes partitions that this node no longer holds. The handover sends an
+ * owner any keys it lacks, because a coordinator with the old ring may have written only to this
+ * node. The data is deleted after a grace period, in case the move was a mistake, and only if every
+ * owner reports a complete replica.
  */
 
 import type { ExchangePair } from "../anti-entropy/schedule.ts";
@@ -12,7 +12,7 @@ import type { RingView } from "../ring/ring.ts";
 
 export const departedDefaults = {
   checkMs: 500,
-  /** So long after the change coordinators that know the old ring only may still write. */
+  /** Delay before the handover, during which coordinators may still write with the old ring. */
   settleMs: 2_000,
   graceMs: 600_000,
 };
@@ -23,7 +23,7 @@ export interface DepartedParts extends NodeContext {
   readonly tuning: DepartedTuning;
   isFilled(now: Millis, node: NodeId, partition: Partition): boolean;
   askFilled(node: NodeId, partitions: readonly Partition[]): void;
-  /** Brings over what the peer lacks of this node's data. */
+  /** Sends the peer the local keys that it lacks. */
   give(pair: ExchangePair, done: (isGiven: boolean) => void): void;
 }
 
@@ -31,22 +31,21 @@ interface Foreign {
   readonly since: Millis;
   isGiven: boolean;
   isGiving: boolean;
-  /** There was nothing of it: nobody need be asked before what is left of it goes. */
+  /** An empty partition can be dropped without asking its owners. */
   isEmpty: boolean;
 }
 
-/** Partitions that are given at a time. */
+/** Limit on concurrent handovers. */
 const givesMax = 16;
-/** Owners are asked no more often than this whether they hold everything. */
+/** Minimum interval between completeness queries to the owners. */
 const askMs = 2_000;
 
 export class Departed {
   readonly #parts: DepartedParts;
   #nextCheck: Millis = 0;
-  /** A start begins with all partitions: nobody remembers which have data. */
+  /** After a restart this includes every partition not held, since any of them may have data. */
   readonly #foreign = new Map<Partition, Foreign>();
   readonly #dropped = new Set<Partition>();
-  /** Still to be given, in turn. */
   #waiting: [Partition, Foreign][] = [];
   #giving = 0;
   #isDropping = false;
@@ -66,12 +65,11 @@ export class Departed {
     this.#drop(now);
   }
 
-  /** Nothing that this node has of the partition is lost with it. */
+  /** True if the owners have received all local data of the partition. */
   isGiven(partition: Partition): boolean {
     return this.#dropped.has(partition) || this.#foreign.get(partition)?.isGiven === true;
   }
 
-  /** Takes note of what this node holds no longer, and of what it holds again. */
   #watch(now: Millis): void {
     const ring = this.#parts.ring();
     if (ring === this.#ring) return;
@@ -98,7 +96,7 @@ export class Departed {
       const next = this.#waiting.pop();
       if (next === undefined) return;
       const [partition, foreign] = next;
-      // It may be held again since.
+      // Skip a partition that this node has regained since it was queued.
       if (this.#foreign.get(partition) === foreign) this.#giveOne(partition, foreign);
     }
   }
@@ -110,7 +108,7 @@ export class Departed {
       foreign.isGiving = false;
       foreign.isGiven ||= isGiven;
       this.#giving -= 1;
-      // What could not be given now waits for the next look.
+      // After a failure, wait for the next check instead of continuing at once.
       if (isGiven) this.#give();
     };
     const root = { kind: "tree", partition, level: "root", parents: [] } as const;
@@ -135,7 +133,7 @@ export class Departed {
     return near[0] ?? live[0];
   }
 
-  /** One at a time: there is no hurry, and requests come first. */
+  /** Drops one partition at a time, to limit the effect on requests. */
   #drop(now: Millis): void {
     if (this.#isDropping) return;
     const { out, tuning } = this.#parts;
@@ -154,7 +152,7 @@ export class Departed {
     this.#isDropping = true;
     out.store({ kind: "drop-partition", partition }, (outcome, later) => {
       this.#isDropping = false;
-      // It may have come back meanwhile, and what failed is tried again after another grace.
+      // The node may have regained the partition. A failed drop waits for another grace period.
       if (this.#foreign.get(partition) !== foreign) return;
       if (outcome.kind === "failed") {
         this.#foreign.set(partition, { ...foreignSince(later), isGiven: true });

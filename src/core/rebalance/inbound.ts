@@ -1,11 +1,10 @@
 /**
- * One partition on its way to this node. Chunks are asked for a few at a time, in the order of
- * tokens, and each is durable here before the next ones are asked for; so at most those few are in
- * flight. `after` says how far all is here. Merging is idempotent: a chunk that is lost, repeated
- * or late costs a question again and nothing else.
+ * The receiving side of one partition transfer. Requests a few chunks at a time in token order, and
+ * makes them durable before requesting more. Merging is idempotent, so a lost, duplicate or late
+ * chunk costs only a retry.
  *
- * Nothing is remembered over a restart: which leaves of the tree have something says enough. The
- * few keys of a leaf that was cut in two are found by the comparison that follows.
+ * Progress is not saved. After a restart, the transfer skips Merkle leaves that already have keys,
+ * and the anti-entropy exchange that follows completes any partly transferred leaf.
  */
 
 import { leavesPerTree } from "../anti-entropy/merkle.ts";
@@ -17,16 +16,19 @@ import type { Entry } from "../versions/versions.ts";
 import { countMarked } from "./leaves.ts";
 
 /**
- * `here`: as good as all is here already. `differs`: it has to be streamed. `busy`, `refused` and
- * `silent` is the source.
+ * `here`: the local replica is nearly complete. `differs`: the probe found that a stream is needed.
+ * `busy`, `refused` and `silent` are failures of the source, and `store` is a local failure.
  */
 export type InboundEnd = "streamed" | "here" | "differs" | "busy" | "refused" | "silent" | "store";
 
 export interface InboundTuning {
-  /** Chunks that are asked for at a time. */
+  /** Chunks per request. */
   readonly chunks: number;
   readonly timeoutMs: Millis;
-  /** At most this part of the time is spent, however idle the node is. */
+  /**
+   * Maximum fraction of time that a transfer may work, even on an idle node. The pauses lower
+   * request latency during a join: requests wait behind one chunk instead of a continuous stream.
+   */
   readonly shareMax: number;
 }
 
@@ -42,17 +44,17 @@ type Close = TransferMessage & { readonly kind: "transfer-close" };
 
 interface Asked {
   readonly transfer: number;
-  /** Of the question, or of the last chunk since. */
+  /** Time of the request or of its latest chunk. */
   at: Millis;
-  /** The chunk that is to be merged next, and those that came before their turn. */
+  /** Index of the next chunk to merge. */
   index: number;
   readonly held: Map<number, Chunk>;
 }
 
-/** With fewer empty leaves than this comparing is cheaper than streaming. */
+/** With fewer empty leaves, anti-entropy is cheaper than a stream. */
 const emptyLeavesMin = leavesPerTree / 4;
 const triesMax = 3;
-/** After one chunk; several of them must not take longer than the source waits for a word. */
+/** Limit on the pause after a chunk. The pauses of one request must fit in the source's lease. */
 const restMsMax = 500;
 const shareMin = 0.01;
 
@@ -60,9 +62,9 @@ export class Inbound {
   readonly #parts: InboundParts;
   source: NodeId | undefined;
   startedAt: Millis | undefined;
-  /** Everything up to here is durable at this node. */
+  /** All keys up to this one are durable locally. */
   after: Key | undefined;
-  /** Keys that were news, and keys that were not; bytes of keys and values of all of them. */
+  /** Number of received keys that changed local data. `bytes` also includes unchanged keys. */
   keys = 0;
   keysAgain = 0;
   bytes = 0;
@@ -72,9 +74,8 @@ export class Inbound {
   #asked: Asked | undefined;
   #isMerging = false;
   #tries = 0;
-  /** Since when something was done without a rest: a chunk merged, or the first one awaited. */
+  /** Start of the work on the current chunk. The first chunk includes the request's round trip. */
   #busySince: Millis = 0;
-  /** The end of the rest after a chunk. */
   #resumeAt: Millis | undefined;
 
   constructor(parts: InboundParts) {
@@ -85,14 +86,14 @@ export class Inbound {
     return this.#parts.partition;
   }
 
-  /** Whether anything has to be streamed at all. */
+  /** Checks whether the partition needs a stream, without fetching keys. */
   probe(source: NodeId): void {
     this.source = source;
     this.#tries = 0;
     this.#look(source);
   }
 
-  /** From this source, from the beginning or from where another one came to an end. */
+  /** Starts streaming, or resumes where the previous source stopped. */
   stream(now: Millis, source: NodeId): void {
     this.source = source;
     this.#isProbed = true;
@@ -101,7 +102,7 @@ export class Inbound {
     this.#ask(now);
   }
 
-  /** The source is gone, or this node is not to hold the partition any more. */
+  /** Abandons the current request but keeps the progress. */
   stop(): void {
     this.source = undefined;
     this.#asked = undefined;
@@ -142,13 +143,12 @@ export class Inbound {
     else this.#ask(now);
   }
 
-  /** How long to rest after the last chunk: in proportion to what it took. */
+  /** Returns the pause that keeps the transfer within its share of time. */
   restMs(now: Millis): Millis {
     const share = Math.max(shareMin, this.#parts.tuning.shareMax * this.#parts.share());
     return Math.min(restMsMax, (now - this.#busySince) * (1 / share - 1));
   }
 
-  /** Reads which leaves are empty here. */
   #look(source: NodeId): void {
     const { partition, out } = this.#parts;
     out.store({ kind: "occupied", partition }, (outcome, now) => {
@@ -198,7 +198,7 @@ export class Inbound {
         this.bytes += bytesOf(entries);
       }
       if (this.#asked !== asked) {
-        // Asked again meanwhile: what came of that waits for this.
+        // A newer request replaced this one during the merge. Continue with its chunks.
         if (this.#asked !== undefined) this.#mergeNext(later, this.#asked);
       } else if (isMerged) this.#merged(later, asked, chunk);
       else this.#end(later, "store");
@@ -215,7 +215,7 @@ export class Inbound {
     }
     this.after = next;
     const rest = this.restMs(now);
-    // A rest after each chunk, not a longer one after several: requests meet short work only.
+    // Pause after every chunk, so that client requests wait for at most one merge.
     if (rest >= 1) this.#resumeAt = now + rest;
     else this.#goOn(now);
   }

@@ -1,12 +1,12 @@
 /**
- * What of a partition is here already, leaf by leaf of its tree: so a transfer that was cut off
- * goes on where it was, without a record of its own, and sends no key a second time.
+ * Helpers for transfer progress. A bitmap of non-empty Merkle leaves lets an interrupted transfer
+ * resume without a saved position and without resending keys.
  */
 
 import { leavesPerTree } from "../anti-entropy/merkle.ts";
 import type { Hash, Partition } from "../base/ids.ts";
 
-/** Of a map with one bit a leaf, the lowest first. */
+/** The bitmap has one bit per leaf, least significant bit first. */
 export function isMarked(map: Uint8Array, leaf: number): boolean {
   return (((map[leaf >> 3] ?? 0) >> (leaf & 7)) & 1) === 1;
 }
@@ -17,7 +17,7 @@ export function countMarked(map: Uint8Array): number {
   return count;
 }
 
-/** The part of a partition that lies before a token, from 0 to 1: tokens are spread evenly. */
+/** Returns the fraction of the partition's token range that precedes `token`, from 0 to 1. */
 export function partBefore(token: Hash, partition: Partition, partitions: number): number {
   const width = 2 ** 32 / partitions;
   const place = token.high + token.low / 2 ** 32;

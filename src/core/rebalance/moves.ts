@@ -1,10 +1,10 @@
 /**
- * Brings moves to their end, partition by partition. Who is to own a partition is asked whether it
- * holds all of it; the lowest live member asks, and proposes the epoch that puts owners in place
- * that say so, with which the next moves begin. If two think they are the lowest, one finds nothing
- * left to do. Several partitions share an epoch, so that epochs stay few. None waits for a dead
- * node: what that was to take from one who leaves goes to others, until it is back. Who was leaving
- * and owns nothing any more leaves once it says that nothing is lost with it.
+ * Completes moves. The live voter with the lowest ID polls the pending owners and proposes an epoch
+ * that promotes those with complete replicas, which also activates the next moves. If two nodes
+ * propose, the second proposal is a no-op. Moves are batched to limit the number of epochs.
+ *
+ * If a leaving node's move targets a node that stays down, the move is redirected until that node
+ * returns. A leaving node is marked as left once it owns nothing and has handed over all its data.
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
@@ -16,19 +16,19 @@ import type { Move, RingState } from "../ring/ring-state.ts";
 
 const tuning = {
   checkMs: 250,
-  /** Between two epochs that end moves, unless the second ends all that are under way. */
+  /** Minimum interval between epochs that complete moves, unless all active moves are ready. */
   batchMs: 3_000,
   proposeMsMax: 10_000,
-  /** Who leaves waits for nobody who was down for so long: most nodes are only started again. */
+  /** Downtime after which a move's target is replaced. Long enough to allow for a restart. */
   awayMs: 60_000,
-  /** When no move has ended for so long, somebody should look. */
+  /** Logs `moves-stuck` after this time without progress. */
   stuckMs: 30 * 60_000,
 } as const;
 
 export interface MovesParts extends NodeContext {
   /**
-   * The node has said, in the present epoch, that it holds all of the partition; or, where it is
-   * no holder, that nothing which it has of it is lost with it.
+   * True if the node reported in this epoch that its replica is complete or, for a partition that
+   * it does not hold, that it has handed over its data.
    */
   isFilled(now: Millis, node: NodeId, partition: Partition): boolean;
   askFilled(node: NodeId, partitions: readonly Partition[]): void;
@@ -39,14 +39,12 @@ export class Moves {
   readonly #parts: MovesParts;
   #nextCheck: Millis = 0;
   #isProposing = false;
-  /** When moves were last ended by this node. */
   #endedAt: Millis = Number.NEGATIVE_INFINITY;
-  /** Who is down, and since when that was seen. */
   readonly #away = new Map<NodeId, Millis>();
-  /** Who was to take over from one who leaves, and was passed over. */
+  /** Nodes that were down when their moves were redirected. */
   readonly #passedOver = new Set<NodeId>();
   #redirectFrom: Millis = 0;
-  /** How many there were, and since when there are no fewer. */
+  /** The number of remaining moves, and when it last changed. */
   #seen = { moves: 0, since: 0 };
 
   constructor(parts: MovesParts) {
@@ -64,7 +62,6 @@ export class Moves {
     this.#watch(now);
   }
 
-  /** Of those that may propose at all. */
   #isLowest(): boolean {
     const { self, liveness } = this.#parts;
     const live = votersOf(this.#parts.ring().state).filter((node) => liveness.isLive(node));
@@ -120,13 +117,13 @@ export class Moves {
     const takers = state.moves.flatMap(takersIn(state)).filter(isGone);
     if (takers.length === 0) return;
     for (const node of takers) this.#passedOver.add(node);
-    // Where nobody else can take it, that is looked at again after as long.
+    // Back off, in case no other node can take the partitions.
     this.#redirectFrom = now + tuning.awayMs;
     const gone = [...this.#away.keys()].filter(isGone);
     this.#change(now, (present) => redirected(present, gone));
   }
 
-  /** Who was passed over and is back gets what it was to have, once nothing else moves. */
+  /** Replans once a bypassed node is live again and all moves are complete. */
   #makeUp(now: Millis): void {
     const { state } = this.#parts.ring();
     if (this.#isProposing || state.moves.length > 0) return;
@@ -142,8 +139,8 @@ export class Moves {
   }
 
   /**
-   * A dead owner that stays is not waited for, where as many come as go: who comes has been
-   * compared with all that live, and so stands for who goes.
+   * Ignores a down owner that keeps the partition, unless the owner set shrinks. The new owner has
+   * synced with every live owner, so it can safely replace the departing one.
    */
   #waitsFor(now: Millis, { partition, to }: Move): readonly NodeId[] {
     const { isFilled, liveness } = this.#parts;
@@ -167,8 +164,8 @@ export class Moves {
 }
 
 /**
- * Holds for the state in which the owners to come were seen to be complete, and for no other: in a
- * later one they may be others, or may have been emptied and be filling again.
+ * The change applies only to the epoch in which the replicas were reported complete. In a later
+ * epoch, the pending owners may be different or may be rebuilding again.
  */
 function finishing(
   seen: RingState,

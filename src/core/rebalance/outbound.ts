@@ -1,7 +1,6 @@
 /**
- * The source of a transfer: answers each question with the chunks that it asks for, one page of the
- * store after the other, and keeps nothing in mind beyond that. A few partitions leave at a time;
- * who asks for more is told to come again.
+ * The sending side of partition transfers. Answers each request with one store page per chunk, and
+ * keeps only a lease between requests. Requests beyond `outboundMax` leases get `busy`.
  */
 
 import { leafMapBytes, MerkleTree } from "../anti-entropy/merkle.ts";
@@ -15,11 +14,11 @@ import { isSameHash } from "../versions/digest.ts";
 import { isMarked } from "./leaves.ts";
 
 export interface OutboundTuning {
-  /** Partitions that leave this node at a time. */
+  /** Limit on concurrent outbound transfers. */
   readonly outboundMax: number;
-  /** Who has not asked for so long has ended, or died. */
+  /** A transfer's slot is freed after this time without activity. */
   readonly leaseMs: Millis;
-  /** Keys of a chunk, so that none holds up what clients wait for; its bytes are bounded too. */
+  /** Keys per chunk. Small chunks avoid delaying client requests. A byte limit also applies. */
   readonly chunkKeys: number;
 }
 
@@ -33,25 +32,24 @@ type Outcome = (TransferMessage & { readonly kind: "transfer-close" })["outcome"
 
 type Page = StoreOutcome & { readonly kind: "entries" };
 
-/** What one question has still to get. */
 interface Errand {
   readonly to: NodeId;
   readonly ask: Ask;
   after: Key | undefined;
   index: number;
-  /** Nothing is read before. */
+  /** Earliest time to read the next chunk. */
   notBefore: Millis;
   isReading: boolean;
 }
 
-/** More than any target asks for. */
+/** Limit on chunks per request, well above the number that a receiver asks for. */
 const chunksMax = 16;
 const pauseMsMax = 1_000;
 const shareMin = 0.02;
 
 export class Outbound {
   readonly #parts: OutboundParts;
-  /** By target and partition: when it last asked, and what is being answered. */
+  /** Active transfers, keyed by target and partition. */
   readonly #leases = new Map<string, { at: Millis; errand: Errand | undefined }>();
 
   constructor(parts: OutboundParts) {
@@ -78,7 +76,7 @@ export class Outbound {
     }
   }
 
-  /** Where both hold the same nothing is sent. */
+  /** Skips the transfer if the Merkle roots match. */
   #compare(from: NodeId, ask: Ask): void {
     const work = { kind: "tree", partition: ask.partition, level: "root", parents: [] } as const;
     this.#parts.out.store(work, (outcome, now) => {
@@ -141,7 +139,7 @@ export class Outbound {
     this.#parts.out.send(errand.to, { kind: "transfer-chunk", ...about, entries, next });
   }
 
-  /** The next chunk with the next tick while the node is at ease, and later when it is not. */
+  /** Delays the next chunk according to the background budget, at least until the next tick. */
   #pace(now: Millis, took: Millis, errand: Errand): void {
     const pause = took * (1 / Math.max(shareMin, this.#parts.share()) - 1);
     errand.notBefore = now + Math.min(pause, pauseMsMax);

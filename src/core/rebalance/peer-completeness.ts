@@ -1,7 +1,6 @@
 /**
- * Which partitions other nodes hold all of, asked of themselves: what moves are finished by, and
- * what must be known before data is dropped. What a node said holds for a moment and for the epoch
- * in which it was said.
+ * Asks peers which of their replicas are complete. Completing a move and dropping a former replica
+ * both depend on the answers. An answer is valid for 3 seconds, and only in its own epoch.
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
@@ -11,7 +10,7 @@ import type { RingState } from "../ring/ring-state.ts";
 
 export interface FilledParts extends NodeContext {
   readonly standing: ReplicaStateView;
-  /** Of a partition that this node does not hold: nothing that it has would be lost with it. */
+  /** True if this node has handed over all data of a partition that it no longer holds. */
   isGiven(partition: Partition): boolean;
 }
 
@@ -21,7 +20,7 @@ const validMs = 3_000;
 
 export class Filled {
   readonly #parts: FilledParts;
-  /** When the node last said so of the partition. */
+  /** When each node last reported each partition as complete. */
   readonly #said = new Map<NodeId, Map<Partition, Millis>>();
   #state: RingState | undefined;
 
@@ -48,7 +47,6 @@ export class Filled {
     }
   }
 
-  /** The node has said, in this epoch and not long ago, that it holds all of the partition. */
   isFilled(now: Millis, node: NodeId, partition: Partition): boolean {
     if (node === this.#parts.self) return this.#isFilledHere(partition);
     this.#forgetOld();

@@ -1,6 +1,6 @@
 /**
- * All that a change of the ring sets in motion at one node: what is to come streams in, what it
- * holds no longer is given away and dropped, who holds what is asked and answered, and moves end.
+ * Connects the state machines that react to a ring change: transfers, completeness queries, move
+ * completion and cleanup of former replicas.
  */
 
 import type { Millis, NodeId } from "../base/ids.ts";
@@ -15,7 +15,7 @@ export interface RelocationParts extends NodeContext {
   readonly standing: RebuildView;
   readonly propose: Propose;
   readonly give: DepartedParts["give"];
-  /** This node keeps hints for nobody. */
+  /** True if this node stores no hints. */
   keepsNone(): boolean;
 }
 
@@ -32,7 +32,7 @@ export class Relocation {
   readonly filled: Filled;
   readonly departed: Departed;
   readonly #moves: Moves;
-  /** What comparing is to fill: partitions whose stream is over. */
+  /** The view for anti-entropy. It lists only rebuilds that have finished streaming. */
   readonly filling: RebuildView;
 
   constructor({ propose, give, keepsNone, standing, ...context }: RelocationParts) {

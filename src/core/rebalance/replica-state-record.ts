@@ -1,6 +1,6 @@
 /**
- * Which partitions a node has filled, in the bytes that it keeps of that: a version byte, the epoch
- * that they are from in seven bytes, then one bit a partition, the lowest bit first.
+ * The stored record of complete partitions: a version byte, the epoch in seven bytes
+ * (little-endian), then one bit per partition, least significant bit first.
  */
 const recordVersion = 1;
 const headBytes = 8;
@@ -15,7 +15,7 @@ export function encodeFilled(epoch: number, filled: Uint8Array): Uint8Array {
   return bytes;
 }
 
-/** `undefined` also for a record that is not of this form: rebuilding is the safe answer. */
+/** Returns undefined for a missing or malformed record, so that the node rebuilds everything. */
 export function decodeFilled(
   bytes: Uint8Array | undefined,
   partitions: number,

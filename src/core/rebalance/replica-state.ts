@@ -1,18 +1,17 @@
 /**
- * How far this node's own copies may be believed when they have nothing. It lies in two facts:
+ * Tracks the state of each local replica, which determines whether its "not found" can be trusted.
  *
- * - Which partitions are *filled*: everything acknowledged that this node should hold of them was
- *   here once. What is held by the ring and not filled is `rebuilding`: a disk that was lost, or a
- *   new owner. The filled ones are what is saved, so a start that finds no record, an old one or a
- *   damaged one rebuilds too much and never too little, in whatever order a crash cuts the writes.
- * - Whether the node has *caught up* since it started: every live member has delivered its hints.
- *   Until then what is filled is `catching-up`.
+ * - `rebuilding`: the replica may lack acknowledged writes, because the node is a new owner or lost
+ *   data. Only complete partitions are recorded, so a missing, stale or corrupt record can cause
+ *   extra rebuilds but never skip one.
+ * - `catching-up`: the replica is complete, but peers may still hold hints from before the node
+ *   started.
+ * - `current`: the replica is complete and catch-up has ended.
  *
- * Filling ends after a full comparison with each live owner, and with so many owners in all that a
- * majority of them cannot lie outside: whatever a majority acknowledged was met in one of them.
- * Who is being filled, too, may have lost just that, and counts only where every owner was met.
- * That majority is one of the own data centre, where quorums are counted: what was acknowledged
- * elsewhere comes here in the background, and no reader here may count on it yet.
+ * A rebuild needs an exhaustive exchange with every live owner, and with enough owners to intersect
+ * every write majority. A peer that is itself rebuilding counts only if all owners were synced.
+ * Majorities are counted within the data centre, as quorums are. Writes from other data centres
+ * arrive asynchronously.
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
@@ -24,8 +23,8 @@ import { CatchUp } from "./catch-up.ts";
 import { decodeFilled, encodeFilled } from "./replica-state-record.ts";
 
 /**
- * After a new epoch comparisons count only from then on: until then a coordinator that has not
- * heard of the epoch may still write past a new owner.
+ * Exchanges count toward a rebuild only after this delay following an epoch change. Until then,
+ * coordinators with the old ring may omit the new owner from writes.
  */
 const settleMs = 1_000;
 
@@ -33,53 +32,49 @@ export interface StandingParts extends NodeContext {
   readonly members: MembersView;
 }
 
-/** What other members say of themselves. */
 export interface MembersView {
-  /** The epoch that it has last said it is in. */
+  /** Returns the epoch that the node last reported. */
   epochOf(node: NodeId): number | undefined;
-  /** It has said, not long ago, that it holds all of the partition. */
+  /** True if the node recently reported a complete replica of the partition. */
   isFilled(now: Millis, node: NodeId, partition: Partition): boolean;
   askFilled(node: NodeId, partitions: readonly Partition[]): void;
 }
 
 interface Visits {
-  /** Comparisons count that began then or later. */
+  /** Only exchanges that started at or after this time count. */
   readonly since: Millis;
-  /** And only with peers that know this epoch: others may write past this node. */
+  /** Peers must have reached this epoch, or their writes may still omit this node. */
   readonly epoch: number;
   readonly peers: Set<NodeId>;
-  /** Since when it is known of a peer that it holds all of the partition. */
+  /** When each peer was first known to have a complete replica. */
   readonly filled: Map<NodeId, Millis>;
-  /** Those that were compared with since. */
+  /** Peers that were known to be complete when their exchange started. */
   readonly whole: Set<NodeId>;
 }
 
-/** The name of its record. */
 export const standingName = "standing";
 const saveAgainMs = 1_000;
 /**
- * What was filled is saved no more often than this: each time syncs the disk, and a start that
- * does not know of it compares those partitions again.
+ * Minimum interval between saves of completed rebuilds. Each save costs an fsync, and losing one
+ * only repeats the exchanges after a restart.
  */
 const saveFilledMs = 500;
-/** Whether an owner that was waited for is gone is looked at so often. */
+/** Interval between checks for rebuilds that can finish because an owner went down. */
 const lookMs = 100;
 const askMs = 1_000;
 
 export class Standing implements ReplicaStateView {
   readonly #parts: StandingParts;
-  /** The ring that the facts below were brought in line with. */
+  /** The ring that `#complete` and `#rebuilds` refer to. */
   #state: RingState | undefined;
-  /** Unknown until the record was read: everything is rebuilding. */
+  /** One flag per partition. Until the record is loaded, all replicas count as rebuilding. */
   #filled: Uint8Array | undefined;
   readonly #visits = new Map<Partition, Visits>();
-  /** Found lost before the record was read. */
   readonly #lostEarly = new Set<Partition>();
   readonly #catchUp: CatchUp;
   #isDirty = false;
   #isSaving = false;
   #saveAt: Millis = 0;
-  /** More is filled than was saved. */
   #hasFilled = false;
   #saveFilledAt: Millis = 0;
   #lookAt: Millis = 0;
@@ -100,26 +95,26 @@ export class Standing implements ReplicaStateView {
 
   of(partition: Partition): Level {
     const ring = this.#parts.ring();
-    // A stand-in holds some writes by chance: that it knows of none says little.
+    // A fallback node has only some writes, so its "not found" is not authoritative.
     if (!ring.holders(partition).includes(ring.self)) return "catching-up";
     if (this.#filled?.[partition] !== 1) return "rebuilding";
     return this.#catchUp.isDone ? "current" : "catching-up";
   }
 
-  /** Partitions that this node holds and has not filled; what gossip tells. */
+  /** Returns the number of rebuilding replicas, for this node's heartbeat. */
   filling(): number {
-    // Before its record was read, none that it knows of is.
+    // All replicas count as rebuilding until the record is loaded.
     if (this.#filled === undefined) return Math.max(1, this.#parts.ring().held().length);
-    // An epoch that was not looked at yet may ask for more.
+    // A ring change that has not been processed yet may add rebuilds.
     const isAligned = this.#state === this.#parts.ring().state;
     return isAligned ? this.#visits.size : Math.max(1, this.#visits.size);
   }
 
-  /** What has to be compared with whom, so that filling can end; near owners come first. */
+  /** Yields each rebuild with the peers that it still needs, preferring the local data centre. */
   *pendingRebuilds(): IterableIterator<PendingRebuild> {
     for (const [partition, visits] of this.#visits) {
       const missing = (): readonly NodeId[] => this.#missing(partition, visits);
-      // Of most of them nobody asks that, many times a second.
+      // `peers` is lazy, because this runs many times a second and most callers do not read it.
       yield {
         partition,
         since: visits.since,
@@ -143,7 +138,7 @@ export class Standing implements ReplicaStateView {
     return near.length > 0 ? near : missing;
   }
 
-  /** A comparison that began at `begunAt` has brought over all that the peer had then. */
+  /** Records an exchange that fetched everything the peer had when the exchange started. */
   recordExchange(partition: Partition, peer: NodeId, begunAt: Millis): void {
     const visits = this.#visits.get(partition);
     if (visits === undefined || begunAt < visits.since) return;
@@ -152,14 +147,14 @@ export class Standing implements ReplicaStateView {
     if (this.#isComplete(partition, visits)) this.#finish(partition);
   }
 
-  /** A member keeps nothing (any more) for the process that started at `since`. */
+  /** Records that a member has no more hints for the incarnation that started at `since`. */
   noHints(now: Millis, from: NodeId, since: Millis): void {
     if (since !== this.#parts.started) return;
     this.#catchUp.hintsDelivered(from);
     this.#judgeCatchUp(now);
   }
 
-  /** Data of the partition is gone, or cannot be trusted. */
+  /** Starts a rebuild because the partition's data is lost or cannot be trusted. */
   lost(now: Millis, partition: Partition): void {
     if (this.#filled === undefined) {
       this.#lostEarly.add(partition);
@@ -168,13 +163,12 @@ export class Standing implements ReplicaStateView {
     this.#filled[partition] = 0;
     this.#isDirty = true;
     this.#visits.delete(partition);
-    // What it holds no longer it does not fill either.
+    // Do not rebuild a partition that the node no longer holds.
     const ring = this.#parts.ring();
     if (ring.holders(partition).includes(ring.self)) this.#fill(now, partition);
     this.#save(now);
   }
 
-  /** A new epoch is in force. */
   ringChanged(now: Millis): void {
     if (this.#filled === undefined || this.#state === undefined) return;
     if (this.#state === this.#parts.ring().state) return;
@@ -188,7 +182,7 @@ export class Standing implements ReplicaStateView {
     if (now >= this.#lookAt) {
       this.#lookAt = now + lookMs;
       this.#askWhoIsFilled(now);
-      // An owner that was waited for may be gone now.
+      // A rebuild may be able to finish because an unsynced owner went down.
       for (const [partition, visits] of this.#visits) {
         this.#hearWhoIsFilled(now, partition, visits);
         if (this.#isComplete(partition, visits)) this.#finish(partition);
@@ -203,13 +197,13 @@ export class Standing implements ReplicaStateView {
     const record = decodeFilled(bytes, partitions);
     this.#filled = record?.filled ?? new Uint8Array(partitions);
     for (const partition of this.#lostEarly) this.#filled[partition] = 0;
-    // A newcomer starts in the epoch that made it one: there too the others have to hear of it.
+    // The delay applies at startup too: peers may not have the epoch that added this node yet.
     this.#align(record?.epoch ?? state.epoch, now + settleMs);
     this.#judgeCatchUp(now);
     this.#save(now);
   }
 
-  /** Brings the facts in line with the ring; `epoch` is the one that they are from. */
+  /** Updates the replica states, last valid in `epoch`, for the installed ring. */
   #align(epoch: number, since: Millis): void {
     const ring = this.#parts.ring();
     const filled = this.#filled;
@@ -217,13 +211,12 @@ export class Standing implements ReplicaStateView {
     const before = this.#state;
     this.#state = ring.state;
     this.#isDirty = true;
-    // A generation that was forced from the epoch before follows it as any other does.
+    // Discount the jump in epoch numbers that a forced generation adds.
     const leap = (ring.state.epoch - epoch) % epochsPerGeneration;
     const held = new Set(ring.held());
     for (let partition = 0; partition < ring.partitions; partition++) {
-      // An epoch not seen may have taken the partition away, and a later one have given it back.
-      // An owner that was to stay needs three for that: one that plans its going, one that does it,
-      // one back.
+      // Skipped epochs may have removed the partition and given it back. For an owner with no
+      // planned move, that takes three epochs: plan the move, complete it, and regain ownership.
       const isOwner = ring.owners(partition).includes(ring.self);
       const isSure =
         leap <= 1 || (leap === 2 && isOwner && wasToStay(before, partition, ring.self));
@@ -256,11 +249,10 @@ export class Standing implements ReplicaStateView {
   }
 
   /**
-   * With P owners in a data centre, each write acknowledged by a majority is met once at most a
-   * minority of them is unvisited: after ceil(P / 2) visits. This node's own copy, if it is an
-   * owner, counts as one that has been lost. Where this node is the first of its data centre, or
-   * the only one, another data centre has to stand for all that was acknowledged. Once every owner
-   * was visited, nobody is left who could have more: so a cluster that lost all is filled, too.
+   * With P owners in a data centre, syncing with ceil(P / 2) complete owners intersects every write
+   * majority. The local replica counts as lost. If the local data centre has no other owner,
+   * another data centre is used. Syncing with all owners always suffices, so rebuilds finish even
+   * if every owner lost its data.
    */
   #isComplete(partition: Partition, { peers, whole }: Visits): boolean {
     const others = this.#others(partition);
@@ -280,7 +272,7 @@ export class Standing implements ReplicaStateView {
     return others.length === 0 || [...elsewhere].some((other) => isMet(groupOf(other)));
   }
 
-  /** While all owners live, all are compared with, and it does not matter who holds all. */
+  /** Completeness matters only while an owner is down. Otherwise the rebuild syncs with all. */
   #askWhoIsFilled(now: Millis): void {
     if (now < this.#askAt) return;
     this.#askAt = now + askMs;
@@ -338,7 +330,7 @@ export class Standing implements ReplicaStateView {
   }
 }
 
-/** The node owned the partition, and no move was planned that takes it away. */
+/** True if the node owned the partition and no planned move removed it. */
 function wasToStay(before: RingState | undefined, partition: Partition, self: NodeId): boolean {
   const move = before?.moves.find((one) => one.partition === partition);
   const isOwner = before?.owners[partition]?.includes(self) ?? false;

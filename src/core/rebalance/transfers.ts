@@ -1,8 +1,8 @@
 /**
- * Brings partitions to this node: a new owner's, or those of a disk that was lost. A few stream in
- * at a time, each from one live owner, from the own data centre and from whoever sends least to
- * this node first. What has streamed is then compared with the owners (sync), which is what makes
- * a partition filled; so a stream may be cut off, repeated or left out without harm.
+ * Schedules inbound transfers for rebuilding partitions. A few run at a time, each from one live
+ * owner, preferring the local data centre and then the source with the fewest streams to this node.
+ * The anti-entropy exchanges that follow make the replica complete, so a stream can safely be
+ * interrupted, repeated or skipped.
  */
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
@@ -14,11 +14,14 @@ import { partBefore } from "./leaves.ts";
 import { Outbound, type OutboundTuning } from "./outbound.ts";
 
 export interface TransferTuning extends InboundTuning, OutboundTuning {
-  /** Partitions that come to this node at a time. */
+  /** Limit on concurrent inbound streams. */
   readonly inboundMax: number;
-  /** A source that is busy or silent is left alone for about this. */
+  /** Mean backoff from a source that is busy or timed out. */
   readonly retryMs: Millis;
-  /** A new ring keeps all nodes busy for a moment: what it adds is not fetched before. */
+  /**
+   * Delay before a new transfer starts. It lowers the latency spike at each epoch of a join: every
+   * node is briefly busy installing the ring, and transfers would add to that load.
+   */
   readonly calmMs: Millis;
 }
 
@@ -39,15 +42,15 @@ export interface TransferParts extends NodeContext {
   readonly tuning: TransferTuning;
 }
 
-/** How far a partition on its way to this node has come. */
+/** Progress of one inbound transfer. */
 export interface TransferReport {
   readonly partition: Partition;
-  /** Absent until a source is found, and again once only comparing is left. */
+  /** Set only in the `streaming` phase. */
   readonly source: NodeId | undefined;
   readonly target: NodeId;
   readonly phase: "waiting" | "streaming" | "verifying";
   readonly keysDone: number;
-  /** An estimate, by how far through the partition the stream is; absent before its beginning. */
+  /** Extrapolated from the token range covered so far. Undefined before the first chunk. */
   readonly keysTotal: number | undefined;
   readonly bytesDone: number;
   readonly startedAt: Millis | undefined;
@@ -58,36 +61,35 @@ type StreamMessage = Exclude<TransferMessage, { readonly kind: "filled-ask" | "f
 
 interface Arrival {
   readonly inbound: Inbound;
-  /** Owners that cannot be its source now: once none can, comparing has to bring everything. */
+  /** Owners that recently refused. If all refuse, anti-entropy fetches the whole partition. */
   readonly refusedBy: Map<NodeId, Millis>;
-  /** It was found to need streaming. */
+  /** The probe found that the partition needs a stream. */
   isProbed: boolean;
   isStreamed: boolean;
-  /** Not begun, or gone on with, before. */
+  /** Earliest time to start or resume. */
   notBefore: Millis;
 }
 
 const lookMs = 50;
-/** Partitions that are looked at together, before any is streamed. */
+/** Limit on concurrent probes. */
 const probesMax = 8;
-/** Whoever refuses does not hold all of it itself, and may later. */
+/** Backoff from an owner that refused, usually because it is rebuilding too. */
 const refusedMs = 2_000;
 
 export class Transfers {
   readonly #parts: TransferParts;
   readonly #outbound: Outbound;
   readonly #arrivals = new Map<Partition, Arrival>();
-  /** Streams that have ended, and whose place is left free so long. */
+  /** End times of the pauses after finished streams. Each pause occupies a stream slot. */
   #rests: Millis[] = [];
   readonly #avoidUntil = new Map<NodeId, Millis>();
-  /** Numbers of questions. */
   #last: number;
   #lookAt: Millis = 0;
   #now: Millis = 0;
 
   constructor(parts: TransferParts) {
     this.#parts = parts;
-    // Not from 0: an answer to an earlier process of this node must find no question.
+    // Start at random, so that replies to a previous incarnation match no request.
     this.#last = parts.random.below(2 ** 30);
     this.#outbound = new Outbound(parts);
   }
@@ -112,7 +114,7 @@ export class Transfers {
     this.#begin(now);
   }
 
-  /** Partitions whose stream is over, and which have to be compared now. */
+  /** Yields the rebuilds that have finished streaming and are ready for anti-entropy. */
   *streamed(): IterableIterator<PendingRebuild> {
     for (const filling of this.#parts.standing.pendingRebuilds()) {
       if (filling.since > this.#now) continue;
@@ -124,7 +126,7 @@ export class Transfers {
     return [...this.#arrivals.values()].map((arrival) => this.#describe(arrival));
   }
 
-  /** What is to be filled, and nothing else, has an arrival. */
+  /** Keeps exactly one task per rebuilding partition. */
   #follow(): void {
     const wanted = new Set<Partition>();
     for (const { partition } of this.#parts.standing.pendingRebuilds()) {
@@ -156,8 +158,8 @@ export class Transfers {
   }
 
   /**
-   * Once a tick and not whenever one ends: of a newcomer's hundreds of arrivals many end in one
-   * turn, and to look through all of them for each took 60 ms.
+   * Runs once per tick instead of after each transfer. A joining node has hundreds of tasks, and
+   * rescanning them after each one blocked the event loop for 60 ms.
    */
   #begin(now: Millis): void {
     if (this.#rests.length > 0) this.#rests = this.#rests.filter((until) => now < until);
@@ -203,7 +205,6 @@ export class Transfers {
     return best?.node;
   }
 
-  /** How many partitions stream from each node. */
   #comingFrom(): Map<NodeId, number> {
     const coming = new Map<NodeId, number>();
     for (const { inbound, isProbed } of this.#arrivals.values()) {

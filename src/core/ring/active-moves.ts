@@ -1,15 +1,16 @@
 /**
- * Which of the planned moves happen now. A partition that moves is written to its owners of both
- * days, and read by whoever fills it: with all of them at once a cluster that lets somebody in, or
- * go, was busier with that than with its clients. By `npm run changes` 99 % of requests took two to
- * three times as long as with a few at a time. A join ends no later for it, a leave somewhat.
+ * Selects the planned moves that are active. A moving partition adds load: writes go to both owner
+ * sets, and the new owner reads all its data. With all moves active at once, p99 latency in `npm
+ * run changes` was two to three times higher. The limit does not slow a join, and slows a leave
+ * slightly.
  *
- * It follows from the epoch alone, so all members agree on it. Whoever ends moves begins others.
+ * The selection depends only on the ring, so all members agree on it. Completing moves activates
+ * the next ones.
  */
 import type { NodeId } from "../base/ids.ts";
 import { type Move, presentIn, type RingState } from "./ring-state.ts";
 
-/** In a cluster of any size each node has as much to do with them. */
+/** Scaling the limit with the member count keeps the load per node constant. */
 const perMember = 8;
 
 export function movesUnderWay(state: RingState): readonly Move[] {
@@ -18,11 +19,11 @@ export function movesUnderWay(state: RingState): readonly Move[] {
   const takersOf = ({ partition, to }: Move): string =>
     to.filter((node) => !rowOf(partition).includes(node)).join();
   const begun = new Map(moves.map((move) => [takersOf(move), 0]));
-  // Each group of takers has places of its own: who is down must not take up those of others.
+  // Each set of new owners has its own slots, so that a down node cannot block other moves.
   const places = Math.ceil((perMember * presentIn(state).length) / begun.size);
   return moves.filter((move) => {
     const takers = takersOf(move);
-    // Copies that are missing are made at once, and where nobody takes over nothing is copied.
+    // The limit does not apply to moves that copy nothing or that restore missing replicas.
     if (takers === "" || move.to.length > rowOf(move.partition).length) return true;
     const count = (begun.get(takers) ?? 0) + 1;
     begun.set(takers, count);

@@ -1,15 +1,14 @@
 /**
- * Buckets: named key spaces with properties of their own, part of the ring state and agreed on like
- * membership. The changes are pure functions from one state to the next. A bucket need not be
- * declared: one without a record has the properties of the key space without a name. Records are
- * never removed: the keys would stay, and lose the resolver and the time to live they rely on.
+ * Pure ring changes that create and update buckets. A bucket without a record has the default
+ * properties. Records are never removed, because the remaining keys would lose their resolver and
+ * TTL.
  */
 import { type Failed, failed } from "../base/failure.ts";
 import { bucketBytesMax, bucketsMax, ttlMsMax } from "../base/limits.ts";
 import { bucketIn, faultOfBucketName, resolverNames } from "./buckets.ts";
 import type { BucketRecord, Resolver, RingState } from "./ring-state.ts";
 
-/** What is wanted of a bucket; what is absent stays as it is, or at the default. */
+/** Omitted properties keep their current value, or the default for a new bucket. */
 export interface BucketWish {
   readonly name: string;
   readonly r?: number | undefined;
@@ -18,10 +17,9 @@ export interface BucketWish {
   readonly ttlMs?: number | undefined;
 }
 
-/** Of a bucket that has no record, and of what a record's maker does not say. */
 const bucketDefaults = { r: 0, w: 0, resolver: "siblings", ttlMs: 0 } as const;
 
-/** Made again as it is, it stays; with other properties it is refused. */
+/** Idempotent. Fails with `BUCKET_EXISTS` if the bucket exists with different properties. */
 export function createBucket(state: RingState, wish: BucketWish): RingState | Failed {
   const record = recordOf({ name: wish.name, ...bucketDefaults }, wish);
   const refusal = refusalOf(state, record);
@@ -30,20 +28,19 @@ export function createBucket(state: RingState, wish: BucketWish): RingState | Fa
   if (known !== undefined) {
     if (isSame(known, record)) return state;
     const name = JSON.stringify(wish.name);
-    return failed("BUCKET_EXISTS", `there is a bucket ${name}, with ${propertiesOf(known)}`);
+    return failed("BUCKET_EXISTS", `bucket ${name} already exists with ${propertiesOf(known)}`);
   }
   if (state.buckets.length >= bucketsMax) {
-    return failed("INVALID_ARGUMENT", `there are ${bucketsMax} buckets; no more can be`);
+    return failed("INVALID_ARGUMENT", `the cluster has reached the limit of ${bucketsMax} buckets`);
   }
   return withBucket(state, record);
 }
 
-/** Changes what is named of a bucket that was created. */
 export function setBucket(state: RingState, wish: BucketWish): RingState | Failed {
   const known = bucketIn(state, wish.name);
   if (known === undefined) {
     const name = JSON.stringify(wish.name.slice(0, bucketBytesMax));
-    return failed("BUCKET_UNKNOWN", `no bucket ${name} was created`);
+    return failed("BUCKET_UNKNOWN", `bucket ${name} does not exist; create it first`);
   }
   const record = recordOf(known, wish);
   const refusal = refusalOf(state, record);
@@ -69,16 +66,16 @@ function refusalOf({ n }: RingState, record: BucketRecord): Failed | undefined {
   for (const quorum of ["r", "w"] as const) {
     const value = record[quorum];
     if (Number.isInteger(value) && value >= 0 && value <= n) continue;
-    const bounds = `from 1 to n = ${n}, or 0 for the node's own`;
-    return failed("QUORUM_INVALID", `${quorum} of a bucket is ${bounds}, got ${value}`);
+    const bounds = `from 1 to n = ${n}, or 0 for the node's default`;
+    return failed("QUORUM_INVALID", `bucket ${quorum} must be ${bounds}, got ${value}`);
   }
   if (!resolverNames.includes(resolver)) {
     const names = resolverNames.join(", ");
-    return failed("INVALID_ARGUMENT", `a resolver is one of ${names}, got ${resolver}`);
+    return failed("INVALID_ARGUMENT", `resolver must be one of ${names}, got ${resolver}`);
   }
   if (Number.isInteger(ttlMs) && ttlMs >= 0 && ttlMs <= ttlMsMax) return undefined;
-  const bounds = `0 for ever, or at most ${ttlMsMax} ms (ten years)`;
-  return failed("TTL_INVALID", `the time to live of a bucket is ${bounds}, got ${ttlMs}`);
+  const bounds = `an integer from 0 (no expiry) to ${ttlMsMax} ms (ten years)`;
+  return failed("TTL_INVALID", `bucket TTL must be ${bounds}, got ${ttlMs}`);
 }
 
 function withBucket(state: RingState, record: BucketRecord): RingState {

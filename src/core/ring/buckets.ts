@@ -1,10 +1,10 @@
-/** What everybody who meets a bucket needs: its record, and whether a name may be one's. */
+/** Bucket lookup and name validation. */
 import { bucketBytesMax } from "../base/limits.ts";
 import type { BucketRecord, Resolver, RingState } from "./ring-state.ts";
 
 export const resolverNames: readonly Resolver[] = ["siblings", "lww", "union", "counter"];
 
-/** The record of the bucket; undefined where it has none, as the key space without a name. */
+/** Returns undefined for the default bucket and for buckets that were never created. */
 export function bucketIn(
   { buckets }: Pick<RingState, "buckets">,
   name: string,
@@ -21,12 +21,12 @@ export function bucketIn(
   return undefined;
 }
 
-/** What is wrong with the name, in words; undefined when nothing is. */
+/** Returns an error message, or undefined if the name is valid. */
 export function faultOfBucketName(name: string): string | undefined {
   const { length } = new TextEncoder().encode(name);
   if (length < 1 || length > bucketBytesMax) {
-    return `a bucket's name has 1 to ${bucketBytesMax} bytes, this one has ${length}`;
+    return `bucket name must be 1 to ${bucketBytesMax} bytes, got ${length}`;
   }
-  if (/\p{Cc}/u.test(name)) return "a bucket's name has no control characters";
-  return /\p{Cs}/u.test(name) ? "a bucket's name has no half of a surrogate pair" : undefined;
+  if (/\p{Cc}/u.test(name)) return "bucket name must not contain control characters";
+  return /\p{Cs}/u.test(name) ? "bucket name must not contain unpaired surrogates" : undefined;
 }

@@ -1,8 +1,7 @@
 /**
- * Changes of the ring, as pure functions from one state to the next. None of them takes force
- * before it is agreed (epochs.ts). A change that finds nothing to do gives back the very state
- * that it was given. How owners follow from members is in reassign.ts; changes that wait to be
- * committed together are in staging.ts.
+ * Membership changes, as pure functions from one ring to the next. A change with no effect returns
+ * the same object. Results take effect only through consensus (consensus/epochs.ts). See
+ * reassign.ts for ownership and staging.ts for staged changes.
  */
 
 import { type Failed, failed } from "../base/failure.ts";
@@ -14,8 +13,8 @@ import { asLeft, leavingIdle, reassigned, settled, substituted } from "./reassig
 import type { Candidate, Member, Move, RingState, StagedChange } from "./ring-state.ts";
 
 /**
- * Lets a node in under a number that nobody had before. It owns nothing until it is filled; or,
- * where it replaces a member that lost its data, everything that one owned.
+ * Adds a node under a new ID. The node owns nothing until its moves complete, unless it replaces a
+ * member, in which case it takes over that member's partitions immediately.
  */
 export function admit(
   state: RingState,
@@ -28,7 +27,7 @@ export function admit(
   return applied(waiting, [{ kind: "join", node, replaces }]);
 }
 
-/** With the node among the members, as one that waits. */
+/** Adds the candidate as a `joining` member, without incrementing the epoch. */
 export function withCandidate(
   state: RingState,
   candidate: Candidate,
@@ -41,25 +40,31 @@ export function withCandidate(
     (one) => one.address === address && one.state !== "left" && one.id !== replaces,
   );
   if (holder !== undefined) {
-    return failed("NODE_ID_IN_USE", `${address} is the address of node ${holder.id}`);
+    return failed("NODE_ID_IN_USE", `address ${address} is in use by node ${holder.id}`);
   }
   if (state.members.length >= membersMax) {
-    return failed("INVALID_ARGUMENT", `${membersMax} nodes are members, or were; no more can be`);
+    return failed(
+      "INVALID_ARGUMENT",
+      `the cluster has reached the limit of ${membersMax} current and former members`,
+    );
   }
   const replaced = replaces === undefined ? undefined : owningMember(state, replaces);
   if (replaced !== undefined && "kind" in replaced) return replaced;
   if (replaced !== undefined && replaced.dc !== dc) {
-    const message = `node ${replaced.id} stands in data centre ${replaced.dc}, not in ${dc}`;
-    return failed("INVALID_ARGUMENT", `${message}: who takes its place must stand there too`);
+    const message = `node ${replaced.id} is in data centre ${replaced.dc}, not in ${dc}`;
+    return failed(
+      "INVALID_ARGUMENT",
+      `${message}; its replacement must be in the same data centre`,
+    );
   }
   const id = lastNumber(state.members) + 1;
-  // If that member is struck out before the plan is committed, its weight is still known here.
+  // Copy the weight now, in case the replaced member is removed before the plan is committed.
   const share = replaced?.weight ?? weight;
   const member: Member = { id, address, dc, rack, weight: share, state: "joining" };
   return { ...state, members: [...state.members, member] };
 }
 
-/** Puts the owners to come in place. Moves that have another target by now are passed over. */
+/** Promotes the pending owners. Skips moves that have been given a different target since. */
 export function finishMoves(state: RingState, finished: readonly Move[]): RingState {
   const targets = new Map(finished.map(({ partition, to }) => [partition, to]));
   const isFinished = ({ partition, to }: Move): boolean =>
@@ -71,7 +76,7 @@ export function finishMoves(state: RingState, finished: readonly Move[]): RingSt
   return settled({ ...state, epoch: state.epoch + 1, owners, moves });
 }
 
-/** Of these nodes those that were leaving, and own nothing any more, have left. */
+/** Marks the given nodes as left if they are leaving and hold no partitions. */
 export function departed(state: RingState, nodes: readonly NodeId[]): RingState {
   const gone = leavingIdle(state).filter((node) => nodes.includes(node));
   if (gone.length === 0) return state;
@@ -80,8 +85,8 @@ export function departed(state: RingState, nodes: readonly NodeId[]): RingState 
 }
 
 /**
- * The ring that an administrator forces when a majority is gone for good: a new generation, which
- * fences off whatever the lost nodes still agree on among themselves.
+ * Removes the lost nodes and starts a new generation, which fences off any epochs that they agree
+ * on among themselves.
  */
 export function forced(state: RingState, lost: readonly NodeId[]): RingState | Failed {
   const next = applied(
@@ -94,8 +99,8 @@ export function forced(state: RingState, lost: readonly NodeId[]): RingState | F
 }
 
 /**
- * All of these changes at once, in one plan: what several of them would move twice moves once.
- * Taking a node that waits to be let in away again is a change, too.
+ * Applies all changes in one epoch with one plan, so that no partition moves twice. A leave or
+ * remove of a `joining` node cancels its join.
  */
 export function applied(state: RingState, changes: readonly StagedChange[]): RingState | Failed {
   let next = state;
@@ -110,29 +115,32 @@ export function applied(state: RingState, changes: readonly StagedChange[]): Rin
   if (next === state) return state;
   if (!next.members.some((member) => member.state === "member")) {
     const gone = changes.map(({ node }) => node).join(", ");
-    return failed("INVALID_ARGUMENT", `without ${gone} nobody would be left to own the data`);
+    return failed(
+      "INVALID_ARGUMENT",
+      `removing nodes ${gone} would leave no member to own the data`,
+    );
   }
   return isPlanned ? reassigned(next, next.members) : settled({ ...next, epoch: state.epoch + 1 });
 }
 
-/** A newcomer in the place of a member inherits what that one had; nothing else moves. */
+/** Replacing a member or cancelling a staged join needs no new placement. */
 function isForPlanner({ members }: RingState, change: StagedChange): boolean {
   const stateOf = (node: NodeId) => members.find(({ id }) => id === node)?.state;
   if (change.kind !== "join") return stateOf(change.node) !== "joining";
   return change.replaces === undefined || stateOf(change.replaces) !== "member";
 }
 
-/** Members as the change makes them; owners differ only where one takes another's place. */
+/** Updates the member list. Owners change only when a node replaces another. */
 function changedBy(state: RingState, change: StagedChange): RingState | Failed {
   const { node, kind } = change;
   const waiting = state.members.find((one) => one.id === node && one.state === "joining");
   if (kind === "join") {
-    if (waiting === undefined) return failed("NODE_UNKNOWN", `node ${node} does not wait to join`);
+    if (waiting === undefined) return failed("NODE_UNKNOWN", `node ${node} has no staged join`);
     const { replaces } = change;
     const replaced = replaces === undefined ? undefined : owningMember(state, replaces);
     if (replaced === undefined) return withMember(state, { ...waiting, state: "member" });
     if ("kind" in replaced) return replaced;
-    // What a member weighs is the cluster's to say: it is not changed by a disk that was lost.
+    // The replacement inherits the weight, so that losing a disk does not change the balance.
     const { address, dc, rack } = waiting;
     const heir: Member = { ...replaced, id: node, address, dc, rack, state: "member" };
     return withMember(substituted(withMember(state, heir), replaced.id, node), asLeft(replaced));
@@ -150,7 +158,7 @@ function changedBy(state: RingState, change: StagedChange): RingState | Failed {
   return withMember(state, reweighed(member, change.weight));
 }
 
-/** What it weighs in force stays known until all has moved: it may be taken back until then. */
+/** Keeps the original weight in `weightBefore`, so that `abort` can restore it. */
 function reweighed(member: Member, weight: number): Member {
   const { weightBefore = member.weight, ...rest } = member;
   return weight === weightBefore ? { ...rest, weight } : { ...rest, weight, weightBefore };
@@ -160,22 +168,25 @@ function withMember(state: RingState, member: Member): RingState {
   return { ...state, members: state.members.map((one) => (one.id === member.id ? member : one)) };
 }
 
-/** A member that can own something: neither gone nor still waiting. */
+/** Returns the member if its state is `member` or `leaving`, otherwise `NODE_UNKNOWN`. */
 export function owningMember({ members }: RingState, node: NodeId): Member | Failed {
   const member = members.find(({ id }) => id === node);
   if (member?.state === "member" || member?.state === "leaving") return member;
-  const why = member?.state === "joining" ? "waits to be let in" : "is no member of the cluster";
+  const why =
+    member?.state === "joining"
+      ? "has a staged join that is not committed"
+      : "is not a member of the cluster";
   return failed("NODE_UNKNOWN", `node ${node} ${why}`);
 }
 
-/** The first epoch of a cluster: one member, which owns everything. */
+/** Parameters of a cluster's first epoch, in which one member owns every partition. */
 
 export interface Founding {
   readonly clusterId: string;
   readonly member: Member;
-  /** Copies of each partition, once there are so many members. Never changes again. */
+  /** Replicas per data centre. Cannot be changed later. */
   readonly n: number;
-  /** A power of two. Never changes again either. */
+  /** A power of two. Cannot be changed later. */
   readonly partitions: number;
 }
 

@@ -1,28 +1,27 @@
 /**
- * Puts copies of partitions on nodes at the least cost, exactly: a minimum-cost flow from each
- * partition (as many units as copies) through its racks (each with a ceiling) to the nodes (as
- * many units as their share). It begins with the copies that stay where they are, which cost
- * nothing, and adds one unit at a time along a cheapest path that may push earlier units elsewhere
- * (successive shortest paths). Ceilings that round a fair spread up always leave a full flow.
+ * Computes an optimal replica placement as a minimum-cost flow. Each partition supplies one unit
+ * per replica, through racks with a capacity, to nodes that each take their share. The solver
+ * starts with the replicas that can stay, at zero cost, and adds units by successive shortest
+ * paths. Rack capacities are fair shares rounded up, so a complete flow always exists.
  */
 import { assert } from "../../../native-free-engine/base/assert.ts";
 
-/** Partitions, nodes and racks by index. */
+/** Partitions, nodes and racks are identified by index. */
 export interface PlacementProblem {
   readonly partitions: number;
   readonly copies: number;
-  /** For each node how many copies it should hold; together partitions × copies. */
+  /** Target replica count of each node. The sum is partitions × copies. */
   readonly shares: readonly number[];
-  /** For each node its rack. */
+  /** The rack of each node. */
   readonly racks: readonly number[];
-  /** For each rack the most copies of one partition. */
+  /** Each rack's limit on replicas of one partition. */
   readonly rackMax: readonly number[];
-  /** For each partition the nodes that hold it, and those that are being filled with it. */
+  /** The current owners of each partition. `pending` lists the targets of planned moves. */
   readonly present: readonly (readonly number[])[];
   readonly pending: readonly (readonly number[])[];
 }
 
-/** A copy that is on its way costs a move; one that is not costs a trifle more than that. */
+/** A new move costs slightly more than a planned one, so that ties preserve planned moves. */
 const moveCost = 1 << 16;
 const freshCost = moveCost + 1;
 const unreached = 0x7fffffff;
@@ -37,7 +36,7 @@ export function place(problem: PlacementProblem): number[][] {
   return placement.rows();
 }
 
-/** Spreads ties over the ring, the same way each time. */
+/** A deterministic hash that spreads tie-breaks evenly over the ring. */
 export function scatter(a: number, b: number): number {
   let mixed = Math.imul(a + 1, 0x9e3779b1) ^ Math.imul(b + 1, 0x85ebca6b);
   mixed = Math.imul(mixed ^ (mixed >>> 15), 0x2c1b3c6d);
@@ -51,9 +50,9 @@ class Placement {
   readonly #rackCount: number;
   readonly #holds: Uint8Array;
   readonly #costs: Int32Array;
-  /** For each partition and rack the copies there. */
+  /** Replica count for each pair of partition and rack. */
   readonly #inRack: Uint8Array;
-  /** For each partition the copies still to be placed; for each node those it still lacks. */
+  /** Replicas still to place, by partition. `#deficit` counts the same by node. */
   readonly #room: Int32Array;
   readonly #lack: Int32Array;
   readonly #nodesOfRack: readonly (readonly number[])[];
@@ -86,7 +85,7 @@ class Placement {
     this.#isQueued = new Uint8Array(vertices);
   }
 
-  /** As many copies as may stay; of a node with too many, those go whose partition kept most. */
+  /** Keeps current replicas. A node over its share gives up those of the fullest partitions. */
   keep(): void {
     const { partitions, present } = this.#problem;
     for (let p = 0; p < partitions; p++) {
@@ -108,7 +107,7 @@ class Placement {
     }
   }
 
-  /** Places copies at this cost: first wherever that is possible directly, then by pushing. */
+  /** Places replicas at the given cost, first greedily and then along augmenting paths. */
   add(cost: number): void {
     for (let p = 0; p < this.#problem.partitions; p++) {
       while (this.#room[p]! > 0) {
@@ -124,7 +123,7 @@ class Placement {
     while (this.#push(unreached - 1)) {}
     assert(
       this.#room.every((room) => room === 0) && this.#lack.every((lack) => lack === 0),
-      "ceilings that round a fair spread up leave room for every copy",
+      "rack limits must leave room for every replica",
     );
   }
 
@@ -145,7 +144,7 @@ class Placement {
     return best;
   }
 
-  /** Fewer copies in the same rack first, then whoever lacks most. */
+  /** Prefers the rack with fewer replicas of the partition, then the larger deficit. */
   #suits(p: number, node: number, other: number): boolean {
     const crowd = this.#inRack[this.#pair(p, node)]! - this.#inRack[this.#pair(p, other)]!;
     const lack = this.#lack[node]! - this.#lack[other]!;
@@ -180,7 +179,9 @@ class Placement {
     return p * this.#rackCount + this.#problem.racks[node]!;
   }
 
-  /** One unit more along a cheapest path, if that costs no more than this. */
+  /**
+   * Adds one unit of flow along the cheapest path. Returns false if no path is within `costMax`.
+   */
   #push(costMax: number): boolean {
     this.#search();
     let end: number | undefined;
@@ -205,7 +206,7 @@ class Placement {
     return this.#distance[this.#firstNode + node]!;
   }
 
-  /** One step of a path: a copy given to a node or taken from one, a place in a rack likewise. */
+  /** Adds flow on a forward edge, or cancels it on a reverse edge. */
   #apply(from: number, to: number): void {
     const { partitions } = this.#problem;
     const isToNode = to >= this.#firstNode;
@@ -219,7 +220,7 @@ class Placement {
     else this.#inRack[from - partitions]! -= 1;
   }
 
-  /** Cheapest ways from any partition with room (Bellman and Ford's, with a queue). */
+  /** Queue-based Bellman-Ford from all partitions that have unplaced replicas. */
   #search(): void {
     const { partitions } = this.#problem;
     this.#distance.fill(unreached);

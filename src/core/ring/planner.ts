@@ -1,11 +1,11 @@
 /**
- * Who should own what: a pure function from the members and the present owners to the owners to
- * come. Each data centre is planned by itself, and holds n copies of each partition on distinct
- * members, or one on each when there are fewer: what one of them changes moves nothing in another.
- * Members hold shares in proportion to weight. Racks hold no more of a partition than their part
- * of all shares, rounded up: with n racks or more of fair size that is one copy. Within these
- * rules nothing moves that can stay, and the first owners are spread evenly. The same input gives
- * the same plan.
+ * Computes target owners from the members and the current owners, deterministically.
+ *
+ * Each data centre is planned independently and holds n replicas of each partition on distinct
+ * members, or one per member if it has fewer than n. A member's share is proportional to its
+ * weight. A rack holds at most its proportional share of a partition's replicas, rounded up, which
+ * is one replica with n or more equal racks. Within these constraints the plan moves as few
+ * replicas as possible and balances the primaries.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
@@ -17,9 +17,8 @@ import type { Member, Move } from "./ring-state.ts";
 export type Owners = readonly (readonly NodeId[])[];
 
 /**
- * A row names the owners of one data centre after those of the other, in the order of the data
- * centres' names. Moves that run already: among plans that move as little, the one that keeps most
- * of them.
+ * Returns each partition's owners, grouped by data centre in name order. Among equally cheap plans,
+ * prefers the one that keeps the most of `moves`.
  */
 export function plan(
   members: readonly Member[],
@@ -28,7 +27,7 @@ export function plan(
   moves: readonly Move[] = [],
 ): Owners {
   const staying = members.filter(({ state }) => state === "member").sort((a, b) => a.id - b.id);
-  assert(staying.length > 0, "somebody must own the data");
+  assert(staying.length > 0, "a placement needs at least one member");
   const plans = namesOfDataCentres(staying).map((name) =>
     planOne(
       staying.filter(({ dc }) => dc === name),
@@ -38,7 +37,7 @@ export function plan(
   return present.map((_, partition) => plans.flatMap((rows) => rows[partition] ?? []));
 }
 
-/** Partitions with more copies in one rack than the number of racks makes necessary. */
+/** Returns the partitions that span fewer racks than they could. */
 export function crowdedPartitions(members: readonly Member[], owners: Owners): readonly number[] {
   const present = members.filter(({ state }) => state === "member");
   const crowded = namesOfDataCentres(present).flatMap((name) => {
@@ -58,7 +57,7 @@ function namesOfDataCentres(members: readonly Member[]): readonly string[] {
   return [...new Set(members.map(({ dc }) => dc))].sort();
 }
 
-/** The rows of one data centre. Owners elsewhere are strangers to it. */
+/** Ignores owners in other data centres. */
 function planOne(
   staying: readonly Member[],
   { n, present, moves }: { n: number; present: Owners; moves: readonly Move[] },
@@ -102,7 +101,7 @@ function rackRules(
   return { racks, rackMax: totals.map((total) => Math.ceil(total / partitions)) };
 }
 
-/** Present owners keep their order, and newcomers follow in one that differs by partition. */
+/** Current owners keep their order. New owners follow, in an order that varies by partition. */
 function ordered(
   row: readonly number[],
   present: readonly number[],
@@ -113,21 +112,15 @@ function ordered(
   return [...stay, ...come.sort((a, b) => scatter(partition, a) - scatter(partition, b))];
 }
 
-/**
- * How many copies each member should hold: in proportion to weight, whole numbers by the largest
- * remainder, and never more than one of each partition. A function of the members alone but for
- * ties, which go to whoever holds more already, so that nothing moves to break one.
- */
-
 export interface Shared {
   readonly partitions: number;
-  /** Copies of each partition; at most as many as there are members. */
+  /** Replicas per partition, at most the number of members. */
   readonly copies: number;
-  /** What each member holds now, in the order of members. */
+  /** Current replica count of each member, in member order. */
   readonly held: readonly number[];
 }
 
-/** Remainders closer than this are the same: they differ by the rounding of the division. */
+/** Absorbs floating-point error when comparing remainders. */
 const tolerance = 1e-6;
 
 export function sharesOf(
@@ -152,7 +145,7 @@ export function sharesOf(
   return shares;
 }
 
-/** What is beyond one copy of each partition goes to the others, in proportion again. */
+/** Caps each share at one replica per partition and redistributes the excess by weight. */
 function fairShares(
   members: readonly Member[],
   { partitions, copies }: { readonly partitions: number; readonly copies: number },

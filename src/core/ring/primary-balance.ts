@@ -1,19 +1,19 @@
 /**
- * Evens out how often each node comes first in a preference list, by turning lists round: the
- * first owner answers most reads and coordinates most writes, and to change it moves no data. A
- * node with t copies of lists of k should lead t/k of them, rounded down or up; flipping leaders
- * along paths always gets there (it is a matching of lists to nodes with those bounds).
+ * Balances how often each node is the primary, the first owner in a preference list. The primary
+ * serves most reads and coordinates most writes, and reordering a list moves no data. A node in t
+ * lists of length k should be primary of t/k of them, rounded either way. This is a bounded
+ * bipartite matching, which augmenting paths always solve.
  */
 import type { NodeId } from "../base/ids.ts";
 
-/** `rows` are changed in place: each keeps its nodes. */
+/** Reorders each row in place. */
 export function evenFirstOwners(rows: NodeId[][]): void {
   const leads = new Leads(rows);
   for (const node of leads.nodes) leads.even(node, "away");
   for (const node of leads.nodes) leads.even(node, "here");
 }
 
-/** One lead away from the node, or to it. */
+/** Whether the node must give up primaries (`away`) or gain them (`here`). */
 type Direction = "away" | "here";
 
 interface Bound {
@@ -45,9 +45,8 @@ class Leads {
   }
 
   /**
-   * Until the node leads no more than it should, or no fewer. What can be passed on at once is, in
-   * one go over the rows: others only come nearer to their bounds, so what they did not take, or
-   * give, they never will.
+   * Brings the node's primary count within its bound, using direct swaps first. One pass finds them
+   * all: other nodes only approach their own bounds, so a rejected swap cannot become valid.
    */
   even(node: NodeId, to: Direction): void {
     for (let index = 0; index < this.#rows.length && this.#isOff(node, to); index++) {
@@ -66,12 +65,12 @@ class Leads {
     return to === "away" ? this.#count(node) > most : this.#count(node) < least;
   }
 
-  /** Over as many others as it takes. */
+  /** Moves one primary role along a chain of nodes found by breadth-first search. */
   #pass(node: NodeId, to: Direction): void {
     const reachedBy = new Map<NodeId, readonly [row: number, from: NodeId] | undefined>();
     reachedBy.set(node, undefined);
     for (const at of reachedBy.keys()) {
-      // Without iterators: a plan is made in one turn, and this is most of it.
+      // An indexed loop is faster. Planning blocks the event loop and spends most of its time here.
       for (let index = 0; index < this.#rows.length; index++) {
         const row = this.#rows[index] ?? [];
         const first = row[0];

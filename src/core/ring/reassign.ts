@@ -1,15 +1,14 @@
 /**
- * From the members that shall be to the ring that follows: present owners stay until those to come
- * hold everything, and `moves` names who these are. Only where an owner is gone for good is it
- * replaced at once, by a newcomer that fills as an owner. What waits to be committed is kept as
- * far as it still has a meaning.
+ * Derives owners and moves from a new member list. Current owners stay until the pending owners
+ * have all the data. Only a removed owner is replaced immediately, by a node that rebuilds while it
+ * is already an owner. Staged changes are kept if they still apply.
  */
 import type { NodeId } from "../base/ids.ts";
 import { isSameSet } from "./check-ring.ts";
 import { plan } from "./planner.ts";
 import type { Member, Move, RingState, StagedChange } from "./ring-state.ts";
 
-/** The next epoch with these members; whoever has `left` among them owns nothing from now on. */
+/** Returns the next epoch for these members. Members in state `left` lose their partitions. */
 export function reassigned(state: RingState, members: readonly Member[]): RingState {
   const present = new Map(
     members.filter((member) => member.state !== "left").map(({ id, dc }) => [id, dc]),
@@ -23,10 +22,7 @@ export function reassigned(state: RingState, members: readonly Member[]): RingSt
   return headedFor(goal, { ...state, members, owners, epoch: state.epoch + 1 });
 }
 
-/**
- * Of the moves to what a plan would have, only what brings partitions with too few owners to as
- * many as there can be. Present owners stay.
- */
+/** Returns only the moves that add owners to under-replicated partitions. */
 export function completing({ owners, members, n, moves }: RingState): readonly Move[] {
   const present = new Map(members.map(({ id, dc }) => [id, dc]));
   const goal = plan(members, n, owners, moves);
@@ -36,7 +32,7 @@ export function completing({ owners, members, n, moves }: RingState): readonly M
   });
 }
 
-/** Who has to hold a partition before one who leaves may let go of it; nobody for other moves. */
+/** Returns a function that lists a move's new owners if a current owner is leaving, else none. */
 export function takersIn({ members, owners }: RingState): (move: Move) => readonly NodeId[] {
   const leaving = members.filter((one) => one.state === "leaving").map(({ id }) => id);
   return ({ partition, to }) => {
@@ -47,8 +43,8 @@ export function takersIn({ members, owners }: RingState): (move: Move) => readon
 }
 
 /**
- * What was to go from those who leave to these nodes, which are away, goes to others: as a plan has
- * it in which they leave, too. Where that has fewer copies, who leaves has to wait for them.
+ * Redirects moves from leaving nodes to `down` nodes, by replanning as if the down nodes were
+ * leaving too. A move keeps its target if the alternative has fewer replicas.
  */
 export function redirected(state: RingState, away: readonly NodeId[]): RingState {
   const members = state.members.map((one): Member => {
@@ -66,7 +62,7 @@ export function redirected(state: RingState, away: readonly NodeId[]): RingState
   return isChanged ? settled({ ...state, epoch: state.epoch + 1, moves }) : state;
 }
 
-/** A newcomer takes the place of a member that is gone: it owns what that one owned, at once. */
+/** Substitutes one node for another in all owner lists and moves. */
 export function substituted(state: RingState, gone: NodeId, newcomer: NodeId): RingState {
   const swap = (row: readonly NodeId[]): readonly NodeId[] =>
     row.map((node) => (node === gone ? newcomer : node));
@@ -74,15 +70,15 @@ export function substituted(state: RingState, gone: NodeId, newcomer: NodeId): R
   return { ...state, owners: state.owners.map(swap), moves };
 }
 
-/** What was staged of members that are gone is void; weights are final once all has moved. */
+/** Drops obsolete staged changes, and clears `weightBefore` once a member's moves are complete. */
 export function settled(state: RingState): RingState {
   const members = state.members.map((member) => withFinalWeight(member, state));
   return { ...state, members, staged: stillStaged(state.staged, members) };
 }
 
 /**
- * Members that are leaving and hold no partition any more. They stay members until nothing that
- * they have is lost with them: what they hold for others, and what reached nobody else.
+ * Returns the leaving members that hold no partitions. They remain members until they have
+ * delivered their hints and handed over their remaining data.
  */
 export function leavingIdle({ members, owners, moves }: RingState): readonly NodeId[] {
   if (!members.some(({ state }) => state === "leaving")) return [];
@@ -105,7 +101,7 @@ function withFinalWeight(member: Member, { owners, moves }: RingState): Member {
   return isMoved ? member : rest;
 }
 
-/** Changes of members that are gone by now are void; a joiner whose place is free just joins. */
+/** Drops changes to departed members. A replacement for a departed member becomes a plain join. */
 function stillStaged(
   staged: readonly StagedChange[],
   members: readonly Member[],
@@ -122,7 +118,7 @@ function stillStaged(
   });
 }
 
-/** Where only the order of owners differs nothing has to move, and it is changed at once. */
+/** A change in owner order needs no move and applies immediately. */
 function headedFor(goal: readonly (readonly NodeId[])[], state: RingState): RingState {
   const goalOf = (partition: number): readonly NodeId[] => goal[partition] ?? [];
   const owners = state.owners.map((row, partition) =>
@@ -135,8 +131,8 @@ function headedFor(goal: readonly (readonly NodeId[])[], state: RingState): Ring
 }
 
 /**
- * In each data centre as many owners as the plan has there. A survivor that the plan would move
- * elsewhere stays until the newcomers are filled.
+ * Adds owners until each data centre has as many as the target. Surviving owners stay, even if the
+ * plan moves them later.
  */
 function filledUp(
   row: readonly NodeId[],

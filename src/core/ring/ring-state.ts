@@ -1,70 +1,76 @@
 /**
- * Who belongs to the cluster and which member owns what: one immutable value per epoch. It is
- * agreed by a majority of members (members/epochs.ts) and never derived from gossip.
+ * The cluster's members and partition owners: one immutable value per epoch. A majority of voters
+ * agrees on it (consensus/epochs.ts). It is never derived from gossip.
  */
 import type { NodeId, Partition } from "../base/ids.ts";
 
 export interface Member {
   readonly id: NodeId;
-  /** HOST:PORT under which other nodes and clients reach it. */
+  /** The HOST:PORT at which nodes and clients reach the member. */
   readonly address: string;
   readonly dc: string;
   readonly rack: string;
-  /** Its share relative to others; 1 is usual. Above 0, at most 100. */
+  /** Relative share of partitions, greater than 0 and at most 100. The default is 1. */
   readonly weight: number;
-  /** What it weighed before partitions began to move for its weight: where abort goes back to. */
+  /** The previous weight while a weight change is moving partitions. An abort restores it. */
   readonly weightBefore?: number;
   /**
-   * `joining` waits for its plan to be committed: it owns nothing and does not vote. `leaving`
-   * still owns and votes. `left` is remembered so that its number is refused.
+   * A `joining` member has a staged join, owns nothing and does not vote. A `leaving` member owns
+   * partitions and votes until its moves complete. A `left` member is kept so that its ID is never
+   * accepted again.
    */
   readonly state: "member" | "leaving" | "left" | "joining";
 }
 
-/** The owners that a partition will have, once each of them holds all of it. */
+/** A planned change of owners. It completes when the new owners have all the data. */
 export interface Move {
   readonly partition: Partition;
   readonly to: readonly NodeId[];
 }
 
-/** A named key space with properties of its own. Buckets without a record have the defaults. */
+/** A named key space with its own properties. Buckets without a record use the defaults. */
 export interface BucketRecord {
   readonly name: string;
-  /** Quorums of requests that name none; 0: the node's own. */
+  /** Default read quorum, with `w` for writes. 0 uses the coordinator's default. */
   readonly r: number;
   readonly w: number;
-  /** How a client of the bucket makes one value of siblings, unless it says otherwise. */
+  /** The default resolver with which clients merge siblings. */
   readonly resolver: Resolver;
-  /** Of writes that name none; 0: they never expire. */
+  /** Default TTL of writes in milliseconds; 0 means no expiry. */
   readonly ttlMs: number;
 }
 
 export type Resolver = "siblings" | "lww" | "union" | "counter";
 
-/** A change of membership that was proposed and waits to be committed, or to be taken back. */
+/** A membership change that awaits a commit or an abort. */
 export type StagedChange =
-  /** The member is `joining` already; with `replaces` it takes that member's place. */
+  /**
+   * The node is already listed as `joining`. It takes over the partitions of `replaces`, if set.
+   */
   | { readonly kind: "join"; readonly node: NodeId; readonly replaces: NodeId | undefined }
   | { readonly kind: "leave"; readonly node: NodeId }
   | { readonly kind: "remove"; readonly node: NodeId }
   | { readonly kind: "weight"; readonly node: NodeId; readonly weight: number };
 
 export interface RingState {
-  /** 128 random bits, minted once by the founder: 32 lower-case hex digits. */
+  /** A random 128-bit ID chosen when the cluster is created, as 32 lower-case hex digits. */
   readonly clusterId: string;
-  /** Grows when an administrator forces a ring without a majority; an older one is fenced off. */
+  /** Incremented by `ring force`. Nodes reject rings from older generations. */
   readonly generation: number;
   readonly epoch: number;
-  /** Copies in each data centre; fixed at founding. */
+  /** Replicas per data centre. Fixed when the cluster is created. */
   readonly n: number;
   readonly members: readonly Member[];
-  /** For each partition its owners, first in the preference list first. Q entries. */
+  /** The owners of each partition, in preference order. */
   readonly owners: readonly (readonly NodeId[])[];
-  /** Moving partitions. Writes and strict reads use both owner sets, other reads the present. */
+  /**
+   * Planned moves. During a move, writes and strict reads use both owner sets, and other reads use
+   * the current owners.
+   */
   readonly moves: readonly Move[];
   /** Sorted by name. */
   readonly buckets: readonly BucketRecord[];
-  /** In the order in which they were proposed. */
+  /** Uncommitted membership changes, oldest first. */
   readonly staged: readonly StagedChange[];
   /** The protocol version that every member supports. Absent means 1. It never decreases. */
   readonly protocol?: number;
@@ -82,10 +88,10 @@ export function protocolMismatch(state: RingState, version: number): string | un
   return `${problem}; upgrade Everwrite on that node`;
 }
 
-/** All but those that have left; who waits to be let in is among them. */
+/** Returns the IDs of all members that have not left, including `joining` members. */
 export function presentIn({ members }: RingState): readonly NodeId[] {
   return members.filter(({ state }) => state !== "left").map(({ id }) => id);
 }
 
-/** A node that asks to be let in says all that a member record holds, but its number. */
+/** A node that asks to join, before it has an ID. */
 export type Candidate = Omit<Member, "id" | "state">;

@@ -1,8 +1,7 @@
 /**
- * One epoch as a node sees it: from a key to its partition, from a partition to whoever owns it
- * and whoever stands in. Which owners are near depends on where the node is: quorums are counted
- * among those, and the far ones follow. Immutable; a new epoch makes a new
- * one. What is asked for by every request is worked out once and kept.
+ * One node's view of an epoch: maps keys to partitions, and partitions to owners and fallback
+ * nodes. Quorums count the owners in the node's own data centre. The view is immutable, so
+ * per-request lookups are cached.
  */
 import type { NodeId, Partition } from "../base/ids.ts";
 import { type Key, partitionOf } from "../base/key.ts";
@@ -10,34 +9,34 @@ import { movesUnderWay } from "./active-moves.ts";
 import { isSameSet, unionOf } from "./check-ring.ts";
 import type { Member, Move, RingState } from "./ring-state.ts";
 
-/** The ring in force, as one node sees it. Replaced as a whole by a new epoch. */
+/** The installed ring. Each epoch replaces the whole view. */
 export interface RingView {
   readonly state: RingState;
   readonly self: NodeId;
   readonly partitions: number;
-  /** The moves that happen now; others wait until some of these have ended. */
+  /** The moves in progress. The rest of `state.moves` wait for these to complete. */
   readonly underWay: readonly Move[];
   partitionOf(key: Key): Partition;
-  /** The present owners of all data centres, one data centre after the other. */
+  /** Returns the current owners, grouped by data centre. */
   owners(partition: Partition): readonly NodeId[];
-  /** The owners that the partition is moving to; absent when it stays, or has yet to begin. */
+  /** Returns the owners after the partition's active move, or undefined if it has none. */
   future(partition: Partition): readonly NodeId[] | undefined;
-  /** Present and future owners: whoever must get every write. */
+  /** Returns the current and pending owners, all of which must receive every write. */
   holders(partition: Partition): readonly NodeId[];
-  /** The present owners in this node's data centre; all of them while it has none. */
+  /** Returns the owners in this node's data centre, or all owners if it has none. */
   near(partition: Partition): readonly NodeId[];
-  /** What `near` is becoming; absent when nothing changes there. */
+  /** Returns `localOwners` as of after the active move, or undefined if they do not change. */
   nearFuture(partition: Partition): readonly NodeId[] | undefined;
-  /** All other holders, one list for each other data centre. */
+  /** Returns the remaining replicas, as one list per remote data centre. */
   far(partition: Partition): readonly (readonly NodeId[])[];
   /**
-   * The near owners, then stand-ins walking clockwise; distinct nodes. Nobody stands in for a node
-   * of another data centre, except where this one owns nothing yet.
+   * Returns the local owners, then the fallback nodes in ring order. Fallback nodes come from the
+   * local data centre, unless it has no owner of the partition yet.
    */
   preference(partition: Partition): readonly NodeId[];
-  /** Where a node is, or was; absent for one that never was a member. */
+  /** Returns the data centre of a current or former member, otherwise undefined. */
   dcOf(node: NodeId): string | undefined;
-  /** Partitions that this node holds, now or in future. */
+  /** Returns the partitions of which this node is an owner or a pending owner. */
   held(): readonly Partition[];
   isMember(node: NodeId): boolean;
 }
@@ -45,11 +44,10 @@ export interface RingView {
 const nobody: readonly NodeId[] = [];
 const nowhere: readonly (readonly NodeId[])[] = [];
 
-/** Who may stand in for owners, in their data centre or anywhere. */
 interface StandIns {
   readonly staying: readonly NodeId[];
   readonly leaving: ReadonlySet<NodeId>;
-  /** Of each partition the first owner, unless it is leaving; and all that there are. */
+  /** Each partition's first eligible owner, or undefined if that node is leaving. */
   readonly heads: readonly (NodeId | undefined)[];
   readonly leaders: ReadonlySet<NodeId>;
 }
@@ -58,7 +56,7 @@ export class Ring implements RingView {
   readonly state: RingState;
   readonly self: NodeId;
   readonly partitions: number;
-  /** What the node itself is; absent where it never was a member. */
+  /** Undefined if this node has never been a member. */
   readonly selfState: Member["state"] | undefined;
   readonly underWay: readonly Move[];
   readonly #futures = new Map<Partition, readonly NodeId[]>();
@@ -69,10 +67,9 @@ export class Ring implements RingView {
   readonly #racks = new Map<NodeId, string>();
   readonly #dcs = new Map<NodeId, string>();
   readonly #dc: string | undefined;
-  /** Over more than one data centre. */
   readonly #isSpread: boolean;
   readonly #staying: readonly NodeId[];
-  /** They keep no new data for others, unless nobody else is there. */
+  /** Leaving nodes are the last choice as fallback nodes. */
   readonly #leaving: readonly NodeId[];
   #held: readonly Partition[] | undefined;
   #heldBy: ReadonlyMap<NodeId, number> | undefined;
@@ -145,7 +142,7 @@ export class Ring implements RingView {
     return this.#held;
   }
 
-  /** How many partitions any node holds, or shall. */
+  /** Returns the number of partitions of which the node is an owner or a pending owner. */
   heldBy(node: NodeId): number {
     this.#heldBy ??= this.#countHeld();
     return this.#heldBy.get(node) ?? 0;
@@ -182,9 +179,9 @@ export class Ring implements RingView {
   }
 
   /**
-   * Stand-ins come in the order in which a walk clockwise meets them as first owners, so the load
-   * of a node that is down spreads over as many as follow its many partitions. Those in a rack
-   * that holds no copy yet go first: whatever took the owner down may have taken its rack.
+   * Fallback nodes are the primaries of the following partitions, which spreads a down node's load
+   * over many nodes. Racks without a replica come first, because the owner's whole rack may have
+   * failed.
    */
   #findPreference(partition: Partition): readonly NodeId[] {
     const owners = this.near(partition);
@@ -218,8 +215,8 @@ export class Ring implements RingView {
   }
 
   /**
-   * Once for all partitions: a newcomer owns nothing for a while, and to look for it in all heads
-   * again for each of 256 partitions held up requests for 30 ms.
+   * Computed once per ring. Searching the primaries for a new node that owns nothing, once for each
+   * of 256 partitions, blocked requests for 30 ms.
    */
   #findStandIns(mayStandIn: (node: NodeId) => boolean): StandIns {
     const leaving = new Set(this.#leaving.filter(mayStandIn));

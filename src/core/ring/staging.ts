@@ -1,7 +1,7 @@
 /**
- * Changes of membership that are proposed first, looked at together (admin/plan.ts), and then
- * committed in one epoch, or taken back. A node that is staged to join is a member that waits: its
- * peers know it, it owns nothing, has no vote and answers no client.
+ * Staged membership changes, which are reviewed together (admin/plan.ts) and then committed in one
+ * epoch or aborted. A node with a staged join is known to its peers, but owns nothing, does not
+ * vote and serves no clients.
  */
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
@@ -22,8 +22,8 @@ export function stageJoin(
 }
 
 /**
- * A later change of the same node takes the place of the one before. A node that waits to join is
- * let go at once: nothing of it is in force.
+ * Stages a change, replacing any earlier one for the same node. A leave or remove of a `joining`
+ * node applies immediately, because that node owns nothing.
  */
 export function stage(
   state: RingState,
@@ -34,12 +34,12 @@ export function stage(
   if (isWaiting) return applied(state, [change]);
   const next = staged(state, change);
   if ("kind" in next) return next;
-  // Whether it could be made at all, with what is staged already, is said now.
+  // Fail now if the staged changes could not be committed together.
   const trial = applied(next, next.staged);
   return "kind" in trial ? trial : next;
 }
 
-/** Makes everything that is staged, in one epoch. */
+/** Applies all staged changes in one epoch. */
 export function commitStaged(state: RingState): RingState | Failed {
   if (state.staged.length === 0) return state;
   const next = applied(state, state.staged);
@@ -48,12 +48,12 @@ export function commitStaged(state: RingState): RingState | Failed {
 }
 
 /**
- * Takes back what is staged, and what has not happened yet of what was committed: partitions that
- * have not switched stay with their owners, who was leaving and still owns something stays, and who
- * joined and owns nothing yet leaves: it may keep writes for others, which it hands over first.
- * Weights are again what they were before anything moved, or the next change would bring about
- * what was taken back. Nodes that were struck out stay out, and partitions with too few owners
- * still get more.
+ * Cancels staged changes and unfinished moves.
+ *
+ * - A leaving node that still owns partitions becomes a normal member again.
+ * - A new member that owns nothing starts leaving, so that it first hands over any writes it holds.
+ * - Weights are restored. Otherwise the next plan would redo the aborted moves.
+ * - Removed nodes stay removed, and under-replicated partitions still gain owners.
  */
 export function abort(state: RingState): RingState {
   if (state.staged.length === 0 && state.moves.length === 0) return state;
@@ -94,7 +94,7 @@ function staged(state: RingState, change: StagedChange): RingState | Failed {
     (other.kind === "join" && other.replaces === change.node);
   const replacing = state.staged.find((other) => other.kind === "join" && touched(other));
   if (replacing !== undefined) {
-    const message = `node ${replacing.node} waits to take the place of node ${change.node}`;
+    const message = `node ${replacing.node} is staged to replace node ${change.node}`;
     return failed("INVALID_ARGUMENT", `${message}; commit or abort that first`);
   }
   const others = state.staged.filter((other) => !touched(other));

@@ -1,11 +1,11 @@
 /**
- * Forgetting safely: what of the causal past nobody needs any more is removed at all owners of a
- * partition, tombstones with it, once it is proven that each of them has everything that it
- * explains. By proof, never by the clock: a node may be away for a year.
+ * Tombstone GC. Removes tombstones and version metadata once every owner of a partition is known to
+ * have the writes that they describe. A timeout would be unsafe, because a node can be down for any
+ * length of time.
  *
- * The lowest live owner of a partition leads its rounds (attempt.ts). A floor that was proven is
- * true for ever, so whoever missed it takes it over from anyone (floors.ts); who was not there
- * when it was proven does not vouch for what lies below it, and fills anew.
+ * The owner with the lowest ID leads a partition's rounds (round.ts). A GC watermark never becomes
+ * invalid, so a node can adopt it from any peer (watermark-sync.ts). A node that did not take part
+ * in the round must then rebuild the partition.
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
@@ -17,15 +17,15 @@ import { Attempt, type AttemptEnd, type AttemptTuning, keepers } from "./round.t
 import { FloorNewsroom, type FloorStanding } from "./watermark-sync.ts";
 
 export interface CleanupTuning extends AttemptTuning {
-  /** A partition has a round this often, if there is something to reap. */
+  /** Interval between rounds of a partition that has garbage to collect. */
   readonly intervalMs: Millis;
-  /** After an attempt that failed. */
+  /** Delay before retrying a failed round. */
   readonly retryMs: Millis;
-  /** How often the store is asked for what there is to reap. */
+  /** Interval between polls of the store for collectable garbage. */
   readonly surveyMs: Millis;
-  /** Clocks of owners differ by less: what has expired so long ago has expired for all. */
+  /** Assumed bound on clock skew. A value is collected only this long after it expires. */
   readonly skewMs: Millis;
-  /** Attempts that do more than rest, and all of them. */
+  /** Limit on rounds past their `rest` step. `attemptsMax` limits all concurrent rounds. */
   readonly busyMax: number;
   readonly attemptsMax: number;
 }
@@ -35,7 +35,7 @@ export const cleanupDefaults: CleanupTuning = {
   retryMs: 30_000,
   surveyMs: 1_000,
   skewMs: 60_000,
-  // Twice what a client may give a request: no repetition of it is under way any more.
+  // Twice the longest request deadline, so that no retry can still be in flight.
   restMs: 120_000,
   answerMs: 10_000,
   looseAgainMs: 2_000,
@@ -48,12 +48,12 @@ export const cleanupDefaults: CleanupTuning = {
 export interface CleanupParts extends NodeContext {
   readonly standing: FloorStanding;
   readonly exchanges: Comparer;
-  /** Of what a node that is no owner (any more) has left of a partition, its owners have all. */
+  /** Reports whether the owners have all local data of a partition that this node gave up. */
   readonly departed: { isGiven(partition: Partition): boolean };
   readonly tuning: CleanupTuning;
 }
 
-/** Compares partitions with every other live holder, both ways. */
+/** Runs two-way exchanges with every live replica of the given partitions. */
 export interface Comparer {
   exchangeNow(
     done: (counts: { readonly partitions: number }) => void,
@@ -61,13 +61,13 @@ export interface Comparer {
   ): void;
 }
 
-/** For `status`: what is left to clean up here, and what was cleaned since the start. */
+/** This node's remaining garbage, and the rounds that it has led since it started. */
 export interface CleanupReport {
   readonly reapable: number;
   readonly tombstones: number;
   readonly rounds: number;
   readonly running: number;
-  /** Why the last attempt that this node led came to nothing; empty when it did not. */
+  /** Why the last round led by this node failed; empty if it succeeded. */
   readonly lastFailure: string;
 }
 
@@ -87,12 +87,11 @@ export class Cleanup {
   readonly #attempts = new Map<Partition, Attempt>();
   readonly #numbers = new Map<number, Partition>();
   /**
-   * Who was told a cut of the partition last, and in which attempt. Only that one is promised
-   * anything, and only by the same process: after a start the disk may be an older one, which has
-   * not got what was compared since.
+   * The round that last requested each partition's cut. Only that round may seal. This is not
+   * persisted, because a restart may use an older data directory that lacks the exchanged data.
    */
   readonly #cuts = new Map<Partition, { readonly leader: NodeId; readonly attempt: number }>();
-  /** Rounds of a partition are led from here again at this time. */
+  /** Earliest time at which this node may lead each partition's next round. */
   readonly #nextAt = new Map<Partition, Millis>();
   #states: readonly PartitionGcState[] = [];
   #surveyAt: Millis = 0;
@@ -130,13 +129,13 @@ export class Cleanup {
     }
   }
 
-  /** A peer wrote in this round of the partition. */
+  /** Requests the peer's watermark if its write carries a newer round. */
   heard(now: Millis, peer: NodeId, { key, round }: Pick<Write, "key" | "round">): void {
     if (round === 0) return;
     this.#newsroom.heard(now, peer, { partition: this.#parts.ring().partitionOf(key), round });
   }
 
-  /** A peer that would compare the partition is in another round than this node. */
+  /** Called when anti-entropy finds that a peer is in a different round. */
   met(now: Millis, peer: NodeId, theirs: PartitionRound): void {
     this.#newsroom.compare(now, peer, theirs);
   }
@@ -145,7 +144,7 @@ export class Cleanup {
     this.#newsroom.linked(peer);
   }
 
-  /** Whether this node's copies are of the round of its peers, as far as it can know. */
+  /** True if the partition's watermark is as new as the peers', as far as this node knows. */
   isSettled(partition: Partition): boolean {
     return this.#newsroom.isSettled(partition);
   }
@@ -154,7 +153,7 @@ export class Cleanup {
     let [reapable, tombstones] = [0, 0];
     const held = new Set(this.#parts.ring().held());
     for (const state of this.#states) {
-      // What a former owner has left waits for its removal, not for a round.
+      // Former replicas are dropped whole and need no GC round.
       if (!held.has(state.partition)) continue;
       reapable += state.reapable;
       tombstones += state.tombstones;
@@ -203,12 +202,12 @@ export class Cleanup {
     if (this.#attempts.has(partition) || !this.#leads(partition)) return false;
     const nextAt = this.#nextAt.get(partition);
     if (nextAt !== undefined) return now >= nextAt;
-    // Spread over the interval: partitions that are written to all have something to reap.
+    // Stagger the first rounds, because every partition with writes has garbage.
     this.#nextAt.set(partition, now + this.#parts.random.below(intervalMs + 1));
     return false;
   }
 
-  /** Every member is here, and this node is the first of the partition's owners. */
+  /** True if the partition is stable, this node is its lowest owner, and all members are live. */
   #leads(partition: Partition): boolean {
     const { self, liveness } = this.#parts;
     const ring = this.#parts.ring();
@@ -217,7 +216,7 @@ export class Cleanup {
     return keepers(ring).every((id) => id === self || liveness.isLive(id));
   }
 
-  /** This node owns the partition, all of it is here, and it is not moving. */
+  /** True if this node owns the partition, its replica is current, and no move is active. */
   #isAtRest(partition: Partition): boolean {
     const ring = this.#parts.ring();
     if (partition >= ring.partitions || !ring.owners(partition).includes(ring.self)) return false;
@@ -273,7 +272,7 @@ export class Cleanup {
     const { partition, attempt, epoch, expiredBefore } = message;
     const { out } = this.#parts;
     const isSame = epoch === this.#parts.ring().state.epoch;
-    // A clock that is far ahead would have values go before their time.
+    // Reject a cutoff in the future: a leader with a fast clock would expire values early.
     const isWell = isSame && this.#isAtRest(partition) && expiredBefore <= now;
     const about = { kind: "cut", partition, attempt } as const;
     const state = this.#newsroom.roundOf(partition);
@@ -308,7 +307,7 @@ export class Cleanup {
       out.send(from, { kind: "sealed", partition, attempt, isSealed });
     const cut = this.#cuts.get(partition);
     const isCut = cut?.leader === from && cut.attempt === attempt;
-    // The same epoch and no move: nobody was given data of the partition since the cut.
+    // An unchanged epoch with no move means that no new replica has appeared since the cut.
     if (!isCut || epoch !== this.#parts.ring().state.epoch || !this.#isAtRest(partition)) {
       answer(false);
       return;

@@ -1,17 +1,18 @@
 /**
- * One clean-up round for one partition, by the owner that leads it. What it comes to is a floor:
- * a set of events that every owner had all of, stored or superseded, at one time.
+ * The leader's side of one GC round for one partition. The result is a GC watermark: every owner
+ * has stored or superseded every write at or below it.
  *
- *   cut      Each owner tells the newest event of every actor that it has seen. Fixed here: what
- *            is seen later may not be everywhere (the mutant `lateCut` of the model).
- *   rest     As long as a client may repeat a request: its operation is still remembered.
- *   loose    No member keeps a hint for the partition, or a copy that it does not own: whatever
- *            the cut names is at an owner. Asked after the cut, so nothing slips in between.
- *   compare  The leader compares with all owners, and gets everything any of them has.
- *   spread   Once that is durable it compares again, and they get everything from it.
- *   seal     Each owner makes that durable, and promises the round.
+ * 1. `cut`: each owner reports the newest counter of every actor. The watermark is fixed now,
+ *    because later writes may not reach every owner during the round.
+ * 2. `rest`: wait until clients can no longer retry those writes, since retries need their
+ *    operation IDs.
+ * 3. `strays`: confirm that no member has hints or a former replica to hand over. This follows the
+ *    cut, so every write in the cut is then on an owner.
+ * 4. `compare`: the leader syncs with all owners to collect their writes.
+ * 5. `spread`: once that is durable, the leader syncs again to distribute the writes.
+ * 6. `seal`: each owner makes its data durable and promises the round.
  *
- * Any refusal, silence, death or change of the ring ends the attempt, and nothing has happened.
+ * A refusal, timeout, node failure or ring change aborts the round without removing anything.
  */
 
 import type { Actor, Millis, NodeId, Partition } from "../base/ids.ts";
@@ -22,11 +23,11 @@ import type { RingView } from "../ring/ring.ts";
 import { sortedEvents, type WatermarkUpdate } from "../versions/gc-watermark.ts";
 
 export interface AttemptTuning {
-  /** Between the cut and the floor. */
+  /** Time to wait after the cut, so that client retries can finish. */
   readonly restMs: Millis;
-  /** An answer that takes longer does not come. */
+  /** Timeout for replies in the cut and seal steps. */
   readonly answerMs: Millis;
-  /** Whoever keeps something loose is asked again so often, and so long in all. */
+  /** Poll interval while members have hints or data to hand over. `looseMsMax` is the timeout. */
   readonly looseAgainMs: Millis;
   readonly looseMsMax: Millis;
   readonly compareMsMax: Millis;
@@ -34,15 +35,15 @@ export interface AttemptTuning {
 
 export interface AttemptParts extends NodeContext {
   readonly partition: Partition;
-  /** Names the attempt in messages. */
+  /** Identifies this attempt in messages. */
   readonly attempt: number;
   readonly tuning: AttemptTuning;
-  /** Siblings that expired before are to go. */
+  /** Siblings that expired before this time are collected. */
   readonly expiredBefore: Millis;
-  /** Compares with every other owner, both ways; false when one of them could not be. */
+  /** Runs a two-way exchange with every other owner, and reports whether all succeeded. */
   compare(done: (isWell: boolean) => void): void;
   onEnd(now: Millis, end: AttemptEnd): void;
-  /** An owner is in another round: both have to be in the same one first. */
+  /** Called when an owner may have a different watermark, which must be synced first. */
   onRound(now: Millis, peer: NodeId, round: number): void;
 }
 
@@ -54,7 +55,7 @@ type Step = "cut" | "rest" | "loose" | "compare" | "spread" | "seal" | "over";
 type Cut = StoreOutcome & { readonly kind: "cut" };
 type Answer = GcMessage & { readonly kind: "cut" | "loose" | "sealed" };
 
-/** More than one every ten minutes for a year. */
+/** Enough for one round every ten minutes for over a year. */
 const roundsPerEpoch = 1 << 16;
 
 export class Attempt {
@@ -63,10 +64,9 @@ export class Attempt {
   readonly #owners: readonly NodeId[];
   #step: Step = "cut";
   #startedAt: Millis = 0;
-  /** When the step in hand began, and when loose ends were last asked for. */
   #stepAt: Millis = 0;
   #askedAt: Millis = 0;
-  /** Whose answer the step waits for. */
+  /** Nodes that have not yet replied in the current step. */
   #waiting = new Set<NodeId>();
   #compared: boolean | undefined;
   #round = 0;
@@ -79,7 +79,7 @@ export class Attempt {
     this.#owners = this.#ring.owners(parts.partition);
   }
 
-  /** It does more than wait: of these there should be few at a time. */
+  /** True in the steps that count against `busyMax`. */
   get isBusy(): boolean {
     return this.#step !== "cut" && this.#step !== "rest" && this.#step !== "over";
   }
@@ -115,12 +115,12 @@ export class Attempt {
       case "sealed":
         if (this.#step !== "seal") return;
         if (message.isSealed) this.#sealed(now, from);
-        else this.#fail(now, `node ${from} does not seal`);
+        else this.#fail(now, `node ${from} refused to seal the GC round`);
         return;
     }
   }
 
-  /** `hasRoom`: another partition may be compared now. */
+  /** The round leaves the `rest` step only if `hasFreeSlot` is true. */
   tick(now: Millis, hasRoom: boolean): void {
     const { tuning, liveness, self } = this.#parts;
     if (this.#step === "over") return;
@@ -148,13 +148,13 @@ export class Attempt {
     }
     if (this.#waiting.size > 0) return;
     const own = this.#cuts.get(this.#parts.self)?.round;
-    // No promise of an earlier epoch counts in this one: its maker may have lost the partition.
+    // Start above all rounds of earlier epochs, which former owners may have promised.
     this.#round = this.#ring.state.epoch * roundsPerEpoch + 1;
     for (const [owner, cut] of this.#cuts) {
       this.#round = Math.max(this.#round, cut.round + 1, cut.promised + 1);
       if (cut.round === own) continue;
       this.#parts.onRound(now, owner, cut.round);
-      this.#fail(now, `node ${owner} is in round ${cut.round}`);
+      this.#fail(now, `node ${owner} is in a different GC round (${cut.round})`);
       return;
     }
     this.#begin(now, "rest", []);
@@ -186,7 +186,7 @@ export class Attempt {
     );
     if (dead !== undefined) this.#fail(now, `node ${dead} is down`);
     else if (now - this.#stepAt >= looseMsMax) {
-      this.#fail(now, `node ${[...this.#waiting].join(", ")} keeps something`);
+      this.#fail(now, `node ${[...this.#waiting].join(", ")} still has hints or data to hand over`);
     } else if (now - this.#askedAt >= looseAgainMs) this.#askAgain(now);
   }
 
@@ -206,20 +206,20 @@ export class Attempt {
   #tickCompared(now: Millis): void {
     if (this.#compared === undefined) {
       const isLate = now - this.#stepAt >= this.#parts.tuning.compareMsMax;
-      if (isLate) this.#fail(now, "comparing takes too long");
-    } else if (!this.#compared) this.#fail(now, "an owner could not be compared with");
+      if (isLate) this.#fail(now, "anti-entropy with the owners timed out");
+    } else if (!this.#compared) this.#fail(now, "anti-entropy with an owner failed");
     else if (this.#step === "spread") this.#seal(now);
     else this.#promise(now);
   }
 
-  /** What came of the comparison is durable here before it is spread. */
+  /** Makes the collected writes durable before distributing them. */
   #promise(now: Millis): void {
     const { partition, out, self } = this.#parts;
     this.#begin(now, "seal", [self]);
     out.store({ kind: "promise", partition, round: this.#round }, (outcome, later) => {
       if (this.#step !== "seal") return;
       if (outcome.kind === "durable") this.#compare(later, "spread");
-      else this.#fail(later, "this node does not seal");
+      else this.#fail(later, "this node could not persist the GC round");
     });
   }
 
@@ -255,7 +255,7 @@ export class Attempt {
   }
 }
 
-/** Whoever may keep something of a partition: all members but those that wait to be let in. */
+/** Returns the members that may store replicas or hints, which excludes `joining` members. */
 export function keepers({ state }: RingView): readonly NodeId[] {
   const present = state.members.filter((one) => one.state === "member" || one.state === "leaving");
   return present.map(({ id }) => id);

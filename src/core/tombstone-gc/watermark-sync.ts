@@ -1,11 +1,11 @@
 /**
- * Keeps this node's floors as new as those of its peers: by what peers say when they meet, and by
- * the round that any message about a partition carries.
+ * Keeps this node's GC watermarks as new as its peers'. Nodes exchange round numbers when they
+ * connect, and messages about a partition carry its round.
  *
- * A floor says that all owners had everything below it. Where this node's store has not promised
- * that round, it was not among them: its disk is an older copy, or it has come to the partition
- * since. What it holds below the floor may be deleted everywhere else, so the store lets go of it,
- * and the partition is filled again. Once it is, the node vouches for the round after all.
+ * If the local store never promised a watermark's round, the node did not take part: it was rolled
+ * back or acquired the partition later. Its data below the watermark may have been deleted
+ * everywhere else, so the store discards that data. The node then rebuilds the partition and
+ * promises the round.
  */
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
@@ -20,13 +20,13 @@ export interface NewsroomParts extends NodeContext {
 }
 
 export interface FloorStanding extends ReplicaStateView {
-  /** What is held of the partition is not to be believed: it has to be filled again. */
+  /** Starts a rebuild because the partition's local data cannot be trusted. */
   lost(now: Millis, partition: Partition): void;
 }
 
-/** A peer is asked for the same floor again after so long. */
+/** Retry interval for watermark requests and round announcements. */
 const askAgainMs = 1_000;
-/** A node answers for its copies after so long, though a live peer has not told its rounds. */
+/** After this time, the node serves a partition even if a live owner has not reported its round. */
 const settleMsMax = 10_000;
 
 interface Gained {
@@ -36,22 +36,22 @@ interface Gained {
 
 export class FloorNewsroom {
   readonly #parts: NewsroomParts;
-  /** Rounds in force here, as far as they are known. */
+  /** The round of each partition's installed watermark. */
   readonly #rounds = new Map<Partition, number>();
-  /** Floors that are being taken over. */
+  /** Rounds of the watermarks that are being written to the store. */
   readonly #coming = new Map<Partition, number>();
   readonly #distrusted = new Set<Partition>();
   readonly #vouching = new Set<Partition>();
   readonly #askedAt = new Map<Partition, Millis>();
-  /** Peers that were told of this node's rounds, in this ring. */
+  /** Peers to which this node has sent its rounds in the current epoch. */
   readonly #greeted = new Set<NodeId>();
   #greetedIn: RingView | undefined;
   #greetAgainAt: Millis = 0;
   #isSurveyed = false;
-  /** Partitions held in the ring that was looked at last. */
+  /** The partitions held in `#lastRing`. */
   #held: ReadonlySet<Partition> | undefined;
   #watched: RingView | undefined;
-  /** Of those that came with a start or a ring: owners that have yet to tell their rounds. */
+  /** Partitions gained at startup or by a ring change, with the owners yet to report a round. */
   readonly #gained = new Map<Partition, Gained>();
 
   constructor(parts: NewsroomParts) {
@@ -62,7 +62,7 @@ export class FloorNewsroom {
     return this.#rounds.get(partition) ?? 0;
   }
 
-  /** The store has a floor of the partition that it was not there for. */
+  /** True if the node missed the watermark's round and has not finished the resulting rebuild. */
   distrusts(partition: Partition): boolean {
     return this.#distrusted.has(partition);
   }
@@ -76,7 +76,7 @@ export class FloorNewsroom {
     else {
       for (const theirs of message.rounds) {
         this.compare(now, from, theirs);
-        // Whose round is later sends its floor next.
+        // If the peer is ahead, keep waiting until its watermark arrives.
         const isBehind = theirs.round > this.roundOf(theirs.partition);
         if (!isBehind) this.#gained.get(theirs.partition)?.owners.delete(from);
       }
@@ -84,25 +84,24 @@ export class FloorNewsroom {
   }
 
   /**
-   * A node that starts may come with an old copy of its disk. Before it has met its peers, nobody
-   * should hear from it what they have forgotten. Neither should they from one that owns again what
-   * it held before, and kept meanwhile.
+   * False until the partition's round has been checked with its owners. A rolled-back node, or one
+   * that regains a partition, could otherwise serve values after their tombstones were collected.
    */
   isSettled(partition: Partition): boolean {
     return this.#isSurveyed && !this.#coming.has(partition) && this.#isFamiliar(partition);
   }
 
-  /** What was said while there was no connection did not arrive. */
+  /** Resends the rounds, because messages sent while disconnected were lost. */
   linked(peer: NodeId): void {
     this.#greeted.delete(peer);
   }
 
-  /** Something came that was composed in this round: if it is a later one, its floor is needed. */
+  /** Requests the peer's watermark if its message carries a newer round. */
   heard(now: Millis, peer: NodeId, { partition, round }: PartitionRound): void {
     if (round > this.roundOf(partition)) this.#ask(now, peer, partition);
   }
 
-  /** Whoever of the two is behind gets the floor. */
+  /** Sends the watermark to a peer that is behind, or requests it from a peer that is ahead. */
   compare(now: Millis, peer: NodeId, { partition, round }: PartitionRound): void {
     const own = this.roundOf(partition);
     if (round > own) this.#ask(now, peer, partition);
@@ -129,7 +128,7 @@ export class FloorNewsroom {
         if (this.#coming.get(partition) === floor.round) this.#coming.delete(partition);
         if (kind === "durable") this.#learned(partition, floor.round);
         this.#gained.delete(partition);
-        // What was compared while the store had yet to let go of it counts for nothing.
+        // Restart the rebuild: exchanges made before the store discarded the data do not count.
         const isHeld = this.#parts.ring().held().includes(partition);
         if (isUnproven && isHeld) this.#parts.standing.lost(at, partition);
       });
@@ -137,12 +136,12 @@ export class FloorNewsroom {
   }
 
   surveyed(now: Millis, states: readonly PartitionGcState[]): void {
-    // What the store has dropped it has no floor of any more: it takes the same one over again.
+    // Dropping a partition also drops its watermark, so rebuild the map from the store.
     this.#rounds.clear();
     for (const { partition, round, promised } of states) {
       this.#learned(partition, round);
       const isFirst = !this.#isSurveyed && promised < round;
-      // A crash may have come between: the floor is here, and filling was not remembered.
+      // The node may have crashed after saving the watermark but before recording the rebuild.
       if (isFirst && !this.#distrusted.has(partition)) this.#distrust(now, partition, round);
       if (this.#distrusted.has(partition)) this.#vouch(partition, { round, promised });
     }
@@ -153,7 +152,7 @@ export class FloorNewsroom {
     const ring = this.#parts.ring();
     this.#watch(now, ring);
     if (!this.#isSurveyed) return;
-    // What peers were told may have been lost, and so what they would have said to it.
+    // Resend while owners have not reported, because messages may have been lost.
     const isAgain = this.#gained.size > 0 && now >= this.#greetAgainAt;
     if (this.#greetedIn !== ring || isAgain) {
       this.#greeted.clear();
@@ -175,7 +174,7 @@ export class FloorNewsroom {
     }
   }
 
-  /** Takes note of partitions that come to this node, and at a start of all that it holds. */
+  /** At startup, every held partition counts as gained. */
   #noteGained(now: Millis, ring: RingView): void {
     const before = this.#held;
     this.#watched = ring;
@@ -190,7 +189,7 @@ export class FloorNewsroom {
     }
   }
 
-  /** Its other owners have told their rounds since it came to this node. */
+  /** True if the partition is held and no longer waits for its owners to report their rounds. */
   #isFamiliar(partition: Partition): boolean {
     return this.#held?.has(partition) === true && !this.#gained.has(partition);
   }
@@ -219,7 +218,7 @@ export class FloorNewsroom {
 
   #distrust(now: Millis, partition: Partition, round: number): void {
     const { standing, out } = this.#parts;
-    // Whoever fills the partition anyway had no business there before.
+    // A replica that is already rebuilding is expected to have missed the round.
     const isOld = standing.of(partition) !== "rebuilding";
     const isHeld = this.#parts.ring().held().includes(partition);
     this.#distrusted.add(partition);
@@ -227,7 +226,7 @@ export class FloorNewsroom {
     if (isHeld) standing.lost(now, partition);
   }
 
-  /** Everything below the floor is here again. */
+  /** Promises the round once the rebuild has restored the data below the watermark. */
   #vouch(
     partition: Partition,
     { round, promised }: Pick<PartitionGcState, "round" | "promised">,
@@ -237,7 +236,7 @@ export class FloorNewsroom {
     if (!isHeld || standing.of(partition) === "rebuilding" || this.#vouching.has(partition)) return;
     if (this.#coming.has(partition)) return;
     if (promised >= round) {
-      // It had promised this round before it was found to be behind.
+      // The store has already promised this round, so no write is needed.
       this.#distrusted.delete(partition);
       return;
     }
