@@ -19,7 +19,7 @@ import {
 } from "../core/base/limits.ts";
 import { copyToSlab, tryEncodeAscii } from "../core/base/slab.ts";
 import type { ExpiringValue } from "../core/commands.ts";
-import { faultOfBucketName } from "../core/ring/buckets.ts";
+import { validateBucketName } from "../core/ring/buckets.ts";
 import { ClusterError } from "../errors.ts";
 import type {
   BucketProperties,
@@ -188,7 +188,7 @@ export function settingsFrom(options: ConnectOptions) {
 
 export function checkBucket(name: string): void {
   if (typeof name !== "string") throw new TypeError(`a bucket's name is a string`);
-  const fault = faultOfBucketName(name);
+  const fault = validateBucketName(name);
   if (fault === undefined) return;
   const shown = JSON.stringify(name.slice(0, bucketBytesMax));
   throw new ClusterError("INVALID_ARGUMENT", `${fault}: ${shown}`);

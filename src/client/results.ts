@@ -2,7 +2,7 @@
 
 import { copyAllOut } from "../../native-free-engine/base/copy-out.ts";
 import type { Result } from "../core/commands.ts";
-import { bucketIn } from "../core/ring/buckets.ts";
+import { findBucket } from "../core/ring/buckets.ts";
 import type { RingState } from "../core/ring/ring-state.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
@@ -128,6 +128,6 @@ class FoundValues implements Found {
 
 /** Undefined where siblings stay siblings. */
 export function resolverOf(ring: RingState | undefined, bucket: string): Resolver | undefined {
-  const name = ring === undefined ? undefined : bucketIn(ring, bucket)?.resolver;
+  const name = ring === undefined ? undefined : findBucket(ring, bucket)?.resolver;
   return name === undefined || name === "siblings" ? undefined : resolvers[name];
 }

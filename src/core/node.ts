@@ -22,18 +22,13 @@ import { HintedHandoff } from "./hinted-handoff/handoff.ts";
 import type { GcMessage, Heartbeat, Message, TransferMessage } from "./messages.ts";
 import type { NodeContext, Propose } from "./node-context.ts";
 import { versionRequiredByCommand } from "./protocol/extensions.ts";
-import { isTransfer, Relocation } from "./rebalance/rebalancer.ts";
-import { Standing } from "./rebalance/replica-state.ts";
+import { isTransferMessage, Rebalancer } from "./rebalance/rebalancer.ts";
+import { ReplicaState } from "./rebalance/replica-state.ts";
 import { Coordinator } from "./requests/coordinator.ts";
 import { ReplicaHandler } from "./requests/replica.ts";
 import { Ring, type RingView } from "./ring/ring.ts";
 import { clusterProtocolOf, type RingState } from "./ring/ring-state.ts";
-import {
-  Cleanup,
-  type CleanupTuning,
-  cleanupDefaults,
-  isCleanup,
-} from "./tombstone-gc/collector.ts";
+import { type GcTuning, gcDefaults, isGcMessage, TombstoneGc } from "./tombstone-gc/collector.ts";
 
 export interface NodeOptions {
   readonly self: NodeId;
@@ -46,7 +41,7 @@ export interface NodeOptions {
   readonly r: number;
   readonly w: number;
   /** Overrides tombstone GC timing, so that tests need not wait ten minutes for a round. */
-  readonly cleanup?: Partial<CleanupTuning> | undefined;
+  readonly cleanup?: Partial<GcTuning> | undefined;
 }
 
 type OtherMessage = Exclude<Message, GcMessage | TransferMessage>;
@@ -62,14 +57,14 @@ export class Node implements EffectSink {
   readonly #gossip: Gossip;
   readonly #incarnations: Incarnations;
   readonly #epochs: Epochs;
-  readonly #rebalancer: Relocation;
-  readonly #replicaState: Standing;
+  readonly #rebalancer: Rebalancer;
+  readonly #replicaState: ReplicaState;
   readonly #handoff: HintedHandoff;
   readonly #antiEntropy: Exchanges;
   readonly #coordinator: Coordinator;
   readonly #replica: ReplicaHandler;
   readonly #admin: Admin;
-  readonly #tombstoneGc: Cleanup;
+  readonly #tombstoneGc: TombstoneGc;
   readonly #budget = new BackgroundBudget();
 
   constructor({ self, started, ring, random, r, w, cleanup }: NodeOptions) {
@@ -88,24 +83,26 @@ export class Node implements EffectSink {
     } satisfies NodeContext;
     const propose: Propose = (...args) => this.#epochs.propose(...args);
     // Spread the context last: V8 gives each object that starts with a spread its own hidden class.
-    const replicaState = new Standing({
+    const replicaState = new ReplicaState({
       members: {
         epochOf: (node) => this.#gossip.heartbeatOf(node)?.epoch,
-        isFilled: (now, node, partition) => this.#rebalancer.filled.isFilled(now, node, partition),
-        askFilled: (node, partitions) => this.#rebalancer.filled.ask(node, partitions),
+        isComplete: (now, node, partition) =>
+          this.#rebalancer.completeness.isComplete(now, node, partition),
+        queryCompleteness: (node, partitions) =>
+          this.#rebalancer.completeness.query(node, partitions),
       },
       ...context,
     });
     this.#replicaState = replicaState;
     this.#gossip = new Gossip({
-      report: () => ({ hints: this.#handoff.pending(), filling: replicaState.filling() }),
+      report: () => ({ hints: this.#handoff.pending(), filling: replicaState.rebuildingCount() }),
       heartbeatMax: () => this.#incarnations.heartbeatMax,
       onHeartbeat: (heartbeat, now) => this.#onHeartbeat(heartbeat, now),
       ...context,
     });
     this.#incarnations = new Incarnations({
       heartbeat: () => this.#gossip.heartbeat,
-      isRebuilt: () => replicaState.filling() === 0,
+      isRebuilt: () => replicaState.rebuildingCount() === 0,
       onRollback: (now) => this.#onRollbackDetected(now),
       ...context,
     });
@@ -114,27 +111,27 @@ export class Node implements EffectSink {
       onDecided: (state, now) => this.#installRing(state, now),
       ...context,
     });
-    this.#rebalancer = new Relocation({
+    this.#rebalancer = new Rebalancer({
       propose,
-      give: (pair, done) => this.#antiEntropy.handOver(pair, done),
-      keepsNone: () => this.#handoff.hasNoHints,
-      standing: replicaState,
+      handOver: (pair, done) => this.#antiEntropy.handOver(pair, done),
+      hasNoHints: () => this.#handoff.hasNoHints,
+      replicaState,
       ...context,
     });
     this.#handoff = new HintedHandoff({
-      onNoHints: (now, from, since) => replicaState.noHints(now, from, since),
+      onNoHints: (now, from, since) => replicaState.onHintsDelivered(now, from, since),
       ...context,
     });
     this.#antiEntropy = new Exchanges({
-      replicaState: this.#rebalancer.filling,
-      onRoundMismatch: (now, peer, theirs) => this.#tombstoneGc.met(now, peer, theirs),
+      replicaState: this.#rebalancer.rebuildView,
+      onRoundMismatch: (now, peer, theirs) => this.#tombstoneGc.onRoundMismatch(now, peer, theirs),
       ...context,
     });
-    this.#tombstoneGc = new Cleanup({
-      departed: this.#rebalancer.departed,
+    this.#tombstoneGc = new TombstoneGc({
+      formerOwnerCleanup: this.#rebalancer.formerOwnerCleanup,
       exchanges: this.#antiEntropy,
-      tuning: { ...cleanupDefaults, ...cleanup },
-      standing: replicaState,
+      tuning: { ...gcDefaults, ...cleanup },
+      replicaState,
       ...context,
     });
     this.#coordinator = new Coordinator({ standing: replicaState, r, w, ...context });
@@ -189,12 +186,12 @@ export class Node implements EffectSink {
         this.#tick(now, event.everyMs);
         break;
       case "damage":
-        this.#replicaState.lost(now, event.partition);
+        this.#replicaState.markLost(now, event.partition);
         this.#renewActor(event.partition);
         break;
       case "link":
         this.#liveness.linkChanged(event.peer, event.up, now);
-        if (event.up) this.#tombstoneGc.linked(event.peer);
+        if (event.up) this.#tombstoneGc.onPeerConnected(event.peer);
         break;
       default:
         unreachable(event);
@@ -249,8 +246,8 @@ export class Node implements EffectSink {
       return;
     }
     if (from !== this.#self) this.#liveness.onMessage(from, now);
-    if (isCleanup(message)) this.#tombstoneGc.receive(now, from, message);
-    else if (isTransfer(message)) this.#rebalancer.receive(now, from, message);
+    if (isGcMessage(message)) this.#tombstoneGc.receive(now, from, message);
+    else if (isTransferMessage(message)) this.#rebalancer.receive(now, from, message);
     else this.#dispatch(now, from, message, epoch);
   }
 
@@ -259,7 +256,7 @@ export class Node implements EffectSink {
       case "write":
         if (message.relay.length > 0) this.#coordinator.receive(now, from, message);
         else this.#replica.receive(now, from, message);
-        this.#tombstoneGc.heard(now, from, message);
+        this.#tombstoneGc.onPeerWrite(now, from, message);
         return;
       case "read":
       case "list":
@@ -368,20 +365,20 @@ export class Node implements EffectSink {
   }
 
   #checkLocalRebuild(): void {
-    if (this.#updateRebuildCount(this.#self, this.#replicaState.filling()))
+    if (this.#updateRebuildCount(this.#self, this.#replicaState.rebuildingCount()))
       this.#onLivenessChange();
   }
 
   #updateRebuildCount(node: NodeId, rebuildingPartitions: number): boolean {
     return this.#liveness.updateRebuilding(node, rebuildingPartitions, () =>
-      this.#ring.heldBy(node),
+      this.#ring.countHeldBy(node),
     );
   }
 
   /** After a rollback of the data directory, any partition may lack data and votes may be lost. */
   #onRollbackDetected(now: Millis): void {
-    for (const partition of this.#ring.held()) {
-      this.#replicaState.lost(now, partition);
+    for (const partition of this.#ring.heldPartitions()) {
+      this.#replicaState.markLost(now, partition);
       this.#renewActor(partition);
     }
     this.#epochs.startVoteRecovery();
@@ -395,11 +392,11 @@ export class Node implements EffectSink {
   }
 
   #installRing(state: RingState, now: Millis): void {
-    const before = new Set(this.#ring.held());
+    const before = new Set(this.#ring.heldPartitions());
     this.#ring = new Ring(state, this.#self);
     // The next write may need a new member as a replica, so treat new members as live.
     this.#gossip.registerPeers(now);
-    for (const partition of this.#ring.held()) {
+    for (const partition of this.#ring.heldPartitions()) {
       if (!before.has(partition)) this.#renewActor(partition);
     }
     this.#effects.push({ kind: "ring", state });

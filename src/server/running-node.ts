@@ -10,7 +10,7 @@ import type { NodeId } from "../core/base/ids.ts";
 import { seededRandom } from "../core/base/random.ts";
 import { Node } from "../core/node.ts";
 import type { Member, RingState } from "../core/ring/ring-state.ts";
-import { cleanupDefaults } from "../core/tombstone-gc/collector.ts";
+import { gcDefaults } from "../core/tombstone-gc/collector.ts";
 import { ClusterError, messageOf } from "../errors.ts";
 import { Store } from "../store/store.ts";
 import { decodeHello, encodeHello, isJoiningHello } from "../transport/handshake.ts";
@@ -154,7 +154,7 @@ export class NodeServer implements RunningNode {
     const { r = majority, w = majority } = settings;
     const { id: self, started } = identity;
     const random = seededRandom(randomBytes(4).readUInt32LE());
-    const cleanup = extractTuning("cleanup", cleanupDefaults, settings.tuning);
+    const cleanup = extractTuning("cleanup", gcDefaults, settings.tuning);
     this.#driver = new Driver({
       self,
       core: new Node({ self, started, ring, random, r, w, cleanup }),

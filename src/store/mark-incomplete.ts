@@ -8,13 +8,13 @@
 import type { Engine } from "../../native-free-engine/index.ts";
 import { allVotesLostRecord, voteRecoveryRecordName } from "../core/consensus/vote-recovery.ts";
 import { ownIncarnationsRecordName } from "../core/failure-detector/incarnations.ts";
-import { standingName } from "../core/rebalance/replica-state.ts";
+import { replicaStateRecordName } from "../core/rebalance/replica-state.ts";
 import { metaKey } from "./keyspace.ts";
 
 export async function distrust(engine: Engine): Promise<void> {
   await engine.batch(
     [
-      { type: "del", key: metaKey(standingName) },
+      { type: "del", key: metaKey(replicaStateRecordName) },
       { type: "del", key: metaKey(ownIncarnationsRecordName) },
       { type: "put", key: metaKey(voteRecoveryRecordName), value: allVotesLostRecord },
     ],

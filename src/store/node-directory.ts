@@ -7,7 +7,7 @@ import type { Engine } from "../../native-free-engine/index.ts";
 import { type Key, keyOf } from "../core/base/key.ts";
 import { decodeRing } from "../core/protocol/ring.ts";
 import { withoutHidden } from "../core/requests/visible.ts";
-import { bucketIn } from "../core/ring/buckets.ts";
+import { findBucket } from "../core/ring/buckets.ts";
 import type { BucketRecord } from "../core/ring/ring-state.ts";
 import { oldestFirst } from "../core/versions/last-write-wins.ts";
 import type { Versions } from "../core/versions/versions.ts";
@@ -91,7 +91,7 @@ export class NodeDirectory {
   #entryOf({ bucket, bytes }: Key, record: Uint8Array): UserEntry {
     const decoded = decodeRecord(record, this.#actors);
     if (decoded.kind === "invalid") throw damage(decoded.why);
-    const resolver = bucketIn(this, bucket)?.resolver ?? "siblings";
+    const resolver = findBucket(this, bucket)?.resolver ?? "siblings";
     let { versions } = decoded;
     if (resolver === "lww") versions = { ...versions, siblings: oldestFirst(versions.siblings) };
     const present = withoutHidden(versions, { now: this.#now, resolver }).siblings;

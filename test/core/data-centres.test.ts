@@ -5,13 +5,13 @@
 import { describe, expect, test } from "vitest";
 import { checkRing, checkSuccessor } from "../../src/core/ring/check-ring.ts";
 import {
-  admit,
-  departed,
+  admitNode,
+  createInitialRing,
+  finishLeaves,
   finishMoves,
-  forced,
-  foundRing,
+  forceGeneration,
 } from "../../src/core/ring/membership-changes.ts";
-import { crowdedPartitions, type Owners, plan } from "../../src/core/ring/planner.ts";
+import { findRackConflicts, type Owners, planOwners } from "../../src/core/ring/planner.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, Move, RingState } from "../../src/core/ring/ring-state.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
@@ -66,7 +66,7 @@ function spreadOf(owners: Owners, members: readonly Member[]): number {
 describe("a plan", () => {
   test("gives each data centre n copies of each partition, evenly over its members", () => {
     const members = membersIn({ east: 5, west: 4, south: 3 });
-    const owners = plan(members, 3, fresh(64));
+    const owners = planOwners(members, 3, fresh(64));
     expect(checkRing(stateOf(members, owners))).toEqual([]);
     for (const dc of ["east", "west", "south"]) {
       const rows = inside(owners, members, dc);
@@ -90,7 +90,7 @@ describe("a plan", () => {
 
   test("gives a data centre with fewer than n members one copy on each", () => {
     const members = membersIn({ east: 4, west: 2, south: 1 });
-    const owners = plan(members, 3, fresh(32));
+    const owners = planOwners(members, 3, fresh(32));
     expect(checkRing(stateOf(members, owners))).toEqual([]);
     for (const row of owners) expect(row.length).toBe(3 + 2 + 1);
     for (const row of inside(owners, members, "west")) expect([...row].sort()).toEqual([5, 6]);
@@ -98,8 +98,8 @@ describe("a plan", () => {
 
   test("names the data centres of a row in one order, whatever the order of the members", () => {
     const members = membersIn({ west: 3, east: 3 });
-    const owners = plan(members, 3, fresh(16));
-    expect(plan([...members].reverse(), 3, fresh(16))).toEqual(owners);
+    const owners = planOwners(members, 3, fresh(16));
+    expect(planOwners([...members].reverse(), 3, fresh(16))).toEqual(owners);
     for (const row of owners) expect(row.slice(0, 3).every((id) => id > 3)).toBe(true);
   });
 
@@ -107,7 +107,7 @@ describe("a plan", () => {
     const random = randomFrom(seed);
     const names = ["east", "west", "south"];
     let members = membersIn({ east: 4, west: 4, south: 4 });
-    let owners = plan(members, 3, fresh(32));
+    let owners = planOwners(members, 3, fresh(32));
     for (let step = 0, last = 12; step < 60; step++) {
       const dc = names[pick(random, 3)] ?? "east";
       const there = members.filter((member) => member.dc === dc);
@@ -117,7 +117,7 @@ describe("a plan", () => {
       members = grows
         ? [...members, memberOf(last, dc)]
         : members.filter((member) => member !== gone);
-      const next = plan(members, 3, owners);
+      const next = planOwners(members, 3, owners);
       const message = `seed ${seed}, step ${step}`;
       expect(checkRing(stateOf(members, next)), message).toEqual([]);
       for (const other of names) {
@@ -131,15 +131,15 @@ describe("a plan", () => {
 
   test("fills a new data centre, and forgets one whose last member leaves", () => {
     const members = membersIn({ east: 3 });
-    const before = plan(members, 3, fresh(16));
+    const before = planOwners(members, 3, fresh(16));
     const more = [...members, memberOf(4, "west"), memberOf(5, "west")];
-    const grown = plan(more, 3, before);
+    const grown = planOwners(more, 3, before);
     expect(inside(grown, more, "east")).toEqual(before);
     for (const row of inside(grown, more, "west")) expect([...row].sort()).toEqual([4, 5]);
     const leaving = more.map((one) =>
       one.dc === "east" ? { ...one, state: "leaving" as const } : one,
     );
-    for (const row of plan(leaving, 3, grown)) expect([...row].sort()).toEqual([4, 5]);
+    for (const row of planOwners(leaving, 3, grown)) expect([...row].sort()).toEqual([4, 5]);
   });
 
   test("spreads racks within each data centre: names of racks mean nothing outside", () => {
@@ -147,16 +147,16 @@ describe("a plan", () => {
     const members = ["east", "west"].flatMap((dc, d) =>
       Array.from({ length: 6 }, (_, i) => memberOf(d * 6 + i + 1, dc, { rack: racks[i % 3]! })),
     );
-    const owners = plan(members, 3, fresh(64));
-    expect(crowdedPartitions(members, owners)).toEqual([]);
+    const owners = planOwners(members, 3, fresh(64));
+    expect(findRackConflicts(members, owners)).toEqual([]);
     const swapped = owners.map((row, p) => (p === 7 ? [1, 4, 2, ...row.slice(3)] : row));
-    expect(crowdedPartitions(members, swapped)).toEqual([7]);
+    expect(findRackConflicts(members, swapped)).toEqual([7]);
   });
 });
 
 describe("a ring state", () => {
   const members = membersIn({ east: 4, west: 4 });
-  const owners = plan(members, 3, fresh(4));
+  const owners = planOwners(members, 3, fresh(4));
 
   test("may hold n copies in each data centre", () => {
     expect(checkRing(stateOf(members, owners))).toEqual([]);
@@ -178,46 +178,46 @@ describe("a node", () => {
     new Ring(stateOf(members, owners, { moves }), self);
 
   test("takes the owners of its own data centre for near, and the others for far", () => {
-    expect(ring(1).near(0)).toEqual([1, 2, 3]);
-    expect(ring(1).far(0)).toEqual([[5, 6, 7]]);
-    expect(ring(8).near(0)).toEqual([5, 6, 7]);
-    expect(ring(8).far(0)).toEqual([[1, 2, 3]]);
+    expect(ring(1).localOwners(0)).toEqual([1, 2, 3]);
+    expect(ring(1).remoteReplicas(0)).toEqual([[5, 6, 7]]);
+    expect(ring(8).localOwners(0)).toEqual([5, 6, 7]);
+    expect(ring(8).remoteReplicas(0)).toEqual([[1, 2, 3]]);
     expect(ring(1).dcOf(8)).toBe("west");
     expect(ring(1).dcOf(9)).toBeUndefined();
   });
 
   test("finds stand-ins in its own data centre only", () => {
-    expect(ring(1).preference(0)).toEqual([1, 2, 3, 4]);
-    expect(ring(7).preference(1)).toEqual([6, 7, 8, 5]);
+    expect(ring(1).preferenceList(0)).toEqual([1, 2, 3, 4]);
+    expect(ring(7).preferenceList(1)).toEqual([6, 7, 8, 5]);
   });
 
   test("counts a move elsewhere as far, and sees its own as a second near set", () => {
     const west = [{ partition: 0, to: [1, 2, 3, 5, 6, 8] }];
-    expect(ring(1, west).nearFuture(0)).toBeUndefined();
-    expect(ring(1, west).far(0)).toEqual([[5, 6, 7, 8]]);
-    expect(ring(5, west).near(0)).toEqual([5, 6, 7]);
-    expect(ring(5, west).nearFuture(0)).toEqual([5, 6, 8]);
-    expect(ring(5, west).far(0)).toEqual([[1, 2, 3]]);
+    expect(ring(1, west).localPendingOwners(0)).toBeUndefined();
+    expect(ring(1, west).remoteReplicas(0)).toEqual([[5, 6, 7, 8]]);
+    expect(ring(5, west).localOwners(0)).toEqual([5, 6, 7]);
+    expect(ring(5, west).localPendingOwners(0)).toEqual([5, 6, 8]);
+    expect(ring(5, west).remoteReplicas(0)).toEqual([[1, 2, 3]]);
   });
 
   test("takes everybody for near while its own data centre owns nothing yet", () => {
     const south = [...members, memberOf(9, "south")];
     const moves = [{ partition: 0, to: [...row, 9] }];
     const view = new Ring(stateOf(south, owners, { moves }), 9);
-    expect(view.near(0)).toEqual(row);
-    expect(view.nearFuture(0)).toEqual([...row, 9]);
-    expect(view.far(0)).toEqual([]);
-    expect(new Set(view.preference(0)).size).toBe(9);
+    expect(view.localOwners(0)).toEqual(row);
+    expect(view.localPendingOwners(0)).toEqual([...row, 9]);
+    expect(view.remoteReplicas(0)).toEqual([]);
+    expect(new Set(view.preferenceList(0)).size).toBe(9);
     // To the others the newcomer is one more far data centre.
     const east = new Ring(stateOf(south, owners, { moves }), 1);
-    expect(east.far(0)).toEqual([[5, 6, 7], [9]]);
+    expect(east.remoteReplicas(0)).toEqual([[5, 6, 7], [9]]);
   });
 
   test("whose data centre is about to own nothing counts there until then", () => {
     const view = ring(1, [{ partition: 0, to: [5, 6, 7] }]);
-    expect(view.near(0)).toEqual([1, 2, 3]);
-    expect(view.nearFuture(0)).toBeUndefined();
-    expect(view.far(0)).toEqual([[5, 6, 7]]);
+    expect(view.localOwners(0)).toEqual([1, 2, 3]);
+    expect(view.localPendingOwners(0)).toBeUndefined();
+    expect(view.remoteReplicas(0)).toEqual([[5, 6, 7]]);
   });
 });
 
@@ -233,7 +233,7 @@ describe("a random history of changes in several data centres", () => {
     if (die < 3 && !many) {
       const { address, rack, weight } = memberOf(1_000 + step, "east");
       const dc = names[pick(random, 3)] ?? "east";
-      const next = admit(state, { address, rack, weight, dc });
+      const next = admitNode(state, { address, rack, weight, dc });
       return "kind" in next ? state : next;
     }
     if (die < 8) {
@@ -248,7 +248,7 @@ describe("a random history of changes in several data centres", () => {
           ? remove(state, one.id)
           : die === 10
             ? setWeight(state, one.id, 1 + pick(random, 3))
-            : departed(state, ids);
+            : finishLeaves(state, ids);
     return "kind" in next ? state : next;
   }
 
@@ -256,7 +256,7 @@ describe("a random history of changes in several data centres", () => {
     const random = randomFrom(seed + 5);
     for (let round = 0; round < 12; round++) {
       const member = memberOf(1, "east");
-      let state = foundRing({ clusterId: "5eed".repeat(8), member, n: 3, partitions: 16 });
+      let state = createInitialRing({ clusterId: "5eed".repeat(8), member, n: 3, partitions: 16 });
       for (let step = 0; step < 80; step++) {
         const next = changed(state, random, round * 1_000 + step);
         const why = `seed ${seed}, round ${round}, step ${step}`;
@@ -276,8 +276,8 @@ describe("a random history of changes in several data centres", () => {
 
   test("loses one for good: the ring is forced without it, and nothing else moves", () => {
     const members = membersIn({ east: 3, west: 3 });
-    const before = stateOf(members, plan(members, 3, fresh(16)));
-    const after = forced(before, [4, 5, 6]);
+    const before = stateOf(members, planOwners(members, 3, fresh(16)));
+    const after = forceGeneration(before, [4, 5, 6]);
     if ("kind" in after) throw new Error(after.message);
     expect(checkRing(after)).toEqual([]);
     expect(after.moves).toEqual([]);

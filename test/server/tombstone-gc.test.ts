@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { cleanupDefaults } from "../../src/core/tombstone-gc/collector.ts";
+import { gcDefaults } from "../../src/core/tombstone-gc/collector.ts";
 import { extractTuning } from "../../src/server/config/config.ts";
 import { type RunningNode, startNode } from "../../src/server/server.ts";
 
@@ -64,5 +64,5 @@ test("what three nodes were told to delete is gone from them, and the rest is sm
 
 test("tuning names a machine and its interval, and nothing that it does not know", () => {
   const given = { "cleanup.intervalMs": 5, "cleanup.colour": 7, intervalMs: 9 };
-  expect(extractTuning("cleanup", cleanupDefaults, given)).toEqual({ intervalMs: 5 });
+  expect(extractTuning("cleanup", gcDefaults, given)).toEqual({ intervalMs: 5 });
 });

@@ -2,9 +2,9 @@
 
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
-import { plan } from "../../src/core/ring/planner.ts";
+import { planOwners } from "../../src/core/ring/planner.ts";
 import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
-import type { CleanupTuning } from "../../src/core/tombstone-gc/collector.ts";
+import type { GcTuning } from "../../src/core/tombstone-gc/collector.ts";
 
 import { calm, type Weather } from "./network.ts";
 
@@ -27,7 +27,7 @@ export interface WorldOptions {
   /** From one tick of a node to the next. Its own are 10 ms, but ticks are what rest costs. */
   readonly tickMs?: number;
   /** Where there is no time for clean-up at its usual pace. */
-  readonly cleanup?: Partial<CleanupTuning>;
+  readonly cleanup?: Partial<GcTuning>;
   /** Where each of the first nodes is; all in one data centre by default. */
   readonly dcOf?: (id: NodeId) => string;
 }
@@ -48,7 +48,7 @@ export function foundedRing(options: Required<WorldOptions>): RingState {
     return { id, address, dc: dcOf(id), rack: "r1", weight: 1, state: "member" };
   });
   const nobody = Array.from({ length: partitions }, () => []);
-  const owners = plan(members, n, nobody);
+  const owners = planOwners(members, n, nobody);
   const changes = { moves: [], buckets: [], staged: [], ...(protocol > 1 && { protocol }) };
   return { clusterId, generation: 1, epoch: 1, n, members, owners, ...changes };
 }

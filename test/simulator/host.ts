@@ -15,7 +15,7 @@ import type { Event, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { Node } from "../../src/core/node.ts";
 import { decodeRing, encodeRing } from "../../src/core/protocol/ring.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
-import type { CleanupTuning } from "../../src/core/tombstone-gc/collector.ts";
+import type { GcTuning } from "../../src/core/tombstone-gc/collector.ts";
 import { NodeClock } from "../../src/server/clock.ts";
 import { Store } from "../../src/store/store.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
@@ -67,7 +67,7 @@ export interface OpenParts {
   readonly memtableBytes: number;
   readonly r: number;
   readonly w: number;
-  readonly cleanup: Partial<CleanupTuning>;
+  readonly cleanup: Partial<GcTuning>;
   /** For a directory that holds none. */
   readonly ring: RingState;
   onDamage(partition: Partition | undefined): void;

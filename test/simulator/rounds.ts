@@ -13,5 +13,5 @@ export async function roundsAt(world: World, node: NodeId): Promise<readonly Par
   await world.timeline.runUntil(world.timeline.now + 10_000, () => rounds !== undefined);
   // What a former owner has left waits for its removal.
   const ring = new Ring(world.ring, node);
-  return (rounds ?? []).filter(({ partition }) => ring.holders(partition).includes(node));
+  return (rounds ?? []).filter(({ partition }) => ring.replicas(partition).includes(node));
 }

@@ -62,7 +62,7 @@ test("no tree is made anew: each is ready throughout, and right at the end", asy
   }
   expect(await world.runUntil(() => world.isAtRest)).toBe(true);
   for (const node of world.live) {
-    for (const partition of new Ring(world.ring, node).held()) {
+    for (const partition of new Ring(world.ring, node).heldPartitions()) {
       const { ready, hashes } = await rootOf(world, node, partition);
       expect(ready).toBe(true);
       expect(hashes[0], `partition ${partition} of node ${node}`).toEqual(

@@ -83,7 +83,7 @@ async function partitionsOf(
   const unrest: string[] = [];
   const ring = new Ring(world.ring, id);
   for (let partition = 0; partition < ring.partitions; partition++) {
-    if (!ring.holders(partition).includes(id)) {
+    if (!ring.replicas(partition).includes(id)) {
       const work = { kind: "loose", partition, isHolder: false } as const;
       const { isFree } = await ask(world, id, work, "loose");
       if (!isFree) unrest.push(`node ${id} has something of partition ${partition} left over`);

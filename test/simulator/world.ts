@@ -9,7 +9,7 @@ import { seededRandom } from "../../src/core/base/random.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
 import type { Effect, Notice } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
-import type { Candidate, RingState } from "../../src/core/ring/ring-state.ts";
+import type { JoinCandidate, RingState } from "../../src/core/ring/ring-state.ts";
 import type { Store } from "../../src/store/store.ts";
 import type { MemoryDisk } from "../support/memory-disk/disk.ts";
 import type { MachineClock } from "./clocks.ts";
@@ -226,7 +226,7 @@ export class World {
   /** A new node asks one that is there to be let in, and starts. Gives its number. */
   async join(
     via: NodeId,
-    more: Partial<Candidate> & { stage?: boolean } = {},
+    more: Partial<JoinCandidate> & { stage?: boolean } = {},
     deadlineMs = 10_000,
   ): Promise<NodeId> {
     const address = `newcomer-${++this.#joined}:7400`;

@@ -154,7 +154,7 @@ export class CleanupModel {
     const id = (isAlone ? this.#pickMaybe(others) : undefined) ?? this.#pickMaybe(this.#full());
     if (id === undefined) return;
     const node = town.node(id);
-    const holders = this.#ring.of(id).holders(0);
+    const holders = this.#ring.of(id).replicas(0);
     const isHolder = holders.includes(id);
     const isDelete = this.#chance(45);
     const change = this.#change(isDelete);

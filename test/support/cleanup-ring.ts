@@ -136,9 +136,9 @@ export class ModelRing {
     if (before.state === this.#state) return;
     const ring = new Ring(this.#state, id);
     this.#rings.set(id, ring);
-    const isHolder = ring.holders(0).includes(id);
+    const isHolder = ring.replicas(0).includes(id);
     if (!isHolder) this.#town.filling.delete(id);
-    else if (!before.holders(0).includes(id)) {
+    else if (!before.replicas(0).includes(id)) {
       this.#town.node(id).renew();
       this.#town.filling.set(id, new Set());
       this.#town.given.delete(id);

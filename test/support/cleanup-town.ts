@@ -8,11 +8,7 @@ import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Random } from "../../src/core/base/random.ts";
 import type { GcMessage } from "../../src/core/messages.ts";
 import type { Ring } from "../../src/core/ring/ring.ts";
-import {
-  Cleanup,
-  type CleanupTuning,
-  cleanupDefaults,
-} from "../../src/core/tombstone-gc/collector.ts";
+import { type GcTuning, gcDefaults, TombstoneGc } from "../../src/core/tombstone-gc/collector.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";
 import type { Operation } from "./cleanup-history.ts";
 import { type Hint, ModelNode, type NodeWays } from "./cleanup-node.ts";
@@ -46,8 +42,8 @@ export interface TownParts {
   acknowledge(operation: Operation, from: NodeId): void;
 }
 
-const tuning: CleanupTuning = {
-  ...cleanupDefaults,
+const tuning: GcTuning = {
+  ...gcDefaults,
   intervalMs: 30,
   retryMs: 20,
   surveyMs: 10,
@@ -62,7 +58,7 @@ const tuning: CleanupTuning = {
 export class CleanupTown {
   readonly #parts: TownParts;
   readonly nodes = new Map<NodeId, ModelNode>();
-  readonly machines = new Map<NodeId, Cleanup>();
+  readonly machines = new Map<NodeId, TombstoneGc>();
   /** Owners that have yet to be filled, with those they were compared with. */
   readonly filling = new Map<NodeId, Set<NodeId>>();
   /** Former owners whose data the owners have. */
@@ -92,7 +88,7 @@ export class CleanupTown {
     const { random, ringOf } = this.#parts;
     const nothing = (): void => {};
     const isLive = (other: NodeId): boolean => this.reaches(id, other);
-    const machine = new Cleanup({
+    const machine = new TombstoneGc({
       ...stubContext(),
       self: id,
       random,
@@ -105,11 +101,11 @@ export class CleanupTown {
         recordReply: nothing,
         recordTimeout: nothing,
       },
-      standing: {
+      replicaState: {
         of: () => (this.filling.has(id) ? "rebuilding" : "current"),
         lost: () => void this.filling.set(id, new Set()),
       },
-      departed: { isGiven: () => this.given.has(id) },
+      formerOwnerCleanup: { isHandedOver: () => this.given.has(id) },
       exchanges: {
         exchangeNow: (done) =>
           this.#exchange(id, (counts) => {
@@ -123,7 +119,7 @@ export class CleanupTown {
           this.rounds += Number(kind === "cleaned");
         },
         store: (work, then) => {
-          const isHolder = this.given.has(id) || ringOf(id).holders(0).includes(id);
+          const isHolder = this.given.has(id) || ringOf(id).replicas(0).includes(id);
           const outcome = node.run(work, isHolder);
           this.#pending.push(() => {
             if (isAlive()) then(outcome, this.now);
@@ -198,12 +194,12 @@ export class CleanupTown {
   /** Hints go to those they are for, or to the holders where those are none any more. */
   handOver(node: ModelNode, percent = 100): void {
     const { ringOf } = this.#parts;
-    const holders = ringOf(node.id).holders(0);
+    const holders = ringOf(node.id).replicas(0);
     for (const hint of [...node.hints]) {
       if (!this.#chance(percent)) continue;
       const targets = holders.includes(hint.target) ? [hint.target] : holders;
       const isTaken = targets.every(
-        (id) => this.reaches(node.id, id) && ringOf(id).holders(0).includes(id),
+        (id) => this.reaches(node.id, id) && ringOf(id).replicas(0).includes(id),
       );
       if (isTaken) this.#handHint(node, hint, targets);
     }
@@ -222,7 +218,7 @@ export class CleanupTown {
     if (!this.reaches(one, other)) return false;
     const { round } = this.node(one).floor;
     if (round === this.node(other).floor.round) return true;
-    this.machines.get(other)?.met(this.now, one, { partition: 0, round });
+    this.machines.get(other)?.onRoundMismatch(this.now, one, { partition: 0, round });
     return false;
   }
 
@@ -243,7 +239,7 @@ export class CleanupTown {
 
   /** As the machine asks for it: key by key, while everything else goes on. */
   #exchange(self: NodeId, done: (counts: { readonly partitions: number }) => void): void {
-    const holders = this.#parts.ringOf(self).holders(0);
+    const holders = this.#parts.ringOf(self).replicas(0);
     const peers = holders.filter((id) => id !== self);
     let left = peers.length;
     let partitions = 0;
@@ -272,7 +268,7 @@ export class CleanupTown {
       this.machines.get(parcel.to)?.receive(this.now, parcel.from, parcel.message);
       return;
     }
-    if (!this.#parts.ringOf(parcel.to).holders(0).includes(parcel.to)) return;
+    if (!this.#parts.ringOf(parcel.to).replicas(0).includes(parcel.to)) return;
     const isTaken = node.join(parcel.key, parcel.versions, parcel.round);
     const { operation } = parcel;
     if (isTaken && operation !== undefined) this.#parts.acknowledge(operation, parcel.to);

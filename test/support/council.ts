@@ -13,7 +13,7 @@ import type { EffectSink, StoreOutcome, StoreWork } from "../../src/core/events.
 import type { EpochMessage, Message } from "../../src/core/messages.ts";
 import { decodeRing, encodeRing } from "../../src/core/protocol/ring.ts";
 import { checkRing } from "../../src/core/ring/check-ring.ts";
-import { plan } from "../../src/core/ring/planner.ts";
+import { planOwners } from "../../src/core/ring/planner.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
 import { stubContext } from "./node-context.ts";
@@ -29,7 +29,7 @@ export function memberOf(id: number, more: Partial<Member> = {}): Member {
 /** A ring that these members own already. */
 export function ringOf(members: readonly Member[], partitions = 8, n = 3): RingState {
   const empty = Array.from({ length: partitions }, () => []);
-  const owners = plan(members, n, empty);
+  const owners = planOwners(members, n, empty);
   return {
     clusterId,
     generation: 1,

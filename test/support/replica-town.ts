@@ -13,9 +13,12 @@ import { HintedHandoff } from "../../src/core/hinted-handoff/handoff.ts";
 import type { Message } from "../../src/core/messages.ts";
 import type { LivenessView } from "../../src/core/node-context.ts";
 import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
-import { Departed, departedDefaults } from "../../src/core/rebalance/former-owner-cleanup.ts";
-import { Filled } from "../../src/core/rebalance/peer-completeness.ts";
-import { Standing } from "../../src/core/rebalance/replica-state.ts";
+import {
+  FormerOwnerCleanup,
+  formerOwnerDefaults,
+} from "../../src/core/rebalance/former-owner-cleanup.ts";
+import { PeerCompleteness } from "../../src/core/rebalance/peer-completeness.ts";
+import { ReplicaState } from "../../src/core/rebalance/replica-state.ts";
 import {
   Transfers,
   type TransferTuning,
@@ -48,10 +51,10 @@ export interface TownOptions {
 interface Life {
   readonly exchanges: Exchanges;
   readonly handoff: HintedHandoff;
-  readonly standing: Standing;
+  readonly standing: ReplicaState;
   readonly transfers: Transfers;
-  readonly filled: Filled;
-  readonly departed: Departed;
+  readonly filled: PeerCompleteness;
+  readonly departed: FormerOwnerCleanup;
 }
 
 interface House {
@@ -218,22 +221,22 @@ export class Town {
     const random = seededRandom(this.#options.seed * 100 + id + this.now);
     const common = { ...stubContext(), self: id, out, random, liveness, ring: () => house.ring };
     const share = (): number => this.share;
-    const standing = new Standing({
+    const replicaState = new ReplicaState({
       ...common,
       started: house.started,
       members: {
         epochOf: (node) => this.epochs.get(node) ?? this.#houses.get(node)?.ring.state.epoch,
-        isFilled: (now, node, partition) => filled.isFilled(now, node, partition),
-        askFilled: (node, partitions) => filled.ask(node, partitions),
+        isComplete: (now, node, partition) => filled.isComplete(now, node, partition),
+        queryCompleteness: (node, partitions) => filled.query(node, partitions),
       },
     });
     const tuning = { ...transferDefaults, ...this.#options.transfers };
-    const transfers = new Transfers({ ...common, standing, share, tuning });
+    const transfers = new Transfers({ ...common, replicaState, share, tuning });
     const filling = {
-      of: (partition: Partition) => standing.of(partition),
-      pendingRebuilds: () => transfers.streamed(),
+      of: (partition: Partition) => replicaState.of(partition),
+      pendingRebuilds: () => transfers.streamedRebuilds(),
       recordExchange: (partition: Partition, peer: NodeId, begunAt: number): void =>
-        standing.recordExchange(partition, peer, begunAt),
+        replicaState.recordExchange(partition, peer, begunAt),
     };
     const exchanges = new Exchanges({
       ...common,
@@ -241,21 +244,25 @@ export class Town {
       replicaState: filling,
       onRoundMismatch: () => {},
     });
-    const filled: Filled = new Filled({ ...common, standing, isGiven: (p) => departed.isGiven(p) });
-    const departed: Departed = new Departed({
+    const filled: PeerCompleteness = new PeerCompleteness({
       ...common,
-      tuning: departedDefaults,
-      isFilled: (now, node, partition) => filled.isFilled(now, node, partition),
-      askFilled: (node, partitions) => filled.ask(node, partitions),
-      give: (pair, done) => exchanges.handOver(pair, done),
+      replicaState,
+      isHandedOver: (p) => departed.isHandedOver(p),
+    });
+    const departed: FormerOwnerCleanup = new FormerOwnerCleanup({
+      ...common,
+      tuning: formerOwnerDefaults,
+      isComplete: (now, node, partition) => filled.isComplete(now, node, partition),
+      queryCompleteness: (node, partitions) => filled.query(node, partitions),
+      handOver: (pair, done) => exchanges.handOver(pair, done),
     });
     const handoff = new HintedHandoff({
       ...common,
       share,
       startedOf: (node) => this.#houses.get(node)?.started,
-      onNoHints: (now, from, since) => standing.noHints(now, from, since),
+      onNoHints: (now, from, since) => replicaState.onHintsDelivered(now, from, since),
     });
-    return { exchanges, handoff, standing, transfers, filled, departed };
+    return { exchanges, handoff, standing: replicaState, transfers, filled, departed };
   }
 
   #isReachable(from: NodeId, to: NodeId): boolean {

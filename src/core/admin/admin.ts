@@ -11,7 +11,7 @@ import type { Propose, ReplicaStateView } from "../node-context.ts";
 import type { TransferReport } from "../rebalance/transfers.ts";
 import type { ScanCommand } from "../requests/scan.ts";
 import type { RingState } from "../ring/ring-state.ts";
-import type { CleanupReport } from "../tombstone-gc/collector.ts";
+import type { GcReport } from "../tombstone-gc/collector.ts";
 import { bucketCommands } from "./buckets.ts";
 import { answerCheckpoint, checkpointCommands } from "./checkpoint.ts";
 import { diagnoseQuorumLoss } from "./force.ts";
@@ -76,7 +76,7 @@ export interface AdminDeps extends Omit<MembershipDeps, "reports" | "announce"> 
   /** Announces a forced generation, in which this node may vote without vote recovery. */
   expectForced(generation: number): void;
   transfers(): readonly TransferReport[];
-  cleanup(): CleanupReport;
+  cleanup(): GcReport;
   scan(now: Millis, command: ScanCommand, answer: ResultCallback): void;
   /** Runs anti-entropy on every local partition with all live replicas. */
   repair(done: (outcome: RepairReport) => void): void;
@@ -225,7 +225,7 @@ export class Admin {
       live: this.#deps.liveness.isLive(id),
     });
     const owners = ring.owners(partition);
-    const fallbacks = ring.preference(partition).filter((id) => !owners.includes(id));
+    const fallbacks = ring.preferenceList(partition).filter((id) => !owners.includes(id));
     const token = [key.high, key.low].map((word) => word.toString(16).padStart(8, "0")).join("");
     return json({
       token,
@@ -233,7 +233,7 @@ export class Admin {
       partitions: ring.partitions,
       owners: owners.map(describeNode),
       standIns: fallbacks.map(describeNode),
-      future: ring.future(partition)?.map(describeNode) ?? null,
+      future: ring.pendingOwners(partition)?.map(describeNode) ?? null,
     });
   }
 

@@ -7,8 +7,8 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { Result } from "../commands.ts";
 import type { Propose } from "../node-context.ts";
-import { type BucketWish, createBucket, setBucket } from "../ring/bucket-changes.ts";
-import { faultOfBucketName, resolverNames } from "../ring/buckets.ts";
+import { type BucketUpdate, createBucket, setBucket } from "../ring/bucket-changes.ts";
+import { resolverNames, validateBucketName } from "../ring/buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { type AdminArguments, type AdminHandler, json } from "./handler.ts";
@@ -22,7 +22,7 @@ export interface BucketDeps {
 
 export function bucketCommands(deps: BucketDeps): Readonly<Record<string, AdminHandler>> {
   const changeHandler =
-    (apply: (state: RingState, update: BucketWish) => RingState | Failed): AdminHandler =>
+    (apply: (state: RingState, update: BucketUpdate) => RingState | Failed): AdminHandler =>
     ({ now, deadlineMs, args, answer }) => {
       const update = parseBucketUpdate(args);
       if ("kind" in update) answer(update);
@@ -47,10 +47,10 @@ function bucketListResult({ epoch, buckets }: RingState): Result {
 }
 
 /** Checks types only. The ring change checks the ranges, because they depend on n. */
-function parseBucketUpdate({ name, r, w, resolver, ttlMs }: AdminArguments): BucketWish | Failed {
+function parseBucketUpdate({ name, r, w, resolver, ttlMs }: AdminArguments): BucketUpdate | Failed {
   const invalid = (why: string): Failed => failed("INVALID_ARGUMENT", why);
   if (typeof name !== "string") return invalid("a bucket name is required");
-  const problem = faultOfBucketName(name);
+  const problem = validateBucketName(name);
   if (problem !== undefined) return invalid(problem);
   if (!isOptionalNumber(r) || !isOptionalNumber(w) || !isOptionalNumber(ttlMs)) {
     return invalid("bucket properties r, w and ttlMs must be numbers");

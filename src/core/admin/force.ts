@@ -21,7 +21,7 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { Millis, NodeId } from "../base/ids.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import type { NodeContext } from "../node-context.ts";
-import { presentIn, type RingState } from "../ring/ring-state.ts";
+import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import type { StateReport } from "./report.ts";
 
 export interface ForceDeps extends NodeContext {
@@ -67,7 +67,7 @@ export function forceRing(
 /** Returns the reason and the remedy if the voters have no quorum, otherwise null. */
 export function diagnoseQuorumLoss(cluster: ClusterView): string | null {
   if (hasVoterQuorum(cluster)) return null;
-  const present = presentIn(cluster.state);
+  const present = currentMemberIds(cluster.state);
   const down = present.filter((node) => !cluster.isLive(node));
   const recovering = present.filter(
     (node) => cluster.isLive(node) && isRecoveringVotes(cluster, node),
@@ -94,7 +94,7 @@ function checkForcePreconditions(
     const live = votersOf(state).filter(isLive);
     return failed("MAJORITY_LIVE", `nodes ${live.join(", ")} are live and form a voter quorum`);
   }
-  const survivors = presentIn(state).filter((node) => !lost.includes(node));
+  const survivors = currentMemberIds(state).filter((node) => !lost.includes(node));
   const unresponsive = survivors.filter((node) => !reports.has(node));
   if (unresponsive.length > 0) {
     const message = `no answer from nodes ${unresponsive.join(", ")}; restart them or add them to --lost`;

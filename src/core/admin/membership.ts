@@ -8,14 +8,14 @@ import type { NodeId } from "../base/ids.ts";
 import { stagedChangesMax } from "../base/limits.ts";
 import type { Result } from "../commands.ts";
 import type { Propose, RingChange } from "../node-context.ts";
-import { admit, applied } from "../ring/membership-changes.ts";
+import { admitNode, applyChanges } from "../ring/membership-changes.ts";
 import {
-  type Candidate,
+  type JoinCandidate,
   protocolMismatch,
   type RingState,
   type StagedChange,
 } from "../ring/ring-state.ts";
-import { abort, commitStaged, stage, stageJoin } from "../ring/staging.ts";
+import { abortChanges, commitStaged, stageChange, stageJoin } from "../ring/staging.ts";
 import { type ForceDeps, forceRing } from "./force.ts";
 import { type AdminArguments, type AdminHandler, type AdminRequest, json } from "./handler.ts";
 import { buildPlan, estimateSizes, planIdOf } from "./plan.ts";
@@ -35,7 +35,7 @@ export function membershipCommands(deps: MembershipDeps): Readonly<Record<string
       else {
         const isStaged = args["stage"] === true;
         const apply: RingChange = (state) =>
-          isStaged ? stage(state, change) : applied(state, [change]);
+          isStaged ? stageChange(state, change) : applyChanges(state, [change]);
         deps.propose(now, apply, (outcome) => answer(toResult(outcome)), deadlineMs);
       }
     };
@@ -52,7 +52,7 @@ export function membershipCommands(deps: MembershipDeps): Readonly<Record<string
     abort: ({ now, deadlineMs, answer }) => {
       let hasChanged = false;
       const change: RingChange = (state) => {
-        const next = abort(state);
+        const next = abortChanges(state);
         hasChanged ||= next !== state;
         return next;
       };
@@ -93,7 +93,7 @@ function join(deps: MembershipDeps, { now, deadlineMs, args, answer }: AdminRequ
       const message = `address ${address} is in use by node ${sameAddress.at(-1)?.id}, which is live`;
       return failed("NODE_ID_IN_USE", message);
     }
-    const apply = args["stage"] === true ? stageJoin : admit;
+    const apply = args["stage"] === true ? stageJoin : admitNode;
     return apply(state, candidate, existing?.id);
   };
   const done = (outcome: RingState | Failed): void => {
@@ -191,7 +191,7 @@ function resolveNode(name: unknown, { members }: RingState): NodeId | undefined 
   return found?.id;
 }
 
-function parseCandidate({ address, dc, rack, weight }: AdminArguments): Candidate | undefined {
+function parseCandidate({ address, dc, rack, weight }: AdminArguments): JoinCandidate | undefined {
   const isValid =
     typeof address === "string" &&
     typeof dc === "string" &&

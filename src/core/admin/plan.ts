@@ -8,9 +8,9 @@ import type { NodeId, Partition } from "../base/ids.ts";
 import { md5Hex } from "../base/md5.ts";
 import { encodeRing } from "../protocol/ring.ts";
 import { isSameSet } from "../ring/check-ring.ts";
-import { applied } from "../ring/membership-changes.ts";
-import { crowdedPartitions, type Owners } from "../ring/planner.ts";
-import { settled } from "../ring/reassign.ts";
+import { applyChanges } from "../ring/membership-changes.ts";
+import { findRackConflicts, type Owners } from "../ring/planner.ts";
+import { normalizeRing } from "../ring/reassign.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { Member, RingState, StagedChange } from "../ring/ring-state.ts";
 import type { StateReport } from "./report.ts";
@@ -77,7 +77,7 @@ export function estimateSizes(
 
 export function buildPlan(input: PlanInput): Plan | Failed {
   const { state, changes } = input;
-  const next = applied(state, changes);
+  const next = applyChanges(state, changes);
   if ("kind" in next) return next;
   const target = targetOwners(next);
   const rows = target.map((to, partition) => ({
@@ -103,7 +103,7 @@ export function buildPlan(input: PlanInput): Plan | Failed {
 /** Computes `Plan.id` from a ring that already has the changes applied. */
 export function planIdOf(next: RingState): string {
   const owners = targetOwners(next).map((row) => [...row].sort((a, b) => a - b));
-  const outcome = settled({ ...next, owners, moves: [] });
+  const outcome = normalizeRing({ ...next, owners, moves: [] });
   const normalized = { ...outcome, generation: 1, epoch: 1, buckets: [], staged: [] };
   return md5Hex(encodeRing(normalized)).slice(0, 8);
 }
@@ -180,7 +180,7 @@ function collectWarnings(input: PlanInput, next: RingState, target: Owners): rea
     if (count >= next.n) continue;
     warnings.push(`data centre ${dc} has ${count} of the ${next.n} nodes needed for n = ${next.n}`);
   }
-  const rackConflicts = crowdedPartitions(next.members, target).length;
+  const rackConflicts = findRackConflicts(next.members, target).length;
   if (rackConflicts > 0)
     warnings.push(`${rackConflicts} partitions will have two replicas in one rack`);
   return warnings;

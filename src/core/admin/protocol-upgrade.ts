@@ -6,7 +6,7 @@
 import type { Millis, NodeId } from "../base/ids.ts";
 import { firstRelease, protocolVersionMax } from "../base/protocol-version.ts";
 import { votersOf } from "../consensus/proposer.ts";
-import { clusterProtocolOf, presentIn, type RingState } from "../ring/ring-state.ts";
+import { clusterProtocolOf, currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import type { MembershipDeps } from "./membership.ts";
 import type { StateReport } from "./report.ts";
 import type { Surveys } from "./survey.ts";
@@ -49,7 +49,7 @@ export function withCommonProtocol(
   state: RingState,
   reports: ReadonlyMap<NodeId, Pick<StateReport, "protocol">>,
 ): RingState {
-  const supported = presentIn(state).map(
+  const supported = currentMemberIds(state).map(
     (id) => reports.get(id)?.protocol ?? firstRelease.protocol,
   );
   const protocol = Math.min(...supported);

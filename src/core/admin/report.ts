@@ -10,7 +10,7 @@ import type { StoreOutcome } from "../events.ts";
 import type { ReplicaStatus } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import type { TransferReport } from "../rebalance/transfers.ts";
-import { movesUnderWay } from "../ring/active-moves.ts";
+import { selectActiveMoves } from "../ring/active-moves.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { type DescribedVersions, describeVersions } from "./describe.ts";
 
@@ -74,7 +74,7 @@ function reportState(
   answer: (report: StateReport) => void,
 ): void {
   const ring = deps.ring();
-  const held = ring.held();
+  const held = ring.heldPartitions();
   const wanted = new Set(partitions ?? held);
   const reported = held.filter((partition) => wanted.has(partition));
   const states = held.map((partition) => deps.replicaState.of(partition));
@@ -141,7 +141,7 @@ export function estimateRebalanceTime(
   if (ring.moves.length === 0) return leftMs;
   // The nodes have not started their transfers yet.
   if (leftMs === 0) return null;
-  return Math.round((leftMs * ring.moves.length) / movesUnderWay(ring).length);
+  return Math.round((leftMs * ring.moves.length) / selectActiveMoves(ring).length);
 }
 
 function reportVersions(
@@ -151,7 +151,7 @@ function reportVersions(
 ): void {
   const ring = deps.ring();
   const partition = ring.partitionOf(key);
-  const isReplica = ring.holders(partition).includes(ring.self);
+  const isReplica = ring.replicas(partition).includes(ring.self);
   const targets = isReplica ? [] : ring.owners(partition);
   deps.out.store({ kind: "read", key, targets }, (outcome) => {
     if (outcome.kind === "versions") {

@@ -4,7 +4,7 @@
  */
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { firstRelease } from "../base/protocol-version.ts";
-import { movesUnderWay } from "../ring/active-moves.ts";
+import { selectActiveMoves } from "../ring/active-moves.ts";
 import { clusterProtocolOf, type Member, type RingState } from "../ring/ring-state.ts";
 import { diagnoseQuorumLoss } from "./force.ts";
 import { countPartitionsByNode } from "./plan.ts";
@@ -141,7 +141,7 @@ function underReplicated(state: RingState, isLive: (node: NodeId) => boolean): n
 
 /** Compares all partitions again after an epoch change, because the replicas may have changed. */
 function findDifferingPartitions({ state, reports, earlier }: StatusInput): readonly Partition[] {
-  const moving = new Map(movesUnderWay(state).map(({ partition, to }) => [partition, to]));
+  const moving = new Map(selectActiveMoves(state).map(({ partition, to }) => [partition, to]));
   const isSameRing = earlier?.epoch === state.epoch;
   const compared = isSameRing ? earlier.differing : state.owners.map((_, partition) => partition);
   return compared.filter((partition) => {

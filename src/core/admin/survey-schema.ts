@@ -5,8 +5,8 @@
 
 import type { Partition } from "../base/ids.ts";
 import { keyBytesMax } from "../base/limits.ts";
-import { faultOfBucketName } from "../ring/buckets.ts";
-import type { CleanupReport } from "../tombstone-gc/collector.ts";
+import { validateBucketName } from "../ring/buckets.ts";
+import type { GcReport } from "../tombstone-gc/collector.ts";
 import {
   type CheckpointQuestion,
   type CheckpointReport,
@@ -37,7 +37,7 @@ export interface SurveyAnswers {
   readonly versions: VersionsReport | { readonly failure: string };
   readonly checkpoint: CheckpointReport;
   readonly repair: RepairReport;
-  readonly cleanup: CleanupReport;
+  readonly cleanup: GcReport;
   readonly epoch: { readonly epoch: number };
   readonly force: { readonly generation: number };
 }
@@ -53,7 +53,7 @@ export const isAnswerTo: {
   checkpoint: isCheckpointReport,
   repair: (value): value is RepairReport =>
     hasCountFields(value, ["partitions", "sent", "received"]),
-  cleanup: (value): value is CleanupReport =>
+  cleanup: (value): value is GcReport =>
     hasCountFields(value, ["reapable", "tombstones", "rounds", "running"]),
   epoch: (value): value is SurveyAnswers["epoch"] => hasCountFields(value, ["epoch"]),
   force: (value): value is SurveyAnswers["force"] => hasCountFields(value, ["generation"]),
@@ -90,7 +90,7 @@ export function isPreviousStatus(value: Fields): value is Fields & PreviousStatu
 }
 
 export function isBucket(value: unknown): value is string {
-  return value === "" || (typeof value === "string" && faultOfBucketName(value) === undefined);
+  return value === "" || (typeof value === "string" && validateBucketName(value) === undefined);
 }
 
 export function isHexKey(value: unknown): value is string {

@@ -127,12 +127,12 @@ export class Exchanges {
   /** Runs an exhaustive exchange of each partition with every live replica, then calls `done`. */
   exchangeNow(
     done: (repaired: RepairTotals) => void,
-    partitions: readonly Partition[] = this.#deps.ring().held(),
+    partitions: readonly Partition[] = this.#deps.ring().heldPartitions(),
   ): void {
     const ring = this.#deps.ring();
     const pairs = partitions.flatMap((partition) =>
       ring
-        .holders(partition)
+        .replicas(partition)
         .filter((peer) => peer !== ring.self && this.#deps.liveness.isLive(peer))
         .map((peer) => ({ partition, peer })),
     );
@@ -173,7 +173,7 @@ export class Exchanges {
   #shouldContinue({ partition, peer, isPushOnly }: TreeComparison): boolean {
     const ring = this.#deps.ring();
     if (partition >= ring.partitions || !ring.isMember(peer)) return false;
-    const isHeld = ring.holders(partition).includes(ring.self);
+    const isHeld = ring.replicas(partition).includes(ring.self);
     return isHeld !== isPushOnly && this.#deps.liveness.isLive(peer);
   }
 

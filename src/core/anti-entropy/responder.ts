@@ -36,7 +36,7 @@ export class Responder {
   receive(from: NodeId, message: TreeMessage): void {
     const { partition } = message;
     const ring = this.#deps.ring();
-    const isHeld = partition < ring.partitions && ring.holders(partition).includes(ring.self);
+    const isHeld = partition < ring.partitions && ring.replicas(partition).includes(ring.self);
     if (!isHeld) this.#close(from, message, "refused");
     else if (this.#inFlight >= inFlightMax) this.#close(from, message, "busy");
     else this.#answer(from, message);

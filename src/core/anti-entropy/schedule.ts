@@ -38,8 +38,8 @@ export class ExchangeSchedule {
   ): readonly ExchangePair[] {
     const elapsedMs = now - (this.#lastAt ?? now);
     this.#lastAt = now;
-    const local = this.#local.takeDue(ring.held(), elapsedMs / localIntervalMs);
-    const remote = this.#remote.takeDue(ring.held(), elapsedMs / remoteIntervalMs);
+    const local = this.#local.takeDue(ring.heldPartitions(), elapsedMs / localIntervalMs);
+    const remote = this.#remote.takeDue(ring.heldPartitions(), elapsedMs / remoteIntervalMs);
     return [
       ...local.flatMap((partition) => localPairs(ring, partition)),
       ...remote.flatMap((partition) => remotePairs(ring, partition, isLive)),
@@ -71,7 +71,7 @@ class RoundRobin {
 
 function localPairs(ring: RingView, partition: Partition): readonly ExchangePair[] {
   const { self } = ring;
-  const owners = ring.near(partition);
+  const owners = ring.localOwners(partition);
   const isOwner = owners.includes(self);
   const peers = owners.filter((peer) => (isOwner ? self < peer : peer !== self));
   return peers.map((peer) => ({ partition, peer }));
@@ -85,9 +85,9 @@ function remotePairs(
 ): readonly ExchangePair[] {
   const localDc = ring.dcOf(ring.self) ?? "";
   // The first live owner represents its data centre.
-  if (ring.near(partition).find(isLive) !== ring.self) return [];
+  if (ring.localOwners(partition).find(isLive) !== ring.self) return [];
   const owners = ring.owners(partition);
-  return ring.far(partition).flatMap((group) => {
+  return ring.remoteReplicas(partition).flatMap((group) => {
     const peers = group.filter((node) => owners.includes(node));
     const [first] = peers;
     if (first === undefined || localDc >= (ring.dcOf(first) ?? "")) return [];

@@ -18,8 +18,8 @@ import type { EpochMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { decodeRing, encodeRing } from "../protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../ring/check-ring.ts";
-import { forced } from "../ring/membership-changes.ts";
-import { presentIn, type RingState } from "../ring/ring-state.ts";
+import { forceGeneration } from "../ring/membership-changes.ts";
+import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import { Acceptor } from "./acceptor.ts";
 import { type ProposedChange, Proposer, votersOf } from "./proposer.ts";
 import { VoteRecovery } from "./vote-recovery.ts";
@@ -117,7 +117,7 @@ export class Epochs {
    * ring is installed locally and sent to the survivors.
    */
   force(lost: readonly NodeId[], done: (outcome: RingState | Failed) => void): void {
-    const next = forced(this.#deps.ring().state, lost);
+    const next = forceGeneration(this.#deps.ring().state, lost);
     const problem = "kind" in next ? undefined : checkRing(next)[0];
     if ("kind" in next) done(next);
     else if (problem === undefined) {
@@ -254,15 +254,16 @@ export class Epochs {
     const before = this.#deps.ring().state;
     if (compareRings(state, before) <= 0) return;
     // Notify departing members first, because installing the ring closes their connections.
-    const departing = new Set(presentIn(before));
-    for (const node of presentIn(state)) departing.delete(node);
+    const departing = new Set(currentMemberIds(before));
+    for (const node of currentMemberIds(state)) departing.delete(node);
     if (origin === "decided") for (const node of departing) this.#send(node, state);
     this.#deps.onDecided(state, now);
     this.#recovery.onGenerationInstalled(state.generation);
     this.#ringSentAt.clear();
     this.#ringRequestedAt.clear();
     // Peers that miss the broadcast catch up through gossip.
-    if (origin === "decided") for (const node of presentIn(state)) this.#sendCurrentRing(now, node);
+    if (origin === "decided")
+      for (const node of currentMemberIds(state)) this.#sendCurrentRing(now, node);
     this.#proposer.onInstalled(now, before);
   }
 

@@ -12,7 +12,7 @@ import type { Ballot, EpochMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import { encodeRing } from "../protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../ring/check-ring.ts";
-import { presentIn, type RingState } from "../ring/ring-state.ts";
+import { currentMemberIds, type RingState } from "../ring/ring-state.ts";
 import type { Acceptor } from "./acceptor.ts";
 import { type Accepted, compareBallots, latestAccepted } from "./vote.ts";
 
@@ -322,7 +322,7 @@ export function votersOf(ring: RingState): readonly NodeId[] {
   let voters = votersCache.get(ring);
   if (voters === undefined) {
     const owning = new Set(ring.owners.flat());
-    voters = presentIn(ring).filter((id) => owning.has(id));
+    voters = currentMemberIds(ring).filter((id) => owning.has(id));
     votersCache.set(ring, voters);
   }
   return voters;

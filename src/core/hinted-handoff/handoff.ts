@@ -320,7 +320,7 @@ export class HintedHandoff {
     const { liveness, out } = this.#deps;
     const { request, entries, keepFor } = message;
     const ring = this.#deps.ring();
-    const held = new Set(ring.held());
+    const held = new Set(ring.heldPartitions());
     // Reject keys that this node does not replicate: one of the two nodes has an outdated ring.
     const isValidRecipient =
       keepFor === undefined

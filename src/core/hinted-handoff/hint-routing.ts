@@ -18,14 +18,14 @@ export function isInRemoteDc(ring: RingView, node: NodeId): boolean {
  */
 export function canStoreHints(ring: RingView): boolean {
   const { state, self } = ring;
-  if (ring.held().length > 0) return true;
+  if (ring.heldPartitions().length > 0) return true;
   const selfState = state.members.find(({ id }) => id === self)?.state;
   return selfState !== "leaving" && selfState !== "left";
 }
 
 /** Nodes that can accept a hint for `target`, the target first. If empty, use `newOwnersOf`. */
 export function hintRecipientsOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
-  const holders = ring.holders(ring.partitionOf(key));
+  const holders = ring.replicas(ring.partitionOf(key));
   const isReplica = ring.isMember(target) && holders.includes(target);
   if (!isInRemoteDc(ring, target)) return isReplica ? [target] : [];
   const dc = ring.dcOf(target);
@@ -40,8 +40,8 @@ export function hintRecipientsOf(ring: RingView, target: NodeId, key: Key): read
 export function hintFallbacksOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
   if (canStoreHints(ring)) return [];
   const partition = ring.partitionOf(key);
-  const holders = isInRemoteDc(ring, target) ? [] : ring.holders(partition);
-  const others = ring.preference(partition).filter((node) => node !== ring.self);
+  const holders = isInRemoteDc(ring, target) ? [] : ring.replicas(partition);
+  const others = ring.preferenceList(partition).filter((node) => node !== ring.self);
   return others.filter((node) => !holders.includes(node));
 }
 
@@ -52,16 +52,16 @@ export function hintFallbacksOf(ring: RingView, target: NodeId, key: Key): reado
 export function newOwnersOf(ring: RingView, target: NodeId, key: Key): readonly NodeId[] {
   const partition = ring.partitionOf(key);
   const dc = ring.dcOf(target);
-  const inTargetDc = ring.holders(partition).filter((node) => ring.dcOf(node) === dc);
+  const inTargetDc = ring.replicas(partition).filter((node) => ring.dcOf(node) === dc);
   if (inTargetDc.length > 0)
     return isInRemoteDc(ring, target) ? inTargetDc.slice(0, 1) : inTargetDc;
-  const remote = ring.far(partition).flatMap((holders) => holders.slice(0, 1));
-  const local = unionOf(ring.near(partition), ring.nearFuture(partition) ?? []);
+  const remote = ring.remoteReplicas(partition).flatMap((holders) => holders.slice(0, 1));
+  const local = unionOf(ring.localOwners(partition), ring.localPendingOwners(partition) ?? []);
   return unionOf(local, remote);
 }
 
 /** The other replicas of the key in this data centre. */
 export function localPeerReplicasOf(ring: RingView, key: Key): readonly NodeId[] {
-  const holders = ring.holders(ring.partitionOf(key));
+  const holders = ring.replicas(ring.partitionOf(key));
   return holders.filter((node) => node !== ring.self && !isInRemoteDc(ring, node));
 }

@@ -10,164 +10,166 @@ import type { Hash, Millis, NodeId, Partition } from "../base/ids.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 
-export const departedDefaults = {
+export const formerOwnerDefaults = {
   checkMs: 500,
   /** Delay before the handover, during which coordinators may still write with the old ring. */
   settleMs: 2_000,
   graceMs: 600_000,
 };
 
-export type DepartedTuning = Readonly<typeof departedDefaults>;
+export type FormerOwnerTuning = Readonly<typeof formerOwnerDefaults>;
 
-export interface DepartedParts extends NodeContext {
-  readonly tuning: DepartedTuning;
-  isFilled(now: Millis, node: NodeId, partition: Partition): boolean;
-  askFilled(node: NodeId, partitions: readonly Partition[]): void;
+export interface FormerOwnerCleanupDeps extends NodeContext {
+  readonly tuning: FormerOwnerTuning;
+  isComplete(now: Millis, node: NodeId, partition: Partition): boolean;
+  queryCompleteness(node: NodeId, partitions: readonly Partition[]): void;
   /** Sends the peer the local keys that it lacks. */
-  give(pair: ExchangePair, done: (isGiven: boolean) => void): void;
+  handOver(pair: ExchangePair, done: (isHandedOver: boolean) => void): void;
 }
 
-interface Foreign {
+interface FormerReplica {
   readonly since: Millis;
-  isGiven: boolean;
-  isGiving: boolean;
+  isHandedOver: boolean;
+  isHandingOver: boolean;
   /** An empty partition can be dropped without asking its owners. */
   isEmpty: boolean;
 }
 
 /** Limit on concurrent handovers. */
-const givesMax = 16;
+const handoversMax = 16;
 /** Minimum interval between completeness queries to the owners. */
-const askMs = 2_000;
+const queryIntervalMs = 2_000;
 
-export class Departed {
-  readonly #parts: DepartedParts;
+export class FormerOwnerCleanup {
+  readonly #deps: FormerOwnerCleanupDeps;
   #nextCheck: Millis = 0;
   /** After a restart this includes every partition not held, since any of them may have data. */
-  readonly #foreign = new Map<Partition, Foreign>();
+  readonly #formerReplicas = new Map<Partition, FormerReplica>();
   readonly #dropped = new Set<Partition>();
-  #waiting: [Partition, Foreign][] = [];
-  #giving = 0;
+  #handoverQueue: [Partition, FormerReplica][] = [];
+  #activeHandovers = 0;
   #isDropping = false;
-  #askAt: Millis = 0;
+  #nextQueryAt: Millis = 0;
   #ring: RingView | undefined;
 
-  constructor(parts: DepartedParts) {
-    this.#parts = parts;
+  constructor(deps: FormerOwnerCleanupDeps) {
+    this.#deps = deps;
   }
 
   tick(now: Millis): void {
-    this.#watch(now);
+    this.#syncWithRing(now);
     if (now < this.#nextCheck) return;
-    this.#nextCheck = now + this.#parts.tuning.checkMs;
-    if (this.#waiting.length === 0) this.#waiting = this.#due(now);
-    this.#give();
-    this.#drop(now);
+    this.#nextCheck = now + this.#deps.tuning.checkMs;
+    if (this.#handoverQueue.length === 0) this.#handoverQueue = this.#dueHandovers(now);
+    this.#startHandovers();
+    this.#dropNext(now);
   }
 
   /** True if the owners have received all local data of the partition. */
-  isGiven(partition: Partition): boolean {
-    return this.#dropped.has(partition) || this.#foreign.get(partition)?.isGiven === true;
+  isHandedOver(partition: Partition): boolean {
+    return (
+      this.#dropped.has(partition) || this.#formerReplicas.get(partition)?.isHandedOver === true
+    );
   }
 
-  #watch(now: Millis): void {
-    const ring = this.#parts.ring();
+  #syncWithRing(now: Millis): void {
+    const ring = this.#deps.ring();
     if (ring === this.#ring) return;
     this.#ring = ring;
-    const held = new Set(ring.held());
+    const held = new Set(ring.heldPartitions());
     for (let partition = 0; partition < ring.partitions; partition++) {
       if (held.has(partition)) {
-        this.#foreign.delete(partition);
+        this.#formerReplicas.delete(partition);
         this.#dropped.delete(partition);
-      } else if (!this.#foreign.has(partition) && !this.#dropped.has(partition)) {
-        this.#foreign.set(partition, foreignSince(now));
+      } else if (!this.#formerReplicas.has(partition) && !this.#dropped.has(partition)) {
+        this.#formerReplicas.set(partition, newFormerReplica(now));
       }
     }
   }
 
-  #due(now: Millis): [Partition, Foreign][] {
-    const isDue = ({ since, isGiven, isGiving }: Foreign): boolean =>
-      !isGiven && !isGiving && now - since >= this.#parts.tuning.settleMs;
-    return [...this.#foreign].filter(([, foreign]) => isDue(foreign)).reverse();
+  #dueHandovers(now: Millis): [Partition, FormerReplica][] {
+    const isDue = ({ since, isHandedOver, isHandingOver }: FormerReplica): boolean =>
+      !isHandedOver && !isHandingOver && now - since >= this.#deps.tuning.settleMs;
+    return [...this.#formerReplicas].filter(([, replica]) => isDue(replica)).reverse();
   }
 
-  #give(): void {
-    while (this.#giving < givesMax) {
-      const next = this.#waiting.pop();
+  #startHandovers(): void {
+    while (this.#activeHandovers < handoversMax) {
+      const next = this.#handoverQueue.pop();
       if (next === undefined) return;
-      const [partition, foreign] = next;
+      const [partition, replica] = next;
       // Skip a partition that this node has regained since it was queued.
-      if (this.#foreign.get(partition) === foreign) this.#giveOne(partition, foreign);
+      if (this.#formerReplicas.get(partition) === replica) this.#handOver(partition, replica);
     }
   }
 
-  #giveOne(partition: Partition, foreign: Foreign): void {
-    foreign.isGiving = true;
-    this.#giving += 1;
-    const done = (isGiven: boolean): void => {
-      foreign.isGiving = false;
-      foreign.isGiven ||= isGiven;
-      this.#giving -= 1;
+  #handOver(partition: Partition, replica: FormerReplica): void {
+    replica.isHandingOver = true;
+    this.#activeHandovers += 1;
+    const done = (isHandedOver: boolean): void => {
+      replica.isHandingOver = false;
+      replica.isHandedOver ||= isHandedOver;
+      this.#activeHandovers -= 1;
       // After a failure, wait for the next check instead of continuing at once.
-      if (isGiven) this.#give();
+      if (isHandedOver) this.#startHandovers();
     };
     const root = { kind: "tree", partition, level: "root", parents: [] } as const;
-    this.#parts.out.store(root, (outcome) => {
-      const own = outcome.kind === "tree" && outcome.ready ? outcome.hashes[0] : undefined;
-      if (own === undefined) done(false);
-      else if (isNothing(own)) {
-        foreign.isEmpty = true;
+    this.#deps.out.store(root, (outcome) => {
+      const localRoot = outcome.kind === "tree" && outcome.ready ? outcome.hashes[0] : undefined;
+      if (localRoot === undefined) done(false);
+      else if (isEmptyRoot(localRoot)) {
+        replica.isEmpty = true;
         done(true);
       } else {
         const peer = this.#ownerFor(partition);
         if (peer === undefined) done(false);
-        else this.#parts.give({ partition, peer }, done);
+        else this.#deps.handOver({ partition, peer }, done);
       }
     });
   }
 
   #ownerFor(partition: Partition): NodeId | undefined {
-    const ring = this.#parts.ring();
-    const live = ring.owners(partition).filter((node) => this.#parts.liveness.isLive(node));
+    const ring = this.#deps.ring();
+    const live = ring.owners(partition).filter((node) => this.#deps.liveness.isLive(node));
     const near = live.filter((node) => ring.dcOf(node) === ring.dcOf(ring.self));
     return near[0] ?? live[0];
   }
 
   /** Drops one partition at a time, to limit the effect on requests. */
-  #drop(now: Millis): void {
+  #dropNext(now: Millis): void {
     if (this.#isDropping) return;
-    const { out, tuning } = this.#parts;
-    const due = [...this.#foreign].filter(
-      ([, { since, isGiven }]) => isGiven && now - since >= tuning.graceMs,
+    const { out, tuning } = this.#deps;
+    const due = [...this.#formerReplicas].filter(
+      ([, { since, isHandedOver }]) => isHandedOver && now - since >= tuning.graceMs,
     );
-    const safe = due.find(([partition, foreign]) => this.#isSafe(now, partition, foreign));
+    const safe = due.find(([partition, replica]) => this.#isSafeToDrop(now, partition, replica));
     if (safe === undefined) {
-      this.#askOwners(
+      this.#queryOwners(
         now,
         due.map(([partition]) => partition),
       );
       return;
     }
-    const [partition, foreign] = safe;
+    const [partition, replica] = safe;
     this.#isDropping = true;
     out.store({ kind: "drop-partition", partition }, (outcome, later) => {
       this.#isDropping = false;
       // The node may have regained the partition. A failed drop waits for another grace period.
-      if (this.#foreign.get(partition) !== foreign) return;
+      if (this.#formerReplicas.get(partition) !== replica) return;
       if (outcome.kind === "failed") {
-        this.#foreign.set(partition, { ...foreignSince(later), isGiven: true });
+        this.#formerReplicas.set(partition, { ...newFormerReplica(later), isHandedOver: true });
         return;
       }
-      this.#foreign.delete(partition);
+      this.#formerReplicas.delete(partition);
       this.#dropped.add(partition);
-      this.#drop(later);
+      this.#dropNext(later);
     });
   }
 
-  #askOwners(now: Millis, partitions: readonly Partition[]): void {
-    if (now < this.#askAt) return;
-    this.#askAt = now + askMs;
-    const ring = this.#parts.ring();
+  #queryOwners(now: Millis, partitions: readonly Partition[]): void {
+    if (now < this.#nextQueryAt) return;
+    this.#nextQueryAt = now + queryIntervalMs;
+    const ring = this.#deps.ring();
     const byNode = new Map<NodeId, Partition[]>();
     for (const partition of partitions) {
       for (const node of ring.owners(partition)) {
@@ -176,22 +178,22 @@ export class Departed {
         byNode.set(node, asked);
       }
     }
-    for (const [node, asked] of byNode) this.#parts.askFilled(node, asked);
+    for (const [node, asked] of byNode) this.#deps.queryCompleteness(node, asked);
   }
 
-  #isSafe(now: Millis, partition: Partition, { isEmpty }: Foreign): boolean {
-    const ring = this.#parts.ring();
-    if (ring.holders(partition).includes(this.#parts.self)) return false;
+  #isSafeToDrop(now: Millis, partition: Partition, { isEmpty }: FormerReplica): boolean {
+    const ring = this.#deps.ring();
+    if (ring.replicas(partition).includes(this.#deps.self)) return false;
     if (isEmpty) return true;
-    if (ring.future(partition) !== undefined) return false;
-    return ring.owners(partition).every((node) => this.#parts.isFilled(now, node, partition));
+    if (ring.pendingOwners(partition) !== undefined) return false;
+    return ring.owners(partition).every((node) => this.#deps.isComplete(now, node, partition));
   }
 }
 
-function foreignSince(since: Millis): Foreign {
-  return { since, isGiven: false, isGiving: false, isEmpty: false };
+function newFormerReplica(since: Millis): FormerReplica {
+  return { since, isHandedOver: false, isHandingOver: false, isEmpty: false };
 }
 
-function isNothing({ high, low }: Hash): boolean {
+function isEmptyRoot({ high, low }: Hash): boolean {
   return high === 0 && low === 0;
 }

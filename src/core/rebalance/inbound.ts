@@ -13,13 +13,20 @@ import type { Key } from "../base/key.ts";
 import type { TransferMessage } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { Entry } from "../versions/versions.ts";
-import { countMarked } from "./leaves.ts";
+import { countSetLeaves } from "./leaves.ts";
 
 /**
  * `here`: the local replica is nearly complete. `differs`: the probe found that a stream is needed.
  * `busy`, `refused` and `silent` are failures of the source, and `store` is a local failure.
  */
-export type InboundEnd = "streamed" | "here" | "differs" | "busy" | "refused" | "silent" | "store";
+export type InboundResult =
+  | "streamed"
+  | "here"
+  | "differs"
+  | "busy"
+  | "refused"
+  | "silent"
+  | "store";
 
 export interface InboundTuning {
   /** Chunks per request. */
@@ -32,65 +39,65 @@ export interface InboundTuning {
   readonly shareMax: number;
 }
 
-export interface InboundParts extends NodeContext {
+export interface InboundTransferDeps extends NodeContext {
   readonly partition: Partition;
   readonly tuning: InboundTuning;
-  nextTransfer(): number;
-  onEnd(now: Millis, end: InboundEnd): void;
+  nextRequestId(): number;
+  onEnd(now: Millis, end: InboundResult): void;
 }
 
 type Chunk = TransferMessage & { readonly kind: "transfer-chunk" };
 type Close = TransferMessage & { readonly kind: "transfer-close" };
 
-interface Asked {
+interface ChunkRequest {
   readonly transfer: number;
   /** Time of the request or of its latest chunk. */
-  at: Millis;
+  lastActivityAt: Millis;
   /** Index of the next chunk to merge. */
   index: number;
-  readonly held: Map<number, Chunk>;
+  readonly buffered: Map<number, Chunk>;
 }
 
 /** With fewer empty leaves, anti-entropy is cheaper than a stream. */
 const emptyLeavesMin = leavesPerTree / 4;
-const triesMax = 3;
+const attemptsMax = 3;
 /** Limit on the pause after a chunk. The pauses of one request must fit in the source's lease. */
-const restMsMax = 500;
+const pauseMsMax = 500;
 const shareMin = 0.01;
 
-export class Inbound {
-  readonly #parts: InboundParts;
+export class InboundTransfer {
+  readonly #deps: InboundTransferDeps;
   source: NodeId | undefined;
   startedAt: Millis | undefined;
   /** All keys up to this one are durable locally. */
   after: Key | undefined;
   /** Number of received keys that changed local data. `bytes` also includes unchanged keys. */
   keys = 0;
-  keysAgain = 0;
+  keysUnchanged = 0;
   bytes = 0;
   #root: Hash = { high: 0, low: 0 };
-  #skip: Uint8Array = new Uint8Array(0);
+  #occupiedLeaves: Uint8Array = new Uint8Array(0);
   #isProbed = false;
-  #asked: Asked | undefined;
+  #request: ChunkRequest | undefined;
   #isMerging = false;
-  #tries = 0;
+  #attempts = 0;
   /** Start of the work on the current chunk. The first chunk includes the request's round trip. */
   #busySince: Millis = 0;
   #resumeAt: Millis | undefined;
 
-  constructor(parts: InboundParts) {
-    this.#parts = parts;
+  constructor(deps: InboundTransferDeps) {
+    this.#deps = deps;
   }
 
   get partition(): Partition {
-    return this.#parts.partition;
+    return this.#deps.partition;
   }
 
   /** Checks whether the partition needs a stream, without fetching keys. */
   probe(source: NodeId): void {
     this.source = source;
-    this.#tries = 0;
-    this.#look(source);
+    this.#attempts = 0;
+    this.#checkLocalLeaves(source);
   }
 
   /** Starts streaming, or resumes where the previous source stopped. */
@@ -98,59 +105,59 @@ export class Inbound {
     this.source = source;
     this.#isProbed = true;
     this.startedAt ??= now;
-    this.#tries = 0;
-    this.#ask(now);
+    this.#attempts = 0;
+    this.#sendRequest(now);
   }
 
   /** Abandons the current request but keeps the progress. */
   stop(): void {
     this.source = undefined;
-    this.#asked = undefined;
+    this.#request = undefined;
     this.#resumeAt = undefined;
   }
 
   receive(now: Millis, from: NodeId, message: Chunk | Close): void {
-    const asked = this.#asked;
-    if (asked?.transfer !== message.transfer || from !== this.source) return;
+    const request = this.#request;
+    if (request?.transfer !== message.transfer || from !== this.source) return;
     if (message.kind === "transfer-close") {
       this.#end(now, message.outcome === "equal" ? "here" : message.outcome);
       return;
     }
-    const isSound = message.entries.every(
-      ({ key }) => this.#parts.ring().partitionOf(key) === this.partition,
+    const isValid = message.entries.every(
+      ({ key }) => this.#deps.ring().partitionOf(key) === this.partition,
     );
-    if (!isSound || message.index >= this.#parts.tuning.chunks) {
+    if (!isValid || message.index >= this.#deps.tuning.chunks) {
       this.#end(now, "refused");
       return;
     }
-    if (message.index < asked.index) return;
-    asked.at = now;
-    asked.held.set(message.index, message);
-    this.#mergeNext(now, asked);
+    if (message.index < request.index) return;
+    request.lastActivityAt = now;
+    request.buffered.set(message.index, message);
+    this.#mergeNext(now, request);
   }
 
   tick(now: Millis): void {
     if (this.#resumeAt !== undefined) {
       if (now < this.#resumeAt) return;
       this.#resumeAt = undefined;
-      this.#goOn(now);
+      this.#resume(now);
     }
-    const asked = this.#asked;
-    if (asked === undefined || this.#isMerging) return;
-    if (now - asked.at < this.#parts.tuning.timeoutMs) return;
-    this.#tries += 1;
-    if (this.#tries >= triesMax) this.#end(now, "silent");
-    else this.#ask(now);
+    const request = this.#request;
+    if (request === undefined || this.#isMerging) return;
+    if (now - request.lastActivityAt < this.#deps.tuning.timeoutMs) return;
+    this.#attempts += 1;
+    if (this.#attempts >= attemptsMax) this.#end(now, "silent");
+    else this.#sendRequest(now);
   }
 
   /** Returns the pause that keeps the transfer within its share of time. */
-  restMs(now: Millis): Millis {
-    const share = Math.max(shareMin, this.#parts.tuning.shareMax * this.#parts.share());
-    return Math.min(restMsMax, (now - this.#busySince) * (1 / share - 1));
+  pauseMs(now: Millis): Millis {
+    const share = Math.max(shareMin, this.#deps.tuning.shareMax * this.#deps.share());
+    return Math.min(pauseMsMax, (now - this.#busySince) * (1 / share - 1));
   }
 
-  #look(source: NodeId): void {
-    const { partition, out } = this.#parts;
+  #checkLocalLeaves(source: NodeId): void {
+    const { partition, out } = this.#deps;
     out.store({ kind: "occupied", partition }, (outcome, now) => {
       if (this.source !== source) return;
       if (outcome.kind !== "occupied" || !outcome.ready) {
@@ -158,80 +165,80 @@ export class Inbound {
         return;
       }
       this.#root = outcome.root;
-      this.#skip = outcome.leaves;
-      const empty = leavesPerTree - countMarked(this.#skip);
+      this.#occupiedLeaves = outcome.leaves;
+      const empty = leavesPerTree - countSetLeaves(this.#occupiedLeaves);
       if (empty < emptyLeavesMin) this.#end(now, "here");
-      else this.#ask(now);
+      else this.#sendRequest(now);
     });
   }
 
-  #ask(now: Millis): void {
+  #sendRequest(now: Millis): void {
     const { source, partition, after } = this;
     if (source === undefined) return;
-    const { out, tuning } = this.#parts;
-    const transfer = this.#parts.nextTransfer();
-    this.#asked = { transfer, at: now, index: 0, held: new Map() };
+    const { out, tuning } = this.#deps;
+    const transfer = this.#deps.nextRequestId();
+    this.#request = { transfer, lastActivityAt: now, index: 0, buffered: new Map() };
     this.#busySince = now;
-    const [root, skip] = [this.#root, this.#skip];
+    const [root, skip] = [this.#root, this.#occupiedLeaves];
     const chunks = this.#isProbed ? tuning.chunks : 0;
     out.send(source, { kind: "transfer-ask", transfer, partition, root, skip, chunks, after });
   }
 
-  #mergeNext(now: Millis, asked: Asked): void {
+  #mergeNext(now: Millis, request: ChunkRequest): void {
     if (this.#isMerging || this.#resumeAt !== undefined) return;
-    const chunk = asked.held.get(asked.index);
+    const chunk = request.buffered.get(request.index);
     if (chunk === undefined) return;
-    asked.held.delete(asked.index);
-    if (asked.index > 0) this.#busySince = now;
+    request.buffered.delete(request.index);
+    if (request.index > 0) this.#busySince = now;
     if (chunk.entries.length === 0) {
-      this.#merged(now, asked, chunk);
+      this.#onMerged(now, request, chunk);
       return;
     }
     this.#isMerging = true;
     const { entries, round } = chunk;
-    this.#parts.out.store({ kind: "merge", entries, round }, (outcome, later) => {
+    this.#deps.out.store({ kind: "merge", entries, round }, (outcome, later) => {
       this.#isMerging = false;
       const isMerged = outcome.kind === "merged";
       if (outcome.kind === "merged") {
         this.keys += outcome.changed;
-        this.keysAgain += entries.length - outcome.changed;
+        this.keysUnchanged += entries.length - outcome.changed;
         this.bytes += bytesOf(entries);
       }
-      if (this.#asked !== asked) {
+      if (this.#request !== request) {
         // A newer request replaced this one during the merge. Continue with its chunks.
-        if (this.#asked !== undefined) this.#mergeNext(later, this.#asked);
-      } else if (isMerged) this.#merged(later, asked, chunk);
+        if (this.#request !== undefined) this.#mergeNext(later, this.#request);
+      } else if (isMerged) this.#onMerged(later, request, chunk);
       else this.#end(later, "store");
     });
   }
 
-  #merged(now: Millis, asked: Asked, { next }: Chunk): void {
-    asked.index += 1;
-    asked.at = now;
-    this.#tries = 0;
+  #onMerged(now: Millis, request: ChunkRequest, { next }: Chunk): void {
+    request.index += 1;
+    request.lastActivityAt = now;
+    this.#attempts = 0;
     if (next === undefined) {
       this.#end(now, "streamed");
       return;
     }
     this.after = next;
-    const rest = this.restMs(now);
+    const pause = this.pauseMs(now);
     // Pause after every chunk, so that client requests wait for at most one merge.
-    if (rest >= 1) this.#resumeAt = now + rest;
-    else this.#goOn(now);
+    if (pause >= 1) this.#resumeAt = now + pause;
+    else this.#resume(now);
   }
 
-  #goOn(now: Millis): void {
-    const asked = this.#asked;
-    if (asked !== undefined && asked.index < this.#parts.tuning.chunks) {
-      asked.at = now;
-      this.#mergeNext(now, asked);
-    } else this.#ask(now);
+  #resume(now: Millis): void {
+    const request = this.#request;
+    if (request !== undefined && request.index < this.#deps.tuning.chunks) {
+      request.lastActivityAt = now;
+      this.#mergeNext(now, request);
+    } else this.#sendRequest(now);
   }
 
-  #end(now: Millis, end: InboundEnd): void {
-    this.#asked = undefined;
+  #end(now: Millis, end: InboundResult): void {
+    this.#request = undefined;
     this.#resumeAt = undefined;
-    this.#parts.onEnd(now, end);
+    this.#deps.onEnd(now, end);
   }
 }
 

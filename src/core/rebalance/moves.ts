@@ -10,8 +10,13 @@
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { votersOf } from "../consensus/proposer.ts";
 import type { NodeContext, Propose } from "../node-context.ts";
-import { departed, finishMoves } from "../ring/membership-changes.ts";
-import { leavingIdle, reassigned, redirected, takersIn } from "../ring/reassign.ts";
+import { finishLeaves, finishMoves } from "../ring/membership-changes.ts";
+import {
+  idleLeavingNodes,
+  leaveTargetsFor,
+  reassignOwners,
+  redirectMoves,
+} from "../ring/reassign.ts";
 import type { Move, RingState } from "../ring/ring-state.ts";
 
 const tuning = {
@@ -20,145 +25,146 @@ const tuning = {
   batchMs: 3_000,
   proposeMsMax: 10_000,
   /** Downtime after which a move's target is replaced. Long enough to allow for a restart. */
-  awayMs: 60_000,
+  redirectAfterMs: 60_000,
   /** Logs `moves-stuck` after this time without progress. */
   stuckMs: 30 * 60_000,
 } as const;
 
-export interface MovesParts extends NodeContext {
+export interface MoveCoordinatorDeps extends NodeContext {
   /**
    * True if the node reported in this epoch that its replica is complete or, for a partition that
    * it does not hold, that it has handed over its data.
    */
-  isFilled(now: Millis, node: NodeId, partition: Partition): boolean;
-  askFilled(node: NodeId, partitions: readonly Partition[]): void;
+  isComplete(now: Millis, node: NodeId, partition: Partition): boolean;
+  queryCompleteness(node: NodeId, partitions: readonly Partition[]): void;
   readonly propose: Propose;
 }
 
-export class Moves {
-  readonly #parts: MovesParts;
+export class MoveCoordinator {
+  readonly #deps: MoveCoordinatorDeps;
   #nextCheck: Millis = 0;
   #isProposing = false;
-  #endedAt: Millis = Number.NEGATIVE_INFINITY;
-  readonly #away = new Map<NodeId, Millis>();
+  #lastCompletionAt: Millis = Number.NEGATIVE_INFINITY;
+  readonly #downSince = new Map<NodeId, Millis>();
   /** Nodes that were down when their moves were redirected. */
-  readonly #passedOver = new Set<NodeId>();
-  #redirectFrom: Millis = 0;
+  readonly #bypassed = new Set<NodeId>();
+  #nextRedirectAt: Millis = 0;
   /** The number of remaining moves, and when it last changed. */
-  #seen = { moves: 0, since: 0 };
+  #progress = { moves: 0, since: 0 };
 
-  constructor(parts: MovesParts) {
-    this.#parts = parts;
+  constructor(deps: MoveCoordinatorDeps) {
+    this.#deps = deps;
   }
 
   tick(now: Millis): void {
     if (now < this.#nextCheck) return;
     this.#nextCheck = now + tuning.checkMs;
-    if (!this.#isLowest()) return;
-    this.#ask();
-    this.#propose(now);
+    if (!this.#isLowestLiveVoter()) return;
+    this.#pollCompleteness();
+    this.#completeReadyMoves(now);
     this.#redirect(now);
-    this.#makeUp(now);
-    this.#watch(now);
+    this.#replanForReturnedNodes(now);
+    this.#warnIfStuck(now);
   }
 
-  #isLowest(): boolean {
-    const { self, liveness } = this.#parts;
-    const live = votersOf(this.#parts.ring().state).filter((node) => liveness.isLive(node));
+  #isLowestLiveVoter(): boolean {
+    const { self, liveness } = this.#deps;
+    const live = votersOf(this.#deps.ring().state).filter((node) => liveness.isLive(node));
     return live.includes(self) && live.every((node) => node >= self);
   }
 
-  #ask(): void {
-    const { state, underWay } = this.#parts.ring();
+  #pollCompleteness(): void {
+    const { state, activeMoves } = this.#deps.ring();
     const byNode = new Map<NodeId, Partition[]>();
-    for (const { partition, to } of underWay) {
+    for (const { partition, to } of activeMoves) {
       for (const node of to) {
         const partitions = byNode.get(node) ?? [];
         partitions.push(partition);
         byNode.set(node, partitions);
       }
     }
-    const everything = state.owners.map((_, partition) => partition);
-    for (const node of leavingIdle(state)) byNode.set(node, everything);
+    const allPartitions = state.owners.map((_, partition) => partition);
+    for (const node of idleLeavingNodes(state)) byNode.set(node, allPartitions);
     for (const [node, partitions] of byNode) {
-      if (this.#parts.liveness.isLive(node)) this.#parts.askFilled(node, partitions);
+      if (this.#deps.liveness.isLive(node)) this.#deps.queryCompleteness(node, partitions);
     }
   }
 
-  #propose(now: Millis): void {
+  #completeReadyMoves(now: Millis): void {
     if (this.#isProposing) return;
-    const { state, underWay } = this.#parts.ring();
-    const ready = underWay.filter((move) => this.#waitsFor(now, move).length === 0);
-    const gone = leavingIdle(state).filter((node) => this.#isEmpty(now, node));
-    if (ready.length === 0 && gone.length === 0) return;
-    const isAll = ready.length === underWay.length;
-    if (!isAll && now - this.#endedAt < tuning.batchMs) return;
-    this.#endedAt = now;
-    this.#change(now, finishing(state, ready, gone));
+    const { state, activeMoves } = this.#deps.ring();
+    const ready = activeMoves.filter((move) => this.#blockingNodes(now, move).length === 0);
+    const drained = idleLeavingNodes(state).filter((node) => this.#isDrained(now, node));
+    if (ready.length === 0 && drained.length === 0) return;
+    const areAllReady = ready.length === activeMoves.length;
+    if (!areAllReady && now - this.#lastCompletionAt < tuning.batchMs) return;
+    this.#lastCompletionAt = now;
+    this.#proposeChange(now, completionChange(state, ready, drained));
   }
 
-  #change(now: Millis, change: (state: RingState) => RingState): void {
+  #proposeChange(now: Millis, change: (state: RingState) => RingState): void {
     this.#isProposing = true;
     const done = (): void => {
       this.#isProposing = false;
     };
-    this.#parts.propose(now, change, done, tuning.proposeMsMax);
+    this.#deps.propose(now, change, done, tuning.proposeMsMax);
   }
 
   #redirect(now: Millis): void {
-    const { liveness } = this.#parts;
-    const { state } = this.#parts.ring();
+    const { liveness } = this.#deps;
+    const { state } = this.#deps.ring();
     for (const { id } of state.members) {
-      if (liveness.isLive(id)) this.#away.delete(id);
-      else if (!this.#away.has(id)) this.#away.set(id, now);
+      if (liveness.isLive(id)) this.#downSince.delete(id);
+      else if (!this.#downSince.has(id)) this.#downSince.set(id, now);
     }
-    if (this.#isProposing || now < this.#redirectFrom) return;
-    const isGone = (node: NodeId): boolean => now - (this.#away.get(node) ?? now) >= tuning.awayMs;
-    const takers = state.moves.flatMap(takersIn(state)).filter(isGone);
-    if (takers.length === 0) return;
-    for (const node of takers) this.#passedOver.add(node);
+    if (this.#isProposing || now < this.#nextRedirectAt) return;
+    const isLongDown = (node: NodeId): boolean =>
+      now - (this.#downSince.get(node) ?? now) >= tuning.redirectAfterMs;
+    const downTargets = state.moves.flatMap(leaveTargetsFor(state)).filter(isLongDown);
+    if (downTargets.length === 0) return;
+    for (const node of downTargets) this.#bypassed.add(node);
     // Back off, in case no other node can take the partitions.
-    this.#redirectFrom = now + tuning.awayMs;
-    const gone = [...this.#away.keys()].filter(isGone);
-    this.#change(now, (present) => redirected(present, gone));
+    this.#nextRedirectAt = now + tuning.redirectAfterMs;
+    const down = [...this.#downSince.keys()].filter(isLongDown);
+    this.#proposeChange(now, (current) => redirectMoves(current, down));
   }
 
   /** Replans once a bypassed node is live again and all moves are complete. */
-  #makeUp(now: Millis): void {
-    const { state } = this.#parts.ring();
+  #replanForReturnedNodes(now: Millis): void {
+    const { state } = this.#deps.ring();
     if (this.#isProposing || state.moves.length > 0) return;
-    const back = [...this.#passedOver].filter((node) => this.#parts.liveness.isLive(node));
-    if (back.length === 0) return;
-    for (const node of back) this.#passedOver.delete(node);
-    this.#change(now, (present) => reassigned(present, present.members));
+    const returned = [...this.#bypassed].filter((node) => this.#deps.liveness.isLive(node));
+    if (returned.length === 0) return;
+    for (const node of returned) this.#bypassed.delete(node);
+    this.#proposeChange(now, (current) => reassignOwners(current, current.members));
   }
 
-  #isEmpty(now: Millis, node: NodeId): boolean {
-    const { owners } = this.#parts.ring().state;
-    return owners.every((_, partition) => this.#parts.isFilled(now, node, partition));
+  #isDrained(now: Millis, node: NodeId): boolean {
+    const { owners } = this.#deps.ring().state;
+    return owners.every((_, partition) => this.#deps.isComplete(now, node, partition));
   }
 
   /**
    * Ignores a down owner that keeps the partition, unless the owner set shrinks. The new owner has
    * synced with every live owner, so it can safely replace the departing one.
    */
-  #waitsFor(now: Millis, { partition, to }: Move): readonly NodeId[] {
-    const { isFilled, liveness } = this.#parts;
-    const owners = this.#parts.ring().owners(partition);
-    const isSpared = (node: NodeId): boolean =>
+  #blockingNodes(now: Millis, { partition, to }: Move): readonly NodeId[] {
+    const { isComplete, liveness } = this.#deps;
+    const owners = this.#deps.ring().owners(partition);
+    const isExempt = (node: NodeId): boolean =>
       to.length >= owners.length && owners.includes(node) && !liveness.isLive(node);
-    return to.filter((node) => !isFilled(now, node, partition) && !isSpared(node));
+    return to.filter((node) => !isComplete(now, node, partition) && !isExempt(node));
   }
 
-  #watch(now: Millis): void {
-    const { state, underWay } = this.#parts.ring();
+  #warnIfStuck(now: Millis): void {
+    const { state, activeMoves } = this.#deps.ring();
     const { moves } = state;
-    if (moves.length === 0 || moves.length !== this.#seen.moves) {
-      this.#seen = { moves: moves.length, since: now };
-    } else if (now - this.#seen.since >= tuning.stuckMs) {
-      this.#seen = { moves: moves.length, since: now };
-      const nodes = [...new Set(underWay.flatMap((move) => this.#waitsFor(now, move)))];
-      this.#parts.out.notice({ kind: "moves-stuck", moves: moves.length, nodes });
+    if (moves.length === 0 || moves.length !== this.#progress.moves) {
+      this.#progress = { moves: moves.length, since: now };
+    } else if (now - this.#progress.since >= tuning.stuckMs) {
+      this.#progress = { moves: moves.length, since: now };
+      const nodes = [...new Set(activeMoves.flatMap((move) => this.#blockingNodes(now, move)))];
+      this.#deps.out.notice({ kind: "moves-stuck", moves: moves.length, nodes });
     }
   }
 }
@@ -167,14 +173,14 @@ export class Moves {
  * The change applies only to the epoch in which the replicas were reported complete. In a later
  * epoch, the pending owners may be different or may be rebuilding again.
  */
-function finishing(
-  seen: RingState,
+function completionChange(
+  observed: RingState,
   ready: readonly Move[],
-  gone: readonly NodeId[],
+  drained: readonly NodeId[],
 ): (state: RingState) => RingState {
   return (state) => {
-    const isSeen = state.epoch === seen.epoch && state.generation === seen.generation;
-    if (!isSeen) return state;
-    return ready.length > 0 ? finishMoves(state, ready) : departed(state, gone);
+    const isSameEpoch = state.epoch === observed.epoch && state.generation === observed.generation;
+    if (!isSameEpoch) return state;
+    return ready.length > 0 ? finishMoves(state, ready) : finishLeaves(state, drained);
   };
 }

@@ -11,7 +11,7 @@ import type { StoreOutcome } from "../events.ts";
 import type { TransferMessage } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import { isSameHash } from "../versions/digest.ts";
-import { isMarked } from "./leaves.ts";
+import { isLeafSet } from "./leaves.ts";
 
 export interface OutboundTuning {
   /** Limit on concurrent outbound transfers. */
@@ -22,19 +22,19 @@ export interface OutboundTuning {
   readonly chunkKeys: number;
 }
 
-export interface OutboundParts extends NodeContext {
-  readonly standing: ReplicaStateView;
+export interface OutboundTransfersDeps extends NodeContext {
+  readonly replicaState: ReplicaStateView;
   readonly tuning: OutboundTuning;
 }
 
-type Ask = TransferMessage & { readonly kind: "transfer-ask" };
+type TransferRequest = TransferMessage & { readonly kind: "transfer-ask" };
 type Outcome = (TransferMessage & { readonly kind: "transfer-close" })["outcome"];
 
 type Page = StoreOutcome & { readonly kind: "entries" };
 
-interface Errand {
+interface SendTask {
   readonly to: NodeId;
-  readonly ask: Ask;
+  readonly request: TransferRequest;
   after: Key | undefined;
   index: number;
   /** Earliest time to read the next chunk. */
@@ -47,105 +47,112 @@ const chunksMax = 16;
 const pauseMsMax = 1_000;
 const shareMin = 0.02;
 
-export class Outbound {
-  readonly #parts: OutboundParts;
+export class OutboundTransfers {
+  readonly #deps: OutboundTransfersDeps;
   /** Active transfers, keyed by target and partition. */
-  readonly #leases = new Map<string, { at: Millis; errand: Errand | undefined }>();
+  readonly #leases = new Map<string, { at: Millis; task: SendTask | undefined }>();
 
-  constructor(parts: OutboundParts) {
-    this.#parts = parts;
+  constructor(deps: OutboundTransfersDeps) {
+    this.#deps = deps;
   }
 
-  receive(now: Millis, from: NodeId, ask: Ask): void {
-    const { partition, skip, chunks } = ask;
-    const ring = this.#parts.ring();
-    const isHeld = partition < ring.partitions && ring.holders(partition).includes(ring.self);
-    const isSound = chunks <= chunksMax && (skip.length === 0 || skip.length === leafMapBytes);
-    if (!isHeld || !isSound) this.#close(from, ask, "refused");
-    else if (ask.after === undefined) this.#compare(from, ask);
-    else this.#serve(now, from, ask);
+  receive(now: Millis, from: NodeId, request: TransferRequest): void {
+    const { partition, skip, chunks } = request;
+    const ring = this.#deps.ring();
+    const isHeld = partition < ring.partitions && ring.replicas(partition).includes(ring.self);
+    const isValid = chunks <= chunksMax && (skip.length === 0 || skip.length === leafMapBytes);
+    if (!isHeld || !isValid) this.#close(from, request, "refused");
+    else if (request.after === undefined) this.#compareRoots(from, request);
+    else this.#serve(now, from, request);
   }
 
   tick(now: Millis): void {
-    for (const [name, lease] of this.#leases) {
-      const { at, errand } = lease;
-      if (now - at >= this.#parts.tuning.leaseMs) this.#leases.delete(name);
-      else if (errand !== undefined && !errand.isReading && now >= errand.notBefore) {
-        this.#read(now, name, errand);
+    for (const [leaseKey, lease] of this.#leases) {
+      const { at, task } = lease;
+      if (now - at >= this.#deps.tuning.leaseMs) this.#leases.delete(leaseKey);
+      else if (task !== undefined && !task.isReading && now >= task.notBefore) {
+        this.#readChunk(now, leaseKey, task);
       }
     }
   }
 
   /** Skips the transfer if the Merkle roots match. */
-  #compare(from: NodeId, ask: Ask): void {
-    const work = { kind: "tree", partition: ask.partition, level: "root", parents: [] } as const;
-    this.#parts.out.store(work, (outcome, now) => {
-      const own = outcome.kind === "tree" && outcome.ready ? outcome.hashes[0] : undefined;
-      if (own !== undefined && isSameHash(own, ask.root)) this.#close(from, ask, "equal");
-      else if (ask.chunks === 0) this.#close(from, ask, "differs");
-      else this.#serve(now, from, ask);
+  #compareRoots(from: NodeId, request: TransferRequest): void {
+    const work = {
+      kind: "tree",
+      partition: request.partition,
+      level: "root",
+      parents: [],
+    } as const;
+    this.#deps.out.store(work, (outcome, now) => {
+      const localRoot = outcome.kind === "tree" && outcome.ready ? outcome.hashes[0] : undefined;
+      if (localRoot !== undefined && isSameHash(localRoot, request.root))
+        this.#close(from, request, "equal");
+      else if (request.chunks === 0) this.#close(from, request, "differs");
+      else this.#serve(now, from, request);
     });
   }
 
-  #serve(now: Millis, from: NodeId, ask: Ask): void {
-    const { partition, after } = ask;
-    const name = `${from}/${partition}`;
-    const isFull = this.#leases.size >= this.#parts.tuning.outboundMax;
-    if (this.#parts.standing.of(partition) === "rebuilding") this.#close(from, ask, "refused");
-    else if (isFull && !this.#leases.has(name)) this.#close(from, ask, "busy");
+  #serve(now: Millis, from: NodeId, request: TransferRequest): void {
+    const { partition, after } = request;
+    const leaseKey = `${from}/${partition}`;
+    const isFull = this.#leases.size >= this.#deps.tuning.outboundMax;
+    if (this.#deps.replicaState.of(partition) === "rebuilding")
+      this.#close(from, request, "refused");
+    else if (isFull && !this.#leases.has(leaseKey)) this.#close(from, request, "busy");
     else {
-      const errand = { to: from, ask, after, index: 0, notBefore: now, isReading: false };
-      this.#leases.set(name, { at: now, errand });
-      this.#read(now, name, errand);
+      const task = { to: from, ask: request, after, index: 0, notBefore: now, isReading: false };
+      this.#leases.set(leaseKey, { at: now, task });
+      this.#readChunk(now, leaseKey, task);
     }
   }
 
-  #read(now: Millis, name: string, errand: Errand): void {
-    if (this.#leases.get(name)?.errand !== errand) return;
-    const { tuning, out } = this.#parts;
-    const { partition } = errand.ask;
-    const { after } = errand;
-    errand.isReading = true;
+  #readChunk(now: Millis, leaseKey: string, task: SendTask): void {
+    if (this.#leases.get(leaseKey)?.task !== task) return;
+    const { tuning, out } = this.#deps;
+    const { partition } = task.request;
+    const { after } = task;
+    task.isReading = true;
     const bounds = { limit: tuning.chunkKeys, bytes: pageBytesTarget };
     out.store({ kind: "list", partition, after, ...bounds }, (outcome, later) => {
-      errand.isReading = false;
-      const lease = this.#leases.get(name);
-      if (lease?.errand !== errand) return;
+      task.isReading = false;
+      const lease = this.#leases.get(leaseKey);
+      if (lease?.task !== task) return;
       if (outcome.kind !== "entries") {
-        this.#leases.delete(name);
-        this.#close(errand.to, errand.ask, "refused");
+        this.#leases.delete(leaseKey);
+        this.#close(task.to, task.request, "refused");
         return;
       }
       lease.at = later;
       const isEnd = outcome.isEnd || outcome.entries.length === 0;
-      this.#send(errand, outcome, isEnd);
-      if (isEnd) this.#leases.delete(name);
-      else if (errand.index >= errand.ask.chunks) lease.errand = undefined;
-      else this.#pace(later, later - now, errand);
+      this.#send(task, outcome, isEnd);
+      if (isEnd) this.#leases.delete(leaseKey);
+      else if (task.index >= task.request.chunks) lease.task = undefined;
+      else this.#throttle(later, later - now, task);
     });
   }
 
-  #send(errand: Errand, page: Page, isEnd: boolean): void {
-    const { transfer, partition, skip } = errand.ask;
-    const tree = new MerkleTree({ partition, partitions: this.#parts.ring().partitions });
+  #send(task: SendTask, page: Page, isEnd: boolean): void {
+    const { transfer, partition, skip } = task.request;
+    const tree = new MerkleTree({ partition, partitions: this.#deps.ring().partitions });
     const { entries: listed, round } = page;
-    const entries = listed.filter(({ key }) => !isMarked(skip, tree.leafOf(key)));
+    const entries = listed.filter(({ key }) => !isLeafSet(skip, tree.leafOf(key)));
     const last = listed.at(-1)?.key;
     const next = isEnd ? undefined : last;
-    const { index } = errand;
-    errand.index += 1;
-    errand.after = last;
-    const about = { transfer, partition, index, round } as const;
-    this.#parts.out.send(errand.to, { kind: "transfer-chunk", ...about, entries, next });
+    const { index } = task;
+    task.index += 1;
+    task.after = last;
+    const header = { transfer, partition, index, round } as const;
+    this.#deps.out.send(task.to, { kind: "transfer-chunk", ...header, entries, next });
   }
 
   /** Delays the next chunk according to the background budget, at least until the next tick. */
-  #pace(now: Millis, took: Millis, errand: Errand): void {
-    const pause = took * (1 / Math.max(shareMin, this.#parts.share()) - 1);
-    errand.notBefore = now + Math.min(pause, pauseMsMax);
+  #throttle(now: Millis, elapsedMs: Millis, task: SendTask): void {
+    const pause = elapsedMs * (1 / Math.max(shareMin, this.#deps.share()) - 1);
+    task.notBefore = now + Math.min(pause, pauseMsMax);
   }
 
-  #close(to: NodeId, { transfer, partition }: Ask, outcome: Outcome): void {
-    this.#parts.out.send(to, { kind: "transfer-close", transfer, partition, outcome });
+  #close(to: NodeId, { transfer, partition }: TransferRequest, outcome: Outcome): void {
+    this.#deps.out.send(to, { kind: "transfer-close", transfer, partition, outcome });
   }
 }

@@ -8,63 +8,63 @@ import type { TransferMessage } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import type { RingState } from "../ring/ring-state.ts";
 
-export interface FilledParts extends NodeContext {
-  readonly standing: ReplicaStateView;
+export interface PeerCompletenessDeps extends NodeContext {
+  readonly replicaState: ReplicaStateView;
   /** True if this node has handed over all data of a partition that it no longer holds. */
-  isGiven(partition: Partition): boolean;
+  isHandedOver(partition: Partition): boolean;
 }
 
-type FilledMessage = TransferMessage & { readonly kind: "filled-ask" | "filled" };
+type CompletenessMessage = TransferMessage & { readonly kind: "filled-ask" | "filled" };
 
-const validMs = 3_000;
+const reportTtlMs = 3_000;
 
-export class Filled {
-  readonly #parts: FilledParts;
+export class PeerCompleteness {
+  readonly #deps: PeerCompletenessDeps;
   /** When each node last reported each partition as complete. */
-  readonly #said = new Map<NodeId, Map<Partition, Millis>>();
+  readonly #reportedAt = new Map<NodeId, Map<Partition, Millis>>();
   #state: RingState | undefined;
 
-  constructor(parts: FilledParts) {
-    this.#parts = parts;
+  constructor(deps: PeerCompletenessDeps) {
+    this.#deps = deps;
   }
 
-  ask(node: NodeId, partitions: readonly Partition[]): void {
-    if (node === this.#parts.self || partitions.length === 0) return;
-    const { epoch } = this.#parts.ring().state;
-    this.#parts.out.send(node, { kind: "filled-ask", epoch, partitions });
+  query(node: NodeId, partitions: readonly Partition[]): void {
+    if (node === this.#deps.self || partitions.length === 0) return;
+    const { epoch } = this.#deps.ring().state;
+    this.#deps.out.send(node, { kind: "filled-ask", epoch, partitions });
   }
 
-  receive(now: Millis, from: NodeId, { kind, epoch, partitions }: FilledMessage): void {
-    const { state } = this.#parts.ring();
+  receive(now: Millis, from: NodeId, { kind, epoch, partitions }: CompletenessMessage): void {
+    const { state } = this.#deps.ring();
     if (kind === "filled-ask") {
-      const filled = partitions.filter((partition) => this.#isFilledHere(partition));
-      this.#parts.out.send(from, { kind: "filled", epoch: state.epoch, partitions: filled });
+      const complete = partitions.filter((partition) => this.#isLocallyComplete(partition));
+      this.#deps.out.send(from, { kind: "filled", epoch: state.epoch, partitions: complete });
     } else if (epoch === state.epoch) {
-      this.#forgetOld();
-      const said = this.#said.get(from) ?? new Map<Partition, Millis>();
-      for (const partition of partitions) said.set(partition, now);
-      this.#said.set(from, said);
+      this.#clearOnRingChange();
+      const reportedAt = this.#reportedAt.get(from) ?? new Map<Partition, Millis>();
+      for (const partition of partitions) reportedAt.set(partition, now);
+      this.#reportedAt.set(from, reportedAt);
     }
   }
 
-  isFilled(now: Millis, node: NodeId, partition: Partition): boolean {
-    if (node === this.#parts.self) return this.#isFilledHere(partition);
-    this.#forgetOld();
-    const at = this.#said.get(node)?.get(partition);
-    return at !== undefined && now - at < validMs;
+  isComplete(now: Millis, node: NodeId, partition: Partition): boolean {
+    if (node === this.#deps.self) return this.#isLocallyComplete(partition);
+    this.#clearOnRingChange();
+    const at = this.#reportedAt.get(node)?.get(partition);
+    return at !== undefined && now - at < reportTtlMs;
   }
 
-  #isFilledHere(partition: Partition): boolean {
-    const ring = this.#parts.ring();
+  #isLocallyComplete(partition: Partition): boolean {
+    const ring = this.#deps.ring();
     if (partition >= ring.partitions) return false;
-    if (!ring.holders(partition).includes(ring.self)) return this.#parts.isGiven(partition);
-    return this.#parts.standing.of(partition) !== "rebuilding";
+    if (!ring.replicas(partition).includes(ring.self)) return this.#deps.isHandedOver(partition);
+    return this.#deps.replicaState.of(partition) !== "rebuilding";
   }
 
-  #forgetOld(): void {
-    const { state } = this.#parts.ring();
+  #clearOnRingChange(): void {
+    const { state } = this.#deps.ring();
     if (state === this.#state) return;
     this.#state = state;
-    this.#said.clear();
+    this.#reportedAt.clear();
   }
 }

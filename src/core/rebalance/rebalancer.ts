@@ -6,65 +6,74 @@
 import type { Millis, NodeId } from "../base/ids.ts";
 import type { Message, TransferMessage } from "../messages.ts";
 import type { NodeContext, Propose, RebuildView } from "../node-context.ts";
-import { Departed, type DepartedParts, departedDefaults } from "./former-owner-cleanup.ts";
-import { Moves, type MovesParts } from "./moves.ts";
-import { Filled } from "./peer-completeness.ts";
+import {
+  FormerOwnerCleanup,
+  type FormerOwnerCleanupDeps,
+  formerOwnerDefaults,
+} from "./former-owner-cleanup.ts";
+import { MoveCoordinator, type MoveCoordinatorDeps } from "./moves.ts";
+import { PeerCompleteness } from "./peer-completeness.ts";
 import { Transfers, transferDefaults } from "./transfers.ts";
 
-export interface RelocationParts extends NodeContext {
-  readonly standing: RebuildView;
+export interface RebalancerDeps extends NodeContext {
+  readonly replicaState: RebuildView;
   readonly propose: Propose;
-  readonly give: DepartedParts["give"];
+  readonly handOver: FormerOwnerCleanupDeps["handOver"];
   /** True if this node stores no hints. */
-  keepsNone(): boolean;
+  hasNoHints(): boolean;
 }
 
-const kinds: ReadonlySet<Message["kind"]> = new Set([
+const transferKinds: ReadonlySet<Message["kind"]> = new Set([
   ...(["transfer-ask", "transfer-chunk", "transfer-close", "filled-ask", "filled"] as const),
 ]);
 
-export function isTransfer(message: Message): message is TransferMessage {
-  return kinds.has(message.kind);
+export function isTransferMessage(message: Message): message is TransferMessage {
+  return transferKinds.has(message.kind);
 }
 
-export class Relocation {
+export class Rebalancer {
   readonly transfers: Transfers;
-  readonly filled: Filled;
-  readonly departed: Departed;
-  readonly #moves: Moves;
+  readonly completeness: PeerCompleteness;
+  readonly formerOwnerCleanup: FormerOwnerCleanup;
+  readonly #moves: MoveCoordinator;
   /** The view for anti-entropy. It lists only rebuilds that have finished streaming. */
-  readonly filling: RebuildView;
+  readonly rebuildView: RebuildView;
 
-  constructor({ propose, give, keepsNone, standing, ...context }: RelocationParts) {
-    this.transfers = new Transfers({ standing, tuning: transferDefaults, ...context });
-    this.filled = new Filled({
-      standing,
-      isGiven: (partition) => keepsNone() && this.departed.isGiven(partition),
+  constructor({ propose, handOver, hasNoHints, replicaState, ...context }: RebalancerDeps) {
+    this.transfers = new Transfers({ replicaState, tuning: transferDefaults, ...context });
+    this.completeness = new PeerCompleteness({
+      replicaState,
+      isHandedOver: (partition) => hasNoHints() && this.formerOwnerCleanup.isHandedOver(partition),
       ...context,
     });
-    const asking: Pick<MovesParts, "isFilled" | "askFilled"> = {
-      isFilled: (now, node, partition) => this.filled.isFilled(now, node, partition),
-      askFilled: (node, partitions) => this.filled.ask(node, partitions),
+    const queries: Pick<MoveCoordinatorDeps, "isFilled" | "askFilled"> = {
+      isComplete: (now, node, partition) => this.completeness.isComplete(now, node, partition),
+      queryCompleteness: (node, partitions) => this.completeness.query(node, partitions),
     };
-    this.departed = new Departed({ give, tuning: departedDefaults, ...context, ...asking });
-    this.#moves = new Moves({ propose, ...context, ...asking });
-    this.filling = {
-      of: (partition) => standing.of(partition),
-      pendingRebuilds: () => this.transfers.streamed(),
+    this.formerOwnerCleanup = new FormerOwnerCleanup({
+      handOver,
+      tuning: formerOwnerDefaults,
+      ...context,
+      ...queries,
+    });
+    this.#moves = new MoveCoordinator({ propose, ...context, ...queries });
+    this.rebuildView = {
+      of: (partition) => replicaState.of(partition),
+      pendingRebuilds: () => this.transfers.streamedRebuilds(),
       recordExchange: (partition, peer, begunAt) =>
-        standing.recordExchange(partition, peer, begunAt),
+        replicaState.recordExchange(partition, peer, begunAt),
     };
   }
 
   receive(now: Millis, from: NodeId, message: TransferMessage): void {
     if (message.kind === "filled-ask" || message.kind === "filled") {
-      this.filled.receive(now, from, message);
+      this.completeness.receive(now, from, message);
     } else this.transfers.receive(now, from, message);
   }
 
   tick(now: Millis): void {
     this.#moves.tick(now);
     this.transfers.tick(now);
-    this.departed.tick(now);
+    this.formerOwnerCleanup.tick(now);
   }
 }

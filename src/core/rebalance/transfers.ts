@@ -9,9 +9,9 @@ import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import type { TransferMessage } from "../messages.ts";
 import type { NodeContext, PendingRebuild, ReplicaStateView } from "../node-context.ts";
-import { Inbound, type InboundEnd, type InboundTuning } from "./inbound.ts";
-import { partBefore } from "./leaves.ts";
-import { Outbound, type OutboundTuning } from "./outbound.ts";
+import { type InboundResult, InboundTransfer, type InboundTuning } from "./inbound.ts";
+import { fractionBefore } from "./leaves.ts";
+import { OutboundTransfers, type OutboundTuning } from "./outbound.ts";
 
 export interface TransferTuning extends InboundTuning, OutboundTuning {
   /** Limit on concurrent inbound streams. */
@@ -22,7 +22,7 @@ export interface TransferTuning extends InboundTuning, OutboundTuning {
    * Delay before a new transfer starts. It lowers the latency spike at each epoch of a join: every
    * node is briefly busy installing the ring, and transfers would add to that load.
    */
-  readonly calmMs: Millis;
+  readonly startDelayMs: Millis;
 }
 
 export const transferDefaults: TransferTuning = {
@@ -33,12 +33,12 @@ export const transferDefaults: TransferTuning = {
   timeoutMs: 3_000,
   leaseMs: 5_000,
   retryMs: 250,
-  calmMs: 500,
+  startDelayMs: 500,
   shareMax: 0.08,
 };
 
-export interface TransferParts extends NodeContext {
-  readonly standing: ReplicaStateView & { pendingRebuilds(): Iterable<PendingRebuild> };
+export interface TransferDeps extends NodeContext {
+  readonly replicaState: ReplicaStateView & { pendingRebuilds(): Iterable<PendingRebuild> };
   readonly tuning: TransferTuning;
 }
 
@@ -59,8 +59,8 @@ export interface TransferReport {
 
 type StreamMessage = Exclude<TransferMessage, { readonly kind: "filled-ask" | "filled" }>;
 
-interface Arrival {
-  readonly inbound: Inbound;
+interface TransferTask {
+  readonly inbound: InboundTransfer;
   /** Owners that recently refused. If all refuse, anti-entropy fetches the whole partition. */
   readonly refusedBy: Map<NodeId, Millis>;
   /** The probe found that the partition needs a stream. */
@@ -70,210 +70,213 @@ interface Arrival {
   notBefore: Millis;
 }
 
-const lookMs = 50;
+const checkIntervalMs = 50;
 /** Limit on concurrent probes. */
 const probesMax = 8;
 /** Backoff from an owner that refused, usually because it is rebuilding too. */
-const refusedMs = 2_000;
+const refusalBackoffMs = 2_000;
 
 export class Transfers {
-  readonly #parts: TransferParts;
-  readonly #outbound: Outbound;
-  readonly #arrivals = new Map<Partition, Arrival>();
+  readonly #deps: TransferDeps;
+  readonly #outbound: OutboundTransfers;
+  readonly #tasks = new Map<Partition, TransferTask>();
   /** End times of the pauses after finished streams. Each pause occupies a stream slot. */
-  #rests: Millis[] = [];
-  readonly #avoidUntil = new Map<NodeId, Millis>();
-  #last: number;
-  #lookAt: Millis = 0;
+  #slotCooldowns: Millis[] = [];
+  readonly #backoffUntil = new Map<NodeId, Millis>();
+  #lastRequestId: number;
+  #nextCheckAt: Millis = 0;
   #now: Millis = 0;
 
-  constructor(parts: TransferParts) {
-    this.#parts = parts;
+  constructor(deps: TransferDeps) {
+    this.#deps = deps;
     // Start at random, so that replies to a previous incarnation match no request.
-    this.#last = parts.random.below(2 ** 30);
-    this.#outbound = new Outbound(parts);
+    this.#lastRequestId = deps.random.below(2 ** 30);
+    this.#outbound = new OutboundTransfers(deps);
   }
 
   receive(now: Millis, from: NodeId, message: StreamMessage): void {
     if (message.kind === "transfer-ask") this.#outbound.receive(now, from, message);
-    else this.#arrivals.get(message.partition)?.inbound.receive(now, from, message);
+    else this.#tasks.get(message.partition)?.inbound.receive(now, from, message);
   }
 
   tick(now: Millis): void {
     this.#now = now;
     this.#outbound.tick(now);
-    for (const { inbound } of this.#arrivals.values()) {
+    for (const { inbound } of this.#tasks.values()) {
       if (inbound.source === undefined) continue;
-      if (this.#parts.liveness.isLive(inbound.source)) inbound.tick(now);
+      if (this.#deps.liveness.isLive(inbound.source)) inbound.tick(now);
       else inbound.stop();
     }
-    if (now >= this.#lookAt) {
-      this.#lookAt = now + lookMs;
-      this.#follow();
+    if (now >= this.#nextCheckAt) {
+      this.#nextCheckAt = now + checkIntervalMs;
+      this.#syncTasks();
     }
-    this.#begin(now);
+    this.#startTransfers(now);
   }
 
   /** Yields the rebuilds that have finished streaming and are ready for anti-entropy. */
-  *streamed(): IterableIterator<PendingRebuild> {
-    for (const filling of this.#parts.standing.pendingRebuilds()) {
-      if (filling.since > this.#now) continue;
-      if (this.#arrivals.get(filling.partition)?.isStreamed === true) yield filling;
+  *streamedRebuilds(): IterableIterator<PendingRebuild> {
+    for (const rebuild of this.#deps.replicaState.pendingRebuilds()) {
+      if (rebuild.since > this.#now) continue;
+      if (this.#tasks.get(rebuild.partition)?.isStreamed === true) yield rebuild;
     }
   }
 
   report(): readonly TransferReport[] {
-    return [...this.#arrivals.values()].map((arrival) => this.#describe(arrival));
+    return [...this.#tasks.values()].map((task) => this.#describe(task));
   }
 
   /** Keeps exactly one task per rebuilding partition. */
-  #follow(): void {
+  #syncTasks(): void {
     const wanted = new Set<Partition>();
-    for (const { partition } of this.#parts.standing.pendingRebuilds()) {
+    for (const { partition } of this.#deps.replicaState.pendingRebuilds()) {
       wanted.add(partition);
-      if (!this.#arrivals.has(partition)) this.#expect(partition);
+      if (!this.#tasks.has(partition)) this.#addTask(partition);
     }
-    for (const [partition, { inbound }] of this.#arrivals) {
+    for (const [partition, { inbound }] of this.#tasks) {
       if (wanted.has(partition)) continue;
       inbound.stop();
-      this.#arrivals.delete(partition);
+      this.#tasks.delete(partition);
     }
   }
 
-  #expect(partition: Partition): void {
-    const inbound = new Inbound({
+  #addTask(partition: Partition): void {
+    const inbound = new InboundTransfer({
       partition,
-      nextTransfer: () => ++this.#last,
-      onEnd: (now, end) => this.#ended(now, arrival, end),
-      ...this.#parts,
+      nextRequestId: () => ++this.#lastRequestId,
+      onEnd: (now, end) => this.#onEnd(now, task, end),
+      ...this.#deps,
     });
-    const arrival: Arrival = {
+    const task: TransferTask = {
       inbound,
       refusedBy: new Map(),
       isProbed: false,
       isStreamed: false,
-      notBefore: this.#now + this.#parts.tuning.calmMs,
+      notBefore: this.#now + this.#deps.tuning.startDelayMs,
     };
-    this.#arrivals.set(partition, arrival);
+    this.#tasks.set(partition, task);
   }
 
   /**
    * Runs once per tick instead of after each transfer. A joining node has hundreds of tasks, and
    * rescanning them after each one blocked the event loop for 60 ms.
    */
-  #begin(now: Millis): void {
-    if (this.#rests.length > 0) this.#rests = this.#rests.filter((until) => now < until);
-    if (this.#arrivals.size === 0) return;
-    const { inboundMax } = this.#parts.tuning;
-    const room = { streams: inboundMax - this.#rests.length, probes: probesMax };
-    for (const { inbound, isProbed } of this.#arrivals.values()) {
-      if (inbound.source !== undefined) room[isProbed ? "streams" : "probes"] -= 1;
+  #startTransfers(now: Millis): void {
+    if (this.#slotCooldowns.length > 0)
+      this.#slotCooldowns = this.#slotCooldowns.filter((until) => now < until);
+    if (this.#tasks.size === 0) return;
+    const { inboundMax } = this.#deps.tuning;
+    const freeSlots = { streams: inboundMax - this.#slotCooldowns.length, probes: probesMax };
+    for (const { inbound, isProbed } of this.#tasks.values()) {
+      if (inbound.source !== undefined) freeSlots[isProbed ? "streams" : "probes"] -= 1;
     }
-    if (room.streams <= 0 && room.probes <= 0) return;
-    const coming = this.#comingFrom();
-    for (const arrival of this.#arrivals.values()) {
-      const { inbound, isProbed, isStreamed, notBefore } = arrival;
-      const what = isProbed ? "streams" : "probes";
+    if (freeSlots.streams <= 0 && freeSlots.probes <= 0) return;
+    const streamsBySource = this.#countStreamsBySource();
+    for (const task of this.#tasks.values()) {
+      const { inbound, isProbed, isStreamed, notBefore } = task;
+      const slotKind = isProbed ? "streams" : "probes";
       if (isStreamed || inbound.source !== undefined || now < notBefore) continue;
-      const source = room[what] > 0 ? this.#sourceOf(now, arrival, coming) : undefined;
+      const source =
+        freeSlots[slotKind] > 0 ? this.#pickSource(now, task, streamsBySource) : undefined;
       if (source === undefined) continue;
-      room[what] -= 1;
-      if (isProbed) coming.set(source, (coming.get(source) ?? 0) + 1);
+      freeSlots[slotKind] -= 1;
+      if (isProbed) streamsBySource.set(source, (streamsBySource.get(source) ?? 0) + 1);
       if (isProbed) inbound.stream(now, source);
       else inbound.probe(source);
     }
   }
 
-  #sourceOf(
+  #pickSource(
     now: Millis,
-    { inbound, refusedBy }: Arrival,
-    coming: ReadonlyMap<NodeId, number>,
+    { inbound, refusedBy }: TransferTask,
+    streamsBySource: ReadonlyMap<NodeId, number>,
   ): NodeId | undefined {
-    const { self, liveness } = this.#parts;
+    const { self, liveness } = this.#deps;
     const { partition } = inbound;
-    const ring = this.#parts.ring();
-    for (const [node, at] of refusedBy) if (now - at >= refusedMs) refusedBy.delete(node);
+    const ring = this.#deps.ring();
+    for (const [node, at] of refusedBy) if (now - at >= refusalBackoffMs) refusedBy.delete(node);
     const owners = ring.owners(partition).filter((node) => node !== self && !refusedBy.has(node));
     const first = owners.length === 0 ? 0 : partition % owners.length;
-    const near = ring.dcOf(self);
+    const localDc = ring.dcOf(self);
     let best: { readonly node: NodeId; readonly cost: number } | undefined;
     for (const node of [...owners.slice(first), ...owners.slice(0, first)]) {
-      if (!liveness.isLive(node) || now < (this.#avoidUntil.get(node) ?? 0)) continue;
-      const cost = (coming.get(node) ?? 0) + (ring.dcOf(node) === near ? 0 : 1_000);
+      if (!liveness.isLive(node) || now < (this.#backoffUntil.get(node) ?? 0)) continue;
+      const cost = (streamsBySource.get(node) ?? 0) + (ring.dcOf(node) === localDc ? 0 : 1_000);
       if (best === undefined || cost < best.cost) best = { node, cost };
     }
     return best?.node;
   }
 
-  #comingFrom(): Map<NodeId, number> {
-    const coming = new Map<NodeId, number>();
-    for (const { inbound, isProbed } of this.#arrivals.values()) {
+  #countStreamsBySource(): Map<NodeId, number> {
+    const streamsBySource = new Map<NodeId, number>();
+    for (const { inbound, isProbed } of this.#tasks.values()) {
       const { source } = inbound;
-      if (isProbed && source !== undefined) coming.set(source, (coming.get(source) ?? 0) + 1);
+      if (isProbed && source !== undefined)
+        streamsBySource.set(source, (streamsBySource.get(source) ?? 0) + 1);
     }
-    return coming;
+    return streamsBySource;
   }
 
-  #ended(now: Millis, arrival: Arrival, end: InboundEnd): void {
-    const { inbound } = arrival;
+  #onEnd(now: Millis, task: TransferTask, end: InboundResult): void {
+    const { inbound } = task;
     const { partition, source, keys, bytes } = inbound;
     inbound.stop();
     if (source === undefined) return;
-    if (arrival.isProbed) this.#rests.push(now + inbound.restMs(now));
-    const { retryMs } = this.#parts.tuning;
-    const owners = this.#parts.ring().owners(partition);
-    const pause = retryMs / 2 + this.#parts.random.below(retryMs);
+    if (task.isProbed) this.#slotCooldowns.push(now + inbound.pauseMs(now));
+    const { retryMs } = this.#deps.tuning;
+    const owners = this.#deps.ring().owners(partition);
+    const pause = retryMs / 2 + this.#deps.random.below(retryMs);
     switch (end) {
       case "streamed":
       case "here":
-        arrival.isStreamed = true;
-        this.#parts.out.notice({ kind: "streamed", partition, source, keys, bytes });
+        task.isStreamed = true;
+        this.#deps.out.notice({ kind: "streamed", partition, source, keys, bytes });
         break;
       case "differs":
-        arrival.isProbed = true;
+        task.isProbed = true;
         break;
       case "refused":
-        arrival.refusedBy.set(source, now);
-        arrival.isStreamed = owners.every(
-          (node) => node === this.#parts.self || arrival.refusedBy.has(node),
+        task.refusedBy.set(source, now);
+        task.isStreamed = owners.every(
+          (node) => node === this.#deps.self || task.refusedBy.has(node),
         );
         break;
       case "silent":
-        this.#parts.liveness.recordTimeout(source, now);
-        this.#avoidUntil.set(source, now + pause);
+        this.#deps.liveness.recordTimeout(source, now);
+        this.#backoffUntil.set(source, now + pause);
         break;
       case "busy":
-        this.#avoidUntil.set(source, now + pause);
+        this.#backoffUntil.set(source, now + pause);
         break;
       case "store":
-        arrival.notBefore = now + pause;
+        task.notBefore = now + pause;
         break;
       default:
         unreachable(end);
     }
   }
 
-  #describe({ inbound, isProbed, isStreamed }: Arrival): TransferReport {
-    const { partition, source, startedAt, keys, keysAgain, bytes, after } = inbound;
-    const part = isStreamed ? 1 : this.#partDone(inbound);
-    const keysDone = keys + keysAgain;
+  #describe({ inbound, isProbed, isStreamed }: TransferTask): TransferReport {
+    const { partition, source, startedAt, keys, keysUnchanged, bytes, after } = inbound;
+    const fraction = isStreamed ? 1 : this.#fractionDone(inbound);
+    const keysDone = keys + keysUnchanged;
     const tookMs = startedAt === undefined ? 0 : this.#now - startedAt;
     const isStreaming = isProbed && source !== undefined;
-    const isTold = isStreamed || (after !== undefined && part > 0);
+    const hasEstimate = isStreamed || (after !== undefined && fraction > 0);
     return {
       partition,
       source: isStreaming ? source : undefined,
-      target: this.#parts.self,
+      target: this.#deps.self,
       phase: isStreamed ? "verifying" : isStreaming ? "streaming" : "waiting",
       keysDone,
-      keysTotal: isTold ? Math.round(keysDone / part) : undefined,
+      keysTotal: hasEstimate ? Math.round(keysDone / fraction) : undefined,
       bytesDone: bytes,
       startedAt,
-      etaMs: isTold ? Math.round((tookMs * (1 - part)) / part) : undefined,
+      etaMs: hasEstimate ? Math.round((tookMs * (1 - fraction)) / fraction) : undefined,
     };
   }
 
-  #partDone({ after, partition }: Inbound): number {
-    return after === undefined ? 0 : partBefore(after, partition, this.#parts.ring().partitions);
+  #fractionDone({ after, partition }: InboundTransfer): number {
+    return after === undefined ? 0 : fractionBefore(after, partition, this.#deps.ring().partitions);
   }
 }

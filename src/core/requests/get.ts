@@ -70,7 +70,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     const { key, strict, trace, deadlineMs } = this.command;
     const ring = this.deps.ring();
     const partition = ring.partitionOf(key);
-    const owners = ring.near(partition);
+    const owners = ring.localOwners(partition);
     this.#ring = ring;
     this.startedAt = now;
     this.isStrict = strict;
@@ -93,7 +93,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
       this.#failQuorum("QUORUM_UNAVAILABLE", "can be reached", owners);
       return now;
     }
-    const pending = strict ? ring.nearFuture(partition) : undefined;
+    const pending = strict ? ring.localPendingOwners(partition) : undefined;
     if (pending !== undefined) {
       this.#startJoint(now, pending, r);
       return now + Math.min(deadlineMs, timeoutCheckIntervalMs);
@@ -284,7 +284,7 @@ export class PendingGet extends PendingCommand<GetCommand> {
     const ring = this.#ring;
     if (ring === undefined || strict || nodes.length > owners) return;
     const partition = ring.partitionOf(key);
-    if (owners < ring.near(partition).length) return;
+    if (owners < ring.localOwners(partition).length) return;
     const fallbacks = liveFallbacksOf({ ring, partition, liveness });
     this.#candidates = { ...this.#candidates, nodes: [...nodes, ...fallbacks] };
   }

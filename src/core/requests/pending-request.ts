@@ -6,7 +6,7 @@ import { hedgeOneIn, requestsMax } from "../base/limits.ts";
 import type { Result, ResultCallback } from "../commands.ts";
 import type { ReplicaMessage } from "../messages.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
-import { bucketIn } from "../ring/buckets.ts";
+import { findBucket } from "../ring/buckets.ts";
 import type { RingView } from "../ring/ring.ts";
 import type { Resolver } from "../ring/ring-state.ts";
 import type { DataCommand } from "./validate.ts";
@@ -132,7 +132,7 @@ export function requestDefaultsOf(
   bucket: string,
 ): RequestDefaults {
   const { r, w } = node;
-  const record = bucketIn(node.ring().state, bucket);
+  const record = findBucket(node.ring().state, bucket);
   if (record === undefined) return { r, w, ttlMs: 0, resolver: "siblings" };
   const { ttlMs, resolver } = record;
   return { r: record.r || r, w: record.w || w, ttlMs, resolver };

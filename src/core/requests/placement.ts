@@ -66,8 +66,8 @@ const similarLatencyMs = 1;
 export function placeWrite(options: PlacementOptions): WritePlacement {
   const { ring, partition, liveness, strict } = options;
   const { self } = ring;
-  const currentOwners = ring.near(partition);
-  const pendingOwners = ring.nearFuture(partition) ?? [];
+  const currentOwners = ring.localOwners(partition);
+  const pendingOwners = ring.localPendingOwners(partition) ?? [];
   const holders =
     pendingOwners.length === 0 ? currentOwners : unionOf(currentOwners, pendingOwners);
   const placement: WritePlacement = {
@@ -108,8 +108,8 @@ export function placeWrite(options: PlacementOptions): WritePlacement {
 export function hasSameQuorums(a: RingView, b: RingView, partition: Partition): boolean {
   if (a === b) return true;
   return (
-    isSameSet(a.near(partition), b.near(partition)) &&
-    isSameSet(a.nearFuture(partition) ?? [], b.nearFuture(partition) ?? [])
+    isSameSet(a.localOwners(partition), b.localOwners(partition)) &&
+    isSameSet(a.localPendingOwners(partition) ?? [], b.localPendingOwners(partition) ?? [])
   );
 }
 
@@ -120,8 +120,8 @@ export function hasSameQuorums(a: RingView, b: RingView, partition: Partition): 
 export function updateOwners(placement: WritePlacement, ring: RingView): readonly ReplicaWrite[] {
   const { copies, options } = placement;
   const { partition } = options;
-  placement.currentOwners = ring.near(partition);
-  placement.pendingOwners = ring.nearFuture(partition) ?? [];
+  placement.currentOwners = ring.localOwners(partition);
+  placement.pendingOwners = ring.localPendingOwners(partition) ?? [];
   for (const copy of copies) if (copy.isHolder) copy.ownerSets = ownerSetsOf(placement, copy.node);
   const added = unionOf(placement.currentOwners, placement.pendingOwners)
     .filter((node) => !copies.some((copy) => copy.node === node))
@@ -157,7 +157,7 @@ function fallbackCandidatesOf({ options, currentOwners, pendingOwners }: WritePl
   const { ring, partition, strict } = options;
   if (strict) return [];
   return ring
-    .preference(partition)
+    .preferenceList(partition)
     .filter(
       (node) =>
         node !== ring.self && !currentOwners.includes(node) && !pendingOwners.includes(node),
@@ -217,7 +217,7 @@ export function readCandidatesOf({
   keyHash = 0,
 }: ReadPlacementOptions): ReadCandidates {
   const { self } = ring;
-  const owners = ring.near(partition);
+  const owners = ring.localOwners(partition);
   const nodes = liveByLatency(owners, self, liveness);
   rotateSimilarPeers(nodes, { ring, liveness }, keyHash);
   // `liveByLatency` puts this node first if it is an owner.
@@ -229,7 +229,8 @@ export function readCandidatesOf({
   }
   nodes.push(...liveFallbacksOf({ ring, partition, liveness }));
   // Fallback nodes have only recent writes. A slow remote read is better than a false "not found".
-  const remote = live > 0 ? [] : liveByLatency(ring.far(partition).flat(), self, liveness);
+  const remote =
+    live > 0 ? [] : liveByLatency(ring.remoteReplicas(partition).flat(), self, liveness);
   nodes.push(...remote.slice(0, owners.length));
   const remoteOwners = Math.min(remote.length, owners.length);
   return { nodes, owners: live, remoteOwners, reachable: Math.min(nodes.length, owners.length) };
@@ -241,9 +242,9 @@ export function liveFallbacksOf({
   partition,
   liveness,
 }: Omit<PlacementOptions, "strict">): readonly NodeId[] {
-  const owners = ring.near(partition);
+  const owners = ring.localOwners(partition);
   const isEligible = (node: NodeId): boolean => liveness.isLive(node) && !owners.includes(node);
-  return ring.preference(partition).filter(isEligible).slice(0, owners.length);
+  return ring.preferenceList(partition).filter(isEligible).slice(0, owners.length);
 }
 
 /** Returns the live nodes: this node first, then by ascending latency. */

@@ -61,7 +61,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
       trace: this.#trace,
       onHintOutcome: (at) => this.#checkQuorum(at),
     });
-    const groups = ring.far(partition);
+    const groups = ring.remoteReplicas(partition);
     if (groups.length > 0) {
       const { id } = this;
       const trace = this.#trace;
@@ -79,7 +79,7 @@ export class PendingPut extends PendingCommand<PutCommand> {
       this.#fail(failed("QUORUM_UNAVAILABLE", `${message}; retry on another node`));
     } else {
       // An unreachable owner in any data centre, or a local hint, may hold a duplicate write.
-      const isAnyOwnerDown = ring.holders(partition).some((node) => !liveness.isLive(node));
+      const isAnyOwnerDown = ring.replicas(partition).some((node) => !liveness.isLive(node));
       this.#writeLocally(now, local.hintFor, isAnyOwnerDown || local.hintFor.length > 0);
     }
     return now + Math.min(timeoutCheckIntervalMs, deadlineMs);

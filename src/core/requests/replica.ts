@@ -58,7 +58,7 @@ export class ReplicaHandler {
     const { out, self, standing, cleanup } = this.#deps;
     const ring = this.#deps.ring();
     const partition = ring.partitionOf(key);
-    const holders = ring.holders(partition);
+    const holders = ring.replicas(partition);
     const isHolder = holders.includes(self);
     if (isHolder && !cleanup.isSettled(partition)) {
       out.send(from, { ...notReadyReply, request });
@@ -87,7 +87,7 @@ export class ReplicaHandler {
     const { out, self } = this.#deps;
     const { key, versions, round, repair } = message;
     const ring = this.#deps.ring();
-    const isHolder = ring.holders(ring.partitionOf(key)).includes(self);
+    const isHolder = ring.replicas(ring.partitionOf(key)).includes(self);
     const acceptsHints = message.hintFor.length > 0 && canStoreHints(ring);
     const targets = acceptsHints ? message.hintFor.filter((node) => node !== self) : [];
     const entry = { key, versions };
@@ -174,7 +174,7 @@ export class ReplicaHandler {
 
   #isReplicaOf(partition: Partition): boolean {
     const ring = this.#deps.ring();
-    return partition < ring.partitions && ring.holders(partition).includes(this.#deps.self);
+    return partition < ring.partitions && ring.replicas(partition).includes(this.#deps.self);
   }
 }
 

@@ -44,7 +44,7 @@ export class PendingScan extends PendingCommand<ScanCommand> {
     const ring = this.deps.ring();
     this.startedAt = now;
     this.#owners = readCandidatesOf({ ring, partition, liveness, strict: true }).nodes;
-    this.#quorum = Math.min(this.#readQuorum(), ring.near(partition).length);
+    this.#quorum = Math.min(this.#readQuorum(), ring.localOwners(partition).length);
     if (this.#owners.length < this.#quorum)
       this.#failQuorum("QUORUM_UNAVAILABLE", "can be reached");
     while (!this.isDone && this.#nextOwner < this.#quorum) this.#queryNext(now);

@@ -8,25 +8,27 @@
  * the next ones.
  */
 import type { NodeId } from "../base/ids.ts";
-import { type Move, presentIn, type RingState } from "./ring-state.ts";
+import { currentMemberIds, type Move, type RingState } from "./ring-state.ts";
 
 /** Scaling the limit with the member count keeps the load per node constant. */
-const perMember = 8;
+const activeMovesPerMember = 8;
 
-export function movesUnderWay(state: RingState): readonly Move[] {
+export function selectActiveMoves(state: RingState): readonly Move[] {
   const { owners, moves } = state;
-  const rowOf = (partition: number): readonly NodeId[] => owners[partition] ?? [];
-  const takersOf = ({ partition, to }: Move): string =>
-    to.filter((node) => !rowOf(partition).includes(node)).join();
-  const begun = new Map(moves.map((move) => [takersOf(move), 0]));
+  const ownersOf = (partition: number): readonly NodeId[] => owners[partition] ?? [];
+  const newOwnersKey = ({ partition, to }: Move): string =>
+    to.filter((node) => !ownersOf(partition).includes(node)).join();
+  const countsByGroup = new Map(moves.map((move) => [newOwnersKey(move), 0]));
   // Each set of new owners has its own slots, so that a down node cannot block other moves.
-  const places = Math.ceil((perMember * presentIn(state).length) / begun.size);
+  const slotsPerGroup = Math.ceil(
+    (activeMovesPerMember * currentMemberIds(state).length) / countsByGroup.size,
+  );
   return moves.filter((move) => {
-    const takers = takersOf(move);
+    const group = newOwnersKey(move);
     // The limit does not apply to moves that copy nothing or that restore missing replicas.
-    if (takers === "" || move.to.length > rowOf(move.partition).length) return true;
-    const count = (begun.get(takers) ?? 0) + 1;
-    begun.set(takers, count);
-    return count <= places;
+    if (group === "" || move.to.length > ownersOf(move.partition).length) return true;
+    const count = (countsByGroup.get(group) ?? 0) + 1;
+    countsByGroup.set(group, count);
+    return count <= slotsPerGroup;
   });
 }

@@ -5,11 +5,11 @@
  */
 import { type Failed, failed } from "../base/failure.ts";
 import { bucketBytesMax, bucketsMax, ttlMsMax } from "../base/limits.ts";
-import { bucketIn, faultOfBucketName, resolverNames } from "./buckets.ts";
+import { findBucket, resolverNames, validateBucketName } from "./buckets.ts";
 import type { BucketRecord, Resolver, RingState } from "./ring-state.ts";
 
 /** Omitted properties keep their current value, or the default for a new bucket. */
-export interface BucketWish {
+export interface BucketUpdate {
   readonly name: string;
   readonly r?: number | undefined;
   readonly w?: number | undefined;
@@ -20,15 +20,18 @@ export interface BucketWish {
 const bucketDefaults = { r: 0, w: 0, resolver: "siblings", ttlMs: 0 } as const;
 
 /** Idempotent. Fails with `BUCKET_EXISTS` if the bucket exists with different properties. */
-export function createBucket(state: RingState, wish: BucketWish): RingState | Failed {
-  const record = recordOf({ name: wish.name, ...bucketDefaults }, wish);
-  const refusal = refusalOf(state, record);
-  if (refusal !== undefined) return refusal;
-  const known = bucketIn(state, wish.name);
-  if (known !== undefined) {
-    if (isSame(known, record)) return state;
-    const name = JSON.stringify(wish.name);
-    return failed("BUCKET_EXISTS", `bucket ${name} already exists with ${propertiesOf(known)}`);
+export function createBucket(state: RingState, update: BucketUpdate): RingState | Failed {
+  const record = applyUpdate({ name: update.name, ...bucketDefaults }, update);
+  const error = validateBucket(state, record);
+  if (error !== undefined) return error;
+  const existing = findBucket(state, update.name);
+  if (existing !== undefined) {
+    if (hasSameProperties(existing, record)) return state;
+    const name = JSON.stringify(update.name);
+    return failed(
+      "BUCKET_EXISTS",
+      `bucket ${name} already exists with ${formatProperties(existing)}`,
+    );
   }
   if (state.buckets.length >= bucketsMax) {
     return failed("INVALID_ARGUMENT", `the cluster has reached the limit of ${bucketsMax} buckets`);
@@ -36,33 +39,33 @@ export function createBucket(state: RingState, wish: BucketWish): RingState | Fa
   return withBucket(state, record);
 }
 
-export function setBucket(state: RingState, wish: BucketWish): RingState | Failed {
-  const known = bucketIn(state, wish.name);
-  if (known === undefined) {
-    const name = JSON.stringify(wish.name.slice(0, bucketBytesMax));
+export function setBucket(state: RingState, update: BucketUpdate): RingState | Failed {
+  const existing = findBucket(state, update.name);
+  if (existing === undefined) {
+    const name = JSON.stringify(update.name.slice(0, bucketBytesMax));
     return failed("BUCKET_UNKNOWN", `bucket ${name} does not exist; create it first`);
   }
-  const record = recordOf(known, wish);
-  const refusal = refusalOf(state, record);
-  if (refusal !== undefined) return refusal;
-  return isSame(known, record) ? state : withBucket(state, record);
+  const record = applyUpdate(existing, update);
+  const error = validateBucket(state, record);
+  if (error !== undefined) return error;
+  return hasSameProperties(existing, record) ? state : withBucket(state, record);
 }
 
-function recordOf(record: BucketRecord, wish: BucketWish): BucketRecord {
+function applyUpdate(record: BucketRecord, update: BucketUpdate): BucketRecord {
   const { name, r, w, resolver, ttlMs } = record;
   return {
     name,
-    r: wish.r ?? r,
-    w: wish.w ?? w,
-    resolver: wish.resolver ?? resolver,
-    ttlMs: wish.ttlMs ?? ttlMs,
+    r: update.r ?? r,
+    w: update.w ?? w,
+    resolver: update.resolver ?? resolver,
+    ttlMs: update.ttlMs ?? ttlMs,
   };
 }
 
-function refusalOf({ n }: RingState, record: BucketRecord): Failed | undefined {
+function validateBucket({ n }: RingState, record: BucketRecord): Failed | undefined {
   const { name, resolver, ttlMs } = record;
-  const fault = faultOfBucketName(name);
-  if (fault !== undefined) return failed("INVALID_ARGUMENT", fault);
+  const problem = validateBucketName(name);
+  if (problem !== undefined) return failed("INVALID_ARGUMENT", problem);
   for (const quorum of ["r", "w"] as const) {
     const value = record[quorum];
     if (Number.isInteger(value) && value >= 0 && value <= n) continue;
@@ -84,10 +87,10 @@ function withBucket(state: RingState, record: BucketRecord): RingState {
   return { ...state, epoch: state.epoch + 1, buckets };
 }
 
-function isSame(a: BucketRecord, b: BucketRecord): boolean {
-  return propertiesOf(a) === propertiesOf(b);
+function hasSameProperties(a: BucketRecord, b: BucketRecord): boolean {
+  return formatProperties(a) === formatProperties(b);
 }
 
-function propertiesOf({ r, w, resolver, ttlMs }: BucketRecord): string {
+function formatProperties({ r, w, resolver, ttlMs }: BucketRecord): string {
   return `r ${r}, w ${w}, resolver ${resolver}, ttl ${ttlMs} ms`;
 }

@@ -5,7 +5,7 @@ import type { BucketRecord, Resolver, RingState } from "./ring-state.ts";
 export const resolverNames: readonly Resolver[] = ["siblings", "lww", "union", "counter"];
 
 /** Returns undefined for the default bucket and for buckets that were never created. */
-export function bucketIn(
+export function findBucket(
   { buckets }: Pick<RingState, "buckets">,
   name: string,
 ): BucketRecord | undefined {
@@ -22,7 +22,7 @@ export function bucketIn(
 }
 
 /** Returns an error message, or undefined if the name is valid. */
-export function faultOfBucketName(name: string): string | undefined {
+export function validateBucketName(name: string): string | undefined {
   const { length } = new TextEncoder().encode(name);
   if (length < 1 || length > bucketBytesMax) {
     return `bucket name must be 1 to ${bucketBytesMax} bytes, got ${length}`;

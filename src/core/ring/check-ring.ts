@@ -22,74 +22,74 @@ const nameCharactersMax = 64;
 
 export function checkRing(state: RingState): string[] {
   const { clusterId, generation, epoch, n, owners } = state;
-  const faults: string[] = [];
-  if (!/^[0-9a-f]{32}$/.test(clusterId)) faults.push(`invalid cluster id ${clusterId}`);
-  if (!isCounter(generation)) faults.push(`invalid generation ${generation}`);
-  if (!isCounter(epoch)) faults.push(`invalid epoch ${epoch}`);
-  if (!isCounter(n) || n > nMax) faults.push(`n is ${n}, must be 1 to ${nMax}`);
+  const problems: string[] = [];
+  if (!/^[0-9a-f]{32}$/.test(clusterId)) problems.push(`invalid cluster id ${clusterId}`);
+  if (!isPositiveInteger(generation)) problems.push(`invalid generation ${generation}`);
+  if (!isPositiveInteger(epoch)) problems.push(`invalid epoch ${epoch}`);
+  if (!isPositiveInteger(n) || n > nMax) problems.push(`n is ${n}, must be 1 to ${nMax}`);
   const { protocol } = state;
   if (protocol !== undefined && !(protocol >= 2 && protocol <= protocolVersionMax)) {
-    faults.push(`cluster protocol ${protocol} is not supported`);
+    problems.push(`cluster protocol ${protocol} is not supported`);
   }
   const { length } = owners;
   if (length < 2 || length > partitionsMax || (length & (length - 1)) !== 0) {
-    faults.push(`partition count ${length} is not a power of two from 2 to ${partitionsMax}`);
+    problems.push(`partition count ${length} is not a power of two from 2 to ${partitionsMax}`);
   }
-  checkMembers(state, faults);
-  checkOwners(state, faults);
-  checkMoves(state, faults);
-  checkBuckets(state, faults);
-  checkStaged(state, faults);
-  return faults;
+  checkMembers(state, problems);
+  checkOwners(state, problems);
+  checkMoves(state, problems);
+  checkBuckets(state, problems);
+  checkStaged(state, problems);
+  return problems;
 }
 
 /** Checks that `after` is a valid next epoch for `before`. */
 export function checkSuccessor(before: RingState, after: RingState): string[] {
-  const faults: string[] = [];
-  const claim = (isTrue: boolean, fault: string): void => {
-    if (!isTrue) faults.push(fault);
+  const problems: string[] = [];
+  const check = (isTrue: boolean, problem: string): void => {
+    if (!isTrue) problems.push(problem);
   };
-  claim(after.clusterId === before.clusterId, `the ring is from cluster ${after.clusterId}`);
-  claim(after.generation === before.generation, `the ring is from generation ${after.generation}`);
-  claim(after.epoch === before.epoch + 1, `epoch ${after.epoch} does not follow ${before.epoch}`);
-  claim(clusterProtocolOf(after) >= clusterProtocolOf(before), "the protocol would be downgraded");
-  claim(after.n === before.n, `n cannot change from ${before.n} to ${after.n}`);
-  claim(after.owners.length === before.owners.length, "the number of partitions would change");
+  check(after.clusterId === before.clusterId, `the ring is from cluster ${after.clusterId}`);
+  check(after.generation === before.generation, `the ring is from generation ${after.generation}`);
+  check(after.epoch === before.epoch + 1, `epoch ${after.epoch} does not follow ${before.epoch}`);
+  check(clusterProtocolOf(after) >= clusterProtocolOf(before), "the protocol would be downgraded");
+  check(after.n === before.n, `n cannot change from ${before.n} to ${after.n}`);
+  check(after.owners.length === before.owners.length, "the number of partitions would change");
   const next = new Map(after.members.map((member) => [member.id, member]));
-  const last = lastNumber(before.members);
+  const last = highestNodeId(before.members);
   for (const { id, state } of before.members) {
     const member = next.get(id);
-    claim(member !== undefined, `the record of member ${id} is missing`);
-    claim(state !== "left" || member?.state === "left", `member ${id} left and cannot return`);
+    check(member !== undefined, `the record of member ${id} is missing`);
+    check(state !== "left" || member?.state === "left", `member ${id} left and cannot return`);
     next.delete(id);
   }
-  for (const id of next.keys()) claim(id > last, `node ID ${id} was used before`);
-  return faults;
+  for (const id of next.keys()) check(id > last, `node ID ${id} was used before`);
+  return problems;
 }
 
 /** Includes members that have left, because IDs are never reused. */
-export function lastNumber(members: readonly Member[]): NodeId {
+export function highestNodeId(members: readonly Member[]): NodeId {
   return members.reduce((last, { id }) => Math.max(last, id), 0);
 }
 
 /** Returns problems as phrases that complete "the node has ...". */
-export function checkParameters(member: Pick<Member, "address" | "dc" | "rack" | "weight">) {
-  const faults: string[] = [];
+export function checkMemberFields(member: Pick<Member, "address" | "dc" | "rack" | "weight">) {
+  const problems: string[] = [];
   const { address, dc, rack, weight } = member;
   if (address === "" || address.length > addressCharactersMax)
-    faults.push(`an address that is empty or over ${addressCharactersMax} characters`);
+    problems.push(`an address that is empty or over ${addressCharactersMax} characters`);
   if (dc.length > nameCharactersMax)
-    faults.push(`a data centre name over ${nameCharactersMax} characters`);
+    problems.push(`a data centre name over ${nameCharactersMax} characters`);
   if (rack.length > nameCharactersMax)
-    faults.push(`a rack name over ${nameCharactersMax} characters`);
-  if (!(weight > 0 && weight <= weightMax)) faults.push(`weight ${weight}, not in (0, 100]`);
-  return faults;
+    problems.push(`a rack name over ${nameCharactersMax} characters`);
+  if (!(weight > 0 && weight <= weightMax)) problems.push(`weight ${weight}, not in (0, 100]`);
+  return problems;
 }
 
-function checkMembers({ members, moves, staged }: RingState, faults: string[]): void {
+function checkMembers({ members, moves, staged }: RingState, problems: string[]): void {
   if (members.length > membersMax)
-    faults.push(`${members.length} members exceed the limit of ${membersMax}`);
-  const numbers = new Set<NodeId>();
+    problems.push(`${members.length} members exceed the limit of ${membersMax}`);
+  const ids = new Set<NodeId>();
   const addresses = new Set<string>();
   // A staged replacement may share the address of the member that it replaces.
   const replacing = new Set(
@@ -97,77 +97,82 @@ function checkMembers({ members, moves, staged }: RingState, faults: string[]): 
   );
   for (const member of members) {
     const { id, address, weightBefore, state } = member;
-    if (!isCounter(id) || numbers.has(id)) faults.push(`member ID ${id} is duplicate or invalid`);
-    numbers.add(id);
-    for (const fault of checkParameters(member)) faults.push(`member ${id} has ${fault}`);
+    if (!isPositiveInteger(id) || ids.has(id))
+      problems.push(`member ID ${id} is duplicate or invalid`);
+    ids.add(id);
+    for (const problem of checkMemberFields(member)) problems.push(`member ${id} has ${problem}`);
     if (weightBefore !== undefined && moves.length === 0) {
-      faults.push(`member ${id} has a pending weight change, but the ring has no moves`);
+      problems.push(`member ${id} has a pending weight change, but the ring has no moves`);
     }
     if (state === "left" || (state === "joining" && replacing.has(id))) continue;
-    if (addresses.has(address)) faults.push(`${address} is the address of two members`);
+    if (addresses.has(address)) problems.push(`${address} is the address of two members`);
     addresses.add(address);
   }
-  if (addresses.size === 0) faults.push("the ring has no members");
+  if (addresses.size === 0) problems.push("the ring has no members");
 }
 
-function checkOwners({ members, n, owners }: RingState, faults: string[]): void {
+function checkOwners({ members, n, owners }: RingState, problems: string[]): void {
   const owning = members.filter(({ state }) => state === "member" || state === "leaving");
-  const faultOf = rowJudge(new Map(owning.map(({ id, dc }) => [id, dc])), n);
+  const validate = ownersValidator(new Map(owning.map(({ id, dc }) => [id, dc])), n);
   for (const [partition, row] of owners.entries()) {
-    const fault = faultOf(row);
-    if (fault !== undefined) faults.push(`partition ${partition} is owned by ${fault}`);
+    const problem = validate(row);
+    if (problem !== undefined) problems.push(`partition ${partition} is owned by ${problem}`);
   }
 }
 
-function checkMoves({ members, n, owners, moves }: RingState, faults: string[]): void {
+function checkMoves({ members, n, owners, moves }: RingState, problems: string[]): void {
   const remaining = members.filter(({ state }) => state === "member");
-  const faultOf = rowJudge(new Map(remaining.map(({ id, dc }) => [id, dc])), n);
+  const validate = ownersValidator(new Map(remaining.map(({ id, dc }) => [id, dc])), n);
   let last = -1;
   for (const { partition, to } of moves) {
     const row = owners[partition];
-    const fault = faultOf(to);
-    if (row === undefined) faults.push(`moving partition ${partition} does not exist`);
-    else if (isSameSet(row, to)) faults.push(`partition ${partition} moves to its current owners`);
-    if (partition <= last) faults.push(`the move of partition ${partition} is out of order`);
-    if (fault !== undefined) faults.push(`partition ${partition} moves to ${fault}`);
+    const problem = validate(to);
+    if (row === undefined) problems.push(`moving partition ${partition} does not exist`);
+    else if (isSameSet(row, to))
+      problems.push(`partition ${partition} moves to its current owners`);
+    if (partition <= last) problems.push(`the move of partition ${partition} is out of order`);
+    if (problem !== undefined) problems.push(`partition ${partition} moves to ${problem}`);
     last = partition;
   }
 }
 
-function checkBuckets({ buckets, n }: RingState, faults: string[]): void {
+function checkBuckets({ buckets, n }: RingState, problems: string[]): void {
   if (buckets.length > bucketsMax)
-    faults.push(`${buckets.length} buckets exceed the limit of ${bucketsMax}`);
+    problems.push(`${buckets.length} buckets exceed the limit of ${bucketsMax}`);
   let last = "";
   for (const { name, r, w, ttlMs } of buckets) {
     const bytes = new TextEncoder().encode(name).length;
     if (name === "" || bytes > bucketBytesMax)
-      faults.push(`bucket name must be 1 to ${bucketBytesMax} bytes, got ${bytes}`);
-    if (name <= last) faults.push(`bucket ${name} is out of order`);
-    if (!isQuorum(r, n)) faults.push(`bucket ${name} has r = ${r}, must be 0 to ${n}`);
-    if (!isQuorum(w, n)) faults.push(`bucket ${name} has w = ${w}, must be 0 to ${n}`);
+      problems.push(`bucket name must be 1 to ${bucketBytesMax} bytes, got ${bytes}`);
+    if (name <= last) problems.push(`bucket ${name} is out of order`);
+    if (!isQuorum(r, n)) problems.push(`bucket ${name} has r = ${r}, must be 0 to ${n}`);
+    if (!isQuorum(w, n)) problems.push(`bucket ${name} has w = ${w}, must be 0 to ${n}`);
     const isTtl = Number.isSafeInteger(ttlMs) && ttlMs >= 0 && ttlMs <= ttlMsMax;
-    if (!isTtl) faults.push(`bucket ${name} has an invalid TTL of ${ttlMs} ms`);
+    if (!isTtl) problems.push(`bucket ${name} has an invalid TTL of ${ttlMs} ms`);
     last = name;
   }
 }
 
-function checkStaged({ members, staged }: RingState, faults: string[]): void {
+function checkStaged({ members, staged }: RingState, problems: string[]): void {
   if (staged.length > stagedChangesMax)
-    faults.push(`${staged.length} staged changes exceed the limit of ${stagedMax}`);
+    problems.push(`${staged.length} staged changes exceed the limit of ${stagedMax}`);
   const stateOf = new Map(members.map(({ id, state }) => [id, state]));
   const touched = new Set<NodeId>();
   for (const change of staged) {
     const { kind, node } = change;
     const state = stateOf.get(node);
-    const isFit = kind === "join" ? state === "joining" : state === "member" || state === "leaving";
-    if (!isFit || touched.has(node))
-      faults.push(`staged ${kind} of node ${node} conflicts with its state or another change`);
+    const isStateValid =
+      kind === "join" ? state === "joining" : state === "member" || state === "leaving";
+    if (!isStateValid || touched.has(node))
+      problems.push(`staged ${kind} of node ${node} conflicts with its state or another change`);
     touched.add(node);
     if (kind !== "join" || change.replaces === undefined) continue;
     const replaced = stateOf.get(change.replaces);
-    const isThere = replaced === "member" || replaced === "leaving";
-    if (!isThere || touched.has(change.replaces)) {
-      faults.push(`node ${node} is staged to replace ${change.replaces}, which is not replaceable`);
+    const isReplaceable = replaced === "member" || replaced === "leaving";
+    if (!isReplaceable || touched.has(change.replaces)) {
+      problems.push(
+        `node ${node} is staged to replace ${change.replaces}, which is not replaceable`,
+      );
     }
     touched.add(change.replaces);
   }
@@ -182,19 +187,19 @@ function isQuorum(value: number, n: number): boolean {
  * code runs too rarely for V8 to optimize it. `allowed` maps each eligible owner to its data
  * centre.
  */
-function rowJudge(
+function ownersValidator(
   allowed: ReadonlyMap<NodeId, string>,
   n: number,
 ): (row: readonly NodeId[]) => string | undefined {
-  const known = new Map<string, string | undefined>();
+  const cache = new Map<string, string | undefined>();
   return (row) => {
     const name = row.join();
-    if (!known.has(name)) known.set(name, faultOfRow(row, allowed, n));
-    return known.get(name);
+    if (!cache.has(name)) cache.set(name, validateOwners(row, allowed, n));
+    return cache.get(name);
   };
 }
 
-function faultOfRow(
+function validateOwners(
   row: readonly NodeId[],
   allowed: ReadonlyMap<NodeId, string>,
   n: number,
@@ -223,6 +228,6 @@ export function isSameSet(a: readonly NodeId[], b: readonly NodeId[]): boolean {
   return a.length === b.length && a.every((node) => b.includes(node));
 }
 
-function isCounter(value: number): boolean {
+function isPositiveInteger(value: number): boolean {
   return Number.isSafeInteger(value) && value >= 1;
 }

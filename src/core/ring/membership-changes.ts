@@ -8,39 +8,45 @@ import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import { epochsPerGeneration, membersMax } from "../base/limits.ts";
 import { protocolVersionMax } from "../base/protocol-version.ts";
-import { checkParameters, isSameSet, lastNumber } from "./check-ring.ts";
-import { asLeft, leavingIdle, reassigned, settled, substituted } from "./reassign.ts";
-import type { Candidate, Member, Move, RingState, StagedChange } from "./ring-state.ts";
+import { checkMemberFields, highestNodeId, isSameSet } from "./check-ring.ts";
+import {
+  asLeft,
+  idleLeavingNodes,
+  normalizeRing,
+  reassignOwners,
+  replaceOwner,
+} from "./reassign.ts";
+import type { JoinCandidate, Member, Move, RingState, StagedChange } from "./ring-state.ts";
 
 /**
  * Adds a node under a new ID. The node owns nothing until its moves complete, unless it replaces a
  * member, in which case it takes over that member's partitions immediately.
  */
-export function admit(
+export function admitNode(
   state: RingState,
-  candidate: Candidate,
+  candidate: JoinCandidate,
   replaces?: NodeId,
 ): RingState | Failed {
-  const waiting = withCandidate(state, candidate, replaces);
-  if ("kind" in waiting) return waiting;
-  const node = lastNumber(waiting.members);
-  return applied(waiting, [{ kind: "join", node, replaces }]);
+  const withJoiner = withCandidate(state, candidate, replaces);
+  if ("kind" in withJoiner) return withJoiner;
+  const node = highestNodeId(withJoiner.members);
+  return applyChanges(withJoiner, [{ kind: "join", node, replaces }]);
 }
 
 /** Adds the candidate as a `joining` member, without incrementing the epoch. */
 export function withCandidate(
   state: RingState,
-  candidate: Candidate,
+  candidate: JoinCandidate,
   replaces: NodeId | undefined,
 ): RingState | Failed {
   const { address, dc, rack, weight } = candidate;
-  const [fault] = checkParameters(candidate);
-  if (fault !== undefined) return failed("INVALID_ARGUMENT", `the node has ${fault}`);
-  const holder = state.members.find(
+  const [problem] = checkMemberFields(candidate);
+  if (problem !== undefined) return failed("INVALID_ARGUMENT", `the node has ${problem}`);
+  const existing = state.members.find(
     (one) => one.address === address && one.state !== "left" && one.id !== replaces,
   );
-  if (holder !== undefined) {
-    return failed("NODE_ID_IN_USE", `address ${address} is in use by node ${holder.id}`);
+  if (existing !== undefined) {
+    return failed("NODE_ID_IN_USE", `address ${address} is in use by node ${existing.id}`);
   }
   if (state.members.length >= membersMax) {
     return failed(
@@ -57,10 +63,10 @@ export function withCandidate(
       `${message}; its replacement must be in the same data centre`,
     );
   }
-  const id = lastNumber(state.members) + 1;
+  const id = highestNodeId(state.members) + 1;
   // Copy the weight now, in case the replaced member is removed before the plan is committed.
-  const share = replaced?.weight ?? weight;
-  const member: Member = { id, address, dc, rack, weight: share, state: "joining" };
+  const initialWeight = replaced?.weight ?? weight;
+  const member: Member = { id, address, dc, rack, weight: initialWeight, state: "joining" };
   return { ...state, members: [...state.members, member] };
 }
 
@@ -73,23 +79,23 @@ export function finishMoves(state: RingState, finished: readonly Move[]): RingSt
   if (done.size === 0) return state;
   const owners = state.owners.map((row, partition) => done.get(partition) ?? row);
   const moves = state.moves.filter(({ partition }) => !done.has(partition));
-  return settled({ ...state, epoch: state.epoch + 1, owners, moves });
+  return normalizeRing({ ...state, epoch: state.epoch + 1, owners, moves });
 }
 
 /** Marks the given nodes as left if they are leaving and hold no partitions. */
-export function departed(state: RingState, nodes: readonly NodeId[]): RingState {
-  const gone = leavingIdle(state).filter((node) => nodes.includes(node));
+export function finishLeaves(state: RingState, nodes: readonly NodeId[]): RingState {
+  const gone = idleLeavingNodes(state).filter((node) => nodes.includes(node));
   if (gone.length === 0) return state;
   const members = state.members.map((one) => (gone.includes(one.id) ? asLeft(one) : one));
-  return settled({ ...state, members, epoch: state.epoch + 1 });
+  return normalizeRing({ ...state, members, epoch: state.epoch + 1 });
 }
 
 /**
  * Removes the lost nodes and starts a new generation, which fences off any epochs that they agree
  * on among themselves.
  */
-export function forced(state: RingState, lost: readonly NodeId[]): RingState | Failed {
-  const next = applied(
+export function forceGeneration(state: RingState, lost: readonly NodeId[]): RingState | Failed {
+  const next = applyChanges(
     state,
     [...new Set(lost)].map((node) => ({ kind: "remove", node })),
   );
@@ -102,14 +108,17 @@ export function forced(state: RingState, lost: readonly NodeId[]): RingState | F
  * Applies all changes in one epoch with one plan, so that no partition moves twice. A leave or
  * remove of a `joining` node cancels its join.
  */
-export function applied(state: RingState, changes: readonly StagedChange[]): RingState | Failed {
+export function applyChanges(
+  state: RingState,
+  changes: readonly StagedChange[],
+): RingState | Failed {
   let next = state;
-  let isPlanned = false;
+  let shouldReplan = false;
   for (const change of changes) {
-    const outcome = changedBy(next, change);
+    const outcome = applyChange(next, change);
     if ("kind" in outcome) return outcome;
     if (outcome === next) continue;
-    isPlanned ||= isForPlanner(next, change);
+    shouldReplan ||= needsReplan(next, change);
     next = outcome;
   }
   if (next === state) return state;
@@ -120,32 +129,37 @@ export function applied(state: RingState, changes: readonly StagedChange[]): Rin
       `removing nodes ${gone} would leave no member to own the data`,
     );
   }
-  return isPlanned ? reassigned(next, next.members) : settled({ ...next, epoch: state.epoch + 1 });
+  return shouldReplan
+    ? reassignOwners(next, next.members)
+    : normalizeRing({ ...next, epoch: state.epoch + 1 });
 }
 
 /** Replacing a member or cancelling a staged join needs no new placement. */
-function isForPlanner({ members }: RingState, change: StagedChange): boolean {
+function needsReplan({ members }: RingState, change: StagedChange): boolean {
   const stateOf = (node: NodeId) => members.find(({ id }) => id === node)?.state;
   if (change.kind !== "join") return stateOf(change.node) !== "joining";
   return change.replaces === undefined || stateOf(change.replaces) !== "member";
 }
 
 /** Updates the member list. Owners change only when a node replaces another. */
-function changedBy(state: RingState, change: StagedChange): RingState | Failed {
+function applyChange(state: RingState, change: StagedChange): RingState | Failed {
   const { node, kind } = change;
-  const waiting = state.members.find((one) => one.id === node && one.state === "joining");
+  const joiner = state.members.find((one) => one.id === node && one.state === "joining");
   if (kind === "join") {
-    if (waiting === undefined) return failed("NODE_UNKNOWN", `node ${node} has no staged join`);
+    if (joiner === undefined) return failed("NODE_UNKNOWN", `node ${node} has no staged join`);
     const { replaces } = change;
     const replaced = replaces === undefined ? undefined : owningMember(state, replaces);
-    if (replaced === undefined) return withMember(state, { ...waiting, state: "member" });
+    if (replaced === undefined) return withMember(state, { ...joiner, state: "member" });
     if ("kind" in replaced) return replaced;
     // The replacement inherits the weight, so that losing a disk does not change the balance.
-    const { address, dc, rack } = waiting;
-    const heir: Member = { ...replaced, id: node, address, dc, rack, state: "member" };
-    return withMember(substituted(withMember(state, heir), replaced.id, node), asLeft(replaced));
+    const { address, dc, rack } = joiner;
+    const replacement: Member = { ...replaced, id: node, address, dc, rack, state: "member" };
+    return withMember(
+      replaceOwner(withMember(state, replacement), replaced.id, node),
+      asLeft(replaced),
+    );
   }
-  if (waiting !== undefined && kind !== "weight") return withMember(state, asLeft(waiting));
+  if (joiner !== undefined && kind !== "weight") return withMember(state, asLeft(joiner));
   const member = owningMember(state, node);
   if ("kind" in member) return member;
   if (kind === "remove") return withMember(state, asLeft(member));
@@ -153,13 +167,14 @@ function changedBy(state: RingState, change: StagedChange): RingState | Failed {
     return member.state === "leaving" ? state : withMember(state, { ...member, state: "leaving" });
   }
   if (member.weight === change.weight) return state;
-  const [fault] = checkParameters({ ...member, weight: change.weight });
-  if (fault !== undefined) return failed("INVALID_ARGUMENT", `node ${node} would have ${fault}`);
-  return withMember(state, reweighed(member, change.weight));
+  const [problem] = checkMemberFields({ ...member, weight: change.weight });
+  if (problem !== undefined)
+    return failed("INVALID_ARGUMENT", `node ${node} would have ${problem}`);
+  return withMember(state, withWeight(member, change.weight));
 }
 
 /** Keeps the original weight in `weightBefore`, so that `abort` can restore it. */
-function reweighed(member: Member, weight: number): Member {
+function withWeight(member: Member, weight: number): Member {
   const { weightBefore = member.weight, ...rest } = member;
   return weight === weightBefore ? { ...rest, weight } : { ...rest, weight, weightBefore };
 }
@@ -181,7 +196,7 @@ export function owningMember({ members }: RingState, node: NodeId): Member | Fai
 
 /** Parameters of a cluster's first epoch, in which one member owns every partition. */
 
-export interface Founding {
+export interface InitialRingOptions {
   readonly clusterId: string;
   readonly member: Member;
   /** Replicas per data centre. Cannot be changed later. */
@@ -190,7 +205,12 @@ export interface Founding {
   readonly partitions: number;
 }
 
-export function foundRing({ clusterId, member, n, partitions }: Founding): RingState {
+export function createInitialRing({
+  clusterId,
+  member,
+  n,
+  partitions,
+}: InitialRingOptions): RingState {
   const owners = Array.from({ length: partitions }, () => [member.id]);
   return {
     clusterId,

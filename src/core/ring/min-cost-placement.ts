@@ -22,107 +22,109 @@ export interface PlacementProblem {
 }
 
 /** A new move costs slightly more than a planned one, so that ties preserve planned moves. */
-const moveCost = 1 << 16;
-const freshCost = moveCost + 1;
+const plannedMoveCost = 1 << 16;
+const newMoveCost = plannedMoveCost + 1;
 const unreached = 0x7fffffff;
 
-export function place(problem: PlacementProblem): number[][] {
-  const placement = new Placement(problem);
-  placement.keep();
-  placement.add(0);
-  if (problem.pending.some((nodes) => nodes.length > 0)) placement.add(moveCost);
-  placement.add(freshCost);
+export function placeReplicas(problem: PlacementProblem): number[][] {
+  const placement = new PlacementSolver(problem);
+  placement.keepCurrentReplicas();
+  placement.placeAtCost(0);
+  if (problem.pending.some((nodes) => nodes.length > 0)) placement.placeAtCost(plannedMoveCost);
+  placement.placeAtCost(newMoveCost);
   placement.finish();
   return placement.rows();
 }
 
 /** A deterministic hash that spreads tie-breaks evenly over the ring. */
-export function scatter(a: number, b: number): number {
+export function tieBreakHash(a: number, b: number): number {
   let mixed = Math.imul(a + 1, 0x9e3779b1) ^ Math.imul(b + 1, 0x85ebca6b);
   mixed = Math.imul(mixed ^ (mixed >>> 15), 0x2c1b3c6d);
   return (mixed ^ (mixed >>> 13)) >>> 0;
 }
 
 /** Vertices are numbered: partitions, then partitions × racks, then nodes. */
-class Placement {
+class PlacementSolver {
   readonly #problem: PlacementProblem;
-  readonly #nodes: number;
+  readonly #nodeCount: number;
   readonly #rackCount: number;
   readonly #holds: Uint8Array;
   readonly #costs: Int32Array;
   /** Replica count for each pair of partition and rack. */
   readonly #inRack: Uint8Array;
   /** Replicas still to place, by partition. `#deficit` counts the same by node. */
-  readonly #room: Int32Array;
-  readonly #lack: Int32Array;
+  readonly #unplaced: Int32Array;
+  readonly #deficit: Int32Array;
   readonly #nodesOfRack: readonly (readonly number[])[];
   readonly #firstNode: number;
   readonly #distance: Int32Array;
-  readonly #before: Int32Array;
+  readonly #predecessor: Int32Array;
   readonly #isQueued: Uint8Array;
 
   constructor(problem: PlacementProblem) {
     const { partitions, copies, shares, racks, rackMax, present, pending } = problem;
     this.#problem = problem;
-    this.#nodes = shares.length;
+    this.#nodeCount = shares.length;
     this.#rackCount = rackMax.length;
-    this.#holds = new Uint8Array(partitions * this.#nodes);
-    this.#costs = new Int32Array(partitions * this.#nodes).fill(freshCost);
+    this.#holds = new Uint8Array(partitions * this.#nodeCount);
+    this.#costs = new Int32Array(partitions * this.#nodeCount).fill(newMoveCost);
     this.#inRack = new Uint8Array(partitions * this.#rackCount);
-    this.#room = new Int32Array(partitions).fill(copies);
-    this.#lack = Int32Array.from(shares);
+    this.#unplaced = new Int32Array(partitions).fill(copies);
+    this.#deficit = Int32Array.from(shares);
     this.#nodesOfRack = rackMax.map((_, rack) =>
       racks.flatMap((of, node) => (of === rack ? [node] : [])),
     );
     for (let p = 0; p < partitions; p++) {
-      for (const node of pending[p] ?? []) this.#costs[p * this.#nodes + node] = moveCost;
-      for (const node of present[p] ?? []) this.#costs[p * this.#nodes + node] = 0;
+      for (const node of pending[p] ?? [])
+        this.#costs[p * this.#nodeCount + node] = plannedMoveCost;
+      for (const node of present[p] ?? []) this.#costs[p * this.#nodeCount + node] = 0;
     }
     this.#firstNode = partitions * (1 + this.#rackCount);
-    const vertices = this.#firstNode + this.#nodes;
+    const vertices = this.#firstNode + this.#nodeCount;
     this.#distance = new Int32Array(vertices);
-    this.#before = new Int32Array(vertices);
+    this.#predecessor = new Int32Array(vertices);
     this.#isQueued = new Uint8Array(vertices);
   }
 
   /** Keeps current replicas. A node over its share gives up those of the fullest partitions. */
-  keep(): void {
+  keepCurrentReplicas(): void {
     const { partitions, present } = this.#problem;
     for (let p = 0; p < partitions; p++) {
-      for (const node of present[p] ?? []) if (this.#canTake(p, node)) this.#take(p, node);
+      for (const node of present[p] ?? []) if (this.#canAssign(p, node)) this.#assign(p, node);
     }
-    for (let node = 0; node < this.#nodes; node++) {
-      const surplus = -this.#lack[node]!;
+    for (let node = 0; node < this.#nodeCount; node++) {
+      const surplus = -this.#deficit[node]!;
       if (surplus <= 0) continue;
       const rows: number[] = [];
-      for (let p = 0; p < partitions; p++) if (this.#held(p, node)) rows.push(p);
-      const crowd = (p: number): number => this.#inRack[this.#pair(p, node)]!;
+      for (let p = 0; p < partitions; p++) if (this.#isAssigned(p, node)) rows.push(p);
+      const rackLoad = (p: number): number => this.#inRack[this.#partitionRackIndex(p, node)]!;
       rows.sort(
         (a, b) =>
-          this.#room[a]! - this.#room[b]! ||
-          crowd(b) - crowd(a) ||
-          scatter(a, node) - scatter(b, node),
+          this.#unplaced[a]! - this.#unplaced[b]! ||
+          rackLoad(b) - rackLoad(a) ||
+          tieBreakHash(a, node) - tieBreakHash(b, node),
       );
       for (const p of rows.slice(0, surplus)) this.#release(p, node);
     }
   }
 
   /** Places replicas at the given cost, first greedily and then along augmenting paths. */
-  add(cost: number): void {
+  placeAtCost(cost: number): void {
     for (let p = 0; p < this.#problem.partitions; p++) {
-      while (this.#room[p]! > 0) {
-        const node = this.#best(p, cost);
+      while (this.#unplaced[p]! > 0) {
+        const node = this.#bestNode(p, cost);
         if (node === undefined) break;
-        this.#take(p, node);
+        this.#assign(p, node);
       }
     }
-    while (this.#push(cost)) {}
+    while (this.#augment(cost)) {}
   }
 
   finish(): void {
-    while (this.#push(unreached - 1)) {}
+    while (this.#augment(unreached - 1)) {}
     assert(
-      this.#room.every((room) => room === 0) && this.#lack.every((lack) => lack === 0),
+      this.#unplaced.every((unplaced) => unplaced === 0) &&
+        this.#deficit.every((deficit) => deficit === 0),
       "rack limits must leave room for every replica",
     );
   }
@@ -130,84 +132,92 @@ class Placement {
   rows(): number[][] {
     return Array.from({ length: this.#problem.partitions }, (_, p) => {
       const row: number[] = [];
-      for (let node = 0; node < this.#nodes; node++) if (this.#held(p, node)) row.push(node);
+      for (let node = 0; node < this.#nodeCount; node++)
+        if (this.#isAssigned(p, node)) row.push(node);
       return row;
     });
   }
 
-  #best(p: number, cost: number): number | undefined {
+  #bestNode(p: number, cost: number): number | undefined {
     let best: number | undefined;
-    for (let node = 0; node < this.#nodes; node++) {
-      if (this.#lack[node]! <= 0 || this.#costs[p * this.#nodes + node] !== cost) continue;
-      if (this.#canTake(p, node) && (best === undefined || this.#suits(p, node, best))) best = node;
+    for (let node = 0; node < this.#nodeCount; node++) {
+      if (this.#deficit[node]! <= 0 || this.#costs[p * this.#nodeCount + node] !== cost) continue;
+      if (this.#canAssign(p, node) && (best === undefined || this.#isBetterNode(p, node, best)))
+        best = node;
     }
     return best;
   }
 
   /** Prefers the rack with fewer replicas of the partition, then the larger deficit. */
-  #suits(p: number, node: number, other: number): boolean {
-    const crowd = this.#inRack[this.#pair(p, node)]! - this.#inRack[this.#pair(p, other)]!;
-    const lack = this.#lack[node]! - this.#lack[other]!;
-    return crowd !== 0 ? crowd < 0 : lack !== 0 ? lack > 0 : scatter(p, node) < scatter(p, other);
+  #isBetterNode(p: number, node: number, other: number): boolean {
+    const rackLoad =
+      this.#inRack[this.#partitionRackIndex(p, node)]! -
+      this.#inRack[this.#partitionRackIndex(p, other)]!;
+    const deficit = this.#deficit[node]! - this.#deficit[other]!;
+    return rackLoad !== 0
+      ? rackLoad < 0
+      : deficit !== 0
+        ? deficit > 0
+        : tieBreakHash(p, node) < tieBreakHash(p, other);
   }
 
-  #canTake(p: number, node: number): boolean {
+  #canAssign(p: number, node: number): boolean {
     const rack = this.#problem.racks[node]!;
-    const isFull = this.#inRack[this.#pair(p, node)]! >= this.#problem.rackMax[rack]!;
-    return this.#room[p]! > 0 && !isFull && !this.#held(p, node);
+    const isFull = this.#inRack[this.#partitionRackIndex(p, node)]! >= this.#problem.rackMax[rack]!;
+    return this.#unplaced[p]! > 0 && !isFull && !this.#isAssigned(p, node);
   }
 
-  #take(p: number, node: number): void {
-    this.#holds[p * this.#nodes + node] = 1;
-    this.#inRack[this.#pair(p, node)]! += 1;
-    this.#room[p]! -= 1;
-    this.#lack[node]! -= 1;
+  #assign(p: number, node: number): void {
+    this.#holds[p * this.#nodeCount + node] = 1;
+    this.#inRack[this.#partitionRackIndex(p, node)]! += 1;
+    this.#unplaced[p]! -= 1;
+    this.#deficit[node]! -= 1;
   }
 
   #release(p: number, node: number): void {
-    this.#holds[p * this.#nodes + node] = 0;
-    this.#inRack[this.#pair(p, node)]! -= 1;
-    this.#room[p]! += 1;
-    this.#lack[node]! += 1;
+    this.#holds[p * this.#nodeCount + node] = 0;
+    this.#inRack[this.#partitionRackIndex(p, node)]! -= 1;
+    this.#unplaced[p]! += 1;
+    this.#deficit[node]! += 1;
   }
 
-  #held(p: number, node: number): boolean {
-    return this.#holds[p * this.#nodes + node] === 1;
+  #isAssigned(p: number, node: number): boolean {
+    return this.#holds[p * this.#nodeCount + node] === 1;
   }
 
-  #pair(p: number, node: number): number {
+  #partitionRackIndex(p: number, node: number): number {
     return p * this.#rackCount + this.#problem.racks[node]!;
   }
 
   /**
    * Adds one unit of flow along the cheapest path. Returns false if no path is within `costMax`.
    */
-  #push(costMax: number): boolean {
-    this.#search();
+  #augment(costMax: number): boolean {
+    this.#findShortestPaths();
     let end: number | undefined;
-    for (let node = 0; node < this.#nodes; node++) {
-      if (this.#lack[node]! <= 0) continue;
-      if (end === undefined || this.#reach(node) < this.#reach(end)) end = node;
+    for (let node = 0; node < this.#nodeCount; node++) {
+      if (this.#deficit[node]! <= 0) continue;
+      if (end === undefined || this.#distanceTo(node) < this.#distanceTo(end)) end = node;
     }
-    if (end === undefined || this.#reach(end) > costMax) return false;
-    this.#lack[end]! -= 1;
+    if (end === undefined || this.#distanceTo(end) > costMax) return false;
+    this.#deficit[end]! -= 1;
     let vertex = this.#firstNode + end;
     for (;;) {
-      const before = this.#before[vertex]!;
+      const before = this.#predecessor[vertex]!;
       if (before === -1) break;
-      this.#apply(before, vertex);
+      this.#applyEdge(before, vertex);
       vertex = before;
     }
-    this.#room[vertex]! -= 1;
+    this.#unplaced[vertex]! -= 1;
     return true;
   }
 
-  #reach(node: number): number {
+  #distanceTo(node: number): number {
     return this.#distance[this.#firstNode + node]!;
   }
 
   /** Adds flow on a forward edge, or cancels it on a reverse edge. */
-  #apply(from: number, to: number): void {
+  #applyEdge(from: number, to: number): void {
     const { partitions } = this.#problem;
     const isToNode = to >= this.#firstNode;
     const isFromNode = from >= this.#firstNode;
@@ -215,29 +225,29 @@ class Placement {
       const pair = (isToNode ? from : to) - partitions;
       const node = (isToNode ? to : from) - this.#firstNode;
       const p = Math.floor(pair / this.#rackCount);
-      this.#holds[p * this.#nodes + node] = isToNode ? 1 : 0;
+      this.#holds[p * this.#nodeCount + node] = isToNode ? 1 : 0;
     } else if (from < partitions) this.#inRack[to - partitions]! += 1;
     else this.#inRack[from - partitions]! -= 1;
   }
 
   /** Queue-based Bellman-Ford from all partitions that have unplaced replicas. */
-  #search(): void {
+  #findShortestPaths(): void {
     const { partitions } = this.#problem;
     this.#distance.fill(unreached);
     const queue: number[] = [];
     for (let p = 0; p < partitions; p++) {
-      if (this.#room[p]! > 0) this.#relax(-1, p, 0, queue);
+      if (this.#unplaced[p]! > 0) this.#relax(-1, p, 0, queue);
     }
     for (let at = 0; at < queue.length; at++) {
       const vertex = queue[at]!;
       this.#isQueued[vertex] = 0;
-      if (vertex < partitions) this.#leavePartition(vertex, queue);
-      else if (vertex < this.#firstNode) this.#leavePair(vertex, queue);
-      else this.#leaveNode(vertex, queue);
+      if (vertex < partitions) this.#relaxFromPartition(vertex, queue);
+      else if (vertex < this.#firstNode) this.#relaxFromRack(vertex, queue);
+      else this.#relaxFromNode(vertex, queue);
     }
   }
 
-  #leavePartition(p: number, queue: number[]): void {
+  #relaxFromPartition(p: number, queue: number[]): void {
     for (let rack = 0; rack < this.#rackCount; rack++) {
       const pair = p * this.#rackCount + rack;
       if (this.#inRack[pair]! >= this.#problem.rackMax[rack]!) continue;
@@ -245,32 +255,37 @@ class Placement {
     }
   }
 
-  #leavePair(vertex: number, queue: number[]): void {
+  #relaxFromRack(vertex: number, queue: number[]): void {
     const pair = vertex - this.#problem.partitions;
     const p = Math.floor(pair / this.#rackCount);
     const distance = this.#distance[vertex]!;
     if (this.#inRack[pair]! > 0) this.#relax(vertex, p, distance, queue);
     for (const node of this.#nodesOfRack[pair % this.#rackCount]!) {
-      if (this.#held(p, node)) continue;
-      const cost = this.#costs[p * this.#nodes + node]!;
+      if (this.#isAssigned(p, node)) continue;
+      const cost = this.#costs[p * this.#nodeCount + node]!;
       this.#relax(vertex, this.#firstNode + node, distance + cost, queue);
     }
   }
 
-  #leaveNode(vertex: number, queue: number[]): void {
+  #relaxFromNode(vertex: number, queue: number[]): void {
     const node = vertex - this.#firstNode;
     const distance = this.#distance[vertex]!;
     for (let p = 0; p < this.#problem.partitions; p++) {
-      if (!this.#held(p, node)) continue;
-      const cost = this.#costs[p * this.#nodes + node]!;
-      this.#relax(vertex, this.#problem.partitions + this.#pair(p, node), distance - cost, queue);
+      if (!this.#isAssigned(p, node)) continue;
+      const cost = this.#costs[p * this.#nodeCount + node]!;
+      this.#relax(
+        vertex,
+        this.#problem.partitions + this.#partitionRackIndex(p, node),
+        distance - cost,
+        queue,
+      );
     }
   }
 
   #relax(from: number, to: number, distance: number, queue: number[]): void {
     if (distance >= this.#distance[to]!) return;
     this.#distance[to] = distance;
-    this.#before[to] = from;
+    this.#predecessor[to] = from;
     if (this.#isQueued[to] === 1) return;
     this.#isQueued[to] = 1;
     queue.push(to);

@@ -10,8 +10,8 @@
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
 import type { NodeId } from "../base/ids.ts";
-import { place, scatter } from "./min-cost-placement.ts";
-import { evenFirstOwners } from "./primary-balance.ts";
+import { placeReplicas, tieBreakHash } from "./min-cost-placement.ts";
+import { balancePrimaries } from "./primary-balance.ts";
 import type { Member, Move } from "./ring-state.ts";
 
 export type Owners = readonly (readonly NodeId[])[];
@@ -20,7 +20,7 @@ export type Owners = readonly (readonly NodeId[])[];
  * Returns each partition's owners, grouped by data centre in name order. Among equally cheap plans,
  * prefers the one that keeps the most of `moves`.
  */
-export function plan(
+export function planOwners(
   members: readonly Member[],
   n: number,
   present: Owners,
@@ -29,7 +29,7 @@ export function plan(
   const staying = members.filter(({ state }) => state === "member").sort((a, b) => a.id - b.id);
   assert(staying.length > 0, "a placement needs at least one member");
   const plans = namesOfDataCentres(staying).map((name) =>
-    planOne(
+    planDataCentre(
       staying.filter(({ dc }) => dc === name),
       { n, present, moves },
     ),
@@ -38,19 +38,19 @@ export function plan(
 }
 
 /** Returns the partitions that span fewer racks than they could. */
-export function crowdedPartitions(members: readonly Member[], owners: Owners): readonly number[] {
+export function findRackConflicts(members: readonly Member[], owners: Owners): readonly number[] {
   const present = members.filter(({ state }) => state === "member");
-  const crowded = namesOfDataCentres(present).flatMap((name) => {
-    const inside = members.filter(({ dc }) => dc === name);
-    const racks = new Map(inside.map(({ id, rack }) => [id, rack]));
+  const conflicts = namesOfDataCentres(present).flatMap((name) => {
+    const dcMembers = members.filter(({ dc }) => dc === name);
+    const racks = new Map(dcMembers.map(({ id, rack }) => [id, rack]));
     const count = new Set(present.filter(({ dc }) => dc === name).map(({ rack }) => rack)).size;
     return owners.flatMap((row, partition) => {
-      const near = row.filter((node) => racks.has(node));
-      const used = new Set(near.map((node) => racks.get(node)));
-      return used.size < Math.min(near.length, count) ? [partition] : [];
+      const dcOwners = row.filter((node) => racks.has(node));
+      const used = new Set(dcOwners.map((node) => racks.get(node)));
+      return used.size < Math.min(dcOwners.length, count) ? [partition] : [];
     });
   });
-  return [...new Set(crowded)].sort((a, b) => a - b);
+  return [...new Set(conflicts)].sort((a, b) => a - b);
 }
 
 function namesOfDataCentres(members: readonly Member[]): readonly string[] {
@@ -58,7 +58,7 @@ function namesOfDataCentres(members: readonly Member[]): readonly string[] {
 }
 
 /** Ignores owners in other data centres. */
-function planOne(
+function planDataCentre(
   staying: readonly Member[],
   { n, present, moves }: { n: number; present: Owners; moves: readonly Move[] },
 ): Owners {
@@ -72,9 +72,9 @@ function planOne(
   for (const row of kept) for (const index of row) held[index] = (held[index] ?? 0) + 1;
   const partitions = present.length;
   const copies = Math.min(n, staying.length);
-  const shares = sharesOf(staying, { partitions, copies, held });
-  const { racks, rackMax } = rackRules(staying, shares, partitions);
-  const rows = place({
+  const shares = allocateShares(staying, { partitions, copies, held });
+  const { racks, rackMax } = rackLimits(staying, shares, partitions);
+  const rows = placeReplicas({
     partitions,
     copies,
     shares,
@@ -82,13 +82,13 @@ function planOne(
     rackMax,
     present: kept,
     pending,
-  }).map((row, partition) => ordered(row, kept[partition] ?? [], partition));
+  }).map((row, partition) => orderOwners(row, kept[partition] ?? [], partition));
   const owners = rows.map((row) => row.map((index) => staying[index]!.id));
-  evenFirstOwners(owners);
+  balancePrimaries(owners);
   return owners;
 }
 
-function rackRules(
+function rackLimits(
   members: readonly Member[],
   shares: readonly number[],
   partitions: number,
@@ -102,17 +102,20 @@ function rackRules(
 }
 
 /** Current owners keep their order. New owners follow, in an order that varies by partition. */
-function ordered(
+function orderOwners(
   row: readonly number[],
   present: readonly number[],
   partition: number,
 ): readonly number[] {
-  const stay = present.filter((index) => row.includes(index));
-  const come = row.filter((index) => !present.includes(index));
-  return [...stay, ...come.sort((a, b) => scatter(partition, a) - scatter(partition, b))];
+  const kept = present.filter((index) => row.includes(index));
+  const added = row.filter((index) => !present.includes(index));
+  return [
+    ...kept,
+    ...added.sort((a, b) => tieBreakHash(partition, a) - tieBreakHash(partition, b)),
+  ];
 }
 
-export interface Shared {
+export interface ShareOptions {
   readonly partitions: number;
   /** Replicas per partition, at most the number of members. */
   readonly copies: number;
@@ -123,9 +126,9 @@ export interface Shared {
 /** Absorbs floating-point error when comparing remainders. */
 const tolerance = 1e-6;
 
-export function sharesOf(
+export function allocateShares(
   members: readonly Member[],
-  { partitions, copies, held }: Shared,
+  { partitions, copies, held }: ShareOptions,
 ): number[] {
   const fair = fairShares(members, { partitions, copies });
   const shares = fair.map((share) => Math.floor(share + tolerance));
@@ -151,19 +154,19 @@ function fairShares(
   { partitions, copies }: { readonly partitions: number; readonly copies: number },
 ): number[] {
   const fair = members.map(() => 0);
-  let open = members.map((_, i) => i);
+  let uncapped = members.map((_, i) => i);
   let rest = partitions * copies;
   for (;;) {
-    const weight = open.reduce((sum, i) => sum + (members[i]?.weight ?? 0), 0);
+    const weight = uncapped.reduce((sum, i) => sum + (members[i]?.weight ?? 0), 0);
     const shareOf = (i: number): number => (rest * (members[i]?.weight ?? 0)) / weight;
-    const full = open.filter((i) => shareOf(i) >= partitions);
-    if (full.length === 0) {
-      for (const i of open) fair[i] = shareOf(i);
+    const capped = uncapped.filter((i) => shareOf(i) >= partitions);
+    if (capped.length === 0) {
+      for (const i of uncapped) fair[i] = shareOf(i);
       return fair;
     }
-    for (const i of full) fair[i] = partitions;
-    rest -= full.length * partitions;
-    open = open.filter((i) => !full.includes(i));
-    if (open.length === 0) return fair;
+    for (const i of capped) fair[i] = partitions;
+    rest -= capped.length * partitions;
+    uncapped = uncapped.filter((i) => !capped.includes(i));
+    if (uncapped.length === 0) return fair;
   }
 }

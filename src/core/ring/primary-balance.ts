@@ -7,10 +7,10 @@
 import type { NodeId } from "../base/ids.ts";
 
 /** Reorders each row in place. */
-export function evenFirstOwners(rows: NodeId[][]): void {
-  const leads = new Leads(rows);
-  for (const node of leads.nodes) leads.even(node, "away");
-  for (const node of leads.nodes) leads.even(node, "here");
+export function balancePrimaries(rows: NodeId[][]): void {
+  const balancer = new PrimaryBalancer(rows);
+  for (const node of balancer.nodes) balancer.balance(node, "away");
+  for (const node of balancer.nodes) balancer.balance(node, "here");
 }
 
 /** Whether the node must give up primaries (`away`) or gain them (`here`). */
@@ -21,7 +21,7 @@ interface Bound {
   readonly least: number;
 }
 
-class Leads {
+class PrimaryBalancer {
   readonly #rows: NodeId[][];
   readonly #counts = new Map<NodeId, number>();
   readonly #bounds = new Map<NodeId, Bound>();
@@ -48,25 +48,30 @@ class Leads {
    * Brings the node's primary count within its bound, using direct swaps first. One pass finds them
    * all: other nodes only approach their own bounds, so a rejected swap cannot become valid.
    */
-  even(node: NodeId, to: Direction): void {
-    for (let index = 0; index < this.#rows.length && this.#isOff(node, to); index++) {
+  balance(node: NodeId, direction: Direction): void {
+    for (
+      let index = 0;
+      index < this.#rows.length && this.#isOutOfBounds(node, direction);
+      index++
+    ) {
       const row = this.#rows[index] ?? [];
       const [first] = row;
-      if ((first === node) !== (to === "away") || !row.includes(node)) continue;
-      const other = to === "away" ? row.find((next) => this.#ends(next, to)) : first;
-      if (other === undefined || !this.#ends(other, to)) continue;
-      this.#lead(index, to === "away" ? other : node);
+      if ((first === node) !== (direction === "away") || !row.includes(node)) continue;
+      const other =
+        direction === "away" ? row.find((next) => this.#hasSlack(next, direction)) : first;
+      if (other === undefined || !this.#hasSlack(other, direction)) continue;
+      this.#setPrimary(index, direction === "away" ? other : node);
     }
-    while (this.#isOff(node, to)) this.#pass(node, to);
+    while (this.#isOutOfBounds(node, direction)) this.#augment(node, direction);
   }
 
-  #isOff(node: NodeId, to: Direction): boolean {
+  #isOutOfBounds(node: NodeId, direction: Direction): boolean {
     const { most, least } = this.#bounds.get(node) ?? { most: 0, least: 0 };
-    return to === "away" ? this.#count(node) > most : this.#count(node) < least;
+    return direction === "away" ? this.#count(node) > most : this.#count(node) < least;
   }
 
   /** Moves one primary role along a chain of nodes found by breadth-first search. */
-  #pass(node: NodeId, to: Direction): void {
+  #augment(node: NodeId, direction: Direction): void {
     const reachedBy = new Map<NodeId, readonly [row: number, from: NodeId] | undefined>();
     reachedBy.set(node, undefined);
     for (const at of reachedBy.keys()) {
@@ -74,12 +79,12 @@ class Leads {
       for (let index = 0; index < this.#rows.length; index++) {
         const row = this.#rows[index] ?? [];
         const first = row[0];
-        if ((first === at) !== (to === "away") || !row.includes(at)) continue;
-        for (const next of to === "away" ? row : [first ?? at]) {
+        if ((first === at) !== (direction === "away") || !row.includes(at)) continue;
+        for (const next of direction === "away" ? row : [first ?? at]) {
           if (reachedBy.has(next)) continue;
           reachedBy.set(next, [index, at]);
-          if (!this.#ends(next, to)) continue;
-          this.#flip(next, reachedBy, to);
+          if (!this.#hasSlack(next, direction)) continue;
+          this.#applyPath(next, reachedBy, direction);
           return;
         }
       }
@@ -87,32 +92,32 @@ class Leads {
     throw new Error("assertion failed: leads within the bounds always exist");
   }
 
-  #ends(node: NodeId, to: Direction): boolean {
+  #hasSlack(node: NodeId, direction: Direction): boolean {
     const { most, least } = this.#bounds.get(node) ?? { most: 0, least: 0 };
-    return to === "away" ? this.#count(node) < most : this.#count(node) > least;
+    return direction === "away" ? this.#count(node) < most : this.#count(node) > least;
   }
 
-  #flip(
+  #applyPath(
     end: NodeId,
     reachedBy: ReadonlyMap<NodeId, readonly [row: number, from: NodeId] | undefined>,
-    to: Direction,
+    direction: Direction,
   ): void {
     let node = end;
     for (;;) {
       const step = reachedBy.get(node);
       if (step === undefined) return;
       const [index, from] = step;
-      this.#lead(index, to === "away" ? node : from);
+      this.#setPrimary(index, direction === "away" ? node : from);
       node = from;
     }
   }
 
-  #lead(index: number, leader: NodeId): void {
+  #setPrimary(index: number, primary: NodeId): void {
     const row = this.#rows[index] ?? [];
     const [former] = row;
     if (former !== undefined) this.#counts.set(former, this.#count(former) - 1);
-    this.#counts.set(leader, this.#count(leader) + 1);
-    this.#rows[index]?.splice(0, row.length, leader, ...row.filter((node) => node !== leader));
+    this.#counts.set(primary, this.#count(primary) + 1);
+    this.#rows[index]?.splice(0, row.length, primary, ...row.filter((node) => node !== primary));
   }
 
   #count(node: NodeId): number {

@@ -5,40 +5,40 @@
  */
 import type { NodeId } from "../base/ids.ts";
 import { isSameSet } from "./check-ring.ts";
-import { plan } from "./planner.ts";
+import { planOwners } from "./planner.ts";
 import type { Member, Move, RingState, StagedChange } from "./ring-state.ts";
 
 /** Returns the next epoch for these members. Members in state `left` lose their partitions. */
-export function reassigned(state: RingState, members: readonly Member[]): RingState {
+export function reassignOwners(state: RingState, members: readonly Member[]): RingState {
   const present = new Map(
     members.filter((member) => member.state !== "left").map(({ id, dc }) => [id, dc]),
   );
   const survivors = state.owners.map((row) => row.filter((node) => present.has(node)));
-  const goal = plan(members, state.n, survivors, state.moves);
+  const target = planOwners(members, state.n, survivors, state.moves);
   const owners = survivors.map((row, partition) => {
     if (row.length === state.owners[partition]?.length) return row;
-    return filledUp(row, goal[partition] ?? [], (node) => present.get(node));
+    return addMissingOwners(row, target[partition] ?? [], (node) => present.get(node));
   });
-  return headedFor(goal, { ...state, members, owners, epoch: state.epoch + 1 });
+  return withMovesTo(target, { ...state, members, owners, epoch: state.epoch + 1 });
 }
 
 /** Returns only the moves that add owners to under-replicated partitions. */
-export function completing({ owners, members, n, moves }: RingState): readonly Move[] {
+export function replicaRestoringMoves({ owners, members, n, moves }: RingState): readonly Move[] {
   const present = new Map(members.map(({ id, dc }) => [id, dc]));
-  const goal = plan(members, n, owners, moves);
+  const target = planOwners(members, n, owners, moves);
   return owners.flatMap((row, partition): Move[] => {
-    const to = filledUp(row, goal[partition] ?? [], (node) => present.get(node));
+    const to = addMissingOwners(row, target[partition] ?? [], (node) => present.get(node));
     return to.length > row.length ? [{ partition, to }] : [];
   });
 }
 
 /** Returns a function that lists a move's new owners if a current owner is leaving, else none. */
-export function takersIn({ members, owners }: RingState): (move: Move) => readonly NodeId[] {
+export function leaveTargetsFor({ members, owners }: RingState): (move: Move) => readonly NodeId[] {
   const leaving = members.filter((one) => one.state === "leaving").map(({ id }) => id);
   return ({ partition, to }) => {
     const row = owners[partition] ?? [];
-    const isLeft = row.some((node) => leaving.includes(node));
-    return isLeft ? to.filter((node) => !row.includes(node)) : [];
+    const hasLeavingOwner = row.some((node) => leaving.includes(node));
+    return hasLeavingOwner ? to.filter((node) => !row.includes(node)) : [];
   };
 }
 
@@ -46,32 +46,32 @@ export function takersIn({ members, owners }: RingState): (move: Move) => readon
  * Redirects moves from leaving nodes to `down` nodes, by replanning as if the down nodes were
  * leaving too. A move keeps its target if the alternative has fewer replicas.
  */
-export function redirected(state: RingState, away: readonly NodeId[]): RingState {
+export function redirectMoves(state: RingState, down: readonly NodeId[]): RingState {
   const members = state.members.map((one): Member => {
-    return away.includes(one.id) && one.state === "member" ? { ...one, state: "leaving" } : one;
+    return down.includes(one.id) && one.state === "member" ? { ...one, state: "leaving" } : one;
   });
   if (!members.some((one) => one.state === "member")) return state;
-  const goal = plan(members, state.n, state.owners, state.moves);
-  const takersOf = takersIn(state);
+  const target = planOwners(members, state.n, state.owners, state.moves);
+  const targetsOf = leaveTargetsFor(state);
   const moves = state.moves.map((move): Move => {
-    const to = goal[move.partition] ?? [];
-    const isHeldUp = takersOf(move).some((node) => away.includes(node));
-    return isHeldUp && to.length >= move.to.length ? { ...move, to } : move;
+    const to = target[move.partition] ?? [];
+    const isBlocked = targetsOf(move).some((node) => down.includes(node));
+    return isBlocked && to.length >= move.to.length ? { ...move, to } : move;
   });
   const isChanged = moves.some((move, i) => move !== state.moves[i]);
-  return isChanged ? settled({ ...state, epoch: state.epoch + 1, moves }) : state;
+  return isChanged ? normalizeRing({ ...state, epoch: state.epoch + 1, moves }) : state;
 }
 
 /** Substitutes one node for another in all owner lists and moves. */
-export function substituted(state: RingState, gone: NodeId, newcomer: NodeId): RingState {
+export function replaceOwner(state: RingState, replaced: NodeId, replacement: NodeId): RingState {
   const swap = (row: readonly NodeId[]): readonly NodeId[] =>
-    row.map((node) => (node === gone ? newcomer : node));
+    row.map((node) => (node === replaced ? replacement : node));
   const moves = state.moves.map(({ partition, to }) => ({ partition, to: swap(to) }));
   return { ...state, owners: state.owners.map(swap), moves };
 }
 
 /** Drops obsolete staged changes, and clears `weightBefore` once a member's moves are complete. */
-export function settled(state: RingState): RingState {
+export function normalizeRing(state: RingState): RingState {
   const members = state.members.map((member) => withFinalWeight(member, state));
   return { ...state, members, staged: stillStaged(state.staged, members) };
 }
@@ -80,7 +80,7 @@ export function settled(state: RingState): RingState {
  * Returns the leaving members that hold no partitions. They remain members until they have
  * delivered their hints and handed over their remaining data.
  */
-export function leavingIdle({ members, owners, moves }: RingState): readonly NodeId[] {
+export function idleLeavingNodes({ members, owners, moves }: RingState): readonly NodeId[] {
   if (!members.some(({ state }) => state === "leaving")) return [];
   const busy = new Set([...owners.flat(), ...moves.flatMap(({ to }) => to)]);
   return members
@@ -113,37 +113,37 @@ function stillStaged(
     if (change.kind !== "join") return isOwning(change.node) ? [change] : [];
     if (stateOf.get(change.node) !== "joining") return [];
     const { replaces } = change;
-    const isFree = replaces === undefined || isOwning(replaces);
-    return [isFree ? change : { ...change, replaces: undefined }];
+    const isStillValid = replaces === undefined || isOwning(replaces);
+    return [isStillValid ? change : { ...change, replaces: undefined }];
   });
 }
 
 /** A change in owner order needs no move and applies immediately. */
-function headedFor(goal: readonly (readonly NodeId[])[], state: RingState): RingState {
-  const goalOf = (partition: number): readonly NodeId[] => goal[partition] ?? [];
+function withMovesTo(target: readonly (readonly NodeId[])[], state: RingState): RingState {
+  const targetOf = (partition: number): readonly NodeId[] => target[partition] ?? [];
   const owners = state.owners.map((row, partition) =>
-    isSameSet(row, goalOf(partition)) ? goalOf(partition) : row,
+    isSameSet(row, targetOf(partition)) ? targetOf(partition) : row,
   );
   const moves: Move[] = owners.flatMap((row, partition) =>
-    isSameSet(row, goalOf(partition)) ? [] : [{ partition, to: goalOf(partition) }],
+    isSameSet(row, targetOf(partition)) ? [] : [{ partition, to: targetOf(partition) }],
   );
-  return settled({ ...state, owners, moves });
+  return normalizeRing({ ...state, owners, moves });
 }
 
 /**
  * Adds owners until each data centre has as many as the target. Surviving owners stay, even if the
  * plan moves them later.
  */
-function filledUp(
+function addMissingOwners(
   row: readonly NodeId[],
-  goal: readonly NodeId[],
+  target: readonly NodeId[],
   dcOf: (node: NodeId) => string | undefined,
 ): readonly NodeId[] {
-  const dcs = new Set([...goal, ...row].map(dcOf));
+  const dcs = new Set([...target, ...row].map(dcOf));
   return [...dcs].flatMap((dc) => {
-    const stay = row.filter((node) => dcOf(node) === dc);
-    const goalHere = goal.filter((node) => dcOf(node) === dc);
-    const come = goalHere.filter((node) => !row.includes(node));
-    return [...stay, ...come].slice(0, Math.max(stay.length, goalHere.length));
+    const kept = row.filter((node) => dcOf(node) === dc);
+    const dcTarget = target.filter((node) => dcOf(node) === dc);
+    const added = dcTarget.filter((node) => !row.includes(node));
+    return [...kept, ...added].slice(0, Math.max(kept.length, dcTarget.length));
   });
 }

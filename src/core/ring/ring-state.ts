@@ -89,9 +89,9 @@ export function protocolMismatch(state: RingState, version: number): string | un
 }
 
 /** Returns the IDs of all members that have not left, including `joining` members. */
-export function presentIn({ members }: RingState): readonly NodeId[] {
+export function currentMemberIds({ members }: RingState): readonly NodeId[] {
   return members.filter(({ state }) => state !== "left").map(({ id }) => id);
 }
 
 /** A node that asks to join, before it has an ID. */
-export type Candidate = Omit<Member, "id" | "state">;
+export type JoinCandidate = Omit<Member, "id" | "state">;

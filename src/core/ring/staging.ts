@@ -6,43 +6,47 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { NodeId } from "../base/ids.ts";
 import { stagedChangesMax } from "../base/limits.ts";
-import { isSameSet, lastNumber } from "./check-ring.ts";
-import { applied, withCandidate } from "./membership-changes.ts";
-import { asLeft, completing, settled } from "./reassign.ts";
-import type { Candidate, Member, Move, RingState, StagedChange } from "./ring-state.ts";
+import { highestNodeId, isSameSet } from "./check-ring.ts";
+import { applyChanges, withCandidate } from "./membership-changes.ts";
+import { asLeft, normalizeRing, replicaRestoringMoves } from "./reassign.ts";
+import type { JoinCandidate, Member, Move, RingState, StagedChange } from "./ring-state.ts";
 
 export function stageJoin(
   state: RingState,
-  candidate: Candidate,
+  candidate: JoinCandidate,
   replaces?: NodeId,
 ): RingState | Failed {
-  const waiting = withCandidate(state, candidate, replaces);
-  if ("kind" in waiting) return waiting;
-  return staged(waiting, { kind: "join", node: lastNumber(waiting.members), replaces });
+  const withJoiner = withCandidate(state, candidate, replaces);
+  if ("kind" in withJoiner) return withJoiner;
+  return withStagedChange(withJoiner, {
+    kind: "join",
+    node: highestNodeId(withJoiner.members),
+    replaces,
+  });
 }
 
 /**
  * Stages a change, replacing any earlier one for the same node. A leave or remove of a `joining`
  * node applies immediately, because that node owns nothing.
  */
-export function stage(
+export function stageChange(
   state: RingState,
   change: Exclude<StagedChange, { kind: "join" }>,
 ): RingState | Failed {
   const { node } = change;
-  const isWaiting = state.members.some((one) => one.id === node && one.state === "joining");
-  if (isWaiting) return applied(state, [change]);
-  const next = staged(state, change);
+  const isJoining = state.members.some((one) => one.id === node && one.state === "joining");
+  if (isJoining) return applyChanges(state, [change]);
+  const next = withStagedChange(state, change);
   if ("kind" in next) return next;
   // Fail now if the staged changes could not be committed together.
-  const trial = applied(next, next.staged);
+  const trial = applyChanges(next, next.staged);
   return "kind" in trial ? trial : next;
 }
 
 /** Applies all staged changes in one epoch. */
 export function commitStaged(state: RingState): RingState | Failed {
   if (state.staged.length === 0) return state;
-  const next = applied(state, state.staged);
+  const next = applyChanges(state, state.staged);
   if ("kind" in next) return next;
   return { ...next, epoch: state.epoch + 1, staged: [] };
 }
@@ -55,24 +59,25 @@ export function commitStaged(state: RingState): RingState | Failed {
  * - Weights are restored. Otherwise the next plan would redo the aborted moves.
  * - Removed nodes stay removed, and under-replicated partitions still gain owners.
  */
-export function abort(state: RingState): RingState {
+export function abortChanges(state: RingState): RingState {
   if (state.staged.length === 0 && state.moves.length === 0) return state;
   const owning = new Set(state.owners.flat());
-  const coming = new Set(state.moves.flatMap(({ to }) => to));
+  const moveTargets = new Set(state.moves.flatMap(({ to }) => to));
   const members = state.members.map((present): Member => {
-    const member = withWeightBefore(present);
+    const member = restoreWeight(present);
     if (member.state === "joining") return asLeft(member);
     if (member.state === "leaving" && owning.has(member.id)) return { ...member, state: "member" };
-    const isNew = member.state === "member" && coming.has(member.id) && !owning.has(member.id);
+    const isNew = member.state === "member" && moveTargets.has(member.id) && !owning.has(member.id);
     return isNew ? { ...member, state: "leaving" } : member;
   });
-  const moves = completing({ ...state, members });
-  const isDone = members.every((member, i) => member === state.members[i]);
-  if (isDone && state.staged.length === 0 && isSameMoves(moves, state.moves)) return state;
-  return settled({ ...state, epoch: state.epoch + 1, members, moves, staged: [] });
+  const moves = replicaRestoringMoves({ ...state, members });
+  const areMembersUnchanged = members.every((member, i) => member === state.members[i]);
+  if (areMembersUnchanged && state.staged.length === 0 && isSameMoves(moves, state.moves))
+    return state;
+  return normalizeRing({ ...state, epoch: state.epoch + 1, members, moves, staged: [] });
 }
 
-function withWeightBefore(member: Member): Member {
+function restoreWeight(member: Member): Member {
   const { weightBefore, ...rest } = member;
   return weightBefore === undefined ? member : { ...rest, weight: weightBefore };
 }
@@ -87,17 +92,17 @@ function isSameMoves(some: readonly Move[], others: readonly Move[]): boolean {
   );
 }
 
-function staged(state: RingState, change: StagedChange): RingState | Failed {
-  const touched = (other: StagedChange): boolean =>
+function withStagedChange(state: RingState, change: StagedChange): RingState | Failed {
+  const conflictsWith = (other: StagedChange): boolean =>
     other.node === change.node ||
     (change.kind === "join" && other.node === change.replaces) ||
     (other.kind === "join" && other.replaces === change.node);
-  const replacing = state.staged.find((other) => other.kind === "join" && touched(other));
+  const replacing = state.staged.find((other) => other.kind === "join" && conflictsWith(other));
   if (replacing !== undefined) {
     const message = `node ${replacing.node} is staged to replace node ${change.node}`;
     return failed("INVALID_ARGUMENT", `${message}; commit or abort that first`);
   }
-  const others = state.staged.filter((other) => !touched(other));
+  const others = state.staged.filter((other) => !conflictsWith(other));
   if (others.length >= stagedChangesMax) {
     return failed(
       "OVERLOADED",

@@ -13,10 +13,10 @@ import type { PartitionGcState } from "../events.ts";
 import type { GcMessage, Message, PartitionRound } from "../messages.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { WatermarkUpdate } from "../versions/gc-watermark.ts";
-import { Attempt, type AttemptEnd, type AttemptTuning, keepers } from "./round.ts";
-import { FloorNewsroom, type FloorStanding } from "./watermark-sync.ts";
+import { dataBearingMembers, GcRound, type GcRoundResult, type GcRoundTuning } from "./round.ts";
+import { type GcReplicaState, WatermarkSync } from "./watermark-sync.ts";
 
-export interface CleanupTuning extends AttemptTuning {
+export interface GcTuning extends GcRoundTuning {
   /** Interval between rounds of a partition that has garbage to collect. */
   readonly intervalMs: Millis;
   /** Delay before retrying a failed round. */
@@ -30,7 +30,7 @@ export interface CleanupTuning extends AttemptTuning {
   readonly attemptsMax: number;
 }
 
-export const cleanupDefaults: CleanupTuning = {
+export const gcDefaults: GcTuning = {
   intervalMs: 600_000,
   retryMs: 30_000,
   surveyMs: 1_000,
@@ -45,16 +45,16 @@ export const cleanupDefaults: CleanupTuning = {
   attemptsMax: 64,
 };
 
-export interface CleanupParts extends NodeContext {
-  readonly standing: FloorStanding;
-  readonly exchanges: Comparer;
+export interface TombstoneGcDeps extends NodeContext {
+  readonly replicaState: GcReplicaState;
+  readonly exchanges: ExchangeRunner;
   /** Reports whether the owners have all local data of a partition that this node gave up. */
-  readonly departed: { isGiven(partition: Partition): boolean };
-  readonly tuning: CleanupTuning;
+  readonly formerOwnerCleanup: { isHandedOver(partition: Partition): boolean };
+  readonly tuning: GcTuning;
 }
 
 /** Runs two-way exchanges with every live replica of the given partitions. */
-export interface Comparer {
+export interface ExchangeRunner {
   exchangeNow(
     done: (counts: { readonly partitions: number }) => void,
     partitions: readonly Partition[],
@@ -62,7 +62,7 @@ export interface Comparer {
 }
 
 /** This node's remaining garbage, and the rounds that it has led since it started. */
-export interface CleanupReport {
+export interface GcReport {
   readonly reapable: number;
   readonly tombstones: number;
   readonly rounds: number;
@@ -73,37 +73,37 @@ export interface CleanupReport {
 
 type Write = Message & { readonly kind: "write" };
 
-const kinds: ReadonlySet<Message["kind"]> = new Set<GcMessage["kind"]>([
+const gcKinds: ReadonlySet<Message["kind"]> = new Set<GcMessage["kind"]>([
   ...(["cut-ask", "cut", "loose-ask", "loose", "seal", "sealed", "floor", "rounds"] as const),
 ]);
 
-export function isCleanup(message: Message): message is GcMessage {
-  return kinds.has(message.kind);
+export function isGcMessage(message: Message): message is GcMessage {
+  return gcKinds.has(message.kind);
 }
 
-export class Cleanup {
-  readonly #parts: CleanupParts;
-  readonly #newsroom: FloorNewsroom;
-  readonly #attempts = new Map<Partition, Attempt>();
-  readonly #numbers = new Map<number, Partition>();
+export class TombstoneGc {
+  readonly #deps: TombstoneGcDeps;
+  readonly #watermarks: WatermarkSync;
+  readonly #running = new Map<Partition, GcRound>();
+  readonly #partitionByAttempt = new Map<number, Partition>();
   /**
    * The round that last requested each partition's cut. Only that round may seal. This is not
    * persisted, because a restart may use an older data directory that lacks the exchanged data.
    */
   readonly #cuts = new Map<Partition, { readonly leader: NodeId; readonly attempt: number }>();
   /** Earliest time at which this node may lead each partition's next round. */
-  readonly #nextAt = new Map<Partition, Millis>();
+  readonly #nextRoundAt = new Map<Partition, Millis>();
   #states: readonly PartitionGcState[] = [];
-  #surveyAt: Millis = 0;
-  #isSurveying = false;
+  #nextPollAt: Millis = 0;
+  #isPolling = false;
   #lastAttempt: number;
-  #rounds = 0;
+  #completedRounds = 0;
   #lastFailure = "";
 
-  constructor(parts: CleanupParts) {
-    this.#parts = parts;
-    this.#lastAttempt = parts.random.below(2 ** 30);
-    this.#newsroom = new FloorNewsroom(parts);
+  constructor(deps: TombstoneGcDeps) {
+    this.#deps = deps;
+    this.#lastAttempt = deps.random.below(2 ** 30);
+    this.#watermarks = new WatermarkSync(deps);
   }
 
   receive(now: Millis, from: NodeId, message: GcMessage): void {
@@ -112,46 +112,49 @@ export class Cleanup {
         this.#answerCut(now, from, message);
         return;
       case "loose-ask":
-        this.#answerLoose(from, message);
+        this.#answerStrayCheck(from, message);
         return;
       case "seal":
         this.#answerSeal(from, message);
         return;
       case "floor":
       case "rounds":
-        this.#newsroom.receive(now, from, message);
+        this.#watermarks.receive(now, from, message);
         return;
       default: {
-        const partition = this.#numbers.get(message.attempt);
+        const partition = this.#partitionByAttempt.get(message.attempt);
         if (partition !== message.partition) return;
-        this.#attempts.get(partition)?.receive(now, from, message);
+        this.#running.get(partition)?.receive(now, from, message);
       }
     }
   }
 
   /** Requests the peer's watermark if its write carries a newer round. */
-  heard(now: Millis, peer: NodeId, { key, round }: Pick<Write, "key" | "round">): void {
+  onPeerWrite(now: Millis, peer: NodeId, { key, round }: Pick<Write, "key" | "round">): void {
     if (round === 0) return;
-    this.#newsroom.heard(now, peer, { partition: this.#parts.ring().partitionOf(key), round });
+    this.#watermarks.onPeerRound(now, peer, {
+      partition: this.#deps.ring().partitionOf(key),
+      round,
+    });
   }
 
   /** Called when anti-entropy finds that a peer is in a different round. */
-  met(now: Millis, peer: NodeId, theirs: PartitionRound): void {
-    this.#newsroom.compare(now, peer, theirs);
+  onRoundMismatch(now: Millis, peer: NodeId, theirs: PartitionRound): void {
+    this.#watermarks.reconcile(now, peer, theirs);
   }
 
-  linked(peer: NodeId): void {
-    this.#newsroom.linked(peer);
+  onPeerConnected(peer: NodeId): void {
+    this.#watermarks.onPeerConnected(peer);
   }
 
   /** True if the partition's watermark is as new as the peers', as far as this node knows. */
-  isSettled(partition: Partition): boolean {
-    return this.#newsroom.isSettled(partition);
+  isWatermarkCurrent(partition: Partition): boolean {
+    return this.#watermarks.isCurrent(partition);
   }
 
-  report(): CleanupReport {
+  report(): GcReport {
     let [reapable, tombstones] = [0, 0];
-    const held = new Set(this.#parts.ring().held());
+    const held = new Set(this.#deps.ring().heldPartitions());
     for (const state of this.#states) {
       // Former replicas are dropped whole and need no GC round.
       if (!held.has(state.partition)) continue;
@@ -161,139 +164,142 @@ export class Cleanup {
     return {
       reapable,
       tombstones,
-      rounds: this.#rounds,
-      running: this.#attempts.size,
+      rounds: this.#completedRounds,
+      running: this.#running.size,
       lastFailure: this.#lastFailure,
     };
   }
 
   tick(now: Millis): void {
-    const { tuning } = this.#parts;
-    this.#newsroom.tick(now);
-    let busy = [...this.#attempts.values()].filter(({ isBusy }) => isBusy).length;
-    for (const attempt of [...this.#attempts.values()]) {
+    const { tuning } = this.#deps;
+    this.#watermarks.tick(now);
+    let busy = [...this.#running.values()].filter(({ isBusy }) => isBusy).length;
+    for (const attempt of [...this.#running.values()]) {
       const wasBusy = attempt.isBusy;
       attempt.tick(now, busy < tuning.busyMax);
       if (!wasBusy && attempt.isBusy) busy += 1;
     }
-    if (now >= this.#surveyAt && !this.#isSurveying) this.#survey(now);
+    if (now >= this.#nextPollAt && !this.#isPolling) this.#pollStore(now);
   }
 
-  #survey(now: Millis): void {
-    this.#isSurveying = true;
-    this.#surveyAt = now + this.#parts.tuning.surveyMs;
-    this.#parts.out.store({ kind: "survey-rounds" }, (outcome, later) => {
-      this.#isSurveying = false;
+  #pollStore(now: Millis): void {
+    this.#isPolling = true;
+    this.#nextPollAt = now + this.#deps.tuning.surveyMs;
+    this.#deps.out.store({ kind: "survey-rounds" }, (outcome, later) => {
+      this.#isPolling = false;
       if (outcome.kind !== "rounds") return;
       this.#states = outcome.rounds;
-      this.#newsroom.surveyed(later, outcome.rounds);
+      this.#watermarks.onStorePolled(later, outcome.rounds);
       for (const state of outcome.rounds) {
-        if (this.#attempts.size >= this.#parts.tuning.attemptsMax) break;
-        if (this.#isDue(later, state)) this.#begin(later, state.partition);
+        if (this.#running.size >= this.#deps.tuning.attemptsMax) break;
+        if (this.#isDue(later, state)) this.#startRound(later, state.partition);
       }
     });
   }
 
   #isDue(now: Millis, state: PartitionGcState): boolean {
     const { partition, reapable, expiresFrom, isSweeping } = state;
-    const { intervalMs, skewMs } = this.#parts.tuning;
+    const { intervalMs, skewMs } = this.#deps.tuning;
     const hasExpired = expiresFrom > 0 && expiresFrom <= now - skewMs;
     if (isSweeping || (reapable === 0 && !hasExpired)) return false;
-    if (this.#attempts.has(partition) || !this.#leads(partition)) return false;
-    const nextAt = this.#nextAt.get(partition);
+    if (this.#running.has(partition) || !this.#canLead(partition)) return false;
+    const nextAt = this.#nextRoundAt.get(partition);
     if (nextAt !== undefined) return now >= nextAt;
     // Stagger the first rounds, because every partition with writes has garbage.
-    this.#nextAt.set(partition, now + this.#parts.random.below(intervalMs + 1));
+    this.#nextRoundAt.set(partition, now + this.#deps.random.below(intervalMs + 1));
     return false;
   }
 
   /** True if the partition is stable, this node is its lowest owner, and all members are live. */
-  #leads(partition: Partition): boolean {
-    const { self, liveness } = this.#parts;
-    const ring = this.#parts.ring();
-    if (!this.#isAtRest(partition)) return false;
+  #canLead(partition: Partition): boolean {
+    const { self, liveness } = this.#deps;
+    const ring = this.#deps.ring();
+    if (!this.#isStable(partition)) return false;
     if (Math.min(...ring.owners(partition)) !== self) return false;
-    return keepers(ring).every((id) => id === self || liveness.isLive(id));
+    return dataBearingMembers(ring).every((id) => id === self || liveness.isLive(id));
   }
 
   /** True if this node owns the partition, its replica is current, and no move is active. */
-  #isAtRest(partition: Partition): boolean {
-    const ring = this.#parts.ring();
+  #isStable(partition: Partition): boolean {
+    const ring = this.#deps.ring();
     if (partition >= ring.partitions || !ring.owners(partition).includes(ring.self)) return false;
-    if (ring.future(partition) !== undefined || this.#newsroom.distrusts(partition)) return false;
-    return this.#parts.standing.of(partition) === "current";
+    if (ring.pendingOwners(partition) !== undefined || this.#watermarks.hasMissedRound(partition))
+      return false;
+    return this.#deps.replicaState.of(partition) === "current";
   }
 
-  #begin(now: Millis, partition: Partition): void {
-    const { tuning } = this.#parts;
+  #startRound(now: Millis, partition: Partition): void {
+    const { tuning } = this.#deps;
     this.#lastAttempt += 1;
-    const number = this.#lastAttempt;
-    const attempt = new Attempt({
+    const attemptId = this.#lastAttempt;
+    const attempt = new GcRound({
       partition,
-      attempt: number,
+      attempt: attemptId,
       expiredBefore: Math.floor(now - tuning.skewMs),
-      ...this.#parts,
+      ...this.#deps,
       compare: (done) => this.#compare(partition, done),
-      onRound: (at, peer, round) => this.#newsroom.compare(at, peer, { partition, round }),
-      onEnd: (at, end) => this.#ended(at, partition, number, end),
+      onRoundMismatch: (at, peer, round) =>
+        this.#watermarks.reconcile(at, peer, { partition, round }),
+      onEnd: (at, end) => this.#onRoundEnd(at, partition, attemptId, end),
     });
-    this.#attempts.set(partition, attempt);
-    this.#numbers.set(number, partition);
+    this.#running.set(partition, attempt);
+    this.#partitionByAttempt.set(attemptId, partition);
     attempt.start(now);
   }
 
-  #ended(now: Millis, partition: Partition, number: number, end: AttemptEnd): void {
-    const { tuning, out } = this.#parts;
-    this.#attempts.delete(partition);
-    this.#numbers.delete(number);
+  #onRoundEnd(now: Millis, partition: Partition, attemptId: number, end: GcRoundResult): void {
+    const { tuning, out } = this.#deps;
+    this.#running.delete(partition);
+    this.#partitionByAttempt.delete(attemptId);
     const pauseMs = end.kind === "proven" ? tuning.intervalMs : tuning.retryMs;
-    this.#nextAt.set(partition, now + pauseMs);
+    this.#nextRoundAt.set(partition, now + pauseMs);
     this.#lastFailure = end.kind === "failed" ? end.why : "";
     if (end.kind === "failed") return;
-    this.#rounds += 1;
-    this.#newsroom.takeOver(partition, end.floor);
-    this.#send(partition, end.floor);
+    this.#completedRounds += 1;
+    this.#watermarks.install(partition, end.floor);
+    this.#broadcastWatermark(partition, end.floor);
     out.notice({ kind: "cleaned", partition, round: end.floor.round });
   }
 
-  #compare(partition: Partition, done: (isWell: boolean) => void): void {
-    const others = this.#parts.ring().owners(partition).length - 1;
-    this.#parts.exchanges.exchangeNow((counts) => done(counts.partitions === others), [partition]);
+  #compare(partition: Partition, done: (succeeded: boolean) => void): void {
+    const others = this.#deps.ring().owners(partition).length - 1;
+    this.#deps.exchanges.exchangeNow((counts) => done(counts.partitions === others), [partition]);
   }
 
-  #send(partition: Partition, floor: WatermarkUpdate): void {
-    const { self, out } = this.#parts;
-    for (const owner of this.#parts.ring().owners(partition)) {
+  #broadcastWatermark(partition: Partition, floor: WatermarkUpdate): void {
+    const { self, out } = this.#deps;
+    for (const owner of this.#deps.ring().owners(partition)) {
       if (owner !== self) out.send(owner, { kind: "floor", partition, floor });
     }
   }
 
   #answerCut(now: Millis, from: NodeId, message: GcMessage & { readonly kind: "cut-ask" }): void {
     const { partition, attempt, epoch, expiredBefore } = message;
-    const { out } = this.#parts;
-    const isSame = epoch === this.#parts.ring().state.epoch;
+    const { out } = this.#deps;
+    const isSameEpoch = epoch === this.#deps.ring().state.epoch;
     // Reject a cutoff in the future: a leader with a fast clock would expire values early.
-    const isWell = isSame && this.#isAtRest(partition) && expiredBefore <= now;
-    const about = { kind: "cut", partition, attempt } as const;
-    const state = this.#newsroom.roundOf(partition);
-    if (!isWell) {
-      out.send(from, { ...about, isReady: false, round: state, promised: 0, events: [] });
+    const canTakePart = isSameEpoch && this.#isStable(partition) && expiredBefore <= now;
+    const header = { kind: "cut", partition, attempt } as const;
+    const state = this.#watermarks.roundOf(partition);
+    if (!canTakePart) {
+      out.send(from, { ...header, isReady: false, round: state, promised: 0, events: [] });
       return;
     }
     out.store({ kind: "cut", partition }, (outcome) => {
       if (outcome.kind !== "cut") return;
       const { ready, round, promised, events } = outcome;
       this.#cuts.set(partition, { leader: from, attempt });
-      out.send(from, { ...about, isReady: ready, round, promised, events });
+      out.send(from, { ...header, isReady: ready, round, promised, events });
     });
   }
 
-  #answerLoose(from: NodeId, message: GcMessage & { readonly kind: "loose-ask" }): void {
+  #answerStrayCheck(from: NodeId, message: GcMessage & { readonly kind: "loose-ask" }): void {
     const { partition, attempt, epoch } = message;
-    const { out, self, departed } = this.#parts;
-    const ring = this.#parts.ring();
+    const { out, self, formerOwnerCleanup } = this.#deps;
+    const ring = this.#deps.ring();
     if (epoch !== ring.state.epoch || partition >= ring.partitions) return;
-    const isHolder = ring.holders(partition).includes(self) || departed.isGiven(partition);
+    const isHolder =
+      ring.replicas(partition).includes(self) || formerOwnerCleanup.isHandedOver(partition);
     out.store({ kind: "loose", partition, isHolder }, (outcome) => {
       const isFree = outcome.kind === "loose" && outcome.isFree;
       out.send(from, { kind: "loose", partition, attempt, isFree });
@@ -302,13 +308,13 @@ export class Cleanup {
 
   #answerSeal(from: NodeId, message: GcMessage & { readonly kind: "seal" }): void {
     const { partition, attempt, epoch, round } = message;
-    const { out } = this.#parts;
+    const { out } = this.#deps;
     const answer = (isSealed: boolean): void =>
       out.send(from, { kind: "sealed", partition, attempt, isSealed });
     const cut = this.#cuts.get(partition);
-    const isCut = cut?.leader === from && cut.attempt === attempt;
+    const matchesCut = cut?.leader === from && cut.attempt === attempt;
     // An unchanged epoch with no move means that no new replica has appeared since the cut.
-    if (!isCut || epoch !== this.#parts.ring().state.epoch || !this.#isAtRest(partition)) {
+    if (!matchesCut || epoch !== this.#deps.ring().state.epoch || !this.#isStable(partition)) {
       answer(false);
       return;
     }

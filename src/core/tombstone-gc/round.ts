@@ -22,7 +22,7 @@ import type { NodeContext } from "../node-context.ts";
 import type { RingView } from "../ring/ring.ts";
 import { sortedEvents, type WatermarkUpdate } from "../versions/gc-watermark.ts";
 
-export interface AttemptTuning {
+export interface GcRoundTuning {
   /** Time to wait after the cut, so that client retries can finish. */
   readonly restMs: Millis;
   /** Timeout for replies in the cut and seal steps. */
@@ -33,50 +33,50 @@ export interface AttemptTuning {
   readonly compareMsMax: Millis;
 }
 
-export interface AttemptParts extends NodeContext {
+export interface GcRoundDeps extends NodeContext {
   readonly partition: Partition;
   /** Identifies this attempt in messages. */
   readonly attempt: number;
-  readonly tuning: AttemptTuning;
+  readonly tuning: GcRoundTuning;
   /** Siblings that expired before this time are collected. */
   readonly expiredBefore: Millis;
   /** Runs a two-way exchange with every other owner, and reports whether all succeeded. */
-  compare(done: (isWell: boolean) => void): void;
-  onEnd(now: Millis, end: AttemptEnd): void;
+  compare(done: (succeeded: boolean) => void): void;
+  onEnd(now: Millis, end: GcRoundResult): void;
   /** Called when an owner may have a different watermark, which must be synced first. */
-  onRound(now: Millis, peer: NodeId, round: number): void;
+  onRoundMismatch(now: Millis, peer: NodeId, round: number): void;
 }
 
-export type AttemptEnd =
+export type GcRoundResult =
   | { readonly kind: "proven"; readonly floor: WatermarkUpdate }
   | { readonly kind: "failed"; readonly why: string };
 
 type Step = "cut" | "rest" | "loose" | "compare" | "spread" | "seal" | "over";
 type Cut = StoreOutcome & { readonly kind: "cut" };
-type Answer = GcMessage & { readonly kind: "cut" | "loose" | "sealed" };
+type RoundReply = GcMessage & { readonly kind: "cut" | "loose" | "sealed" };
 
 /** Enough for one round every ten minutes for over a year. */
 const roundsPerEpoch = 1 << 16;
 
-export class Attempt {
-  readonly #parts: AttemptParts;
+export class GcRound {
+  readonly #deps: GcRoundDeps;
   readonly #ring: RingView;
   readonly #owners: readonly NodeId[];
   #step: Step = "cut";
   #startedAt: Millis = 0;
-  #stepAt: Millis = 0;
-  #askedAt: Millis = 0;
+  #stepStartedAt: Millis = 0;
+  #strayCheckSentAt: Millis = 0;
   /** Nodes that have not yet replied in the current step. */
   #waiting = new Set<NodeId>();
-  #compared: boolean | undefined;
+  #exchangeSucceeded: boolean | undefined;
   #round = 0;
   readonly #cuts = new Map<NodeId, Pick<Cut, "round" | "promised">>();
-  readonly #events = new Map<Actor, number>();
+  readonly #maxCounters = new Map<Actor, number>();
 
-  constructor(parts: AttemptParts) {
-    this.#parts = parts;
-    this.#ring = parts.ring();
-    this.#owners = this.#ring.owners(parts.partition);
+  constructor(deps: GcRoundDeps) {
+    this.#deps = deps;
+    this.#ring = deps.ring();
+    this.#owners = this.#ring.owners(deps.partition);
   }
 
   /** True in the steps that count against `busyMax`. */
@@ -85,137 +85,137 @@ export class Attempt {
   }
 
   start(now: Millis): void {
-    const { self, partition, attempt, out, expiredBefore } = this.#parts;
+    const { self, partition, attempt, out, expiredBefore } = this.#deps;
     this.#startedAt = now;
-    this.#begin(now, "cut", this.#owners);
+    this.#enterStep(now, "cut", this.#owners);
     const { epoch } = this.#ring.state;
     for (const owner of this.#owners) {
       if (owner === self) continue;
       out.send(owner, { kind: "cut-ask", partition, attempt, epoch, expiredBefore });
     }
     out.store({ kind: "cut", partition }, (outcome, later) => {
-      if (outcome.kind === "cut" && outcome.ready) this.#takeCut(later, self, outcome);
+      if (outcome.kind === "cut" && outcome.ready) this.#onCut(later, self, outcome);
       else this.#fail(later, "this node is not ready");
     });
   }
 
-  receive(now: Millis, from: NodeId, message: Answer): void {
+  receive(now: Millis, from: NodeId, message: RoundReply): void {
     switch (message.kind) {
       case "cut":
         if (this.#step !== "cut") return;
-        if (message.isReady) this.#takeCut(now, from, message);
+        if (message.isReady) this.#onCut(now, from, message);
         else {
-          this.#parts.onRound(now, from, message.round);
+          this.#deps.onRoundMismatch(now, from, message.round);
           this.#fail(now, `node ${from} is not ready`);
         }
         return;
       case "loose":
-        if (this.#step === "loose" && message.isFree) this.#freed(now, from);
+        if (this.#step === "loose" && message.isFree) this.#onNoStrays(now, from);
         return;
       case "sealed":
         if (this.#step !== "seal") return;
-        if (message.isSealed) this.#sealed(now, from);
+        if (message.isSealed) this.#onSealed(now, from);
         else this.#fail(now, `node ${from} refused to seal the GC round`);
         return;
     }
   }
 
   /** The round leaves the `rest` step only if `hasFreeSlot` is true. */
-  tick(now: Millis, hasRoom: boolean): void {
-    const { tuning, liveness, self } = this.#parts;
+  tick(now: Millis, hasFreeSlot: boolean): void {
+    const { tuning, liveness, self } = this.#deps;
     if (this.#step === "over") return;
     const dead = this.#owners.find((owner) => owner !== self && !liveness.isLive(owner));
-    if (this.#parts.ring().state !== this.#ring.state) this.#fail(now, "the ring has changed");
+    if (this.#deps.ring().state !== this.#ring.state) this.#fail(now, "the ring has changed");
     else if (dead !== undefined) this.#fail(now, `node ${dead} is down`);
     else if (this.#step === "rest") {
-      if (now - this.#startedAt >= tuning.restMs && hasRoom) this.#askLoose(now);
-    } else if (this.#step === "loose") this.#tickLoose(now);
-    else if (this.#step === "compare" || this.#step === "spread") this.#tickCompared(now);
-    else if (now - this.#stepAt >= tuning.answerMs) this.#fail(now, this.#silence());
+      if (now - this.#startedAt >= tuning.restMs && hasFreeSlot) this.#startStrayCheck(now);
+    } else if (this.#step === "loose") this.#tickStrayCheck(now);
+    else if (this.#step === "compare" || this.#step === "spread") this.#tickExchange(now);
+    else if (now - this.#stepStartedAt >= tuning.answerMs) this.#fail(now, this.#timeoutMessage());
   }
 
-  #begin(now: Millis, step: Step, waiting: readonly NodeId[]): void {
+  #enterStep(now: Millis, step: Step, waiting: readonly NodeId[]): void {
     this.#step = step;
-    this.#stepAt = now;
+    this.#stepStartedAt = now;
     this.#waiting = new Set(waiting);
   }
 
-  #takeCut(now: Millis, from: NodeId, { round, promised, events }: Omit<Cut, "kind" | "ready">) {
+  #onCut(now: Millis, from: NodeId, { round, promised, events }: Omit<Cut, "kind" | "ready">) {
     if (this.#step !== "cut" || !this.#waiting.delete(from)) return;
     this.#cuts.set(from, { round, promised });
     for (const { actor, counter } of events) {
-      if ((this.#events.get(actor) ?? 0) < counter) this.#events.set(actor, counter);
+      if ((this.#maxCounters.get(actor) ?? 0) < counter) this.#maxCounters.set(actor, counter);
     }
     if (this.#waiting.size > 0) return;
-    const own = this.#cuts.get(this.#parts.self)?.round;
+    const own = this.#cuts.get(this.#deps.self)?.round;
     // Start above all rounds of earlier epochs, which former owners may have promised.
     this.#round = this.#ring.state.epoch * roundsPerEpoch + 1;
     for (const [owner, cut] of this.#cuts) {
       this.#round = Math.max(this.#round, cut.round + 1, cut.promised + 1);
       if (cut.round === own) continue;
-      this.#parts.onRound(now, owner, cut.round);
+      this.#deps.onRoundMismatch(now, owner, cut.round);
       this.#fail(now, `node ${owner} is in a different GC round (${cut.round})`);
       return;
     }
-    this.#begin(now, "rest", []);
+    this.#enterStep(now, "rest", []);
   }
 
-  #askLoose(now: Millis): void {
-    this.#begin(now, "loose", keepers(this.#ring));
-    this.#askAgain(now);
+  #startStrayCheck(now: Millis): void {
+    this.#enterStep(now, "loose", dataBearingMembers(this.#ring));
+    this.#sendStrayCheck(now);
   }
 
-  #askAgain(now: Millis): void {
-    const { self, partition, attempt, out } = this.#parts;
+  #sendStrayCheck(now: Millis): void {
+    const { self, partition, attempt, out } = this.#deps;
     const { epoch } = this.#ring.state;
-    this.#askedAt = now;
+    this.#strayCheckSentAt = now;
     for (const node of this.#waiting) {
       if (node === self) {
         out.store({ kind: "loose", partition, isHolder: true }, (outcome, later) => {
           if (this.#step !== "loose") return;
-          if (outcome.kind === "loose" && outcome.isFree) this.#freed(later, self);
+          if (outcome.kind === "loose" && outcome.isFree) this.#onNoStrays(later, self);
         });
       } else out.send(node, { kind: "loose-ask", partition, attempt, epoch });
     }
   }
 
-  #tickLoose(now: Millis): void {
-    const { looseAgainMs, looseMsMax } = this.#parts.tuning;
+  #tickStrayCheck(now: Millis): void {
+    const { looseAgainMs, looseMsMax } = this.#deps.tuning;
     const dead = [...this.#waiting].find(
-      (node) => node !== this.#parts.self && !this.#parts.liveness.isLive(node),
+      (node) => node !== this.#deps.self && !this.#deps.liveness.isLive(node),
     );
     if (dead !== undefined) this.#fail(now, `node ${dead} is down`);
-    else if (now - this.#stepAt >= looseMsMax) {
+    else if (now - this.#stepStartedAt >= looseMsMax) {
       this.#fail(now, `node ${[...this.#waiting].join(", ")} still has hints or data to hand over`);
-    } else if (now - this.#askedAt >= looseAgainMs) this.#askAgain(now);
+    } else if (now - this.#strayCheckSentAt >= looseAgainMs) this.#sendStrayCheck(now);
   }
 
-  #freed(now: Millis, from: NodeId): void {
+  #onNoStrays(now: Millis, from: NodeId): void {
     this.#waiting.delete(from);
     if (this.#waiting.size === 0) this.#compare(now, "compare");
   }
 
   #compare(now: Millis, step: "compare" | "spread"): void {
-    this.#begin(now, step, []);
-    this.#compared = undefined;
-    this.#parts.compare((isWell) => {
-      if (this.#step === step) this.#compared = isWell;
+    this.#enterStep(now, step, []);
+    this.#exchangeSucceeded = undefined;
+    this.#deps.compare((succeeded) => {
+      if (this.#step === step) this.#exchangeSucceeded = succeeded;
     });
   }
 
-  #tickCompared(now: Millis): void {
-    if (this.#compared === undefined) {
-      const isLate = now - this.#stepAt >= this.#parts.tuning.compareMsMax;
+  #tickExchange(now: Millis): void {
+    if (this.#exchangeSucceeded === undefined) {
+      const isLate = now - this.#stepStartedAt >= this.#deps.tuning.compareMsMax;
       if (isLate) this.#fail(now, "anti-entropy with the owners timed out");
-    } else if (!this.#compared) this.#fail(now, "anti-entropy with an owner failed");
+    } else if (!this.#exchangeSucceeded) this.#fail(now, "anti-entropy with an owner failed");
     else if (this.#step === "spread") this.#seal(now);
     else this.#promise(now);
   }
 
   /** Makes the collected writes durable before distributing them. */
   #promise(now: Millis): void {
-    const { partition, out, self } = this.#parts;
-    this.#begin(now, "seal", [self]);
+    const { partition, out, self } = this.#deps;
+    this.#enterStep(now, "seal", [self]);
     out.store({ kind: "promise", partition, round: this.#round }, (outcome, later) => {
       if (this.#step !== "seal") return;
       if (outcome.kind === "durable") this.#compare(later, "spread");
@@ -224,39 +224,39 @@ export class Attempt {
   }
 
   #seal(now: Millis): void {
-    const { self, partition, attempt, out } = this.#parts;
+    const { self, partition, attempt, out } = this.#deps;
     const { epoch } = this.#ring.state;
     const others = this.#owners.filter((owner) => owner !== self);
-    this.#begin(now, "seal", others);
+    this.#enterStep(now, "seal", others);
     const round = this.#round;
     for (const owner of others) out.send(owner, { kind: "seal", partition, attempt, epoch, round });
-    if (others.length === 0) this.#prove(now);
+    if (others.length === 0) this.#succeed(now);
   }
 
-  #sealed(now: Millis, from: NodeId): void {
-    if (this.#waiting.delete(from) && this.#waiting.size === 0) this.#prove(now);
+  #onSealed(now: Millis, from: NodeId): void {
+    if (this.#waiting.delete(from) && this.#waiting.size === 0) this.#succeed(now);
   }
 
-  #prove(now: Millis): void {
+  #succeed(now: Millis): void {
     this.#step = "over";
-    const { expiredBefore } = this.#parts;
-    const floor = { round: this.#round, events: sortedEvents(this.#events), expiredBefore };
-    this.#parts.onEnd(now, { kind: "proven", floor });
+    const { expiredBefore } = this.#deps;
+    const floor = { round: this.#round, events: sortedEvents(this.#maxCounters), expiredBefore };
+    this.#deps.onEnd(now, { kind: "proven", floor });
   }
 
-  #silence(): string {
+  #timeoutMessage(): string {
     return `no answer from node ${[...this.#waiting].join(", ")}`;
   }
 
   #fail(now: Millis, why: string): void {
     if (this.#step === "over") return;
     this.#step = "over";
-    this.#parts.onEnd(now, { kind: "failed", why });
+    this.#deps.onEnd(now, { kind: "failed", why });
   }
 }
 
 /** Returns the members that may store replicas or hints, which excludes `joining` members. */
-export function keepers({ state }: RingView): readonly NodeId[] {
+export function dataBearingMembers({ state }: RingView): readonly NodeId[] {
   const present = state.members.filter((one) => one.state === "member" || one.state === "leaving");
   return present.map(({ id }) => id);
 }

@@ -8,7 +8,7 @@ import type { NodeId } from "../../core/base/ids.ts";
 import { protocolVersionMax } from "../../core/base/protocol-version.ts";
 import { decodeRing } from "../../core/protocol/ring.ts";
 import { checkRing } from "../../core/ring/check-ring.ts";
-import type { Candidate, RingState } from "../../core/ring/ring-state.ts";
+import type { JoinCandidate, RingState } from "../../core/ring/ring-state.ts";
 import { ClusterError, isClusterCode } from "../../errors.ts";
 import type { OutboundAuth } from "../auth/authenticator.ts";
 import type { MacKeys } from "../auth/context-keys.ts";
@@ -24,7 +24,7 @@ export interface JoinResult {
 
 export interface JoinOptions {
   readonly seeds: readonly string[];
-  readonly candidate: Candidate;
+  readonly candidate: JoinCandidate;
   /** The same ID in every retry, so that a seed can repeat a reply that was lost. */
   readonly attempt: string;
   /** Stages the join: the node stays in state `joining` until the plan is committed. */

@@ -9,8 +9,8 @@ import { nDefault, partitionsDefault } from "../../core/base/limits.ts";
 import { protocolVersionMax, savedRingVersion } from "../../core/base/protocol-version.ts";
 import { decodeRing, encodeRing } from "../../core/protocol/ring.ts";
 import { checkRing } from "../../core/ring/check-ring.ts";
-import { foundRing } from "../../core/ring/membership-changes.ts";
-import type { Candidate, RingState } from "../../core/ring/ring-state.ts";
+import { createInitialRing } from "../../core/ring/membership-changes.ts";
+import type { JoinCandidate, RingState } from "../../core/ring/ring-state.ts";
 import { ClusterError } from "../../errors.ts";
 import { metaKey } from "../../store/keyspace.ts";
 import { ringWrites } from "../../store/store-format.ts";
@@ -57,7 +57,7 @@ export async function bootstrapCluster(deps: StartupDeps): Promise<Membership> {
   const clusterId = newClusterId();
   const { n = nDefault, partitions = partitionsDefault } = settings;
   const member = { id: firstNodeId, ...candidateOf(deps), state: "member" } as const;
-  const ring = foundRing({ clusterId, member, n, partitions });
+  const ring = createInitialRing({ clusterId, member, n, partitions });
   log.info("cluster.founded", { clusterId, n, partitions });
   const membership = await saveMembership(deps, {
     id: firstNodeId,
@@ -151,7 +151,7 @@ async function saveMembership(
   return { identity, ring };
 }
 
-function candidateOf({ settings, address }: StartupDeps): Candidate {
+function candidateOf({ settings, address }: StartupDeps): JoinCandidate {
   const { dc, rack, weight } = settings;
   return { address, dc, rack, weight };
 }

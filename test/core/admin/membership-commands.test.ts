@@ -6,7 +6,7 @@ import { type MembershipDeps, membershipCommands } from "../../../src/core/admin
 import type { StateReport } from "../../../src/core/admin/report.ts";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import type { Result } from "../../../src/core/commands.ts";
-import { forced } from "../../../src/core/ring/membership-changes.ts";
+import { forceGeneration } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { memberOf, ringOf } from "../../support/council.ts";
@@ -38,7 +38,7 @@ class Desk {
         recordTimeout: () => {},
       },
       propose: (_now, change, done) => this.#decide(change(this.state), done),
-      force: (lost, done) => this.#decide(forced(this.state, lost), done),
+      force: (lost, done) => this.#decide(forceGeneration(this.state, lost), done),
       collectReports: (_timeout, _refused, done) => done(this.#reports()),
       announceGeneration: (generation, done) => {
         this.announced.push(generation);

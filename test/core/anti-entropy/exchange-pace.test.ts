@@ -55,7 +55,7 @@ describe(`replicas that differ in many keys (seed ${seed})`, () => {
       return town.now - (from ?? town.now);
     };
     const filling = tradeMs((town) => {
-      for (const partition of [0, 1]) town.life(1).standing.lost(town.now, partition);
+      for (const partition of [0, 1]) town.life(1).standing.markLost(town.now, partition);
     });
     const commanded = tradeMs((town) => town.life(1).exchanges.exchangeNow(() => undefined));
     expect(filling).toBeGreaterThan(2 * commanded);

@@ -163,7 +163,7 @@ describe("replicas that differ", () => {
     town.run(30_000, () => haveConverged(town));
     expect(haveConverged(town)).toBe(true);
     town.run(2_000);
-    for (const id of [1, 2]) expect(town.life(id).standing.filling()).toBe(0);
+    for (const id of [1, 2]) expect(town.life(id).standing.rebuildingCount()).toBe(0);
   });
 
   test("go on where a peer died in the middle", () => {
@@ -215,7 +215,7 @@ describe("the cost", () => {
       town.store(2).join({ key, versions: entry.versions });
     }
     town.start();
-    town.run(20_000, () => town.life(2).standing.filling() === 0);
+    town.run(20_000, () => town.life(2).standing.rebuildingCount() === 0);
     town.put(1, keys[777]!, "newer");
     town.run(15_000);
     town.sent.length = 0;

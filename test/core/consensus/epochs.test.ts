@@ -3,8 +3,8 @@ import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import type { ProposedChange } from "../../../src/core/consensus/proposer.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
-import { admit, forced } from "../../../src/core/ring/membership-changes.ts";
-import type { Candidate, RingState } from "../../../src/core/ring/ring-state.ts";
+import { admitNode, forceGeneration } from "../../../src/core/ring/membership-changes.ts";
+import type { JoinCandidate, RingState } from "../../../src/core/ring/ring-state.ts";
 import { Council, memberOf, ringOf } from "../../support/council.ts";
 import { remove, setWeight } from "../../support/ring-changes.ts";
 import { sized } from "../../support/test-size.ts";
@@ -13,14 +13,14 @@ import { areBuiltAlike } from "../../support/v8-kinds.ts";
 const seed = Number(process.env["SEED"] ?? 1);
 const seeds = Number(process.env["SEEDS"] ?? sized({ short: 8, long: 40 }));
 
-function candidateOf(address: string): Candidate {
+function candidateOf(address: string): JoinCandidate {
   return { address, dc: "dc1", rack: "r1", weight: 1 };
 }
 
 const admitting =
   (address: string): ProposedChange =>
   (state) =>
-    admit(state, candidateOf(address));
+    admitNode(state, candidateOf(address));
 
 const weighing =
   (node: number, weight: number): ProposedChange =>
@@ -276,7 +276,7 @@ test("a forced generation outranks later epochs of the old one", () => {
   council.run(500);
   council.propose(4, weighing(4, 3));
   council.run(500);
-  const state = forced(council.seats.get(1)!.state, [3, 4, 5]) as RingState;
+  const state = forceGeneration(council.seats.get(1)!.state, [3, 4, 5]) as RingState;
   council.receive(1, 1, { kind: "ring", state });
   council.run(2_000);
   expect(council.seats.get(2)!.state.generation).toBe(2);

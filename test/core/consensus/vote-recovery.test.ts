@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import type { ProposedChange } from "../../../src/core/consensus/proposer.ts";
-import { admit } from "../../../src/core/ring/membership-changes.ts";
+import { admitNode } from "../../../src/core/ring/membership-changes.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { Council } from "../../support/council.ts";
 import { setWeight } from "../../support/ring-changes.ts";
@@ -185,7 +185,7 @@ describe("a forced ring", () => {
     expect(state).toMatchObject({ generation: 2, epoch: 1_000_002 });
     expect(state.owners.every((row) => row.length === 1 && row[0] === 1)).toBe(true);
     const newcomer = { address: "n2:7400", dc: "dc1", rack: "r1", weight: 1 };
-    const joined = council.propose(1, (ring) => admit(ring, newcomer));
+    const joined = council.propose(1, (ring) => admitNode(ring, newcomer));
     council.run(500);
     expect(isDecided(joined.outcome)).toBe(true);
     expect(council.newest.members.map(({ id, state: role }) => [id, role])).toEqual([

@@ -2,9 +2,9 @@
 import { expect, test } from "vitest";
 import type { StoreOutcome } from "../../../src/core/events.ts";
 import {
-  Departed,
-  type DepartedParts,
-  departedDefaults,
+  FormerOwnerCleanup,
+  type FormerOwnerCleanupDeps,
+  formerOwnerDefaults,
 } from "../../../src/core/rebalance/former-owner-cleanup.ts";
 import type { RingView } from "../../../src/core/ring/ring.ts";
 
@@ -27,7 +27,7 @@ function run(outcome: StoreOutcome, isTaken: boolean) {
   } as unknown as RingView;
   const parts = {
     self: 1,
-    tuning: departedDefaults,
+    tuning: formerOwnerDefaults,
     ring: () => ring,
     liveness: { isLive: () => true },
     out: {
@@ -42,13 +42,13 @@ function run(outcome: StoreOutcome, isTaken: boolean) {
       counts.gives += 1;
       due.push(() => done(isTaken));
     },
-  } as unknown as DepartedParts;
-  const departed = new Departed(parts);
+  } as unknown as FormerOwnerCleanupDeps;
+  const departed = new FormerOwnerCleanup(parts);
   for (; now < seconds * 1000; now += 10) {
     departed.tick(now);
     for (let next = due.shift(); next !== undefined; next = due.shift()) next();
   }
-  for (let each = 0; each < partitions; each++) counts.given += Number(departed.isGiven(each));
+  for (let each = 0; each < partitions; each++) counts.given += Number(departed.isHandedOver(each));
   return counts;
 }
 

@@ -3,9 +3,12 @@
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import type { Notice, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
-import { Departed, departedDefaults } from "../../../src/core/rebalance/former-owner-cleanup.ts";
-import { Moves } from "../../../src/core/rebalance/moves.ts";
-import { admit, finishMoves } from "../../../src/core/ring/membership-changes.ts";
+import {
+  FormerOwnerCleanup,
+  formerOwnerDefaults,
+} from "../../../src/core/rebalance/former-owner-cleanup.ts";
+import { MoveCoordinator } from "../../../src/core/rebalance/moves.ts";
+import { admitNode, finishMoves } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { memberOf, ringOf } from "../../support/council.ts";
@@ -30,8 +33,8 @@ class Bench {
   isEmpty = false;
   isGiftTaken = true;
   outcome: StoreOutcome = { kind: "durable" };
-  readonly moves: Moves;
-  readonly departed: Departed;
+  readonly moves: MoveCoordinator;
+  readonly departed: FormerOwnerCleanup;
 
   constructor(state: RingState, self: number) {
     this.ring = new Ring(state, self);
@@ -56,14 +59,14 @@ class Bench {
           then(this.#answer(work), this.now),
       },
     };
-    this.moves = new Moves({
+    this.moves = new MoveCoordinator({
       ...common,
       propose: (_now, change, done) => this.#propose(change, done),
     });
-    this.departed = new Departed({
+    this.departed = new FormerOwnerCleanup({
       ...common,
-      tuning: { ...departedDefaults, graceMs },
-      give: ({ partition }, done) => {
+      tuning: { ...formerOwnerDefaults, graceMs },
+      handOver: ({ partition }, done) => {
         this.given.push(partition);
         done(this.isGiftTaken);
       },
@@ -113,7 +116,7 @@ function joining(partitions?: number): RingState {
     [1, 2, 3].map((id) => memberOf(id)),
     partitions,
   );
-  const state = admit(base, { address: "n4:7400", dc: "dc1", rack: "r1", weight: 1 });
+  const state = admitNode(base, { address: "n4:7400", dc: "dc1", rack: "r1", weight: 1 });
   if ("kind" in state) throw new Error(state.message);
   return state;
 }
@@ -173,11 +176,11 @@ describe("moves end", () => {
     const bench = new Bench(joining(256), 1);
     const { moves } = bench.state;
     bench.filled = new Set([1, 2, 3, 4]);
-    const { underWay } = bench.ring;
+    const { activeMoves } = bench.ring;
     bench.run(300);
     expect(bench.proposed).toBe(1);
-    expect(bench.state.moves).toEqual(moves.slice(underWay.length));
-    expect(underWay.length).toBeLessThan(moves.length / 2);
+    expect(bench.state.moves).toEqual(moves.slice(activeMoves.length));
+    expect(activeMoves.length).toBeLessThan(moves.length / 2);
   });
 
   test("and let go who was leaving, once nothing is lost with it", () => {
@@ -353,7 +356,7 @@ describe("data that moved away", () => {
     bench.run(graceMs * 2);
     expect(new Set(bench.given)).toEqual(new Set(gone));
     expect(bench.dropped).toEqual([]);
-    expect(gone.map((partition) => bench.departed.isGiven(partition))).not.toContain(true);
+    expect(gone.map((partition) => bench.departed.isHandedOver(partition))).not.toContain(true);
     bench.isGiftTaken = true;
     bench.run(10_000);
     expect([...bench.dropped].sort()).toEqual(gone);
@@ -366,7 +369,7 @@ describe("data that moved away", () => {
     bench.isEmpty = true;
     bench.run(5_000);
     expect(bench.given).toEqual([]);
-    expect(bench.departed.isGiven(lost(before, bench.state, 3)[0]!)).toBe(true);
+    expect(bench.departed.isHandedOver(lost(before, bench.state, 3)[0]!)).toBe(true);
   });
 
   test("that an earlier life left behind is found by looking at everything", () => {

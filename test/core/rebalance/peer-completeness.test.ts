@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import type { Message, ReplicaStatus } from "../../../src/core/messages.ts";
-import { Filled } from "../../../src/core/rebalance/peer-completeness.ts";
+import { PeerCompleteness } from "../../../src/core/rebalance/peer-completeness.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-town.ts";
@@ -26,13 +26,13 @@ function ringIn(epoch: number): Ring {
 function filledAt(standing: ReplicaStatus) {
   const sent: Message[] = [];
   const world = { ring: ringIn(5), isGiven: false };
-  const filled = new Filled({
+  const filled = new PeerCompleteness({
     ...stubContext(),
     self: 1,
     out: { send: (_to, message) => sent.push(message), store: () => {}, notice: () => {} },
-    standing: { of: () => standing },
+    replicaState: { of: () => standing },
     ring: () => world.ring,
-    isGiven: () => world.isGiven,
+    isHandedOver: () => world.isGiven,
   });
   return { filled, sent, world };
 }
@@ -56,18 +56,18 @@ test("of what it does not hold it says so once nothing would be lost with it", (
 
 test("what another node said is believed for a moment", () => {
   const { filled } = filledAt("current");
-  expect(filled.isFilled(0, 2, 2)).toBe(false);
+  expect(filled.isComplete(0, 2, 2)).toBe(false);
   filled.receive(0, 2, { kind: "filled", epoch: 5, partitions: [2] });
-  expect(filled.isFilled(2_999, 2, 2)).toBe(true);
-  expect(filled.isFilled(2_999, 2, 3)).toBe(false);
-  expect(filled.isFilled(3_000, 2, 2)).toBe(false);
+  expect(filled.isComplete(2_999, 2, 2)).toBe(true);
+  expect(filled.isComplete(2_999, 2, 3)).toBe(false);
+  expect(filled.isComplete(3_000, 2, 2)).toBe(false);
 });
 
 test("and for the epoch in which it was said", () => {
   const { filled, world } = filledAt("current");
   filled.receive(0, 2, { kind: "filled", epoch: 4, partitions: [2] });
-  expect(filled.isFilled(0, 2, 2)).toBe(false);
+  expect(filled.isComplete(0, 2, 2)).toBe(false);
   filled.receive(0, 2, { kind: "filled", epoch: 5, partitions: [2] });
   world.ring = ringIn(6);
-  expect(filled.isFilled(0, 2, 2)).toBe(false);
+  expect(filled.isComplete(0, 2, 2)).toBe(false);
 });

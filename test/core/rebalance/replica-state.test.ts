@@ -46,7 +46,7 @@ describe("at the first start", () => {
     town.start();
     town.run(50);
     expect([...standingsOf(town, 1)]).toEqual(["current"]);
-    expect(town.life(1).standing.filling()).toBe(0);
+    expect(town.life(1).standing.rebuildingCount()).toBe(0);
     bounce(town, 1, { isWiped: false });
     town.run(50);
     expect([...standingsOf(town, 1)]).toEqual(["current"]);
@@ -62,7 +62,7 @@ describe("at the first start", () => {
     const town = new Town({ seed, nodes: 3 });
     town.start();
     expect([...standingsOf(town, 1)]).toEqual(["rebuilding"]);
-    expect(town.life(1).standing.filling()).toBeGreaterThan(0);
+    expect(town.life(1).standing.rebuildingCount()).toBeGreaterThan(0);
   });
 });
 
@@ -80,7 +80,7 @@ describe("a node that was away", () => {
     town.start(1);
     town.run(100);
     expect([...standingsOf(town, 1)]).toEqual(["catching-up"]);
-    expect(town.life(1).standing.filling()).toBe(0);
+    expect(town.life(1).standing.rebuildingCount()).toBe(0);
     expect(settle(town, 1)).toBeLessThan(6_000);
     for (const key of keys) expect(town.store(1).versionsOf(key).siblings).toHaveLength(1);
   });
@@ -115,7 +115,7 @@ describe("a node that was away", () => {
     town.store(2).failing.add("count-hints");
     bounce(town, 1, { isWiped: false });
     town.run(100);
-    town.life(1).standing.noHints(town.now, 2, since);
+    town.life(1).standing.onHintsDelivered(town.now, 2, since);
     expect([...standingsOf(town, 1)]).toEqual(["catching-up"]);
     town.store(2).failing.clear();
     expect(settle(town, 1)).toBeLessThan(1_000);
@@ -132,8 +132,8 @@ describe("a node whose disk was lost", () => {
     bounce(town, 1, { isWiped: true });
     town.run(50);
     expect([...standingsOf(town, 1)]).toEqual(["rebuilding"]);
-    expect(town.life(1).standing.filling()).toBe(4);
-    town.run(70_000, () => town.life(1).standing.filling() === 0);
+    expect(town.life(1).standing.rebuildingCount()).toBe(4);
+    town.run(70_000, () => town.life(1).standing.rebuildingCount() === 0);
     expect(town.store(1).data.size).toBe(300);
   });
 
@@ -222,7 +222,7 @@ describe("a node whose disk was lost", () => {
     const town = new Town({ seed, nodes: 3 });
     town.start();
     settle(town, 1, 2, 3);
-    town.life(1).standing.lost(town.now, 2);
+    town.life(1).standing.markLost(town.now, 2);
     expect(town.life(1).standing.of(2)).toBe("rebuilding");
     expect(town.life(1).standing.of(1)).toBe("current");
     settle(town, 1);
@@ -234,8 +234,8 @@ describe("a node whose disk was lost", () => {
     town.start();
     settle(town, 1, 2, 3, 4);
     const foreign = town.state.owners.findIndex((owners) => !owners.includes(1));
-    town.life(1).standing.lost(town.now, foreign);
-    expect(town.life(1).standing.filling()).toBe(0);
+    town.life(1).standing.markLost(town.now, foreign);
+    expect(town.life(1).standing.rebuildingCount()).toBe(0);
   });
 
   test("rebuilds also what was found lost before its record was read", () => {
@@ -244,7 +244,7 @@ describe("a node whose disk was lost", () => {
     settle(town, 1, 2, 3);
     town.stop(1);
     town.start(1);
-    town.life(1).standing.lost(town.now, 2);
+    town.life(1).standing.markLost(town.now, 2);
     town.run(30);
     expect(town.life(1).standing.of(2)).toBe("rebuilding");
     expect(town.life(1).standing.of(1)).not.toBe("rebuilding");
@@ -289,8 +289,8 @@ describe("a new owner", () => {
     town.start(4);
     town.run(50);
     expect([...standingsOf(town, 4)]).toEqual(["rebuilding"]);
-    expect(town.life(4).standing.filling()).toBe(4);
-    town.run(20_000, () => town.life(4).standing.filling() === 0);
+    expect(town.life(4).standing.rebuildingCount()).toBe(4);
+    town.run(20_000, () => town.life(4).standing.rebuildingCount() === 0);
     expect(town.store(4).data.size).toBe(300);
     town.change((state) => ({ moves: [], owners: state.moves.map(({ to }) => to) }));
     expect(areCurrent(town, 2, 3, 4)).toBe(true);
@@ -305,8 +305,8 @@ describe("a new owner", () => {
     town.stop(3);
     join(town);
     town.start(4);
-    town.run(20_000, () => town.life(4).standing.filling() === 0);
-    expect(town.life(4).standing.filling()).toBe(0);
+    town.run(20_000, () => town.life(4).standing.rebuildingCount() === 0);
+    expect(town.life(4).standing.rebuildingCount()).toBe(0);
     expect(town.store(4).data.size).toBe(300);
   });
 
@@ -335,10 +335,10 @@ describe("a new owner", () => {
     join(town);
     town.start(4);
     town.run(20_000);
-    expect(town.life(4).standing.filling()).toBe(4);
+    expect(town.life(4).standing.rebuildingCount()).toBe(4);
     town.epochs.clear();
     town.run(2_000);
-    expect(town.life(4).standing.filling()).toBe(0);
+    expect(town.life(4).standing.rebuildingCount()).toBe(0);
   });
 
   test("that loses a partition and gets it again has to fill it again", () => {

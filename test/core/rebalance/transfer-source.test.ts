@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import type { StoreWork } from "../../../src/core/events.ts";
 import type { Message, ReplicaStatus, TransferMessage } from "../../../src/core/messages.ts";
-import { Outbound } from "../../../src/core/rebalance/outbound.ts";
+import { OutboundTransfers } from "../../../src/core/rebalance/outbound.ts";
 import { transferDefaults } from "../../../src/core/rebalance/transfers.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { stubContext } from "../../support/node-context.ts";
@@ -34,7 +34,7 @@ function answersOf(standing: ReplicaStatus, partition = 0): readonly Message[] {
     staged: [],
   };
   const ring = new Ring(state, 1);
-  const outbound = new Outbound({
+  const outbound = new OutboundTransfers({
     ...stubContext(),
     out: {
       send: (_to, message) => sent.push(message),
@@ -42,7 +42,7 @@ function answersOf(standing: ReplicaStatus, partition = 0): readonly Message[] {
       notice: () => {},
     },
     ring: () => ring,
-    standing: { of: () => standing },
+    replicaState: { of: () => standing },
     tuning: transferDefaults,
     share: () => 1,
   });

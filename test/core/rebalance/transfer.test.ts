@@ -34,7 +34,7 @@ function fill(town: Town, node: NodeId = 4): void {
 }
 
 function isFilled(town: Town, node: NodeId): boolean {
-  return town.isUp(node) && town.life(node).standing.filling() === 0;
+  return town.isUp(node) && town.life(node).standing.rebuildingCount() === 0;
 }
 
 function chunks(town: Town) {
@@ -128,7 +128,7 @@ describe("a stream", () => {
     const took = [1, 0.1].map((share) => {
       const town = joined({ partitions: 2 }, 6_000);
       town.share = share;
-      const from = town.now + transferDefaults.calmMs;
+      const from = town.now + transferDefaults.startDelayMs;
       fill(town);
       return town.now - from;
     });
@@ -235,7 +235,7 @@ describe("a stream that is cut off", () => {
   test("is left out where every owner refuses: comparing brings everything", () => {
     const town = joined();
     for (const id of [1, 2, 3]) {
-      for (let p = 0; p < 8; p++) town.life(id).standing.lost(town.now, p);
+      for (let p = 0; p < 8; p++) town.life(id).standing.markLost(town.now, p);
     }
     for (const id of [1, 2, 3]) town.store(id).data.delete([...town.store(id).data.keys()][id]!);
     fill(town);
@@ -350,7 +350,7 @@ describe("what a node holds no longer", () => {
         }
       }
     }
-    expect(town.life(1).departed.isGiven(0)).toBe(true);
+    expect(town.life(1).departed.isHandedOver(0)).toBe(true);
     const toFirst = town.sent.filter(({ to, message }) => to === 1 && message.kind === "tree-push");
     expect(toFirst).toEqual([]);
   });

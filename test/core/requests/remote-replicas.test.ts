@@ -69,7 +69,7 @@ function areCurrent(town: Town, node: number): boolean {
 }
 
 function isSettled(town: Town, node: number): boolean {
-  return town.life(node).standing.filling() === 0;
+  return town.life(node).standing.rebuildingCount() === 0;
 }
 
 function settle(town: Town, node: number): void {

@@ -1,8 +1,8 @@
 /** Which of the planned moves happen at once. */
 import { describe, expect, test } from "vitest";
 import type { Failed } from "../../../src/core/base/failure.ts";
-import { movesUnderWay } from "../../../src/core/ring/active-moves.ts";
-import { admit, finishMoves } from "../../../src/core/ring/membership-changes.ts";
+import { selectActiveMoves } from "../../../src/core/ring/active-moves.ts";
+import { admitNode, finishMoves } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Move, RingState } from "../../../src/core/ring/ring-state.ts";
 import { memberOf, ringOf } from "../../support/council.ts";
@@ -20,22 +20,24 @@ function sound(state: RingState | Failed): RingState {
 
 describe("of moves that can wait", () => {
   test("eight happen for each member, the first ones, and then the next", () => {
-    const joining = sound(admit(four, { address: "n5:7400", dc: "dc1", rack: "r1", weight: 1 }));
+    const joining = sound(
+      admitNode(four, { address: "n5:7400", dc: "dc1", rack: "r1", weight: 1 }),
+    );
     expect(joining.moves.length).toBeGreaterThan(100);
-    const first = movesUnderWay(joining);
+    const first = selectActiveMoves(joining);
     expect(first).toEqual(joining.moves.slice(0, 40));
     const next = finishMoves(joining, first.slice(0, 10));
-    expect(movesUnderWay(next)).toEqual(joining.moves.slice(10, 50));
+    expect(selectActiveMoves(next)).toEqual(joining.moves.slice(10, 50));
   });
 
   test("those that wait change nothing yet: nobody new holds the partition", () => {
     const leaving = sound(leave(four, 2));
     const ring = new Ring(leaving, 1);
-    const waiting = leaving.moves.slice(ring.underWay.length);
+    const waiting = leaving.moves.slice(ring.activeMoves.length);
     expect(waiting.length).toBeGreaterThan(0);
     for (const { partition } of waiting) {
-      expect(ring.future(partition)).toBeUndefined();
-      expect(ring.holders(partition)).toEqual(leaving.owners[partition]);
+      expect(ring.pendingOwners(partition)).toBeUndefined();
+      expect(ring.replicas(partition)).toEqual(leaving.owners[partition]);
     }
   });
 });
@@ -46,11 +48,11 @@ test("a newcomer that is down takes no place of another one's", () => {
     [1, 2, 3, 4, 5].map((id) => memberOf(id)),
     256,
   );
-  let state = sound(admit(sound(admit(five, newcomer(6))), newcomer(7)));
+  let state = sound(admitNode(sound(admitNode(five, newcomer(6))), newcomer(7)));
   const needsDead = ({ partition, to }: Move): boolean =>
     to.includes(6) && !state.owners[partition]?.includes(6);
   for (;;) {
-    const ended = movesUnderWay(state).filter((move) => !needsDead(move));
+    const ended = selectActiveMoves(state).filter((move) => !needsDead(move));
     if (ended.length === 0) break;
     state = finishMoves(state, ended);
   }
@@ -60,7 +62,7 @@ test("a newcomer that is down takes no place of another one's", () => {
 
 test("copies that are missing are made at once", () => {
   const one = ringOf([memberOf(1)], 256);
-  const two = sound(admit(one, { address: "n2:7400", dc: "dc1", rack: "r1", weight: 1 }));
+  const two = sound(admitNode(one, { address: "n2:7400", dc: "dc1", rack: "r1", weight: 1 }));
   expect(two.moves).toHaveLength(256);
-  expect(movesUnderWay(two)).toEqual(two.moves);
+  expect(selectActiveMoves(two)).toEqual(two.moves);
 });

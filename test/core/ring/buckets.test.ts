@@ -3,10 +3,14 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { ttlMsMax } from "../../../src/core/base/limits.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
-import { type BucketWish, createBucket, setBucket } from "../../../src/core/ring/bucket-changes.ts";
-import { bucketIn, faultOfBucketName } from "../../../src/core/ring/buckets.ts";
+import {
+  type BucketUpdate,
+  createBucket,
+  setBucket,
+} from "../../../src/core/ring/bucket-changes.ts";
+import { findBucket, validateBucketName } from "../../../src/core/ring/buckets.ts";
 import { checkRing, checkSuccessor } from "../../../src/core/ring/check-ring.ts";
-import { foundRing } from "../../../src/core/ring/membership-changes.ts";
+import { createInitialRing } from "../../../src/core/ring/membership-changes.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 
 const seed = 20261121;
@@ -18,7 +22,7 @@ const member = {
   weight: 1,
   state: "member" as const,
 };
-const empty = foundRing({ clusterId: "5eed".repeat(8), member, n: 3, partitions: 2 });
+const empty = createInitialRing({ clusterId: "5eed".repeat(8), member, n: 3, partitions: 2 });
 
 function stateAfter(outcome: ReturnType<typeof createBucket>): RingState {
   if ("kind" in outcome) throw new Error(outcome.message);
@@ -29,7 +33,7 @@ describe("a bucket", () => {
   test("is created with defaults, and changed in what is named", () => {
     const created = stateAfter(createBucket(empty, { name: "carts", resolver: "union" }));
     expect(created).toMatchObject({ epoch: empty.epoch + 1 });
-    expect(bucketIn(created, "carts")).toEqual({
+    expect(findBucket(created, "carts")).toEqual({
       name: "carts",
       r: 0,
       w: 0,
@@ -37,7 +41,7 @@ describe("a bucket", () => {
       ttlMs: 0,
     });
     const changed = stateAfter(setBucket(created, { name: "carts", w: 1, ttlMs: 5 }));
-    expect(bucketIn(changed, "carts")).toEqual({
+    expect(findBucket(changed, "carts")).toEqual({
       name: "carts",
       r: 0,
       w: 1,
@@ -60,7 +64,7 @@ describe("a bucket", () => {
     expect(setBucket(created, { name: "b", r: 1 })).toMatchObject({ code: "BUCKET_UNKNOWN" });
   });
 
-  const refused: readonly [string, BucketWish][] = [
+  const refused: readonly [string, BucketUpdate][] = [
     ["INVALID_ARGUMENT", { name: "" }],
     ["INVALID_ARGUMENT", { name: "é".repeat(33) }],
     ["INVALID_ARGUMENT", { name: "a\nb" }],
@@ -79,7 +83,7 @@ describe("a bucket", () => {
 
   test("may have any other name of 1 to 64 bytes", () => {
     for (const name of ["a", "é".repeat(32), "with space", "a/b:c", "𝔘"]) {
-      expect(faultOfBucketName(name)).toBeUndefined();
+      expect(validateBucketName(name)).toBeUndefined();
       expect(checkRing(stateAfter(createBucket(empty, { name })))).toEqual([]);
     }
   });
@@ -108,11 +112,11 @@ test("any changes leave a sound ring that crosses the wire and finds each bucket
       expect(checkRing(outcome)).toEqual([]);
       names.add(wanted.name);
       state = outcome;
-      expect(bucketIn(state, wanted.name)).toMatchObject({ ...wanted });
+      expect(findBucket(state, wanted.name)).toMatchObject({ ...wanted });
     }
     expect(decodeRing(encodeRing(state))).toEqual(state);
     for (const one of ["a", "b", "Z", "é", "𝔘", "\uffff", "a b", "aa", ""]) {
-      expect(bucketIn(state, one)?.name).toBe(names.has(one) ? one : undefined);
+      expect(findBucket(state, one)?.name).toBe(names.has(one) ? one : undefined);
     }
   });
   fc.assert(property, { seed, numRuns: 300 });

@@ -3,7 +3,7 @@
  * than a bound that is worked out here without it.
  */
 import { describe, expect, test } from "vitest";
-import { crowdedPartitions, type Owners, plan } from "../../../src/core/ring/planner.ts";
+import { findRackConflicts, type Owners, planOwners } from "../../../src/core/ring/planner.ts";
 import type { Member } from "../../../src/core/ring/ring-state.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { sized } from "../../support/test-size.ts";
@@ -113,7 +113,7 @@ describe("a random history of joins, leaves and weight changes", () => {
         const random = randomFrom(seed + partitions * 10 + n);
         const weights = [1, 1, 1, 1, 2, 0.5, 3];
         let members = [memberOf(1)];
-        let owners = plan(members, n, fresh(partitions));
+        let owners = planOwners(members, n, fresh(partitions));
         let beyond = 0;
         let moved = 0;
         for (let step = 0, last = 1; step < sized({ short: 40, long: 200 }); step++) {
@@ -127,10 +127,10 @@ describe("a random history of joins, leaves and weight changes", () => {
             const changed = { ...one, weight: weights[pick(random, 7)]! };
             members = members.map((member) => (member === one ? changed : member));
           }
-          const next = plan(members, n, owners);
+          const next = planOwners(members, n, owners);
           const message = `seed ${seed}, step ${step}`;
           expectSound(members, n, next);
-          expect(plan([...members].reverse(), n, owners), message).toEqual(next);
+          expect(planOwners([...members].reverse(), n, owners), message).toEqual(next);
           // The simple bound is nearly always reached; where not, no plan could do better.
           const more = movedBetween(owners, next) - leastMoves(owners, next);
           if (more > 0) expect(canImprove(owners, next, members), message).toBe(false);
@@ -146,7 +146,7 @@ describe("a random history of joins, leaves and weight changes", () => {
 
 test("the proof that a plan moves the least finds one that does not", () => {
   const members = membersOf(4);
-  const before = plan(members, 2, fresh(16));
+  const before = planOwners(members, 2, fresh(16));
   const [a, b] = [before[0]!, before.find((row) => row.some((v) => !before[0]!.includes(v)))!];
   const given = b.find((node) => !a.includes(node))!;
   const taken = a.find((node) => !b.includes(node))!;
@@ -162,34 +162,34 @@ describe("racks", () => {
   test("of fair size never hold two copies of a partition", () => {
     for (const count of [3, 6, 9, 12]) {
       const members = membersOf(count, 3);
-      const owners = plan(members, 3, fresh(64));
+      const owners = planOwners(members, 3, fresh(64));
       expectSound(members, 3, owners);
-      expect(crowdedPartitions(members, owners)).toEqual([]);
+      expect(findRackConflicts(members, owners)).toEqual([]);
     }
   });
 
   test("fewer than n share the copies evenly", () => {
     const members = membersOf(4, 2);
-    const owners = plan(members, 3, fresh(64));
+    const owners = planOwners(members, 3, fresh(64));
     expectSound(members, 3, owners);
-    expect(crowdedPartitions(members, owners)).toEqual([]);
+    expect(findRackConflicts(members, owners)).toEqual([]);
   });
 
   test("too large to spread are reported, and nothing else suffers", () => {
     const members = [1, 2, 3, 4, 5, 6].map((id) => memberOf(id, { rack: id < 5 ? "a" : `${id}` }));
-    const owners = plan(members, 3, fresh(64));
+    const owners = planOwners(members, 3, fresh(64));
     expectSound(members, 3, owners);
     // Four of six nodes hold 128 of 192 copies, so 64 must be second ones in that rack.
-    expect(crowdedPartitions(members, owners).length).toBeGreaterThanOrEqual(64);
+    expect(findRackConflicts(members, owners).length).toBeGreaterThanOrEqual(64);
     expect(owners.every((row) => row.filter((node) => node < 5).length <= 2)).toBe(true);
   });
 
   test("that appear later are used, at the price of moves", () => {
-    const before = plan(membersOf(6), 3, fresh(64));
+    const before = planOwners(membersOf(6), 3, fresh(64));
     const members = membersOf(6, 3);
-    const after = plan(members, 3, before);
+    const after = planOwners(members, 3, before);
     expectSound(members, 3, after);
-    expect(crowdedPartitions(members, after)).toEqual([]);
+    expect(findRackConflicts(members, after)).toEqual([]);
   });
 
   test("of a small cluster are spread with as few moves as any table that spreads them", () => {
@@ -206,7 +206,7 @@ describe("racks", () => {
         n,
       );
       const before = Array.from({ length: 4 }, () => all[pick(random, all.length)]!);
-      const after = plan(members, n, before);
+      const after = planOwners(members, n, before);
       const cheapest = cheapestTable(before, after, all, members);
       const message = `seed ${seed}, round ${round}`;
       expect(movedBetween(before, after), message).toBe(cheapest);
@@ -261,10 +261,10 @@ function choices(from: readonly number[], size: number): number[][] {
 describe("moves that run already", () => {
   test("keep their targets when another node joins meanwhile, and nothing moves in vain", () => {
     const three = membersOf(3);
-    const present = plan(three, 3, fresh(64));
-    const towards = plan(membersOf(4), 3, present);
+    const present = planOwners(three, 3, fresh(64));
+    const towards = planOwners(membersOf(4), 3, present);
     const moves = towards.map((to, partition) => ({ partition, to }));
-    const next = plan(membersOf(5), 3, present, moves);
+    const next = planOwners(membersOf(5), 3, present, moves);
     expectSound(membersOf(5), 3, next);
     expect(movedBetween(present, next)).toBe(leastMoves(present, next));
     const filling = countOf(towards).get(4)!;
@@ -275,13 +275,13 @@ describe("moves that run already", () => {
 
 test("a plan for 100 nodes and 256 partitions takes well under 100 ms", () => {
   const members = membersOf(100, 5);
-  const present = plan(members.slice(0, 99), 3, fresh(256));
-  plan(members, 3, present);
+  const present = planOwners(members.slice(0, 99), 3, fresh(256));
+  planOwners(members, 3, present);
   // The best of a few: other processes share the machine.
   let best = Infinity;
   for (let i = 0; i < 5; i++) {
     const before = performance.now();
-    plan(members, 3, present);
+    planOwners(members, 3, present);
     best = Math.min(best, performance.now() - before);
   }
   expect(best).toBeLessThan(50);

@@ -4,14 +4,14 @@ import type { Failed } from "../../../src/core/base/failure.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { checkRing, checkSuccessor, isSameSet } from "../../../src/core/ring/check-ring.ts";
 import {
-  admit,
-  departed,
+  admitNode,
+  createInitialRing,
+  finishLeaves,
   finishMoves,
-  forced,
-  foundRing,
+  forceGeneration,
 } from "../../../src/core/ring/membership-changes.ts";
-import { plan } from "../../../src/core/ring/planner.ts";
-import { leavingIdle } from "../../../src/core/ring/reassign.ts";
+import { planOwners } from "../../../src/core/ring/planner.ts";
+import { idleLeavingNodes } from "../../../src/core/ring/reassign.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
 import { clusterId, memberOf, ringOf } from "../../support/council.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
@@ -42,8 +42,8 @@ function stateOf(state: RingState, node: number) {
 
 describe("a node that is let in", () => {
   test("gets the number after the highest that was ever used, and owns nothing yet", () => {
-    const before = must(remove(must(admit(three(), candidateOf(9))), 4));
-    const after = must(admit(before, candidateOf(9)));
+    const before = must(remove(must(admitNode(three(), candidateOf(9))), 4));
+    const after = must(admitNode(before, candidateOf(9)));
     expect(after.members.map(({ id, state }) => [id, state])).toEqual([
       [1, "member"],
       [2, "member"],
@@ -57,7 +57,7 @@ describe("a node that is let in", () => {
   });
 
   test("is to own its share once it is filled, and nothing more than that moves", () => {
-    const state = must(admit(three(), candidateOf(4)));
+    const state = must(admitNode(three(), candidateOf(4)));
     expect(state.moves).toHaveLength((8 * 3) / 4);
     for (const { partition, to } of state.moves) {
       expect(to).toContain(4);
@@ -69,14 +69,14 @@ describe("a node that is let in", () => {
   });
 
   test("is added to the owners where fewer than n own everything, when it is filled", () => {
-    const founder = foundRing({ clusterId, member: memberOf(1), n: 3, partitions: 8 });
-    const two = must(admit(founder, candidateOf(2)));
+    const founder = createInitialRing({ clusterId, member: memberOf(1), n: 3, partitions: 8 });
+    const two = must(admitNode(founder, candidateOf(2)));
     expect(two.owners).toEqual(founder.owners);
     expect(two.moves.map(({ to }) => [...to].sort())).toEqual(
       Array.from({ length: 8 }, () => [1, 2]),
     );
     // A third comes before the second is filled: both are to own everything.
-    const both = must(admit(two, candidateOf(3)));
+    const both = must(admitNode(two, candidateOf(3)));
     expect(both.owners).toEqual(founder.owners);
     const all = finished(both);
     for (const row of all.owners) expect([...row].sort()).toEqual([1, 2, 3]);
@@ -86,13 +86,13 @@ describe("a node that is let in", () => {
   });
 
   test("must not have the address of a member, but may have that of one that left", () => {
-    expect(admit(three(), candidateOf(2))).toMatchObject({ code: "NODE_ID_IN_USE" });
-    expect(must(admit(must(remove(three(), 2)), candidateOf(2))).members).toHaveLength(4);
+    expect(admitNode(three(), candidateOf(2))).toMatchObject({ code: "NODE_ID_IN_USE" });
+    expect(must(admitNode(must(remove(three(), 2)), candidateOf(2))).members).toHaveLength(4);
   });
 
   test("must be of a kind that can be a member", () => {
     for (const bad of [{ weight: 0 }, { weight: 101 }, { weight: Number.NaN }, { address: "" }]) {
-      const outcome = admit(three(), { ...candidateOf(4), ...bad });
+      const outcome = admitNode(three(), { ...candidateOf(4), ...bad });
       expect(outcome).toMatchObject({ code: "INVALID_ARGUMENT", applied: "no" });
     }
   });
@@ -100,7 +100,7 @@ describe("a node that is let in", () => {
 
 describe("moves", () => {
   test("finish one by one, and only to the target that was meant", () => {
-    const state = must(admit(three(), candidateOf(4)));
+    const state = must(admitNode(three(), candidateOf(4)));
     const [first, second] = state.moves;
     const after = finishMoves(state, [first!, { partition: second!.partition, to: [1, 2] }]);
     expect(after.moves).toEqual(state.moves.slice(1));
@@ -110,8 +110,8 @@ describe("moves", () => {
   });
 
   test("to a target that stays the same survive another change", () => {
-    const one = must(admit(three(), candidateOf(4)));
-    const two = must(admit(one, candidateOf(5)));
+    const one = must(admitNode(three(), candidateOf(4)));
+    const two = must(admitNode(one, candidateOf(5)));
     const stillMoving = one.moves.filter(({ partition, to }) =>
       two.moves.some((move) => move.partition === partition && isSameSet(move.to, to)),
     );
@@ -128,20 +128,20 @@ describe("moves", () => {
 
 describe("a node that leaves", () => {
   test("owns and counts until others have what it held, and has left then", () => {
-    const four = finished(must(admit(three(), candidateOf(4))));
+    const four = finished(must(admitNode(three(), candidateOf(4))));
     const leaving = must(leave(four, 2));
     expect(stateOf(leaving, 2)).toBe("leaving");
     expect(ownedBy(leaving, 2)).toBe(ownedBy(four, 2));
     expect(leave(leaving, 2)).toBe(leaving);
     const some = finishMoves(leaving, leaving.moves.slice(1));
     expect(stateOf(some, 2)).toBe("leaving");
-    expect(departed(some, [2])).toBe(some);
+    expect(finishLeaves(some, [2])).toBe(some);
     const idle = finished(some);
     expect(ownedBy(idle, 2)).toBe(0);
     expect(stateOf(idle, 2)).toBe("leaving");
-    expect(leavingIdle(idle)).toEqual([2]);
-    expect(departed(idle, [1, 3, 4])).toBe(idle);
-    const gone = departed(idle, [1, 2]);
+    expect(idleLeavingNodes(idle)).toEqual([2]);
+    expect(finishLeaves(idle, [1, 3, 4])).toBe(idle);
+    const gone = finishLeaves(idle, [1, 2]);
     expect(stateOf(gone, 1)).toBe("member");
     expect(stateOf(gone, 2)).toBe("left");
   });
@@ -152,7 +152,7 @@ describe("a node that leaves", () => {
   });
 
   test("cannot be the last, nor a stranger", () => {
-    const lone = foundRing({ clusterId, member: memberOf(1), n: 3, partitions: 8 });
+    const lone = createInitialRing({ clusterId, member: memberOf(1), n: 3, partitions: 8 });
     expect(leave(lone, 1)).toMatchObject({ code: "INVALID_ARGUMENT" });
     expect(remove(lone, 1)).toMatchObject({ code: "INVALID_ARGUMENT" });
     expect(leave(lone, 2)).toMatchObject({ code: "NODE_UNKNOWN" });
@@ -163,7 +163,7 @@ describe("a node that leaves", () => {
 
 describe("a node that is struck out", () => {
   test("owns nothing from that epoch on, and its places are taken at once", () => {
-    const four = finished(must(admit(three(), candidateOf(4))));
+    const four = finished(must(admitNode(three(), candidateOf(4))));
     const state = must(remove(four, 2));
     expect(stateOf(state, 2)).toBe("left");
     expect(ownedBy(state, 2)).toBe(0);
@@ -175,29 +175,29 @@ describe("a node that is struck out", () => {
   });
 
   test("takes its moves with it", () => {
-    const state = must(remove(must(admit(three(), candidateOf(4))), 4));
+    const state = must(remove(must(admitNode(three(), candidateOf(4))), 4));
     expect(state.moves).toEqual([]);
     expect(state.owners.every((row) => row.length === 3)).toBe(true);
   });
 
   test("is of a new generation when the majority is lost, and data may be with it", () => {
-    const state = must(forced(three(), [2, 3]));
+    const state = must(forceGeneration(three(), [2, 3]));
     expect(state.generation).toBe(2);
     expect(state.owners).toEqual(Array.from({ length: 8 }, () => [1]));
-    expect(forced(three(), [1, 2, 3])).toMatchObject({ code: "INVALID_ARGUMENT" });
+    expect(forceGeneration(three(), [1, 2, 3])).toMatchObject({ code: "INVALID_ARGUMENT" });
     const two = ringOf(
       [1, 2, 3, 4].map((id) => memberOf(id)),
       8,
       1,
     );
-    const after = must(forced(two, [1, 2]));
+    const after = must(forceGeneration(two, [1, 2]));
     expect(checkRing(after)).toEqual([]);
     expect(ownedBy(after, 3)).toBe(4);
   });
 });
 
 test("a change of weight moves the difference", () => {
-  const state = finished(must(admit(three(), candidateOf(4))));
+  const state = finished(must(admitNode(three(), candidateOf(4))));
   const heavy = finished(must(setWeight(state, 1, 2)));
   // Two fifths of 24 copies are more than one of each of 8 partitions: the others share the rest.
   expect(ownedBy(heavy, 1)).toBe(8);
@@ -209,14 +209,14 @@ describe("a random history of changes", () => {
   for (const n of [1, 2, 3, 5]) {
     test(`with n = ${n} is sound at each step, and ends balanced`, () => {
       const random = randomFrom(seed + n);
-      let state = foundRing({ clusterId, member: memberOf(1), n, partitions: 32 });
+      let state = createInitialRing({ clusterId, member: memberOf(1), n, partitions: 32 });
       for (let step = 0, next = 2; step < 200; step++) {
         const ids = state.members.filter((one) => one.state !== "left").map(({ id }) => id);
         const node = ids[pick(random, ids.length)]!;
         const die = pick(random, 12);
         const change =
           die < 4 && ids.length < 12
-            ? admit(state, candidateOf(next++))
+            ? admitNode(state, candidateOf(next++))
             : die < 5
               ? leave(state, node)
               : die < 6
@@ -224,7 +224,7 @@ describe("a random history of changes", () => {
                 : die < 8
                   ? setWeight(state, node, 1 + pick(random, 3))
                   : die < 9
-                    ? departed(state, ids)
+                    ? finishLeaves(state, ids)
                     : finishMoves(
                         state,
                         state.moves.filter(() => random() < 0.5),
@@ -236,17 +236,17 @@ describe("a random history of changes", () => {
         expect(decodeRing(encodeRing(change)), message).toEqual(change);
         state = change;
       }
-      const end = departed(finished(state), leavingIdle(finished(state)));
+      const end = finishLeaves(finished(state), idleLeavingNodes(finished(state)));
       const staying = end.members.filter((one) => one.state === "member");
       expect(end.members.some((one) => one.state === "leaving")).toBe(false);
-      const goal = plan(staying, n, end.owners);
+      const goal = planOwners(staying, n, end.owners);
       expect(end.owners.every((row, p) => isSameSet(row, goal[p]!))).toBe(true);
     });
   }
 });
 
 describe("a state is called unsound when", () => {
-  const sound = must(admit(three(), candidateOf(4)));
+  const sound = must(admitNode(three(), candidateOf(4)));
   const members = sound.members;
   const cases: readonly [string, Partial<RingState>, RegExp][] = [
     ["the cluster id is none", { clusterId: "x" }, /cluster id/],

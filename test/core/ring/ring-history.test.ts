@@ -8,15 +8,20 @@ import type { Failed } from "../../../src/core/base/failure.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { checkRing, checkSuccessor } from "../../../src/core/ring/check-ring.ts";
 import {
-  admit,
-  applied,
-  departed,
+  admitNode,
+  applyChanges,
+  createInitialRing,
+  finishLeaves,
   finishMoves,
-  forced,
-  foundRing,
+  forceGeneration,
 } from "../../../src/core/ring/membership-changes.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
-import { abort, commitStaged, stage, stageJoin } from "../../../src/core/ring/staging.ts";
+import {
+  abortChanges,
+  commitStaged,
+  stageChange,
+  stageJoin,
+} from "../../../src/core/ring/staging.ts";
 import { clusterId, memberOf } from "../../support/council.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { sized } from "../../support/test-size.ts";
@@ -39,7 +44,7 @@ class History {
   constructor(start: number, n: number, dcs: number) {
     this.random = randomFrom(start);
     this.dcs = dcs;
-    this.state = foundRing({ clusterId, member: memberOf(1), n, partitions });
+    this.state = createInitialRing({ clusterId, member: memberOf(1), n, partitions });
     this.full = Array.from({ length: partitions }, () => new Set([1]));
   }
 
@@ -83,29 +88,31 @@ class History {
     switch (pick(random, 14)) {
       case 0:
       case 1:
-        return hasRoom ? admit(state, this.candidate()) : state;
+        return hasRoom ? admitNode(state, this.candidate()) : state;
       case 2:
         return hasRoom ? stageJoin(state, this.candidate()) : state;
       case 3:
-        return applied(state, [{ kind: "leave", node: id }]);
+        return applyChanges(state, [{ kind: "leave", node: id }]);
       case 4:
-        return applied(state, [{ kind: "remove", node: id }]);
+        return applyChanges(state, [{ kind: "remove", node: id }]);
       case 5:
-        return applied(state, [{ kind: "weight", node: id, weight }]);
+        return applyChanges(state, [{ kind: "weight", node: id, weight }]);
       case 6:
-        return admit(state, { address, dc, rack: "r1", weight }, id);
+        return admitNode(state, { address, dc, rack: "r1", weight }, id);
       case 7:
         return stageJoin(state, { address, dc, rack: "r1", weight }, id);
       case 8:
-        return stage(state, { kind: random() < 0.5 ? "leave" : "remove", node: id });
+        return stageChange(state, { kind: random() < 0.5 ? "leave" : "remove", node: id });
       case 9:
-        return stage(state, { kind: "weight", node: id, weight });
+        return stageChange(state, { kind: "weight", node: id, weight });
       case 10:
         return commitStaged(state);
       case 11:
-        return random() < 0.3 ? abort(state) : state;
+        return random() < 0.3 ? abortChanges(state) : state;
       case 12:
-        return random() < 0.2 ? forced(state, [id, this.any().id]) : departed(state, [id]);
+        return random() < 0.2
+          ? forceGeneration(state, [id, this.any().id])
+          : finishLeaves(state, [id]);
       default:
         return this.finish(0.5);
     }
@@ -146,18 +153,18 @@ class History {
     }
     expect(this.state.moves).toEqual([]);
     const ids = this.present.map(({ id }) => id);
-    const next = departed(this.state, ids);
+    const next = finishLeaves(this.state, ids);
     if (next !== this.state) this.take(next);
   }
 
   /** All weigh the same. A newcomer besides: what was taken back before is planned again. */
   level(): void {
-    const joined = admit(this.state, this.candidate());
+    const joined = admitNode(this.state, this.candidate());
     if (!("kind" in joined)) this.take(joined);
     const weighing = this.present.map(
       ({ id }) => ({ kind: "weight", node: id, weight: 1 }) as const,
     );
-    const levelled = applied(this.state, weighing);
+    const levelled = applyChanges(this.state, weighing);
     if (!("kind" in levelled) && levelled !== this.state) this.take(levelled);
     this.settle();
   }
@@ -206,7 +213,7 @@ for (const [n, dcs] of [
         if (!("kind" in next) && next !== history.state) history.take(next);
         if (history.random() < 0.5) history.fill();
         if (history.step % 50 !== 49) continue;
-        if (history.state.staged.length > 0) history.take(abort(history.state));
+        if (history.state.staged.length > 0) history.take(abortChanges(history.state));
         history.settle();
         history.level();
         history.expectBalance();

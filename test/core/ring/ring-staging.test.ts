@@ -4,19 +4,24 @@ import { buildPlan, planIdOf } from "../../../src/core/admin/plan.ts";
 import type { Failed } from "../../../src/core/base/failure.ts";
 import { checkRing, checkSuccessor } from "../../../src/core/ring/check-ring.ts";
 import {
-  admit,
-  applied,
-  departed,
+  admitNode,
+  applyChanges,
+  finishLeaves,
   finishMoves,
 } from "../../../src/core/ring/membership-changes.ts";
-import type { Candidate, Move, RingState } from "../../../src/core/ring/ring-state.ts";
-import { abort, commitStaged, stage, stageJoin } from "../../../src/core/ring/staging.ts";
+import type { JoinCandidate, Move, RingState } from "../../../src/core/ring/ring-state.ts";
+import {
+  abortChanges,
+  commitStaged,
+  stageChange,
+  stageJoin,
+} from "../../../src/core/ring/staging.ts";
 import { memberOf, ringOf } from "../../support/council.ts";
 import { remove } from "../../support/ring-changes.ts";
 
 const four = (): RingState => ringOf([1, 2, 3, 4].map((id) => memberOf(id)));
 
-function candidateOf(id: number, more: Partial<Candidate> = {}): Candidate {
+function candidateOf(id: number, more: Partial<JoinCandidate> = {}): JoinCandidate {
   return { address: `n${id}:7400`, dc: "dc1", rack: "r1", weight: 1, ...more };
 }
 
@@ -33,7 +38,7 @@ function stateOf(state: RingState, node: number) {
 describe("a node that takes another's place", () => {
   test("owns exactly what that one owned, and nothing else moves", () => {
     const before = four();
-    const after = must(admit(before, candidateOf(3), 3));
+    const after = must(admitNode(before, candidateOf(3), 3));
     expect(after.owners).toEqual(before.owners.map((row) => row.map((id) => (id === 3 ? 5 : id))));
     expect(after.moves).toEqual([]);
     expect([stateOf(after, 3), stateOf(after, 5)]).toEqual(["left", "member"]);
@@ -42,8 +47,8 @@ describe("a node that takes another's place", () => {
   });
 
   test("takes over what was on the way to it, too", () => {
-    const growing = must(admit(four(), candidateOf(5)));
-    const after = must(admit(growing, candidateOf(5), 5));
+    const growing = must(admitNode(four(), candidateOf(5)));
+    const after = must(admitNode(growing, candidateOf(5), 5));
     const swapped = growing.moves.map(({ partition, to }) => ({
       partition,
       to: to.map((node) => (node === 5 ? 6 : node)),
@@ -53,16 +58,16 @@ describe("a node that takes another's place", () => {
 
   test("weighs what that one weighed, and stands in the same data centre", () => {
     const heavy = ringOf([1, 2, 3].map((id) => memberOf(id, { weight: id })));
-    const after = must(admit(heavy, candidateOf(3), 3));
+    const after = must(admitNode(heavy, candidateOf(3), 3));
     expect(after.members.at(-1)).toMatchObject({ id: 4, weight: 3 });
-    const foreign = admit(heavy, candidateOf(3, { dc: "dc2" }), 3);
+    const foreign = admitNode(heavy, candidateOf(3, { dc: "dc2" }), 3);
     expect(foreign).toMatchObject({ code: "INVALID_ARGUMENT", applied: "no" });
   });
 
   test("of a node that was leaving stays, so what was moving away comes back", () => {
-    const leaving = must(applied(four(), [{ kind: "leave", node: 3 }]));
+    const leaving = must(applyChanges(four(), [{ kind: "leave", node: 3 }]));
     expect(leaving.moves.length).toBeGreaterThan(0);
-    const after = must(admit(leaving, candidateOf(3), 3));
+    const after = must(admitNode(leaving, candidateOf(3), 3));
     expect(stateOf(after, 5)).toBe("member");
     expect(after.moves).toEqual([]);
   });
@@ -71,8 +76,8 @@ describe("a node that takes another's place", () => {
 describe("a change that is staged", () => {
   test("changes nothing but the list, until all of the list is committed in one epoch", () => {
     const before = four();
-    const one = must(stage(before, { kind: "leave", node: 2 }));
-    const two = must(stage(one, { kind: "weight", node: 3, weight: 2 }));
+    const one = must(stageChange(before, { kind: "leave", node: 2 }));
+    const two = must(stageChange(one, { kind: "weight", node: 3, weight: 2 }));
     const three = must(stageJoin(two, candidateOf(9)));
     expect(three.staged.map(({ kind }) => kind)).toEqual(["leave", "weight", "join"]);
     expect([three.owners, three.moves]).toEqual([before.owners, before.moves]);
@@ -88,14 +93,14 @@ describe("a change that is staged", () => {
   test("together with others moves less than one after the other", () => {
     const changes = [{ kind: "leave", node: 2 } as const];
     const joined = must(stageJoin(four(), candidateOf(9)));
-    const together = must(commitStaged(must(stage(joined, changes[0]!))));
+    const together = must(commitStaged(must(stageChange(joined, changes[0]!))));
     const moved = (state: RingState, from: RingState): number =>
       state.moves.reduce((sum, { partition, to }) => {
         return sum + to.filter((node) => !from.owners[partition]!.includes(node)).length;
       }, 0);
-    const first = must(admit(four(), candidateOf(9)));
+    const first = must(admitNode(four(), candidateOf(9)));
     const settled = must(finishMoves(first, first.moves));
-    const second = must(applied(settled, changes));
+    const second = must(applyChanges(settled, changes));
     const oneByOne = moved(first, four()) + moved(second, settled);
     expect(moved(together, four())).toBeLessThan(oneByOne);
     // What node 2 held goes to the newcomer, and nobody else gets anything.
@@ -103,31 +108,35 @@ describe("a change that is staged", () => {
   });
 
   test("of a node takes the place of the one before of that node", () => {
-    const one = must(stage(four(), { kind: "weight", node: 3, weight: 2 }));
-    const two = must(stage(one, { kind: "leave", node: 3 }));
+    const one = must(stageChange(four(), { kind: "weight", node: 3, weight: 2 }));
+    const two = must(stageChange(one, { kind: "leave", node: 3 }));
     expect(two.staged).toEqual([{ kind: "leave", node: 3 }]);
   });
 
   test("is refused at once when it could not be committed", () => {
     const lone = ringOf([1, 2].map((id) => memberOf(id)));
-    const one = must(stage(lone, { kind: "leave", node: 1 }));
-    expect(stage(one, { kind: "leave", node: 2 })).toMatchObject({ code: "INVALID_ARGUMENT" });
-    expect(stage(lone, { kind: "leave", node: 7 })).toMatchObject({ code: "NODE_UNKNOWN" });
-    const heavy = stage(lone, { kind: "weight", node: 1, weight: 0 });
+    const one = must(stageChange(lone, { kind: "leave", node: 1 }));
+    expect(stageChange(one, { kind: "leave", node: 2 })).toMatchObject({
+      code: "INVALID_ARGUMENT",
+    });
+    expect(stageChange(lone, { kind: "leave", node: 7 })).toMatchObject({ code: "NODE_UNKNOWN" });
+    const heavy = stageChange(lone, { kind: "weight", node: 1, weight: 0 });
     expect(heavy).toMatchObject({ code: "INVALID_ARGUMENT" });
   });
 
   test("to replace a node blocks other changes of that node, until it is taken back", () => {
     const waiting = must(stageJoin(four(), candidateOf(3), 3));
     expect(stateOf(waiting, 5)).toBe("joining");
-    expect(stage(waiting, { kind: "leave", node: 3 })).toMatchObject({ code: "INVALID_ARGUMENT" });
-    const gone = must(stage(waiting, { kind: "leave", node: 5 }));
+    expect(stageChange(waiting, { kind: "leave", node: 3 })).toMatchObject({
+      code: "INVALID_ARGUMENT",
+    });
+    const gone = must(stageChange(waiting, { kind: "leave", node: 5 }));
     expect([stateOf(gone, 5), gone.staged]).toEqual(["left", []]);
-    expect(must(stage(gone, { kind: "leave", node: 3 })).staged).toHaveLength(1);
+    expect(must(stageChange(gone, { kind: "leave", node: 3 })).staged).toHaveLength(1);
   });
 
   test("is void once its node is gone; who was to replace that node just joins", () => {
-    const one = must(stage(four(), { kind: "weight", node: 2, weight: 2 }));
+    const one = must(stageChange(four(), { kind: "weight", node: 2, weight: 2 }));
     const two = must(stageJoin(one, candidateOf(3), 3));
     const struck = must(remove(must(remove(two, 2)), 3));
     expect(struck.staged).toEqual([{ kind: "join", node: 5, replaces: undefined }]);
@@ -138,92 +147,92 @@ describe("a change that is staged", () => {
 describe("abort", () => {
   test("takes back what is staged, and lets waiting nodes go", () => {
     const one = must(stageJoin(four(), candidateOf(9)));
-    const two = must(stage(one, { kind: "leave", node: 2 }));
-    const after = must(abort(two));
+    const two = must(stageChange(one, { kind: "leave", node: 2 }));
+    const after = must(abortChanges(two));
     expect([after.staged, stateOf(after, 5), stateOf(after, 2)]).toEqual([[], "left", "member"]);
     expect(after.owners).toEqual(four().owners);
-    expect(abort(after)).toBe(after);
+    expect(abortChanges(after)).toBe(after);
   });
 
   test("leaves partitions that have not switched with their owners", () => {
-    const leaving = must(applied(four(), [{ kind: "leave", node: 2 }]));
+    const leaving = must(applyChanges(four(), [{ kind: "leave", node: 2 }]));
     const half = must(finishMoves(leaving, leaving.moves.slice(0, 2)));
-    const after = must(abort(half));
+    const after = must(abortChanges(half));
     expect(after.owners).toEqual(half.owners);
     expect([after.moves, stateOf(after, 2)]).toEqual([[], "member"]);
   });
 
   test("sends a newcomer away that owns nothing yet, and keeps one that does", () => {
-    const joining = must(admit(four(), candidateOf(9)));
-    const sent = must(abort(joining));
+    const joining = must(admitNode(four(), candidateOf(9)));
+    const sent = must(abortChanges(joining));
     // It may keep hints by now: it leaves once it has handed them over.
     expect(stateOf(sent, 5)).toBe("leaving");
-    expect(stateOf(must(departed(sent, [5])), 5)).toBe("left");
-    expect(abort(sent)).toBe(sent);
+    expect(stateOf(must(finishLeaves(sent, [5])), 5)).toBe("left");
+    expect(abortChanges(sent)).toBe(sent);
     const begun = must(finishMoves(joining, joining.moves.slice(0, 1)));
-    expect(stateOf(must(abort(begun)), 5)).toBe("member");
+    expect(stateOf(must(abortChanges(begun)), 5)).toBe("member");
   });
 });
 
 describe("abort of a weight", () => {
   const weigh = (state: RingState, node: number, weight: number): RingState =>
-    must(applied(state, [{ kind: "weight", node, weight }]));
+    must(applyChanges(state, [{ kind: "weight", node, weight }]));
   const weightOf = (state: RingState, node: number) =>
     state.members.find(({ id }) => id === node)?.weight;
 
   test("staged twice, or committed and on the way, brings back the one before", () => {
-    const once = must(stage(four(), { kind: "weight", node: 3, weight: 2 }));
-    const twice = must(stage(once, { kind: "weight", node: 3, weight: 4 }));
-    expect(weightOf(must(abort(twice)), 3)).toBe(1);
+    const once = must(stageChange(four(), { kind: "weight", node: 3, weight: 2 }));
+    const twice = must(stageChange(once, { kind: "weight", node: 3, weight: 4 }));
+    expect(weightOf(must(abortChanges(twice)), 3)).toBe(1);
     const committed = must(commitStaged(twice));
     expect([weightOf(committed, 3), committed.moves.length > 0]).toEqual([4, true]);
-    const after = must(abort(weigh(committed, 3, 5)));
+    const after = must(abortChanges(weigh(committed, 3, 5)));
     expect([weightOf(after, 3), after.moves]).toEqual([1, []]);
     // So whatever is changed next brings nothing of it back.
     expect(weigh(after, 1, 1)).toBe(after);
-    expect(must(admit(after, candidateOf(9))).moves).toEqual(
-      must(admit(four(), candidateOf(9))).moves,
+    expect(must(admitNode(after, candidateOf(9))).moves).toEqual(
+      must(admitNode(four(), candidateOf(9))).moves,
     );
   });
 
   test("keeps the one that holds once all has moved", () => {
     const heavy = weigh(four(), 3, 2);
     const settled = must(finishMoves(heavy, heavy.moves));
-    expect(abort(settled)).toBe(settled);
+    expect(abortChanges(settled)).toBe(settled);
     const lighter = weigh(settled, 3, 0.5);
-    expect(weightOf(must(abort(lighter)), 3)).toBe(2);
-    const other = must(applied(settled, [{ kind: "leave", node: 1 }]));
-    expect(weightOf(must(abort(other)), 3)).toBe(2);
+    expect(weightOf(must(abortChanges(lighter)), 3)).toBe(2);
+    const other = must(applyChanges(settled, [{ kind: "leave", node: 1 }]));
+    expect(weightOf(must(abortChanges(other)), 3)).toBe(2);
   });
 
   test("of a node that leaves brings back both, and of one whose place was taken, too", () => {
-    const leaving = must(applied(weigh(four(), 3, 2), [{ kind: "leave", node: 3 }]));
-    const back = must(abort(leaving));
+    const leaving = must(applyChanges(weigh(four(), 3, 2), [{ kind: "leave", node: 3 }]));
+    const back = must(abortChanges(leaving));
     expect([stateOf(back, 3), weightOf(back, 3)]).toEqual(["member", 1]);
-    const replaced = must(admit(weigh(four(), 3, 2), candidateOf(3), 3));
+    const replaced = must(admitNode(weigh(four(), 3, 2), candidateOf(3), 3));
     expect(weightOf(replaced, 5)).toBe(2);
-    expect(weightOf(must(abort(replaced)), 5)).toBe(1);
+    expect(weightOf(must(abortChanges(replaced)), 5)).toBe(1);
   });
 });
 
 test("who waits for a member's place weighs what that one weighs by then", () => {
   const waiting = must(stageJoin(four(), candidateOf(3), 3));
-  const heavy = must(applied(waiting, [{ kind: "weight", node: 3, weight: 2 }]));
+  const heavy = must(applyChanges(waiting, [{ kind: "weight", node: 3, weight: 2 }]));
   const after = must(commitStaged(heavy));
   expect(after.members.at(-1)).toMatchObject({ id: 5, weight: 2, state: "member" });
 });
 
 test("a weight for which all has moved is final, whatever else still moves", () => {
   const five = ringOf([1, 2, 3, 4, 5].map((id) => memberOf(id)));
-  const heavier = must(applied(five, [{ kind: "weight", node: 3, weight: 2 }]));
+  const heavier = must(applyChanges(five, [{ kind: "weight", node: 3, weight: 2 }]));
   // One more joins while the last of it moves, and dies at once: nothing to it ends any more.
-  let state = must(admit(must(finishMoves(heavier, heavier.moves.slice(1))), candidateOf(9)));
+  let state = must(admitNode(must(finishMoves(heavier, heavier.moves.slice(1))), candidateOf(9)));
   const isPossible = ({ to }: Move): boolean => !to.includes(6);
   while (state.moves.some(isPossible)) {
     state = must(finishMoves(state, state.moves.filter(isPossible)));
   }
   expect(state.moves.length).toBeGreaterThan(0);
-  expect(must(abort(state)).members[2]).toEqual({ ...memberOf(3), weight: 2 });
+  expect(must(abortChanges(state)).members[2]).toEqual({ ...memberOf(3), weight: 2 });
 });
 
 test("who waits for a member's place gets its weight, also when it is struck out meanwhile", () => {
@@ -235,13 +244,15 @@ test("who waits for a member's place gets its weight, also when it is struck out
 
 test("abort leaves no partition with fewer owners than there can be", () => {
   const short = must(remove(ringOf([1, 2, 3].map((id) => memberOf(id))), 3));
-  const joining = must(admit(short, candidateOf(9)));
+  const joining = must(admitNode(short, candidateOf(9)));
   const begun = must(finishMoves(joining, joining.moves.slice(0, 1)));
   // The newcomer owns something, and so it stays.
-  const after = must(abort(must(applied(begun, [{ kind: "weight", node: 1, weight: 2 }]))));
+  const after = must(
+    abortChanges(must(applyChanges(begun, [{ kind: "weight", node: 1, weight: 2 }]))),
+  );
   expect(after.moves.length).toBe(short.owners.length - 1);
   for (const { to } of after.moves) expect([...to].sort()).toEqual([1, 2, 4]);
-  expect(abort(after)).toBe(after);
+  expect(abortChanges(after)).toBe(after);
 });
 
 describe("a plan", () => {
@@ -273,14 +284,14 @@ describe("a plan", () => {
   });
 
   test("has the id of the ring that would be, however far moves are by then", () => {
-    const joining = must(admit(four(), candidateOf(9)));
+    const joining = must(admitNode(four(), candidateOf(9)));
     const idOf = (state: RingState): string =>
-      planIdOf(must(applied(state, [{ kind: "weight", node: 1, weight: 2 }])));
+      planIdOf(must(applyChanges(state, [{ kind: "weight", node: 1, weight: 2 }])));
     const before = idOf(joining);
     expect(before).toMatch(/^[0-9a-f]{8}$/);
     const further = must(finishMoves(joining, joining.moves.slice(0, 1)));
     expect(idOf(further)).toBe(before);
-    const other = must(stage(joining, { kind: "leave", node: 1 }));
+    const other = must(stageChange(joining, { kind: "leave", node: 1 }));
     expect(planIdOf(must(commitStaged(other)))).not.toBe(before);
   });
 

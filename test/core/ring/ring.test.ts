@@ -1,8 +1,8 @@
 /** Partitions, preference lists and stand-ins: what the seeds say of the ring. */
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
-import { foundRing } from "../../../src/core/ring/membership-changes.ts";
-import { plan } from "../../../src/core/ring/planner.ts";
+import { createInitialRing } from "../../../src/core/ring/membership-changes.ts";
+import { planOwners } from "../../../src/core/ring/planner.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
 import { clusterId, memberOf, ringOf as ownedRingOf } from "../../support/council.ts";
@@ -26,12 +26,12 @@ describe("a partition", () => {
   });
 
   test("of a new cluster belongs to the founder", () => {
-    const state = foundRing({ clusterId, member: memberOf(1), n: 3, partitions: 16 });
+    const state = createInitialRing({ clusterId, member: memberOf(1), n: 3, partitions: 16 });
     const ring = new Ring(state, 1);
     expect(ring.partitions).toBe(16);
-    for (const p of partitionsOf(ring)) expect(ring.preference(p)).toEqual([1]);
-    expect(ring.held()).toEqual(partitionsOf(ring));
-    expect(new Ring(state, 2).held()).toEqual([]);
+    for (const p of partitionsOf(ring)) expect(ring.preferenceList(p)).toEqual([1]);
+    expect(ring.heldPartitions()).toEqual(partitionsOf(ring));
+    expect(new Ring(state, 2).heldPartitions()).toEqual([]);
   });
 
   test("that moves is held by present and future owners, and read from the present ones", () => {
@@ -40,11 +40,11 @@ describe("a partition", () => {
     const moves = [{ partition: 2, to: [1, 2, 4] }];
     const ring = new Ring(stateOf(members, { owners, moves }), 4);
     expect(ring.owners(2)).toEqual([1, 2, 3]);
-    expect(ring.future(2)).toEqual([1, 2, 4]);
-    expect(ring.future(1)).toBeUndefined();
-    expect(ring.holders(2)).toEqual([1, 2, 3, 4]);
-    expect(ring.holders(1)).toEqual([1, 2, 3]);
-    expect(ring.held()).toEqual([2]);
+    expect(ring.pendingOwners(2)).toEqual([1, 2, 4]);
+    expect(ring.pendingOwners(1)).toBeUndefined();
+    expect(ring.replicas(2)).toEqual([1, 2, 3, 4]);
+    expect(ring.replicas(1)).toEqual([1, 2, 3]);
+    expect(ring.heldPartitions()).toEqual([2]);
   });
 
   test("has holders in a list of numbers, as V8 sees it, whether it moves or not", () => {
@@ -54,7 +54,7 @@ describe("a partition", () => {
       stateOf(members, { owners, moves: [{ partition: 2, to: [1, 2, 4] }] }),
       4,
     );
-    expect(partitionsOf(ring).map((p) => isListOfNumbers(ring.holders(p)))).toEqual(
+    expect(partitionsOf(ring).map((p) => isListOfNumbers(ring.replicas(p)))).toEqual(
       owners.map(() => true),
     );
     expect(isListOfNumbers([...new Set([1, 2])])).toBe(false);
@@ -66,7 +66,7 @@ describe("a preference list", () => {
     for (const count of [1, 2, 3, 5, 12]) {
       const ring = ringOf(count);
       for (const p of partitionsOf(ring)) {
-        const list = ring.preference(p);
+        const list = ring.preferenceList(p);
         expect(list.slice(0, Math.min(3, count))).toEqual(ring.owners(p));
         expect([...list].sort((a, b) => a - b)).toEqual(ring.state.members.map(({ id }) => id));
       }
@@ -77,8 +77,8 @@ describe("a preference list", () => {
     const members = [1, 2, 3, 4, 5].map((id) => memberOf(id));
     const owners = [[1], [3], [2], [3], [5], [4], [1], [2]];
     const ring = new Ring(stateOf(members, { n: 1, owners }), 1);
-    expect(ring.preference(0)).toEqual([1, 3, 2, 5, 4]);
-    expect(ring.preference(6)).toEqual([1, 2, 3, 5, 4]);
+    expect(ring.preferenceList(0)).toEqual([1, 3, 2, 5, 4]);
+    expect(ring.preferenceList(6)).toEqual([1, 2, 3, 5, 4]);
   });
 
   test("names stand-ins in other racks first", () => {
@@ -88,8 +88,8 @@ describe("a preference list", () => {
     ];
     const owners = [[1], [2], [3], [4]];
     const ring = new Ring(stateOf(members, { n: 1, owners }), 1);
-    expect(ring.preference(0)).toEqual([1, 3, 4, 2]);
-    expect(ring.preference(2)).toEqual([3, 1, 2, 4]);
+    expect(ring.preferenceList(0)).toEqual([1, 3, 4, 2]);
+    expect(ring.preferenceList(2)).toEqual([3, 1, 2, 4]);
   });
 
   test("includes members that own nothing, leaving ones last, and those that left never", () => {
@@ -102,8 +102,8 @@ describe("a preference list", () => {
     ];
     const owners = [[1], [3], [1], [4]];
     const ring = new Ring(stateOf(members, { n: 1, owners }), 1);
-    expect(ring.preference(0)).toEqual([1, 4, 5, 3]);
-    expect(ring.preference(1)).toEqual([3, 1, 4, 5]);
+    expect(ring.preferenceList(0)).toEqual([1, 4, 5, 3]);
+    expect(ring.preferenceList(1)).toEqual([3, 1, 4, 5]);
     expect([1, 2, 3, 5, 6].map((id) => ring.isMember(id))).toEqual([
       true,
       false,
@@ -123,7 +123,7 @@ describe("partitions as virtual nodes", () => {
     for (const p of partitionsOf(ring)) {
       if (!ring.owners(p).includes(4)) continue;
       for (const node of ring.owners(p)) if (node !== 4) add(asOwner, node);
-      add(asStandIn, ring.preference(p)[3]!);
+      add(asStandIn, ring.preferenceList(p)[3]!);
     }
     // Node 4 owned about 19 of 64 partitions: 38 shared ownerships and 19 hints, of nine others.
     expect(asOwner.size).toBe(9);
@@ -135,7 +135,7 @@ describe("partitions as virtual nodes", () => {
   test("give a new node a part of everybody's, and touch nothing else", () => {
     const before = ringOf(9);
     const members = [...before.state.members, memberOf(10)];
-    const after = plan(members, 3, before.state.owners);
+    const after = planOwners(members, 3, before.state.owners);
     const donors = new Set<number>();
     let given = 0;
     for (const p of partitionsOf(before)) {
@@ -153,7 +153,7 @@ describe("partitions as virtual nodes", () => {
   test("of a node that leaves go to many, and nothing else moves", () => {
     const before = ringOf(10);
     const members = before.state.members.filter(({ id }) => id !== 4);
-    const after = plan(members, 3, before.state.owners);
+    const after = planOwners(members, 3, before.state.owners);
     const heirs = new Set<number>();
     for (const p of partitionsOf(before)) {
       const lost = before.owners(p).filter((node) => !after[p]!.includes(node));

@@ -5,7 +5,7 @@ import { seededRandom } from "../../../src/core/base/random.ts";
 import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import type { GcMessage, Message, ReplicaStatus } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import { Cleanup, cleanupDefaults } from "../../../src/core/tombstone-gc/collector.ts";
+import { gcDefaults, TombstoneGc } from "../../../src/core/tombstone-gc/collector.ts";
 import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-town.ts";
 
@@ -37,7 +37,7 @@ function answerOf(message: GcMessage, situation: Situation = {}): Message | unde
     if (!isRefused) return { kind: "durable" };
     return { kind: "failed", code: "CONFLICT", message: "promised before", applied: "no" };
   };
-  const cleanup = new Cleanup({
+  const cleanup = new TombstoneGc({
     ...stubContext(),
     self: 1,
     out: {
@@ -53,10 +53,10 @@ function answerOf(message: GcMessage, situation: Situation = {}): Message | unde
       recordReply: () => {},
       recordTimeout: () => {},
     },
-    standing: { of: () => world.standing, lost: () => {} },
+    replicaState: { of: () => world.standing, lost: () => {} },
     exchanges: { exchangeNow: () => {} },
-    departed: { isGiven: () => false },
-    tuning: cleanupDefaults,
+    formerOwnerCleanup: { isHandedOver: () => false },
+    tuning: gcDefaults,
     ring: () => world.ring,
   });
   if (told !== undefined) cleanup.receive(900, 2, { ...cutAsk, attempt: told });

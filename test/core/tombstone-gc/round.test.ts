@@ -5,7 +5,7 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import type { GcMessage } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import { Attempt, type AttemptEnd } from "../../../src/core/tombstone-gc/round.ts";
+import { GcRound, type GcRoundResult } from "../../../src/core/tombstone-gc/round.ts";
 import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-town.ts";
 
@@ -25,13 +25,13 @@ type Said<T> = T extends Answer ? Omit<T, "partition" | "attempt"> : never;
 class Round {
   readonly sent: { readonly to: NodeId; readonly kind: string }[] = [];
   readonly works: StoreWork["kind"][] = [];
-  readonly ends: AttemptEnd[] = [];
+  readonly ends: GcRoundResult[] = [];
   readonly dead = new Set<NodeId>();
   compared: ((isWell: boolean) => void)[] = [];
   /** The newest event of its own that the leader's store has seen. */
   counter = 7;
   now = 0;
-  readonly attempt: Attempt;
+  readonly attempt: GcRound;
 
   constructor() {
     const state = {
@@ -46,7 +46,7 @@ class Round {
       staged: [],
     };
     const ring = new Ring(state, 1);
-    this.attempt = new Attempt({
+    this.attempt = new GcRound({
       ...stubContext(),
       self: 1,
       partition: 0,
@@ -71,7 +71,7 @@ class Round {
       ring: () => ring,
       compare: (done) => this.compared.push(done),
       onEnd: (_now, end) => this.ends.push(end),
-      onRound: () => {},
+      onRoundMismatch: () => {},
     });
     this.attempt.start(0);
   }

@@ -5,7 +5,7 @@ import type { PartitionGcState, StoreOutcome, StoreWork } from "../../../src/cor
 import type { Message, ReplicaStatus } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Move } from "../../../src/core/ring/ring-state.ts";
-import { FloorNewsroom } from "../../../src/core/tombstone-gc/watermark-sync.ts";
+import { WatermarkSync } from "../../../src/core/tombstone-gc/watermark-sync.ts";
 import type { WatermarkUpdate } from "../../../src/core/versions/gc-watermark.ts";
 import { stubContext } from "../../support/node-context.ts";
 import { memberOf } from "../../support/replica-town.ts";
@@ -43,7 +43,7 @@ class Desk {
   /** Work that the store has yet to do. */
   readonly waiting: (() => void)[] = [];
   isSlow = false;
-  readonly newsroom = new FloorNewsroom({
+  readonly newsroom = new WatermarkSync({
     ...stubContext(),
     self: 3,
     out: {
@@ -62,7 +62,7 @@ class Desk {
       recordReply: () => {},
       recordTimeout: () => {},
     },
-    standing: {
+    replicaState: {
       of: () => this.standing,
       lost: () => void this.lost.push(`at ${this.held.floor.round}`),
     },
@@ -74,7 +74,7 @@ class Desk {
     const { floor, promised } = this.held;
     const counts = { reapable: 0, tombstones: 0, expiresFrom: 0, isSweeping: false };
     const state: PartitionGcState = { partition, round: floor.round, promised, ...counts };
-    this.newsroom.surveyed(this.now, floor.round === 0 ? [] : [state]);
+    this.newsroom.onStorePolled(this.now, floor.round === 0 ? [] : [state]);
   }
 
   /** Another ring is in force, and time goes on. */
@@ -110,7 +110,7 @@ describe("a partition that was dropped and comes back", () => {
     desk.held = { floor: noFloor, promised: 0 };
     desk.follow(ringOf(3, [1, 2], [{ partition, to: [1, 2, 3] }]));
     expect(desk.newsroom.roundOf(partition)).toBe(0);
-    desk.newsroom.takeOver(partition, floor);
+    desk.newsroom.install(partition, floor);
     expect(desk.held.floor.round).toBe(9);
   });
 });
@@ -133,16 +133,16 @@ describe("a partition that comes back while its old copies are still there", () 
 
   test("is not answered for before its other owners have told of their rounds", () => {
     const desk = regained();
-    expect(desk.newsroom.isSettled(partition)).toBe(false);
-    expect(desk.newsroom.isSettled(1)).toBe(true);
+    expect(desk.newsroom.isCurrent(partition)).toBe(false);
+    expect(desk.newsroom.isCurrent(1)).toBe(true);
     desk.pass(10);
-    expect(desk.newsroom.isSettled(partition)).toBe(false);
+    expect(desk.newsroom.isCurrent(partition)).toBe(false);
     desk.newsroom.receive(desk.now, 1, said(0));
     desk.pass(10);
-    expect(desk.newsroom.isSettled(partition)).toBe(false);
+    expect(desk.newsroom.isCurrent(partition)).toBe(false);
     desk.newsroom.receive(desk.now, 2, said(0));
     desk.pass(10);
-    expect(desk.newsroom.isSettled(partition)).toBe(true);
+    expect(desk.newsroom.isCurrent(partition)).toBe(true);
   });
 
   test("is not answered for before what they have forgotten is gone", () => {
@@ -150,19 +150,19 @@ describe("a partition that comes back while its old copies are still there", () 
     desk.pass(10);
     for (const owner of [1, 2]) desk.newsroom.receive(desk.now, owner, said(9));
     desk.pass(10);
-    expect(desk.newsroom.isSettled(partition)).toBe(false);
+    expect(desk.newsroom.isCurrent(partition)).toBe(false);
     desk.isSlow = true;
     desk.newsroom.receive(desk.now, 1, { kind: "floor", partition, floor });
-    expect(desk.newsroom.isSettled(partition)).toBe(false);
+    expect(desk.newsroom.isCurrent(partition)).toBe(false);
     for (const act of desk.waiting.splice(0)) act();
-    expect(desk.newsroom.isSettled(partition)).toBe(true);
+    expect(desk.newsroom.isCurrent(partition)).toBe(true);
   });
 
   test("is answered for in the end, though nobody tells", () => {
     const desk = regained();
     desk.pass(10);
     desk.pass(10_000);
-    expect(desk.newsroom.isSettled(partition)).toBe(true);
+    expect(desk.newsroom.isCurrent(partition)).toBe(true);
   });
 });
 
@@ -170,6 +170,6 @@ test("what was compared before an unproven floor took force is compared again", 
   const desk = new Desk();
   desk.survey();
   desk.newsroom.tick(desk.now);
-  desk.newsroom.takeOver(partition, floor);
+  desk.newsroom.install(partition, floor);
   expect(desk.lost).toEqual(["at 0", "at 9"]);
 });

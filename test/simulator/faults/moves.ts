@@ -27,7 +27,7 @@ export function switchesIn(world: World, proposer: NodeId, effect: Effect): read
   if (effect.kind !== "send" || effect.message.kind !== "accept") return [];
   const { owners } = effect.message.state;
   const ring = new Ring(world.ringOf(proposer), proposer);
-  return ring.underWay.flatMap(({ partition }) => {
+  return ring.activeMoves.flatMap(({ partition }) => {
     const [before, after] = [ring.owners(partition), owners[partition] ?? []];
     const incoming = after.find((node) => !before.includes(node));
     if (incoming === undefined) return [];
