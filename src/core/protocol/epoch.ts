@@ -45,7 +45,7 @@ export function readEpoch(reader: WireReader, code: number): EpochMessage {
       const epoch = reader.varint();
       const ballot = readBallot(reader);
       const accepted =
-        reader.u8Below(2, "promise") === 0
+        reader.u8Below(2, "accepted flag") === 0
           ? undefined
           : { ballot: readBallot(reader), state: readRing(reader) };
       return { kind: "promise", epoch, ballot, accepted };

@@ -9,7 +9,7 @@
 import { listLengthMax } from "./writer.ts";
 
 export class MalformedError extends Error {
-  override readonly name = "Malformed";
+  override readonly name = "MalformedError";
   readonly offset: number;
 
   constructor(offset: number, reason: string) {

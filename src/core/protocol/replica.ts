@@ -115,8 +115,8 @@ export function readReplica(reader: WireReader, code: number): ReplicaMessage {
       return { kind: "list", request, partition, after, limit: reader.varint() };
     }
     case kinds["list-reply"]: {
-      const standing = replicaStates[reader.u8Below(3, "standing")]!;
-      const flags = reader.u8Below(4, "page");
+      const standing = replicaStates[reader.u8Below(3, "replica state")]!;
+      const flags = reader.u8Below(4, "list-reply flags");
       const entries = readEntries(reader);
       const isEnd = (flags & 1) !== 0;
       const failure = (flags & 2) === 0 ? undefined : reader.text();

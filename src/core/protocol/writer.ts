@@ -10,7 +10,7 @@ export const listLengthMax = 1 << 16;
 
 /** The message exceeds a frame or list limit and must not be sent. */
 export class TooLongError extends Error {
-  override readonly name = "TooLong";
+  override readonly name = "TooLongError";
 }
 
 const encoder = new TextEncoder();

@@ -158,6 +158,7 @@ type ForwardMessage = ReplicaMessage & { readonly kind: "forward" };
 /** Covers a few seconds of rejections on a busy node. */
 const rejectionsKept = 4_096;
 
+/** Coordinates forwarded writes, whether or not this node owns the key. */
 export class ForwardReceiver {
   readonly #context: NodeContext;
   readonly #coordinate: Coordinate;

@@ -46,7 +46,7 @@ export function voteOf({ isOwner, isRemote, standing, digest }: ReplicaRead): Re
 
 export function newReplicaRead(
   node: NodeId,
-  { isOwner, isRemote, wantsFull }: Pick<ReplicaRead, "isOwner" | "isFar" | "wantsFull">,
+  { isOwner, isRemote, wantsFull }: Pick<ReplicaRead, "isOwner" | "isRemote" | "wantsFull">,
   now: Millis,
 ): ReplicaRead {
   return {

@@ -42,7 +42,7 @@ export class RemoteReplicas {
       holders,
       tried: [],
       sentAt: 0,
-      isSettled: false,
+      isDone: false,
     }));
   }
 

@@ -111,7 +111,7 @@ export class PendingScan extends PendingCommand<ScanCommand> {
     const node = this.#owners[this.#nextOwner];
     if (node === undefined) return false;
     this.#nextOwner += 1;
-    const scan = { node, sentAt: now, isStarting: false, isGivenUp: false, reply: undefined };
+    const scan = { node, sentAt: now, isStarting: false, isAbandoned: false, reply: undefined };
     this.#scans.push(scan);
     this.#query(now, scan);
     return true;
@@ -228,6 +228,7 @@ function matchesFilter({ bucket, bytes }: Key, options: MergePagesOptions): bool
 
 const encoder = new TextEncoder();
 
+/** Orders keys as the store does: by token, then bucket, then key bytes. */
 export function compareKeys(a: Key, b: Key): number {
   if (a.high !== b.high) return a.high - b.high;
   if (a.low !== b.low) return a.low - b.low;

@@ -23,7 +23,7 @@ describe("a trace", () => {
       "2 asked for a digest",
       "1 answers 1 values",
       "2 answers a digest",
-      "2 is behind: repaired afterwards",
+      "2 is stale: read repair scheduled",
       "1 answers: 1 values",
     ]);
   });

@@ -122,16 +122,16 @@ describe("placement", () => {
     const latencyOf = (node: NodeId): number => [0, 9, 5, 7, 1, 1, 1][node] ?? 1;
     const liveness = livenessOf(new Set([1, 4]), latencyOf);
     const readers = readCandidatesOf({ ring, partition: 0, liveness, strict: false });
-    expect(readers).toEqual({ nodes: [3, 2, 5, 6], owners: 2, farOwners: 0, reachable: 3 });
+    expect(readers).toEqual({ nodes: [3, 2, 5, 6], owners: 2, remoteOwners: 0, reachable: 3 });
     const strictly = readCandidatesOf({ ring, partition: 0, liveness, strict: true });
-    expect(strictly).toEqual({ nodes: [3, 2], owners: 2, farOwners: 0, reachable: 2 });
+    expect(strictly).toEqual({ nodes: [3, 2], owners: 2, remoteOwners: 0, reachable: 2 });
   });
 
   test("readers: while all owners live, stand-ins are looked for only when one is asked", () => {
     const { ring } = surroundings({ self: 3, nodes: 6, owners: [1, 2, 3], dead: [] });
     const liveness = livenessOf(new Set([4]), () => 1);
     const readers = readCandidatesOf({ ring, partition: 0, liveness, strict: false });
-    expect(readers).toEqual({ nodes: [3, 1, 2], owners: 3, farOwners: 0, reachable: 3 });
+    expect(readers).toEqual({ nodes: [3, 1, 2], owners: 3, remoteOwners: 0, reachable: 3 });
     expect(liveFallbacksOf({ ring, partition: 0, liveness })).toEqual([5, 6]);
   });
 

@@ -131,7 +131,7 @@ describe("a node that only proposes to join", () => {
     expect([second.id, second.state]).toEqual([2, "joining"]);
     // Who asks it to be let in hears what it said, and not that nobody is there.
     const asked = start("n3", { join: [unreachable, second.address], joinMsMax: 0 });
-    const message = expect.stringContaining("node 2 waits to be let in");
+    const message = expect.stringContaining("node 2 is waiting to join");
     await expect(asked).rejects.toMatchObject({ code: "NOT_READY", message });
     const visitor = await connect(second).catch((error: unknown) => error);
     if (visitor instanceof Error) expect(visitor).toMatchObject({ code: "NO_ENDPOINT" });
