@@ -110,7 +110,8 @@ export class DiskSpaceMonitor {
     const reserve = this.#reserveBytes;
     return new EngineError(
       "DISK_FULL",
-      `only ${formatMebibytes(free)} free on the disk of ${this.#directory}; free up space: ` +
+      `only ${formatMebibytes(free)} free on the disk of ${this.#directory}, ` +
+        "below the reserve; free up space: " +
         `deletes need ${formatMebibytes(reserve / 2)} and puts need ${formatMebibytes(resumeRatio * reserve)}`,
     );
   }

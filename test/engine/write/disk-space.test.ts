@@ -139,7 +139,7 @@ test("on a full disk small writes that free space are taken, and so is an openin
 
   leave(10);
   // Half of the reserve, and the log.
-  const said = expect.stringMatching(/^cannot open \/db: its disk is full, and 0\.6 MiB must be f/);
+  const said = expect.stringMatching(/^cannot open \/db: the disk is full; 0\.6 MiB must be f/);
   await expect(open()).rejects.toMatchObject({ ...full, message: said });
   leave(700 << 10);
   const again = await open();
