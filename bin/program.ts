@@ -269,9 +269,9 @@ async function printVersion(output: Output): Promise<void> {
 }
 
 const exitCodesText = `
-Exit codes: 0 ok, 1 damage or failure, 2 usage, 3 not found, 4 conflict, 5 unreachable,
-6 too few replicas or overload, 7 timeout, 8 not allowed, 9 degraded or done in part,
-130 interrupted. kvctl explain CODE says more. Data goes to stdout, messages to stderr.
+Exit codes: 0 ok, 1 failure, 2 usage, 3 not found, 4 conflict, 5 unreachable,
+6 too few replicas or overload, 7 timeout, 8 access denied, 9 degraded or partial success,
+130 interrupted. See kvctl explain CODE. Data goes to stdout, messages to stderr.
 
 Examples:
   kvctl --db data put greeting hello

@@ -100,7 +100,7 @@ function parseBucketQuorum(text: unknown, name: string): number | undefined {
 
 function bucketTable(buckets: readonly BucketRecord[]): string {
   if (buckets.length === 0) return "no buckets have been created\n";
-  const quorumText = (quorum: number): string => (quorum === 0 ? "cluster's" : String(quorum));
+  const quorumText = (quorum: number): string => (quorum === 0 ? "default" : String(quorum));
   const rows = buckets.map(({ name, r, w, resolver, ttlMs }) => [
     name,
     quorumText(r),

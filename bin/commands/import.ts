@@ -87,7 +87,7 @@ async function importEntries(invocation: Invocation): Promise<number> {
     input.stop();
   });
   const started = performance.now();
-  const job = { input, parse: lineParser(form, limits), limits, skips: onError === "skip" };
+  const job = { input, parse: lineParser(form, limits), limits, skipsBadLines: onError === "skip" };
   try {
     await withWriter(invocation, progress, (writer) => copyLines(writer, job, progress, output));
   } catch (error) {

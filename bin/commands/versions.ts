@@ -31,7 +31,7 @@ function versionsText(reply: VersionsReply): string {
   const lines = [`partition ${reply.partition}, owners ${reply.owners.join(", ")}`];
   for (const { node, isOwner, standing, versions } of reply.replicas) {
     if (!isOwner && versions.siblings.length === 0 && versions.vector.length === 0) continue;
-    const role = isOwner ? standing : "stand-in";
+    const role = isOwner ? standing : "fallback";
     lines.push(
       `node ${node} (${role})  vector ${formatDots(versions.vector)}${formatExtraDots(versions)}`,
     );

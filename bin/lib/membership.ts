@@ -29,7 +29,7 @@ export function runNodeChange(
     name: kind,
     args: () => ({ node, stage, ...extraArgs }),
     formatResult: (changed, copies) =>
-      stage ? stagedText(changed) : appliedChangeText("done", changed, copies),
+      stage ? stagedText(changed) : appliedChangeText("applied", changed, copies),
   });
 }
 
@@ -88,7 +88,7 @@ export function appliedChangeText(
   copies: number,
 ): string {
   if (copies === 0) return `${verb} in epoch ${epoch}; no data moves\n`;
-  const count = plural(copies, "copy", "copies");
+  const count = plural(copies, "replica");
   return `${verb} in epoch ${epoch}; transferring ${count}, see kvctl transfers\n`;
 }
 

@@ -128,7 +128,7 @@ describe("the demo's picture", () => {
   } as unknown as Status;
 
   test("marks each place with its first live owner, and tells who is away", () => {
-    const stats = { writes: 10, reads: 0, errors: 0, wrong: 0, said: [] };
+    const stats = { writes: 10, reads: 0, errors: 0, mismatches: 0, errorSamples: [] };
     const scene: DashboardState = {
       phase: "now",
       progress: () => 0.5,

@@ -8,7 +8,7 @@ const plan = { id: "5eed5eed", epoch: 3, changes: [{ kind: "leave", node: 2 }], 
 
 vi.mock("../../bin/lib/connection.ts", () => ({
   withClient: (_invocation: unknown, use: (client: unknown) => unknown) => use({}),
-  askNode: (_invocation: unknown, _client: unknown, name: string, args: unknown) => {
+  sendAdminRequest: (_invocation: unknown, _client: unknown, name: string, args: unknown) => {
     asked.push({ name, args });
     return Promise.resolve(name === "plan" ? plan : { epoch: 4 });
   },

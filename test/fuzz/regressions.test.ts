@@ -20,7 +20,7 @@ const limits = { keyBytesMax: 1024, valueBytesMax: 1 << 20 };
 test.each(["key", "keyBase64", "valueBase64"])("import rejects a deeply nested %s", (name) => {
   const parse = lineParser({ format: "ndjson", encoding: "text" }, limits);
   const found = parse(`{"${name}":${deeplyNested}}`);
-  expect(found).toEqual({ problem: `"${name}" is not a string but "${"[".repeat(64)}…"` });
+  expect(found).toEqual({ problem: `"${name}" must be a string, got "${"[".repeat(64)}…"` });
 });
 
 test.each([
