@@ -16,7 +16,7 @@ export function rejectForeignDatabase(disk: Disk, directory: string): void {
   throw new EngineError(
     "DIRECTORY_INVALID",
     `${directory} holds a LevelDB or RocksDB database and was not modified; to migrate, open it ` +
-      "with classic-level or the library that wrote it and copy its entries to a new directory",
+      "with its own library (such as classic-level) and copy it to a new directory with an iterator",
   );
 }
 

@@ -135,7 +135,9 @@ export function readFooter(bytes: Uint8Array, at: number, table: TableId, offset
   }
   const version = readU32(bytes, at + 64);
   if (version > tableVersion) {
-    const message = `${location.file}: table format ${version} is newer than ${tableVersion}; upgrade Everwrite`;
+    const message =
+      `${location.file}: table format ${version} is newer than ${tableVersion}; ` +
+      "upgrade Everwrite";
     throw new EngineError("FORMAT_TOO_NEW", message, { place: location });
   }
   const footer: Footer = {

@@ -257,7 +257,7 @@ describe("a payload behind a right checksum", () => {
   test("that asks for what this reader does not know is too new", async () => {
     expect(await found({ ...good, must: ["colour"] })).toEqual({
       kind: "tooNew",
-      what: "needs a reader that knows colour",
+      what: "requires unsupported fields: colour",
     });
     expect(await found(good, { added: [], must: ["x", "y"] })).toMatchObject({ kind: "tooNew" });
   });
