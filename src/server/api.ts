@@ -4,10 +4,13 @@ import type { NodeId } from "../core/base/ids.ts";
 import type { Member } from "../core/ring/ring-state.ts";
 import type { ClusterError } from "../errors.ts";
 
+/** A node returned by `startNode`. */
 export interface RunningNode extends AsyncDisposable {
   /** The advertised `HOST:PORT` that clients and peers connect to. */
   readonly address: string;
+  /** The node's ID within its cluster. */
   readonly id: NodeId;
+  /** The cluster's ID: 32 hex digits. */
   readonly clusterId: string;
   /** Membership state. A `joining` node serves no requests until its staged join is committed. */
   readonly state: Member["state"];

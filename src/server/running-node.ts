@@ -114,14 +114,14 @@ export class NodeServer implements RunningNode {
     this.#deps = deps;
     this.#store = store;
     this.#diskMonitor = new DiskMonitor(engine, settings.data, log);
-    const shared = { ring, turn: new OutboxFlusher(), keepAlive: this.#keepAlive, log, gate: auth };
+    const shared = { ring, flusher: new OutboxFlusher(), keepAlive: this.#keepAlive, log, auth };
     const now = (): number => clock.now();
     this.#contextKeys = createContextKeys(identity, engine, log, (keys) =>
       this.#peers.broadcast({ kind: "context-keys", keys }),
     );
     this.#membershipStatus = this.#createMembershipStatus();
     const counters = new NodeCounters();
-    const local = { id: this.id, engine, counts: counters, contextKeys: this.#contextKeys, log };
+    const local = { id: this.id, engine, counters, contextKeys: this.#contextKeys, log };
     const joinHandler = new JoinHandler({
       ring: () => this.#ring,
       contextKeys: () => this.#contextKeys.keys,
@@ -206,7 +206,7 @@ export class NodeServer implements RunningNode {
     listener.setAdmit((incoming) => this.#admit(incoming));
     auth.onFilesChecked((changed) => {
       if (changed.has("authority") || changed.has("secrets")) this.#peers.revalidate();
-      this.#clients.revalidate(changed.has("authority") ? "doubt-certificates" : undefined);
+      this.#clients.revalidate(changed.has("authority") ? "ca-changed" : undefined);
     });
     log.info("node.serving", { id: this.id, address: this.address, clusterId: this.clusterId });
   }
@@ -216,9 +216,9 @@ export class NodeServer implements RunningNode {
     const { id } = membership.identity;
     const deps = {
       self: id,
-      gate: auth,
+      auth,
       now: () => clock.now(),
-      onRefused: () => this.#abort(joinAbortedError(id)),
+      onJoinAborted: () => this.#abort(joinAbortedError(id)),
       onLeft: () => log.warn("node.left", { id }),
       onRing: (from: NodeId, state: RingState) =>
         this.#driver.message(from, { kind: "ring", state }),

@@ -44,7 +44,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const lacking = missingSecurityFlags(formatAddress(listener.address), settings);
     if (lacking.length > 0) log.warn("node.insecure", { lacking });
     const address = settings.advertise ?? formatAddress({ host: bindAddress.host, port });
-    const deps = { engine, settings, address, log, gate: auth, now: () => clock.now() };
+    const deps = { engine, settings, address, log, auth, now: () => clock.now() };
     const initialize = settings.join.length === 0 ? bootstrapCluster : joinAsNewNode;
     const membership =
       identity === undefined ? await initialize(deps) : await resumeMembership(deps, identity);

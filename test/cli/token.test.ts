@@ -58,7 +58,7 @@ describe("what is refused changes nothing", () => {
       /has a token taken already.*\nhint: .*--name/,
     ],
     [["create", "--role", "read", "--prefix", "cart"], 2, /BUCKET:PREFIX/],
-    [["create", "--role", "admin", "--prefix", ":a"], 2, /admin is not held/],
+    [["create", "--role", "admin", "--prefix", ":a"], 2, /admin role cannot be limited/],
     [["create", "--role", "read", "--expires", "soon"], 2, /soon/],
     [["create", "--role", "read", "--expires", "2020-01-31"], 2, /is over already/],
     [["revoke"], 2, /which token/],

@@ -80,16 +80,16 @@ describe("over TLS", () => {
     const { code, message } = await refused(door.address, { tls: { ca } });
     expect([code, message]).toEqual([
       "TLS_FAILED",
-      expect.stringMatching(/for other hosts \(.*DNS:db\.example\.com\); dial one of them/),
+      expect.stringMatching(/for other hosts \(.*DNS:db\.example\.com\); use one of them/),
     ]);
   });
 
   test("a node is not believed that nobody vouches for, no more, or by an old TLS", async () => {
     const node = await openNode();
     const cases: readonly (readonly [Parameters<typeof nodePair>[1], object, RegExp])[] = [
-      [{ from: stranger }, {}, /no authority that is believed here .* name the right one as ca/],
-      [{ validity: longAgo }, {}, /its certificate has ended/],
-      [{}, { minVersion: "TLSv1.2", maxVersion: "TLSv1.2" }, /it speaks no TLS 1\.3/],
+      [{ from: stranger }, {}, /not signed by a trusted CA; pass the cluster's CA as ca/],
+      [{ validity: longAgo }, {}, /server certificate has expired/],
+      [{}, { minVersion: "TLSv1.2", maxVersion: "TLSv1.2" }, /does not support TLS 1\.3/],
     ];
     for (const [more, settings, words] of cases) {
       const door = await openDoor(node.address, nodePair(undefined, more), settings);
@@ -120,7 +120,7 @@ describe("over TLS", () => {
     const { code, message } = await refused(door.address, { tls: { ca } });
     expect([code, message]).toEqual([
       "TLS_FAILED",
-      expect.stringMatching(/does not take the cert/),
+      expect.stringMatching(/rejected the client cert/),
     ]);
     const own = nodePair();
     const client = await open(door.address, {
@@ -137,12 +137,12 @@ describe("where one side speaks TLS and the other does not", () => {
     const toPlain = await refused(node.address, { tls: { ca } });
     expect([toPlain.code, toPlain.message]).toEqual([
       "TLS_FAILED",
-      expect.stringContaining("it speaks no TLS; connect without"),
+      expect.stringContaining("does not use TLS; connect without"),
     ]);
     const toTls = await refused(door.address, {});
     expect([toTls.code, toTls.message]).toEqual([
       "NO_ENDPOINT",
-      expect.stringContaining("if it speaks TLS only, connect with tls"),
+      expect.stringContaining("if it requires TLS, connect with tls"),
     ]);
   });
 

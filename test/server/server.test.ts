@@ -205,7 +205,7 @@ describe("a node that cannot start says why, and leaves nothing open", () => {
     const advertise = "127.0.0.1:3";
     expect(await refusal({ data: "a", advertise, join: [advertise] })).toMatchObject({
       code: "SEED_UNREACHABLE",
-      message: expect.stringContaining("is this one itself"),
+      message: expect.stringContaining("is this node's own address"),
     });
   });
 
@@ -228,7 +228,7 @@ describe("a node that cannot start says why, and leaves nothing open", () => {
     const first = await start("a", { n: 3 });
     expect(await refusal({ data: "b", join: [first.address], n: 5 })).toMatchObject({
       code: "CONFIG_INVALID",
-      message: expect.stringContaining("n was fixed at 3 when the cluster was founded, got 5"),
+      message: expect.stringContaining("n was fixed at 3 when the cluster was created, got 5"),
     });
     await first.close();
     for (const wrong of [{ n: 2 }, { partitions: 32 }, { w: 4 }]) {

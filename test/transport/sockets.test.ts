@@ -260,7 +260,7 @@ test("nobody there, and no node there, are two different reasons", async () => {
   await new Promise<void>((resolve) => other.listen(0, "127.0.0.1", resolve));
   closers.push(() => other.close());
   const { port } = other.address() as { port: number };
-  expect((await reach(`127.0.0.1:${port}`).closed).why).toContain("no node of ours");
+  expect((await reach(`127.0.0.1:${port}`).closed).why).toContain("not an Everwrite node");
 });
 
 test("a port in use is named", async () => {

@@ -20,7 +20,7 @@ test.each([
 ])("bytes that were spoilt on the way (%s) are no verdict on the other side", (code, message) => {
   const failure = failureOf(code, message);
   expect(failure.code).toBeUndefined();
-  expect(failure.message).toContain("changed on the way");
+  expect(failure.message).toContain("corrupted in transit");
 });
 
 test("a certificate that is not believed, or no TLS at all, is one", () => {

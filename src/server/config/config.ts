@@ -8,6 +8,7 @@ import { isWildcard, parseAddress } from "../../transport/address.ts";
 import type { LogLevel } from "../logging/log.ts";
 import { enforceBindPolicy } from "./bind-policy.ts";
 
+/** Options of `startNode`, and the fields of a `kvctl serve` configuration file. */
 export interface NodeConfig {
   /** The node's data directory, created with mode 0700 if missing. Required. */
   readonly data: string;
@@ -33,6 +34,10 @@ export interface NodeConfig {
    * Default: `dc1`.
    */
   readonly dc?: string | undefined;
+  /**
+   * The node's rack, read at the first start only. Replicas are spread across racks where possible.
+   * Default: `rack1`.
+   */
   readonly rack?: string | undefined;
   /**
    * The node's share of the data relative to other nodes, above 0 and at most 100. Read at the
@@ -46,6 +51,10 @@ export interface NodeConfig {
    * sets `r`. Default: a majority of `n`.
    */
   readonly r?: number | undefined;
+  /**
+   * Write quorum, from 1 to `n`: the acknowledgements that a write waits for, unless the request or
+   * its bucket sets `w`. Default: a majority of `n`.
+   */
   readonly w?: number | undefined;
   /**
    * Number of ring partitions, a power of two from 2 to 4096. Fixed when the cluster is created.
@@ -64,7 +73,13 @@ export interface NodeConfig {
    * `tlsKey`. Default: none.
    */
   readonly tlsCert?: string | undefined;
+  /** Path of the PEM private key for `tlsCert`. Default: none. */
   readonly tlsKey?: string | undefined;
+  /**
+   * Path of the trusted PEM CA certificate. Clients must then present a certificate or a token.
+   * Nodes authenticate by certificate unless `peerSecretFile` is set. Requires `tlsCert` and
+   * `tlsKey`. Default: none.
+   */
   readonly tlsCa?: string | undefined;
   /**
    * Path of a file with the shared secrets that authenticate nodes, one per line. The first secret
@@ -75,8 +90,12 @@ export interface NodeConfig {
   readonly tokenFile?: string | undefined;
   /** Allows listening on a non-loopback address without TLS or authentication. Default: false. */
   readonly insecure?: boolean | undefined;
-  /** Memtable size in bytes that triggers a flush, from 64 KiB to 1 GiB. Default: MEMTABLE. */
+  /** Memtable size in bytes that triggers a flush, from 64 KiB to 1 GiB. Default: 16 MiB. */
   readonly memtableBytes?: number | undefined;
+  /**
+   * Size of the storage engine's cache in bytes. Default: 104 MiB or one eighth of the machine's
+   * memory, whichever is smaller.
+   */
   readonly cacheBytes?: number | undefined;
   /**
    * Maximum entries in a version vector, from 1 to 1000. Each write drops the oldest entries over
@@ -91,6 +110,10 @@ export interface NodeConfig {
    * hard-linked. Default: the `data` path with `-checkpoints` appended.
    */
   readonly backups?: string | undefined;
+  /**
+   * Lowest level logged to stderr: `debug`, `info`, `warn`, `error` or `silent`. Default: `info`
+   * for `kvctl serve`, `silent` for `startNode`.
+   */
   readonly logLevel?: LogLevel | undefined;
   /**
    * Overrides of internal tombstone GC parameters, such as `cleanup.intervalMs`, for tests and

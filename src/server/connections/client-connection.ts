@@ -19,6 +19,7 @@ export interface ClientLimits {
   readonly pauseBytes: number;
   /** The connection is closed if reading stays paused for longer than this. */
   readonly pauseMsMax: number;
+  /** Buffered response bytes above which the connection is closed immediately. */
   readonly bufferedBytesMax: number;
 }
 

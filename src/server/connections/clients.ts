@@ -108,7 +108,7 @@ export class Clients {
    * Closes connections with a revoked or expired credential. After a CA change, `ca-changed` closes
    * all certificate-authenticated connections, so that TLS verifies them again.
    */
-  revalidate(cause?: "doubt-certificates"): void {
+  revalidate(cause?: "ca-changed"): void {
     for (const [connection, caller] of this.#connections) {
       const mustReconnect = cause !== undefined && caller.grant.holder !== undefined;
       const grant = mustReconnect ? undefined : this.#deps.auth.revalidateClient(caller.grant);
@@ -239,7 +239,7 @@ export class Clients {
     }
     const key = "key" in verified ? verified.key : undefined;
     const { by } = caller;
-    const target = { link: connection, request, key };
+    const target = { connection, request, key };
     const isLocal =
       verified.kind === "admin" &&
       this.#deps.handleLocally(verified, by, (result) => this.#respond(target, result));

@@ -52,6 +52,7 @@ export interface RestoreOptions {
   readonly addresses?: ReadonlyMap<NodeId, string> | undefined;
 }
 
+/** The restored node's identity, its ring epoch and the absolute path of its data directory. */
 export interface Restored {
   readonly id: NodeId;
   readonly clusterId: string;

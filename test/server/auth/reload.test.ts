@@ -158,7 +158,11 @@ test("a secret that is taken away proves nothing any more, nor does what it prov
   world.later(() => gate.close());
   world.later(() => other.close());
   const claims = encodeHello(joiningHello(Date.now()));
-  const knock = () => ({ headers: other.prove(claims, 0).headers, remote: "x", shown: undefined });
+  const knock = () => ({
+    headers: other.prove(claims, 0).headers,
+    remote: "x",
+    presented: undefined,
+  });
   const verdict = gate.authenticatePeer(knock(), claims);
   if (verdict.kind === "refused") return expect.unreachable(verdict.message);
   const steps = [

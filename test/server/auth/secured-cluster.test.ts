@@ -165,11 +165,11 @@ describe("a node that does not prove to be one of the cluster", () => {
   });
 
   test("a recorded proof is taken once", async () => {
-    const { Gate: Authenticator } = await import("../../../src/server/auth/authenticator.ts");
+    const { Authenticator } = await import("../../../src/server/auth/authenticator.ts");
     const { silentLog } = await import("../../../src/server/logging/log.ts");
     const peerSecretFile = world.secret();
     const node = await world.start("a", { peerSecretFile });
-    const gate = new Gate({ peerSecretFile }, { log: silentLog, now: Date.now });
+    const gate = new Authenticator({ peerSecretFile }, { log: silentLog, now: Date.now });
     world.later(() => gate.close());
     const hello = encodeHello(joiningHello(Date.now()));
     const headers = { ...hello, ...gate.prove(hello, 0).headers };

@@ -35,8 +35,8 @@ describe("each of these is refused, and says why", () => {
     ["[]", /must be \{"tokens": \[…\]\}/],
     ['{"tokens": {}}', /must be/],
     ['{"tokens": [], "more": 1}', /must be/],
-    ['{"tokens": [], "tokens": []}', /"tokens" is there twice/],
-    ['{"tokens": [{"name": "a", "role": "read", "role": "admin"}]}', /"role" is there twice/],
+    ['{"tokens": [], "tokens": []}', /"tokens" appears twice/],
+    ['{"tokens": [{"name": "a", "role": "read", "role": "admin"}]}', /"role" appears twice/],
     ['{"tokens": [1]}', /token 1: must be an object/],
   ])("%s", (text, message) => {
     expect(() => parseTokens(text, "f.json")).toThrow(
@@ -51,7 +51,7 @@ describe("each of these is refused, and says why", () => {
     [{ name: "ada", role: "read" }, /either sha256 or certificate/],
     [{ ...good, certificate: "ada" }, /either sha256 or certificate/],
     [{ ...good, role: "root" }, /role must be/],
-    [{ ...good, role: "admin", prefixes: [":"] }, /admin is not held/],
+    [{ ...good, role: "admin", prefixes: [":"] }, /admin role cannot be limited/],
     [{ ...good, prefixes: [] }, /prefixes must be/],
     [{ ...good, prefixes: ["nocolon"] }, /prefixes must be/],
     [{ ...good, prefixes: [":%zz"] }, /prefixes must be/],
@@ -105,7 +105,7 @@ test("strict JSON is JSON, but for fields that are there twice", () => {
     '[{"b": {"a": [{}, "a"], "a": 0}}]',
     '{"__proto__": 1, "__proto__": 2}',
   ]) {
-    expect(() => parseStrictJson(text)).toThrow(/is there twice/);
+    expect(() => parseStrictJson(text)).toThrow(/appears twice/);
   }
   const same = '{"a": {"a": ["a", {"a": "\\"a\\":"}]}, "b": "{\\"b\\": 1}", "c": ["c", "c"]}';
   expect(parseStrictJson(same)).toEqual(JSON.parse(same));

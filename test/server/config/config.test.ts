@@ -58,8 +58,8 @@ describe("each of these is refused with its name, its value and what is allowed"
       'listen must be HOST:PORT with a port from 0 to 65535, got "127',
     ],
     [{ listen: "7400" }, 'listen must be HOST:PORT with a port from 0 to 65535, got "7400"'],
-    [{ advertise: "h:0" }, "advertise must be HOST:PORT that others can dial"],
-    [{ advertise: "0.0.0.0:1" }, "advertise must be HOST:PORT that others can dial"],
+    [{ advertise: "h:0" }, "advertise must be a reachable HOST:PORT"],
+    [{ advertise: "0.0.0.0:1" }, "advertise must be a reachable HOST:PORT"],
     [{ join: "h:1" }, "join must be a list of HOST:PORT"],
     [{ join: ["h"] }, 'join must be a list of HOST:PORT, got ["h"]'],
     [{ n: 0 }, "n must be a whole number from 1 to 7, got 0"],
@@ -77,7 +77,7 @@ describe("each of these is refused with its name, its value and what is allowed"
     [{ durability: "none" }, 'durability must be sync, interval or os, got "none"'],
     [{ insecure: "yes" }, 'insecure must be true or false, got "yes"'],
     [{ data: undefined }, "data is missing: it must be the path of a directory"],
-    [{ nodes: 3 }, "nodes is unknown; there are data, listen"],
+    [{ nodes: 3 }, "nodes is unknown; valid settings: data, listen"],
     [JSON.parse('{"__proto__": 1}'), "__proto__ is unknown"],
     [{ listen: "0.0.0.0:7400", insecure: true }, "advertise is missing"],
   ])("%j", async (given, message) => {
@@ -92,7 +92,7 @@ describe("each of these is refused with its name, its value and what is allowed"
 test("all problems are listed at once", async () => {
   const message = await problemsOf({ n: 0, r: -1, colour: "red", listen: "x" });
   for (const name of ["data", "n ", "r ", "colour", "listen"]) expect(message).toContain(name);
-  expect(message).toMatch(/^5 settings are wrong:\n/);
+  expect(message).toMatch(/^5 settings are invalid:\n/);
 });
 
 describe("an address that others reach", () => {
@@ -164,7 +164,7 @@ describe("files", () => {
     }
     expect(() => readConfigFile(join(base, "none.json"))).toThrow(/none\.json/);
     writeFileSync(path, '{"data": "d", "insecure": false, "data": "e"}');
-    expect(() => readConfigFile(path)).toThrow(/"data" is there twice/);
+    expect(() => readConfigFile(path)).toThrow(/"data" appears twice/);
     writeFileSync(path, '{"data": "d"}');
     expect(readConfigFile(path)).toEqual({ data: "d" });
     // Whoever may write it could point the node anywhere; to read it harms nobody.

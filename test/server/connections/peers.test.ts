@@ -132,7 +132,7 @@ test("one that left without a word of it is refused, and so comes to ask", async
 test("nothing is sent to whoever answers at a member's address without its proof", async () => {
   const world = await portsFor(2);
   const impostor = start(world, 2);
-  const prove = () => ({ headers: {}, isAnswered: () => false });
+  const prove = () => ({ headers: {}, verifyResponse: () => false });
   const wary = start(world, 1, { gate: { ...openGate, prove } });
   const refused = () => world.logged.some(({ fields }) => fields["code"] === "PEER_AUTH_FAILED");
   await until(refused);
@@ -226,7 +226,7 @@ test("the certificate of one node does not open the door for the number of anoth
   const world = await portsFor(2);
   const shown: { name: string | undefined } = { name: "two" };
   const authenticatePeer = () =>
-    ({ kind: "proved", headers: {}, grounds: undefined, name: shown.name }) as const;
+    ({ kind: "proved", headers: {}, credential: undefined, name: shown.name }) as const;
   start(world, 1, { gate: { ...openGate, authenticatePeer } });
   const address = world.ports[0]?.address ?? "";
   expect((await knock(address)).status).toBe(101);
