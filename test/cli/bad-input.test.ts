@@ -1,7 +1,4 @@
-/**
- * What is wrong with what is asked of a cluster: each row of input has its code and its exit code,
- * and after each the node still serves.
- */
+/** Invalid cluster requests fail with the expected error and exit code, and the node stays up. */
 import { randomBytes } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -29,7 +26,7 @@ afterAll(async () => {
   await Promise.all([cluster.close(), other.close()]);
 });
 
-/** A healthy client is answered, whatever the others did. */
+/** The node must still serve a valid request after each test. */
 afterEach(async () => {
   expect(Buffer.from((await client.get("alive")).value ?? []).toString()).toBe("yes");
 });
@@ -40,11 +37,11 @@ function failureOf(ran: Ran): { code: string; message: string; applied?: string 
   return JSON.parse(lines.at(-1) ?? "").error;
 }
 
-describe("what is wrong with a request", () => {
+describe("invalid requests are rejected", () => {
   test.each([
-    ["a key of no bytes", ["get", ""], "KEY_EMPTY", 2],
-    ["a key that is too long", ["get", "k".repeat(1025)], "KEY_TOO_LARGE", 2],
-    ["a key that is too long to write", ["put", "k".repeat(1025), "v"], "KEY_TOO_LARGE", 2],
+    ["empty key", ["get", ""], "KEY_EMPTY", 2],
+    ["oversized key in get", ["get", "k".repeat(1025)], "KEY_TOO_LARGE", 2],
+    ["oversized key in put", ["put", "k".repeat(1025), "v"], "KEY_TOO_LARGE", 2],
     ["get k --r 0", ["get", "k", "--r", "0"], "QUORUM_INVALID", 2],
     ["get k --r -1", ["get", "k", "--r", "-1"], "QUORUM_INVALID", 2],
     ["get k --r 2.5", ["get", "k", "--r", "2.5"], "QUORUM_INVALID", 2],
@@ -67,13 +64,13 @@ describe("what is wrong with a request", () => {
     ],
     ["put k v --context AAAA", ["put", "k", "v", "--context", "AAAA"], "CONTEXT_INVALID", 2],
     [
-      "a context that is made up",
+      "random bytes as context",
       ["put", "k", "v", "--context", randomBytes(60).toString("base64url")],
       "CONTEXT_INVALID",
       2,
     ],
     [
-      "a context that is too long",
+      "oversized context",
       ["put", "k", "v", "--context", "A".repeat(12_000)],
       "CONTEXT_TOO_LARGE",
       2,
@@ -81,12 +78,7 @@ describe("what is wrong with a request", () => {
     ["put k v --context AA --blind", ["put", "k", "v", "--context", "AA", "--blind"], "USAGE", 2],
     ["get k --resolve magic", ["get", "k", "--resolve", "magic"], "USAGE", 2],
     ["get k --bucket ", ["get", "k", "--bucket", ""], "INVALID_ARGUMENT", 2],
-    [
-      "a bucket with a name that is too long",
-      ["get", "k", "--bucket", "b".repeat(65)],
-      "INVALID_ARGUMENT",
-      2,
-    ],
+    ["oversized bucket name", ["get", "k", "--bucket", "b".repeat(65)], "INVALID_ARGUMENT", 2],
     ["get k --hex", ["get", "k", "--hex"], "USAGE", 2],
     ["put k v --sync", ["put", "k", "v", "--sync"], "USAGE", 2],
     ["scan --gte a", ["scan", "--gte", "a"], "USAGE", 2],
@@ -103,7 +95,7 @@ describe("what is wrong with a request", () => {
     expect(failureOf(ran)).toMatchObject({ code });
   });
 
-  test("any bytes are a key", async () => {
+  test("keys may contain any bytes", async () => {
     for (const key of ["../../etc/passwd", "line\nbreak", " ", "_sys/x", "ключ", "-"]) {
       expect((await cluster.run("put", "--", key, "v")).code).toBe(0);
       expect(await cluster.run("get", "--", key)).toMatchObject({ code: 0, stdout: "v" });
@@ -112,7 +104,7 @@ describe("what is wrong with a request", () => {
     expect((await cluster.run("get", "--hex", "00ff00")).stdout).toBe("v");
   });
 
-  test("a value of one byte too many is refused, from an argument's file or a pipe", async () => {
+  test("a value of 1 MiB is accepted and one byte more is rejected", async () => {
     const file = join(scratch(), "value");
     writeFileSync(file, new Uint8Array((1 << 20) + 1));
     const ran = await cluster.run("put", "big", "--file", file, "--json");
@@ -122,7 +114,7 @@ describe("what is wrong with a request", () => {
     expect((await cluster.run("get", "big")).bytes.length).toBe(1 << 20);
   });
 
-  test("a context of another key, of another cluster or changed is told apart", async () => {
+  test("wrong-key, wrong-cluster and modified contexts have distinct error codes", async () => {
     const contextOf = async (where: TestCluster, key: string): Promise<string> =>
       JSON.parse((await where.run("put", key, "v", "--json")).stdout).context;
     const right = await contextOf(cluster, "mine");
@@ -139,7 +131,7 @@ describe("what is wrong with a request", () => {
     expect((await cluster.run("put", "mine", "w", "--context", right)).code).toBe(0);
   });
 
-  test("the sibling too many is refused until somebody resolves them", async () => {
+  test("a 65th sibling is rejected, and a put with context resolves the siblings", async () => {
     for (let i = 0; i < 64; i++) await client.put("many", `${i}`);
     const ran = await cluster.run("put", "many", "one more", "--blind", "--json");
     expect([ran.code, failureOf(ran).code]).toEqual([4, "TOO_MANY_SIBLINGS"]);
@@ -148,7 +140,7 @@ describe("what is wrong with a request", () => {
   });
 });
 
-describe("what is wrong with where it is sent", () => {
+describe("target selection", () => {
   test.each([
     [unreachable, "NO_ENDPOINT", 5],
     ["127.0.0.1:70000", "INVALID_ARGUMENT", 2],
@@ -160,19 +152,19 @@ describe("what is wrong with where it is sent", () => {
   });
 
   test.each([
-    [["--db", "x", "-e", "localhost:1", "get", "k"], /--db and -e exclude each other/],
-    [["get", "k"], /which database\?/],
-    [["status"], /which cluster\?/],
-    [["--db", "x", "status"], /works on a cluster/],
-    [["--db", "x", "get", "k", "--r", "2"], /--r is for a cluster/],
-    [["--db", "x", "put", "k", "v", "--blind"], /--blind is for a cluster/],
-  ])("%j exits 2 and says so", async (args, message) => {
+    [["--db", "x", "-e", "localhost:1", "get", "k"], /--db and -e are mutually exclusive/],
+    [["get", "k"], /no database specified/],
+    [["status"], /no cluster specified/],
+    [["--db", "x", "status"], /this command requires a cluster/],
+    [["--db", "x", "get", "k", "--r", "2"], /--r requires a cluster/],
+    [["--db", "x", "put", "k", "v", "--blind"], /--blind requires a cluster/],
+  ])("%j exits 2 with an explanation", async (args, message) => {
     const ran = await kvctl(args);
     expect(ran).toMatchObject({ code: 2, stdout: "" });
     expect(ran.stderr).toMatch(message);
   });
 
-  test("one node of several that answers is enough", async () => {
+  test("one reachable endpoint is enough", async () => {
     const address = cluster.nodes[0]?.address ?? "";
     const ran = await kvctl(["-e", `${unreachable},${address}`, "get", "alive"]);
     expect(ran).toMatchObject({ code: 0, stdout: "yes" });
@@ -180,7 +172,7 @@ describe("what is wrong with where it is sent", () => {
 });
 
 describe("explain", () => {
-  test("says of each code what it means and what to do", async () => {
+  test("describes one code, lists all codes and rejects unknown codes", async () => {
     const ran = await kvctl(["explain", "write_timeout"]);
     expect(ran.code).toBe(0);
     expect(ran.stdout).toMatch(/^WRITE_TIMEOUT: .*\n +exit code +7\n +applied +maybe: /);

@@ -1,4 +1,4 @@
-/** kvctl -e bucket …, and what the verbs make of a bucket's properties, on a real process. */
+/** kvctl bucket, and the effect of bucket settings on other commands, against a node process. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster, type TestCluster } from "./serve-process.ts";
 
@@ -10,12 +10,12 @@ beforeAll(async () => {
 
 afterAll(() => cluster.close());
 
-test("buckets are created, changed and listed, for people and for programs", async () => {
+test("bucket create, set and list print text and JSON", async () => {
   const { run } = cluster;
-  expect((await run("bucket", "list")).stdout).toBe("no buckets were created\n");
+  expect((await run("bucket", "list")).stdout).toBe("no buckets have been created\n");
   const made = await run("bucket", "create", "sessions", "--ttl", "7d", "--resolver", "lww");
   expect(made).toMatchObject({ code: 0, stderr: "" });
-  expect(made.stdout).toMatch(/sessions +cluster's +cluster's +lww +7d/);
+  expect(made.stdout).toMatch(/sessions +default +default +lww +7d/);
   const set = await run("bucket", "set", "sessions", "--w", "1", "--ttl", "90m", "--json");
   expect(JSON.parse(set.stdout)).toEqual({
     name: "sessions",
@@ -28,7 +28,7 @@ test("buckets are created, changed and listed, for people and for programs", asy
   expect(listed.buckets.map(({ name }: { name: string }) => name)).toEqual(["sessions"]);
 });
 
-test("what cannot be is refused with its code, and advice", async () => {
+test("invalid bucket commands fail with the expected error code", async () => {
   const { run } = cluster;
   await run("bucket", "create", "taken");
   const refused: readonly [string, number, string[]][] = [
@@ -50,7 +50,7 @@ test("what cannot be is refused with its code, and advice", async () => {
   }
 });
 
-test("get and export show what a resolver makes of siblings, --siblings all of them", async () => {
+test("get and export apply the bucket's resolver, and --siblings bypasses it", async () => {
   const { run } = cluster;
   await run("bucket", "create", "tags", "--resolver", "union");
   const in_ = ["--bucket", "tags"];
@@ -69,7 +69,7 @@ test("get and export show what a resolver makes of siblings, --siblings all of t
   expect(await run("get", "k", "--resolve", "lww", ...in_)).toMatchObject({ stdout: "text" });
 });
 
-test("--ttl never keeps a value in a bucket whose values expire", async () => {
+test("--ttl never overrides the bucket's TTL", async () => {
   const { run } = cluster;
   await run("bucket", "create", "brief", "--ttl", "1ms");
   await run("put", "gone", "1", "--bucket", "brief");

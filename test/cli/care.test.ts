@@ -32,7 +32,7 @@ function flipByte(path: string, at: number): void {
 }
 
 describe("stats", () => {
-  test("counts what is there, for people and for programs", async () => {
+  test("reports entry counts as text and JSON", async () => {
     const database = await filled();
     await database.run("compact");
     const { stdout } = await database.run("stats", "--json");
@@ -50,7 +50,7 @@ describe("stats", () => {
 });
 
 describe("verify", () => {
-  test("says ok, and what it has read", async () => {
+  test("reports ok with table and entry counts", async () => {
     const database = await filled();
     await database.run("compact");
     expect(await database.run("verify")).toMatchObject({
@@ -59,7 +59,7 @@ describe("verify", () => {
     });
   });
 
-  test("names file and offset of damage, and exits 1", async () => {
+  test("reports the file and offset of corruption, and exits 1", async () => {
     const database = await filled();
     await database.run("compact");
     const table = fileOf(database, /\.sst$/);
@@ -77,7 +77,7 @@ describe("verify", () => {
     });
   });
 
-  test("takes the torn tail of a killed process for what it is", async () => {
+  test("does not treat a torn WAL tail as corruption", async () => {
     const database = newDatabase();
     const door = new URL("../../dist/native-free-engine/index.js", import.meta.url);
     const script = `import { openEngine } from "${door}";
@@ -88,7 +88,7 @@ describe("verify", () => {
     expect(await new Promise((resolve) => child.on("close", (_, signal) => resolve(signal)))).toBe(
       "SIGKILL",
     );
-    // A write that the system had begun: some bytes of a record.
+    // Simulate a torn write by appending a partial record.
     const log = fileOf(database, /\.log$/);
     const bytes = readFileSync(log);
     const end = bytes.findLastIndex((byte) => byte !== 0) + 1;
@@ -102,7 +102,7 @@ describe("verify", () => {
 });
 
 describe("salvage", () => {
-  test("makes a damaged database readable again, and says what it did", async () => {
+  test("recovers all entries after manifest corruption", async () => {
     const database = await filled();
     await database.run("compact");
     flipByte(fileOf(database, /^MANIFEST-/), 100);
@@ -116,7 +116,7 @@ describe("salvage", () => {
 });
 
 describe("compact and checkpoint", () => {
-  test("compact frees what deleted entries held", async () => {
+  test("compact removes deleted entries and their tombstones", async () => {
     const { run, feed } = newDatabase();
     const value = "v".repeat(1000);
     const lines = Array.from({ length: 500 }, (_, i) => `{"key":"k${i}","value":"${value}"}`);
@@ -131,7 +131,7 @@ describe("compact and checkpoint", () => {
     expect([sum("entries"), sum("tombstones")]).toEqual([498, 0]);
   });
 
-  test("a checkpoint is a database of its own", async () => {
+  test("a checkpoint is an independent database", async () => {
     const database = await filled();
     const copy = join(scratch(), "copy");
     expect(await database.run("checkpoint", copy)).toMatchObject({ code: 0 });
@@ -157,7 +157,7 @@ describe("dump", () => {
     expect(JSON.parse(json.stdout)).toHaveProperty("kind");
   });
 
-  test("of a damaged file shows what can be read, names the damage and exits 1", async () => {
+  test("prints the readable entries of a corrupt table, reports the corruption and exits 1", async () => {
     const database = await filled();
     await database.run("compact");
     const table = fileOf(database, /\.sst$/);
@@ -168,11 +168,11 @@ describe("dump", () => {
     expect(ran.stdout).toMatch(/^entries: \d+\n {2}kind=put {2}key="k\d+"/m);
   });
 
-  test("of something else is refused", async () => {
+  test("rejects a file that is not a database file", async () => {
     const file = join(scratch(), "notes.txt");
     appendFileSync(file, "this is no table");
     const ran = await kvctlHere(["dump", file]);
     expect(ran).toMatchObject({ code: 2, stdout: "" });
-    expect(ran.stderr).toContain("notes.txt is no file of a database");
+    expect(ran.stderr).toContain("notes.txt is not a database file name");
   });
 });

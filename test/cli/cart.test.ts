@@ -1,8 +1,7 @@
-/** The example of the shopping cart, as a user runs it. */
 import { expect, test } from "vitest";
 import { kvctl } from "./run-kvctl.ts";
 
-test("the cart: union brings back what was taken out, the OR-Set does not", async () => {
+test("demo --cart: union resurrects a removed item and the OR-Set does not", async () => {
   const ran = await kvctl(["demo", "--cart", "--json"]);
   expect(ran.code, ran.stderr).toBe(0);
   expect(JSON.parse(ran.stdout)).toEqual({

@@ -1,7 +1,4 @@
-/**
- * kvctl cert: what it writes is read back with node:crypto, and then held in real TLS handshakes,
- * where the good ones pass and every bad one is refused for the right reason.
- */
+/** Checks generated certificates by parsing them with node:crypto and in real TLS handshakes. */
 import { createPublicKey, X509Certificate } from "node:crypto";
 import { mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import type { AddressInfo } from "node:net";
@@ -31,14 +28,14 @@ function client(from: CertificatePair = authority): CertificatePair {
 }
 
 interface Shaken {
-  /** What the client says; undefined when it believes the server. */
+  /** Undefined if the client accepted the server's certificate. */
   readonly refused: string | undefined;
-  /** What the server says of the client's certificate. */
+  /** The server's verification result for the client certificate. */
   readonly judged: { readonly isAuthorized: boolean; readonly why: string | undefined } | undefined;
   readonly protocol: string | null | undefined;
 }
 
-/** One handshake, in which both sides show what they have. */
+/** Runs one mutual TLS handshake over loopback. */
 async function shake(options: {
   readonly server: CertificatePair;
   readonly client?: CertificatePair;
@@ -94,8 +91,8 @@ function checkHost(host: string, raw: Uint8Array): Error | undefined {
   return found === undefined ? new Error("WRONG_HOST") : undefined;
 }
 
-describe("a certificate", () => {
-  test("of a node says who it is, under which names, and for what it is good", () => {
+describe("certificates", () => {
+  test("a node certificate has its URI, hosts, and server and client key usages", () => {
     const parsed = new X509Certificate(
       node(["localhost", "127.0.0.1", "2001:db8::1:2"]).certificate,
     );
@@ -116,7 +113,7 @@ describe("a certificate", () => {
     expect(parsed.checkIP("127.0.0.2")).toBeUndefined();
   });
 
-  test("of a client says its name and role, and is good for clients only", () => {
+  test("a client certificate has its name, role and only the client key usage", () => {
     const parsed = new X509Certificate(client().certificate);
     expect([parsed.subjectAltName, parsed.subject, parsed.ca, parsed.keyUsage]).toEqual([
       "URI:everwrite://client/ada",
@@ -126,7 +123,7 @@ describe("a certificate", () => {
     ]);
   });
 
-  test("is signed by its authority, which signs itself, and by no other", () => {
+  test("a certificate verifies only against its self-signed CA", () => {
     const [parsed, ca, other] = [node(["a"]), authority, createAuthority(decade)].map(
       ({ certificate }) => new X509Certificate(certificate),
     ) as [X509Certificate, X509Certificate, X509Certificate];
@@ -136,7 +133,7 @@ describe("a certificate", () => {
     expect(other.subject).not.toBe(ca.subject);
   });
 
-  test("has the key that is written beside it, and a number of its own", () => {
+  test("a certificate matches its private key and has a unique serial number", () => {
     const [one, two] = [node(["a"]), node(["a"])];
     const parsed = new X509Certificate(one.certificate);
     expect(parsed.publicKey.equals(createPublicKey(one.key))).toBe(true);
@@ -145,7 +142,7 @@ describe("a certificate", () => {
     expect(parsed.serialNumber).not.toBe(new X509Certificate(two.certificate).serialNumber);
   });
 
-  test("ends when it should, also beyond 2050, and never after its authority", () => {
+  test("expiry is as requested, including after 2050, and capped by the CA's expiry", () => {
     const end = (pair: CertificatePair): number =>
       Date.parse(new X509Certificate(pair.certificate).validTo);
     const now = Date.now();
@@ -159,22 +156,22 @@ describe("a certificate", () => {
     );
     expect(end(long)).toBe(end(authority));
     const ended = createAuthority(validFor(1, now - 10 * dayMs));
-    expect(() => node(["a"], ended)).toThrow(/the authority's certificate ended/);
+    expect(() => node(["a"], ended)).toThrow(/the CA certificate expired/);
   });
 
-  test("cannot be made with what is no authority", () => {
+  test("issuing fails without a matching CA certificate and key", () => {
     const holder: CertificateIdentity = { kind: "client", name: "eve", role: "admin" };
     const mixed = { certificate: authority.certificate, key: createAuthority(decade).key };
     for (const wrong of [client(), node(["a"]), mixed, { certificate: "x", key: "y" }]) {
       expect(() => issueCertificate(wrong, holder, validFor(1))).toThrow(
-        /not the two halves of an authority/,
+        /not a matching P-256 CA certificate and key/,
       );
     }
   });
 });
 
-describe("in a handshake", () => {
-  test("both sides are believed, with TLS 1.3", async () => {
+describe("TLS handshake", () => {
+  test("both sides authenticate with TLS 1.3", async () => {
     const server = node(["127.0.0.1", "localhost"]);
     expect(await shake({ server, client: client() })).toEqual({
       refused: undefined,
@@ -185,7 +182,7 @@ describe("in a handshake", () => {
     expect(peer.judged).toMatchObject({ isAuthorized: true });
   });
 
-  test("a server is refused that is foreign, ended, too early, another's or a client", async () => {
+  test("rejects a server certificate with the wrong CA, validity, host or usage", async () => {
     const now = Date.now();
     const holder: CertificateIdentity = { kind: "node", name: "n", hosts: ["127.0.0.1"] };
     const past = { from: new Date(now - 20 * dayMs), until: new Date(now - 10 * dayMs) };
@@ -202,7 +199,7 @@ describe("in a handshake", () => {
     }
   });
 
-  test("a client is not believed that is foreign, ended or shows nothing", async () => {
+  test("rejects an untrusted, expired or missing client certificate", async () => {
     const server = node(["127.0.0.1"]);
     const now = Date.now();
     const past = { from: new Date(now - 20 * dayMs), until: new Date(now - 10 * dayMs) };
@@ -216,7 +213,7 @@ describe("in a handshake", () => {
   });
 });
 
-test("hosts are names and addresses, and nothing else", () => {
+test("parseHosts accepts only host names and IP addresses", () => {
   expect(parseHosts("a, b.example.com,10.0.0.1,[::1],*.example.com,a")).toEqual([
     "a",
     "b.example.com",
@@ -226,12 +223,12 @@ test("hosts are names and addresses, and nothing else", () => {
   ]);
   const wrong = ["", "a,", "a:7400", "10.0.0", "256.1.1.1", "-a", "a-", "a..b", "a b", "é", "a\0b"];
   for (const host of [...wrong, `${"a".repeat(64)}`, "*.*.a", "a.*", "everwrite://node/x"]) {
-    expect(() => parseHosts(host), host).toThrow(/a host is a name or an IP address/);
+    expect(() => parseHosts(host), host).toThrow(/expected a host name or IP address/);
   }
 });
 
 describe("kvctl cert", () => {
-  test("makes an authority, a node and a client, each saying what comes next", async () => {
+  test("creates CA, node and client certificates and prints the next step", async () => {
     const directory = join(scratch(), "certs");
     const dir = ["--dir", directory];
     const made = await kvctlHere(["cert", "create-ca", ...dir]);
@@ -265,7 +262,7 @@ describe("kvctl cert", () => {
     expect(statSync(directory).mode & 0o777).toBe(0o700);
   });
 
-  test("writes over nothing, and refuses what it cannot do", async () => {
+  test("never overwrites files and rejects invalid arguments", async () => {
     const directory = join(scratch(), "certs");
     const dir = ["--dir", directory];
     const code = async (...args: string[]): Promise<unknown> => {

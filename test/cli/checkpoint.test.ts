@@ -62,14 +62,14 @@ test("a node that lost its disk is restored from a checkpoint, and catches up", 
   }
 });
 
-test("a directory copied back by hand is told so by the others, and is filled again", async () => {
+test("a rolled-back data directory is detected through peers and rebuilt", async () => {
   const { run, nodes, directories } = cluster;
   const [data = "", second] = [directories[1], nodes[1]];
   const copy = join(scratch(), "copy");
   await second?.end("SIGTERM");
   cpSync(data, copy, { recursive: true });
   const again = await serve(["--data", data]);
-  // It takes a majority to write, and only then has it done anything that others know of.
+  // A write with w=2 ensures that a peer has seen this incarnation.
   await vi.waitUntil(async () => (await run("put", "since", "1", "--w", "2")).code === 0, patience);
   await again.end("SIGKILL");
   rmSync(data, { recursive: true });
@@ -86,7 +86,7 @@ test("a directory copied back by hand is told so by the others, and is filled ag
   }
 });
 
-test("what cannot be done is refused with its code", async () => {
+test("invalid checkpoint and restore commands fail with the expected error code", async () => {
   const { run } = cluster;
   const elsewhere = join(scratch(), "new");
   const refused: readonly [string, number, () => ReturnType<typeof run>][] = [

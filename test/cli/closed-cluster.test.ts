@@ -1,4 +1,4 @@
-/** A first cluster with TLS, as somebody makes it who has only kvctl: real processes. */
+/** Sets up a three-process TLS cluster using only kvctl. */
 import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -25,7 +25,7 @@ function run(...args: readonly string[]): Promise<Ran> {
   return kvctlHere(["-e", nodes[0]?.address ?? "", ...args]);
 }
 
-/** The code of an error in JSON, with the exit code. */
+/** Runs a command that must fail, and returns its exit code and error code. */
 async function refused(...args: readonly string[]): Promise<readonly [number | null, string]> {
   const ran = await run("--json", ...args);
   expect(ran.stdout).toBe("");
@@ -61,8 +61,8 @@ afterAll(async () => {
   rmSync(base, { recursive: true, force: true, maxRetries: 5 });
 });
 
-describe("a cluster closed by certificates of kvctl cert", () => {
-  test("serves who shows one, through flags or the environment", async () => {
+describe("a TLS cluster with certificates from kvctl cert", () => {
+  test("accepts a client certificate from flags or the environment", async () => {
     expect(await run(...asClient("ada"), "put", "greeting", "hello")).toMatchObject({ code: 0 });
     const env = {
       KVCTL_ENDPOINTS: nodes[2]?.address ?? "",
@@ -82,7 +82,7 @@ describe("a cluster closed by certificates of kvctl cert", () => {
     expect((await run(...asClient("eve"), "scan", "--count")).stdout).toBe("201\n");
   });
 
-  test("tells everybody else why not, with an exit code for programs", async () => {
+  test("rejects unauthorized clients with the expected error and exit codes", async () => {
     expect(await refused("get", "greeting")).toEqual([5, "NO_ENDPOINT"]);
     const ca = ["--tls-ca", file("ca.crt")];
     expect(await refused(...ca, "get", "greeting")).toEqual([8, "AUTH_REQUIRED"]);
@@ -108,7 +108,7 @@ describe("a cluster closed by certificates of kvctl cert", () => {
     expect((await run(...asClient("ada"), "get", "greeting")).stdout).toBe("hello");
   });
 
-  test("and kvctl takes no secret that others could read, and no half of a pair", async () => {
+  test("kvctl rejects world-readable, incomplete or malformed credentials", async () => {
     const ada = asClient("ada");
     chmodSync(file("client.ada.key"), 0o644);
     expect(await refused(...ada, "get", "greeting")).toEqual([2, "INSECURE_PERMISSIONS"]);
@@ -130,7 +130,7 @@ describe("a cluster closed by certificates of kvctl cert", () => {
     expect(await refused(...swapped, "get", "a")).toEqual([2, "INVALID_ARGUMENT"]);
   });
 
-  test("writes nothing secret to its log", () => {
+  test("does not log private keys or values", () => {
     const key = readFileSync(file("node.key"), "utf8").split("\n")[1] ?? "";
     for (const node of nodes) {
       expect(node.stderr()).not.toContain("PRIVATE");

@@ -1,4 +1,4 @@
-/** The cluster's demo: that it passes, that it can fail, and that it cleans up. */
+/** The cluster demo passes, detects inconsistent replicas and cleans up after itself. */
 import { spawn } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -10,7 +10,7 @@ import { isLongRun, sized } from "../support/test-size.ts";
 import { kvctl, kvctlPath, scratch } from "./run-kvctl.ts";
 
 describe("kvctl demo", () => {
-  test("loses a node under load, gets it back, and shows that replicas agree", async () => {
+  test("replicas converge after a node is killed under load and restarted", async () => {
     const temporary = scratch();
     const ran = await kvctl(
       ["demo", "--records", String(sized({ short: 200, long: 2000 })), "--json"],
@@ -33,13 +33,13 @@ describe("kvctl demo", () => {
     expect(readdirSync(temporary)).toEqual([]);
   }, 300_000);
 
-  test("an interrupt leaves neither nodes nor their directories", async () => {
+  test("SIGINT exits 130 and removes the data directories", async () => {
     const temporary = scratch();
     const child = spawn(process.execPath, [kvctlPath, "demo", "--records", "100000"], {
       env: { ...process.env, TMPDIR: temporary },
       stdio: ["ignore", "pipe", "inherit"],
     });
-    // The nodes run once the first step is told.
+    // The nodes are running once the first step is printed.
     await new Promise<void>((resolve) => {
       let said = "";
       child.stdout.setEncoding("utf8").on("data", (text: string) => {
@@ -55,7 +55,7 @@ describe("kvctl demo", () => {
   }, 300_000);
 
   test.runIf(isLongRun)(
-    "--keep leaves the directories, with what was written",
+    "--keep preserves the data directories",
     async () => {
       const temporary = scratch();
       const args = ["demo", "--records", "100", "--nodes", "4", "--keep"];
@@ -74,27 +74,27 @@ describe("kvctl demo", () => {
     300_000,
   );
 
-  test("refuses a cluster that is too small, or no number at all", async () => {
+  test("rejects too few nodes and a non-numeric record count", async () => {
     const ran = await kvctl(["demo", "--nodes", "2"]);
     expect(ran).toMatchObject({ code: 2, stdout: "" });
-    expect(ran.stderr).toContain("--nodes is from 3 to 9, got 2");
+    expect(ran.stderr).toContain("--nodes must be from 3 to 9, got 2");
     expect(await kvctl(["demo", "--records", "x"])).toMatchObject({ code: 2, stdout: "" });
   });
 });
 
-describe("what the demo compares", () => {
+describe("replica comparison", () => {
   const lines = ["a", "b", "c"].map((key) => `{"key":"${key}","value":"${key}1","versions":"v"}`);
   const expected = new Map([...["a", "b", "c"].map((key) => [key, `${key}1`] as const)]);
   const replica = (...of: readonly string[]): ReplicaExport => ({ digest: of.join(), lines: of });
   const agree = (...replicas: readonly ReplicaExport[]) =>
     compareReplicas(replicas, { copies: 3, expected });
 
-  test("equal replicas that hold what was written agree", () => {
+  test("accepts identical replicas with the expected values", () => {
     const whole = replica(...lines);
     expect(agree(whole, whole, whole)).toEqual({ unequal: 0, wrong: 0, keys: 3 });
   });
 
-  test("a key that one lacks, or has in another version, is noticed", () => {
+  test("detects a key that is missing or has a different version on one replica", () => {
     const whole = replica(...lines);
     expect(agree(whole, whole, replica(...lines.slice(1))).unequal).toBe(1);
     const [first = "", ...rest] = lines;
@@ -102,7 +102,7 @@ describe("what the demo compares", () => {
     expect(agree(whole, whole, changed).unequal).toBe(2);
   });
 
-  test("what all have lost, changed, split or made up is noticed", () => {
+  test("detects missing, changed, conflicting or extra keys common to all replicas", () => {
     const [first = "", ...rest] = lines;
     const all = (...of: readonly string[]): number => {
       const same = replica(...of);
@@ -115,7 +115,7 @@ describe("what the demo compares", () => {
   });
 });
 
-describe("the demo's picture", () => {
+describe("dashboard", () => {
   const member = (id: number) => ({ id, address: `h:${id}`, state: "member" }) as const;
   const ring = {
     members: [member(1), member(2), member(5)],
@@ -127,7 +127,7 @@ describe("the demo's picture", () => {
     rootsAgree: false,
   } as unknown as Status;
 
-  test("marks each place with its first live owner, and tells who is away", () => {
+  test("shows the first live owner of each partition and marks down nodes", () => {
     const stats = { writes: 10, reads: 0, errors: 0, mismatches: 0, errorSamples: [] };
     const scene: DashboardState = {
       phase: "now",
@@ -142,14 +142,14 @@ describe("the demo's picture", () => {
     expect(whole.join("\n")).not.toContain("2");
     const without = plain(renderDashboard({ ...scene, status }));
     expect(without.map((line) => line.slice(0, 34)).join("")).not.toMatch(/[23]/);
-    expect(without.join("\n")).toMatch(/3 {2}h:5 +DOWN {2}1,234 hints wait for it/);
+    expect(without.join("\n")).toMatch(/3 {2}h:5 +DOWN {2}1,234 hints pending/);
     expect(without.join("\n")).toMatch(
       /writes +100 .*\n.*reads +7 .*\n.*hints +1,234 +replicas differ/,
     );
   });
 
   function plain(lines: readonly string[]): readonly string[] {
-    // biome-ignore lint/suspicious/noControlCharactersInRegex: colours begin with one.
+    // biome-ignore lint/suspicious/noControlCharactersInRegex: ANSI codes start with ESC.
     return lines.map((line) => line.replace(/\u001b\[\d+m/g, ""));
   }
 });

@@ -1,4 +1,4 @@
-/** kvctl -e: the verbs of entries and of operators, on three real processes. */
+/** Data and admin commands against a cluster of three node processes. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -18,7 +18,7 @@ beforeAll(async () => {
 afterAll(() => cluster.close());
 
 describe("put, get and del on a cluster", () => {
-  test("a value comes back through another node as it was put, and nothing more", async () => {
+  test("get through another node returns exactly the stored bytes", async () => {
     const { run, feed, nodes } = cluster;
     expect(await run("put", "a", "hello")).toMatchObject({ code: 0, stdout: "", stderr: "" });
     const other = nodes[1]?.address ?? "";
@@ -34,7 +34,7 @@ describe("put, get and del on a cluster", () => {
   });
 
   test("two puts in a row leave one value, and a deleted key is not found", async () => {
-    // As processes, of which each begins with what the one before has left.
+    // Each command uses a new client, so no causal context carries over.
     const run = (...args: string[]) => kvctlHere(["-e", cluster.nodes[0]?.address ?? "", ...args]);
     for (const value of ["1", "2", "3"]) expect((await run("put", "row", value)).code).toBe(0);
     expect(await run("get", "row")).toMatchObject({ code: 0, stdout: "3" });
@@ -45,7 +45,7 @@ describe("put, get and del on a cluster", () => {
     expect((await run("del", "never-there")).code).toBe(0);
   });
 
-  test("blind puts make siblings; a put over them, or with their context, leaves one", async () => {
+  test("blind puts create siblings, and a put with context replaces them", async () => {
     const { run } = cluster;
     const before = JSON.parse((await run("put", "cart", "milk", "--json")).stdout);
     expect(before).toMatchObject({ put: true, valueBytes: 4 });
@@ -71,7 +71,7 @@ describe("put, get and del on a cluster", () => {
     expect((await run("get", "cart")).stdout).toBe("over");
   });
 
-  test("--resolve makes one of several values", async () => {
+  test("--resolve merges siblings", async () => {
     const { run } = cluster;
     await run("put", "newest", "old", "--blind");
     await run("put", "newest", "new", "--blind");
@@ -84,11 +84,11 @@ describe("put, get and del on a cluster", () => {
     const union = await run("get", "set", "--resolve", "union");
     expect(union.code).toBe(0);
     expect(JSON.parse(union.stdout)).toEqual(["a", "b", "c"]);
-    // What is not of the resolver's form stays what it is.
+    // union cannot merge values that are not JSON arrays.
     expect(await run("get", "newest", "--resolve", "union")).toMatchObject({ code: 4, stdout: "" });
   });
 
-  test("--ttl lets a value disappear, and quorums are as asked", async () => {
+  test("--ttl expires a value, and quorum flags are accepted", async () => {
     const { run } = cluster;
     expect((await run("put", "short", "v", "--ttl", "1ms")).code).toBe(0);
     expect((await run("get", "short")).code).toBe(3);
@@ -97,7 +97,7 @@ describe("put, get and del on a cluster", () => {
     expect((await run("get", "long", "--r", "1", "--timeout", "2s")).stdout).toBe("v");
   });
 
-  test("a bucket is a key space of its own", async () => {
+  test("a bucket is a separate key space", async () => {
     const { run } = cluster;
     expect((await run("put", "k", "inside", "--bucket", "b1")).code).toBe(0);
     expect((await run("get", "k")).code).toBe(3);
@@ -107,7 +107,7 @@ describe("put, get and del on a cluster", () => {
 });
 
 describe("import, scan and export on a cluster", () => {
-  test("what is imported can be scanned by prefix, and exported to be imported again", async () => {
+  test("imported entries can be scanned by prefix, exported and reimported", async () => {
     const { run, feed } = cluster;
     const count = sized({ short: 300, long: 2000 });
     const lines = Array.from({ length: count }, (_, i) => `{"key":"im/${i}","value":"v${i}"}`);
@@ -120,7 +120,7 @@ describe("import, scan and export on a cluster", () => {
     );
     const exported = await run("export", "--prefix", "im/");
     expect(exported.stdout.trim().split("\n").sort()).toEqual([...lines].sort());
-    // Again, over what is there: no siblings.
+    // Importing over existing keys must not create siblings.
     expect((await feed(exported.stdout, "import", "-")).code).toBe(0);
     const again = await run("export", "--prefix", "im/");
     expect(again.stdout.trim().split("\n").sort()).toEqual([...lines].sort());
@@ -129,14 +129,14 @@ describe("import, scan and export on a cluster", () => {
     );
   });
 
-  test("of two lines with one key the later one wins", async () => {
+  test("the last line for a key wins", async () => {
     const { run, feed } = cluster;
     const lines = Array.from({ length: 50 }, (_, i) => `{"key":"same","value":"${i}"}`);
     expect((await feed(lines.join("\n"), "import", "-")).code).toBe(0);
     expect(await run("get", "same")).toMatchObject({ code: 0, stdout: "49" });
   });
 
-  test("a bad line stops it, or is skipped, as with a directory", async () => {
+  test("an invalid line stops the import unless --on-error skip is set", async () => {
     const { feed } = cluster;
     const input = '{"key":"l1","value":"1"}\nnonsense\n{"key":"l2","value":"2"}\n';
     const stopped = await feed(input, "import", "-");
@@ -151,7 +151,7 @@ describe("import, scan and export on a cluster", () => {
     expect(await feed(empty, "import", "-", "--on-error", "skip")).toMatchObject({ code: 9 });
   });
 
-  test("siblings are exported, and come back as siblings", async () => {
+  test("siblings round-trip through export and import", async () => {
     const { run, feed } = cluster;
     await run("put", "ex/s", "one", "--blind");
     await run("put", "ex/s", "two", "--blind");
@@ -164,9 +164,9 @@ describe("import, scan and export on a cluster", () => {
     expect(await run("export", "--prefix", "ex/", "--format", "tsv")).toMatchObject({ code: 4 });
   });
 
-  test("siblings that are longer together than one value may be come back, too", async () => {
+  test("siblings round-trip when their total size exceeds the value limit", async () => {
     const { run, feed } = cluster;
-    // Each of its characters takes six in a line.
+    // JSON escapes each of these characters as six bytes.
     const value = "\u0001".repeat(600_000);
     for (const end of ["a", "b"]) await feed(value + end, "put", "long/s", "-", "--blind");
     const exported = await run("export", "--prefix", "long/");
@@ -176,8 +176,8 @@ describe("import, scan and export on a cluster", () => {
   });
 });
 
-describe("operators", () => {
-  test("status is the JSON that other programs rely on, and exits 0 when all is well", async () => {
+describe("admin commands", () => {
+  test("status prints its stable JSON fields and exits 0 on a healthy cluster", async () => {
     const { run, nodes } = cluster;
     const ran = await run("status", "--json");
     expect(ran.code, ran.stdout).toBe(0);
@@ -225,18 +225,18 @@ describe("operators", () => {
     expect(text).toMatch(/ up +dc1 +rack1 +1 +33\.\d%/);
   });
 
-  test("ring shows who owns what", async () => {
+  test("ring shows partition ownership", async () => {
     const { run } = cluster;
     const state = JSON.parse((await run("ring", "--json")).stdout);
     expect(state.owners.length).toBe(256);
     for (const owners of state.owners) expect([...owners].sort()).toEqual([1, 2, 3]);
     const text = (await run("ring")).stdout;
-    expect(text).toMatch(/^256 partitions, 3 copies, epoch \d+\n/);
+    expect(text).toMatch(/^256 partitions, 3 replicas, epoch \d+\n/);
     expect(text).toMatch(/^ *1 +1 +127\.0\.0\.1:\d+ +dc1 +1 +256 +8\d +[\d.]+ \w+\n/m);
-    expect(text).toContain("dc1: each node has 100.0% to 100.0% of its share");
+    expect(text).toContain("dc1: nodes own 100.0% to 100.0% of their target share");
   });
 
-  test("locate, versions and trace follow one key", async () => {
+  test("locate, versions and trace show a key's owners, versions and request steps", async () => {
     const { run } = cluster;
     await run("put", "one", "v1");
     const located = JSON.parse((await run("locate", "one", "--json")).stdout);
@@ -262,7 +262,7 @@ describe("operators", () => {
     ["", [], "KEY_EMPTY"],
     ["k".repeat(1025), [], "KEY_TOO_LARGE"],
     ["k", ["--bucket", "b".repeat(65)], "INVALID_ARGUMENT"],
-  ])("locate and versions say what is wrong with a key: %.3s %j", async (key, more, code) => {
+  ])("locate and versions reject an invalid key: %.3s %j", async (key, more, code) => {
     for (const verb of ["locate", "versions"]) {
       const ran = await cluster.run(verb, key, ...more);
       expect(ran).toMatchObject({ code: 2, stdout: "", stderr: expect.stringContaining(code) });
@@ -270,7 +270,7 @@ describe("operators", () => {
     }
   });
 
-  test("commit shows no plan where none was made, and weight says what it takes", async () => {
+  test("commit prints no empty plan, and weight reports its valid range", async () => {
     const { run } = cluster;
     const empty = await run("commit");
     expect(empty).toMatchObject({ code: 4, stdout: "" });
@@ -278,7 +278,7 @@ describe("operators", () => {
     expect((await run("weight", "1", "1e3")).stderr).toContain("above 0, at most 100");
   });
 
-  test("hints and repair say what there is to say", async () => {
+  test("hints is empty on a healthy cluster, and repair reports every node", async () => {
     const { run } = cluster;
     expect(await run("hints")).toMatchObject({ code: 0, stdout: "no hints\n" });
     expect(JSON.parse((await run("hints", "--json")).stdout)).toEqual({ hints: [] });
@@ -287,7 +287,7 @@ describe("operators", () => {
     expect((await run("repair")).stdout).toContain("partitions compared");
   });
 
-  test("KVCTL_ENDPOINTS names the cluster, and a flag wins over the other variable", async () => {
+  test("KVCTL_ENDPOINTS selects the cluster, and flags override the environment", async () => {
     const { run, nodes } = cluster;
     await run("put", "env", "there");
     const env = { KVCTL_ENDPOINTS: nodes.map(({ address }) => address).join(",") };
@@ -305,7 +305,7 @@ describe("operators", () => {
     });
   });
 
-  test("a value can come from a file", async () => {
+  test("put --file stores the file's bytes", async () => {
     const file = join(scratch(), "value");
     writeFileSync(file, Buffer.from([1, 2, 0, 3]));
     expect((await cluster.run("put", "f", "--file", file)).code).toBe(0);
@@ -313,15 +313,15 @@ describe("operators", () => {
   });
 });
 
-describe("with nodes away", () => {
-  test("one of three: everything goes on, status says so, and its writes wait for it", async () => {
+describe("with nodes down", () => {
+  test("one of three down: requests succeed, status is degraded and hints are stored", async () => {
     const { run, nodes } = cluster;
     await nodes[2]?.end("SIGKILL");
     expect((await run("put", "away", "1")).code).toBe(0);
     expect(await run("get", "away")).toMatchObject({ code: 0, stdout: "1" });
     await expect.poll(async () => (await run("status")).code, { timeout: 120_000 }).toBe(9);
     expect(await run("status", "--wait", "1s")).toMatchObject({ code: 9 });
-    // Where nobody is at home yet, it looks again until the time is over.
+    // --wait retries an unreachable endpoint until the deadline.
     const begunAt = performance.now();
     const nowhere = ["-e", unreachable, "status", "--timeout", "100ms"];
     expect((await kvctlHere([...nowhere, "--wait", "2s"])).code).toBe(5);
@@ -337,7 +337,7 @@ describe("with nodes away", () => {
     expect(JSON.parse(strict.stderr).error).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
   });
 
-  test("two of three: one replica is enough where one is asked for, and no more", async () => {
+  test("two of three down: only requests with a quorum of 1 succeed", async () => {
     const { run, nodes } = cluster;
     await nodes[1]?.end("SIGKILL");
     expect((await run("put", "alone", "1", "--blind", "--w", "1")).code).toBe(0);

@@ -59,7 +59,7 @@ test.each([
 });
 
 test.skipIf(process.platform === "win32")(
-  "put does not store the rest of a loop's file",
+  "put in a shell read loop does not store the rest of the loop's input",
   async () => {
     const { path, run } = newDatabase();
     const cwd = scratch();

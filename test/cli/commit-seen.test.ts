@@ -1,4 +1,4 @@
-/** What is committed is what was shown: others may stage something meanwhile. */
+/** commit must apply only the previewed plan, even if more changes are staged concurrently. */
 import { expect, test, vi } from "vitest";
 import { commitCommand } from "../../bin/commands/commit.ts";
 import type { Invocation } from "../../bin/lib/command.ts";
@@ -14,7 +14,7 @@ vi.mock("../../bin/lib/connection.ts", () => ({
   },
 }));
 
-test("commit names the plan that it has shown", async () => {
+test("commit sends the ID of the previewed plan", async () => {
   const output = { json: true, result: () => Promise.resolve() };
   const invocation = { args: [], options: {}, output } as unknown as Invocation;
   expect(await commitCommand.run(invocation)).toBe(0);

@@ -17,7 +17,7 @@ async function withEngine(use: (engine: Engine) => Promise<void>): Promise<void>
 }
 
 describe("the embedded demo", () => {
-  test("passes all its checks, and leaves nothing behind", async () => {
+  test("passes all its checks", async () => {
     const temporary = scratch();
     const args = ["demo", "--embedded", "--records", "5000", "--json"];
     const ran = await kvctl(args, { env: { TMPDIR: temporary } });
@@ -39,7 +39,7 @@ describe("the embedded demo", () => {
     expect(existsSync(temporary)).toBe(true);
   });
 
-  test("notices a record that is lost, changed or made up", () =>
+  test("detects lost and changed records", () =>
     withEngine(async (engine) => {
       const numbers = [1, 2, 3, 4];
       for (const n of numbers) await engine.put(recordKey(n), recordValue(n));
@@ -53,7 +53,7 @@ describe("the embedded demo", () => {
       expect(await countCorruptRecords(engine)).toBe(1);
     }));
 
-  test("notices a city that is lost, changed or made up", () =>
+  test("detects lost, changed and unexpected cities", () =>
     withEngine(async (engine) => {
       const cities = ["A", "B", "C"].map((name) => ({ key: `city/${name}`, value: `{"${name}"}` }));
       for (const { key, value } of cities) await engine.put(key, value);

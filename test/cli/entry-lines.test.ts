@@ -13,7 +13,7 @@ function bytesOf(value: unknown): string {
   return Buffer.from(value as string | Uint8Array).toString("hex");
 }
 
-describe("an entry as a line", () => {
+describe("entry formatting", () => {
   const random = randomFrom(seed);
   const samples = Array.from({ length: 300 }, (_, i) => {
     const texts = [
@@ -32,24 +32,18 @@ describe("an entry as a line", () => {
     return { key: text(), value: text() };
   });
 
-  test.each(["text", "hex", "base64"] as const)(
-    "comes back to the byte from NDJSON in %s",
-    (encoding) => {
-      const form = { format: "ndjson", encoding } as const;
-      for (const { key, value } of samples) {
-        const line = formatEntry(key, value, form);
-        const parsed = lineParser(form, limits)(line.slice(0, -1));
-        expect(parsed, `${line} (seed ${seed})`).toMatchObject({ type: "put" });
-        if (!parsed || !("key" in parsed)) continue;
-        expect([bytesOf(parsed.key), bytesOf(parsed.value)]).toEqual([
-          bytesOf(key),
-          bytesOf(value),
-        ]);
-      }
-    },
-  );
+  test.each(["text", "hex", "base64"] as const)("round-trips through NDJSON in %s", (encoding) => {
+    const form = { format: "ndjson", encoding } as const;
+    for (const { key, value } of samples) {
+      const line = formatEntry(key, value, form);
+      const parsed = lineParser(form, limits)(line.slice(0, -1));
+      expect(parsed, `${line} (seed ${seed})`).toMatchObject({ type: "put" });
+      if (!parsed || !("key" in parsed)) continue;
+      expect([bytesOf(parsed.key), bytesOf(parsed.value)]).toEqual([bytesOf(key), bytesOf(value)]);
+    }
+  });
 
-  test("comes back to the byte from TSV, or is refused when it could not", () => {
+  test("round-trips through TSV or fails with NOT_TEXT", () => {
     let refused = 0;
     for (const { key, value } of samples) {
       let line: string;
@@ -68,7 +62,7 @@ describe("an entry as a line", () => {
     expect(refused).toBeLessThan(290);
   });
 
-  test("is a valid JSON object with the text as it is", () => {
+  test("produces valid JSON that preserves the text", () => {
     const line = formatEntry(Buffer.from("k"), Buffer.from("v\n"), {
       format: "ndjson",
       encoding: "text",
@@ -77,7 +71,7 @@ describe("an entry as a line", () => {
   });
 });
 
-describe("a line of NDJSON", () => {
+describe("NDJSON parsing", () => {
   test.each([
     ['{"key":"a","value":"b"}', "b"],
     ['{"key":"a", "value": "b"}\r', "b"],
@@ -100,34 +94,34 @@ describe("a line of NDJSON", () => {
     ["", undefined],
     ["  \r", undefined],
     ["{", /not JSON/],
-    ["[", /begins an array/],
+    ["[", /found a JSON array/],
     ["[1]", /not a JSON object/],
     ["null", /not a JSON object/],
-    ['{"key":"a"}', /no "value"/],
-    ['{"value":"a"}', /no "key"/],
-    ['{"key":1,"value":"a"}', /"key" is not a string but "1"/],
+    ['{"key":"a"}', /missing "value"/],
+    ['{"value":"a"}', /missing "key"/],
+    ['{"key":1,"value":"a"}', /"key" must be a string, got "1"/],
     ['{"key":"a","keyBase64":"YQ==","value":""}', /both/],
     ['{"keyBase64":"?","value":""}', /not base64/],
-    ['{"key":"a","value":"\\ud800"}', /half of a surrogate pair/],
+    ['{"key":"a","value":"\\ud800"}', /lone surrogate/],
     ['{"key":"a\tb","value":"c"}', /not JSON/],
     [`{"key":"${"k".repeat(65537)}","value":""}`, /key is 65537 bytes, limit 65536/],
     [`{"key":"${"é".repeat(32769)}","value":""}`, /key is 65538 bytes, limit 65536/],
     [`{"key":"","value":"${"v".repeat((1 << 20) + 1)}"}`, /value is 1048577 bytes/],
-  ])("%.40s is no entry", (line, problem) => {
+  ])("%.40s yields no entry", (line, problem) => {
     const parsed = json(line);
     if (problem === undefined) expect(parsed).toBeUndefined();
     else expect(parsed).toEqual({ problem: expect.stringMatching(problem) });
   });
 
-  test("a member's text is found wherever it stands", () => {
+  test("rawJsonMember ignores nested members and string contents", () => {
     const line = '{"a":{"value":1},"b":"\\"value\\":2","value" : [ {"c":"}"} ] ,"d":[]}';
     expect(rawJsonMember(line, "value")).toBe('[ {"c":"}"} ]');
     expect(rawJsonMember(line, "e")).toBeUndefined();
   });
 });
 
-describe("a line of TSV", () => {
-  test("is split at its first TAB and nothing else", () => {
+describe("TSV parsing", () => {
+  test("splits at the first TAB and does not unescape", () => {
     expect(tsv("a\tb\tc\r")).toEqual({ type: "put", key: "a", value: "b\tc" });
     expect(tsv('a\t"b\\n"')).toEqual({ type: "put", key: "a", value: '"b\\n"' });
     expect(tsv("\t")).toEqual({ type: "put", key: "", value: "" });
@@ -136,7 +130,7 @@ describe("a line of TSV", () => {
   });
 });
 
-describe("lines of a stream", () => {
+describe("line reader", () => {
   async function read(bytes: Uint8Array, chunkBytes: number, max = 1000): Promise<InputLine[]> {
     async function* chunks(): AsyncIterable<Uint8Array> {
       for (let at = 0; at < bytes.length; at += chunkBytes)
@@ -147,7 +141,7 @@ describe("lines of a stream", () => {
     return lines;
   }
 
-  test("are the same however the bytes arrive", async () => {
+  test("returns the same lines for every chunk size", async () => {
     const text = "\ufefffirst\n\nthird é日😀\nfourth\r\nlast without a line feed";
     const bytes = Buffer.from(text);
     for (let chunk = 1; chunk <= bytes.length; chunk++) {
@@ -155,7 +149,7 @@ describe("lines of a stream", () => {
     }
   });
 
-  test("may be in UTF-16 behind its mark, as PowerShell writes them", async () => {
+  test("decodes UTF-16 with a byte order mark", async () => {
     const text = "first é\r\n日😀";
     const little = Buffer.from(`\ufeff${text}`, "utf16le");
     const big = Buffer.from(little).swap16();
@@ -163,30 +157,30 @@ describe("lines of a stream", () => {
       expect(await read(little, chunk)).toEqual(text.split("\n"));
       expect(await read(big, chunk)).toEqual(text.split("\n"));
     }
-    await expect(read(little.subarray(0, -1), 5)).rejects.toThrow("marked as UTF-16, but is not");
+    await expect(read(little.subarray(0, -1), 5)).rejects.toThrow("is not valid UTF-16");
   });
 
-  test("that end as old Macs wrote them are not taken for one", async () => {
+  test("rejects CR line endings", async () => {
     const problem = expect.stringContaining("carriage return");
     expect(await read(Buffer.from("a\t1\rb\t2\r"), 100)).toEqual([{ problem }]);
     expect(await read(Buffer.from("a\t1\r"), 100)).toEqual(["a\t1\r"]);
   });
 
-  test("that are compressed are refused with the way out", async () => {
+  test("rejects gzip input and suggests gunzip", async () => {
     await expect(read(Buffer.from([0x1f, 0x8b, 8, 0]), 100)).rejects.toMatchObject({
       code: "FILE",
       hint: expect.stringContaining("gunzip"),
     });
   });
 
-  test("of which some are not UTF-8 leave the others alone", async () => {
+  test("invalid UTF-8 affects only its own line", async () => {
     const bytes = Buffer.concat([Buffer.from("a\n"), Buffer.from([0xff, 10]), Buffer.from("é\n")]);
     for (const chunk of [1, 2, 3, 100]) {
       expect(await read(bytes, chunk)).toEqual(["a", { problem: "line is not valid UTF-8" }, "é"]);
     }
   });
 
-  test("that are too long are named with their length, and the next one is read", async () => {
+  test("reports the length of an oversized line and continues", async () => {
     const bytes = Buffer.from(`${"x".repeat(50)}\nok\n`);
     for (const chunk of [1, 7, 20]) {
       const [first, second] = await read(bytes, chunk, 20);
@@ -195,27 +189,27 @@ describe("lines of a stream", () => {
     }
   });
 
-  test("of nothing are none", async () => {
+  test("empty input has no lines", async () => {
     expect(await read(new Uint8Array(0), 10)).toEqual([]);
     expect(await read(Buffer.from("\n"), 10)).toEqual([""]);
   });
 });
 
 describe("bytes as arguments", () => {
-  test("hex and base64 are taken whole or refused", () => {
+  test("hex and base64 decoding rejects partly valid input", () => {
     expect(decode("00fF", "hex")).toEqual(Buffer.from([0, 255]));
     for (const bad of ["0", "0g", "00 ff"]) expect(decode(bad, "hex")).toBeUndefined();
     for (const good of ["AP8=", "AP8", "_-8="]) expect(decode(good, "base64")).toBeDefined();
     for (const bad of ["AP8==A", "A", "AP 8="]) expect(decode(bad, "base64")).toBeUndefined();
   });
 
-  test("text that was not UTF-8 is refused with the way out", () => {
+  test("invalid UTF-8 is rejected with a hint to use --hex", () => {
     expect(() => decodeArgument("a\ufffd", "text", "key")).toThrow(
       expect.objectContaining({ code: "KEY_ENCODING", hint: expect.stringMatching(/--hex/) }),
     );
   });
 
-  test("what is shown on a terminal cannot command it", () => {
+  test("terminal control sequences are escaped", () => {
     expect(escapeBytes(Buffer.from("a\u001b[31m\n\u202eb\\"))).toBe("a\\x1b[31m\\n\\u{202e}b\\\\");
     expect(escapeBytes(Buffer.from([0xff, 0x41, 0x5c, 0x0a]))).toBe("\\xffA\\\\\\n");
     expect(quote("a\u001bb\\")).toBe('"a\\u001bb\\\\"');
@@ -229,17 +223,17 @@ describe("units", () => {
       500, 5_400_000, 604_800_000, 1_209_600_000,
     ]);
     for (const bad of ["", "5", "0s", "-1s", "1y", "1e3s", "h", "9999999999999w"]) {
-      expect(() => parseDuration(bad), bad).toThrow(/not a time to live/);
+      expect(() => parseDuration(bad), bad).toThrow(/invalid TTL/);
     }
   });
 
-  test("sizes and rates keep the digits that mean something", () => {
+  test("sizes and rates are rounded for display", () => {
     expect([0, 1023, 1024, 1536 << 10].map(size)).toEqual(["0 B", "1023 B", "1.0 KiB", "1.5 MiB"]);
     expect(rate(123_456, 1000)).toBe("123,000/s");
     expect(rate(5, 0)).toBe("0/s");
   });
 
-  test("no time is said to have sixty seconds of a minute", () => {
+  test("durations that round to 60 seconds carry into the minutes", () => {
     expect([45, 999.6, 1_240, 59_960, 119_600, 125_000].map(duration)).toEqual([
       "45 ms",
       "1.00 s",

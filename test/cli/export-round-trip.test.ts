@@ -375,7 +375,7 @@ test("export retries a page that timed out twice, then fails", async () => {
   expect((await run("export", "--all-buckets")).stderr).toContain("(READ_TIMEOUT)");
 });
 
-test("--all-buckets names the bucket whose r cannot be met, and the remedy works", async () => {
+test("--all-buckets reports a bucket with an unreachable r, and the remedy works", async () => {
   const world = newWorld();
   const { address } = await world.start("n1", { n: 3 });
   await world.start("n2", { join: [address] });

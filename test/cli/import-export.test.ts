@@ -6,7 +6,7 @@ import { randomBytes, randomFrom, seed } from "../support/random.ts";
 import { kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
 
 describe("import", () => {
-  test("reads NDJSON with a byte order mark, CRLF, blank lines and an open end", async () => {
+  test("reads NDJSON with a byte order mark, CRLF, blank lines and no final newline", async () => {
     const { run, feed } = newDatabase();
     const [first, second, third] = [
       '{"key":"a","value":"1"}',
@@ -20,7 +20,7 @@ describe("import", () => {
     expect((await run("scan")).stdout).toBe('a\t1\nb\t{"x":[1, 2]}\nc\t7\n');
   });
 
-  test("of two lines with one key the later one wins, across batches too", async () => {
+  test("the last line for a key wins across batches", async () => {
     const { run, feed } = newDatabase();
     const lines = Array.from({ length: 5000 }, (_, i) => `{"key":"k${i % 7}","value":"${i}"}`);
     expect((await feed(lines.join("\n"), "import", "-")).code).toBe(0);
@@ -28,7 +28,7 @@ describe("import", () => {
     expect((await run("get", "k1")).stdout).toBe("4999");
   });
 
-  test("stops at a bad line with its number, and keeps what came before", async () => {
+  test("stops at an invalid line, reports its number and keeps earlier entries", async () => {
     const { run, feed } = newDatabase();
     const lines = Array.from({ length: 3000 }, (_, i) => `{"key":"k${i}","value":"v"}`);
     lines[2500] = "not json";
@@ -41,7 +41,7 @@ describe("import", () => {
     expect(JSON.parse(json.stderr)).toMatchObject({ error: { code: "BAD_LINE" } });
   });
 
-  test("skips bad lines when told to, exits 9 and keeps the rest", async () => {
+  test("--on-error skip imports the valid lines and exits 9", async () => {
     const { run, feed } = newDatabase();
     const good = (i: number): string => `{"key":"k${i}","value":"v"}`;
     const lines = [good(1), "{", good(2), '{"key":3,"value":"v"}', good(4), '{"key":"x"}'];
@@ -60,7 +60,7 @@ describe("import", () => {
     expect(notes.map(({ skipped }) => skipped.line)).toEqual([2, 4, 6, 7]);
   });
 
-  test("an endless list of bad lines does not become an endless list of messages", async () => {
+  test("limits the number of skipped-line messages", async () => {
     const { feed } = newDatabase();
     const ran = await feed("bad\n".repeat(1000), "import", "-", "--on-error", "skip");
     expect(ran.code).toBe(9);
@@ -76,7 +76,7 @@ describe("import", () => {
     expect((await run("get", "c")).stdout).toBe('"quoted\\n"');
   });
 
-  test("a file that cannot be read is named", async () => {
+  test("reports the path of an unreadable file and creates no database", async () => {
     const { path, run } = newDatabase();
     expect(await run("import", "/no/such/file")).toMatchObject({
       code: 2,
@@ -86,7 +86,7 @@ describe("import", () => {
     expect(existsSync(join(path, "CURRENT"))).toBe(false);
   });
 
-  test("an interrupt keeps what came before, and exits 130", async () => {
+  test("SIGINT keeps the imported entries and exits 130", async () => {
     const { path, run } = newDatabase();
     const child = spawn(process.execPath, [kvctlPath, "--db", path, "import", "-"]);
     child.stdin.on("error", () => {});
@@ -96,7 +96,7 @@ describe("import", () => {
     });
     const lines = Array.from({ length: 20_000 }, (_, i) => `{"key":"k${i}","value":"v"}\n`);
     child.stdin.write(lines.join(""));
-    // The lines are taken once the pipe has drained; then the process waits for more.
+    // Once the pipe drains, the import is running and waiting for more input.
     await new Promise((resolve) => child.stdin.once("drain", resolve));
     child.kill("SIGINT");
     const code = await new Promise((resolve) => child.on("close", resolve));
@@ -108,7 +108,7 @@ describe("import", () => {
 });
 
 describe("export", () => {
-  test("and import give the same database, for any bytes and in every form", async () => {
+  test("round-trips arbitrary bytes in every format and encoding", async () => {
     const random = randomFrom(seed);
     const source = newDatabase();
     const lines = Array.from({ length: 2000 }, (_, i) => {
@@ -128,15 +128,15 @@ describe("export", () => {
     }
   });
 
-  test("refuses TSV where the bytes would not come back", async () => {
+  test("rejects values that TSV cannot represent", async () => {
     const { run } = newDatabase();
     await run("put", "a", "two\nlines");
     const ran = await run("export", "--format", "tsv");
     expect(ran).toMatchObject({ code: 2, stdout: "" });
-    expect(ran.stderr).toContain("does not fit in a line of TSV");
+    expect(ran.stderr).toContain("cannot be represented in TSV");
   });
 
-  test("writes large values whole", async () => {
+  test("does not truncate large values", async () => {
     const { run } = newDatabase();
     const file = join(scratch(), "large");
     writeFileSync(file, Buffer.alloc(3 << 20, "é"));

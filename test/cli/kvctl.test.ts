@@ -7,7 +7,7 @@ import { openEngine } from "../../native-free-engine/index.ts";
 import { kvctlHere, kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
 
 describe("put, get and del", () => {
-  test("a value comes back as it was put, and nothing more when piped", async () => {
+  test("piped get prints exactly the stored bytes", async () => {
     const { run, feed } = newDatabase();
     expect(await run("put", "a", "hello")).toMatchObject({ code: 0, stdout: "", stderr: "" });
     expect(await run("get", "a")).toMatchObject({ code: 0, stdout: "hello", stderr: "" });
@@ -22,7 +22,7 @@ describe("put, get and del", () => {
     expect((await run("get", "dashed")).stdout).toBe("--not-an-option");
   });
 
-  test("a value can come from a file", async () => {
+  test("put --file stores the file's bytes", async () => {
     const { run } = newDatabase();
     const file = join(scratch(), "value");
     writeFileSync(file, Buffer.from([1, 2, 0, 3]));
@@ -46,7 +46,7 @@ describe("put, get and del", () => {
     expect(JSON.parse(json.stderr)).toMatchObject({ error: { code: "NOT_FOUND" } });
   });
 
-  test("a deleted key is gone, and deleting it again is fine", async () => {
+  test("del removes a key and is idempotent", async () => {
     const { run } = newDatabase();
     await run("put", "a", "b");
     expect(await run("del", "a")).toMatchObject({ code: 0, stdout: "" });
@@ -54,7 +54,7 @@ describe("put, get and del", () => {
     expect((await run("del", "a")).code).toBe(0);
   });
 
-  test("--hex and --base64 say what the arguments are", async () => {
+  test("--hex and --base64 set the argument encoding", async () => {
     const { run } = newDatabase();
     expect((await run("put", "--hex", "00ff", "c0ffee")).code).toBe(0);
     expect((await run("get", "--base64", "AP8=")).bytes.toString("hex")).toBe("c0ffee");
@@ -64,7 +64,7 @@ describe("put, get and del", () => {
     expect(await run("get", "--hex", "--base64", "00")).toMatchObject({ code: 2 });
   });
 
-  test("--ttl lets an entry disappear, and takes only durations", async () => {
+  test("--ttl expires an entry and rejects invalid durations", async () => {
     const { run } = newDatabase();
     expect((await run("put", "long", "v", "--ttl", "1h")).code).toBe(0);
     expect((await run("get", "long")).stdout).toBe("v");
@@ -77,9 +77,9 @@ describe("put, get and del", () => {
     }
   });
 
-  test("an argument that is not UTF-8 is refused, not stored as something else", async () => {
+  test("an argument with invalid UTF-8 is rejected", async () => {
     const { path } = newDatabase();
-    // Only a shell can pass such bytes; the argument of `sh` itself is plain text.
+    // spawn() encodes arguments as UTF-8, so the shell has to generate the invalid byte.
     const script = `"$0" "$1" --db "$2" put "$(printf 'a\\377')" v`;
     const child = spawn("sh", ["-c", script, process.execPath, kvctlPath, path]);
     let stderr = "";
@@ -102,7 +102,7 @@ describe("scan", () => {
     return database;
   }
 
-  test("lists in the order of bytes, within bounds, either way", async () => {
+  test("lists keys in byte order, with bounds, limits and --reverse", async () => {
     const { run } = await filled();
     const keys = async (...args: string[]): Promise<string> =>
       (await run("scan", "--keys-only", ...args)).stdout.trim().split("\n").join(" ");
@@ -126,7 +126,7 @@ describe("scan", () => {
     expect(found.stdout).toBe("ff\nff01\nffff00\n");
   });
 
-  test("shows what is not text with escapes, and gives it whole as JSON", async () => {
+  test("escapes binary data in text output and preserves it in JSON", async () => {
     const { run } = newDatabase();
     await run("put", "--hex", "1b5b33316d0a", "ff");
     expect((await run("scan")).stdout).toBe("\\x1b[31m\\n\t\\xff\n");
@@ -136,7 +136,7 @@ describe("scan", () => {
     });
   });
 
-  test("ends quietly with 0 when its reader goes away", async () => {
+  test("exits 0 without a message when the output pipe closes", async () => {
     const { path, feed } = newDatabase();
     const lines = Array.from(
       { length: 50_000 },
@@ -156,39 +156,39 @@ describe("scan", () => {
   });
 });
 
-describe("what is wrong with a command", () => {
+describe("error handling", () => {
   test.each([
     [["--db", "data", "gett", "a"], /unknown command 'gett'; did you mean get\?/],
     [["--db", "data", "scan", "--lmit", "1"], /unknown option '--lmit'; did you mean --limit\?/],
     [["--db", "data", "get"], /missing required argument 'key'/],
     [["--db", "data", "get", "a", "b"], /too many arguments/],
-    [["--db", "data", "scan", "--limit", "x"], /--limit is a whole number, got x/],
-    [["--db", "data", "scan", "--prefix", "a", "--lt", "b"], /--prefix excludes/],
+    [["--db", "data", "scan", "--limit", "x"], /--limit must be a non-negative integer, got x/],
+    [["--db", "data", "scan", "--prefix", "a", "--lt", "b"], /--prefix cannot be combined/],
     [["--db", "data", "export", "--format", "csv"], /ndjson or tsv, got csv/],
     [["--db", "data", "import", "-", "--on-error", "panic"], /stop or skip, got panic/],
-    [["get", "a"], /which database\?/],
-    [["--db", "", "get", "a"], /which database\?/],
+    [["get", "a"], /no database specified/],
+    [["--db", "", "get", "a"], /no database specified/],
     [["dump", "nowhere"], /no such file: nowhere/],
-  ])("%j exits 2 and says so", async (args, message) => {
+  ])("%j exits 2 with an explanation", async (args, message) => {
     const ran = await kvctlHere(args);
     expect(ran).toMatchObject({ code: 2, stdout: "" });
     expect(ran.stderr).toMatch(message);
     expect(ran.stderr).not.toMatch(/\n\s+at /);
   });
 
-  test("a usage error is JSON when JSON was asked for", async () => {
+  test("--json prints usage errors as JSON", async () => {
     const ran = await kvctlHere(["--json", "scan", "--lmit", "1"]);
     expect(ran).toMatchObject({ code: 2, stdout: "" });
     expect(JSON.parse(ran.stderr)).toMatchObject({ error: { code: "USAGE" } });
   });
 
-  test("no command prints the help on stderr and exits 2", async () => {
+  test("without a command, prints help on stderr and exits 2", async () => {
     const ran = await kvctlHere([]);
     expect(ran).toMatchObject({ code: 2, stdout: "" });
     expect(ran.stderr).toContain("Commands:");
   });
 
-  test("only reading does not make a database", async () => {
+  test("read commands and del do not create a database", async () => {
     const { path, run } = newDatabase();
     for (const args of [["get", "a"], ["scan"], ["export"], ["stats"], ["del", "a"], ["verify"]]) {
       const ran = await run(...args);
@@ -198,10 +198,10 @@ describe("what is wrong with a command", () => {
     expect(existsSync(path)).toBe(false);
   });
 
-  test("an interrupt ends it with 130", async () => {
+  test("SIGINT exits 130", async () => {
     const { path } = newDatabase();
     const child = spawn(process.execPath, [kvctlPath, "--db", path, "put", "a", "-"]);
-    // It asks for the value once it runs: then it is waiting.
+    // Once the pipe drains, put is running and waiting for the rest of the value.
     child.stdin.write("begin");
     await new Promise((resolve) => child.stdin.once("drain", resolve).write("x".repeat(1 << 20)));
     child.kill("SIGINT");
@@ -209,7 +209,7 @@ describe("what is wrong with a command", () => {
     expect(existsSync(path)).toBe(false);
   });
 
-  test("a stack is shown only when asked for", async () => {
+  test("KVCTL_DEBUG prints the stack trace", async () => {
     const ran = await kvctlHere(["--db", "/nowhere", "get", "a"], { env: { KVCTL_DEBUG: "1" } });
     expect(ran.stderr).toMatch(/\n\s+at /);
   });
@@ -237,8 +237,8 @@ describe("help", () => {
   });
 });
 
-describe("beside a live writer", () => {
-  test("reading works, writing is refused and names the holder", async () => {
+describe("database access", () => {
+  test("a locked database allows reads and rejects writes with the lock holder's PID", async () => {
     const { path, run } = newDatabase();
     const engine = await openEngine(path);
     try {
@@ -257,7 +257,7 @@ describe("beside a live writer", () => {
     expect(readdirSync(path)).not.toContain("LOCK.tmp");
   });
 
-  test("KVCTL_DB names the database when --db does not", async () => {
+  test("KVCTL_DB is the default for --db", async () => {
     const { path, run } = newDatabase();
     await run("put", "a", "b");
     expect(await kvctlHere(["get", "a"], { env: { KVCTL_DB: path } })).toMatchObject({

@@ -1,4 +1,4 @@
-/** kvctl plans, commits, takes back and forces: on real processes, as an operator would. */
+/** Membership commands (plan, commit, abort, leave, ring force) against node processes. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -32,17 +32,17 @@ async function status() {
   return JSON.parse((await cluster.run("status", "--json")).stdout);
 }
 
-test("a node that proposes itself is shown by plan, and committed by its id", async () => {
+test("a staged join appears in plan and is committed by plan ID", async () => {
   const { run } = cluster;
   expect(await run("plan")).toMatchObject({ code: 0, stdout: "nothing is staged\n" });
   const node = await propose("n3");
   expect(node.id).toBe(3);
-  await expect.poll(() => node.stderr()).toContain("waits to be let in");
-  expect(node.stderr()).toContain("plan shows what that would do");
+  await expect.poll(() => node.stderr()).toContain("the join is staged");
+  expect(node.stderr()).toContain("plan, then run kvctl commit");
   const shown = await run("plan");
   expect(shown.code).toBe(0);
   expect(shown.stdout).toContain(`node 3 (${node.address}) joins`);
-  expect(shown.stdout).toContain("256 copies of 256 partitions move");
+  expect(shown.stdout).toContain("256 replicas of 256 partitions to transfer");
   const { id, changes } = JSON.parse((await run("plan", "--json")).stdout);
   expect(changes).toEqual([{ kind: "join", node: 3 }]);
   const wrong = await run("commit", "--plan", "00000000");
@@ -50,15 +50,15 @@ test("a node that proposes itself is shown by plan, and committed by its id", as
   expect(wrong.stderr).toContain("PLAN_CHANGED");
   const done = await run("commit", "--plan", id);
   expect(done).toMatchObject({ code: 0 });
-  expect(done.stdout).toMatch(/^committed, in epoch \d+; 256 copies on the way/);
+  expect(done.stdout).toMatch(/^committed in epoch \d+; transferring 256 replicas/);
   await expect.poll(async () => (await status()).transfers, { timeout: 120_000 }).toBe(0);
-  expect((await run("transfers")).stdout).toBe("nothing is on the way\n");
+  expect((await run("transfers")).stdout).toBe("no transfers in progress\n");
   const ring = await run("ring");
-  expect(ring.stdout).toContain("dc1: each node has 100.0% to 100.0% of its share");
+  expect(ring.stdout).toContain("dc1: nodes own 100.0% to 100.0% of their target share");
   expect((await run("commit")).code).toBe(4);
 });
 
-test("abort takes back what is staged, and the node that waited ends with 2", async () => {
+test("abort cancels staged changes, and the joining node exits 2", async () => {
   const { run } = cluster;
   const node = await propose("n4");
   const ended = new Promise((resolve) => node.child.once("close", resolve));
@@ -73,7 +73,7 @@ test("abort takes back what is staged, and the node that waited ends with 2", as
   expect(nodes.map((one: { weight: number }) => one.weight)).toEqual([1, 1, 1]);
 });
 
-test("a node that is told to leave ends by itself once it may", async () => {
+test("a node exits 0 after leaving the cluster", async () => {
   const { run } = cluster;
   const node = more[0]!;
   const ended = new Promise((resolve) => node.child.once("close", resolve));
@@ -84,7 +84,7 @@ test("a node that is told to leave ends by itself once it may", async () => {
   expect(node.stderr()).toContain("node 3 has left the cluster");
 }, 300_000);
 
-test("ring force shows what is lost, wants --yes, and never where a majority lives", async () => {
+test("ring force previews removals, requires --yes and fails if a majority is live", async () => {
   const { run, nodes } = cluster;
   const live = await run("ring", "force", "--lost", "", "--yes");
   expect(live.code).toBe(4);
@@ -92,16 +92,16 @@ test("ring force shows what is lost, wants --yes, and never where a majority liv
   await nodes[1]!.end("SIGKILL");
   const asked = await run("ring", "force", "--lost", "2");
   expect(asked.code).toBe(2);
-  expect(asked.stderr).toContain("is struck out");
+  expect(asked.stderr).toContain("is removed");
   expect(asked.stderr).toContain("--yes");
   const forced = await run("ring", "force", "--lost", "2", "--yes");
   expect(forced).toMatchObject({ code: 0 });
-  expect(forced.stdout).toMatch(/^generation 2 is in force/);
+  expect(forced.stdout).toMatch(/^generation 2 is active/);
   expect((await status()).nodes).toHaveLength(1);
   expect((await run("put", "a", "b", "--w", "1")).code).toBe(0);
 });
 
-test("nodes that are none, and weights that are none, are refused", async () => {
+test("unknown nodes and invalid weights are rejected", async () => {
   const { run } = cluster;
   expect((await run("remove", "77")).stderr).toContain("NODE_UNKNOWN");
   expect((await run("weight", "1", "heavy")).code).toBe(2);

@@ -1,4 +1,4 @@
-/** What a person at a terminal may press when kvctl asks. */
+/** Key presses at the confirmation prompt. */
 import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
 import { promptYesNo } from "../../bin/lib/membership.ts";
@@ -12,7 +12,7 @@ test.each([
   ["Ctrl-C", "\u0003", "interrupted"],
 ])("%s", async (_, keys, answer) => {
   const input = new PassThrough();
-  // As a terminal, which readline reads key by key.
+  // isTTY makes readline handle individual key presses.
   const output = Object.assign(new PassThrough(), { isTTY: true });
   const asked = promptYesNo("do this?", { input, output });
   input.write(keys);

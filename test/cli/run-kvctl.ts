@@ -1,7 +1,6 @@
 /**
- * Runs the built kvctl as a user does, in a directory of its own that is removed afterwards. Where
- * the process is not what a test is about, `kvctlHere` does the same in this one: a process costs
- * ten times as much as what most commands do.
+ * Runs kvctl in tests. `kvctl` spawns the built executable. Prefer `kvctlInProcess` unless a test
+ * needs stdin or signals: spawning takes ten times as long as most commands.
  */
 import { spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -16,7 +15,7 @@ export interface Ran {
   readonly code: number | null;
   readonly stdout: string;
   readonly stderr: string;
-  /** stdout before it was decoded. */
+  /** Raw stdout. */
   readonly bytes: Buffer;
 }
 
@@ -25,7 +24,7 @@ export interface RunOptions {
   readonly env?: Readonly<Record<string, string>>;
 }
 
-// What the environment of the tests names is not meant for the kvctl that they run.
+// Keep tests away from any database or cluster configured in the developer's environment.
 Object.assign(process.env, { KVCTL_DB: "", KVCTL_ENDPOINTS: "" });
 
 export const kvctlPath = join(root, "dist", "bin", "kvctl.js");
@@ -34,7 +33,7 @@ export function kvctl(args: readonly string[], options: RunOptions = {}): Promis
   const child = spawn(process.execPath, [kvctlPath, ...args], {
     env: { ...process.env, ...options.env },
   });
-  // One that waits for ever must not outlive its test.
+  // Kill a hung process before the test times out.
   const giveUp = setTimeout(() => child.kill("SIGKILL"), 110_000);
   child.stdin.on("error", () => {});
   child.stdin.end(options.input ?? "");
@@ -55,8 +54,7 @@ export function kvctl(args: readonly string[], options: RunOptions = {}): Promis
 }
 
 /**
- * Without standard input; what belongs to a process, as its signals, is this one's. With `env` one
- * at a time.
+ * Does not support stdin. Calls that set `env` must not overlap, because they modify process.env.
  */
 export async function kvctlHere(
   args: readonly string[],
@@ -88,14 +86,14 @@ class Kept extends Writable {
   }
 }
 
-/** A directory for one test. */
+/** Creates a temporary directory that is removed when the test finishes. */
 export function scratch(): string {
   const path = mkdtempSync(join(tmpdir(), "everwrite-cli-"));
   onTestFinished(() => rmSync(path, { recursive: true, force: true }));
   return path;
 }
 
-/** kvctl on a new database: `run("put", "a", "b")`. */
+/** Returns helpers that run kvctl on a new database. `feed` also supplies stdin. */
 export function newDatabase(): {
   readonly path: string;
   run(...args: string[]): Promise<Ran>;

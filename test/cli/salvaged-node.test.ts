@@ -1,4 +1,4 @@
-/** `kvctl --db DIR salvage` on the directory of a node: what it says of itself is not kept. */
+/** Salvaging a node's directory resets its replica state if data was lost. */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -56,18 +56,18 @@ async function salvaged(directory: string) {
 
 const kept = { standing: "as it was", lives: "as it was", vote: "as it was", recall: undefined };
 
-test("of which something is lost: it fills up and asks for its votes first", async () => {
+test("salvage with data loss marks a node for rebuild and vote recovery", async () => {
   const directory = await directoryOf({ isNode: true });
   damage(directory);
   const gone = { standing: undefined, lives: undefined, recall: [...allVotesLostRecord] };
   expect(await salvaged(directory)).toEqual({ ...kept, ...gone, code: 9 });
 });
 
-test("of which nothing is lost: it stays as it is", async () => {
+test("salvage without data loss preserves a node's metadata", async () => {
   expect(await salvaged(await directoryOf({ isNode: true }))).toEqual({ ...kept, code: 0 });
 });
 
-test("of a program that embeds the engine: its keys are its own", async () => {
+test("salvage does not treat an embedded database's keys as node metadata", async () => {
   const directory = await directoryOf({ isNode: false });
   damage(directory);
   expect(await salvaged(directory)).toEqual({ ...kept, code: 9 });

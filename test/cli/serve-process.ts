@@ -1,4 +1,4 @@
-/** Real `kvctl serve` processes for tests, on free ports and in directories that go away. */
+/** Starts `kvctl serve` processes for tests, on free ports and in temporary directories. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,13 +9,12 @@ export interface ServeProcess {
   readonly address: string;
   readonly id: number;
   readonly child: ChildProcess;
-  /** All of stderr until now. */
   stderr(): string;
-  /** Resolves with the exit code once it has ended. */
+  /** Sends the signal and resolves with the exit code. */
   end(signal: NodeJS.Signals): Promise<number | null>;
 }
 
-/** Rejects with what it said when it ends before it is ready. */
+/** Resolves on the node's first stdout line. Rejects with its stderr if it exits before that. */
 export function serve(args: readonly string[]): Promise<ServeProcess> {
   const child = spawn(process.execPath, [kvctlPath, "serve", "--json", ...args], {
     stdio: ["ignore", "pipe", "pipe"],
@@ -38,21 +37,21 @@ export function serve(args: readonly string[]): Promise<ServeProcess> {
       };
       resolve({ address, id, child, stderr: () => stderr, end });
     });
-    void ended.then((code) => reject(new Error(`serve ended with ${code}: ${stderr}`)));
+    void ended.then((code) => reject(new Error(`serve exited with code ${code}: ${stderr}`)));
   });
 }
 
 export interface TestCluster {
   readonly nodes: readonly ServeProcess[];
   readonly directories: readonly string[];
-  /** kvctl on the cluster, through its first node, in this process. */
+  /** Runs kvctl in this process against the first node. */
   run(...args: string[]): Promise<Ran>;
-  /** As a process, which has a standard input. */
+  /** Spawns kvctl with `input` on stdin. */
   feed(input: string | Uint8Array, ...args: string[]): Promise<Ran>;
   close(): Promise<void>;
 }
 
-/** So many nodes that own the ring together by the time it resolves. */
+/** Starts `size` nodes and waits until all have joined and transfers have finished. */
 export async function startCluster(size: number, ...args: string[]): Promise<TestCluster> {
   const path = mkdtempSync(join(tmpdir(), "everwrite-cluster-"));
   const directories = Array.from({ length: size }, (_, i) => join(path, `n${i + 1}`));
@@ -96,5 +95,5 @@ async function untilWhole(run: TestCluster["run"], size: number): Promise<void> 
     }
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
-  throw new Error(`the cluster did not come together: ${said}`);
+  throw new Error(`the cluster did not form within 60 s: ${said}`);
 }

@@ -1,4 +1,4 @@
-/** kvctl serve: how it starts, what it refuses to start with, and how it ends. */
+/** kvctl serve: startup, startup errors and shutdown. */
 import { spawn } from "node:child_process";
 import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -23,7 +23,7 @@ async function start(...args: string[]): Promise<ServeProcess> {
 }
 
 describe("serve", () => {
-  test("says where it is ready, logs JSON, and closes with 0 on SIGTERM", async () => {
+  test("prints its address, logs JSON and exits 0 on SIGTERM", async () => {
     const data = join(scratch(), "n1");
     const node = await start("--data", data, "--n", "1");
     expect(node.address).toMatch(/^127\.0\.0\.1:\d+$/);
@@ -45,7 +45,7 @@ describe("serve", () => {
     expect(await again.end("SIGINT")).toBe(130);
   });
 
-  test("ends what is under way before it goes, and nothing is lost by kill -9 either", async () => {
+  test("acknowledged writes survive kill -9", async () => {
     const data = join(scratch(), "n1");
     const first = await start("--data", data, "--n", "1");
     const lines = Array.from({ length: 3000 }, (_, i) => `{"key":"k${i}","value":"${i}"}`);
@@ -57,7 +57,7 @@ describe("serve", () => {
     expect(count.stdout).toBe("3000\n");
   });
 
-  test("flags win over the environment, and that over the file", async () => {
+  test("flags override the environment, which overrides the config file", async () => {
     const directory = scratch();
     const file = join(directory, "node.json");
     const settings = { data: join(directory, "from-file"), dc: "file", rack: "file", n: 1 };
@@ -77,7 +77,7 @@ describe("serve", () => {
   });
 });
 
-describe("what serve refuses to start with", () => {
+describe("serve startup errors", () => {
   async function refused(args: readonly string[], env: Record<string, string> = {}) {
     const ran = await kvctlHere(["serve", "--json", "--log-level", "silent", ...args], { env });
     expect(ran.stdout).toBe("");
@@ -104,7 +104,7 @@ describe("what serve refuses to start with", () => {
     });
   });
 
-  test("all that is wrong with a file is said at once", async () => {
+  test("reports all config file errors together", async () => {
     const directory = scratch();
     const file = join(directory, "node.json");
     writeFileSync(file, JSON.stringify({ n: 0, vnodes: 7, rack: 3, listen: "here" }));
@@ -121,13 +121,13 @@ describe("what serve refuses to start with", () => {
     expect(await refused(["--config", missing])).toMatchObject({ exit: 2, code: "CONFIG_INVALID" });
   });
 
-  test("an open address, unless the network is said to be one's own", async () => {
+  test("rejects an unprotected non-loopback address", async () => {
     const data = join(scratch(), "n1");
     const open = ["--data", data, "--listen", "0.0.0.0:0", "--advertise", "127.0.0.1:7400"];
     expect(await refused(open)).toMatchObject({ exit: 2, code: "INSECURE_BIND" });
   });
 
-  test("a directory that cannot be a node's", async () => {
+  test("rejects a file, an embedded database or a world-writable directory as --data", async () => {
     const file = join(scratch(), "file");
     writeFileSync(file, "");
     const invalid = { exit: 2, code: "DATA_DIR_INVALID" };
@@ -147,7 +147,7 @@ describe("what serve refuses to start with", () => {
     });
   });
 
-  test("a directory, or an address, that another node has", async () => {
+  test("rejects a directory or address that another node is using", async () => {
     const data = join(scratch(), "n1");
     const node = await start("--data", data, "--n", "1");
     const listen = ["--listen", "127.0.0.1:0"];
@@ -160,7 +160,7 @@ describe("what serve refuses to start with", () => {
     expect((await kvctlHere(["-e", node.address, "put", "still", "there"])).code).toBe(0);
   });
 
-  test("seeds that nobody answers at", async () => {
+  test("reports every unreachable seed", async () => {
     const args = ["--data", join(scratch(), "n1"), "--join", `${unreachable},${alsoUnreachable}`];
     const listen = ["--listen", "127.0.0.1:0"];
     const said = await refused([...args, ...listen], { EVERWRITE_JOIN_MS_MAX: "50" });
@@ -168,7 +168,7 @@ describe("what serve refuses to start with", () => {
     expect(said.message).toMatch(new RegExp(`${unreachable}.*${alsoUnreachable}`));
   });
 
-  test("another n than the cluster was founded with, or another cluster's directory", async () => {
+  test("rejects a changed n and another cluster's directory", async () => {
     const [one, two] = [join(scratch(), "n1"), join(scratch(), "n2")];
     const first = await start("--data", one, "--n", "1");
     const second = await start("--data", two, "--n", "1");
@@ -180,7 +180,7 @@ describe("what serve refuses to start with", () => {
     expect((await kvctlHere(["-e", first.address, "put", "still", "there"])).code).toBe(0);
   });
 
-  test("too few files that it may open", async () => {
+  test("rejects a low open file limit", async () => {
     const data = join(scratch(), "n1");
     const script = `ulimit -n 256; exec "$0" "$1" serve --json --data "$2" --listen 127.0.0.1:0`;
     const child = spawn("sh", ["-c", script, process.execPath, kvctlPath, data]);

@@ -1,4 +1,4 @@
-/** What kvctl makes of a status: words for people, and whether all is well. */
+/** Status formatting and health checks. */
 import { expect, test } from "vitest";
 import { statusText } from "../../bin/commands/status.ts";
 import { isConverged, isHealthy, nextPollArgs } from "../../bin/lib/cluster-health.ts";
@@ -36,16 +36,18 @@ const well: Status = {
   differing: [],
 };
 
-test("a node whose disk is full is named, and all is not well", () => {
+test("status lists nodes with a full disk and is unhealthy", () => {
   expect([isHealthy(well), isConverged(well)]).toEqual([true, true]);
   const full = { ...well, nodes: [node(1), node(2, true), node(3, true)] };
   expect([isHealthy(full), isConverged(full)]).toEqual([false, false]);
   expect(statusText(full)).toMatch(/^ 2 +h:2 +FULL /m);
-  expect(statusText(full)).toContain("no room on the disk of nodes 2, 3: reads and deletions only");
-  expect(statusText(well)).not.toMatch(/FULL|no room/);
+  expect(statusText(full)).toContain(
+    "disk full on nodes 2, 3: only reads and deletes are accepted",
+  );
+  expect(statusText(well)).not.toMatch(/FULL|disk full/);
 });
 
-test("what differed is remembered while all copies are complete, else all is asked anew", () => {
+test("differing partitions carry over to the next poll only if all replicas are complete", () => {
   const differing = [5, 9];
   const found = { ...well, rootsAgree: false, differing };
   expect(nextPollArgs(found)).toEqual({ epoch: 3, differing });

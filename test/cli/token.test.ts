@@ -1,4 +1,4 @@
-/** kvctl token: what it prints once, what the file holds, and what a node makes of it. */
+/** kvctl token: output, token file contents and authentication against a node. */
 import { createHash } from "node:crypto";
 import { chmodSync, existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -18,7 +18,7 @@ function inFile(path: string): Stored {
 const run = (path: string, ...args: string[]) =>
   kvctlHere(["token", ...args, "--token-file", path]);
 
-test("a token is shown once; the file holds its hash, for its owner alone", async () => {
+test("create prints the token and stores only its hash, with mode 0600", async () => {
   const path = join(scratch(), "tokens.json");
   const made = await run(path, "create", "--role", "write", "--name", "ada", "--prefix", ":cart/");
   expect(made).toMatchObject({ code: 0, stdout: expect.stringMatching(/^[\w-]{43}\n$/) });
@@ -34,7 +34,7 @@ test("a token is shown once; the file holds its hash, for its owner alone", asyn
   expect(parseTokens(text, path).find(token)).toMatchObject({ name: "ada", role: "write" });
 });
 
-test("more are added, listed, and taken back one by one", async () => {
+test("tokens can be added, listed and revoked individually", async () => {
   const path = join(scratch(), "tokens.json");
   await run(path, "create", "--role", "read", "--name", "a", "--expires", "90d");
   await run(path, "create", "--role", "admin");
@@ -47,22 +47,22 @@ test("more are added, listed, and taken back one by one", async () => {
   expect(await run(path, "revoke", "a")).toMatchObject({ code: 3 });
 });
 
-describe("what is refused changes nothing", () => {
+describe("rejected commands leave the token file unchanged", () => {
   test.each([
-    [["create"], 2, /which role/],
-    [["create", "--role", "root"], 2, /which role/],
+    [["create"], 2, /missing or invalid --role/],
+    [["create", "--role", "root"], 2, /missing or invalid --role/],
     [["create", "--role", "read", "--name", "a b"], 2, /name must be/],
     [
       ["create", "--role", "read", "--name", "taken"],
       2,
-      /has a token taken already.*\nhint: .*--name/,
+      /already has a token named taken.*\nhint: .*--name/,
     ],
     [["create", "--role", "read", "--prefix", "cart"], 2, /BUCKET:PREFIX/],
     [["create", "--role", "admin", "--prefix", ":a"], 2, /admin role cannot be limited/],
     [["create", "--role", "read", "--expires", "soon"], 2, /soon/],
-    [["create", "--role", "read", "--expires", "2020-01-31"], 2, /is over already/],
-    [["revoke"], 2, /which token/],
-    [["shred"], 2, /does not know "shred"/],
+    [["create", "--role", "read", "--expires", "2020-01-31"], 2, /is in the past/],
+    [["revoke"], 2, /missing token name/],
+    [["shred"], 2, /unknown token action "shred"/],
   ])("%j", async (args, code, message) => {
     const path = join(scratch(), "tokens.json");
     await run(path, "create", "--role", "read", "--name", "taken");
@@ -72,7 +72,7 @@ describe("what is refused changes nothing", () => {
     expect(readFileSync(path, "utf8")).toBe(before);
   });
 
-  test("a name that is taken, and no token is left in a file of its own", async () => {
+  test("a duplicate name does not create the --out file", async () => {
     const [path, out] = [join(scratch(), "tokens.json"), join(scratch(), "ada")];
     const create = (name: string) =>
       run(path, "create", "--role", "read", "--name", name, "--out", out);
@@ -82,7 +82,7 @@ describe("what is refused changes nothing", () => {
     expect(await create("ada")).toMatchObject({ code: 0 });
   });
 
-  test("a file that others may read, or that is damaged", async () => {
+  test("a world-readable or malformed token file is rejected", async () => {
     const path = join(scratch(), "tokens.json");
     writeFileSync(path, '{"tokens": []}');
     chmodSync(path, 0o644);
@@ -95,7 +95,7 @@ describe("what is refused changes nothing", () => {
   });
 });
 
-test("a secret for nodes is new, long and its owner's alone", async () => {
+test("token secret writes 32 bytes with mode 0600 and never overwrites", async () => {
   const path = join(scratch(), "peer.secret");
   expect(await kvctlHere(["token", "secret", path])).toMatchObject({ code: 0 });
   expect(statSync(path).mode & 0o777).toBe(0o600);
@@ -103,7 +103,7 @@ test("a secret for nodes is new, long and its owner's alone", async () => {
   expect(await kvctlHere(["token", "secret", path])).toMatchObject({ code: 2 });
 });
 
-test("a node takes them until they are taken back, and its log says nothing of them", async () => {
+test("a node accepts a token until it is revoked, and never logs secrets", async () => {
   const directory = scratch();
   const [tokens, held, value] = [join(directory, "t.json"), join(directory, "ada"), "v4lu3-c4n4ry"];
   const secret = join(directory, "peer.secret");
