@@ -6,7 +6,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import type { Client } from "../../src/client/api.ts";
 import { connect } from "../../src/index.ts";
 import { closedAddress } from "../support/closed-address.ts";
-import { kvctl, type Ran, scratch } from "./run-kvctl.ts";
+import { type KvctlResult, kvctl, scratch } from "./run-kvctl.ts";
 import { startCluster, type TestCluster } from "./serve-process.ts";
 
 const unreachable = await closedAddress();
@@ -31,9 +31,9 @@ afterEach(async () => {
   expect(Buffer.from((await client.get("alive")).value ?? []).toString()).toBe("yes");
 });
 
-function failureOf(ran: Ran): { code: string; message: string; applied?: string } {
-  expect(ran.stdout).toBe("");
-  const lines = ran.stderr.trim().split("\n");
+function parseError(result: KvctlResult): { code: string; message: string; applied?: string } {
+  expect(result.stdout).toBe("");
+  const lines = result.stderr.trim().split("\n");
   return JSON.parse(lines.at(-1) ?? "").error;
 }
 
@@ -90,9 +90,9 @@ describe("invalid requests are rejected", () => {
     ["verify", ["verify"], "USAGE", 2],
     ["get absent", ["get", "absent"], "NOT_FOUND", 3],
   ] as const)("%s", async (_name, args, code, exit) => {
-    const ran = await cluster.run(...args, "--json");
-    expect(ran.code, ran.stderr).toBe(exit);
-    expect(failureOf(ran)).toMatchObject({ code });
+    const result = await cluster.run(...args, "--json");
+    expect(result.code, result.stderr).toBe(exit);
+    expect(parseError(result)).toMatchObject({ code });
   });
 
   test("keys may contain any bytes", async () => {
@@ -107,34 +107,34 @@ describe("invalid requests are rejected", () => {
   test("a value of 1 MiB is accepted and one byte more is rejected", async () => {
     const file = join(scratch(), "value");
     writeFileSync(file, new Uint8Array((1 << 20) + 1));
-    const ran = await cluster.run("put", "big", "--file", file, "--json");
-    expect([ran.code, failureOf(ran).code]).toEqual([2, "VALUE_TOO_LARGE"]);
+    const result = await cluster.run("put", "big", "--file", file, "--json");
+    expect([result.code, parseError(result).code]).toEqual([2, "VALUE_TOO_LARGE"]);
     writeFileSync(file, new Uint8Array(1 << 20));
     expect((await cluster.run("put", "big", "--file", file)).code).toBe(0);
     expect((await cluster.run("get", "big")).bytes.length).toBe(1 << 20);
   });
 
   test("wrong-key, wrong-cluster and modified contexts have distinct error codes", async () => {
-    const contextOf = async (where: TestCluster, key: string): Promise<string> =>
-      JSON.parse((await where.run("put", key, "v", "--json")).stdout).context;
-    const right = await contextOf(cluster, "mine");
+    const contextOf = async (target: TestCluster, key: string): Promise<string> =>
+      JSON.parse((await target.run("put", key, "v", "--json")).stdout).context;
+    const validContext = await contextOf(cluster, "mine");
     const put = async (context: string): Promise<[number | null, string]> => {
-      const ran = await cluster.run("put", "mine", "w", "--context", context, "--json");
-      return [ran.code, failureOf(ran).code];
+      const result = await cluster.run("put", "mine", "w", "--context", context, "--json");
+      return [result.code, parseError(result).code];
     };
     expect(await put(await contextOf(cluster, "other"))).toEqual([2, "CONTEXT_WRONG_KEY"]);
     expect(await put(await contextOf(other, "mine"))).toEqual([2, "CONTEXT_WRONG_CLUSTER"]);
-    const bytes = Buffer.from(right, "base64url");
+    const bytes = Buffer.from(validContext, "base64url");
     bytes[bytes.length - 1]! ^= 1;
     expect(await put(bytes.toString("base64url"))).toEqual([2, "CONTEXT_INVALID"]);
-    expect(await put(right.slice(0, -4))).toEqual([2, "CONTEXT_INVALID"]);
-    expect((await cluster.run("put", "mine", "w", "--context", right)).code).toBe(0);
+    expect(await put(validContext.slice(0, -4))).toEqual([2, "CONTEXT_INVALID"]);
+    expect((await cluster.run("put", "mine", "w", "--context", validContext)).code).toBe(0);
   });
 
   test("a 65th sibling is rejected, and a put with context resolves the siblings", async () => {
     for (let i = 0; i < 64; i++) await client.put("many", `${i}`);
-    const ran = await cluster.run("put", "many", "one more", "--blind", "--json");
-    expect([ran.code, failureOf(ran).code]).toEqual([4, "TOO_MANY_SIBLINGS"]);
+    const result = await cluster.run("put", "many", "one more", "--blind", "--json");
+    expect([result.code, parseError(result).code]).toEqual([4, "TOO_MANY_SIBLINGS"]);
     expect((await cluster.run("put", "many", "one")).code).toBe(0);
     expect((await cluster.run("get", "many")).stdout).toBe("one");
   });
@@ -147,8 +147,8 @@ describe("target selection", () => {
     ["http://127.0.0.1:7400", "INVALID_ARGUMENT", 2],
     [",", "INVALID_ARGUMENT", 2],
   ])("-e %s fails with %s, exit %i", async (endpoints, code, exit) => {
-    const ran = await kvctl(["-e", endpoints, "get", "k", "--timeout", "2s", "--json"]);
-    expect([ran.code, failureOf(ran).code], ran.stderr).toEqual([exit, code]);
+    const result = await kvctl(["-e", endpoints, "get", "k", "--timeout", "2s", "--json"]);
+    expect([result.code, parseError(result).code], result.stderr).toEqual([exit, code]);
   });
 
   test.each([
@@ -159,23 +159,23 @@ describe("target selection", () => {
     [["--db", "x", "get", "k", "--r", "2"], /--r requires a cluster/],
     [["--db", "x", "put", "k", "v", "--blind"], /--blind requires a cluster/],
   ])("%j exits 2 with an explanation", async (args, message) => {
-    const ran = await kvctl(args);
-    expect(ran).toMatchObject({ code: 2, stdout: "" });
-    expect(ran.stderr).toMatch(message);
+    const result = await kvctl(args);
+    expect(result).toMatchObject({ code: 2, stdout: "" });
+    expect(result.stderr).toMatch(message);
   });
 
   test("one reachable endpoint is enough", async () => {
     const address = cluster.nodes[0]?.address ?? "";
-    const ran = await kvctl(["-e", `${unreachable},${address}`, "get", "alive"]);
-    expect(ran).toMatchObject({ code: 0, stdout: "yes" });
+    const result = await kvctl(["-e", `${unreachable},${address}`, "get", "alive"]);
+    expect(result).toMatchObject({ code: 0, stdout: "yes" });
   });
 });
 
 describe("explain", () => {
   test("describes one code, lists all codes and rejects unknown codes", async () => {
-    const ran = await kvctl(["explain", "write_timeout"]);
-    expect(ran.code).toBe(0);
-    expect(ran.stdout).toMatch(/^WRITE_TIMEOUT: .*\n +exit code +7\n +applied +maybe: /);
+    const result = await kvctl(["explain", "write_timeout"]);
+    expect(result.code).toBe(0);
+    expect(result.stdout).toMatch(/^WRITE_TIMEOUT: .*\n +exit code +7\n +applied +maybe: /);
     const all = JSON.parse((await kvctl(["explain", "--json"])).stdout) as { code: string }[];
     for (const code of ["USAGE", "LOCKED", "NO_ENDPOINT", "CONFLICT"]) {
       expect(all.map((entry) => entry.code)).toContain(code);

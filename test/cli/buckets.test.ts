@@ -13,9 +13,9 @@ afterAll(() => cluster.close());
 test("bucket create, set and list print text and JSON", async () => {
   const { run } = cluster;
   expect((await run("bucket", "list")).stdout).toBe("no buckets have been created\n");
-  const made = await run("bucket", "create", "sessions", "--ttl", "7d", "--resolver", "lww");
-  expect(made).toMatchObject({ code: 0, stderr: "" });
-  expect(made.stdout).toMatch(/sessions +default +default +lww +7d/);
+  const created = await run("bucket", "create", "sessions", "--ttl", "7d", "--resolver", "lww");
+  expect(created).toMatchObject({ code: 0, stderr: "" });
+  expect(created.stdout).toMatch(/sessions +default +default +lww +7d/);
   const set = await run("bucket", "set", "sessions", "--w", "1", "--ttl", "90m", "--json");
   expect(JSON.parse(set.stdout)).toEqual({
     name: "sessions",
@@ -44,29 +44,31 @@ test("invalid bucket commands fail with the expected error code", async () => {
     ["USAGE", 2, ["drop", "taken"]],
   ];
   for (const [code, exit, args] of refused) {
-    const ran = await run("bucket", ...args, "--json");
-    expect(ran, args.join(" ")).toMatchObject({ code: exit, stdout: "" });
-    expect(JSON.parse(ran.stderr)).toMatchObject({ error: { code } });
+    const result = await run("bucket", ...args, "--json");
+    expect(result, args.join(" ")).toMatchObject({ code: exit, stdout: "" });
+    expect(JSON.parse(result.stderr)).toMatchObject({ error: { code } });
   }
 });
 
 test("get and export apply the bucket's resolver, and --siblings bypasses it", async () => {
   const { run } = cluster;
   await run("bucket", "create", "tags", "--resolver", "union");
-  const in_ = ["--bucket", "tags"];
-  for (const value of ['["a"]', '["b"]']) await run("put", "k", value, "--blind", ...in_);
-  expect(await run("get", "k", ...in_)).toMatchObject({ code: 0, stdout: '["a","b"]' });
-  const json = JSON.parse((await run("get", "k", "--json", ...in_)).stdout);
+  const bucketArgs = ["--bucket", "tags"];
+  for (const value of ['["a"]', '["b"]']) await run("put", "k", value, "--blind", ...bucketArgs);
+  expect(await run("get", "k", ...bucketArgs)).toMatchObject({ code: 0, stdout: '["a","b"]' });
+  const json = JSON.parse((await run("get", "k", "--json", ...bucketArgs)).stdout);
   expect(json).toMatchObject({ value: '["a","b"]' });
   expect(json.siblings).toHaveLength(2);
-  const all = await run("get", "k", "--siblings", ...in_);
+  const all = await run("get", "k", "--siblings", ...bucketArgs);
   expect(all.stdout.trim().split("\n").sort()).toEqual(['["a"]', '["b"]']);
-  const exported = JSON.parse((await run("export", ...in_)).stdout);
+  const exported = JSON.parse((await run("export", ...bucketArgs)).stdout);
   expect(exported).toEqual({ key: "k", value: '["a","b"]' });
-  await run("put", "k", "text", "--blind", ...in_);
-  expect((await run("get", "k", ...in_)).code).toBe(4);
-  expect((await run("get", "k", "--resolve", "union", ...in_)).code).toBe(4);
-  expect(await run("get", "k", "--resolve", "lww", ...in_)).toMatchObject({ stdout: "text" });
+  await run("put", "k", "text", "--blind", ...bucketArgs);
+  expect((await run("get", "k", ...bucketArgs)).code).toBe(4);
+  expect((await run("get", "k", "--resolve", "union", ...bucketArgs)).code).toBe(4);
+  expect(await run("get", "k", "--resolve", "lww", ...bucketArgs)).toMatchObject({
+    stdout: "text",
+  });
 });
 
 test("--ttl never overrides the bucket's TTL", async () => {

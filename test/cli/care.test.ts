@@ -2,11 +2,11 @@ import { spawn } from "node:child_process";
 import { appendFileSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { kvctlHere, newDatabase, scratch } from "./run-kvctl.ts";
+import { kvctlInProcess, newDatabase, scratch } from "./run-kvctl.ts";
 
 type Database = ReturnType<typeof newDatabase>;
 
-async function filled(): Promise<Database> {
+async function populatedDatabase(): Promise<Database> {
   const database = newDatabase();
   const lines = Array.from(
     { length: 2000 },
@@ -16,7 +16,7 @@ async function filled(): Promise<Database> {
   return database;
 }
 
-function fileOf({ path }: Database, pattern: RegExp): string {
+function newestFile({ path }: Database, pattern: RegExp): string {
   const name = readdirSync(path)
     .filter((file) => pattern.test(file))
     .sort()
@@ -33,7 +33,7 @@ function flipByte(path: string, at: number): void {
 
 describe("stats", () => {
   test("reports entry counts as text and JSON", async () => {
-    const database = await filled();
+    const database = await populatedDatabase();
     await database.run("compact");
     const { stdout } = await database.run("stats", "--json");
     const stats = JSON.parse(stdout);
@@ -51,7 +51,7 @@ describe("stats", () => {
 
 describe("verify", () => {
   test("reports ok with table and entry counts", async () => {
-    const database = await filled();
+    const database = await populatedDatabase();
     await database.run("compact");
     expect(await database.run("verify")).toMatchObject({
       code: 0,
@@ -60,13 +60,13 @@ describe("verify", () => {
   });
 
   test("reports the file and offset of corruption, and exits 1", async () => {
-    const database = await filled();
+    const database = await populatedDatabase();
     await database.run("compact");
-    const table = fileOf(database, /\.sst$/);
+    const table = newestFile(database, /\.sst$/);
     flipByte(table, 1000);
-    const ran = await database.run("verify");
-    expect(ran.code).toBe(1);
-    expect(ran.stdout).toMatch(/^damaged: .*\d+\.sst at byte \d+: /);
+    const result = await database.run("verify");
+    expect(result.code).toBe(1);
+    expect(result.stdout).toMatch(/^damaged: .*\d+\.sst at byte \d+: /);
     const json = await database.run("verify", "--json");
     expect(json.code).toBe(1);
     const { ok, problems } = JSON.parse(json.stdout);
@@ -79,8 +79,8 @@ describe("verify", () => {
 
   test("does not treat a torn WAL tail as corruption", async () => {
     const database = newDatabase();
-    const door = new URL("../../dist/native-free-engine/index.js", import.meta.url);
-    const script = `import { openEngine } from "${door}";
+    const engineUrl = new URL("../../dist/native-free-engine/index.js", import.meta.url);
+    const script = `import { openEngine } from "${engineUrl}";
       const engine = await openEngine(process.argv[1]);
       for (let i = 0; i < 100; i++) await engine.put("k" + i, "v".repeat(100));
       process.kill(process.pid, "SIGKILL");`;
@@ -89,27 +89,27 @@ describe("verify", () => {
       "SIGKILL",
     );
     // Simulate a torn write by appending a partial record.
-    const log = fileOf(database, /\.log$/);
+    const log = newestFile(database, /\.log$/);
     const bytes = readFileSync(log);
     const end = bytes.findLastIndex((byte) => byte !== 0) + 1;
     const torn = Buffer.concat([bytes.subarray(0, (end + 7) & ~7), Buffer.from("torn write!")]);
     writeFileSync(log, torn);
-    const ran = await database.run("verify");
-    expect(ran).toMatchObject({ code: 0, stdout: expect.stringContaining("unfinished write") });
-    expect(ran.stdout).toContain(".log");
+    const result = await database.run("verify");
+    expect(result).toMatchObject({ code: 0, stdout: expect.stringContaining("unfinished write") });
+    expect(result.stdout).toContain(".log");
     expect((await database.run("scan", "--count")).stdout).toBe("100\n");
   });
 });
 
 describe("salvage", () => {
   test("recovers all entries after manifest corruption", async () => {
-    const database = await filled();
+    const database = await populatedDatabase();
     await database.run("compact");
-    flipByte(fileOf(database, /^MANIFEST-/), 100);
+    flipByte(newestFile(database, /^MANIFEST-/), 100);
     expect((await database.run("get", "k00001")).code).toBe(1);
-    const ran = await database.run("salvage");
-    expect(ran.code, ran.stderr).toBeOneOf([0, 9]);
-    expect(ran.stdout).not.toBe("");
+    const result = await database.run("salvage");
+    expect(result.code, result.stderr).toBeOneOf([0, 9]);
+    expect(result.stdout).not.toBe("");
     expect((await database.run("verify")).code).toBe(0);
     expect((await database.run("scan", "--count")).stdout).toBe("2000\n");
   });
@@ -123,8 +123,8 @@ describe("compact and checkpoint", () => {
     await feed(lines.join("\n"), "import", "-");
     await run("compact");
     for (const key of ["k1", "k2"]) await run("del", key);
-    const ran = await run("compact", "--json");
-    expect(ran.code).toBe(0);
+    const result = await run("compact", "--json");
+    expect(result.code).toBe(0);
     const { levels } = JSON.parse((await run("stats", "--json")).stdout);
     const sum = (name: string): number =>
       levels.reduce((total: number, level: Record<string, number>) => total + level[name]!, 0);
@@ -132,23 +132,23 @@ describe("compact and checkpoint", () => {
   });
 
   test("a checkpoint is an independent database", async () => {
-    const database = await filled();
+    const database = await populatedDatabase();
     const copy = join(scratch(), "copy");
     expect(await database.run("checkpoint", copy)).toMatchObject({ code: 0 });
     await database.run("put", "later", "x");
-    expect((await kvctlHere(["--db", copy, "get", "later"])).code).toBe(3);
-    expect((await kvctlHere(["--db", copy, "scan", "--count"])).stdout).toBe("2000\n");
-    expect((await kvctlHere(["--db", copy, "verify"])).code).toBe(0);
+    expect((await kvctlInProcess(["--db", copy, "get", "later"])).code).toBe(3);
+    expect((await kvctlInProcess(["--db", copy, "scan", "--count"])).stdout).toBe("2000\n");
+    expect((await kvctlInProcess(["--db", copy, "verify"])).code).toBe(0);
   });
 });
 
 describe("dump", () => {
   test.each([/\.sst$/, /\.log$/, /^MANIFEST-/])("describes a file like %s", async (pattern) => {
-    const database = await filled();
+    const database = await populatedDatabase();
     await database.run("compact");
     await database.run("put", "again", "x");
-    const path = fileOf(database, pattern);
-    const text = await kvctlHere(["dump", path]);
+    const path = newestFile(database, pattern);
+    const text = await kvctlInProcess(["dump", path]);
     expect(text).toMatchObject({ code: 0, stderr: "" });
     expect(text.stdout).toMatch(/^kind: /m);
     const name = path.slice(database.path.length + 1);
@@ -158,21 +158,21 @@ describe("dump", () => {
   });
 
   test("prints the readable entries of a corrupt table, reports the corruption and exits 1", async () => {
-    const database = await filled();
+    const database = await populatedDatabase();
     await database.run("compact");
-    const table = fileOf(database, /\.sst$/);
+    const table = newestFile(database, /\.sst$/);
     flipByte(table, 1000);
-    const ran = await kvctlHere(["dump", table]);
-    expect(ran.code).toBe(1);
-    expect(ran.stdout).toMatch(/^damage: 1\n {2}offset=\d+ {2}what=/m);
-    expect(ran.stdout).toMatch(/^entries: \d+\n {2}kind=put {2}key="k\d+"/m);
+    const result = await kvctlInProcess(["dump", table]);
+    expect(result.code).toBe(1);
+    expect(result.stdout).toMatch(/^damage: 1\n {2}offset=\d+ {2}what=/m);
+    expect(result.stdout).toMatch(/^entries: \d+\n {2}kind=put {2}key="k\d+"/m);
   });
 
   test("rejects a file that is not a database file", async () => {
     const file = join(scratch(), "notes.txt");
     appendFileSync(file, "this is no table");
-    const ran = await kvctlHere(["dump", file]);
-    expect(ran).toMatchObject({ code: 2, stdout: "" });
-    expect(ran.stderr).toContain("notes.txt is not a database file name");
+    const result = await kvctlInProcess(["dump", file]);
+    expect(result).toMatchObject({ code: 2, stdout: "" });
+    expect(result.stderr).toContain("notes.txt is not a database file name");
   });
 });

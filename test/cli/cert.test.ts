@@ -13,7 +13,7 @@ import {
   validFor,
 } from "../../bin/lib/certificates/authority.ts";
 import type { CertificatePair } from "../../bin/lib/certificates/certificate.ts";
-import { kvctlHere, scratch } from "./run-kvctl.ts";
+import { kvctlInProcess, scratch } from "./run-kvctl.ts";
 
 const dayMs = 86_400_000;
 const decade = validFor(3650);
@@ -27,7 +27,7 @@ function client(from: CertificatePair = authority): CertificatePair {
   return issueCertificate(from, { kind: "client", name: "ada", role: "write" }, validFor(30));
 }
 
-interface Shaken {
+interface HandshakeResult {
   /** Undefined if the client accepted the server's certificate. */
   readonly refused: string | undefined;
   /** The server's verification result for the client certificate. */
@@ -36,17 +36,22 @@ interface Shaken {
 }
 
 /** Runs one mutual TLS handshake over loopback. */
-async function shake(options: {
+async function handshake(options: {
   readonly server: CertificatePair;
   readonly client?: CertificatePair;
   readonly ca?: string;
   readonly host?: string;
-}): Promise<Shaken> {
-  const { server: shown, client: own, ca = authority.certificate, host = "127.0.0.1" } = options;
-  let judged: Shaken["judged"];
+}): Promise<HandshakeResult> {
+  const {
+    server: serverPair,
+    client: clientPair,
+    ca = authority.certificate,
+    host = "127.0.0.1",
+  } = options;
+  let judged: HandshakeResult["judged"];
   const server = createServer({
-    cert: shown.certificate,
-    key: shown.key,
+    cert: serverPair.certificate,
+    key: serverPair.key,
     ca: authority.certificate,
     requestCert: true,
     rejectUnauthorized: false,
@@ -54,7 +59,7 @@ async function shake(options: {
   });
   onTestFinished(() => void server.close());
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
-  const isJudged = new Promise<void>((resolve) => {
+  const serverDone = new Promise<void>((resolve) => {
     server.on("tlsClientError", () => resolve());
     server.on("secureConnection", (socket: TLSSocket) => {
       const why = socket.authorizationError as unknown;
@@ -64,13 +69,13 @@ async function shake(options: {
     });
   });
   const { port } = server.address() as AddressInfo;
-  const ended = await new Promise<Pick<Shaken, "refused" | "protocol">>((resolve) => {
+  const ended = await new Promise<Pick<HandshakeResult, "refused" | "protocol">>((resolve) => {
     const socket = connect({
       port,
       host: "127.0.0.1",
       servername: host === "127.0.0.1" ? "" : host,
       ca,
-      ...(own === undefined ? {} : { cert: own.certificate, key: own.key }),
+      ...(clientPair === undefined ? {} : { cert: clientPair.certificate, key: clientPair.key }),
       checkServerIdentity: (_name, certificate) => checkHost(host, certificate.raw),
     });
     socket.on("secureConnect", () => {
@@ -81,7 +86,7 @@ async function shake(options: {
       resolve({ refused: error.code ?? error.message, protocol: undefined });
     });
   });
-  await isJudged;
+  await serverDone;
   return { ...ended, judged };
 }
 
@@ -160,10 +165,10 @@ describe("certificates", () => {
   });
 
   test("issuing fails without a matching CA certificate and key", () => {
-    const holder: CertificateIdentity = { kind: "client", name: "eve", role: "admin" };
+    const identity: CertificateIdentity = { kind: "client", name: "eve", role: "admin" };
     const mixed = { certificate: authority.certificate, key: createAuthority(decade).key };
     for (const wrong of [client(), node(["a"]), mixed, { certificate: "x", key: "y" }]) {
-      expect(() => issueCertificate(wrong, holder, validFor(1))).toThrow(
+      expect(() => issueCertificate(wrong, identity, validFor(1))).toThrow(
         /not a matching P-256 CA certificate and key/,
       );
     }
@@ -173,29 +178,29 @@ describe("certificates", () => {
 describe("TLS handshake", () => {
   test("both sides authenticate with TLS 1.3", async () => {
     const server = node(["127.0.0.1", "localhost"]);
-    expect(await shake({ server, client: client() })).toEqual({
+    expect(await handshake({ server, client: client() })).toEqual({
       refused: undefined,
       protocol: "TLSv1.3",
       judged: { isAuthorized: true, why: undefined },
     });
-    const peer = await shake({ server, client: node(["b"]), host: "localhost" });
+    const peer = await handshake({ server, client: node(["b"]), host: "localhost" });
     expect(peer.judged).toMatchObject({ isAuthorized: true });
   });
 
   test("rejects a server certificate with the wrong CA, validity, host or usage", async () => {
     const now = Date.now();
-    const holder: CertificateIdentity = { kind: "node", name: "n", hosts: ["127.0.0.1"] };
+    const identity: CertificateIdentity = { kind: "node", name: "n", hosts: ["127.0.0.1"] };
     const past = { from: new Date(now - 20 * dayMs), until: new Date(now - 10 * dayMs) };
     const future = { from: new Date(now + 10 * dayMs), until: new Date(now + 20 * dayMs) };
     const wrong: readonly (readonly [CertificatePair, RegExp])[] = [
       [node(["127.0.0.1"], createAuthority(decade)), /^UNABLE_TO_/],
-      [issueCertificate(authority, holder, past), /^CERT_HAS_EXPIRED$/],
-      [issueCertificate(authority, holder, future), /^CERT_NOT_YET_VALID$/],
+      [issueCertificate(authority, identity, past), /^CERT_HAS_EXPIRED$/],
+      [issueCertificate(authority, identity, future), /^CERT_NOT_YET_VALID$/],
       [node(["127.0.0.2", "localhost"]), /^WRONG_HOST$/],
       [client(), /^INVALID_PURPOSE$/],
     ];
     for (const [server, code] of wrong) {
-      expect((await shake({ server })).refused).toMatch(code);
+      expect((await handshake({ server })).refused).toMatch(code);
     }
   });
 
@@ -203,12 +208,13 @@ describe("TLS handshake", () => {
     const server = node(["127.0.0.1"]);
     const now = Date.now();
     const past = { from: new Date(now - 20 * dayMs), until: new Date(now - 10 * dayMs) };
-    const holder: CertificateIdentity = { kind: "client", name: "ada", role: "admin" };
-    const why = async (own?: CertificatePair): Promise<string | undefined> =>
-      (await shake(own === undefined ? { server } : { server, client: own })).judged?.why;
+    const identity: CertificateIdentity = { kind: "client", name: "ada", role: "admin" };
+    const why = async (clientPair?: CertificatePair): Promise<string | undefined> =>
+      (await handshake(clientPair === undefined ? { server } : { server, client: clientPair }))
+        .judged?.why;
     expect(await why(client())).toBeUndefined();
     expect(await why(client(createAuthority(decade)))).toMatch(/^UNABLE_TO_/);
-    expect(await why(issueCertificate(authority, holder, past))).toBe("CERT_HAS_EXPIRED");
+    expect(await why(issueCertificate(authority, identity, past))).toBe("CERT_HAS_EXPIRED");
     expect(await why()).toMatch(/^UNABLE_TO_/);
   });
 });
@@ -231,11 +237,14 @@ describe("kvctl cert", () => {
   test("creates CA, node and client certificates and prints the next step", async () => {
     const directory = join(scratch(), "certs");
     const dir = ["--dir", directory];
-    const made = await kvctlHere(["cert", "create-ca", ...dir]);
-    expect(made).toMatchObject({ code: 0, stderr: expect.stringContaining("cert create-node") });
-    const noded = await kvctlHere(["cert", "create-node", "localhost,127.0.0.1", ...dir]);
-    expect(noded).toMatchObject({ code: 0, stderr: expect.stringContaining("kvctl serve") });
-    const ran = await kvctlHere([
+    const caResult = await kvctlInProcess(["cert", "create-ca", ...dir]);
+    expect(caResult).toMatchObject({
+      code: 0,
+      stderr: expect.stringContaining("cert create-node"),
+    });
+    const nodeResult = await kvctlInProcess(["cert", "create-node", "localhost,127.0.0.1", ...dir]);
+    expect(nodeResult).toMatchObject({ code: 0, stderr: expect.stringContaining("kvctl serve") });
+    const result = await kvctlInProcess([
       "cert",
       "create-client",
       "ada",
@@ -244,7 +253,7 @@ describe("kvctl cert", () => {
       "--json",
       ...dir,
     ]);
-    expect(JSON.parse(ran.stdout)).toMatchObject({
+    expect(JSON.parse(result.stdout)).toMatchObject({
       certificate: join(directory, "client.ada.crt"),
       names: "URI:everwrite://client/ada",
       subject: "O=admin, CN=ada",
@@ -266,7 +275,7 @@ describe("kvctl cert", () => {
     const directory = join(scratch(), "certs");
     const dir = ["--dir", directory];
     const code = async (...args: string[]): Promise<unknown> => {
-      const { code, stderr } = await kvctlHere(["cert", ...args, "--json"]);
+      const { code, stderr } = await kvctlInProcess(["cert", ...args, "--json"]);
       return [code, JSON.parse(stderr).error.code];
     };
     expect(await code("create-node", "localhost", ...dir)).toEqual([2, "FILE"]);

@@ -2,10 +2,10 @@
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { kvctlHere, scratch } from "./run-kvctl.ts";
+import { kvctlInProcess, scratch } from "./run-kvctl.ts";
 import { serve, startCluster, type TestCluster } from "./serve-process.ts";
 
-const patience = { timeout: 120_000, interval: 200 };
+const waitOptions = { timeout: 120_000, interval: 200 };
 
 let cluster: TestCluster;
 
@@ -15,7 +15,7 @@ beforeAll(async () => {
 
 afterAll(() => cluster.close());
 
-interface Made {
+interface CheckpointReply {
   readonly nodes: readonly { readonly node: number; readonly path: string }[];
   readonly missing: readonly { readonly node: number; readonly code: string }[];
 }
@@ -23,9 +23,9 @@ interface Made {
 test("a node that lost its disk is restored from a checkpoint, and catches up", async () => {
   const { run, nodes, directories } = cluster;
   expect((await run("put", "kept", "1", "--w", "3")).code).toBe(0);
-  const made = await run("checkpoint", "monday", "--json");
-  expect(made).toMatchObject({ code: 0, stderr: "" });
-  const { nodes: copies } = JSON.parse(made.stdout) as Made;
+  const created = await run("checkpoint", "monday", "--json");
+  expect(created).toMatchObject({ code: 0, stderr: "" });
+  const { nodes: copies } = JSON.parse(created.stdout) as CheckpointReply;
   expect(copies.map(({ node }) => node)).toEqual([1, 2, 3]);
   const [third] = nodes.slice(2);
   const path = copies.find(({ node }) => node === third?.id)?.path ?? "";
@@ -34,31 +34,31 @@ test("a node that lost its disk is restored from a checkpoint, and catches up", 
 
   expect((await run("put", "kept", "2")).code).toBe(0);
   await third?.end("SIGKILL");
-  const away = await run("checkpoint", "tuesday", "--json", "--timeout", "20s");
-  expect(away.code).toBe(9);
-  const { missing } = JSON.parse(away.stdout) as Made;
+  const partial = await run("checkpoint", "tuesday", "--json", "--timeout", "20s");
+  expect(partial.code).toBe(9);
+  const { missing } = JSON.parse(partial.stdout) as CheckpointReply;
   expect(missing).toMatchObject([{ node: third?.id }]);
 
   const data = directories[2] ?? "";
-  const refused = await kvctlHere(["restore", path, "--data", data, "--json"]);
+  const refused = await kvctlInProcess(["restore", path, "--data", data, "--json"]);
   expect(refused).toMatchObject({ code: 2, stdout: "" });
   expect(JSON.parse(refused.stderr)).toMatchObject({ error: { code: "DATA_DIR_NOT_EMPTY" } });
   rmSync(data, { recursive: true });
-  const restored = await kvctlHere(["restore", path, "--data", data]);
+  const restored = await kvctlInProcess(["restore", path, "--data", data]);
   expect(restored).toMatchObject({ code: 0, stderr: "" });
   expect(restored.stdout).toContain(`kvctl serve --data ${data} --listen ${third?.address}`);
-  const back = await serve(["--data", data]);
-  expect(back).toMatchObject({ id: third?.id, address: third?.address });
+  const restarted = await serve(["--data", data]);
+  expect(restarted).toMatchObject({ id: third?.id, address: third?.address });
   try {
-    const isWhole = async (): Promise<boolean> => {
+    const isConverged = async (): Promise<boolean> => {
       const { rebuilding, rootsAgree } = JSON.parse((await run("status", "--json")).stdout);
       return rebuilding === 0 && rootsAgree;
     };
-    await vi.waitUntil(isWhole, patience);
-    const got = await kvctlHere(["-e", back.address, "get", "kept", "--r", "3"]);
+    await vi.waitUntil(isConverged, waitOptions);
+    const got = await kvctlInProcess(["-e", restarted.address, "get", "kept", "--r", "3"]);
     expect(got).toMatchObject({ code: 0, stdout: "2" });
   } finally {
-    await back.end("SIGTERM");
+    await restarted.end("SIGTERM");
   }
 });
 
@@ -70,17 +70,20 @@ test("a rolled-back data directory is detected through peers and rebuilt", async
   cpSync(data, copy, { recursive: true });
   const again = await serve(["--data", data]);
   // A write with w=2 ensures that a peer has seen this incarnation.
-  await vi.waitUntil(async () => (await run("put", "since", "1", "--w", "2")).code === 0, patience);
+  await vi.waitUntil(
+    async () => (await run("put", "since", "1", "--w", "2")).code === 0,
+    waitOptions,
+  );
   await again.end("SIGKILL");
   rmSync(data, { recursive: true });
   cpSync(copy, data, { recursive: true });
   const old = await serve(["--data", data, "--log-level", "warn"]);
   try {
-    await vi.waitUntil(() => old.stderr().includes("node.forgotten"), patience);
+    await vi.waitUntil(() => old.stderr().includes("node.forgotten"), waitOptions);
     await vi.waitUntil(async () => {
-      const got = await kvctlHere(["-e", old.address, "get", "since", "--r", "2"]);
+      const got = await kvctlInProcess(["-e", old.address, "get", "since", "--r", "2"]);
       return got.code === 0 && got.stdout === "1";
-    }, patience);
+    }, waitOptions);
   } finally {
     await old.end("SIGKILL");
   }
@@ -93,18 +96,26 @@ test("invalid checkpoint and restore commands fail with the expected error code"
     ["INVALID_ARGUMENT", 2, () => run("checkpoint", "../up", "--json")],
     ["NODE_UNKNOWN", 2, () => run("checkpoint", "a", "--node", "77", "--json")],
     ["NODE_UNKNOWN", 2, () => run("checkpoint", "a", "--node", "one", "--json")],
-    ["USAGE", 2, () => kvctlHere(["--db", elsewhere, "checkpoint", "x", "--node", "1", "--json"])],
-    ["USAGE", 2, () => kvctlHere(["restore", "x", "--json"])],
-    ["CHECKPOINT_INVALID", 1, () => kvctlHere(["restore", "x", "--data", elsewhere, "--json"])],
+    [
+      "USAGE",
+      2,
+      () => kvctlInProcess(["--db", elsewhere, "checkpoint", "x", "--node", "1", "--json"]),
+    ],
+    ["USAGE", 2, () => kvctlInProcess(["restore", "x", "--json"])],
+    [
+      "CHECKPOINT_INVALID",
+      1,
+      () => kvctlInProcess(["restore", "x", "--data", elsewhere, "--json"]),
+    ],
     ["USAGE", 2, () => restoreWith("--whole", "a/b")],
     ["USAGE", 2, () => restoreWith("--addresses", "1=localhost:1")],
     ["USAGE", 2, () => restoreWith("--whole", "a", "--addresses", "localhost:1")],
   ];
   const restoreWith = (...more: string[]): ReturnType<typeof run> =>
-    kvctlHere(["restore", "x", "--data", elsewhere, ...more, "--json"]);
+    kvctlInProcess(["restore", "x", "--data", elsewhere, ...more, "--json"]);
   for (const [code, exit, attempt] of refused) {
-    const ran = await attempt();
-    expect(ran, ran.stderr).toMatchObject({ code: exit, stdout: "" });
-    expect(JSON.parse(ran.stderr)).toMatchObject({ error: { code } });
+    const result = await attempt();
+    expect(result, result.stderr).toMatchObject({ code: exit, stdout: "" });
+    expect(JSON.parse(result.stderr)).toMatchObject({ error: { code } });
   }
 });

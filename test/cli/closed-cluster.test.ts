@@ -3,7 +3,7 @@ import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { kvctl, kvctlHere, type Ran } from "./run-kvctl.ts";
+import { type KvctlResult, kvctl, kvctlInProcess } from "./run-kvctl.ts";
 import { type ServeProcess, serve } from "./serve-process.ts";
 
 const base = mkdtempSync(join(tmpdir(), "everwrite-closed-cli-"));
@@ -17,19 +17,19 @@ const asClient = (name: string): readonly string[] => [
 ];
 
 async function cert(...args: string[]): Promise<void> {
-  const ran = await kvctlHere(["cert", ...args, "--dir", certs]);
-  expect([ran.code, ran.stderr]).toEqual([0, expect.stringContaining("kvctl")]);
+  const result = await kvctlInProcess(["cert", ...args, "--dir", certs]);
+  expect([result.code, result.stderr]).toEqual([0, expect.stringContaining("kvctl")]);
 }
 
-function run(...args: readonly string[]): Promise<Ran> {
-  return kvctlHere(["-e", nodes[0]?.address ?? "", ...args]);
+function run(...args: readonly string[]): Promise<KvctlResult> {
+  return kvctlInProcess(["-e", nodes[0]?.address ?? "", ...args]);
 }
 
 /** Runs a command that must fail, and returns its exit code and error code. */
-async function refused(...args: readonly string[]): Promise<readonly [number | null, string]> {
-  const ran = await run("--json", ...args);
-  expect(ran.stdout).toBe("");
-  return [ran.code, JSON.parse(ran.stderr).error.code];
+async function runFailing(...args: readonly string[]): Promise<readonly [number | null, string]> {
+  const result = await run("--json", ...args);
+  expect(result.stdout).toBe("");
+  return [result.code, JSON.parse(result.stderr).error.code];
 }
 
 beforeAll(async () => {
@@ -50,9 +50,9 @@ beforeAll(async () => {
   }
   const until = Date.now() + 60_000;
   for (;;) {
-    const ran = await run(...asClient("ada"), "status", "--json");
-    if (ran.code === 0 && JSON.parse(ran.stdout).nodes.length === 3) return;
-    if (Date.now() > until) throw new Error(`${ran.stdout}${ran.stderr}`);
+    const result = await run(...asClient("ada"), "status", "--json");
+    if (result.code === 0 && JSON.parse(result.stdout).nodes.length === 3) return;
+    if (Date.now() > until) throw new Error(`${result.stdout}${result.stderr}`);
   }
 });
 
@@ -70,7 +70,7 @@ describe("a TLS cluster with certificates from kvctl cert", () => {
       KVCTL_TLS_CERT: file("client.eve.crt"),
       KVCTL_TLS_KEY: file("client.eve.key"),
     };
-    expect(await kvctlHere(["get", "greeting"], { env })).toMatchObject({
+    expect(await kvctlInProcess(["get", "greeting"], { env })).toMatchObject({
       code: 0,
       stdout: "hello",
     });
@@ -83,51 +83,54 @@ describe("a TLS cluster with certificates from kvctl cert", () => {
   });
 
   test("rejects unauthorized clients with the expected error and exit codes", async () => {
-    expect(await refused("get", "greeting")).toEqual([5, "NO_ENDPOINT"]);
+    expect(await runFailing("get", "greeting")).toEqual([5, "NO_ENDPOINT"]);
     const ca = ["--tls-ca", file("ca.crt")];
-    expect(await refused(...ca, "get", "greeting")).toEqual([8, "AUTH_REQUIRED"]);
-    expect(await refused("--tls", "get", "greeting")).toEqual([8, "TLS_FAILED"]);
-    expect(await refused(...asClient("eve"), "put", "greeting", "x")).toEqual([8, "FORBIDDEN"]);
+    expect(await runFailing(...ca, "get", "greeting")).toEqual([8, "AUTH_REQUIRED"]);
+    expect(await runFailing("--tls", "get", "greeting")).toEqual([8, "TLS_FAILED"]);
+    expect(await runFailing(...asClient("eve"), "put", "greeting", "x")).toEqual([8, "FORBIDDEN"]);
     const node = ["--tls-cert", file("node.crt"), "--tls-key", file("node.key")];
-    expect(await refused(...ca, ...node, "get", "greeting")).toEqual([8, "AUTH_FAILED"]);
+    expect(await runFailing(...ca, ...node, "get", "greeting")).toEqual([8, "AUTH_FAILED"]);
     const elsewhere = join(base, "other");
-    await kvctlHere(["cert", "create-ca", "--dir", elsewhere]);
-    await kvctlHere(["cert", "create-client", "ada", "--role", "admin", "--dir", elsewhere]);
+    await kvctlInProcess(["cert", "create-ca", "--dir", elsewhere]);
+    await kvctlInProcess(["cert", "create-client", "ada", "--role", "admin", "--dir", elsewhere]);
     const foreign = (name: string): string => join(elsewhere, name);
-    expect(await refused("--tls-ca", foreign("ca.crt"), "get", "greeting")).toEqual([
+    expect(await runFailing("--tls-ca", foreign("ca.crt"), "get", "greeting")).toEqual([
       8,
       "TLS_FAILED",
     ]);
-    const stolen = [
+    const untrustedClient = [
       "--tls-cert",
       foreign("client.ada.crt"),
       "--tls-key",
       foreign("client.ada.key"),
     ];
-    expect(await refused(...ca, ...stolen, "get", "greeting")).toEqual([8, "AUTH_FAILED"]);
+    expect(await runFailing(...ca, ...untrustedClient, "get", "greeting")).toEqual([
+      8,
+      "AUTH_FAILED",
+    ]);
     expect((await run(...asClient("ada"), "get", "greeting")).stdout).toBe("hello");
   });
 
   test("kvctl rejects world-readable, incomplete or malformed credentials", async () => {
     const ada = asClient("ada");
     chmodSync(file("client.ada.key"), 0o644);
-    expect(await refused(...ada, "get", "greeting")).toEqual([2, "INSECURE_PERMISSIONS"]);
+    expect(await runFailing(...ada, "get", "greeting")).toEqual([2, "INSECURE_PERMISSIONS"]);
     chmodSync(file("client.ada.key"), 0o600);
-    expect(await refused(...ada.slice(0, 4), "get", "greeting")).toEqual([2, "USAGE"]);
+    expect(await runFailing(...ada.slice(0, 4), "get", "greeting")).toEqual([2, "USAGE"]);
     const token = join(base, "token");
     writeFileSync(token, "secret\n", { mode: 0o644 });
-    expect(await refused(...ada, "--token-file", token, "get", "a")).toEqual([
+    expect(await runFailing(...ada, "--token-file", token, "get", "a")).toEqual([
       2,
       "INSECURE_PERMISSIONS",
     ]);
     for (const wrong of ["", "two words", "one\ntwo", '{"tokens":[]}']) {
       writeFileSync(token, wrong, { mode: 0o600 });
       chmodSync(token, 0o600);
-      expect(await refused(...ada, "--token-file", token, "get", "a")).toEqual([2, "FILE"]);
+      expect(await runFailing(...ada, "--token-file", token, "get", "a")).toEqual([2, "FILE"]);
     }
-    expect(await refused("--tls-ca", join(base, "nothing"), "get", "a")).toEqual([2, "FILE"]);
+    expect(await runFailing("--tls-ca", join(base, "nothing"), "get", "a")).toEqual([2, "FILE"]);
     const swapped = ["--tls-ca", file("client.ada.key")];
-    expect(await refused(...swapped, "get", "a")).toEqual([2, "INVALID_ARGUMENT"]);
+    expect(await runFailing(...swapped, "get", "a")).toEqual([2, "INVALID_ARGUMENT"]);
   });
 
   test("does not log private keys or values", () => {

@@ -12,14 +12,14 @@ import { kvctl, kvctlPath, scratch } from "./run-kvctl.ts";
 describe("kvctl demo", () => {
   test("replicas converge after a node is killed under load and restarted", async () => {
     const temporary = scratch();
-    const ran = await kvctl(
+    const result = await kvctl(
       ["demo", "--records", String(sized({ short: 200, long: 2000 })), "--json"],
       {
         env: { TMPDIR: temporary },
       },
     );
-    expect(ran.code, ran.stdout + ran.stderr).toBe(0);
-    const { ok, steps } = JSON.parse(ran.stdout);
+    expect(result.code, result.stdout + result.stderr).toBe(0);
+    const { ok, steps } = JSON.parse(result.stdout);
     expect(ok).toBe(true);
     expect(steps.map(({ name }: { name: string }) => name)).toEqual([
       "started",
@@ -41,10 +41,10 @@ describe("kvctl demo", () => {
     });
     // The nodes are running once the first step is printed.
     await new Promise<void>((resolve) => {
-      let said = "";
+      let stdout = "";
       child.stdout.setEncoding("utf8").on("data", (text: string) => {
-        said += text;
-        if (said.includes("started")) resolve();
+        stdout += text;
+        if (stdout.includes("started")) resolve();
       });
     });
     const [directory = ""] = readdirSync(temporary);
@@ -59,9 +59,9 @@ describe("kvctl demo", () => {
     async () => {
       const temporary = scratch();
       const args = ["demo", "--records", "100", "--nodes", "4", "--keep"];
-      const ran = await kvctl(args, { env: { TMPDIR: temporary } });
-      expect(ran.code, ran.stdout + ran.stderr).toBe(0);
-      expect(ran.stdout).toContain("each on exactly 3 nodes");
+      const result = await kvctl(args, { env: { TMPDIR: temporary } });
+      expect(result.code, result.stdout + result.stderr).toBe(0);
+      expect(result.stdout).toContain("each on exactly 3 nodes");
       const [directory = ""] = readdirSync(temporary);
       const counts = ["n1", "n2", "n3", "n4"].map(async (name) => {
         const db = join(temporary, directory, name);
@@ -75,9 +75,9 @@ describe("kvctl demo", () => {
   );
 
   test("rejects too few nodes and a non-numeric record count", async () => {
-    const ran = await kvctl(["demo", "--nodes", "2"]);
-    expect(ran).toMatchObject({ code: 2, stdout: "" });
-    expect(ran.stderr).toContain("--nodes must be from 3 to 9, got 2");
+    const result = await kvctl(["demo", "--nodes", "2"]);
+    expect(result).toMatchObject({ code: 2, stdout: "" });
+    expect(result.stderr).toContain("--nodes must be from 3 to 9, got 2");
     expect(await kvctl(["demo", "--records", "x"])).toMatchObject({ code: 2, stdout: "" });
   });
 });
@@ -86,27 +86,27 @@ describe("replica comparison", () => {
   const lines = ["a", "b", "c"].map((key) => `{"key":"${key}","value":"${key}1","versions":"v"}`);
   const expected = new Map([...["a", "b", "c"].map((key) => [key, `${key}1`] as const)]);
   const replica = (...of: readonly string[]): ReplicaExport => ({ digest: of.join(), lines: of });
-  const agree = (...replicas: readonly ReplicaExport[]) =>
+  const compare = (...replicas: readonly ReplicaExport[]) =>
     compareReplicas(replicas, { copies: 3, expected });
 
   test("accepts identical replicas with the expected values", () => {
-    const whole = replica(...lines);
-    expect(agree(whole, whole, whole)).toEqual({ unequal: 0, wrong: 0, keys: 3 });
+    const complete = replica(...lines);
+    expect(compare(complete, complete, complete)).toEqual({ unequal: 0, wrong: 0, keys: 3 });
   });
 
   test("detects a key that is missing or has a different version on one replica", () => {
-    const whole = replica(...lines);
-    expect(agree(whole, whole, replica(...lines.slice(1))).unequal).toBe(1);
+    const complete = replica(...lines);
+    expect(compare(complete, complete, replica(...lines.slice(1))).unequal).toBe(1);
     const [first = "", ...rest] = lines;
     const changed = replica(first.replace('"v"', '"w"'), ...rest);
-    expect(agree(whole, whole, changed).unequal).toBe(2);
+    expect(compare(complete, complete, changed).unequal).toBe(2);
   });
 
   test("detects missing, changed, conflicting or extra keys common to all replicas", () => {
     const [first = "", ...rest] = lines;
     const all = (...of: readonly string[]): number => {
       const same = replica(...of);
-      return agree(same, same, same).wrong;
+      return compare(same, same, same).wrong;
     };
     expect(all(...rest)).toBe(1);
     expect(all(first.replace("a1", "a2"), ...rest)).toBe(1);
@@ -129,7 +129,7 @@ describe("dashboard", () => {
 
   test("shows the first live owner of each partition and marks down nodes", () => {
     const stats = { writes: 10, reads: 0, errors: 0, mismatches: 0, errorSamples: [] };
-    const scene: DashboardState = {
+    const dashboard: DashboardState = {
       phase: "now",
       progress: () => 0.5,
       stats,
@@ -137,10 +137,10 @@ describe("dashboard", () => {
       ring,
       status: undefined,
     };
-    const whole = plain(renderDashboard(scene));
-    expect(whole[0]?.trim()).toMatch(/^3+1+ +now$/);
-    expect(whole.join("\n")).not.toContain("2");
-    const without = plain(renderDashboard({ ...scene, status }));
+    const complete = stripAnsi(renderDashboard(dashboard));
+    expect(complete[0]?.trim()).toMatch(/^3+1+ +now$/);
+    expect(complete.join("\n")).not.toContain("2");
+    const without = stripAnsi(renderDashboard({ ...dashboard, status }));
     expect(without.map((line) => line.slice(0, 34)).join("")).not.toMatch(/[23]/);
     expect(without.join("\n")).toMatch(/3 {2}h:5 +DOWN {2}1,234 hints pending/);
     expect(without.join("\n")).toMatch(
@@ -148,7 +148,7 @@ describe("dashboard", () => {
     );
   });
 
-  function plain(lines: readonly string[]): readonly string[] {
+  function stripAnsi(lines: readonly string[]): readonly string[] {
     // biome-ignore lint/suspicious/noControlCharactersInRegex: ANSI codes start with ESC.
     return lines.map((line) => line.replace(/\u001b\[\d+m/g, ""));
   }

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { closedAddress } from "../support/closed-address.ts";
 import { sized } from "../support/test-size.ts";
-import { kvctlHere, scratch } from "./run-kvctl.ts";
+import { kvctlInProcess, scratch } from "./run-kvctl.ts";
 import { startCluster, type TestCluster } from "./serve-process.ts";
 
 const unreachable = await closedAddress();
@@ -22,7 +22,7 @@ describe("put, get and del on a cluster", () => {
     const { run, feed, nodes } = cluster;
     expect(await run("put", "a", "hello")).toMatchObject({ code: 0, stdout: "", stderr: "" });
     const other = nodes[1]?.address ?? "";
-    const got = await kvctlHere(["-e", other, "get", "a"]);
+    const got = await kvctlInProcess(["-e", other, "get", "a"]);
     expect(got).toMatchObject({ code: 0, stdout: "hello", stderr: "" });
     const raw = Buffer.from([0, 255, 10, 13, 10]);
     expect((await feed(raw, "put", "raw", "-")).code).toBe(0);
@@ -35,7 +35,8 @@ describe("put, get and del on a cluster", () => {
 
   test("two puts in a row leave one value, and a deleted key is not found", async () => {
     // Each command uses a new client, so no causal context carries over.
-    const run = (...args: string[]) => kvctlHere(["-e", cluster.nodes[0]?.address ?? "", ...args]);
+    const run = (...args: string[]) =>
+      kvctlInProcess(["-e", cluster.nodes[0]?.address ?? "", ...args]);
     for (const value of ["1", "2", "3"]) expect((await run("put", "row", value)).code).toBe(0);
     expect(await run("get", "row")).toMatchObject({ code: 0, stdout: "3" });
     expect(await run("del", "row")).toMatchObject({ code: 0, stdout: "", stderr: "" });
@@ -111,9 +112,9 @@ describe("import, scan and export on a cluster", () => {
     const { run, feed } = cluster;
     const count = sized({ short: 300, long: 2000 });
     const lines = Array.from({ length: count }, (_, i) => `{"key":"im/${i}","value":"v${i}"}`);
-    const ran = await feed(`${lines.join("\n")}\n`, "import", "-", "--json");
-    expect(ran.code, ran.stderr).toBe(0);
-    expect(JSON.parse(ran.stdout)).toMatchObject({ imported: count, skipped: 0 });
+    const result = await feed(`${lines.join("\n")}\n`, "import", "-", "--json");
+    expect(result.code, result.stderr).toBe(0);
+    expect(JSON.parse(result.stdout)).toMatchObject({ imported: count, skipped: 0 });
     expect((await run("scan", "--prefix", "im/", "--count")).stdout).toBe(`${count}\n`);
     expect((await run("scan", "--prefix", "im/", "--limit", "7", "--keys-only")).stdout).toMatch(
       /^(im\/\d+\n){7}$/,
@@ -179,9 +180,9 @@ describe("import, scan and export on a cluster", () => {
 describe("admin commands", () => {
   test("status prints its stable JSON fields and exits 0 on a healthy cluster", async () => {
     const { run, nodes } = cluster;
-    const ran = await run("status", "--json");
-    expect(ran.code, ran.stdout).toBe(0);
-    const status = JSON.parse(ran.stdout);
+    const result = await run("status", "--json");
+    expect(result.code, result.stdout).toBe(0);
+    const status = JSON.parse(result.stdout);
     expect(Object.keys(status).sort()).toEqual(
       [
         "clusterId",
@@ -264,9 +265,9 @@ describe("admin commands", () => {
     ["k", ["--bucket", "b".repeat(65)], "INVALID_ARGUMENT"],
   ])("locate and versions reject an invalid key: %.3s %j", async (key, more, code) => {
     for (const verb of ["locate", "versions"]) {
-      const ran = await cluster.run(verb, key, ...more);
-      expect(ran).toMatchObject({ code: 2, stdout: "", stderr: expect.stringContaining(code) });
-      expect(ran.stderr).not.toContain("hex");
+      const result = await cluster.run(verb, key, ...more);
+      expect(result).toMatchObject({ code: 2, stdout: "", stderr: expect.stringContaining(code) });
+      expect(result.stderr).not.toContain("hex");
     }
   });
 
@@ -291,16 +292,16 @@ describe("admin commands", () => {
     const { run, nodes } = cluster;
     await run("put", "env", "there");
     const env = { KVCTL_ENDPOINTS: nodes.map(({ address }) => address).join(",") };
-    expect(await kvctlHere(["get", "env"], { env })).toMatchObject({ stdout: "there" });
+    expect(await kvctlInProcess(["get", "env"], { env })).toMatchObject({ stdout: "there" });
     const both = { ...env, KVCTL_DB: "somewhere" };
-    expect(await kvctlHere(["get", "env"], { env: both })).toMatchObject({ code: 2 });
+    expect(await kvctlInProcess(["get", "env"], { env: both })).toMatchObject({ code: 2 });
     const flag = ["-e", nodes[0]?.address ?? "", "get", "env"];
-    expect(await kvctlHere(flag, { env: { KVCTL_DB: "somewhere" } })).toMatchObject({
+    expect(await kvctlInProcess(flag, { env: { KVCTL_DB: "somewhere" } })).toMatchObject({
       stdout: "there",
     });
     const path = join(scratch(), "data");
-    expect((await kvctlHere(["--db", path, "put", "env", "here"], { env })).code).toBe(0);
-    expect(await kvctlHere(["--db", path, "get", "env"], { env })).toMatchObject({
+    expect((await kvctlInProcess(["--db", path, "put", "env", "here"], { env })).code).toBe(0);
+    expect(await kvctlInProcess(["--db", path, "get", "env"], { env })).toMatchObject({
       stdout: "here",
     });
   });
@@ -322,10 +323,10 @@ describe("with nodes down", () => {
     await expect.poll(async () => (await run("status")).code, { timeout: 120_000 }).toBe(9);
     expect(await run("status", "--wait", "1s")).toMatchObject({ code: 9 });
     // --wait retries an unreachable endpoint until the deadline.
-    const begunAt = performance.now();
-    const nowhere = ["-e", unreachable, "status", "--timeout", "100ms"];
-    expect((await kvctlHere([...nowhere, "--wait", "2s"])).code).toBe(5);
-    expect(performance.now() - begunAt).toBeGreaterThan(2_000);
+    const startedAt = performance.now();
+    const unreachableArgs = ["-e", unreachable, "status", "--timeout", "100ms"];
+    expect((await kvctlInProcess([...unreachableArgs, "--wait", "2s"])).code).toBe(5);
+    expect(performance.now() - startedAt).toBeGreaterThan(2_000);
     const text = (await run("status")).stdout;
     expect(text).toMatch(/ DOWN /);
     expect(text).toContain("! 256 partitions with fewer than 3 live owners");

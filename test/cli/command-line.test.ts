@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { globalOptions } from "../../bin/lib/command.ts";
 import { commands } from "../../bin/program.ts";
-import { kvctl, kvctlHere, kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
+import { kvctl, kvctlInProcess, kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
 import { startCluster } from "./serve-process.ts";
 
 const putOptions = commands.find(({ name }) => name === "put")?.options ?? [];
@@ -97,13 +97,13 @@ test("-V prints the version after other options and after a command", async () =
 test("a path with invalid UTF-8 is refused before anything is created", async () => {
   const parent = scratch();
   const path = join(parent, "B\ufffdcher");
-  for (const ran of [
-    await kvctlHere(["--db", path, "put", "k", "v"]),
-    await kvctlHere(["put", "k", "v"], { env: { KVCTL_DB: path } }),
-    await kvctlHere(["token", "secret", path]),
-    await kvctlHere(["cert", "create-ca", "--dir", path]),
+  for (const result of [
+    await kvctlInProcess(["--db", path, "put", "k", "v"]),
+    await kvctlInProcess(["put", "k", "v"], { env: { KVCTL_DB: path } }),
+    await kvctlInProcess(["token", "secret", path]),
+    await kvctlInProcess(["cert", "create-ca", "--dir", path]),
   ]) {
-    expect(ran).toMatchObject({ code: 2, stderr: expect.stringContaining("UTF-8") });
+    expect(result).toMatchObject({ code: 2, stderr: expect.stringContaining("UTF-8") });
   }
   expect(readdirSync(parent)).toEqual([]);
 });

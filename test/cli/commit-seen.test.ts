@@ -3,13 +3,13 @@ import { expect, test, vi } from "vitest";
 import { commitCommand } from "../../bin/commands/commit.ts";
 import type { Invocation } from "../../bin/lib/command.ts";
 
-const asked: { readonly name: string; readonly args?: unknown }[] = [];
+const requests: { readonly name: string; readonly args?: unknown }[] = [];
 const plan = { id: "5eed5eed", epoch: 3, changes: [{ kind: "leave", node: 2 }], copies: 7 };
 
 vi.mock("../../bin/lib/connection.ts", () => ({
   withClient: (_invocation: unknown, use: (client: unknown) => unknown) => use({}),
   sendAdminRequest: (_invocation: unknown, _client: unknown, name: string, args: unknown) => {
-    asked.push({ name, args });
+    requests.push({ name, args });
     return Promise.resolve(name === "plan" ? plan : { epoch: 4 });
   },
 }));
@@ -18,5 +18,5 @@ test("commit sends the ID of the previewed plan", async () => {
   const output = { json: true, result: () => Promise.resolve() };
   const invocation = { args: [], options: {}, output } as unknown as Invocation;
   expect(await commitCommand.run(invocation)).toBe(0);
-  expect(asked).toMatchObject([{ name: "plan" }, { name: "commit", args: { plan: plan.id } }]);
+  expect(requests).toMatchObject([{ name: "plan" }, { name: "commit", args: { plan: plan.id } }]);
 });

@@ -9,7 +9,7 @@ const limits = { keyBytesMax: 65536, valueBytesMax: 1 << 20 };
 const json = lineParser({ format: "ndjson", encoding: "text" }, limits);
 const tsv = lineParser({ format: "tsv", encoding: "text" }, limits);
 
-function bytesOf(value: unknown): string {
+function toHex(value: unknown): string {
   return Buffer.from(value as string | Uint8Array).toString("hex");
 }
 
@@ -39,7 +39,7 @@ describe("entry formatting", () => {
       const parsed = lineParser(form, limits)(line.slice(0, -1));
       expect(parsed, `${line} (seed ${seed})`).toMatchObject({ type: "put" });
       if (!parsed || !("key" in parsed)) continue;
-      expect([bytesOf(parsed.key), bytesOf(parsed.value)]).toEqual([bytesOf(key), bytesOf(value)]);
+      expect([toHex(parsed.key), toHex(parsed.value)]).toEqual([toHex(key), toHex(value)]);
     }
   });
 
@@ -56,7 +56,7 @@ describe("entry formatting", () => {
       }
       const parsed = tsv(line.slice(0, -1));
       if (!parsed || !("key" in parsed)) throw new Error(`${line} (seed ${seed})`);
-      expect([bytesOf(parsed.key), bytesOf(parsed.value)]).toEqual([bytesOf(key), bytesOf(value)]);
+      expect([toHex(parsed.key), toHex(parsed.value)]).toEqual([toHex(key), toHex(value)]);
     }
     expect(refused).toBeGreaterThan(10);
     expect(refused).toBeLessThan(290);
@@ -137,7 +137,7 @@ describe("line reader", () => {
         yield bytes.subarray(at, at + chunkBytes);
     }
     const lines: InputLine[] = [];
-    for await (const some of readLineBatches(transcodeToUtf8(chunks()), max)) lines.push(...some);
+    for await (const batch of readLineBatches(transcodeToUtf8(chunks()), max)) lines.push(...batch);
     return lines;
   }
 

@@ -10,10 +10,10 @@ import { Admin } from "../../src/core/admin/admin.ts";
 import { failed } from "../../src/core/base/failure.ts";
 import { ClusterError } from "../../src/errors.ts";
 import { ClosedWorld } from "../server/closed-world.ts";
-import { kvctlHere, newDatabase, type Ran, scratch } from "./run-kvctl.ts";
+import { type KvctlResult, kvctlInProcess, newDatabase, scratch } from "./run-kvctl.ts";
 
 interface Target {
-  run(...args: string[]): Promise<Ran>;
+  run(...args: string[]): Promise<KvctlResult>;
 }
 
 const hourMs = 3_600_000;
@@ -38,11 +38,16 @@ async function newCluster() {
   const world = newWorld();
   const node = await world.start("node", { n: 1 });
   const client = await world.connect(node, { timeoutMs: 60_000 });
-  const run = (...args: string[]) => kvctlHere(["-e", node.address, ...args, "--timeout", "1m"]);
+  const run = (...args: string[]) =>
+    kvctlInProcess(["-e", node.address, ...args, "--timeout", "1m"]);
   return { node, client, run, path: world.path("node") };
 }
 
-function load(target: Target, lines: string | readonly object[], ...args: string[]): Promise<Ran> {
+function load(
+  target: Target,
+  lines: string | readonly object[],
+  ...args: string[]
+): Promise<KvctlResult> {
   const file = join(scratch(), "export.ndjson");
   const data =
     typeof lines === "string" ? lines : lines.map((one) => JSON.stringify(one)).join("\n");
@@ -292,7 +297,7 @@ test("an export of a node's directory restores buckets and expiry times", async 
   await source.client.bucket("b").put("k", "named", { ttlMs: Number.POSITIVE_INFINITY });
   const expected = [await contents(source.client), await source.client.buckets()];
   await source.node.close();
-  const directory: Target = { run: (...args) => kvctlHere(["--db", source.path, ...args]) };
+  const directory: Target = { run: (...args) => kvctlInProcess(["--db", source.path, ...args]) };
   await copy(directory, target, ["--all-buckets"], []);
   expect([await contents(target.client), await target.client.buckets()]).toEqual(expected);
   const merged = await load(newDatabase(), (await directory.run("export")).stdout);
@@ -302,13 +307,13 @@ test("an export of a node's directory restores buckets and expiry times", async 
 test("export and import respect token roles and prefixes", async () => {
   const world = newWorld();
   const token = world.token("admin", "admin");
-  const holderOf = (secret: string): Target => ({
+  const targetWithToken = (secret: string): Target => ({
     run: (...args) =>
-      kvctlHere(["-e", node.address, "--token-file", world.write("token", secret), ...args]),
+      kvctlInProcess(["-e", node.address, "--token-file", world.write("token", secret), ...args]),
   });
-  const reader = holderOf(world.token("reader", "read"));
-  const writer = holderOf(world.token("writer", "write"));
-  const limited = holderOf(world.token("limited", "read", { prefixes: [":"] }));
+  const reader = targetWithToken(world.token("reader", "read"));
+  const writer = targetWithToken(world.token("writer", "write"));
+  const limited = targetWithToken(world.token("limited", "read", { prefixes: [":"] }));
   const node = await world.start("node", { n: 1, tokenFile: world.writeTokens() });
   const client = await world.connect(node, { token });
   await client.bucket("private").put("k", "v");
@@ -380,7 +385,7 @@ test("--all-buckets reports a bucket with an unreachable r, and the remedy works
   const { address } = await world.start("n1", { n: 3 });
   await world.start("n2", { join: [address] });
   const third = await world.start("n3", { join: [address] });
-  const run = (...args: string[]) => kvctlHere(["-e", address, ...args]);
+  const run = (...args: string[]) => kvctlInProcess(["-e", address, ...args]);
   expect((await run("status", "--wait", "1m")).code).toBe(0);
   await run("bucket", "create", "orders", "--r", "3");
   await run("bucket", "create", "carts", "--r", "2");

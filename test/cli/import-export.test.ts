@@ -14,9 +14,9 @@ describe("import", () => {
       '{"key":"c","value":7}',
     ];
     const lines = `\ufeff${first}\r\n\r\n${second}\n\n${third}`;
-    const ran = await feed(lines, "import", "-");
-    expect(ran).toMatchObject({ code: 0, stdout: "" });
-    expect(ran.stderr).toMatch(/^imported 3 entries in .*\/s\n$/);
+    const result = await feed(lines, "import", "-");
+    expect(result).toMatchObject({ code: 0, stdout: "" });
+    expect(result.stderr).toMatch(/^imported 3 entries in .*\/s\n$/);
     expect((await run("scan")).stdout).toBe('a\t1\nb\t{"x":[1, 2]}\nc\t7\n');
   });
 
@@ -32,10 +32,10 @@ describe("import", () => {
     const { run, feed } = newDatabase();
     const lines = Array.from({ length: 3000 }, (_, i) => `{"key":"k${i}","value":"v"}`);
     lines[2500] = "not json";
-    const ran = await feed(lines.join("\n"), "import", "-");
-    expect(ran).toMatchObject({ code: 2, stdout: "" });
-    expect(ran.stderr).toContain("line 2501: not JSON");
-    expect(ran.stderr).toContain("kept 2,500 entries");
+    const result = await feed(lines.join("\n"), "import", "-");
+    expect(result).toMatchObject({ code: 2, stdout: "" });
+    expect(result.stderr).toContain("line 2501: not JSON");
+    expect(result.stderr).toContain("kept 2,500 entries");
     expect(await run("scan", "--count")).toMatchObject({ code: 0, stdout: "2500\n", stderr: "" });
     const json = await feed(lines.join("\n"), "import", "-", "--json");
     expect(JSON.parse(json.stderr)).toMatchObject({ error: { code: "BAD_LINE" } });
@@ -46,10 +46,10 @@ describe("import", () => {
     const good = (i: number): string => `{"key":"k${i}","value":"v"}`;
     const lines = [good(1), "{", good(2), '{"key":3,"value":"v"}', good(4), '{"key":"x"}'];
     const bytes = Buffer.concat([Buffer.from(`${lines.join("\n")}\n`), Buffer.from([0xff, 10])]);
-    const ran = await feed(bytes, "import", "-", "--on-error", "skip");
-    expect(ran.code).toBe(9);
-    for (const number of [2, 4, 6, 7]) expect(ran.stderr).toContain(`line ${number} skipped`);
-    expect(ran.stderr).toMatch(/imported 3 entries, skipped 4 lines/);
+    const result = await feed(bytes, "import", "-", "--on-error", "skip");
+    expect(result.code).toBe(9);
+    for (const number of [2, 4, 6, 7]) expect(result.stderr).toContain(`line ${number} skipped`);
+    expect(result.stderr).toMatch(/imported 3 entries, skipped 4 lines/);
     expect((await run("scan", "--count")).stdout).toBe("3\n");
     const json = await feed(bytes, "import", "-", "--on-error", "skip", "--json");
     expect(JSON.parse(json.stdout)).toMatchObject({ imported: 3, skipped: 4, lines: 7 });
@@ -62,16 +62,22 @@ describe("import", () => {
 
   test("limits the number of skipped-line messages", async () => {
     const { feed } = newDatabase();
-    const ran = await feed("bad\n".repeat(1000), "import", "-", "--on-error", "skip");
-    expect(ran.code).toBe(9);
-    expect(ran.stderr.split("\n").length).toBeLessThan(20);
-    expect(ran.stderr).toContain("skipped 1,000 lines");
+    const result = await feed("bad\n".repeat(1000), "import", "-", "--on-error", "skip");
+    expect(result.code).toBe(9);
+    expect(result.stderr.split("\n").length).toBeLessThan(20);
+    expect(result.stderr).toContain("skipped 1,000 lines");
   });
 
   test("reads TSV: key, TAB, and all the rest of the line as the value", async () => {
     const { run, feed } = newDatabase();
-    const ran = await feed('a\t1\r\nb\tx\ty\nc\t"quoted\\n"\n', "import", "-", "--format", "tsv");
-    expect(ran.code).toBe(0);
+    const result = await feed(
+      'a\t1\r\nb\tx\ty\nc\t"quoted\\n"\n',
+      "import",
+      "-",
+      "--format",
+      "tsv",
+    );
+    expect(result.code).toBe(0);
     expect((await run("get", "b")).stdout).toBe("x\ty");
     expect((await run("get", "c")).stdout).toBe('"quoted\\n"');
   });
@@ -131,9 +137,9 @@ describe("export", () => {
   test("rejects values that TSV cannot represent", async () => {
     const { run } = newDatabase();
     await run("put", "a", "two\nlines");
-    const ran = await run("export", "--format", "tsv");
-    expect(ran).toMatchObject({ code: 2, stdout: "" });
-    expect(ran.stderr).toContain("cannot be represented in TSV");
+    const result = await run("export", "--format", "tsv");
+    expect(result).toMatchObject({ code: 2, stdout: "" });
+    expect(result.stderr).toContain("cannot be represented in TSV");
   });
 
   test("does not truncate large values", async () => {

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { commands } from "../../bin/program.ts";
 import { openEngine } from "../../native-free-engine/index.ts";
-import { kvctlHere, kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
+import { kvctlInProcess, kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
 
 describe("put, get and del", () => {
   test("piped get prints exactly the stored bytes", async () => {
@@ -71,9 +71,9 @@ describe("put, get and del", () => {
     expect((await run("put", "short", "v", "--ttl", "1ms")).code).toBe(0);
     expect((await run("get", "short")).code).toBe(3);
     for (const ttl of ["1", "0s", "soon", "11000w"]) {
-      const ran = await run("put", "k", "v", "--ttl", ttl, "--json");
-      expect(ran.code, ttl).toBe(2);
-      expect(JSON.parse(ran.stderr)).toMatchObject({ error: { code: "TTL_INVALID" } });
+      const result = await run("put", "k", "v", "--ttl", ttl, "--json");
+      expect(result.code, ttl).toBe(2);
+      expect(JSON.parse(result.stderr)).toMatchObject({ error: { code: "TTL_INVALID" } });
     }
   });
 
@@ -94,7 +94,7 @@ describe("put, get and del", () => {
 });
 
 describe("scan", () => {
-  async function filled(): Promise<ReturnType<typeof newDatabase>> {
+  async function populatedDatabase(): Promise<ReturnType<typeof newDatabase>> {
     const database = newDatabase();
     const keys = ["b", "a", "é", "user:1", "user:2", "user;", "z"];
     const lines = keys.map((key) => JSON.stringify({ key, value: key.toUpperCase() }));
@@ -103,7 +103,7 @@ describe("scan", () => {
   }
 
   test("lists keys in byte order, with bounds, limits and --reverse", async () => {
-    const { run } = await filled();
+    const { run } = await populatedDatabase();
     const keys = async (...args: string[]): Promise<string> =>
       (await run("scan", "--keys-only", ...args)).stdout.trim().split("\n").join(" ");
     expect(await keys()).toBe("a b user:1 user:2 user; z é");
@@ -170,30 +170,30 @@ describe("error handling", () => {
     [["--db", "", "get", "a"], /no database specified/],
     [["dump", "nowhere"], /no such file: nowhere/],
   ])("%j exits 2 with an explanation", async (args, message) => {
-    const ran = await kvctlHere(args);
-    expect(ran).toMatchObject({ code: 2, stdout: "" });
-    expect(ran.stderr).toMatch(message);
-    expect(ran.stderr).not.toMatch(/\n\s+at /);
+    const result = await kvctlInProcess(args);
+    expect(result).toMatchObject({ code: 2, stdout: "" });
+    expect(result.stderr).toMatch(message);
+    expect(result.stderr).not.toMatch(/\n\s+at /);
   });
 
   test("--json prints usage errors as JSON", async () => {
-    const ran = await kvctlHere(["--json", "scan", "--lmit", "1"]);
-    expect(ran).toMatchObject({ code: 2, stdout: "" });
-    expect(JSON.parse(ran.stderr)).toMatchObject({ error: { code: "USAGE" } });
+    const result = await kvctlInProcess(["--json", "scan", "--lmit", "1"]);
+    expect(result).toMatchObject({ code: 2, stdout: "" });
+    expect(JSON.parse(result.stderr)).toMatchObject({ error: { code: "USAGE" } });
   });
 
   test("without a command, prints help on stderr and exits 2", async () => {
-    const ran = await kvctlHere([]);
-    expect(ran).toMatchObject({ code: 2, stdout: "" });
-    expect(ran.stderr).toContain("Commands:");
+    const result = await kvctlInProcess([]);
+    expect(result).toMatchObject({ code: 2, stdout: "" });
+    expect(result.stderr).toContain("Commands:");
   });
 
   test("read commands and del do not create a database", async () => {
     const { path, run } = newDatabase();
     for (const args of [["get", "a"], ["scan"], ["export"], ["stats"], ["del", "a"], ["verify"]]) {
-      const ran = await run(...args);
-      expect(ran, args.join()).toMatchObject({ code: 2, stdout: "" });
-      expect(ran.stderr).toContain("DATABASE_MISSING");
+      const result = await run(...args);
+      expect(result, args.join()).toMatchObject({ code: 2, stdout: "" });
+      expect(result.stderr).toContain("DATABASE_MISSING");
     }
     expect(existsSync(path)).toBe(false);
   });
@@ -210,8 +210,10 @@ describe("error handling", () => {
   });
 
   test("KVCTL_DEBUG prints the stack trace", async () => {
-    const ran = await kvctlHere(["--db", "/nowhere", "get", "a"], { env: { KVCTL_DEBUG: "1" } });
-    expect(ran.stderr).toMatch(/\n\s+at /);
+    const result = await kvctlInProcess(["--db", "/nowhere", "get", "a"], {
+      env: { KVCTL_DEBUG: "1" },
+    });
+    expect(result.stderr).toMatch(/\n\s+at /);
   });
 });
 
@@ -222,18 +224,19 @@ describe("help", () => {
       for (const line of examples) expect(line).toMatch(new RegExp(`kvctl .*\\b${name}\\b`));
     }
     for (const name of ["put", "import"]) {
-      const ran = await kvctlHere([name, "-h"]);
-      expect(ran).toMatchObject({ code: 0, stderr: "" });
-      expect(ran.stdout).toContain(`Usage: kvctl ${name}`);
-      expect(ran.stdout).toMatch(/Examples:\n {2}\S/);
+      const result = await kvctlInProcess([name, "-h"]);
+      expect(result).toMatchObject({ code: 0, stderr: "" });
+      expect(result.stdout).toContain(`Usage: kvctl ${name}`);
+      expect(result.stdout).toMatch(/Examples:\n {2}\S/);
     }
   });
 
   test("the program lists its commands and exit codes", async () => {
-    const ran = await kvctlHere(["--help"]);
-    expect(ran.code).toBe(0);
-    for (const { name } of commands) expect(ran.stdout).toMatch(new RegExp(`^ {2}${name} `, "m"));
-    expect(ran.stdout).toContain("Exit codes: 0 ok");
+    const result = await kvctlInProcess(["--help"]);
+    expect(result.code).toBe(0);
+    for (const { name } of commands)
+      expect(result.stdout).toMatch(new RegExp(`^ {2}${name} `, "m"));
+    expect(result.stdout).toContain("Exit codes: 0 ok");
   });
 });
 
@@ -260,7 +263,7 @@ describe("database access", () => {
   test("KVCTL_DB is the default for --db", async () => {
     const { path, run } = newDatabase();
     await run("put", "a", "b");
-    expect(await kvctlHere(["get", "a"], { env: { KVCTL_DB: path } })).toMatchObject({
+    expect(await kvctlInProcess(["get", "a"], { env: { KVCTL_DB: path } })).toMatchObject({
       stdout: "b",
     });
   });

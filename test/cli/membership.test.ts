@@ -7,7 +7,7 @@ import { type ServeProcess, serve, startCluster, type TestCluster } from "./serv
 
 let cluster: TestCluster;
 let base = "";
-const more: ServeProcess[] = [];
+const extraNodes: ServeProcess[] = [];
 
 beforeAll(async () => {
   base = mkdtempSync(join(tmpdir(), "everwrite-members-"));
@@ -15,16 +15,16 @@ beforeAll(async () => {
 });
 
 afterAll(async () => {
-  await Promise.all(more.map((node) => node.end("SIGKILL")));
+  await Promise.all(extraNodes.map((node) => node.end("SIGKILL")));
   await cluster.close();
   rmSync(base, { recursive: true, force: true });
 });
 
-async function propose(name: string): Promise<ServeProcess> {
+async function startStagedNode(name: string): Promise<ServeProcess> {
   const first = cluster.nodes[0]?.address ?? "";
-  const place = ["--data", join(base, name), "--listen", "127.0.0.1:0", "--log-level", "error"];
-  const node = await serve([...place, "--durability", "os", "--join", first, "--stage"]);
-  more.push(node);
+  const nodeArgs = ["--data", join(base, name), "--listen", "127.0.0.1:0", "--log-level", "error"];
+  const node = await serve([...nodeArgs, "--durability", "os", "--join", first, "--stage"]);
+  extraNodes.push(node);
   return node;
 }
 
@@ -35,7 +35,7 @@ async function status() {
 test("a staged join appears in plan and is committed by plan ID", async () => {
   const { run } = cluster;
   expect(await run("plan")).toMatchObject({ code: 0, stdout: "nothing is staged\n" });
-  const node = await propose("n3");
+  const node = await startStagedNode("n3");
   expect(node.id).toBe(3);
   await expect.poll(() => node.stderr()).toContain("the join is staged");
   expect(node.stderr()).toContain("plan, then run kvctl commit");
@@ -60,7 +60,7 @@ test("a staged join appears in plan and is committed by plan ID", async () => {
 
 test("abort cancels staged changes, and the joining node exits 2", async () => {
   const { run } = cluster;
-  const node = await propose("n4");
+  const node = await startStagedNode("n4");
   const ended = new Promise((resolve) => node.child.once("close", resolve));
   const weight = await run("weight", "1", "2", "--stage", "--json");
   expect(JSON.parse(weight.stdout)).toMatchObject({ staged: 2 });
@@ -75,7 +75,7 @@ test("abort cancels staged changes, and the joining node exits 2", async () => {
 
 test("a node exits 0 after leaving the cluster", async () => {
   const { run } = cluster;
-  const node = more[0]!;
+  const node = extraNodes[0]!;
   const ended = new Promise((resolve) => node.child.once("close", resolve));
   const left = await run("leave", node.address);
   expect(left).toMatchObject({ code: 0 });
@@ -90,10 +90,10 @@ test("ring force previews removals, requires --yes and fails if a majority is li
   expect(live.code).toBe(4);
   expect(live.stderr).toContain("MAJORITY_LIVE");
   await nodes[1]!.end("SIGKILL");
-  const asked = await run("ring", "force", "--lost", "2");
-  expect(asked.code).toBe(2);
-  expect(asked.stderr).toContain("is removed");
-  expect(asked.stderr).toContain("--yes");
+  const unconfirmed = await run("ring", "force", "--lost", "2");
+  expect(unconfirmed.code).toBe(2);
+  expect(unconfirmed.stderr).toContain("is removed");
+  expect(unconfirmed.stderr).toContain("--yes");
   const forced = await run("ring", "force", "--lost", "2", "--yes");
   expect(forced).toMatchObject({ code: 0 });
   expect(forced.stdout).toMatch(/^generation 2 is active/);

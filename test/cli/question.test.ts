@@ -14,9 +14,9 @@ test.each([
   const input = new PassThrough();
   // isTTY makes readline handle individual key presses.
   const output = Object.assign(new PassThrough(), { isTTY: true });
-  const asked = promptYesNo("do this?", { input, output });
+  const pendingAnswer = promptYesNo("do this?", { input, output });
   input.write(keys);
-  expect(await asked).toBe(answer);
+  expect(await pendingAnswer).toBe(answer);
   const shown = String(output.read());
   expect(shown).toContain("do this? [y/N] ");
   expect(shown).toMatch(/\n$/);

@@ -11,7 +11,7 @@ import { onTestFinished } from "vitest";
 import { runProgram } from "../../bin/program.ts";
 import { root } from "../support/sources.ts";
 
-export interface Ran {
+export interface KvctlResult {
   readonly code: number | null;
   readonly stdout: string;
   readonly stderr: string;
@@ -29,12 +29,12 @@ Object.assign(process.env, { KVCTL_DB: "", KVCTL_ENDPOINTS: "" });
 
 export const kvctlPath = join(root, "dist", "bin", "kvctl.js");
 
-export function kvctl(args: readonly string[], options: RunOptions = {}): Promise<Ran> {
+export function kvctl(args: readonly string[], options: RunOptions = {}): Promise<KvctlResult> {
   const child = spawn(process.execPath, [kvctlPath, ...args], {
     env: { ...process.env, ...options.env },
   });
   // Kill a hung process before the test times out.
-  const giveUp = setTimeout(() => child.kill("SIGKILL"), 110_000);
+  const killTimer = setTimeout(() => child.kill("SIGKILL"), 110_000);
   child.stdin.on("error", () => {});
   child.stdin.end(options.input ?? "");
   const out: Buffer[] = [];
@@ -46,7 +46,7 @@ export function kvctl(args: readonly string[], options: RunOptions = {}): Promis
   return new Promise((resolve, reject) => {
     child.on("error", reject);
     child.on("close", (code) => {
-      clearTimeout(giveUp);
+      clearTimeout(killTimer);
       const bytes = Buffer.concat(out);
       resolve({ code, stdout: bytes.toString("utf8"), stderr, bytes });
     });
@@ -56,11 +56,11 @@ export function kvctl(args: readonly string[], options: RunOptions = {}): Promis
 /**
  * Does not support stdin. Calls that set `env` must not overlap, because they modify process.env.
  */
-export async function kvctlHere(
+export async function kvctlInProcess(
   args: readonly string[],
   { env = {} }: Pick<RunOptions, "env"> = {},
-): Promise<Ran> {
-  const [stdout, stderr] = [new Kept(), new Kept()];
+): Promise<KvctlResult> {
+  const [stdout, stderr] = [new CapturedStream(), new CapturedStream()];
   const before = Object.keys(env).map((name) => [name, process.env[name]] as const);
   Object.assign(process.env, env);
   const code = await runProgram(args, { stdout, stderr }).finally(() => {
@@ -73,7 +73,7 @@ export async function kvctlHere(
   return { code, stdout: bytes.toString("utf8"), stderr: stderr.bytes.toString("utf8"), bytes };
 }
 
-class Kept extends Writable {
+class CapturedStream extends Writable {
   readonly #chunks: Buffer[] = [];
 
   override _write(chunk: Buffer, _encoding: BufferEncoding, done: () => void): void {
@@ -96,13 +96,13 @@ export function scratch(): string {
 /** Returns helpers that run kvctl on a new database. `feed` also supplies stdin. */
 export function newDatabase(): {
   readonly path: string;
-  run(...args: string[]): Promise<Ran>;
-  feed(input: string | Uint8Array, ...args: string[]): Promise<Ran>;
+  run(...args: string[]): Promise<KvctlResult>;
+  feed(input: string | Uint8Array, ...args: string[]): Promise<KvctlResult>;
 } {
   const path = join(scratch(), "data");
   return {
     path,
-    run: (...args) => kvctlHere(["--db", path, ...args]),
+    run: (...args) => kvctlInProcess(["--db", path, ...args]),
     feed: (input, ...args) => kvctl(["--db", path, ...args], { input }),
   };
 }

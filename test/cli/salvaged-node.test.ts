@@ -10,14 +10,15 @@ import { allVotesLostRecord } from "../../src/core/consensus/vote-recovery.ts";
 import { metaKey } from "../../src/store/keyspace.ts";
 import { checkFormat } from "../../src/store/store-format.ts";
 
-const made: string[] = [];
+const directories: string[] = [];
 afterEach(() => {
-  for (const directory of made.splice(0)) rmSync(directory, { recursive: true, force: true });
+  for (const directory of directories.splice(0))
+    rmSync(directory, { recursive: true, force: true });
 });
 
-async function directoryOf({ isNode }: { readonly isNode: boolean }): Promise<string> {
+async function createDatabase({ isNode }: { readonly isNode: boolean }): Promise<string> {
   const directory = mkdtempSync(join(tmpdir(), "everwrite-salvaged-"));
-  made.push(directory);
+  directories.push(directory);
   const engine = await openEngine(directory);
   if (isNode) await checkFormat(engine);
   for (const name of ["standing", "lives", "vote"]) await engine.put(metaKey(name), "as it was");
@@ -27,7 +28,7 @@ async function directoryOf({ isNode }: { readonly isNode: boolean }): Promise<st
   return directory;
 }
 
-function damage(directory: string): void {
+function corruptTable(directory: string): void {
   const [table = ""] = readdirSync(directory).filter((name) => name.endsWith(".sst"));
   const bytes = readFileSync(join(directory, table));
   const middle = bytes.length >> 1;
@@ -35,7 +36,7 @@ function damage(directory: string): void {
   writeFileSync(join(directory, table), bytes);
 }
 
-async function salvaged(directory: string) {
+async function salvageAndReadMetadata(directory: string) {
   const output = { result: async () => {} };
   const code = await salvageCommand.run({
     db: directory,
@@ -54,21 +55,29 @@ async function salvaged(directory: string) {
   return { code, standing, lives, vote, recall: recall === undefined ? recall : [...recall] };
 }
 
-const kept = { standing: "as it was", lives: "as it was", vote: "as it was", recall: undefined };
+const unchanged = {
+  standing: "as it was",
+  lives: "as it was",
+  vote: "as it was",
+  recall: undefined,
+};
 
 test("salvage with data loss marks a node for rebuild and vote recovery", async () => {
-  const directory = await directoryOf({ isNode: true });
-  damage(directory);
-  const gone = { standing: undefined, lives: undefined, recall: [...allVotesLostRecord] };
-  expect(await salvaged(directory)).toEqual({ ...kept, ...gone, code: 9 });
+  const directory = await createDatabase({ isNode: true });
+  corruptTable(directory);
+  const reset = { standing: undefined, lives: undefined, recall: [...allVotesLostRecord] };
+  expect(await salvageAndReadMetadata(directory)).toEqual({ ...unchanged, ...reset, code: 9 });
 });
 
 test("salvage without data loss preserves a node's metadata", async () => {
-  expect(await salvaged(await directoryOf({ isNode: true }))).toEqual({ ...kept, code: 0 });
+  expect(await salvageAndReadMetadata(await createDatabase({ isNode: true }))).toEqual({
+    ...unchanged,
+    code: 0,
+  });
 });
 
 test("salvage does not treat an embedded database's keys as node metadata", async () => {
-  const directory = await directoryOf({ isNode: false });
-  damage(directory);
-  expect(await salvaged(directory)).toEqual({ ...kept, code: 9 });
+  const directory = await createDatabase({ isNode: false });
+  corruptTable(directory);
+  expect(await salvageAndReadMetadata(directory)).toEqual({ ...unchanged, code: 9 });
 });

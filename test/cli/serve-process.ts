@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { kvctl, kvctlHere, kvctlPath, type Ran } from "./run-kvctl.ts";
+import { type KvctlResult, kvctl, kvctlInProcess, kvctlPath } from "./run-kvctl.ts";
 
 export interface ServeProcess {
   readonly address: string;
@@ -45,9 +45,9 @@ export interface TestCluster {
   readonly nodes: readonly ServeProcess[];
   readonly directories: readonly string[];
   /** Runs kvctl in this process against the first node. */
-  run(...args: string[]): Promise<Ran>;
+  run(...args: string[]): Promise<KvctlResult>;
   /** Spawns kvctl with `input` on stdin. */
-  feed(input: string | Uint8Array, ...args: string[]): Promise<Ran>;
+  feed(input: string | Uint8Array, ...args: string[]): Promise<KvctlResult>;
   close(): Promise<void>;
 }
 
@@ -61,14 +61,23 @@ export async function startCluster(size: number, ...args: string[]): Promise<Tes
     rmSync(path, { recursive: true, force: true, maxRetries: 5 });
   };
   const endpoints = (): string => nodes[0]?.address ?? "";
-  const run = (...more: string[]): Promise<Ran> => kvctlHere(["-e", endpoints(), ...more]);
-  const usual = ["--listen", "127.0.0.1:0", "--log-level", "error", "--durability", "os", ...args];
+  const run = (...more: string[]): Promise<KvctlResult> =>
+    kvctlInProcess(["-e", endpoints(), ...more]);
+  const commonArgs = [
+    "--listen",
+    "127.0.0.1:0",
+    "--log-level",
+    "error",
+    "--durability",
+    "os",
+    ...args,
+  ];
   try {
     for (const directory of directories) {
       const join = nodes.length === 0 ? [] : ["--join", endpoints()];
-      nodes.push(await serve(["--data", directory, ...usual, ...join]));
+      nodes.push(await serve(["--data", directory, ...commonArgs, ...join]));
     }
-    await untilWhole(run, size);
+    await waitForCluster(run, size);
   } catch (error) {
     await close();
     throw error;
@@ -82,18 +91,18 @@ export async function startCluster(size: number, ...args: string[]): Promise<Tes
   };
 }
 
-async function untilWhole(run: TestCluster["run"], size: number): Promise<void> {
-  const until = Date.now() + 60_000;
-  let said = "";
-  while (Date.now() < until) {
-    const ran = await run("status", "--json");
-    said = ran.stdout + ran.stderr;
-    if (ran.stdout !== "") {
-      const { nodes, transfers, underReplicated } = JSON.parse(ran.stdout);
-      const isShared = transfers === 0 && (size < 3 || underReplicated === 0);
-      if (nodes.length === size && isShared) return;
+async function waitForCluster(run: TestCluster["run"], size: number): Promise<void> {
+  const deadline = Date.now() + 60_000;
+  let lastOutput = "";
+  while (Date.now() < deadline) {
+    const result = await run("status", "--json");
+    lastOutput = result.stdout + result.stderr;
+    if (result.stdout !== "") {
+      const { nodes, transfers, underReplicated } = JSON.parse(result.stdout);
+      const isBalanced = transfers === 0 && (size < 3 || underReplicated === 0);
+      if (nodes.length === size && isBalanced) return;
     }
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
-  throw new Error(`the cluster did not form within 60 s: ${said}`);
+  throw new Error(`the cluster did not form within 60 s: ${lastOutput}`);
 }

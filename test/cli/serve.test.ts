@@ -4,7 +4,7 @@ import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, describe, expect, test } from "vitest";
 import { closedAddress } from "../support/closed-address.ts";
-import { kvctl, kvctlHere, kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
+import { kvctl, kvctlInProcess, kvctlPath, newDatabase, scratch } from "./run-kvctl.ts";
 import { type ServeProcess, serve } from "./serve-process.ts";
 
 const unreachable = await closedAddress();
@@ -28,7 +28,7 @@ describe("serve", () => {
     const node = await start("--data", data, "--n", "1");
     expect(node.address).toMatch(/^127\.0\.0\.1:\d+$/);
     expect(node.id).toBe(1);
-    expect((await kvctlHere(["-e", node.address, "put", "k", "kept"])).code).toBe(0);
+    expect((await kvctlInProcess(["-e", node.address, "put", "k", "kept"])).code).toBe(0);
     expect(await node.end("SIGTERM")).toBe(0);
     const events = node
       .stderr()
@@ -41,7 +41,9 @@ describe("serve", () => {
     );
     const again = await start("--data", data);
     expect(again.address).toBe(node.address);
-    expect(await kvctlHere(["-e", again.address, "get", "k"])).toMatchObject({ stdout: "kept" });
+    expect(await kvctlInProcess(["-e", again.address, "get", "k"])).toMatchObject({
+      stdout: "kept",
+    });
     expect(await again.end("SIGINT")).toBe(130);
   });
 
@@ -49,11 +51,11 @@ describe("serve", () => {
     const data = join(scratch(), "n1");
     const first = await start("--data", data, "--n", "1");
     const lines = Array.from({ length: 3000 }, (_, i) => `{"key":"k${i}","value":"${i}"}`);
-    const ran = await kvctl(["-e", first.address, "import", "-"], { input: lines.join("\n") });
-    expect(ran.code).toBe(0);
+    const result = await kvctl(["-e", first.address, "import", "-"], { input: lines.join("\n") });
+    expect(result.code).toBe(0);
     await first.end("SIGKILL");
     const second = await start("--data", data);
-    const count = await kvctlHere(["-e", second.address, "scan", "--count"]);
+    const count = await kvctlInProcess(["-e", second.address, "scan", "--count"]);
     expect(count.stdout).toBe("3000\n");
   });
 
@@ -71,18 +73,20 @@ describe("serve", () => {
     });
     expect(node.stderr()).toBe("");
     const { nodes } = JSON.parse(
-      (await kvctlHere(["-e", node.address, "status", "--json"])).stdout,
+      (await kvctlInProcess(["-e", node.address, "status", "--json"])).stdout,
     );
     expect(nodes).toMatchObject([{ dc: "flag", rack: "environment" }]);
   });
 });
 
 describe("serve startup errors", () => {
-  async function refused(args: readonly string[], env: Record<string, string> = {}) {
-    const ran = await kvctlHere(["serve", "--json", "--log-level", "silent", ...args], { env });
-    expect(ran.stdout).toBe("");
-    const { code, message } = JSON.parse(ran.stderr).error as { code: string; message: string };
-    return { exit: ran.code, code, message };
+  async function startupError(args: readonly string[], env: Record<string, string> = {}) {
+    const result = await kvctlInProcess(["serve", "--json", "--log-level", "silent", ...args], {
+      env,
+    });
+    expect(result.stdout).toBe("");
+    const { code, message } = JSON.parse(result.stderr).error as { code: string; message: string };
+    return { exit: result.code, code, message };
   }
 
   test.each([
@@ -97,7 +101,7 @@ describe("serve startup errors", () => {
     [["--join", "nonsense:port"], /join must be a list of HOST:PORT/],
   ])("%j: CONFIG_INVALID", async (args, message) => {
     const data = join(scratch(), "n1");
-    expect(await refused(["--data", data, ...args])).toMatchObject({
+    expect(await startupError(["--data", data, ...args])).toMatchObject({
       exit: 2,
       code: "CONFIG_INVALID",
       message: expect.stringMatching(message),
@@ -108,23 +112,32 @@ describe("serve startup errors", () => {
     const directory = scratch();
     const file = join(directory, "node.json");
     writeFileSync(file, JSON.stringify({ n: 0, vnodes: 7, rack: 3, listen: "here" }));
-    const { exit, code, message } = await refused(["--config", file]);
+    const { exit, code, message } = await startupError(["--config", file]);
     expect([exit, code]).toEqual([2, "CONFIG_INVALID"]);
     for (const part of ["data is missing", "n must be", "vnodes is unknown", "rack must be"]) {
       expect(message).toContain(part);
     }
     writeFileSync(file, "{ not json");
-    expect(await refused(["--config", file])).toMatchObject({ exit: 2, code: "CONFIG_INVALID" });
+    expect(await startupError(["--config", file])).toMatchObject({
+      exit: 2,
+      code: "CONFIG_INVALID",
+    });
     writeFileSync(file, "[]");
-    expect(await refused(["--config", file])).toMatchObject({ exit: 2, code: "CONFIG_INVALID" });
+    expect(await startupError(["--config", file])).toMatchObject({
+      exit: 2,
+      code: "CONFIG_INVALID",
+    });
     const missing = join(directory, "missing.json");
-    expect(await refused(["--config", missing])).toMatchObject({ exit: 2, code: "CONFIG_INVALID" });
+    expect(await startupError(["--config", missing])).toMatchObject({
+      exit: 2,
+      code: "CONFIG_INVALID",
+    });
   });
 
   test("rejects an unprotected non-loopback address", async () => {
     const data = join(scratch(), "n1");
     const open = ["--data", data, "--listen", "0.0.0.0:0", "--advertise", "127.0.0.1:7400"];
-    expect(await refused(open)).toMatchObject({ exit: 2, code: "INSECURE_BIND" });
+    expect(await startupError(open)).toMatchObject({ exit: 2, code: "INSECURE_BIND" });
   });
 
   test("rejects a file, an embedded database or a world-writable directory as --data", async () => {
@@ -132,16 +145,16 @@ describe("serve startup errors", () => {
     writeFileSync(file, "");
     const invalid = { exit: 2, code: "DATA_DIR_INVALID" };
     const listen = ["--listen", "127.0.0.1:0"];
-    expect(await refused(["--data", file, ...listen])).toMatchObject(invalid);
+    expect(await startupError(["--data", file, ...listen])).toMatchObject(invalid);
     const { path, run } = newDatabase();
     await run("put", "a", "b");
     chmodSync(path, 0o700);
-    expect(await refused(["--data", path, ...listen])).toMatchObject(invalid);
+    expect(await startupError(["--data", path, ...listen])).toMatchObject(invalid);
     const shared = join(scratch(), "shared");
     mkdirSync(shared);
     writeFileSync(join(shared, "something"), "");
     chmodSync(shared, 0o777);
-    expect(await refused(["--data", shared, ...listen])).toMatchObject({
+    expect(await startupError(["--data", shared, ...listen])).toMatchObject({
       exit: 2,
       code: "INSECURE_PERMISSIONS",
     });
@@ -151,21 +164,21 @@ describe("serve startup errors", () => {
     const data = join(scratch(), "n1");
     const node = await start("--data", data, "--n", "1");
     const listen = ["--listen", "127.0.0.1:0"];
-    expect(await refused(["--data", data, ...listen])).toMatchObject({
+    expect(await startupError(["--data", data, ...listen])).toMatchObject({
       exit: 2,
       code: "DATA_DIR_LOCKED",
     });
     const elsewhere = ["--data", join(scratch(), "n2"), "--listen", node.address];
-    expect(await refused(elsewhere)).toMatchObject({ exit: 2, code: "ADDRESS_UNAVAILABLE" });
-    expect((await kvctlHere(["-e", node.address, "put", "still", "there"])).code).toBe(0);
+    expect(await startupError(elsewhere)).toMatchObject({ exit: 2, code: "ADDRESS_UNAVAILABLE" });
+    expect((await kvctlInProcess(["-e", node.address, "put", "still", "there"])).code).toBe(0);
   });
 
   test("reports every unreachable seed", async () => {
     const args = ["--data", join(scratch(), "n1"), "--join", `${unreachable},${alsoUnreachable}`];
     const listen = ["--listen", "127.0.0.1:0"];
-    const said = await refused([...args, ...listen], { EVERWRITE_JOIN_MS_MAX: "50" });
-    expect(said).toMatchObject({ exit: 5, code: "SEED_UNREACHABLE" });
-    expect(said.message).toMatch(new RegExp(`${unreachable}.*${alsoUnreachable}`));
+    const failure = await startupError([...args, ...listen], { EVERWRITE_JOIN_MS_MAX: "50" });
+    expect(failure).toMatchObject({ exit: 5, code: "SEED_UNREACHABLE" });
+    expect(failure.message).toMatch(new RegExp(`${unreachable}.*${alsoUnreachable}`));
   });
 
   test("rejects a changed n and another cluster's directory", async () => {
@@ -174,10 +187,10 @@ describe("serve startup errors", () => {
     const second = await start("--data", two, "--n", "1");
     await second.end("SIGTERM");
     const listen = ["--listen", "127.0.0.1:0"];
-    expect(await refused(["--data", two, ...listen, "--n", "3"])).toMatchObject({ exit: 2 });
+    expect(await startupError(["--data", two, ...listen, "--n", "3"])).toMatchObject({ exit: 2 });
     const foreign = ["--data", two, ...listen, "--join", first.address];
-    expect(await refused(foreign)).toMatchObject({ exit: 2, code: "IDENTITY_MISMATCH" });
-    expect((await kvctlHere(["-e", first.address, "put", "still", "there"])).code).toBe(0);
+    expect(await startupError(foreign)).toMatchObject({ exit: 2, code: "IDENTITY_MISMATCH" });
+    expect((await kvctlInProcess(["-e", first.address, "put", "still", "there"])).code).toBe(0);
   });
 
   test("rejects a low open file limit", async () => {

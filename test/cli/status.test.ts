@@ -18,7 +18,7 @@ const node = (id: number, diskFull = false): NodeStatus => ({
   hints: 0,
 });
 
-const well: Status = {
+const healthy: Status = {
   clusterId: "0123456789",
   epoch: 3,
   n: 3,
@@ -37,21 +37,21 @@ const well: Status = {
 };
 
 test("status lists nodes with a full disk and is unhealthy", () => {
-  expect([isHealthy(well), isConverged(well)]).toEqual([true, true]);
-  const full = { ...well, nodes: [node(1), node(2, true), node(3, true)] };
+  expect([isHealthy(healthy), isConverged(healthy)]).toEqual([true, true]);
+  const full = { ...healthy, nodes: [node(1), node(2, true), node(3, true)] };
   expect([isHealthy(full), isConverged(full)]).toEqual([false, false]);
   expect(statusText(full)).toMatch(/^ 2 +h:2 +FULL /m);
   expect(statusText(full)).toContain(
     "disk full on nodes 2, 3: only reads and deletes are accepted",
   );
-  expect(statusText(well)).not.toMatch(/FULL|disk full/);
+  expect(statusText(healthy)).not.toMatch(/FULL|disk full/);
 });
 
 test("differing partitions carry over to the next poll only if all replicas are complete", () => {
   const differing = [5, 9];
-  const found = { ...well, rootsAgree: false, differing };
+  const found = { ...healthy, rootsAgree: false, differing };
   expect(nextPollArgs(found)).toEqual({ epoch: 3, differing });
-  for (const lack of [{ rebuilding: 1 }, { transfers: 1 }, { hintsPending: 1 }]) {
-    expect(nextPollArgs({ ...found, ...lack })).toEqual({});
+  for (const incomplete of [{ rebuilding: 1 }, { transfers: 1 }, { hintsPending: 1 }]) {
+    expect(nextPollArgs({ ...found, ...incomplete })).toEqual({});
   }
 });

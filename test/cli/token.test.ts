@@ -4,31 +4,40 @@ import { chmodSync, existsSync, readdirSync, readFileSync, statSync, writeFileSy
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { parseTokens } from "../../src/server/auth/tokens.ts";
-import { kvctlHere, scratch } from "./run-kvctl.ts";
+import { kvctlInProcess, scratch } from "./run-kvctl.ts";
 import { serve } from "./serve-process.ts";
 
-interface Stored {
+interface TokenFile {
   readonly tokens: readonly { readonly name: string; readonly sha256: string }[];
 }
 
-function inFile(path: string): Stored {
-  return JSON.parse(readFileSync(path, "utf8")) as Stored;
+function readTokenFile(path: string): TokenFile {
+  return JSON.parse(readFileSync(path, "utf8")) as TokenFile;
 }
 
 const run = (path: string, ...args: string[]) =>
-  kvctlHere(["token", ...args, "--token-file", path]);
+  kvctlInProcess(["token", ...args, "--token-file", path]);
 
 test("create prints the token and stores only its hash, with mode 0600", async () => {
   const path = join(scratch(), "tokens.json");
-  const made = await run(path, "create", "--role", "write", "--name", "ada", "--prefix", ":cart/");
-  expect(made).toMatchObject({ code: 0, stdout: expect.stringMatching(/^[\w-]{43}\n$/) });
-  const token = made.stdout.trim();
+  const created = await run(
+    path,
+    "create",
+    "--role",
+    "write",
+    "--name",
+    "ada",
+    "--prefix",
+    ":cart/",
+  );
+  expect(created).toMatchObject({ code: 0, stdout: expect.stringMatching(/^[\w-]{43}\n$/) });
+  const token = created.stdout.trim();
   const text = readFileSync(path, "utf8");
   expect(text).not.toContain(token);
-  expect(made.stderr).not.toContain(token);
+  expect(created.stderr).not.toContain(token);
   expect(statSync(path).mode & 0o777).toBe(0o600);
   const sha256 = createHash("sha256").update(token).digest("hex");
-  expect(inFile(path).tokens).toEqual([
+  expect(readTokenFile(path).tokens).toEqual([
     { name: "ada", sha256, role: "write", prefixes: [":cart/"] },
   ]);
   expect(parseTokens(text, path).find(token)).toMatchObject({ name: "ada", role: "write" });
@@ -43,7 +52,7 @@ test("tokens can be added, listed and revoked individually", async () => {
   expect(tokens.map(({ role }) => role)).toEqual(["read", "admin"]);
   expect((await run(path, "list")).stdout).toMatch(/^name +role +prefixes +expires/);
   expect(await run(path, "revoke", "a")).toMatchObject({ code: 0 });
-  expect(inFile(path).tokens.map(({ name }) => name)).toEqual([tokens[1]?.name]);
+  expect(readTokenFile(path).tokens.map(({ name }) => name)).toEqual([tokens[1]?.name]);
   expect(await run(path, "revoke", "a")).toMatchObject({ code: 3 });
 });
 
@@ -67,8 +76,8 @@ describe("rejected commands leave the token file unchanged", () => {
     const path = join(scratch(), "tokens.json");
     await run(path, "create", "--role", "read", "--name", "taken");
     const before = readFileSync(path, "utf8");
-    const ran = await run(path, ...args);
-    expect(ran).toMatchObject({ code, stdout: "", stderr: expect.stringMatching(message) });
+    const result = await run(path, ...args);
+    expect(result).toMatchObject({ code, stdout: "", stderr: expect.stringMatching(message) });
     expect(readFileSync(path, "utf8")).toBe(before);
   });
 
@@ -97,35 +106,46 @@ describe("rejected commands leave the token file unchanged", () => {
 
 test("token secret writes 32 bytes with mode 0600 and never overwrites", async () => {
   const path = join(scratch(), "peer.secret");
-  expect(await kvctlHere(["token", "secret", path])).toMatchObject({ code: 0 });
+  expect(await kvctlInProcess(["token", "secret", path])).toMatchObject({ code: 0 });
   expect(statSync(path).mode & 0o777).toBe(0o600);
   expect(readFileSync(path, "utf8")).toMatch(/^[\w-]{43}\n$/);
-  expect(await kvctlHere(["token", "secret", path])).toMatchObject({ code: 2 });
+  expect(await kvctlInProcess(["token", "secret", path])).toMatchObject({ code: 2 });
 });
 
 test("a node accepts a token until it is revoked, and never logs secrets", async () => {
   const directory = scratch();
-  const [tokens, held, value] = [join(directory, "t.json"), join(directory, "ada"), "v4lu3-c4n4ry"];
+  const [tokens, tokenPath, value] = [
+    join(directory, "t.json"),
+    join(directory, "ada"),
+    "v4lu3-c4n4ry",
+  ];
   const secret = join(directory, "peer.secret");
-  await kvctlHere(["token", "secret", secret]);
-  await run(tokens, "create", "--role", "write", "--name", "ada", "--out", held);
-  await run(tokens, "create", "--role", "admin", "--name", "root", "--out", `${held}.root`);
+  await kvctlInProcess(["token", "secret", secret]);
+  await run(tokens, "create", "--role", "write", "--name", "ada", "--out", tokenPath);
+  await run(tokens, "create", "--role", "admin", "--name", "root", "--out", `${tokenPath}.root`);
   const node = await serve([
     ...["--data", join(directory, "n1"), "--listen", "127.0.0.1:0", "--n", "1"],
     ...["--token-file", tokens, "--peer-secret-file", secret, "--log-level", "debug"],
   ]);
   try {
     const as = (token: string, ...args: string[]) =>
-      kvctlHere(["-e", node.address, "--token-file", token, ...args]);
-    expect(await as(held, "put", "k3y-c4n4ry", value)).toMatchObject({ code: 0 });
-    expect(await as(held, "get", "k3y-c4n4ry")).toMatchObject({ code: 0, stdout: value });
-    expect(await as(held, "repair")).toMatchObject({ code: 8 });
-    expect(await as(`${held}.root`, "repair")).toMatchObject({ code: 0 });
-    const stranger = await kvctlHere(["-e", node.address, "get", "k3y-c4n4ry", "--timeout", "2s"]);
-    expect(stranger).toMatchObject({ code: 8, stdout: "" });
+      kvctlInProcess(["-e", node.address, "--token-file", token, ...args]);
+    expect(await as(tokenPath, "put", "k3y-c4n4ry", value)).toMatchObject({ code: 0 });
+    expect(await as(tokenPath, "get", "k3y-c4n4ry")).toMatchObject({ code: 0, stdout: value });
+    expect(await as(tokenPath, "repair")).toMatchObject({ code: 8 });
+    expect(await as(`${tokenPath}.root`, "repair")).toMatchObject({ code: 0 });
+    const anonymous = await kvctlInProcess([
+      "-e",
+      node.address,
+      "get",
+      "k3y-c4n4ry",
+      "--timeout",
+      "2s",
+    ]);
+    expect(anonymous).toMatchObject({ code: 8, stdout: "" });
     await run(tokens, "revoke", "ada");
     node.child.kill("SIGHUP");
-    await expect.poll(async () => (await as(held, "get", "k3y-c4n4ry")).code).toBe(8);
+    await expect.poll(async () => (await as(tokenPath, "get", "k3y-c4n4ry")).code).toBe(8);
     const log = node.stderr();
     const audited = log.split("\n").filter((line) => line.includes('"audit":true'));
     const lines = audited.map((line) => JSON.parse(line) as Record<string, unknown>);
@@ -149,7 +169,9 @@ test("a node accepts a token until it is revoked, and never logs secrets", async
     for (const name of readdirSync(join(directory, "n1"))) {
       expect([name, statSync(join(directory, "n1", name)).mode & 0o077]).toEqual([name, 0]);
     }
-    const secrets = [held, `${held}.root`, secret].map((path) => readFileSync(path, "utf8").trim());
+    const secrets = [tokenPath, `${tokenPath}.root`, secret].map((path) =>
+      readFileSync(path, "utf8").trim(),
+    );
     for (const canary of [...secrets, value, "k3y-c4n4ry"]) expect(log).not.toContain(canary);
   } finally {
     await node.end("SIGKILL");

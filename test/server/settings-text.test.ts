@@ -8,7 +8,7 @@ import { loadClientCredentials } from "../../bin/lib/connection.ts";
 import { parseSecrets } from "../../src/server/auth/peer-proof.ts";
 import { mergeConfigSources } from "../../src/server/config/config.ts";
 import { readConfigFile, readSecretFile } from "../../src/server/files.ts";
-import { kvctlHere, scratch } from "../cli/run-kvctl.ts";
+import { kvctlInProcess, scratch } from "../cli/run-kvctl.ts";
 
 const secret = "0123456789abcdef";
 
@@ -74,14 +74,14 @@ test("a client token file may have comments and be group-readable", async () => 
 
 test("token create accepts a BOM and keeps group read access", async () => {
   const path = fileWith('\ufeff{"tokens":[]}', 0o640);
-  const ran = await kvctlHere(["token", "create", "--role", "read", "--token-file", path]);
+  const ran = await kvctlInProcess(["token", "create", "--role", "read", "--token-file", path]);
   expect(ran.code).toBe(0);
   expect(statSync(path).mode & 0o777).toBe(0o640);
 });
 
 test("a PEM bundle may contain BOMs and Windows-1252 comments", async () => {
   const directory = join(scratch(), "certs");
-  await kvctlHere(["cert", "create-ca", "--dir", directory]);
+  await kvctlInProcess(["cert", "create-ca", "--dir", directory]);
   const pem = readFileSync(join(directory, "ca.crt"), "utf8");
   const bundle = Buffer.from(`\ufeff${pem.replaceAll("\n", "\r\n")}`.repeat(2));
   const tlsCa = fileWith(Buffer.concat([Buffer.from("# Büro\n", "latin1"), bundle]));

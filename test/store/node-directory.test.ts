@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { openEngine } from "../../native-free-engine/index.ts";
 import { merge, noVersions } from "../../src/core/versions/versions.ts";
 import { Store } from "../../src/store/store.ts";
-import { kvctl, kvctlHere, scratch } from "../cli/run-kvctl.ts";
+import { kvctl, kvctlInProcess, scratch } from "../cli/run-kvctl.ts";
 import { ask, change, foreign, keyFrom, newActor, partitions } from "./store-fixture.ts";
 
 const entries = [
@@ -73,7 +73,7 @@ describe("a node's directory", () => {
 });
 
 function run(path: string, ...args: string[]) {
-  return kvctlHere(["--db", path, ...args]);
+  return kvctlInProcess(["--db", path, ...args]);
 }
 
 async function directoryOf(
