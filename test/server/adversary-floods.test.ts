@@ -1,7 +1,6 @@
 /**
- * Attackers in a process of their own keep a thousand connections busy with nothing, or come back
- * as fast as they can. How fast others are served meanwhile is measured by `npm run adversary`;
- * here it is enough that all of them are, and that nothing is left of the attack afterwards.
+ * A child process floods the node with idle or rapidly reopened connections. Clients must still be
+ * served, and no sockets may leak. `npm run adversary` measures latency under the same floods.
  */
 import { type ChildProcess, fork } from "node:child_process";
 import { join } from "node:path";
@@ -29,11 +28,10 @@ function attack(name: string): Promise<ChildProcess> {
   child.send({ attack: name, address: node.address, token: town.token("writer") });
   return new Promise((resolve, reject) => {
     child.once("message", () => resolve(child));
-    child.once("exit", (code) => reject(new Error(`the attacker ended with ${code}`)));
+    child.once("exit", (code) => reject(new Error(`the attacker exited with code ${code}`)));
   });
 }
 
-/** Sockets, and whatever else this process holds open. */
 function handles(): number {
   return process.getActiveResourcesInfo().filter((name) => name.startsWith("TCPSocket")).length;
 }
@@ -46,7 +44,7 @@ test.each([
   "oversized",
   "compressed",
   "fragments",
-])("%s: whoever may is served meanwhile, and nothing is left of it", async (name) => {
+])("%s flood does not block clients or leak sockets", async (name) => {
   const before = handles();
   const attacker = await attack(name);
   try {
@@ -56,7 +54,7 @@ test.each([
       expect(Buffer.from(value ?? []).toString()).toBe(name);
       await client.delete(`key-${i}`, { timeoutMs: 20_000 });
     }
-    // Somebody new comes through, too, from another address.
+    // A new client from another address can also connect.
     const headers = { authorization: `Bearer ${town.token("reader")}` };
     const tls = { ca: town.authority.certificate };
     const { status, socket } = await knock(node.address, { headers, tls, from: newAddress() });

@@ -1,7 +1,6 @@
 /**
- * Who was let in and then breaks the rules: frames that are wrong in every way, and contexts that
- * no node sealed for that key. The connection ends with the right code, nothing is applied, and
- * others do not notice.
+ * Invalid frames and forged contexts from authenticated connections. Each must be rejected with the
+ * right code, apply nothing and leave other clients unaffected.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { Client } from "../../src/client/api.ts";
@@ -21,7 +20,7 @@ import { sized } from "../support/test-size.ts";
 const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text));
 const text = (value: Uint8Array | undefined): string => Buffer.from(value ?? []).toString();
 
-/** In the clear, so that the sockets of the test are as fast and as rude as can be. */
+/** Plaintext, so that the tests can write raw bytes quickly. */
 const town = new ClosedTown({ hasTls: false });
 let node: RunningNode;
 let admin: Client;
@@ -62,7 +61,7 @@ function payloadOf(...messages: readonly Message[]): Uint8Array {
   return Buffer.concat(writer.take());
 }
 
-/** As who may write, sends these bytes, and says with which code the node ends it. */
+/** Sends raw bytes with a writer's token and returns the node's close code. */
 async function send(...parts: readonly Uint8Array[]): Promise<number | undefined> {
   const headers = { authorization: `Bearer ${town.token("writer")}` };
   const { status, socket, closed } = await knock(node.address, { headers });
@@ -80,11 +79,11 @@ async function nothingHappened(): Promise<void> {
 
 const put = payloadOf(putting());
 
-describe("a frame is refused, and so is what came in it,", () => {
-  test("when it is text, compressed, unmasked, or of no known kind", async () => {
+describe("a frame is rejected without effect", () => {
+  test("if it is text, compressed, unmasked or has an unknown opcode", async () => {
     expect(await send(frameOf(bytes("put attack"), { first: 0x81 }))).toBe(1003);
     expect(await send(frameOf(put, { first: 0x81 }))).toBe(1007);
-    // RSV1 says compressed, RSV2 and RSV3 say nothing anybody knows.
+    // RSV1 means compressed. RSV2, RSV3 and opcodes 3 and 11 are reserved.
     for (const first of [0xc2, 0xa2, 0x92, 0x83, 0x8b]) {
       expect([first, await send(frameOf(put, { first }))]).toEqual([first, 1002]);
     }
@@ -92,11 +91,11 @@ describe("a frame is refused, and so is what came in it,", () => {
     await nothingHappened();
   });
 
-  test("when it is longer than allowed, or says it is", async () => {
+  test("if its actual or declared length is over the limit", async () => {
     const huge = new Uint8Array(requestFrameBytesMax + 1);
     huge.set(put);
     expect(await send(frameOf(huge))).toBe(1009);
-    // Nothing is kept free for what is only announced.
+    // The node must not allocate memory for a declared length.
     const before = process.memoryUsage().rss;
     for (const length of [2n ** 31n, 2n ** 53n, 2n ** 63n - 1n, 2n ** 64n - 1n]) {
       expect(await send(frameOf(put, { length }))).toBe(1009);
@@ -105,12 +104,12 @@ describe("a frame is refused, and so is what came in it,", () => {
     await nothingHappened();
   });
 
-  test("when it comes in more pieces than it may", async () => {
+  test("if it has too many fragments", async () => {
     const pieces = Array.from(put, (_, i) =>
       frameOf(put.subarray(i, i + 1), { first: i === 0 ? 0x02 : i + 1 === put.length ? 0x80 : 0 }),
     );
     expect(await send(...pieces)).toBe(1008);
-    // Empty pieces cost the sender two bytes each.
+    // Empty fragments are cheap to send, so they must count too.
     const empty = frameOf(new Uint8Array(0), { first: 0 });
     const flood = [frameOf(new Uint8Array(0), { first: 2 }), ...Array(5000).fill(empty)];
     expect(await send(Buffer.concat(flood))).toBe(1008);
@@ -118,21 +117,21 @@ describe("a frame is refused, and so is what came in it,", () => {
     await nothingHappened();
   });
 
-  test("when what it holds is no message, or none that a client may send", async () => {
+  test("if its payload is malformed or truncated", async () => {
     for (const wrong of [new Uint8Array(0), bytes("GET / HTTP/1.1\r\n\r\n"), put.subarray(1)]) {
       expect(await send(frameOf(wrong))).toBe(1002);
     }
     const other = put.slice();
     other[0] = 0x7f;
     expect(await send(frameOf(other))).toBe(1002);
-    // Cut anywhere: never half of it.
+    // A truncated message must never be partly applied.
     for (let end = 1; end < put.length; end++) {
       expect([end, await send(frameOf(put.subarray(0, end)))]).toEqual([end, 1002]);
     }
     await nothingHappened();
   });
 
-  test("when a client speaks as a node", async () => {
+  test("if a client sends a message reserved for nodes", async () => {
     const versions = {
       vector: [],
       dots: [],
@@ -168,12 +167,12 @@ describe("a frame is refused, and so is what came in it,", () => {
     await nothingHappened();
   });
 
-  test("when it is any mutation of a good one, at random", async () => {
+  test("if its header is randomly mutated", async () => {
     const random = randomFrom(seed);
     for (let round = 0; round < sized({ short: 15, long: 60 }); round++) {
       const wrong = Buffer.from(frameOf(put));
       for (let changes = 1 + pick(random, 3); changes > 0; changes--) {
-        // Not in the key and the value, which may be anything.
+        // Mutate only the headers, because any key and value are valid.
         wrong[pick(random, 14 + 12)] = pick(random, 256);
       }
       const headers = { authorization: `Bearer ${town.token("carts")}` };
@@ -190,7 +189,7 @@ describe("a frame is refused, and so is what came in it,", () => {
   });
 });
 
-test("who does not answer the node's goodbye is cut off soon nevertheless", async () => {
+test("a client that ignores the close frame is disconnected within 10 s", async () => {
   const headers = { authorization: `Bearer ${town.token("writer")}` };
   const { socket, closed } = await knock(node.address, { headers, isRude: true });
   const began = performance.now();
@@ -199,9 +198,9 @@ test("who does not answer the node's goodbye is cut off soon nevertheless", asyn
   expect(performance.now() - began).toBeLessThan(10_000);
 });
 
-test("a node that proved itself and sends what is no frame is cut off", async () => {
+test("an authenticated peer that sends an invalid frame is disconnected", async () => {
   const secrets = parseSecrets(town.secret);
-  if (secrets === undefined) throw new Error("the town has a secret");
+  if (secrets === undefined) throw new Error("the fixture's peer secret is invalid");
   const wrong = [bytes("x"), put.subarray(0, 20), Buffer.concat([put, put]), new Uint8Array(0)];
   for (const payload of wrong) {
     const hello = encodeHello({
@@ -242,7 +241,7 @@ describe("a context", () => {
     await client.close();
   };
 
-  test("that is altered in any byte, cut, or longer is refused", async () => {
+  test("is rejected if modified, truncated or extended", async () => {
     await admin.put("key", "one");
     const { context } = await admin.get("key");
     const random = randomFrom(seed);
@@ -261,7 +260,7 @@ describe("a context", () => {
     expect((await admin.get("key")).values.map(text)).toEqual(["two"]);
   });
 
-  test("of another key, bucket or cluster is refused", async () => {
+  test("is rejected if it belongs to another key, bucket or cluster", async () => {
     const { context } = await admin.put("other", "x");
     await refused(context);
     await refused((await admin.bucket("b").put("key", "x")).context);

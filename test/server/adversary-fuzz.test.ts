@@ -1,7 +1,6 @@
 /**
- * What strangers and careless people may feed a node before anything else is known of them:
- * headers, tokens, secrets, certificates, settings. Mutations of real ones; whatever comes of them,
- * it is a value that holds or an error with a code, and never more rights than were given.
+ * Mutation fuzzing of headers, tokens, secrets, certificates and settings. Every input must yield a
+ * valid value or a coded error, and must never grant extra permissions.
  */
 import { createHash, generateKeyPairSync, randomBytes, X509Certificate } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -39,7 +38,7 @@ import { sized } from "../support/test-size.ts";
 const rounds = 400;
 const random = randomFrom(seed);
 
-/** Mutations that are still text of that alphabet, most of them. */
+/** Applies 1 to 3 random insertions, replacements, deletions, repeats or truncations. */
 function mutateText(text: string): string {
   const letters = '{}[]",:\\0aA9-_ \n\r\té\u0000%/';
   let out = text;
@@ -59,7 +58,7 @@ function mutateText(text: string): string {
   return out;
 }
 
-/** Many times, with the text in the message when it fails. */
+/** Reports the seed and the mutated text on failure. */
 async function each(original: string, check: (mutated: string) => unknown): Promise<void> {
   for (let round = 0; round < rounds; round++) {
     const mutated = mutateText(original);
@@ -71,7 +70,7 @@ async function each(original: string, check: (mutated: string) => unknown): Prom
   }
 }
 
-/** Undefined where it is refused with one of these codes. */
+/** Returns undefined if `act` throws a ClusterError with one of `codes`. */
 async function orCoded<T>(codes: readonly string[], act: () => T | Promise<T>) {
   try {
     return await act();
@@ -81,7 +80,7 @@ async function orCoded<T>(codes: readonly string[], act: () => T | Promise<T>) {
   }
 }
 
-test("mutated JSON means what JSON.parse makes of it, or it is refused", async () => {
+test("mutated JSON parses as with JSON.parse or is rejected", async () => {
   const text = '{"a": {"b": [1, {"c": "d", "e": "\\"}{"}], "f": null}, "g": [{"h": 1}, {"h": 2}]}';
   expect(parseStrictJson(text)).toEqual(JSON.parse(text));
   await each(text, (mutated) => {
@@ -93,7 +92,7 @@ test("mutated JSON means what JSON.parse makes of it, or it is refused", async (
   });
 });
 
-test("a mutated token file gives nobody more than it says, or is refused", async () => {
+test("a mutated token file never raises a token's role", async () => {
   const token = randomBytes(32).toString("base64url");
   const sha256 = createHash("sha256").update(token).digest("hex");
   const tokens = [
@@ -114,7 +113,7 @@ test("a mutated token file gives nobody more than it says, or is refused", async
   });
 });
 
-test("mutated secrets are secrets or none, and never short ones", async () => {
+test("a mutated secret file is accepted only if every secret is long enough", async () => {
   await each(`${"s".repeat(43)}\n${"t".repeat(20)}\n`, (mutated) => {
     const longEnough = secretLines(mutated);
     const isGood =
@@ -123,7 +122,7 @@ test("mutated secrets are secrets or none, and never short ones", async () => {
   });
 });
 
-test("mutated settings are settings or CONFIG_INVALID", async () => {
+test("mutated settings are valid or rejected with a coded error", async () => {
   const base = mkdtempSync(join(tmpdir(), "everwrite-fuzz-"));
   try {
     const path = join(base, "node.json");
@@ -154,7 +153,7 @@ test("mutated settings are settings or CONFIG_INVALID", async () => {
   }
 });
 
-describe("the hello of a node", () => {
+describe("a peer hello", () => {
   const hello: Hello = {
     clusterId: "0123456789abcdef".repeat(2),
     node: 3,
@@ -167,12 +166,12 @@ describe("the hello of a node", () => {
   const headers = encodeHello(hello);
   const names = Object.keys(headers);
 
-  test("mutated in any field is refused, or says exactly what it seems to say", async () => {
+  test("with a mutated field is rejected or round-trips", async () => {
     for (const name of names) {
       await each(headers[name] ?? "", (mutated) => {
         const decoded = decodeHello({ ...headers, [name]: mutated });
         if (decoded === undefined) return;
-        // Leading zeros aside, there is one way to write each hello.
+        // The encoding is canonical except for leading zeros.
         const again = encodeHello(decoded);
         const plain = /^\d+$/.test(mutated) ? String(Number(mutated)) : mutated;
         expect(again[name]).toBe(plain);
@@ -183,9 +182,9 @@ describe("the hello of a node", () => {
     }
   });
 
-  test("with a proof that was mutated proves nothing", async () => {
+  test("with a mutated proof is refused", async () => {
     const secrets = parseSecrets("a secret of the nodes, long enough");
-    if (secrets === undefined) throw new Error("a secret is a secret");
+    if (secrets === undefined) throw new Error("the test secret is invalid");
     const now = 1_700_000_000_500;
     const proved = prove(headers, secrets, now).headers;
     const judge = new ProofVerifier(now - 1_000_000);
@@ -211,7 +210,7 @@ describe("a certificate", () => {
     validFor(9),
   );
 
-  test("of a mutated name, signed all the same, is nobody of ours or whom it names", () => {
+  test("cannot gain a role or node identity through a crafted name", () => {
     const keys = generateKeyPairSync("ec", { namedCurve: "P-256" });
     const signer = { name: encodeDistinguishedName({ commonName: "CA" }), ...keys };
     const made = (commonName: string, uri: string, hosts: readonly string[] = []) =>
@@ -224,7 +223,7 @@ describe("a certificate", () => {
         ),
       );
     expect(made("x", "everwrite://client/x")).toMatchObject({ kind: "client", role: undefined });
-    // What looks like another field, in words, is part of this one.
+    // Text that looks like another field must remain part of the common name.
     for (const name of ["x\nO=admin", "O=admin", "x, O=admin", "x/O=admin", "x\r\nO=admin\n"]) {
       expect([name, made(name, "everwrite://client/x")]).toMatchObject([name, { role: undefined }]);
     }
@@ -242,7 +241,7 @@ describe("a certificate", () => {
     }
   });
 
-  test("of mutated bytes is read without harm", () => {
+  test("with mutated bytes parses without throwing", () => {
     const { raw } = new X509Certificate(certificate);
     for (let round = 0; round < rounds; round++) {
       const bytes = mutate(random, raw);
@@ -252,14 +251,14 @@ describe("a certificate", () => {
     }
   });
 
-  test("in mutated PEM is what TLS can use, or INVALID_ARGUMENT", async () => {
+  test("with mutated PEM is accepted or rejected with INVALID_ARGUMENT", async () => {
     await each(certificate, async (mutated) => {
       await orCoded(["INVALID_ARGUMENT"], () => tlsFrom({ ca: mutated }));
     });
   });
 });
 
-describe("a whole node", () => {
+describe("a running node", () => {
   const town = new ClosedTown({ hasTls: false });
   let node: RunningNode;
 
@@ -269,7 +268,7 @@ describe("a whole node", () => {
 
   afterAll(() => town.close());
 
-  test("outlives mutated upgrades, and lets none in that has no token", async () => {
+  test("survives mutated upgrade requests and accepts none without a valid token", async () => {
     const upgrade = [
       "GET / HTTP/1.1",
       `Host: ${node.address}`,

@@ -1,6 +1,6 @@
 /**
- * Whoever should not come in, at the port of a whole node that is closed: each is refused with the
- * right code, before any of its frames is read, and what the node holds stays as it was.
+ * Unauthorized access to a secured node. Each attempt must be refused with the right code and leave
+ * data and membership unchanged.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import {
@@ -39,7 +39,7 @@ beforeAll(async () => {
 
 afterAll(() => town.close());
 
-/** The headers of a node that says it is number 9. */
+/** Hello headers that claim node ID 9. */
 function hello(more: Partial<Hello> = {}): Headers {
   return encodeHello({
     clusterId: node.clusterId,
@@ -61,7 +61,7 @@ function framesOf(...messages: readonly Message[]): Uint8Array {
 
 const attack = keyOf("", bytes("attack"));
 
-/** A put as a client would send it, right behind the headers of its upgrade. */
+/** A put request, sent directly after the upgrade headers. */
 const putting: Uint8Array = framesOf({
   kind: "request",
   request: 1,
@@ -93,7 +93,7 @@ async function knocked(options: KnockOptions): Promise<readonly [number, string 
 
 const bearer = (token: string): Headers => ({ authorization: `Bearer ${token}` });
 
-/** Nobody wrote, nobody became a member, and who may come in is served. */
+/** Asserts that data and membership are unchanged and that the admin client is still served. */
 async function nothingHappened(): Promise<void> {
   expect((await admin.get("attack", { r: 1 })).values).toEqual([]);
   expect(Buffer.from((await admin.get("canary")).value ?? []).toString()).toBe("alive");
@@ -101,7 +101,7 @@ async function nothingHappened(): Promise<void> {
   expect([nodes.length, epoch]).toEqual([1, 1]);
 }
 
-test("the attack works for who may write, so that what follows means something", async () => {
+test("control: a put sent right after the upgrade succeeds with a valid token", async () => {
   const { status, socket } = await knock(node.address, {
     tls,
     behind: putting,
@@ -115,7 +115,7 @@ test("the attack works for who may write, so that what follows means something",
 });
 
 describe("a client is refused", () => {
-  test("without a token, with a wrong one, with one that has ended", async () => {
+  test("with a missing, wrong or expired token", async () => {
     expect(await knocked({})).toEqual([401, "AUTH_REQUIRED"]);
     const wrong = [
       bearer("x".repeat(43)),
@@ -136,7 +136,7 @@ describe("a client is refused", () => {
     await nothingHappened();
   });
 
-  test("with its token anywhere but in the header for it", async () => {
+  test("with its token outside the Authorization header", async () => {
     const token = town.token("root");
     const places = [{ cookie: `token=${token}` }, { "x-api-key": token }, { token }];
     for (const headers of places) {
@@ -145,7 +145,7 @@ describe("a client is refused", () => {
     await nothingHappened();
   });
 
-  test("from a web page, whatever it holds", async () => {
+  test("with an Origin header, even if its token is valid", async () => {
     const headers = { ...bearer(town.token("root")), origin: "https://example.com" };
     expect(await knocked({ headers })).toEqual([403, "ORIGIN_REFUSED"]);
     expect(await knocked({ headers: { ...headers, origin: "null" } })).toEqual([
@@ -155,7 +155,7 @@ describe("a client is refused", () => {
     await nothingHappened();
   });
 
-  test("with a certificate that is foreign, ended, a node's, or nobody's", async () => {
+  test("with an untrusted, expired, node or CA certificate", async () => {
     const month = 30 * 86_400_000;
     const past = { from: new Date(Date.now() - 2 * month), until: new Date(Date.now() - month) };
     const holder = { kind: "client", name: "ada", role: "admin" } as const;
@@ -169,14 +169,14 @@ describe("a client is refused", () => {
     for (const { certificate: cert, key } of wrong) {
       const [status, code] = await knocked({ tls: { ...tls, cert, key } });
       expect([[403, 429].includes(status), code]).toEqual([true, "AUTH_FAILED"]);
-      // Nor does a good token make a bad certificate good.
+      // A valid token does not override an invalid certificate.
       const headers = bearer(town.token("root"));
       expect((await knocked({ tls: { ...tls, cert, key }, headers }))[1]).toBe("AUTH_FAILED");
     }
     await nothingHappened();
   });
 
-  test("by TLS that is older than 1.3, and where it speaks none", async () => {
+  test("with TLS 1.2 or plaintext", async () => {
     const old = { ...tls, maxVersion: "TLSv1.2" } as DialTls;
     await expect(knock(node.address, { tls: old })).rejects.toThrow(/protocol version/);
     const { status } = await knock(node.address, { headers: bearer(town.token("root")) });
@@ -184,7 +184,7 @@ describe("a client is refused", () => {
     await nothingHappened();
   });
 
-  test("ever later when it guesses, while who is right is let in at once", async () => {
+  test("with a delay after repeated failures, while valid clients connect promptly", async () => {
     const began = performance.now();
     const from = newAddress();
     const guesses = Array.from({ length: 12 }, (_, i) =>
@@ -206,10 +206,10 @@ describe("a node is refused", () => {
   const secrets = () => parseSecrets(town.secret) as NonNullable<ReturnType<typeof parseSecrets>>;
   const others = parseSecrets("another secret, just as long as it has to be");
 
-  test("without a proof, with another secret's, with a client's token or certificate", async () => {
+  test("without a proof, with the wrong secret or with client credentials", async () => {
     const headers = hello();
     expect(await knocked({ protocol: peer, headers })).toEqual(refusal);
-    if (others === undefined) throw new Error("a secret is a secret");
+    if (others === undefined) throw new Error("the test secret is invalid");
     const foreign = prove(headers, others, Date.now()).headers;
     expect(await knocked({ protocol: peer, headers: { ...headers, ...foreign } })).toEqual(refusal);
     const asClient = { ...headers, ...bearer(town.token("root")) };
@@ -217,19 +217,19 @@ describe("a node is refused", () => {
     const { certificate: cert, key } = town.client("ada", "admin");
     const own = prove(headers, secrets(), Date.now()).headers;
     const shown = { ...tls, cert, key };
-    // Not even beside a proof that holds.
+    // A client certificate is refused even with a valid proof.
     expect(await knocked({ protocol: peer, tls: shown, headers: { ...headers, ...own } })).toEqual(
       refusal,
     );
     await nothingHappened();
   });
 
-  test("by a proof that was shown before, is old, or says something else", async () => {
+  test("if its proof is replayed, stale or signs different headers", async () => {
     const once = { ...hello() };
     const proved = { ...once, ...prove(once, secrets(), Date.now()).headers };
-    // The proof holds: it is an epoch that this node has not reached, so it is let in …
+    // Node 9 is accepted because the proof is valid and its epoch is newer.
     expect((await knocked({ protocol: peer, headers: proved }))[0]).toBe(101);
-    // … once.
+    // The replay is refused.
     expect(await knocked({ protocol: peer, headers: proved })).toEqual(refusal);
     for (const late of [-11_000, 11_000, -86_400_000]) {
       const headers = hello();
@@ -257,7 +257,7 @@ describe("a node is refused", () => {
     await nothingHappened();
   });
 
-  test("that wants to join, when it cannot prove that it may", async () => {
+  test("if it requests to join without a proof", async () => {
     const joining = framesOf({
       kind: "request",
       request: 1,
@@ -278,7 +278,7 @@ describe("a node is refused", () => {
     });
     const headers = encodeHello(joiningHello(Date.now()));
     expect(await knocked({ protocol: peer, headers, behind: joining })).toEqual(refusal);
-    // An administrator among the clients may much, but is no node.
+    // Even an admin client may not run join.
     await expect(admin.admin("join", { address: "127.0.0.1:9" })).rejects.toMatchObject({
       code: "FORBIDDEN",
       applied: "no",
@@ -286,7 +286,7 @@ describe("a node is refused", () => {
     await nothingHappened();
   });
 
-  test("by headers that are no node's", async () => {
+  test("if its hello headers are malformed", async () => {
     const whole = hello();
     for (const name of Object.keys(whole)) {
       for (const value of ["", "x", "-1", "1e9", "9".repeat(40), "0x1", " "]) {
@@ -298,8 +298,8 @@ describe("a node is refused", () => {
   });
 });
 
-describe("a role", () => {
-  test("that reads does not write; one that writes does not administer", async () => {
+describe("authorization", () => {
+  test("readers cannot write, and writers cannot run admin commands", async () => {
     const [reader, writer] = [
       await town.connect(node, "reader"),
       await town.connect(node, "writer"),
@@ -318,7 +318,7 @@ describe("a role", () => {
     await nothingHappened();
   });
 
-  test("that is held to prefixes has no other key, in any verb", async () => {
+  test("a token limited to prefixes cannot access other keys", async () => {
     const carts = await town.connect(node, "carts");
     const forbidden = { code: "FORBIDDEN", applied: "no" };
     const shop = carts.bucket("shop");
@@ -348,7 +348,7 @@ async function all(scan: AsyncIterable<[key: Uint8Array, found: unknown]>): Prom
   return keys;
 }
 
-test("a certificate of a client is as good as a token, for its role", async () => {
+test("a client certificate authenticates with the role it names", async () => {
   const { certificate: cert, key } = town.client("eve", "read");
   const client = await connect(node.address, { tls: { ...tls, cert, key } });
   expect(Buffer.from((await client.get("canary")).value ?? []).toString()).toBe("alive");
@@ -357,11 +357,11 @@ test("a certificate of a client is as good as a token, for its role", async () =
   await nothingHappened();
 });
 
-describe("a cluster that nobody can join", () => {
+describe("joining a secured cluster", () => {
   const other = new ClosedTown();
   afterAll(() => other.close());
 
-  /** How the attempt of a node of another town, or with other files, ends. */
+  /** Returns "joined" or the error code. */
   async function joined(more: Partial<NodeConfig>): Promise<unknown> {
     const name = `n${Math.random()}`;
     return town.start(name, { join: [node.address], joinMsMax: 1_000, ...more }).then(
@@ -370,11 +370,11 @@ describe("a cluster that nobody can join", () => {
     );
   }
 
-  test("with another secret, another authority, no TLS, or no proof at all", async () => {
+  test("fails with the wrong secret, the wrong CA, no TLS or no proof", async () => {
     expect(await joined({ peerSecretFile: `${other.base}/secret` })).toBe("PEER_AUTH_FAILED");
     expect(await joined({ peerSecretFile: undefined })).toBe("PEER_AUTH_FAILED");
     expect(await joined({ tlsCa: `${other.base}/ca.crt` })).toBe("TLS_FAILED");
-    // Foreign certificates, and the right authority to judge by: they are not believed there.
+    // The joining node trusts the seed, but the seed does not trust the node's certificate.
     const files = { tlsCert: `${other.base}/node.crt`, tlsKey: `${other.base}/node.key` };
     expect(await joined({ ...files, peerSecretFile: undefined })).toBe("PEER_AUTH_FAILED");
     const plain = { tlsCert: undefined, tlsKey: undefined, tlsCa: undefined };

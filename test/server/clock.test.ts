@@ -1,8 +1,8 @@
-/** A node's clock follows that of the machine, and never goes back. */
+/** The node clock tracks the wall clock and is monotonic. */
 import { expect, test } from "vitest";
 import { NodeClock } from "../../src/server/clock.ts";
 
-/** A machine whose clock is set to be off by so much, and a node's clock upon it. */
+/** A node clock on a simulated machine with a wall clock error of `offsetMs`. */
 class Machine {
   elapsed = 500;
   off: number;
@@ -17,7 +17,7 @@ class Machine {
     );
   }
 
-  /** How far the node is from the right time after so long, looking each 10 ms. */
+  /** Advances `ms` in 10 ms ticks and returns the node clock's error. */
   errorAfter(ms: number): number {
     for (let passed = 0; passed < ms; passed += 10) {
       this.elapsed += 10;
@@ -32,18 +32,18 @@ class Machine {
   }
 }
 
-test("a clock that was set right keeps its pace", () => {
+test("does not drift from a correct wall clock", () => {
   expect(new Machine(0).errorAfter(60_000)).toBeCloseTo(0, 6);
 });
 
-test("where the machine's clock turns out to be ahead, it is followed at once", () => {
+test("follows a forward jump of the wall clock immediately", () => {
   const machine = new Machine(-3_600_000);
   expect(machine.errorAfter(100)).toBeCloseTo(-3_600_000, 6);
   machine.off = 0;
   expect(machine.errorAfter(10)).toBeCloseTo(0, 6);
 });
 
-test("started before the machine's clock was set back, it comes back to the right time", () => {
+test("converges gradually after the wall clock is set back", () => {
   const machine = new Machine(5_000);
   machine.errorAfter(100);
   machine.off = 0;

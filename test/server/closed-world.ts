@@ -1,7 +1,4 @@
-/**
- * Clusters that are closed to strangers, for tests: an authority and whom it certifies, a secret of
- * the nodes, tokens of clients. All of it is made when a test begins; no secret is kept anywhere.
- */
+/** Starts test nodes with a freshly generated CA, certificates, peer secrets and tokens. */
 import { createHash, randomBytes } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -21,7 +18,7 @@ import type { NodeConfig } from "../../src/server/config/config.ts";
 import type { RunningNode } from "../../src/server/server.ts";
 import { startSmall } from "./open-world.ts";
 
-/** Of another authority; 0 days: expired. */
+/** `authority` overrides the signing CA. `days: 0` creates an expired certificate. */
 interface More {
   readonly authority?: CertificatePair;
   readonly days?: number;
@@ -29,7 +26,7 @@ interface More {
 
 const hourMs = 3_600_000;
 
-/** Bound to all that a test opens; `close` takes it away again. */
+/** Owns the files, nodes and connections of a test. `close` releases them. */
 export class ClosedWorld {
   readonly directory = mkdtempSync(join(tmpdir(), "everwrite-closed-"));
   readonly authority = createAuthority(validFor(30));
@@ -45,7 +42,7 @@ export class ClosedWorld {
     return this.path(name);
   }
 
-  /** The settings of a node with a certificate; by default of this world's authority. */
+  /** Issues a node certificate and returns the settings that use it. */
   tls(name = "node", authority: CertificatePair = this.authority) {
     const { certificate, key } = issueCertificate(
       authority,
@@ -66,12 +63,12 @@ export class ClosedWorld {
     return this.write(name, `${text}\n`);
   }
 
-  /** The certificate of a client, as `connect` takes it. */
+  /** Issues a client certificate and returns TLS options for `connect`. */
   clientTls(name: string, role: Role, more: More = {}) {
     return this.#shown({ kind: "client", name, role }, more);
   }
 
-  /** The same of a node. */
+  /** Like `clientTls`, with a node certificate. */
   nodeTls(name: string, more: More = {}) {
     return this.#shown({ kind: "node", name, hosts: ["127.0.0.1"] }, more);
   }
@@ -82,7 +79,7 @@ export class ClosedWorld {
     return { ca: this.authority.certificate, cert: pair.certificate, key: pair.key };
   }
 
-  /** Adds an entry to the token file; what it returns is the token. */
+  /** Adds an entry to the token file and returns the new token. */
   token(name: string, role: Role, more: object = {}): string {
     const token = randomBytes(32).toString("base64url");
     const sha256 = createHash("sha256").update(token).digest("hex");
@@ -118,7 +115,7 @@ export class ClosedWorld {
     return client;
   }
 
-  /** An upgrade as a stranger would try it: the status, and what the body says. */
+  /** Attempts a WebSocket upgrade without using the client library. */
   knock(
     { address }: Pick<RunningNode, "address">,
     options: {
@@ -155,7 +152,7 @@ export class ClosedWorld {
 
 export interface Knocked {
   readonly status: number;
-  /** Of our refusal, or what the socket says. */
+  /** The refusal's error code, or the socket's error message. */
   readonly code: string;
   readonly socket: WebSocket;
 }

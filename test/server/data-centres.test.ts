@@ -1,4 +1,4 @@
-/** Two data centres of three whole nodes on real sockets, 80 ms apart there and back. */
+/** Two data centres of three real nodes each, with an 80 ms round trip between them. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -19,7 +19,7 @@ const links: FarLink[] = [];
 let west: Client;
 let east: Client;
 
-/** Whoever opens a connection says in its head which node it is, or which client. */
+/** Identifies a connection's origin from the node ID or token in its HTTP headers. */
 function isFarFrom(dc: string): (head: string) => boolean {
   return (head) => {
     const node = /everwrite-node: (\d+)/i.exec(head)?.[1];
@@ -60,14 +60,14 @@ interface Status {
 const statusOf = async (client: Client): Promise<Status> =>
   (await client.admin("status")) as Status;
 
-/** `dc` is told by the token, which these nodes do not ask for, to the links. */
+/** The token tells the proxies the client's data centre. The nodes ignore it. */
 async function clientOf(dc: string): Promise<Client> {
   const from = places.indexOf(dc as "west");
   const near = links.slice(from, from + 3).map(({ address }) => address);
   return connect(near, { dc, token: dc });
 }
 
-/** The median: a busy machine delays some. */
+/** Uses the median to tolerate outliers on a busy machine. */
 async function usualMs(count: number, act: (i: number) => Promise<unknown>): Promise<number> {
   const took: number[] = [];
   for (let i = 0; i < count; i++) {
@@ -97,12 +97,11 @@ afterAll(async () => {
   rmSync(base, { recursive: true, force: true });
 });
 
-test("no request waits for the way between them, and the other side has it soon", async () => {
+test("requests do not wait for the remote data centre, and writes reach it later", async () => {
   for (const client of [west, east]) {
     await client.put("warm", "up");
     const putMs = await usualMs(60, (i) => client.put(`key ${i}`, "value"));
     const getMs = await usualMs(60, (i) => client.get(`key ${i}`));
-    // One way alone takes longer.
     expect(putMs).toBeLessThan(oneWayMs);
     expect(getMs).toBeLessThan(oneWayMs);
   }
@@ -111,7 +110,7 @@ test("no request waits for the way between them, and the other side has it soon"
   await expect.poll(there, { interval: 10 }).toBe("from the west");
 });
 
-test("cut apart both take writes, and healed both have all of them", async () => {
+test("both data centres accept writes during a partition and converge afterwards", async () => {
   const keys = Array.from({ length: 20 }, (_, i) => `apart ${i}`);
   for (const link of links) link.cut();
   for (const [client, who] of [
@@ -133,7 +132,7 @@ test("cut apart both take writes, and healed both have all of them", async () =>
   await expect.poll(hints, { timeout: 120_000 }).toBe(0);
 }, 300_000);
 
-test("without the whole other data centre, one serves at its full quorum", async () => {
+test("one data centre serves full quorums while the other is down", async () => {
   await east.close();
   await Promise.all(nodes.slice(3).map((node) => node.close()));
   const stored = await west.put("alone", "still here", { w: 3 });

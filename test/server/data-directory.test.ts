@@ -1,4 +1,4 @@
-/** A node whose directory cannot be opened says why, in a code that tells what to do. */
+/** Mapping of engine open errors to node error codes. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ const failing = vi.hoisted(() => ({ code: "IO" as EngineCode }));
 
 vi.mock("../../native-free-engine/index.ts", async (original) => ({
   ...(await original<object>()),
-  openEngine: () => Promise.reject(new EngineError(failing.code, "the disk said no")),
+  openEngine: () => Promise.reject(new EngineError(failing.code, "injected failure")),
 }));
 
 test.each([
@@ -21,7 +21,7 @@ test.each([
   ["WORKER", "IO"],
   ["CORRUPTION", "CORRUPTION"],
   ["LOCKED", "DATA_DIR_LOCKED"],
-] as const)("an engine that fails to open with %s is a node's %s", async (code, told) => {
+] as const)("engine open error %s is reported as %s", async (code, told) => {
   const data = mkdtempSync(join(tmpdir(), "everwrite-node-store-"));
   failing.code = code;
   const settings = await checkConfig({ data });

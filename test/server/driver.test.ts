@@ -1,4 +1,4 @@
-/** The loop of a node: what the core asks for is done in order, and nothing can end the node. */
+/** The driver: effect ordering, ticks and isolation of exceptions in the core. */
 import { afterEach, expect, test, vi } from "vitest";
 import type { Result } from "../../src/core/commands.ts";
 import type { Effect, Event, StoreOutcome, StoreWork } from "../../src/core/events.ts";
@@ -55,7 +55,7 @@ const ping = (to: number): Effect => ({
   message: { kind: "ping", sequence: to },
 });
 
-test("a message to the node itself comes back as an event, after the one in hand is done", () => {
+test("a message to self is delivered after the current event", () => {
   const { driver, events, done } = world((event) =>
     event.kind === "request" ? [ping(1), ping(2)] : event.kind === "message" ? [ping(3)] : [],
   );
@@ -80,7 +80,7 @@ test("requests, messages to others and notices are counted by kind", () => {
   });
 });
 
-test("work is answered by its ticket, whether at once or later, and as often as it is", () => {
+test("every store outcome, synchronous or not, is delivered with its ticket", () => {
   const answers: ((outcome: StoreOutcome) => void)[] = [];
   const { driver, events } = world(
     (event) =>
@@ -103,7 +103,7 @@ test("work is answered by its ticket, whether at once or later, and as often as 
   expect(stored.map(({ ticket }) => ticket)).toEqual([5, 6, 6]);
 });
 
-test("ticks come about every ten milliseconds, with time that never goes back", () => {
+test("ticks arrive every 10 ms with monotonic time", () => {
   vi.useFakeTimers();
   const { driver, events } = world(() => []);
   driver.start();
@@ -115,7 +115,7 @@ test("ticks come about every ten milliseconds, with time that never goes back", 
   expect(times).toEqual([...times].sort((a, b) => a - b));
 });
 
-test("at rest they come five times less, and as before once there is work", () => {
+test("ticks slow to 50 ms when idle and return to 10 ms on activity", () => {
   vi.useFakeTimers();
   const { driver, events } = world((event) => (event.kind === "link" ? [ping(2)] : []));
   driver.start();
@@ -125,7 +125,7 @@ test("at rest they come five times less, and as before once there is work", () =
     return events.filter(({ kind }) => kind === "tick").length;
   };
   expect(ticksWithin(1_000)).toBe(100);
-  // That two nodes tell each other that they live is no work.
+  // Pings do not count as activity.
   driver.onLinkChanged(2, true);
   expect(ticksWithin(1_000)).toBe(20);
   expect(events.at(-1)).toMatchObject({ everyMs: 50 });
@@ -136,7 +136,7 @@ test("at rest they come five times less, and as before once there is work", () =
   expect(ticksWithin(1_000)).toBe(0);
 });
 
-test("a bug costs the event in hand: its request is answered, the next one is served", () => {
+test("an exception in the core fails only the current request", () => {
   const errors: string[] = [];
   const log = { ...silentLog, error: (event: string) => errors.push(event) };
   const { driver, done } = world(
@@ -155,7 +155,7 @@ test("a bug costs the event in hand: its request is answered, the next one is se
   expect(errors).toEqual(["core.failed"]);
 });
 
-test("what starting asks for is done before anything that follows from it", () => {
+test("startup effects run before the events they cause", () => {
   const { driver, events, done } = world(() => [], { started: [ping(1), ping(2)] });
   driver.start();
   driver.stop();
@@ -163,14 +163,14 @@ test("what starting asks for is done before anything that follows from it", () =
   expect(events.map(({ kind }) => kind)).toEqual(["message"]);
 });
 
-test("a stopped node hears nothing any more", () => {
+test("a stopped driver ignores events", () => {
   const { driver, events } = world(() => []);
   driver.stop();
   driver.onLinkChanged(2, true);
   expect(events).toEqual([]);
 });
 
-test("time follows a wall clock that ran ahead, and never one that was set back", () => {
+test("the clock follows forward jumps but not backward jumps", () => {
   let wall = 1_000_000;
   let elapsed = 50;
   const clock = new NodeClock(

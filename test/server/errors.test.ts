@@ -1,4 +1,4 @@
-/** The registry of codes: what programs and scripts rely on. */
+/** The error code registry. */
 import { expect, test } from "vitest";
 import { engineCodes } from "../../native-free-engine/index.ts";
 import { ClusterError, clusterCodes, isClusterCode, isClusterError } from "../../src/errors.ts";
@@ -11,7 +11,7 @@ test("every code has an exit code that kvctl documents, and a meaning", () => {
   }
 });
 
-test("where the engine has the same code, it means the same to a caller", () => {
+test("codes shared with the engine have the same exit code and applied state", () => {
   const both = Object.entries(engineCodes).filter(([code]) => isClusterCode(code));
   expect(both.length).toBeGreaterThan(5);
   for (const [code, { exit, applied }] of both) {
@@ -22,7 +22,7 @@ test("where the engine has the same code, it means the same to a caller", () => 
   }
 });
 
-test("an error knows whether it was applied, from its code or from who knows better", () => {
+test("applied defaults from the error code and can be overridden", () => {
   expect(new ClusterError("WRITE_TIMEOUT", "late").applied).toBe("maybe");
   const cause = new Error("cause");
   const error = new ClusterError("WRITE_TIMEOUT", "refused", { applied: "no", cause });
@@ -34,7 +34,7 @@ test("an error knows whether it was applied, from its code or from who knows bet
   ]);
 });
 
-test("names that every object has are no codes", () => {
+test("Object.prototype property names are not error codes", () => {
   for (const name of ["toString", "__proto__", "constructor", ""]) {
     expect(isClusterCode(name)).toBe(false);
   }

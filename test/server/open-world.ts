@@ -1,4 +1,4 @@
-/** Nodes that let everybody in, for tests: their directories, and what has to be closed again. */
+/** Starts test nodes without authentication and cleans up after them. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -6,7 +6,7 @@ import type { Client } from "../../src/client/api.ts";
 import type { NodeConfig } from "../../src/server/config/config.ts";
 import { type RunningNode, startNode } from "../../src/server/server.ts";
 
-/** Small and quick: few partitions, and no wait for the disk where a test is not about it. */
+/** Starts a node with 16 partitions, small buffers and no fsync, for speed. */
 export function startSmall(data: string, more: Partial<NodeConfig>): Promise<RunningNode> {
   return startNode({
     data,
@@ -29,7 +29,7 @@ export class OpenWorld {
 
   async start(name: string, more: Partial<NodeConfig> = {}): Promise<RunningNode> {
     const node = await startSmall(this.path(name), more);
-    // A node whose disk failed has told so already.
+    // close() rejects after a disk failure, which `died` has already reported.
     this.#closers.push(() => node.close().catch(() => undefined));
     return node;
   }

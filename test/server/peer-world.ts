@@ -1,4 +1,4 @@
-/** Ports with `Peers` behind them, which note what they hear; and strangers who knock at them. */
+/** Runs `Peers` instances on real ports and records their callbacks. */
 import { WebSocket } from "ws";
 import type { Message } from "../../src/core/messages.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
@@ -10,7 +10,7 @@ import { KeepAlive } from "../../src/transport/keep-alive.ts";
 import { OutboxFlusher } from "../../src/transport/outbox.ts";
 import { clusterId, openGate, openPort, ringOf } from "./wires.ts";
 
-/** What the tests opened, closed after each. */
+/** Cleanup functions, run after each test. */
 export const closers: (() => unknown)[] = [];
 
 export async function closeAll(): Promise<void> {
@@ -48,9 +48,8 @@ export interface Started {
   /** The frame epoch of each received message. */
   readonly epochs: number[];
   readonly links: string[];
-  /** Members that refused this node as one that they do not know. */
+  /** Peers that refused this node with NODE_UNKNOWN. */
   readonly doubts: number[];
-  /** Members of other clusters that took this node for theirs. */
   readonly claims: ForeignClaim[];
 }
 
@@ -99,7 +98,7 @@ export function start(
   return { peers, received, epochs, links, doubts, claims };
 }
 
-/** A connection of a stranger who knows the protocol: the HTTP status, or 101 once open. */
+/** Attempts a raw peer upgrade. The status is 101 on success. */
 export function knock(
   address: string,
   hello: Partial<Parameters<typeof encodeHello>[0]> = {},

@@ -1,4 +1,4 @@
-/** Whole nodes in one process, on real sockets and directories: how they start, serve and stop. */
+/** Startup, serving and shutdown of in-process nodes with real sockets and directories. */
 import fs from "node:fs";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { openEngine } from "../../native-free-engine/index.ts";
@@ -47,7 +47,7 @@ async function until2(isTrue: () => Promise<boolean>): Promise<void> {
 const text = (value: Uint8Array | undefined): string => Buffer.from(value ?? []).toString();
 
 describe("one node", () => {
-  test("founds a cluster, and goes on where it was when it is started again", async () => {
+  test("creates a cluster and keeps its identity and data across a restart", async () => {
     const node = await start("a");
     const client = await connect(node);
     await client.put("key", "value");
@@ -60,7 +60,7 @@ describe("one node", () => {
     expect(text((await (await connect(again)).get("key")).value)).toBe("value");
   });
 
-  test("a context outlives the process that sealed it; an altered one is refused", async () => {
+  test("accepts a context from before a restart and rejects a modified one", async () => {
     const node = await start("a");
     const before = await (await connect(node)).put("key", "one");
     await node.close();
@@ -79,7 +79,7 @@ describe("one node", () => {
     });
   });
 
-  test("what was acknowledged before it closed under load is there afterwards", async () => {
+  test("keeps acknowledged writes when closed under load", async () => {
     const node = await start("a");
     const client = await connect(node);
     const acknowledged: string[] = [];
@@ -91,7 +91,7 @@ describe("one node", () => {
           await client.put(key, key, { timeoutMs: 500 });
           acknowledged.push(key);
         } catch {
-          // The node is going away: this one may or may not be there.
+          // A write that fails during shutdown may or may not be applied.
         }
       }
     };
@@ -107,7 +107,7 @@ describe("one node", () => {
   });
 });
 
-test("a node whose disk fails stops by itself, says so, acknowledges nothing more", async () => {
+test("a node stops with LOG_FAILED and fails the write when fsync fails", async () => {
   const node = await start("a", { durability: "sync" });
   const client = await connect(node);
   await client.put("before", "1");
@@ -134,7 +134,7 @@ test("a node whose disk fails stops by itself, says so, acknowledges nothing mor
 });
 
 describe("three nodes", () => {
-  test("become one cluster; what one acknowledged another shows", async () => {
+  test("form one cluster and read each other's writes", async () => {
     const nodes = await three();
     expect(new Set(nodes.map(({ clusterId }) => clusterId)).size).toBe(1);
     expect(nodes.map(({ id }) => id)).toEqual([1, 2, 3]);
@@ -142,12 +142,12 @@ describe("three nodes", () => {
     const { context, acks } = await a.put("cart", "milk");
     expect(acks).toBeGreaterThanOrEqual(2);
     expect(text((await b.get("cart")).value)).toBe("milk");
-    // Sealed by one node, opened by another.
+    // A context signed by one node verifies on another.
     await c.put("cart", "bread", { context });
     expect((await b.get("cart")).values.map(text)).toEqual(["bread"]);
   });
 
-  test("serve on without one of them, and it is told what it missed", async () => {
+  test("keep serving with one node down, which catches up after its restart", async () => {
     const [first, second, third] = await three();
     const client = await connect(first);
     await client.put("before", "1");
@@ -169,7 +169,7 @@ describe("three nodes", () => {
     }
   });
 
-  test("all stopped, any two start again without the third", async () => {
+  test("serve after a full stop when only two restart", async () => {
     const nodes = await three();
     await (await connect(nodes[0])).put("key", "value");
     await Promise.all(nodes.map((node) => node.close()));
@@ -180,18 +180,18 @@ describe("three nodes", () => {
   });
 });
 
-describe("a node that cannot start says why, and leaves nothing open", () => {
+describe("startup fails with a specific error", () => {
   async function refusal(
     config: Partial<NodeConfig> & { readonly data: string },
   ): Promise<unknown> {
     const { data, ...more } = config;
     return start(data, more).then(
-      () => expect.unreachable("it started"),
+      () => expect.unreachable("expected startup to fail"),
       (error: unknown) => error,
     );
   }
 
-  test("nobody to join: every seed is named, and no cluster is founded", async () => {
+  test("if no seed is reachable, without creating a cluster", async () => {
     const seeds = [unreachable, alsoUnreachable];
     for (let round = 0; round < 2; round++) {
       expect(await refusal({ data: "a", join: seeds, joinMsMax: 0 })).toMatchObject({
@@ -201,7 +201,7 @@ describe("a node that cannot start says why, and leaves nothing open", () => {
     }
   });
 
-  test("nobody to join but itself: that is said at once", async () => {
+  test("if the only seed is the node itself", async () => {
     const advertise = "127.0.0.1:3";
     expect(await refusal({ data: "a", advertise, join: [advertise] })).toMatchObject({
       code: "SEED_UNREACHABLE",
@@ -209,22 +209,22 @@ describe("a node that cannot start says why, and leaves nothing open", () => {
     });
   });
 
-  test("the directory is in use, by this process too", async () => {
+  test("if the data directory is locked, even by the same process", async () => {
     await start("a");
     expect(await refusal({ data: "a" })).toMatchObject({ code: "DATA_DIR_LOCKED" });
   });
 
-  test("the directory holds an embedded database", async () => {
+  test("if the data directory contains an embedded database", async () => {
     const engine = await openEngine(world.path("a"));
     await engine.put("key", "value");
     await engine.close();
-    // An engine of its own makes its directory for everybody; a node's is closed.
+    // An embedded engine does not restrict its directory, so pass the permission check first.
     const { chmodSync } = await import("node:fs");
     chmodSync(world.path("a"), 0o700);
     expect(await refusal({ data: "a" })).toMatchObject({ code: "DATA_DIR_INVALID" });
   });
 
-  test("what was fixed at founding cannot be asked for otherwise", async () => {
+  test("if settings conflict with the cluster's n or partitions", async () => {
     const first = await start("a", { n: 3 });
     expect(await refusal({ data: "b", join: [first.address], n: 5 })).toMatchObject({
       code: "CONFIG_INVALID",
@@ -237,7 +237,7 @@ describe("a node that cannot start says why, and leaves nothing open", () => {
     await start("a");
   });
 
-  test("another address than the one that others know", async () => {
+  test("if the advertised address has changed", async () => {
     const first = await start("a");
     await first.close();
     expect(await refusal({ data: "a", advertise: unreachable })).toMatchObject({
@@ -246,7 +246,7 @@ describe("a node that cannot start says why, and leaves nothing open", () => {
     });
   });
 
-  test("a directory of one cluster, and a seed of another", async () => {
+  test("if a seed belongs to another cluster", async () => {
     const first = await start("a");
     await first.close();
     const other = await start("b");
@@ -254,11 +254,11 @@ describe("a node that cannot start says why, and leaves nothing open", () => {
       code: "IDENTITY_MISMATCH",
       message: expect.stringContaining(other.clusterId),
     });
-    // A seed that is not there is not waited for.
+    // An unreachable seed does not block a restart.
     await start("a", { join: [unreachable] });
   });
 
-  test("a port that is taken", async () => {
+  test("if the port is in use", async () => {
     const first = await start("a");
     expect(await refusal({ data: "b", listen: first.address })).toMatchObject({
       code: "ADDRESS_UNAVAILABLE",
@@ -268,8 +268,8 @@ describe("a node that cannot start says why, and leaves nothing open", () => {
   test.each([
     ["a newer version", '{"version":2}', "FORMAT_TOO_NEW"],
     ["damage", "{", "CORRUPTION"],
-    ["a record that is not whole", '{"version":1,"id":1}', "CORRUPTION"],
-  ])("the record of its identity: %s", async (_name, record, code) => {
+    ["missing fields", '{"version":1,"id":1}', "CORRUPTION"],
+  ])("if the identity record has %s", async (_name, record, code) => {
     await (await start("a")).close();
     const engine = await openEngine(world.path("a"));
     await engine.put(metaKey(identityRecordName), record);
@@ -278,7 +278,7 @@ describe("a node that cannot start says why, and leaves nothing open", () => {
   });
 });
 
-describe("letting a node in", () => {
+describe("a join request", () => {
   const candidate = { dc: "dc1", rack: "rack1", weight: 1, protocol: 2 };
   const asked = (more: object) => ({
     name: "join",
@@ -286,7 +286,7 @@ describe("letting a node in", () => {
     timeoutMs: 5_000,
   });
 
-  test("a clock that is far off is refused, and says by how much", async () => {
+  test("is refused for excessive clock skew, with its direction", async () => {
     const node = await start("a");
     const address = unreachable;
     for (const [skew, word] of [
@@ -301,7 +301,7 @@ describe("letting a node in", () => {
     }
   });
 
-  test("a newcomer whose answer was lost gets the same number, however it asks again", async () => {
+  test("returns the same node ID when retried", async () => {
     const node = await start("a");
     const address = unreachable;
     const [first, same] = await Promise.all([
@@ -313,7 +313,7 @@ describe("letting a node in", () => {
     expect(await sendSeedRequest(node.address, asked({ address }))).toEqual(first);
     const other = await sendSeedRequest(node.address, asked({ address, attempt: "two" }));
     expect(other).toMatchObject({ kind: "answer", json: { id: 2 } });
-    // It owns nothing yet, so it is not waited for either when somebody else comes.
+    // Node 2 owns no data yet, so the next join does not wait for it.
     const third = await sendSeedRequest(
       node.address,
       asked({ address: alsoUnreachable, attempt: "three" }),
@@ -327,7 +327,7 @@ describe("letting a node in", () => {
     [{ address: unreachable, clock: "now" }],
     [{ address: unreachable, attempt: "x".repeat(65) }],
     [{ address: unreachable, weight: -1 }],
-  ])("%j is no way to ask", async (wrong) => {
+  ])("with arguments %j is rejected", async (wrong) => {
     const node = await start("a");
     expect(await sendSeedRequest(node.address, asked(wrong))).toMatchObject({
       code: "INVALID_ARGUMENT",

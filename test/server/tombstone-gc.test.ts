@@ -1,4 +1,4 @@
-/** Clean-up between whole nodes, on real sockets and directories. */
+/** Tombstone GC on nodes with real sockets and directories. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -39,7 +39,7 @@ async function start(name: string, seed?: RunningNode): Promise<RunningNode> {
   return node;
 }
 
-test("what three nodes were told to delete is gone from them, and the rest is small", async () => {
+test("three nodes collect tombstones and keep live keys", async () => {
   const first = await start("n1");
   const others = [await start("n2", first), await start("n3", first)];
   const client = await first.client();
@@ -62,7 +62,7 @@ test("what three nodes were told to delete is gone from them, and the rest is sm
   for (const key of keys.slice(40)) expect((await client.get(key)).values.length).toBe(1);
 }, 300_000);
 
-test("tuning names a machine and its interval, and nothing that it does not know", () => {
+test("tuning applies only known keys with the component's prefix", () => {
   const given = { "cleanup.intervalMs": 5, "cleanup.colour": 7, intervalMs: 9 };
   expect(extractTuning("cleanup", gcDefaults, given)).toEqual({ intervalMs: 5 });
 });

@@ -1,4 +1,4 @@
-/** What the tests of the runtime share: a ring, a listener at a free port, waiting for a fact. */
+/** Shared helpers of the server tests: a ring, a listener on a free port, and polling. */
 import { expect } from "vitest";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { noOutboundAuth } from "../../src/server/auth/authenticator.ts";
@@ -14,7 +14,6 @@ import { formatAddress } from "../../src/transport/address.ts";
 
 export const clusterId = "0123456789abcdef0123456789abcdef";
 
-/** Lets everybody in. */
 export const openGate: ClientAuthenticator & PeerAuthenticator = {
   ...noOutboundAuth,
   authenticatePeer: () => ({ kind: "proved", headers: {}, credential: undefined }),
@@ -26,7 +25,7 @@ export const openGate: ClientAuthenticator & PeerAuthenticator = {
   revalidateClient: (pass) => pass,
 };
 
-/** Members at these addresses, numbered from 1, which all own everything. */
+/** Builds a ring with node IDs from 1, in which every member owns every partition. */
 export function ringOf(addresses: readonly string[], more: Partial<RingState> = {}): RingState {
   const members = addresses.map((address, i) => ({
     id: i + 1,
@@ -55,7 +54,7 @@ export async function until(isTrue: () => boolean, timeout = 10_000): Promise<vo
   await expect.poll(isTrue, { timeout, interval: 5 }).toBe(true);
 }
 
-/** A port whose admission may be set later. */
+/** Opens a listener that refuses with NOT_READY until `admit` is replaced. */
 export async function openPort(port = 0): Promise<{
   readonly listener: Listener;
   readonly address: string;

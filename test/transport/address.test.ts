@@ -1,4 +1,4 @@
-/** Addresses: how they are written, and whom they belong to when something is counted. */
+/** Address parsing and rate limit keys. */
 import { expect, test } from "vitest";
 import { parseEndpoints } from "../../src/client/endpoints.ts";
 import { restoreNode } from "../../src/index.ts";
@@ -16,7 +16,7 @@ test.each([
   ["2001:0db8:0001:0002::", "2001:db8:1:2"],
   ["fe80::1%eth0", "fe80:0:0:0"],
   ["", ""],
-])("%s counts as %s", (address, network) => {
+])("%s has the rate limit key %s", (address, network) => {
   expect(rateLimitKey(address)).toBe(network);
 });
 

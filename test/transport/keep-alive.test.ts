@@ -1,4 +1,4 @@
-/** Connections that say nothing any more are ended, and never because this process stood still. */
+/** Detection of dead connections. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { KeepAlive } from "../../src/transport/keep-alive.ts";
 
@@ -14,7 +14,7 @@ function probed(isHeard: boolean) {
   return { probe: () => isHeard, terminate: vi.fn() };
 }
 
-test("a silent connection is ended the second time, one that answers stays", () => {
+test("only a connection that misses two probes is terminated", () => {
   const keepAlive = new KeepAlive(2000);
   const [live, silent, gone] = [probed(true), probed(false), probed(false)];
   for (const each of [live, silent, gone]) keepAlive.add(each);
@@ -29,7 +29,7 @@ test("a silent connection is ended the second time, one that answers stays", () 
   expect(vi.getTimerCount()).toBe(0);
 });
 
-test("nobody is accused after a stall", () => {
+test("a stall of the local process terminates no connection", () => {
   const keepAlive = new KeepAlive(2000);
   const silent = probed(false);
   keepAlive.add(silent);

@@ -1,4 +1,4 @@
-/** Connections between real sockets on the loopback: what passes, what is refused, and how. */
+/** WebSocket framing, limits and refusals over real loopback sockets. */
 import { type AddressInfo, connect as connectTcp, createServer } from "node:net";
 import { afterEach, expect, test } from "vitest";
 import { WebSocket } from "ws";
@@ -84,7 +84,7 @@ async function until(isTrue: () => boolean): Promise<void> {
   await expect.poll(isTrue, { timeout: 120_000, interval: 5 }).toBe(true);
 }
 
-/** Another program's WebSocket, which does not keep our rules; resolves with the close code. */
+/** Runs `act` on a raw WebSocket. Resolves with the close code or the refusal's HTTP status. */
 function stranger(address: string, protocol: string, act: (socket: WebSocket) => void) {
   return new Promise<number>((resolve, reject) => {
     const socket = new WebSocket(`ws://${address}/`, protocol, { perMessageDeflate: false });
@@ -106,7 +106,7 @@ async function stillServes({ address, received }: Opened): Promise<void> {
   expect(received.at(-1)).toEqual(Uint8Array.of(42));
 }
 
-test("frames pass both ways, with the headers of the answer", async () => {
+test("delivers upgrade response headers and frames in both directions", async () => {
   const node = await open();
   const client = reach(node.address);
   expect((await client.opened)["everwrite-node"]).toBe("7");
@@ -120,16 +120,16 @@ test("frames pass both ways, with the headers of the answer", async () => {
   ]);
 });
 
-/** Compared as text, since to compare arrays of this length takes a second. */
+/** Compare as strings, because deep equality on arrays of this size takes a second. */
 function textOf(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString("base64");
 }
 
-test("frames of every length pass whole and in order, probes among them", async () => {
+test("frames of boundary lengths arrive intact and in order between probes", async () => {
   const node = await open();
   const client = reach(node.address);
   await client.opened;
-  // Around the lengths of one byte and of two, and around what is sent in one piece.
+  // Boundaries of the 7-bit and 16-bit length encodings and of the 16 KiB single write.
   const lengths = [0, 1, 125, 126, 255, 256, 16_383, 16_384, 16_385, 65_535, 65_536, 3];
   const sent = lengths.map((length) => Uint8Array.from({ length }, (_, i) => i * 7 + length));
   const ways = [
@@ -148,7 +148,7 @@ test("frames of every length pass whole and in order, probes among them", async 
   expect(node.ends).toEqual([]);
 });
 
-test("a frame leaves in one piece, masked with zeros by the dialler alone", async () => {
+test("a small frame is one write, and only the client adds a zero mask", async () => {
   const chunks: Buffer[] = [];
   const node = await open();
   const proxy = createServer((near) => {
@@ -171,7 +171,7 @@ test("a frame leaves in one piece, masked with zeros by the dialler alone", asyn
   expect(chunks.map((chunk) => chunk.toString("hex"))).toEqual(["828300000000010203", "820104"]);
 });
 
-test("whoever asks in plain HTTP is told what this is", async () => {
+test("a plain HTTP GET returns the banner", async () => {
   const node = await open();
   const answer = await fetch(`http://${node.address}/`);
   expect([answer.status, await answer.text()]).toEqual([
@@ -182,7 +182,7 @@ test("whoever asks in plain HTTP is told what this is", async () => {
   await stillServes(node);
 });
 
-test("web pages are refused, whatever they ask for", async () => {
+test("requests with an Origin header are refused", async () => {
   const node = await open();
   const origin = { origin: "http://example.com" };
   expect((await fetch(`http://${node.address}/`, { headers: origin })).status).toBe(403);
@@ -191,13 +191,13 @@ test("web pages are refused, whatever they ask for", async () => {
   await stillServes(node);
 });
 
-test("another version of the protocol is refused by name", async () => {
+test("an unsupported protocol version is refused", async () => {
   const node = await open();
   expect(await stranger(node.address, "everwrite.client.9", () => undefined)).toBe(400);
   await stillServes(node);
 });
 
-test("a refusal reaches the dialler in the node's own words", async () => {
+test("a refusal's code and message reach the client", async () => {
   const node = await open(() => ({
     kind: "refused",
     status: 403,
@@ -208,7 +208,7 @@ test("a refusal reaches the dialler in the node's own words", async () => {
   expect([code, why]).toEqual(["CLUSTER_MISMATCH", `${node.address}: this is another cluster`]);
 });
 
-test("text is answered with 1003, a frame too long with 1009, many pieces with 1008", async () => {
+test("closes with 1003 for text, 1009 for oversize and 1008 for too many fragments", async () => {
   const node = await open();
   const say = (act: (socket: WebSocket) => void) =>
     stranger(node.address, "everwrite.client.1", act);
@@ -230,7 +230,7 @@ test("text is answered with 1003, a frame too long with 1009, many pieces with 1
   await stillServes(node);
 });
 
-test("half a handshake, garbage and a header without end cost nobody else anything", async () => {
+test("partial, malformed and oversized handshakes do not affect other clients", async () => {
   const node = await open();
   const { port } = node.listener.address;
   const ended: Promise<unknown>[] = [];
@@ -247,11 +247,11 @@ test("half a handshake, garbage and a header without end cost nobody else anythi
     socket.resume();
   }
   await stillServes(node);
-  // The last two are closed at once, the first when its time is over.
+  // The last two close immediately; the first stays open until its timeout.
   await Promise.all(ended.slice(1));
 });
 
-test("nobody there, and no node there, are two different reasons", async () => {
+test("a closed port and a non-Everwrite server give different errors", async () => {
   const node = await open();
   await node.listener.close();
   expect((await reach(node.address).closed).why).toContain("ECONNREFUSED");
@@ -263,7 +263,7 @@ test("nobody there, and no node there, are two different reasons", async () => {
   expect((await reach(`127.0.0.1:${port}`).closed).why).toContain("not an Everwrite node");
 });
 
-test("a port in use is named", async () => {
+test("listening on a port in use fails and names the address", async () => {
   const node = await open();
   const again = listen({ ...node.listener.address, admit: () => expect.unreachable() });
   await expect(again).rejects.toMatchObject({
@@ -283,7 +283,7 @@ test("closing the listener ends its connections and frees the port", async () =>
   await again.close();
 });
 
-test("a probe tells whether the other side said anything", async () => {
+test("a probe returns true while the remote end responds", async () => {
   const node = await open();
   const client = reach(node.address);
   await client.opened;

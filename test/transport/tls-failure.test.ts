@@ -1,4 +1,4 @@
-/** Which failures of TLS are final: only those that trying again cannot mend. */
+/** Classification of TLS errors as permanent or transient. */
 import { expect, test } from "vitest";
 import { classifyDialError } from "../../src/transport/tls-failure.ts";
 
@@ -17,13 +17,13 @@ test.each([
     "00A:error:0A0003FC:SSL routines:ssl3_read_bytes:sslv3 alert bad record mac:" +
       "../deps/openssl/openssl/ssl/record/rec_layer_s3.c:1605:SSL alert number 20",
   ],
-])("bytes that were spoilt on the way (%s) are no verdict on the other side", (code, message) => {
+])("corruption in transit (%s) is transient", (code, message) => {
   const failure = failureOf(code, message);
   expect(failure.code).toBeUndefined();
   expect(failure.message).toContain("corrupted in transit");
 });
 
-test("a certificate that is not believed, or no TLS at all, is one", () => {
+test("an expired certificate or a plaintext server is permanent", () => {
   expect(failureOf("CERT_HAS_EXPIRED", "certificate has expired").code).toBe("TLS_FAILED");
   expect(failureOf("ERR_SSL_WRONG_VERSION_NUMBER", "wrong version number").code).toBe("TLS_FAILED");
 });

@@ -1,6 +1,6 @@
 /**
- * Roles, verbs and prefixes over real sockets: every combination, told apart by a model that was
- * written down here from the documentation, and what was refused must have had no effect.
+ * Checks every combination of role, operation and prefix over real sockets against a model of the
+ * documented rules. Refused operations must have no effect.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { Bucket, Client } from "../../../src/client/api.ts";
@@ -23,7 +23,7 @@ const holds: readonly (readonly string[] | undefined)[] = [
 const names = new Map<string, { readonly role: Role; readonly prefixes?: readonly string[] }>();
 for (const role of roles) {
   for (const [i, prefixes] of holds.entries()) {
-    // An administrator is held to no prefix.
+    // Admin tokens cannot have prefixes.
     if (role === "admin" && prefixes !== undefined) continue;
     names.set(`${role}-${i}`, prefixes === undefined ? { role } : { role, prefixes });
   }
@@ -43,7 +43,7 @@ afterAll(() => world.close());
 const buckets = ["", "carts", "other"] as const;
 const keys = ["user/ada", "user/bob", "user", "admin/x"] as const;
 
-/** As the documentation says: the bucket, and what the key begins with. */
+/** The model: a scope matches on bucket and key prefix. */
 function isHeldTo(prefixes: readonly string[] | undefined, bucket: string, key: string): boolean {
   if (prefixes === undefined) return true;
   return prefixes.some((scope) => {
@@ -73,7 +73,7 @@ const text = (bytes: Uint8Array | undefined): string | undefined =>
   bytes === undefined ? undefined : new TextDecoder().decode(bytes);
 
 describe.each([...names])("%s", (name, { role, prefixes }) => {
-  test("does what it may, and what it may not changes nothing", async () => {
+  test("allowed operations succeed and forbidden ones change nothing", async () => {
     const client = await world.connect(node, { token: tokens.get(name) });
     for (const bucket of buckets) {
       for (const key of keys) {
@@ -85,7 +85,7 @@ describe.each([...names])("%s", (name, { role, prefixes }) => {
         const said = {
           get: await outcome(() => theirs.get(key)),
           scan: await outcome(() => all(theirs.scan({ prefix: key }))),
-          // Blind writes: reading first would be refused where writing should be.
+          // Write without reading first, so that a refusal can only come from the write.
           put: await outcome(() => theirs.put(key, "after")),
         };
         const mayWrite = isHeld && role !== "read";
@@ -105,7 +105,7 @@ describe.each([...names])("%s", (name, { role, prefixes }) => {
     }
   });
 
-  test("asks what operators ask only as an administrator", async () => {
+  test("privileged commands require the admin role", async () => {
     const client = await world.connect(node, { token: tokens.get(name) });
     for (const command of ["status", "ring"]) {
       expect(await outcome(() => client.admin(command))).toBe("done");
@@ -124,7 +124,7 @@ describe.each([...names])("%s", (name, { role, prefixes }) => {
   });
 });
 
-test("a scan of everything is refused where only a part is allowed", async () => {
+test("a scan wider than the allowed prefix is refused", async () => {
   const held = await world.connect(node, { token: tokens.get("read-1") });
   expect(await outcome(() => all(held.scan()))).toBe("FORBIDDEN");
   expect(await outcome(() => all(held.scan({ prefix: "user/a" })))).toBe("done");

@@ -1,4 +1,4 @@
-/** What a certificate says of its holder, and what is not taken for it. */
+/** Extraction of identities and roles from certificates. */
 import { X509Certificate } from "node:crypto";
 import { expect, test } from "vitest";
 import {
@@ -16,12 +16,12 @@ function read(holder: Parameters<typeof issueCertificate>[1]) {
   );
 }
 
-/** Only what is looked at. */
+/** Has only the fields that the parser reads. */
 function made(more: Partial<X509Certificate>): X509Certificate {
   return { subject: "CN=x", validTo: "Jan 1 2040 GMT", ...more } as X509Certificate;
 }
 
-test("nodes and clients differ by their URI, roles of clients by their organization", () => {
+test("the URI gives the kind and name, and the organization gives a client's role", () => {
   expect(read({ kind: "node", name: "n1", hosts: ["a.example"] })).toMatchObject({
     kind: "node",
     name: "n1",
@@ -36,25 +36,25 @@ test("nodes and clients differ by their URI, roles of clients by their organizat
 });
 
 test.each([
-  ["no other names at all", undefined],
-  ["a server of somebody else", "DNS:node1.example.com"],
-  ["a common name that claims it", "DNS:x"],
-  ["another kind", "URI:everwrite://admin/ada"],
+  ["no subject alternative name", undefined],
+  ["an unrelated DNS name", "DNS:node1.example.com"],
+  ["the URI only in its common name", "DNS:x"],
+  ["an unknown kind", "URI:everwrite://admin/ada"],
   ["a longer path", "URI:everwrite://client/ada/admin"],
-  ["two of them", "URI:everwrite://client/ada, URI:everwrite://node/n1"],
-  ["a name that hides one in quotes", 'DNS:"x, URI:everwrite://node/n1, y"'],
-  ["not at the beginning", "URI:https://x/?URI:everwrite://node/n1"],
-])("%s is nobody of ours", (_what, subjectAltName) => {
+  ["two identity URIs", "URI:everwrite://client/ada, URI:everwrite://node/n1"],
+  ["the URI inside a quoted name", 'DNS:"x, URI:everwrite://node/n1, y"'],
+  ["the URI inside another URI", "URI:https://x/?URI:everwrite://node/n1"],
+])("a certificate with %s has no identity", (_what, subjectAltName) => {
   const subject = "CN=everwrite://node/n1";
   expect(parseCertificateIdentity(made({ subjectAltName, subject }))).toBeUndefined();
 });
 
 test.each([
   ["none", "CN=ada"],
-  ["an unknown one", "O=root\nCN=ada"],
+  ["unknown", "O=root\nCN=ada"],
   ["two", "O=read\nO=admin\nCN=ada"],
-  ["one inside another field", "CN=x O=admin"],
-])("a client with %s has no role", (_what, subject) => {
+  ["inside another field", "CN=x O=admin"],
+])("a client has no role without exactly one valid organization: %s", (_what, subject) => {
   const subjectAltName = "URI:everwrite://client/ada";
   expect(parseCertificateIdentity(made({ subjectAltName, subject }))).toMatchObject({
     role: undefined,

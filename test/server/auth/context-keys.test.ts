@@ -1,4 +1,4 @@
-/** Keys of contexts: rotated, told to peers, durable first, the last two accepted. */
+/** Rotation, persistence and propagation of context signing keys. */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import type { Status } from "../../../src/core/admin/status.ts";
 import { keyOf } from "../../../src/core/base/key.ts";
@@ -36,7 +36,6 @@ function member(keys: MacKeys = founding, save: (keys: MacKeys) => Promise<void>
   return { own, saved, told, failures, seal, opens };
 }
 
-/** Keys as text, so that they can be compared. */
 const told = (keys: MacKeys): string =>
   keys.map(({ number, bytes }) => `${number} ${Buffer.from(bytes).toString("hex")}`).join();
 
@@ -46,7 +45,7 @@ describe("on one node", () => {
   beforeEach(() => void vi.useFakeTimers());
   afterEach(() => void vi.useRealTimers());
 
-  test("a new key opens at once, and seals when others had time to learn of it", async () => {
+  test("a new key is saved and broadcast, and signs after 5 s", async () => {
     const { own, seal, opens, saved, told } = member();
     const old = seal();
     expect(await own.rotate()).toBe(2);
@@ -60,7 +59,7 @@ describe("on one node", () => {
     own.close();
   });
 
-  test("the last two are accepted, and no third", async () => {
+  test("only the two newest keys are accepted", async () => {
     const { own, seal, opens } = member();
     const tokens = [seal()];
     for (let i = 0; i < 3; i++) {
@@ -73,7 +72,7 @@ describe("on one node", () => {
     own.close();
   });
 
-  test("a key that the disk refuses is neither used nor told", async () => {
+  test("a key that cannot be saved is neither used nor broadcast", async () => {
     const { own, told, seal } = member(founding, () => Promise.reject(new Error("full")));
     await expect(own.rotate()).rejects.toThrow("full");
     vi.advanceTimersByTime(5_000);
@@ -83,7 +82,7 @@ describe("on one node", () => {
 });
 
 describe("between nodes", () => {
-  test("one that was away learns the newest two, and its old ones are not taken up", async () => {
+  test("a node that was down adopts the two newest keys", async () => {
     const [here, away] = [member(), member()];
     await here.own.rotate();
     await here.own.rotate();
@@ -92,7 +91,7 @@ describe("between nodes", () => {
     await expect.poll(() => away.own.keys.map(({ number }) => number)).toEqual([3, 2]);
     expect(away.own.keys).toEqual(here.own.keys);
     expect(here.own.keys.map(({ number }) => number)).toEqual([3, 2]);
-    // Told on, so that it reaches those whom the first cannot.
+    // The node rebroadcasts, to reach peers that the sender cannot.
     expect(away.told).toHaveLength(1);
     away.own.merge(here.own.keys);
     await Promise.resolve();
@@ -100,7 +99,7 @@ describe("between nodes", () => {
     for (const { own } of [here, away]) own.close();
   });
 
-  test("two that rotate at once end with the same keys", async () => {
+  test("concurrent rotations converge on the same keys", async () => {
     const nodes = [member(), member(), member()] as const;
     const [a, b, c] = nodes;
     await Promise.all([a.own.rotate(), b.own.rotate()]);
@@ -109,14 +108,14 @@ describe("between nodes", () => {
     b.own.merge(ofA);
     c.own.merge(ofA);
     c.own.merge(ofB);
-    // Each change is saved first, so all of them are a moment away.
+    // Updates are asynchronous because they are saved first.
     const distinct = (): number => new Set(nodes.map(({ own }) => told(own.keys))).size;
     await expect.poll(distinct).toBe(1);
     expect([told(ofA), told(ofB)]).toContain(told(a.own.keys));
     for (const { own } of nodes) own.close();
   });
 
-  test("in a real cluster a rotation reaches every member, also one that was away", async () => {
+  test("a rotation reaches every member, including one that was down", async () => {
     const world = new ClosedWorld();
     try {
       const peerSecretFile = world.secret();
@@ -134,7 +133,7 @@ describe("between nodes", () => {
       await third.close();
       expect(await client.admin("rotate-context-key")).toEqual({ number: 2 });
       const back = await world.start("c", { peerSecretFile });
-      // Sealed with the new key, five seconds later.
+      // The new key starts signing after 5 s.
       const sealed = async (): Promise<number | undefined> =>
         numberIn(Buffer.from(String((await client.get("key")).context), "base64url"));
       await expect.poll(sealed, { timeout: 120_000 }).toBe(2);

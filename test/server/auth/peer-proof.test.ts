@@ -1,4 +1,4 @@
-/** Proofs between nodes: what a recorded, changed or foreign one is worth. */
+/** Peer secret proofs: replay, tampering, wrong secrets and rotation. */
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -34,20 +34,20 @@ function judged(
   return new ProofVerifier(now - 60_000).verify(headers, { claims, secrets, now, ...more });
 }
 
-test("both sides prove that they hold the secret, and neither sends it", () => {
+test("both sides prove that they know the secret without sending it", () => {
   const proof = prove(claims, secrets, now);
   const verdict = judged(proof.headers);
   expect(verdict.kind).toBe("proved");
   const answer = verdict.kind === "proved" ? verdict.headers : {};
   expect(proof.verifyResponse(answer)).toBe(true);
   expect(proof.verifyResponse({})).toBe(false);
-  // A mirror of what was sent proves nothing.
+  // Reflecting the request's proof must fail.
   expect(proof.verifyResponse(proof.headers)).toBe(false);
   expect(prove(claims, secrets, now).verifyResponse(answer)).toBe(false);
   expect(JSON.stringify([proof.headers, answer])).not.toContain("a secret");
 });
 
-test("the worked example of WIRE.md is a proof, and so is its answer", () => {
+test("the example in the protocol documentation verifies", () => {
   const page = readFileSync(new URL("../../../docs/formats/protocol.md", import.meta.url), "utf8");
   const example = /```text proof\n([^`]*)```/.exec(page)?.[1] ?? "";
   const lines = example
@@ -65,7 +65,7 @@ test("the worked example of WIRE.md is a proof, and so is its answer", () => {
   });
 });
 
-test("another secret is refused, by both", () => {
+test("both sides reject a different secret", () => {
   const proof = prove(claims, others, now);
   expect(judged(proof.headers)).toMatchObject({ kind: "refused" });
   const verdict = judged(proof.headers, { secrets: others });
@@ -74,7 +74,7 @@ test("another secret is refused, by both", () => {
   ).toBe(false);
 });
 
-test("every claim is covered", () => {
+test("the proof covers every hello header", () => {
   const { headers } = prove(claims, secrets, now);
   for (const name of Object.keys(claims)) {
     const changed = { ...claims, [name]: `${claims[name]}1` };
@@ -82,7 +82,7 @@ test("every claim is covered", () => {
   }
 });
 
-test("one bit changed anywhere, and it is no proof", () => {
+test("changing any character invalidates the proof", () => {
   const { headers } = prove(claims, secrets, now);
   for (const name of [nonceHeader, proofHeader, timeHeader]) {
     const text = headers[name] ?? "";
@@ -94,7 +94,7 @@ test("one bit changed anywhere, and it is no proof", () => {
   }
 });
 
-test("whatever the headers hold, the judge says no and does not throw", () => {
+test("arbitrary headers are refused without throwing", () => {
   const anything = fc.oneof(fc.string(), fc.constant(undefined), fc.array(fc.string()));
   fc.assert(
     fc.property(anything, anything, anything, (nonce, proof, time) => {
@@ -105,7 +105,7 @@ test("whatever the headers hold, the judge says no and does not throw", () => {
 });
 
 describe("a recorded proof", () => {
-  test("is taken once, for as long as its time would be", () => {
+  test("is accepted only once", () => {
     const judge = new ProofVerifier(now - 60_000);
     const { headers } = prove(claims, secrets, now);
     const at = (later: number) => judge.verify(headers, { claims, secrets, now: now + later });
@@ -115,7 +115,7 @@ describe("a recorded proof", () => {
     }
   });
 
-  test("from before this process is worth nothing", () => {
+  test("is refused if it predates the verifier's process", () => {
     const { headers } = prove(claims, secrets, now);
     const judge = new ProofVerifier(now + 100);
     expect(judge.verify(headers, { claims, secrets, now: now + 200 })).toMatchObject({
@@ -124,7 +124,7 @@ describe("a recorded proof", () => {
     });
   });
 
-  test("of another time is refused; a dialler that is told the judge's clock gets in", () => {
+  test("is refused with clock skew, and accepted after correcting the offset", () => {
     for (const skew of [-3_600_000, -proofSkewMsMax - 1, proofSkewMsMax + 1, 3_600_000]) {
       const theirs = now + skew;
       expect(judged(prove(claims, secrets, theirs).headers)).toMatchObject({ kind: "refused" });
@@ -134,7 +134,7 @@ describe("a recorded proof", () => {
   });
 });
 
-test("while a secret is changed, both are taken, and the newest signs", () => {
+test("both secrets are accepted during a rotation", () => {
   const both = parseSecrets("a secret of another one\na secret of the cluster\n") as PeerSecrets;
   for (const [theirs, ours] of [
     [both, others],
@@ -148,7 +148,7 @@ test("while a secret is changed, both are taken, and the newest signs", () => {
   }
 });
 
-test("a secret that could be guessed is none", () => {
+test("empty and short secrets are rejected", () => {
   for (const text of ["", "\n\n", "short", "a secret of the cluster\nshort"]) {
     expect(parseSecrets(text)).toBeUndefined();
   }

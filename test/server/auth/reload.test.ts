@@ -1,4 +1,4 @@
-/** Files that close a node change while it runs: what was good before stays when they are bad. */
+/** Reloading credential files on a running node. Invalid files leave the old ones in effect. */
 import { createHash } from "node:crypto";
 import { rmSync, utimesSync } from "node:fs";
 import { connect as connectTls, type TLSSocket } from "node:tls";
@@ -18,7 +18,7 @@ beforeEach(() => {
 
 afterEach(() => world.close());
 
-/** Every change has a time of its own, also two within one tick of the file system's clock. */
+/** Gives each change a distinct mtime, regardless of the file system's time resolution. */
 let ticks = 0;
 function touch(...paths: readonly string[]): void {
   ticks += 1;
@@ -27,7 +27,6 @@ function touch(...paths: readonly string[]): void {
 
 const bearer = (token: string) => ({ headers: { authorization: `Bearer ${token}` } });
 
-/** The fingerprint of the certificate that a new connection is shown. */
 function shownBy({ address }: RunningNode): Promise<string> {
   const port = Number(address.split(":")[1]);
   return new Promise((resolve, reject) => {
@@ -39,7 +38,7 @@ function shownBy({ address }: RunningNode): Promise<string> {
   });
 }
 
-test("a token that is taken back ends its connections; others go on", async () => {
+test("revoking a token closes only that token's connections", async () => {
   const [ada, bob] = [world.token("ada", "write"), world.token("bob", "write")];
   const node = await world.start("a", { n: 1, tokenFile: world.writeTokens() });
   const [adas, bobs] = [await world.knock(node, bearer(ada)), await world.knock(node, bearer(bob))];
@@ -56,7 +55,7 @@ test("a token that is taken back ends its connections; others go on", async () =
   expect(await world.knock(node, bearer(bob))).toMatchObject({ status: 101 });
 });
 
-test("a role that is changed is changed for those who are connected", async () => {
+test("a role change applies to open connections", async () => {
   const token = world.token("ada", "write");
   const node = await world.start("a", { n: 1, tokenFile: world.writeTokens() });
   const client = await world.connect(node, { token });
@@ -70,7 +69,7 @@ test("a role that is changed is changed for those who are connected", async () =
   expect((await client.get("key")).values).toHaveLength(1);
 });
 
-test("a bad token file changes nothing, until it is good again", async () => {
+test("an invalid token file is ignored until it is fixed", async () => {
   const token = world.token("ada", "write");
   const node = await world.start("a", { n: 1, tokenFile: world.writeTokens() });
   const bad = ["{", '{"tokens": [{"name": "x"}]}', '{"tokens": [], "tokens": []}'];
@@ -88,7 +87,7 @@ test("a bad token file changes nothing, until it is good again", async () => {
   expect(await world.knock(node, bearer(token))).toMatchObject({ code: "AUTH_FAILED" });
 });
 
-test("a new certificate is shown without a restart, and a bad one never", async () => {
+test("a new certificate is served without a restart, and an invalid one is ignored", async () => {
   const node = await world.start("a", world.tls());
   const before = await shownBy(node);
   world.write("node.crt", "no certificate at all");
@@ -100,7 +99,7 @@ test("a new certificate is shown without a restart, and a bad one never", async 
   node.reload();
   const after = await shownBy(node);
   expect(after).not.toBe(before);
-  // The key of another certificate.
+  // This certificate does not match the private key.
   const [cert] = [world.path("node.crt")];
   world.write("node.crt", world.clientTls("x", "read").cert);
   touch(cert);
@@ -108,7 +107,7 @@ test("a new certificate is shown without a restart, and a bad one never", async 
   expect(await shownBy(node)).toBe(after);
 });
 
-test("an authority that is replaced is believed no more, by open connections neither", async () => {
+test("replacing the CA closes and refuses connections with old certificates", async () => {
   const { tlsCa } = world;
   const node = await world.start("a", { n: 1, ...world.tls(), tlsCa });
   const tls = world.clientTls("ada", "write");
@@ -122,7 +121,7 @@ test("an authority that is replaced is believed no more, by open connections nei
   expect(await world.knock(node, { tls })).toMatchObject({ code: "AUTH_FAILED" });
 });
 
-test("a secret is changed node by node, without a pause", async () => {
+test("the peer secret can be rotated one node at a time without downtime", async () => {
   const [old, next] = ["o".repeat(40), "n".repeat(40)];
   const secrets = { a: world.secret("sa", old), b: world.secret("sb", old) };
   const first = await world.start("a", { peerSecretFile: secrets.a });
@@ -149,7 +148,7 @@ test("a secret is changed node by node, without a pause", async () => {
   }
 });
 
-test("a secret that is taken away proves nothing any more, nor does what it proved before", () => {
+test("a removed secret is invalid for new and existing connections", () => {
   const [old, next] = ["o".repeat(40), "n".repeat(40)];
   const peerSecretFile = world.secret("s", old);
   const parts = { log: silentLog, now: Date.now };
@@ -179,7 +178,7 @@ test("a secret that is taken away proves nothing any more, nor does what it prov
   }
 });
 
-test("the last administrator's token goes, and nodes go on with it", async () => {
+test("peers stay connected after the last admin token is revoked", async () => {
   const token = world.token("eve", "write");
   world.token("ada", "admin");
   const tokenFile = world.writeTokens();

@@ -1,4 +1,4 @@
-/** Whole nodes that are closed to strangers: who comes in, as whom, and that nobody else does. */
+/** Peer and client authentication on real nodes. */
 import { connect as connectTls, type TLSSocket } from "node:tls";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { createAuthority, validFor } from "../../../bin/lib/certificates/authority.ts";
@@ -21,7 +21,7 @@ const text = (bytes: Uint8Array | undefined): string | undefined =>
 
 async function refusal(attempt: Promise<unknown>): Promise<unknown> {
   return attempt.then(
-    () => expect.unreachable("it was let in"),
+    () => expect.unreachable("expected a refusal"),
     (error: unknown) => error,
   );
 }
@@ -36,11 +36,11 @@ async function allLive(client: Client, nodes: number): Promise<void> {
 
 describe("a cluster over TLS", () => {
   const closings: readonly (readonly [string, (world: ClosedWorld) => Partial<NodeConfig>])[] = [
-    ["by a secret", (at) => ({ peerSecretFile: at.secret() })],
-    ["by certificates", () => ({})],
+    ["peer secret", (at) => ({ peerSecretFile: at.secret() })],
+    ["node certificates", () => ({})],
   ];
 
-  test.each(closings)("%s: nodes find each other, clients read and write", async (_how, close) => {
+  test.each(closings)("%s: nodes join, and clients read and write", async (_how, close) => {
     const ada = world.token("ada", "admin");
     const { tlsCa } = world;
     const settings = { ...world.tls(), tlsCa, ...close(world), tokenFile: world.writeTokens() };
@@ -64,7 +64,7 @@ describe("TLS", () => {
       world.later(() => socket.destroy());
     });
 
-  test("is at least 1.3, and no session is resumed", async () => {
+  test("requires version 1.3 and does not resume sessions", async () => {
     const node = await world.start("a", world.tls());
     const port = Number(node.address.split(":")[1]);
     const ca = world.authority.certificate;
@@ -83,15 +83,15 @@ describe("TLS", () => {
   });
 });
 
-describe("a node that does not prove to be one of the cluster", () => {
+describe("peer authentication", () => {
   const joining = (node: RunningNode) => ({ join: [node.address], joinMsMax: 0 });
 
-  test("has no secret, or another one", async () => {
+  test("fails with a missing or wrong secret", async () => {
     const first = await world.start("a", { peerSecretFile: world.secret("right") });
     for (const wrong of [{}, { peerSecretFile: world.secret("wrong") }]) {
       expect(await refusal(world.start("b", { ...joining(first), ...wrong }))).toMatchObject({
         code: "PEER_AUTH_FAILED",
-        // It says once who refused.
+        // The seed's address must not be repeated.
         message: expect.not.stringMatching(/^(\S+:) \1/),
       });
     }
@@ -100,7 +100,7 @@ describe("a node that does not prove to be one of the cluster", () => {
     await world.start("b", { ...joining(first), peerSecretFile: world.path("right") });
   });
 
-  test("has no token of an administrator, where there are only tokens", async () => {
+  test("requires a non-expiring admin token if only tokens are configured", async () => {
     const none = world.writeTokens("none");
     world.token("eve", "read");
     world.token("bob", "admin", { expires: "2100-01-01" });
@@ -120,13 +120,13 @@ describe("a node that does not prove to be one of the cluster", () => {
     });
   });
 
-  test("is not told the keys of contexts by a node that does not prove itself either", async () => {
+  test("fails if the seed does not prove that it knows the secret", async () => {
     const open = await world.start("a", {});
     const wary = { ...joining(open), peerSecretFile: world.secret() };
     expect(await refusal(world.start("b", wary))).toMatchObject({ code: "PEER_AUTH_FAILED" });
   });
 
-  test("shows no certificate, a client's, a foreign or an expired one", async () => {
+  test("fails with a missing, client, untrusted or expired certificate", async () => {
     const { tlsCa } = world;
     const first = await world.start("a", { ...world.tls(), tlsCa });
     const hello = encodeHello(joiningHello(Date.now()));
@@ -149,7 +149,7 @@ describe("a node that does not prove to be one of the cluster", () => {
     expect(await knock(world.nodeTls("n2"))).toMatchObject({ status: 101 });
   });
 
-  test("a client may not ask to be let in, whatever its role", async () => {
+  test("is required for join, even from an admin client", async () => {
     const token = world.token("ada", "admin");
     const node = await world.start("a", { tokenFile: world.writeTokens() });
     const client = await world.connect(node, { token });
@@ -164,7 +164,7 @@ describe("a node that does not prove to be one of the cluster", () => {
     await expect(asked).rejects.toMatchObject({ code: "FORBIDDEN", applied: "no" });
   });
 
-  test("a recorded proof is taken once", async () => {
+  test("rejects a replayed proof", async () => {
     const { Authenticator } = await import("../../../src/server/auth/authenticator.ts");
     const { silentLog } = await import("../../../src/server/logging/log.ts");
     const peerSecretFile = world.secret();
@@ -179,8 +179,8 @@ describe("a node that does not prove to be one of the cluster", () => {
   });
 });
 
-describe("a client that is not let in", () => {
-  test("each wrong credential has its code, before any frame", async () => {
+describe("client authentication", () => {
+  test("refuses each invalid credential with its code during the upgrade", async () => {
     const { tlsCa } = world;
     world.token("ada", "admin");
     const late = world.token("late", "admin", { expires: "2020-01-01" });
@@ -200,7 +200,7 @@ describe("a client that is not let in", () => {
         "AUTH_FAILED",
       ],
       [
-        "a certificate of a foreign authority",
+        "a certificate from an untrusted CA",
         { tls: { ...world.clientTls("eve", "admin", { authority: other }), ca } },
         ...([403, "AUTH_FAILED"] as const),
       ],
@@ -210,7 +210,7 @@ describe("a client that is not let in", () => {
         ...([403, "AUTH_FAILED"] as const),
       ],
       [
-        "a page in a browser",
+        "an Origin header",
         { tls: { ca }, headers: { origin: "https://x" } },
         403,
         "ORIGIN_REFUSED",
@@ -220,7 +220,7 @@ describe("a client that is not let in", () => {
       expect({ name, ...(await world.knock(node, knock)) }).toMatchObject({ name, status, code });
     }
     expect(await world.knock(node, {})).toMatchObject({ status: 0 });
-    // A node's certificate is not a client's.
+    // A node certificate cannot authenticate a client.
     const { readFileSync } = await import("node:fs");
     const [cert, key] = [readFileSync(settings.tlsCert), readFileSync(settings.tlsKey)];
     const knocked = await world.knock(node, { tls: { ca, cert, key } });
@@ -228,7 +228,7 @@ describe("a client that is not let in", () => {
   });
 });
 
-test("the token file rules over what a client's certificate says of its role", async () => {
+test("the token file overrides the role in a client certificate", async () => {
   const { tlsCa } = world;
   world.ruling({ name: "adas", certificate: "ada", role: "read", prefixes: [":a/"] });
   world.ruling({ name: "eves", certificate: "eve", role: "admin", expires: "2020-01-01" });
@@ -243,7 +243,7 @@ test("the token file rules over what a client's certificate says of its role", a
   await ada.get("a/1");
   await expect(ada.get("b/1")).rejects.toMatchObject(forbidden);
   await expect(ada.put("a/1", "x")).rejects.toMatchObject(forbidden);
-  // Nobody rules over this one: it is what its certificate says.
+  // Without an entry in the token file, the certificate's role applies.
   const bob = await world.connect(node, { tls: world.clientTls("bob", "write") });
   await bob.put("b/1", "x");
   await expect(bob.admin("repair")).rejects.toMatchObject(forbidden);

@@ -1,4 +1,4 @@
-/** The token file: what it may hold; all that is wrong is said, and no token is repeated. */
+/** Parsing and validation of the token file. */
 import { createHash } from "node:crypto";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -11,7 +11,7 @@ const good = { name: "ada", sha256, role: "write" };
 
 const parsed = (...tokens: object[]) => parseTokens(JSON.stringify({ tokens }), "f.json");
 
-test("a token is found by its hash, and nothing else is", () => {
+test("lookups match only the exact token or certificate name", () => {
   const book = parsed(good, { name: "bob", certificate: "bob", role: "read" });
   expect(book.find("t0ken")).toMatchObject({ name: "ada", role: "write", expires: Infinity });
   for (const wrong of ["", "t0ke", "t0kenn", sha256]) expect(book.find(wrong)).toBeUndefined();
@@ -19,9 +19,9 @@ test("a token is found by its hash, and nothing else is", () => {
   expect(book.findByCertificate("ada")).toBeUndefined();
 });
 
-test("an entry is followed to its successor; one for another token is not", () => {
+test("an entry survives a reload only with the same name and credential", () => {
   const before = parsed(good).find("t0ken");
-  if (before === undefined) return expect.unreachable("it is there");
+  if (before === undefined) return expect.unreachable("the token was not found");
   expect(parsed({ ...good, role: "read" }).findCurrent(before)?.role).toBe("read");
   expect(parsed({ ...good, sha256: hashOf("new") }).findCurrent(before)).toBeUndefined();
   expect(parsed({ ...good, name: "eve" }).findCurrent(before)).toBeUndefined();
@@ -29,7 +29,7 @@ test("an entry is followed to its successor; one for another token is not", () =
   expect(parsed(turned).findCurrent(before)).toBeUndefined();
 });
 
-describe("each of these is refused, and says why", () => {
+describe("an invalid token file is rejected with a reason", () => {
   test.each([
     ["{", /f\.json/],
     ["[]", /must be \{"tokens": \[…\]\}/],
@@ -68,12 +68,12 @@ describe("each of these is refused, and says why", () => {
     expect(() => parsed(entry)).toThrow(message);
   });
 
-  test("two of one name, or for one token", () => {
+  test("duplicate names or hashes", () => {
     expect(() => parsed(good, { ...good, sha256: hashOf("x") })).toThrow(/twice/);
     expect(() => parsed(good, { ...good, name: "bob" })).toThrow(/twice/);
   });
 
-  test("a token that stands where its hash should be is not repeated", () => {
+  test("a token pasted in place of its hash is not echoed", () => {
     const token = "a-token-put-there-by-mistake";
     expect(() => parsed({ ...good, sha256: token })).toThrow(
       expect.objectContaining({ message: expect.not.stringContaining(token) }),
@@ -81,7 +81,7 @@ describe("each of these is refused, and says why", () => {
   });
 });
 
-test("a scope is a bucket and the beginning of keys, bytes as %hh", () => {
+test("a scope parses into a bucket and a key prefix with %hh escapes", () => {
   const bytes = (text: string) => new TextEncoder().encode(text);
   const scope = (text: string) => {
     const found = parseScope(text);
@@ -93,7 +93,7 @@ test("a scope is a bucket and the beginning of keys, bytes as %hh", () => {
   expect(scope("Körbe:ü")).toEqual({ bucket: "Körbe", prefix: bytes("ü") });
 });
 
-test("strict JSON is JSON, but for fields that are there twice", () => {
+test("strict JSON matches JSON.parse but rejects duplicate fields", () => {
   fc.assert(
     fc.property(fc.json(), (text) => {
       expect(parseStrictJson(text)).toEqual(JSON.parse(text));

@@ -1,4 +1,4 @@
-/** The settings of a node: who wins, what is wrong, and that all of it is said at once. */
+/** Precedence and validation of node settings, the bind policy and file permissions. */
 import { chmodSync, mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -15,7 +15,7 @@ const problemsOf = async (given: unknown): Promise<string> => {
   return (error as Error).message;
 };
 
-test("a directory is enough: the rest has safe defaults", async () => {
+test("every setting except data has a default", async () => {
   expect(await checkConfig({ data: "d" })).toEqual({
     data: "d",
     join: [],
@@ -31,7 +31,7 @@ test("a directory is enough: the rest has safe defaults", async () => {
   });
 });
 
-test("flags win over the environment, and that over the file", async () => {
+test("flags override the environment, which overrides the file", async () => {
   const gathered = mergeConfigSources({
     file: { data: "file", rack: "file", dc: "file" },
     environment: {
@@ -51,7 +51,7 @@ test("flags win over the environment, and that over the file", async () => {
   });
 });
 
-describe("each of these is refused with its name, its value and what is allowed", () => {
+describe("an invalid setting is reported with its name, value and valid range", () => {
   test.each([
     [
       { listen: "127.0.0.1:70000" },
@@ -84,7 +84,7 @@ describe("each of these is refused with its name, its value and what is allowed"
     expect(await problemsOf(Object.assign(given, { data: "d", ...given }))).toContain(message);
   });
 
-  test("something that is no object", async () => {
+  test("a non-object configuration", async () => {
     expect(await problemsOf(null)).toContain("must be an object");
   });
 });
@@ -95,7 +95,7 @@ test("all problems are listed at once", async () => {
   expect(message).toMatch(/^5 settings are invalid:\n/);
 });
 
-describe("an address that others reach", () => {
+describe("bind policy", () => {
   const tls = { tlsCert: "c", tlsKey: "k" };
   const [tlsCa, peerSecretFile, tokenFile] = ["ca", "s", "t"];
   const flags = {
@@ -114,7 +114,7 @@ describe("an address that others reach", () => {
     [{ ...tls, peerSecretFile, tokenFile }, []],
     [{ ...tls, tlsCa }, []],
     [{ ...tls, tlsCa, peerSecretFile, tokenFile }, []],
-  ])("with %j lacks %j", async (closed, missing) => {
+  ])("settings %j are missing %j", async (closed, missing) => {
     const checked = checkConfig({ ...open, ...closed });
     if (missing.length === 0) return void (await checked);
     const error = await checked.catch((thrown: unknown) => thrown as Error);
@@ -127,7 +127,7 @@ describe("an address that others reach", () => {
   });
 
   test.each(["0.0.0.0:7400", "192.168.1.2:7400", "[::]:7400", "example.com:7400"])(
-    "%s is one",
+    "%s requires security settings",
     async (listen) => {
       const checked = checkConfig({ ...open, listen });
       await expect(checked).rejects.toMatchObject({ code: "INSECURE_BIND" });
@@ -135,14 +135,14 @@ describe("an address that others reach", () => {
   );
 
   test.each(["127.0.0.1:1", "127.1.2.3:1", "[::1]:1", "localhost:1"])(
-    "%s is none",
+    "loopback address %s requires no security settings",
     async (listen) => {
       expect(await checkConfig({ data: "d", listen })).toMatchObject({ listen });
     },
   );
 });
 
-describe("certificates belong together", () => {
+describe("incomplete TLS settings are rejected", () => {
   test.each([
     [{ tlsCert: "c" }, "tlsKey is missing"],
     [{ tlsKey: "k" }, "tlsCert is missing"],
@@ -154,7 +154,7 @@ describe("certificates belong together", () => {
 });
 
 describe("files", () => {
-  test("a configuration that is no JSON object is named", () => {
+  test("a malformed, missing or world-writable configuration file is rejected", () => {
     const path = join(base, "bad.json");
     for (const text of ["{", "[]", "3"]) {
       writeFileSync(path, text);
@@ -167,7 +167,7 @@ describe("files", () => {
     expect(() => readConfigFile(path)).toThrow(/"data" appears twice/);
     writeFileSync(path, '{"data": "d"}');
     expect(readConfigFile(path)).toEqual({ data: "d" });
-    // Whoever may write it could point the node anywhere; to read it harms nobody.
+    // Other users may read the file but not write it.
     chmodSync(path, 0o644);
     expect(readConfigFile(path)).toEqual({ data: "d" });
     chmodSync(path, 0o666);
@@ -176,7 +176,7 @@ describe("files", () => {
     );
   });
 
-  test("a node's directory is made for itself alone", () => {
+  test("a new or empty data directory gets mode 0700", () => {
     const path = join(base, "deep", "node");
     prepareDirectory(path);
     expect(statSync(path).mode & 0o777).toBe(0o700);
@@ -186,7 +186,7 @@ describe("files", () => {
     expect(statSync(open).mode & 0o777).toBe(0o700);
   });
 
-  test("a directory with data that everybody may read is refused", () => {
+  test("a non-empty, world-readable data directory is refused", () => {
     const path = join(base, "shared");
     mkdirSync(path);
     writeFileSync(join(path, "CURRENT"), "");
@@ -208,7 +208,7 @@ describe("files", () => {
     expect(readSecretFile(path)).toBe("text");
   });
 
-  test("a path that is a file cannot hold a node's data", () => {
+  test("a regular file is refused as a data directory", () => {
     const path = join(base, "file");
     writeFileSync(path, "");
     expect(() => prepareDirectory(path)).toThrow(

@@ -1,4 +1,4 @@
-/** The edge towards clients: numbers, contexts, limits, and what is no request at all. */
+/** Client connections: request IDs, context signing, limits and protocol violations. */
 import { afterEach, describe, expect, test } from "vitest";
 import { WebSocket } from "ws";
 import { failed } from "../../../src/core/base/failure.ts";
@@ -53,7 +53,7 @@ async function edge(limits: Partial<ClientLimits> = {}): Promise<Edge> {
       open: (token) =>
         token[0] === 7
           ? { kind: "context", context, fastest: 2 }
-          : failed("CONTEXT_INVALID", "no context of ours"),
+          : failed("CONTEXT_INVALID", "invalid context"),
     },
     submit: (id, command) => submitted.push({ id, command }),
     handleLocally: (command, _by, answer) => {
@@ -136,7 +136,7 @@ async function stillServes(node: Edge): Promise<void> {
   await until(() => healthy.received.length === 1);
 }
 
-test("two connections may use the same numbers, and each gets its own answers", async () => {
+test("request IDs are scoped to their connection", async () => {
   const node = await edge();
   const [a, b] = [await connect(node), await connect(node)];
   a.send(request(5, get));
@@ -154,7 +154,7 @@ test("two connections may use the same numbers, and each gets its own answers", 
   ]);
 });
 
-test("contexts leave sealed and come back opened; one that nobody sealed is refused", async () => {
+test("contexts are signed in responses and verified in requests", async () => {
   const node = await edge();
   const client = await connect(node);
   client.send(request(1, get));
@@ -174,7 +174,7 @@ test("contexts leave sealed and come back opened; one that nobody sealed is refu
   });
 });
 
-test("a context that is not sealed counts for nothing: it supersedes nothing", async () => {
+test("an unsigned context is ignored", async () => {
   const node = await edge();
   const client = await connect(node);
   client.send(request(1, { ...put, context }), request(2, { ...put, context }, Uint8Array.of()));
@@ -182,7 +182,7 @@ test("a context that is not sealed counts for nothing: it supersedes nothing", a
   for (const { command } of node.submitted) expect(command).toMatchObject({ context: undefined });
 });
 
-test("nothing that was ever written has no context to seal", async () => {
+test("a key that was never written returns no context token", async () => {
   const node = await edge();
   const client = await connect(node);
   client.send(request(1, get));
@@ -193,7 +193,7 @@ test("nothing that was ever written has no context to seal", async () => {
   expect(client.received[0]).toMatchObject({ token: undefined, result: { values: [] } });
 });
 
-test("the runtime's own commands do not reach the core", async () => {
+test("server-level commands do not reach the core", async () => {
   const node = await edge();
   const client = await connect(node);
   const admin = (name: string): Command => ({
@@ -208,7 +208,7 @@ test("the runtime's own commands do not reach the core", async () => {
   expect(node.submitted[0]?.command).toMatchObject({ name: "status" });
 });
 
-test("too many at a time are told to come back; a number in use is refused", async () => {
+test("requests over the in-flight limit or with a duplicate ID are refused", async () => {
   const node = await edge({ inFlightMax: 3 });
   const client = await connect(node);
   client.send(...[1, 2, 2, 3, 4].map((id) => request(id, get)));
@@ -223,7 +223,7 @@ test("too many at a time are told to come back; a number in use is refused", asy
   await until(() => node.submitted.length === 4);
 });
 
-test("who watches the ring is told at once, and of every change", async () => {
+test("a ring watcher receives the current ring and every change", async () => {
   const node = await edge();
   const [watcher, other] = [await connect(node), await connect(node)];
   watcher.send({ kind: "watch-ring" });
@@ -239,16 +239,16 @@ test("who watches the ring is told at once, and of every change", async () => {
   expect(other.received).toEqual([]);
 });
 
-describe("nonsense ends its connection, with where and why, and nobody else's", () => {
+describe("a protocol violation closes only its own connection, with a reason", () => {
   const cut = new FrameWriter();
   cut.add({ kind: "watch-ring" });
   const ping = new FrameWriter();
   ping.add({ kind: "ping", sequence: 1 });
   test.each([
-    ["bytes that are no frame", Uint8Array.of(200, 1, 2), /^FRAME_INVALID at byte 0/],
-    ["no bytes at all", new Uint8Array(0), /^FRAME_INVALID at byte 0/],
-    ["a message cut short", cut.take()[0]?.subarray(0, -1), /^FRAME_INVALID at byte/],
-    ["a message of peers", ping.take()[0], /^FRAME_INVALID: ping/],
+    ["a malformed frame", Uint8Array.of(200, 1, 2), /^FRAME_INVALID at byte 0/],
+    ["an empty frame", new Uint8Array(0), /^FRAME_INVALID at byte 0/],
+    ["a truncated message", cut.take()[0]?.subarray(0, -1), /^FRAME_INVALID at byte/],
+    ["a peer message", ping.take()[0], /^FRAME_INVALID: ping/],
   ])("%s", async (_name, bytes, why) => {
     const node = await edge();
     const client = await connect(node);
@@ -261,10 +261,10 @@ describe("nonsense ends its connection, with where and why, and nobody else's", 
   });
 });
 
-describe("a client that does not read its answers", () => {
+describe("a client that does not read its responses", () => {
   const big = found(new Uint8Array(1 << 20));
 
-  /** Asks for so many answers of 1 MiB, reads nothing, and has them answered. */
+  /** Queues `count` responses of 1 MiB for a client that has stopped reading. */
   async function flood(node: Edge, count: number): Promise<Client> {
     const client = await connect(node);
     for (let id = 1; id <= count; id++) client.send(request(id, get));
@@ -274,7 +274,7 @@ describe("a client that does not read its answers", () => {
     return client;
   }
 
-  test("is not read either, until it reads again", async () => {
+  test("is paused until it reads again", async () => {
     const node = await edge({ pauseBytes: 1 << 20 });
     const client = await flood(node, 32);
     await new Promise((resolve) => setImmediate(resolve));
@@ -286,7 +286,7 @@ describe("a client that does not read its answers", () => {
     await until(() => client.received.length === 32 && node.submitted.length === 34);
   });
 
-  test("is sent away when that lasts", async () => {
+  test("is disconnected after the pause limit", async () => {
     const node = await edge({ pauseBytes: 1 << 20, pauseMsMax: 50 });
     const client = await flood(node, 32);
     await until(() => node.clients.connections === 0);
@@ -296,7 +296,7 @@ describe("a client that does not read its answers", () => {
     await stillServes(node);
   });
 
-  test("is sent away at once when too much piles up", async () => {
+  test("is disconnected immediately over the buffer limit", async () => {
     const node = await edge({ bufferedBytesMax: 16 << 20 });
     const client = await flood(node, 64);
     await until(() => node.logged.length > 0);
@@ -306,7 +306,7 @@ describe("a client that does not read its answers", () => {
   });
 });
 
-test("an answer for a client that is gone is dropped", async () => {
+test("a response to a disconnected client is dropped", async () => {
   const node = await edge();
   const client = await connect(node);
   client.send(request(1, get));
@@ -318,7 +318,7 @@ test("an answer for a client that is gone is dropped", async () => {
   await stillServes(node);
 });
 
-test("at the end clients are told to go, and what is under way is answered", async () => {
+test("draining sends go-away and completes requests in flight", async () => {
   const node = await edge();
   const client = await connect(node);
   client.send(request(1, get), request(2, put));
@@ -336,7 +336,7 @@ test("at the end clients are told to go, and what is under way is answered", asy
   expect(client.received).toHaveLength(4);
 });
 
-test("what cannot be answered in time is answered with what is known: perhaps", async () => {
+test("a request that outlasts the drain fails with applied: maybe", async () => {
   const node = await edge();
   const client = await connect(node);
   client.send(request(1, put));

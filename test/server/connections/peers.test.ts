@@ -1,4 +1,4 @@
-/** Connections between nodes: who is let in, what is dropped, and how they come back. */
+/** Peer connections: admission, message loss and reconnection. */
 import { afterEach, describe, expect, test } from "vitest";
 import type { Message } from "../../../src/core/messages.ts";
 import { FrameWriter } from "../../../src/core/protocol/codec.ts";
@@ -25,7 +25,7 @@ import { clusterId, openGate, openPort, ringOf, until } from "../wires.ts";
 
 afterEach(closeAll);
 
-test("messages of all lanes arrive, with who sent them, once the link is up", async () => {
+test("messages on all lanes arrive with their sender's ID", async () => {
   const world = await portsFor(2);
   const [first, second] = [start(world, 1), start(world, 2)];
   await until(() => first.links.length === 1 && second.links.length === 1);
@@ -64,7 +64,7 @@ test("order is kept within a lane, across many frames", async () => {
   ).toBe(true);
 });
 
-test("a peer that stops is known at once, and its return soon", async () => {
+test("a stopped peer is reported down and reconnects after a restart", async () => {
   const world = await portsFor(2);
   const first = start(world, 1);
   const second = start(world, 2);
@@ -82,24 +82,24 @@ test("a peer that stops is known at once, and its return soon", async () => {
   await until(() => revived.received.length === 1);
 });
 
-test("what is sent to a node that is only starting reaches it, and it counts as live", async () => {
+test("a starting peer receives queued messages and is not reported down", async () => {
   const world = await portsFor(3);
   const first = start(world, 1);
   first.peers.send(2, ping(1));
   first.peers.send(2, page(2));
   await world.ports[2]?.listener.close();
-  // Refused with NOT_READY at least once, as by a node that was let in and opens its store.
+  // Wait for at least one NOT_READY refusal.
   await new Promise((resolve) => setTimeout(resolve, 100));
   const second = start(world, 2);
   await until(() => second.received.length === 2);
   expect(first.links).not.toContain("2 down");
-  // Nobody is at home at the third address, which is no news to wait for.
+  // Nothing listens at the third address, so its messages are not queued.
   first.peers.send(3, ping(3));
   expect(first.links).toContain("3 down");
   expect(first.peers.dropped).toBe(1);
 });
 
-test("a new member is dialled, one that left is not; a bad address hurts nobody", async () => {
+test("ring changes add and remove connections and skip invalid addresses", async () => {
   const world = await portsFor(3);
   const addresses = world.ports.map(({ address }) => address);
   const small = { ...world, ring: ringOf(addresses.slice(0, 2)) };
@@ -119,17 +119,17 @@ test("a new member is dialled, one that left is not; a bad address hurts nobody"
   expect(third.received).toEqual([]);
 });
 
-test("one that left without a word of it is refused, and so comes to ask", async () => {
+test("a node that missed its removal is refused as unknown", async () => {
   const world = await portsFor(2);
   const [first, second] = [start(world, 1), start(world, 2)];
   await until(() => first.links.includes("2 up") && second.links.includes("1 up"));
-  // As if the message that says so had been lost: only the first knows of it.
+  // Only node 1 receives the new ring.
   first.peers.setRing({ ...leftBy(world.ring, 2), epoch: 2 });
   await until(() => second.doubts.includes(1));
   expect(second.links.at(-1)).toBe("1 down");
 });
 
-test("nothing is sent to whoever answers at a member's address without its proof", async () => {
+test("no message is sent to a peer that fails to authenticate", async () => {
   const world = await portsFor(2);
   const impostor = start(world, 2);
   const prove = () => ({ headers: {}, verifyResponse: () => false });
@@ -142,7 +142,7 @@ test("nothing is sent to whoever answers at a member's address without its proof
   expect(wary.links).not.toContain("2 up");
 });
 
-test("connections end whose proof does not hold any more, and no others", async () => {
+test("revalidation closes only connections with an invalid credential", async () => {
   const world = await portsFor(2);
   const proofs = { hold: true };
   const first = start(world, 1, {
@@ -151,7 +151,7 @@ test("connections end whose proof does not hold any more, and no others", async 
   const second = start(world, 2);
   await until(() => second.links.includes("1 up"));
   first.peers.revalidate();
-  // Nothing comes through a connection that was ended before.
+  // Delivery shows that the connection is still open.
   second.peers.send(1, ping(1));
   await until(() => first.received.length === 1);
   expect(second.links).toEqual(["1 up"]);
@@ -160,7 +160,7 @@ test("connections end whose proof does not hold any more, and no others", async 
   await until(() => second.links.includes("1 down"));
 });
 
-test("a member whose clock is off proves itself by the time that it is told", async () => {
+test("a peer with clock skew authenticates using the time in the refusal", async () => {
   const world = await portsFor(2);
   const secret = "a secret of the cluster";
   const gateAt = (ahead: number): PeerAuthenticator => {
@@ -184,13 +184,13 @@ test("a member whose clock is off proves itself by the time that it is told", as
   await until(() => right.links.includes("2 up") && wrong.links.includes("1 up"));
 });
 
-describe("these are refused, before any frame is read", () => {
+describe("the handshake refuses", () => {
   test.each([
     ["another cluster", { clusterId: clusterId.replace("0", "f") }, 403, "CLUSTER_MISMATCH"],
-    ["a node that is no member", { node: 9 }, 403, "NODE_UNKNOWN"],
-    ["one that takes this node for another", { to: 7 }, 421, "NODE_UNKNOWN"],
-    ["one that claims this node's number", { node: 1 }, 409, "NODE_ID_IN_USE"],
-    ["headers that are not whole", { started: Number.NaN }, 400, "FRAME_INVALID"],
+    ["a non-member", { node: 9 }, 403, "NODE_UNKNOWN"],
+    ["a hello addressed to another node", { to: 7 }, 421, "NODE_UNKNOWN"],
+    ["a peer with this node's ID", { node: 1 }, 409, "NODE_ID_IN_USE"],
+    ["malformed headers", { started: Number.NaN }, 400, "FRAME_INVALID"],
   ])("%s", async (_name, hello, status, code) => {
     const world = await portsFor(2);
     start(world, 1);
@@ -201,7 +201,7 @@ describe("these are refused, before any frame is read", () => {
     expect((await knock(address)).status).toBe(101);
   });
 
-  test("a member of another cluster, which is heard only once it has proved itself", async () => {
+  test("a node of another cluster, and reports its claim only if authenticated", async () => {
     const world = await portsFor(2);
     const address = world.ports[0]?.address ?? "";
     const theirs = { clusterId: clusterId.replace("0", "f") };
@@ -215,14 +215,14 @@ describe("these are refused, before any frame is read", () => {
     expect(claims).toEqual([{ ...theirs, by: 2, address: undefined }]);
   });
 
-  test("a node that has left, although it was a member", async () => {
+  test("a node that has left", async () => {
     const world = await portsFor(2);
     start({ ...world, ring: leftBy(world.ring, 2) }, 1);
     expect((await knock(world.ports[0]?.address ?? "", { epoch: 9 })).status).toBe(403);
   });
 });
 
-test("the certificate of one node does not open the door for the number of another", async () => {
+test("a node ID is pinned to its first certificate name", async () => {
   const world = await portsFor(2);
   const shown: { name: string | undefined } = { name: "two" };
   const authenticatePeer = () =>
@@ -235,19 +235,19 @@ test("the certificate of one node does not open the door for the number of anoth
     const refused = await knock(address);
     expect([refused.status, JSON.parse(refused.body).code]).toEqual([403, "PEER_AUTH_FAILED"]);
   }
-  // Several nodes may share one.
+  // Several nodes may share a certificate.
   shown.name = "two";
   expect((await knock(address)).status).toBe(101);
   expect((await knock(address, { node: 9, epoch: 2 })).status).toBe(101);
 });
 
-test("a node of a later epoch is believed to be a member of it", async () => {
+test("an unknown node with a newer epoch is accepted", async () => {
   const world = await portsFor(1);
   start(world, 1);
   expect((await knock(world.ports[0]?.address ?? "", { node: 9, epoch: 2 })).status).toBe(101);
 });
 
-test("a second process with the number of a live node is refused while it lives", async () => {
+test("a second process with a live node's ID is refused", async () => {
   const world = await portsFor(2);
   const [first, second] = [start(world, 1), start(world, 2)];
   await until(() => second.links.includes("1 up"));
@@ -258,7 +258,7 @@ test("a second process with the number of a live node is refused while it lives"
   await until(() => first.received.length === 1);
 });
 
-test("what is left of a frozen process gives way to its successor", async () => {
+test("a restarted node replaces the connections of its frozen predecessor", async () => {
   const world = await portsFor(2);
   start(world, 1);
   const address = world.ports[0]?.address ?? "";
@@ -274,7 +274,7 @@ test("what is left of a frozen process gives way to its successor", async () => 
   expect(status).toBe(101);
 });
 
-test("a member whose clock is wrong is served, and reported", async () => {
+test("a peer with clock skew is accepted and the skew is logged", async () => {
   const world = await portsFor(2);
   const first = start(world, 1);
   start(world, 2, { now: () => Date.now() + 300_000 });
@@ -283,7 +283,7 @@ test("a member whose clock is wrong is served, and reported", async () => {
   expect(Math.abs(Number(skews[0]?.fields["skewMs"]))).toBeGreaterThan(290_000);
 });
 
-describe("a peer that sends nonsense loses that connection, and nothing else", () => {
+describe("a peer's protocol violation closes only that connection", () => {
   const framed = (message: Message): Uint8Array => {
     const frame = new FrameWriter(1, () => ({ clusterTag: 0x01234567, epoch: 1 }));
     frame.add(message);
@@ -292,10 +292,10 @@ describe("a peer that sends nonsense loses that connection, and nothing else", (
   const unmarked = new FrameWriter();
   unmarked.add(ping(1));
   test.each([
-    ["bytes that are no frame", Uint8Array.of(9, 9, 9)],
+    ["a malformed frame", Uint8Array.of(9, 9, 9)],
     ["nothing", new Uint8Array(0)],
-    ["a frame cut short", framed(ping(1)).subarray(0, -1)],
-    ["a message of clients", framed({ kind: "go-away" })],
+    ["a truncated frame", framed(ping(1)).subarray(0, -1)],
+    ["a client message", framed({ kind: "go-away" })],
     ["a frame of another cluster", unmarked.take()[0] as Uint8Array],
   ])("%s", async (_name, bytes) => {
     const world = await portsFor(2);
@@ -304,7 +304,7 @@ describe("a peer that sends nonsense loses that connection, and nothing else", (
     const { socket } = await knock(address);
     const code = new Promise<number>((resolve) => socket.once("close", resolve));
     socket.send(bytes);
-    // Nothing that comes after it can be trusted.
+    // A valid frame after the invalid one must be ignored.
     socket.send(framed(ping(1)));
     expect(await code).toBe(1002);
     expect(first.received).toEqual([]);
@@ -314,7 +314,7 @@ describe("a peer that sends nonsense loses that connection, and nothing else", (
   });
 });
 
-test("a peer that does not read costs bounded memory, and probes still pass", async () => {
+test("a blocked data lane uses bounded memory and does not block pings", async () => {
   const world = await portsFor(2);
   const first = start(world, 1);
   const sockets: { readonly lane: string; pause(): void }[] = [];
@@ -351,7 +351,7 @@ test("a peer that does not read costs bounded memory, and probes still pass", as
   };
   for (let request = 0; request < 128; request++)
     first.peers.send(2, { kind: "forward", request, started: 1, receiver: 1, command });
-  // 32 MiB may wait, and what the system's own buffers took besides.
+  // The lane buffers 32 MiB, and the OS socket buffers take some more.
   expect(first.peers.dropped).toBeGreaterThan(80);
   expect(first.peers.dropped).toBeLessThan(100);
   first.peers.send(2, ping(1));

@@ -49,8 +49,8 @@ describe("pending connections", () => {
   });
 });
 
-describe("failures", () => {
-  test("ten a minute are answered at once, later ones ever later, others as before", () => {
+describe("authentication backoff", () => {
+  test("starts after 10 failures per address and minute, and doubles up to 4 s", () => {
     const failures = new AuthBackoff();
     const delays = Array.from({ length: 20 }, () => failures.recordFailure("a", 1_000));
     expect(delays.slice(0, 10)).toEqual(new Array(10).fill(0));
@@ -60,7 +60,7 @@ describe("failures", () => {
     expect(failures.recordFailure("a", 61_001)).toBe(0);
   });
 
-  test("a flood of addresses is forgotten, the oldest first", () => {
+  test("evicts the oldest address at the limit", () => {
     const failures = new AuthBackoff();
     for (let i = 0; i < 11; i++) failures.recordFailure("a", 0);
     for (let i = 0; i < 5_000; i++) failures.recordFailure(`address ${i}`, 0);
@@ -68,11 +68,11 @@ describe("failures", () => {
   });
 });
 
-/** The beginnings of a request, and of a handshake of TLS. */
+/** An incomplete HTTP request and an incomplete TLS ClientHello. */
 const request = "GET / HTTP/1.1\r\nUpgrade: webs";
 const hello = "\x16\x03\x01\x02";
 
-describe("a node under strangers", () => {
+describe("a node with unauthenticated connections", () => {
   let world: ClosedWorld;
   const sockets: Socket[] = [];
 
@@ -88,13 +88,13 @@ describe("a node under strangers", () => {
       const socket = connectTcp({ port, host: "127.0.0.1" }, () => resolve());
       socket.on("error", () => resolve());
       socket.write(write);
-      // What is never read never ends.
+      // A socket emits close only if it is being read.
       socket.resume();
       sockets.push(socket);
     });
   }
 
-  test.each(["in the clear", "over TLS"])(
+  test.each(["in plaintext", "over TLS"])(
     "300 stalled handshakes %s are capped and do not block clients",
     async (how) => {
       world = new ClosedWorld();
@@ -109,8 +109,7 @@ describe("a node under strangers", () => {
         await open(node, how === "over TLS" ? hello : request);
       }
       await early.put("key", "1");
-      // From the same address, while all of them are there. Whoever comes in their first half
-      // second may be turned away with them, and knocks again.
+      // Connect from the same address. Retry, because no slot can be evicted in the first 500 ms.
       const late = await vi.waitFor(() => world.connect(node, { token, tls }), {
         timeout: 120_000,
         interval: 100,
@@ -124,7 +123,7 @@ describe("a node under strangers", () => {
     },
   );
 
-  test("many wrong tokens make wrong ones slow, and right ones not", async () => {
+  test("repeated failures delay wrong tokens but not valid ones", async () => {
     world = new ClosedWorld();
     const token = world.token("ada", "write");
     const node = await world.start("a", { n: 1, tokenFile: world.writeTokens() });

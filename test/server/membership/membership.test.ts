@@ -1,4 +1,4 @@
-/** Whole nodes that wait, replace others, leave, and go on without a majority; on real sockets. */
+/** Staged joins, replacement, leaving and loss of the voter quorum, on real nodes. */
 import { cpSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { Client } from "../../../src/client/api.ts";
@@ -37,7 +37,7 @@ async function until(client: Client, isTrue: (status: Seen) => boolean): Promise
   await expect.poll(look, { timeout: 120_000, interval: 50 }).toBe(true);
 }
 
-/** So many nodes that own everything together, and a client of the first. */
+/** Starts `size` nodes, waits for rebalancing, and connects a client to the first. */
 async function cluster(size: number, more: Partial<NodeConfig> = {}) {
   const first = await start("n1", more);
   const nodes = [first];
@@ -63,7 +63,7 @@ async function expectAll(client: Client, value: string): Promise<void> {
 }
 
 describe("an empty directory at a member's address", () => {
-  test("takes its place under a new number once it is dead, and fills", async () => {
+  test("replaces the dead member under a new ID and rebuilds its data", async () => {
     const { first, nodes, client } = await cluster(3);
     await write(client, "kept");
     const third = nodes[2]!;
@@ -79,14 +79,14 @@ describe("an empty directory at a member's address", () => {
     });
     const direct = await connect(again);
     await expectAll(direct, "newer");
-    // The old directory comes back after all: it hears that its number is none any more.
+    // A node started on the old directory learns that it was replaced.
     await again.close();
     const old = await start("old", { listen: address });
     await old.left;
     expect(old.state).toBe("left");
   }, 300_000);
 
-  test("is refused while that member lives", async () => {
+  test("is refused while that member is live", async () => {
     const { first, nodes } = await cluster(2);
     const { address } = nodes[1]!;
     const elsewhere = { advertise: address, join: [first.address], joinMsMax: 1_000 };
@@ -94,7 +94,7 @@ describe("an empty directory at a member's address", () => {
   }, 300_000);
 });
 
-test("a founder that lost its data and founds again gives way to its cluster", async () => {
+test("a wiped first node that creates a duplicate cluster stops itself", async () => {
   const { first, nodes, client } = await cluster(3);
   const { address, clusterId } = first;
   await write(client, "kept");
@@ -106,13 +106,13 @@ test("a founder that lost its data and founds again gives way to its cluster", a
   expect(died).toMatchObject(why);
   const others = nodes.slice(1).map((node) => `--join ${node.address}`);
   expect(others).toContain(/--join .*$/.exec(died.message)?.[0]);
-  // Nor does it go on when it is started once more.
+  // Restarting on the same directory also fails.
   await expect(start("n1 again", { listen: address })).rejects.toMatchObject(why);
   const back = await start("n1 third", { listen: address, join: [nodes[1]!.address] });
   expect(back.clusterId).toBe(clusterId);
 }, 300_000);
 
-test("only a cluster that is new and has one node gives way to another", () => {
+test("only a new single-node cluster is treated as a duplicate", () => {
   const one = { id: 1, address: "a:1", dc: "", rack: "", weight: 1, state: "member" } as const;
   const members = [one];
   const isFounder = true;
@@ -123,13 +123,13 @@ test("only a cluster that is new and has one node gives way to another", () => {
   expect(isNewSingleNodeCluster(two, { isFounder, ageMs: 0 })).toBe(false);
 });
 
-describe("a node that only proposes to join", () => {
-  test("answers nobody until its plan is committed, and is a member then", async () => {
+describe("a node with a staged join", () => {
+  test("serves no requests until its plan is committed", async () => {
     const { first, client } = await cluster(1);
     await write(client, "kept");
     const second = await start("n2", { join: [first.address], stage: true });
     expect([second.id, second.state]).toEqual([2, "joining"]);
-    // Who asks it to be let in hears what it said, and not that nobody is there.
+    // Joining through the staged node reports its NOT_READY rather than SEED_UNREACHABLE.
     const asked = start("n3", { join: [unreachable, second.address], joinMsMax: 0 });
     const message = expect.stringContaining("node 2 is waiting to join");
     await expect(asked).rejects.toMatchObject({ code: "NOT_READY", message });
@@ -143,7 +143,7 @@ describe("a node that only proposes to join", () => {
     await expectAll(await connect(second), "kept");
   }, 300_000);
 
-  test("closes itself when the plan is taken back, also when it was away then", async () => {
+  test("stops when the plan is aborted, even if it was down at the time", async () => {
     const { first, client } = await cluster(1);
     const waiting = await start("n2", { join: [first.address], stage: true });
     await client.admin("abort");
@@ -171,7 +171,7 @@ test("a cluster of one grows to two, and then three, without a failed write", as
   const callers = Array.from({ length: sized({ short: 2, long: 8 }) }, (_, caller) =>
     write(caller),
   );
-  // Two copies of each write are wanted from the moment on that the second is agreed on.
+  // Writes need two acknowledgements as soon as the second node's epoch is agreed.
   for (const name of ["n2", "n3"]) {
     await start(name, { join: [first.address] });
     await until(client, ({ transfers, rebuilding }) => transfers + rebuilding === 0);
@@ -181,7 +181,7 @@ test("a cluster of one grows to two, and then three, without a failed write", as
   expect(failures).toEqual([]);
 }, 300_000);
 
-test("a node that leaves is told when it has left, and nothing is lost with it", async () => {
+test("leaving resolves `left` and loses no data", async () => {
   const { nodes, client } = await cluster(4);
   await write(client, "kept");
   await client.admin("leave", { node: nodes[3]!.address });
@@ -191,7 +191,7 @@ test("a node that leaves is told when it has left, and nothing is lost with it",
   await until(client, ({ nodes: seen }) => seen.map(({ id }) => id).join() === "1,2,3");
 }, 300_000);
 
-test("a cluster of two that lost one goes on with ring force, and with a replacement", async () => {
+test("a two-node cluster recovers from a lost node with ring force and a replacement", async () => {
   const { first, nodes, client } = await cluster(2, { r: 1, w: 1 });
   await write(client, "kept");
   const { address } = nodes[1]!;

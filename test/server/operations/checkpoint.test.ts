@@ -1,4 +1,4 @@
-/** Checkpoints of real nodes at work, and what becomes of them: a node, a cluster, or nothing. */
+/** Checkpoints of running nodes, and restoring one node or a whole cluster. */
 import {
   appendFileSync,
   existsSync,
@@ -104,7 +104,7 @@ async function checkpoint(node: RunningNode, name: string, more: object = {}): P
   );
 }
 
-/** What all three say; a node answers once it has met its peers, a moment after its start. */
+/** Reads with r = 3, and retries until restarted nodes have connected to their peers. */
 async function shownOf(client: Client, key: string): Promise<string | undefined> {
   const found = await vi.waitUntil(() => client.get(key, { r: 3 }).catch(() => undefined), {
     timeout: 120_000,
@@ -131,7 +131,7 @@ function pathIn({ nodes: made }: Made, node: number): string {
 }
 
 describe("a checkpoint", () => {
-  test("is made by every node while it serves, and holds all that was acknowledged", async () => {
+  test("taken under load contains all acknowledged writes on every node", async () => {
     const [first] = await startThree();
     if (first === undefined) throw new Error("no node");
     const made = await withClient(first, async (client) => {
@@ -167,7 +167,7 @@ describe("a checkpoint", () => {
     expect(records.length).toBeGreaterThanOrEqual(made.before);
   });
 
-  test("has a name that is new, and no path; of one node alone where it is named", async () => {
+  test("requires a valid, unused name and can target one node", async () => {
     const first = await start("n1");
     await withClient(first, async (client) => {
       for (const name of ["", "../x", "/tmp/x", "a/b", ".hidden", "a b", "x".repeat(65), 7]) {
@@ -188,7 +188,7 @@ describe("a checkpoint", () => {
     expect(both.flatMap((made) => made.nodes)).toHaveLength(1);
   });
 
-  test("that a node cannot make is told, and leaves nothing that looks like one", async () => {
+  test("that fails is reported, and the node keeps serving", async () => {
     writeFileSync(join(base, "backups"), "a file where a directory should be");
     const first = await start("n1");
     const made = await checkpoint(first, "a");
@@ -197,7 +197,7 @@ describe("a checkpoint", () => {
   });
 });
 
-test("one node comes back from a checkpoint, and what it missed comes back to it", async () => {
+test("a restored node catches up on writes and deletes since its checkpoint", async () => {
   const [first, , third] = await startThree();
   if (first === undefined || third === undefined) throw new Error("no nodes");
   const made = await withClient(first, async (client) => {
@@ -219,12 +219,12 @@ test("one node comes back from a checkpoint, and what it missed comes back to it
   await withClient(first, async (client) => {
     for (let i = 0; i < 10; i++) expect(await shownOf(client, `key ${i}`)).toBeUndefined();
     for (let i = 10; i < 20; i++) expect(await shownOf(client, `key ${i}`)).toBe("new");
-    // It votes again: the other two have told it what they know.
+    // Ring changes still work after the restored node's vote recovery.
     await client.createBucket("last");
   });
 });
 
-test("a whole cluster comes back as it was, elsewhere; its past cannot mix in", async () => {
+test("a cluster restores at new addresses and rejects old nodes and contexts", async () => {
   const three = await startThree();
   const [first] = three;
   if (first === undefined) throw new Error("no node");
@@ -255,7 +255,7 @@ test("a whole cluster comes back as it was, elsewhere; its past cannot mix in", 
   expect(ids.has(first.clusterId)).toBe(false);
   const again = [];
   for (const id of [1, 2]) again.push(await start(`r${id}`, { listen: addresses.get(id) }));
-  // The third of the past, told to meet them, is refused: it is of another cluster.
+  // The original node 3 is refused because it has the old cluster ID.
   const [one] = again;
   if (one === undefined) throw new Error("no node");
   await expect(start("n3", { join: [one.address] })).rejects.toMatchObject({
@@ -287,7 +287,7 @@ describe("a restore is refused", () => {
     return error;
   }
 
-  test("into a directory that holds something, and takes an empty one", async () => {
+  test("into a non-empty directory, but not into an empty one", async () => {
     const path = await checkpointOfOne();
     const full = join(base, "full");
     mkdirSync(full);
@@ -302,7 +302,7 @@ describe("a restore is refused", () => {
     expect(await refusal(path, below)).toMatchObject({ code: "DATA_DIR_INVALID" });
   });
 
-  test("from what is no checkpoint of a node, or a damaged one", async () => {
+  test("from a missing, non-node or damaged checkpoint", async () => {
     expect(await refusal(join(base, "nowhere"))).toMatchObject({ code: "CHECKPOINT_INVALID" });
     const other = await openEngine(join(base, "embedded"));
     await other.put("key", "value");
@@ -317,7 +317,7 @@ describe("a restore is refused", () => {
     expect(await refusal(path)).toMatchObject({ code: "CHECKPOINT_INVALID" });
   });
 
-  test("from one that leads elsewhere", async () => {
+  test("from a checkpoint that contains a symbolic link", async () => {
     const path = await checkpointOfOne();
     appendFileSync(join(base, "secret"), "secret");
     symlinkSync(join(base, "secret"), join(path, "000099.sst"));

@@ -1,4 +1,4 @@
-/** A full disk is told once, and what was deleted on it is merged away. */
+/** Logging and forced compaction on a full disk. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import type { EngineStats } from "../../../native-free-engine/index.ts";
 import { silentLog } from "../../../src/server/logging/log.ts";
@@ -9,7 +9,7 @@ beforeEach(
 );
 afterEach(() => void vi.useRealTimers());
 
-test("one line says that the disk is full, that merges fail, that it has room", async () => {
+test("logs a full disk, failed compaction and recovery once each", async () => {
   const stats = { diskFull: false, userBytes: 10 };
   const compact = vi.fn(async () => {
     throw new Error("no room for that");
@@ -23,7 +23,7 @@ test("one line says that the disk is full, that merges fail, that it has room", 
   expect(compact).not.toHaveBeenCalled();
   stats.diskFull = true;
   await pass(100_000);
-  // Nothing came after the first, so there is nothing more to merge.
+  // Without new writes there is no second compaction.
   expect(compact).toHaveBeenCalledTimes(1);
   stats.userBytes += 1;
   await pass(100_000);
