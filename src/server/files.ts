@@ -51,7 +51,7 @@ export function readConfigFile(path: string): Readonly<Record<string, unknown>> 
   }
   // The file contains no secrets, but write access to it gives control of the node.
   checkPermissions(path, {
-    bits: othersWrite,
+    forbiddenBits: othersWrite,
     reason: "other users must not be able to change node settings",
   });
   if (typeof value === "object" && value !== null && !Array.isArray(value)) {
@@ -63,7 +63,7 @@ export function readConfigFile(path: string): Readonly<Record<string, unknown>> 
 /** Throws CONFIG_INVALID if the file is unreadable, or INSECURE_PERMISSIONS. */
 export function readSecretFile(path: string, decode = decodeSettings): string {
   const text = readSettingFile(path, decode);
-  checkPermissions(path, { bits: worldRead | othersWrite, reason: "contains secrets" });
+  checkPermissions(path, { forbiddenBits: worldRead | othersWrite, reason: "contains secrets" });
   return text;
 }
 
@@ -92,7 +92,7 @@ export function fingerprintFile(path: string): string {
 
 function checkPermissions(
   path: string,
-  { bits: forbiddenBits, reason }: { readonly bits: number; readonly reason: string },
+  { forbiddenBits, reason }: { readonly forbiddenBits: number; readonly reason: string },
 ): void {
   const mode = statSync(path).mode & 0o777;
   if (process.platform === "win32" || (mode & forbiddenBits) === 0) return;

@@ -9,7 +9,7 @@ import { ClusterBucket } from "../../src/client/bucket.ts";
 import { Admin } from "../../src/core/admin/admin.ts";
 import { failed } from "../../src/core/base/failure.ts";
 import { ClusterError } from "../../src/errors.ts";
-import { ClosedWorld } from "../server/closed-world.ts";
+import { AuthFixture } from "../server/closed-world.ts";
 import { type KvctlResult, kvctlInProcess, newDatabase, scratch } from "./run-kvctl.ts";
 
 interface Target {
@@ -28,8 +28,8 @@ const anyBytes = (minLength: number) =>
   );
 const anyEncoding = fc.constantFrom<string[]>([], ["--hex"], ["--base64"]);
 
-function newWorld(): ClosedWorld {
-  const world = new ClosedWorld();
+function newWorld(): AuthFixture {
+  const world = new AuthFixture();
   onTestFinished(() => world.close());
   return world;
 }

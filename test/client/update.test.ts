@@ -3,10 +3,10 @@ import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { Increments } from "../../src/client/increment.ts";
 import { Turns } from "../../src/client/update-queue.ts";
 import { type Client, fromSiblings, pnCounter } from "../../src/index.ts";
-import { OpenWorld } from "../server/open-world.ts";
+import { NodeFixture } from "../server/open-world.ts";
 import { text } from "./fake-node.ts";
 
-const world = new OpenWorld();
+const world = new NodeFixture();
 const patient = { timeoutMs: 60_000 };
 const clients = [];
 let client: Client;

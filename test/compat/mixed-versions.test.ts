@@ -4,11 +4,11 @@ import { pathToFileURL } from "node:url";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
 import { releaseVersion } from "../../src/core/base/protocol-version.ts";
 import { connect } from "../../src/index.ts";
-import { OpenWorld } from "../server/open-world.ts";
+import { NodeFixture } from "../server/open-world.ts";
 import { buildReleased } from "./released.mjs";
 
 const released = await import(pathToFileURL(join(buildReleased(), "dist/src/index.js")).href);
-const world = new OpenWorld();
+const world = new NodeFixture();
 afterAll(() => world.close());
 
 async function owned(opening) {

@@ -12,27 +12,27 @@ import { knock, newAddress } from "../support/knock.ts";
 import { root } from "../support/sources.ts";
 import { sized } from "../support/test-size.ts";
 
-const town = new ClosedTown();
+const cluster = new ClosedTown();
 let node: RunningNode;
 let client: Client;
 
 beforeAll(async () => {
-  node = await town.start("n1", { n: 1 });
-  client = await town.connect(node, "writer");
+  node = await cluster.start("n1", { n: 1 });
+  client = await cluster.connect(node, "writer");
 });
 
-afterAll(() => town.close());
+afterAll(() => cluster.close());
 
-function attack(name: string): Promise<ChildProcess> {
+function startAttacker(name: string): Promise<ChildProcess> {
   const child = fork(join(root, "test", "support", "attacker.mjs"));
-  child.send({ attack: name, address: node.address, token: town.token("writer") });
+  child.send({ attack: name, address: node.address, token: cluster.token("writer") });
   return new Promise((resolve, reject) => {
     child.once("message", () => resolve(child));
     child.once("exit", (code) => reject(new Error(`the attacker exited with code ${code}`)));
   });
 }
 
-function handles(): number {
+function openSocketCount(): number {
   return process.getActiveResourcesInfo().filter((name) => name.startsWith("TCPSocket")).length;
 }
 
@@ -45,8 +45,8 @@ test.each([
   "compressed",
   "fragments",
 ])("%s flood does not block clients or leak sockets", async (name) => {
-  const before = handles();
-  const attacker = await attack(name);
+  const before = openSocketCount();
+  const attacker = await startAttacker(name);
   try {
     for (let i = 0; i < sized({ short: 3, long: 25 }); i++) {
       await client.put(`key-${i}`, name, { timeoutMs: 20_000 });
@@ -55,14 +55,14 @@ test.each([
       await client.delete(`key-${i}`, { timeoutMs: 20_000 });
     }
     // A new client from another address can also connect.
-    const headers = { authorization: `Bearer ${town.token("reader")}` };
-    const tls = { ca: town.authority.certificate };
+    const headers = { authorization: `Bearer ${cluster.token("reader")}` };
+    const tls = { ca: cluster.authority.certificate };
     const { status, socket } = await knock(node.address, { headers, tls, from: newAddress() });
     expect(status).toBe(101);
     socket.destroy();
-    if (name === "slow-loris") expect(handles() - before).toBeLessThan(300);
+    if (name === "slow-loris") expect(openSocketCount() - before).toBeLessThan(300);
   } finally {
     attacker.kill("SIGKILL");
   }
-  await expect.poll(handles, { timeout: 120_000 }).toBeLessThanOrEqual(before + 1);
+  await expect.poll(openSocketCount, { timeout: 120_000 }).toBeLessThanOrEqual(before + 1);
 });

@@ -21,21 +21,21 @@ const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text));
 const text = (value: Uint8Array | undefined): string => Buffer.from(value ?? []).toString();
 
 /** Plaintext, so that the tests can write raw bytes quickly. */
-const town = new ClosedTown({ hasTls: false });
+const cluster = new ClosedTown({ hasTls: false });
 let node: RunningNode;
 let admin: Client;
 
 beforeAll(async () => {
-  node = await town.start("n1", { n: 1 });
-  admin = await town.connect(node, "root");
+  node = await cluster.start("n1", { n: 1 });
+  admin = await cluster.connect(node, "root");
   await admin.put("canary", "alive");
 });
 
-afterAll(() => town.close());
+afterAll(() => cluster.close());
 
 const key = keyOf("", bytes("attack"));
 
-function putting(name = key): Message {
+function putRequest(name = key): Message {
   return {
     kind: "request",
     request: 7,
@@ -63,21 +63,21 @@ function payloadOf(...messages: readonly Message[]): Uint8Array {
 
 /** Sends raw bytes with a writer's token and returns the node's close code. */
 async function send(...parts: readonly Uint8Array[]): Promise<number | undefined> {
-  const headers = { authorization: `Bearer ${town.token("writer")}` };
+  const headers = { authorization: `Bearer ${cluster.token("writer")}` };
   const { status, socket, closed } = await knock(node.address, { headers });
   expect(status).toBe(101);
   for (const part of parts) socket.write(part);
   return closed;
 }
 
-async function nothingHappened(): Promise<void> {
+async function expectUnchanged(): Promise<void> {
   expect((await admin.get("attack")).values).toEqual([]);
   expect(text((await admin.get("canary")).value)).toBe("alive");
   const { nodes, epoch } = (await admin.admin("status")) as { nodes: unknown[]; epoch: number };
   expect([nodes.length, epoch]).toEqual([1, 1]);
 }
 
-const put = payloadOf(putting());
+const put = payloadOf(putRequest());
 
 describe("a frame is rejected without effect", () => {
   test("if it is text, compressed, unmasked or has an unknown opcode", async () => {
@@ -88,7 +88,7 @@ describe("a frame is rejected without effect", () => {
       expect([first, await send(frameOf(put, { first }))]).toEqual([first, 1002]);
     }
     expect(await send(frameOf(put, { isMasked: false }))).toBe(1002);
-    await nothingHappened();
+    await expectUnchanged();
   });
 
   test("if its actual or declared length is over the limit", async () => {
@@ -101,25 +101,25 @@ describe("a frame is rejected without effect", () => {
       expect(await send(frameOf(put, { length }))).toBe(1009);
     }
     expect(process.memoryUsage().rss - before).toBeLessThan(64 << 20);
-    await nothingHappened();
+    await expectUnchanged();
   });
 
   test("if it has too many fragments", async () => {
-    const pieces = Array.from(put, (_, i) =>
+    const fragments = Array.from(put, (_, i) =>
       frameOf(put.subarray(i, i + 1), { first: i === 0 ? 0x02 : i + 1 === put.length ? 0x80 : 0 }),
     );
-    expect(await send(...pieces)).toBe(1008);
+    expect(await send(...fragments)).toBe(1008);
     // Empty fragments are cheap to send, so they must count too.
     const empty = frameOf(new Uint8Array(0), { first: 0 });
     const flood = [frameOf(new Uint8Array(0), { first: 2 }), ...Array(5000).fill(empty)];
     expect(await send(Buffer.concat(flood))).toBe(1008);
     expect(await send(frameOf(put, { first: 0x80 }))).toBe(1002);
-    await nothingHappened();
+    await expectUnchanged();
   });
 
   test("if its payload is malformed or truncated", async () => {
-    for (const wrong of [new Uint8Array(0), bytes("GET / HTTP/1.1\r\n\r\n"), put.subarray(1)]) {
-      expect(await send(frameOf(wrong))).toBe(1002);
+    for (const invalid of [new Uint8Array(0), bytes("GET / HTTP/1.1\r\n\r\n"), put.subarray(1)]) {
+      expect(await send(frameOf(invalid))).toBe(1002);
     }
     const other = put.slice();
     other[0] = 0x7f;
@@ -128,7 +128,7 @@ describe("a frame is rejected without effect", () => {
     for (let end = 1; end < put.length; end++) {
       expect([end, await send(frameOf(put.subarray(0, end)))]).toEqual([end, 1002]);
     }
-    await nothingHappened();
+    await expectUnchanged();
   });
 
   test("if a client sends a message reserved for nodes", async () => {
@@ -164,20 +164,20 @@ describe("a frame is rejected without effect", () => {
     for (const message of asNode) {
       expect([message.kind, await send(frameOf(payloadOf(message)))]).toEqual([message.kind, 1002]);
     }
-    await nothingHappened();
+    await expectUnchanged();
   });
 
   test("if its header is randomly mutated", async () => {
     const random = randomFrom(seed);
     for (let round = 0; round < sized({ short: 15, long: 60 }); round++) {
-      const wrong = Buffer.from(frameOf(put));
+      const invalid = Buffer.from(frameOf(put));
       for (let changes = 1 + pick(random, 3); changes > 0; changes--) {
         // Mutate only the headers, because any key and value are valid.
-        wrong[pick(random, 14 + 12)] = pick(random, 256);
+        invalid[pick(random, 14 + 12)] = pick(random, 256);
       }
-      const headers = { authorization: `Bearer ${town.token("carts")}` };
+      const headers = { authorization: `Bearer ${cluster.token("carts")}` };
       const { socket, closed } = await knock(node.address, { headers });
-      socket.end(wrong);
+      socket.end(invalid);
       await closed;
       expect([seed, round, text((await admin.get("canary")).value)]).toEqual([
         seed,
@@ -185,24 +185,24 @@ describe("a frame is rejected without effect", () => {
         "alive",
       ]);
     }
-    await nothingHappened();
+    await expectUnchanged();
   });
 });
 
 test("a client that ignores the close frame is disconnected within 10 s", async () => {
-  const headers = { authorization: `Bearer ${town.token("writer")}` };
+  const headers = { authorization: `Bearer ${cluster.token("writer")}` };
   const { socket, closed } = await knock(node.address, { headers, isRude: true });
-  const began = performance.now();
+  const startedAt = performance.now();
   socket.write(frameOf(bytes("x")));
   expect(await closed).toBe(1002);
-  expect(performance.now() - began).toBeLessThan(10_000);
+  expect(performance.now() - startedAt).toBeLessThan(10_000);
 });
 
 test("an authenticated peer that sends an invalid frame is disconnected", async () => {
-  const secrets = parseSecrets(town.secret);
+  const secrets = parseSecrets(cluster.secret);
   if (secrets === undefined) throw new Error("the fixture's peer secret is invalid");
-  const wrong = [bytes("x"), put.subarray(0, 20), Buffer.concat([put, put]), new Uint8Array(0)];
-  for (const payload of wrong) {
+  const invalid = [bytes("x"), put.subarray(0, 20), Buffer.concat([put, put]), new Uint8Array(0)];
+  for (const payload of invalid) {
     const hello = encodeHello({
       clusterId: node.clusterId,
       node: 9,
@@ -221,12 +221,12 @@ test("an authenticated peer that sends an invalid frame is disconnected", async 
     socket.write(frameOf(payload));
     expect(await closed).toBe(1002);
   }
-  await nothingHappened();
+  await expectUnchanged();
 });
 
 describe("a context", () => {
-  const refused = async (context: Context, name = "key"): Promise<void> => {
-    const client = await town.connect(node, "writer");
+  const expectRejected = async (context: Context, name = "key"): Promise<void> => {
+    const client = await cluster.connect(node, "writer");
     const before = (await admin.get("key")).values.map(text);
     for (const attempt of [
       () => client.put(name, "attack", { context }),
@@ -248,13 +248,13 @@ describe("a context", () => {
     for (let at = 0; at < context.bytes.length; at++) {
       const bytes = context.bytes.slice();
       bytes[at] = (bytes[at] ?? 0) ^ (1 << pick(random, 8));
-      await refused(new Context(bytes));
+      await expectRejected(new Context(bytes));
     }
     for (const bytes of [
       context.bytes.subarray(0, context.bytes.length - 1),
       Buffer.concat([context.bytes, Uint8Array.of(0)]),
     ]) {
-      await refused(new Context(bytes));
+      await expectRejected(new Context(bytes));
     }
     await admin.put("key", "two", { context });
     expect((await admin.get("key")).values.map(text)).toEqual(["two"]);
@@ -262,14 +262,14 @@ describe("a context", () => {
 
   test("is rejected if it belongs to another key, bucket or cluster", async () => {
     const { context } = await admin.put("other", "x");
-    await refused(context);
-    await refused((await admin.bucket("b").put("key", "x")).context);
-    const elsewhere = new ClosedTown({ hasTls: false });
+    await expectRejected(context);
+    await expectRejected((await admin.bucket("b").put("key", "x")).context);
+    const otherCluster = new ClosedTown({ hasTls: false });
     try {
-      const foreign = await elsewhere.connect(await elsewhere.start("n1", { n: 1 }), "root");
-      await refused((await foreign.put("key", "x")).context);
+      const foreign = await otherCluster.connect(await otherCluster.start("n1", { n: 1 }), "root");
+      await expectRejected((await foreign.put("key", "x")).context);
     } finally {
-      await elsewhere.close();
+      await otherCluster.close();
     }
   });
 });

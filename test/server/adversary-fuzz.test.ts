@@ -59,7 +59,10 @@ function mutateText(text: string): string {
 }
 
 /** Reports the seed and the mutated text on failure. */
-async function each(original: string, check: (mutated: string) => unknown): Promise<void> {
+async function forEachMutation(
+  original: string,
+  check: (mutated: string) => unknown,
+): Promise<void> {
   for (let round = 0; round < rounds; round++) {
     const mutated = mutateText(original);
     try {
@@ -71,7 +74,7 @@ async function each(original: string, check: (mutated: string) => unknown): Prom
 }
 
 /** Returns undefined if `act` throws a ClusterError with one of `codes`. */
-async function orCoded<T>(codes: readonly string[], act: () => T | Promise<T>) {
+async function ignoreCodes<T>(codes: readonly string[], act: () => T | Promise<T>) {
   try {
     return await act();
   } catch (error) {
@@ -83,7 +86,7 @@ async function orCoded<T>(codes: readonly string[], act: () => T | Promise<T>) {
 test("mutated JSON parses as with JSON.parse or is rejected", async () => {
   const text = '{"a": {"b": [1, {"c": "d", "e": "\\"}{"}], "f": null}, "g": [{"h": 1}, {"h": 2}]}';
   expect(parseStrictJson(text)).toEqual(JSON.parse(text));
-  await each(text, (mutated) => {
+  await forEachMutation(text, (mutated) => {
     try {
       expect(parseStrictJson(mutated)).toEqual(JSON.parse(mutated));
     } catch (error) {
@@ -105,16 +108,18 @@ test("a mutated token file never raises a token's role", async () => {
     },
     { name: "eve", certificate: "eve", role: "write" },
   ];
-  await each(JSON.stringify({ tokens }), async (mutated) => {
-    const book = await orCoded(["CONFIG_INVALID"], () => parseTokens(mutated, "tokens.json"));
-    const found = book?.find(token);
+  await forEachMutation(JSON.stringify({ tokens }), async (mutated) => {
+    const registry = await ignoreCodes(["CONFIG_INVALID"], () =>
+      parseTokens(mutated, "tokens.json"),
+    );
+    const found = registry?.find(token);
     if (found !== undefined) expect(found.role).toBe("read");
-    expect(book?.find("")).toBeUndefined();
+    expect(registry?.find("")).toBeUndefined();
   });
 });
 
 test("a mutated secret file is accepted only if every secret is long enough", async () => {
-  await each(`${"s".repeat(43)}\n${"t".repeat(20)}\n`, (mutated) => {
+  await forEachMutation(`${"s".repeat(43)}\n${"t".repeat(20)}\n`, (mutated) => {
     const longEnough = secretLines(mutated);
     const isGood =
       longEnough.length > 0 && longEnough.every((line) => Buffer.from(line).length >= 16);
@@ -140,11 +145,13 @@ test("mutated settings are valid or rejected with a coded error", async () => {
       tlsKey: "k",
       insecure: false,
     };
-    await each(JSON.stringify(settings), async (mutated) => {
+    await forEachMutation(JSON.stringify(settings), async (mutated) => {
       writeFileSync(path, mutated);
-      const read = await orCoded(["CONFIG_INVALID"], () => readConfigFile(path));
+      const read = await ignoreCodes(["CONFIG_INVALID"], () => readConfigFile(path));
       if (read === undefined) return;
-      const checked = await orCoded(["CONFIG_INVALID", "INSECURE_BIND"], () => checkConfig(read));
+      const checked = await ignoreCodes(["CONFIG_INVALID", "INSECURE_BIND"], () =>
+        checkConfig(read),
+      );
       if (checked !== undefined) expect(checked.insecure === true).toBe(read["insecure"] === true);
     });
     expect(({} as Record<string, unknown>)["weight"]).toBeUndefined();
@@ -168,7 +175,7 @@ describe("a peer hello", () => {
 
   test("with a mutated field is rejected or round-trips", async () => {
     for (const name of names) {
-      await each(headers[name] ?? "", (mutated) => {
+      await forEachMutation(headers[name] ?? "", (mutated) => {
         const decoded = decodeHello({ ...headers, [name]: mutated });
         if (decoded === undefined) return;
         // The encoding is canonical except for leading zeros.
@@ -187,18 +194,18 @@ describe("a peer hello", () => {
     if (secrets === undefined) throw new Error("the test secret is invalid");
     const now = 1_700_000_000_500;
     const proved = prove(headers, secrets, now).headers;
-    const judge = new ProofVerifier(now - 1_000_000);
+    const verifier = new ProofVerifier(now - 1_000_000);
     for (const name of Object.keys(proved)) {
-      await each(proved[name] ?? "", (mutated) => {
+      await forEachMutation(proved[name] ?? "", (mutated) => {
         if (mutated === proved[name]) return;
-        const verdict = judge.verify(
+        const verdict = verifier.verify(
           { ...proved, [name]: mutated },
           { claims: headers, secrets, now },
         );
         expect(verdict.kind).toBe("refused");
       });
     }
-    expect(judge.verify(proved, { claims: headers, secrets, now }).kind).toBe("proved");
+    expect(verifier.verify(proved, { claims: headers, secrets, now }).kind).toBe("proved");
   });
 });
 
@@ -213,7 +220,7 @@ describe("a certificate", () => {
   test("cannot gain a role or node identity through a crafted name", () => {
     const keys = generateKeyPairSync("ec", { namedCurve: "P-256" });
     const signer = { name: encodeDistinguishedName({ commonName: "CA" }), ...keys };
-    const made = (commonName: string, uri: string, hosts: readonly string[] = []) =>
+    const identityFor = (commonName: string, uri: string, hosts: readonly string[] = []) =>
       parseCertificateIdentity(
         new X509Certificate(
           makeCertificate(
@@ -222,10 +229,16 @@ describe("a certificate", () => {
           ),
         ),
       );
-    expect(made("x", "everwrite://client/x")).toMatchObject({ kind: "client", role: undefined });
+    expect(identityFor("x", "everwrite://client/x")).toMatchObject({
+      kind: "client",
+      role: undefined,
+    });
     // Text that looks like another field must remain part of the common name.
     for (const name of ["x\nO=admin", "O=admin", "x, O=admin", "x/O=admin", "x\r\nO=admin\n"]) {
-      expect([name, made(name, "everwrite://client/x")]).toMatchObject([name, { role: undefined }]);
+      expect([name, identityFor(name, "everwrite://client/x")]).toMatchObject([
+        name,
+        { role: undefined },
+      ]);
     }
     const hidden = "x, URI:everwrite://node/n1";
     for (const [uri, host] of [
@@ -237,7 +250,7 @@ describe("a certificate", () => {
       ["everwrite://node/a/b", "x"],
       ["EVERWRITE://node/n1", "x"],
     ] as const) {
-      expect([uri, host, made("x", uri, [host])?.kind]).not.toEqual([uri, host, "node"]);
+      expect([uri, host, identityFor("x", uri, [host])?.kind]).not.toEqual([uri, host, "node"]);
     }
   });
 
@@ -252,21 +265,21 @@ describe("a certificate", () => {
   });
 
   test("with mutated PEM is accepted or rejected with INVALID_ARGUMENT", async () => {
-    await each(certificate, async (mutated) => {
-      await orCoded(["INVALID_ARGUMENT"], () => tlsFrom({ ca: mutated }));
+    await forEachMutation(certificate, async (mutated) => {
+      await ignoreCodes(["INVALID_ARGUMENT"], () => tlsFrom({ ca: mutated }));
     });
   });
 });
 
 describe("a running node", () => {
-  const town = new ClosedTown({ hasTls: false });
+  const cluster = new ClosedTown({ hasTls: false });
   let node: RunningNode;
 
   beforeAll(async () => {
-    node = await town.start("n1", { n: 1 });
+    node = await cluster.start("n1", { n: 1 });
   });
 
-  afterAll(() => town.close());
+  afterAll(() => cluster.close());
 
   test("survives mutated upgrade requests and accepts none without a valid token", async () => {
     const upgrade = [
@@ -281,7 +294,7 @@ describe("a running node", () => {
       "",
       "",
     ].join("\r\n");
-    const lanes = Array.from({ length: 8 }, async () => {
+    const workers = Array.from({ length: 8 }, async () => {
       for (let round = 0; round < sized({ short: 8, long: 40 }); round++) {
         const text = mutateText(upgrade);
         const socket = await openSocket(node.address, { from: newAddress() });
@@ -296,8 +309,8 @@ describe("a running node", () => {
         expect([text, answer]).toEqual([text, expect.not.stringMatching(/^HTTP\/1\.1 101/)]);
       }
     });
-    await Promise.all(lanes);
-    const client = await town.connect(node, "writer");
+    await Promise.all(workers);
+    const client = await cluster.connect(node, "writer");
     await client.put("key", "value");
     expect(Buffer.from((await client.get("key")).value ?? []).toString()).toBe("value");
   });

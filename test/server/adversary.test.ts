@@ -25,22 +25,22 @@ import { frameOf, type KnockOptions, knock, newAddress } from "../support/knock.
 const peer = "everwrite.peer.2";
 const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text));
 
-const town = new ClosedTown();
+const cluster = new ClosedTown();
 let node: RunningNode;
 let admin: Client;
 let tls: DialTls;
 
 beforeAll(async () => {
-  node = await town.start("n1", { n: 1 });
-  admin = await town.connect(node, "root");
-  tls = { ca: town.authority.certificate };
+  node = await cluster.start("n1", { n: 1 });
+  admin = await cluster.connect(node, "root");
+  tls = { ca: cluster.authority.certificate };
   await admin.put("canary", "alive");
 });
 
-afterAll(() => town.close());
+afterAll(() => cluster.close());
 
 /** Hello headers that claim node ID 9. */
-function hello(more: Partial<Hello> = {}): Headers {
+function hello(overrides: Partial<Hello> = {}): Headers {
   return encodeHello({
     clusterId: node.clusterId,
     node: 9,
@@ -49,7 +49,7 @@ function hello(more: Partial<Hello> = {}): Headers {
     epoch: 99,
     lane: "data",
     clock: Date.now(),
-    ...more,
+    ...overrides,
   });
 }
 
@@ -59,16 +59,16 @@ function framesOf(...messages: readonly Message[]): Uint8Array {
   return Buffer.concat(writer.take().map((frame) => frameOf(frame)));
 }
 
-const attack = keyOf("", bytes("attack"));
+const attackKey = keyOf("", bytes("attack"));
 
 /** A put request, sent directly after the upgrade headers. */
-const putting: Uint8Array = framesOf({
+const putFrame: Uint8Array = framesOf({
   kind: "request",
   request: 1,
   token: undefined,
   command: {
     kind: "put",
-    key: attack,
+    key: attackKey,
     value: bytes("applied"),
     w: undefined,
     strict: false,
@@ -80,10 +80,12 @@ const putting: Uint8Array = framesOf({
   },
 } as unknown as Message);
 
-async function knocked(options: KnockOptions): Promise<readonly [number, string | undefined]> {
+async function upgradeOutcome(
+  options: KnockOptions,
+): Promise<readonly [number, string | undefined]> {
   const { status, code, socket } = await knock(node.address, {
     tls,
-    behind: putting,
+    behind: putFrame,
     from: newAddress(),
     ...options,
   });
@@ -94,7 +96,7 @@ async function knocked(options: KnockOptions): Promise<readonly [number, string 
 const bearer = (token: string): Headers => ({ authorization: `Bearer ${token}` });
 
 /** Asserts that data and membership are unchanged and that the admin client is still served. */
-async function nothingHappened(): Promise<void> {
+async function expectUnchanged(): Promise<void> {
   expect((await admin.get("attack", { r: 1 })).values).toEqual([]);
   expect(Buffer.from((await admin.get("canary")).value ?? []).toString()).toBe("alive");
   const { nodes, epoch } = (await admin.admin("status")) as { nodes: unknown[]; epoch: number };
@@ -104,62 +106,64 @@ async function nothingHappened(): Promise<void> {
 test("control: a put sent right after the upgrade succeeds with a valid token", async () => {
   const { status, socket } = await knock(node.address, {
     tls,
-    behind: putting,
-    headers: bearer(town.token("writer")),
+    behind: putFrame,
+    headers: bearer(cluster.token("writer")),
   });
   expect(status).toBe(101);
   await expect.poll(async () => (await admin.get("attack")).values.length).toBe(1);
   socket.destroy();
   await admin.delete("attack");
-  await nothingHappened();
+  await expectUnchanged();
 });
 
 describe("a client is refused", () => {
   test("with a missing, wrong or expired token", async () => {
-    expect(await knocked({})).toEqual([401, "AUTH_REQUIRED"]);
+    expect(await upgradeOutcome({})).toEqual([401, "AUTH_REQUIRED"]);
     const wrong = [
       bearer("x".repeat(43)),
-      bearer(town.token("late")),
-      bearer(town.token("root").slice(0, -1)),
-      bearer(`${town.token("root")}A`),
-      bearer(town.secret),
-      { authorization: town.token("root") },
-      { authorization: `Basic ${Buffer.from(`root:${town.token("root")}`).toString("base64")}` },
+      bearer(cluster.token("late")),
+      bearer(cluster.token("root").slice(0, -1)),
+      bearer(`${cluster.token("root")}A`),
+      bearer(cluster.secret),
+      { authorization: cluster.token("root") },
+      { authorization: `Basic ${Buffer.from(`root:${cluster.token("root")}`).toString("base64")}` },
       { authorization: "Bearer" },
       { authorization: `Bearer ${"x".repeat(4000)}` },
-      { authorization: `Bearer ${town.token("root")}, Bearer x` },
+      { authorization: `Bearer ${cluster.token("root")}, Bearer x` },
     ];
     for (const headers of wrong) {
-      const [status, code] = await knocked({ headers });
+      const [status, code] = await upgradeOutcome({ headers });
       expect([[403, 429].includes(status), code]).toEqual([true, "AUTH_FAILED"]);
     }
-    await nothingHappened();
+    await expectUnchanged();
   });
 
   test("with its token outside the Authorization header", async () => {
-    const token = town.token("root");
+    const token = cluster.token("root");
     const places = [{ cookie: `token=${token}` }, { "x-api-key": token }, { token }];
     for (const headers of places) {
-      expect((await knocked({ headers: headers as unknown as Headers }))[1]).toBe("AUTH_REQUIRED");
+      expect((await upgradeOutcome({ headers: headers as unknown as Headers }))[1]).toBe(
+        "AUTH_REQUIRED",
+      );
     }
-    await nothingHappened();
+    await expectUnchanged();
   });
 
   test("with an Origin header, even if its token is valid", async () => {
-    const headers = { ...bearer(town.token("root")), origin: "https://example.com" };
-    expect(await knocked({ headers })).toEqual([403, "ORIGIN_REFUSED"]);
-    expect(await knocked({ headers: { ...headers, origin: "null" } })).toEqual([
+    const headers = { ...bearer(cluster.token("root")), origin: "https://example.com" };
+    expect(await upgradeOutcome({ headers })).toEqual([403, "ORIGIN_REFUSED"]);
+    expect(await upgradeOutcome({ headers: { ...headers, origin: "null" } })).toEqual([
       403,
       "ORIGIN_REFUSED",
     ]);
-    await nothingHappened();
+    await expectUnchanged();
   });
 
   test("with an untrusted, expired, node or CA certificate", async () => {
     const month = 30 * 86_400_000;
     const past = { from: new Date(Date.now() - 2 * month), until: new Date(Date.now() - month) };
     const holder = { kind: "client", name: "ada", role: "admin" } as const;
-    const { authority } = town;
+    const { authority } = cluster;
     const wrong: readonly CertificatePair[] = [
       issueCertificate(createAuthority(validFor(9)), holder, validFor(9)),
       issueCertificate(authority, holder, past),
@@ -167,74 +171,81 @@ describe("a client is refused", () => {
       authority,
     ];
     for (const { certificate: cert, key } of wrong) {
-      const [status, code] = await knocked({ tls: { ...tls, cert, key } });
+      const [status, code] = await upgradeOutcome({ tls: { ...tls, cert, key } });
       expect([[403, 429].includes(status), code]).toEqual([true, "AUTH_FAILED"]);
       // A valid token does not override an invalid certificate.
-      const headers = bearer(town.token("root"));
-      expect((await knocked({ tls: { ...tls, cert, key }, headers }))[1]).toBe("AUTH_FAILED");
+      const headers = bearer(cluster.token("root"));
+      expect((await upgradeOutcome({ tls: { ...tls, cert, key }, headers }))[1]).toBe(
+        "AUTH_FAILED",
+      );
     }
-    await nothingHappened();
+    await expectUnchanged();
   });
 
   test("with TLS 1.2 or plaintext", async () => {
     const old = { ...tls, maxVersion: "TLSv1.2" } as DialTls;
     await expect(knock(node.address, { tls: old })).rejects.toThrow(/protocol version/);
-    const { status } = await knock(node.address, { headers: bearer(town.token("root")) });
+    const { status } = await knock(node.address, { headers: bearer(cluster.token("root")) });
     expect(status).not.toBe(101);
-    await nothingHappened();
+    await expectUnchanged();
   });
 
   test("with a delay after repeated failures, while valid clients connect promptly", async () => {
-    const began = performance.now();
+    const startedAt = performance.now();
     const from = newAddress();
     const guesses = Array.from({ length: 12 }, (_, i) =>
-      knocked({ from, headers: bearer(`guess-${i}`.padEnd(43, "x")) }),
+      upgradeOutcome({ from, headers: bearer(`guess-${i}`.padEnd(43, "x")) }),
     );
     const answers = await Promise.all(guesses);
     expect(answers.filter(([status]) => status === 429).length).toBeGreaterThan(0);
-    expect(performance.now() - began).toBeGreaterThan(90);
+    expect(performance.now() - startedAt).toBeGreaterThan(90);
     const since = performance.now();
-    const client = await town.connect(node, "reader");
+    const client = await cluster.connect(node, "reader");
     expect(performance.now() - since).toBeLessThan(2_000);
     await client.get("canary");
-    await nothingHappened();
+    await expectUnchanged();
   });
 });
 
 describe("a node is refused", () => {
   const refusal = [expect.anything(), "PEER_AUTH_FAILED"];
-  const secrets = () => parseSecrets(town.secret) as NonNullable<ReturnType<typeof parseSecrets>>;
-  const others = parseSecrets("another secret, just as long as it has to be");
+  const secrets = () =>
+    parseSecrets(cluster.secret) as NonNullable<ReturnType<typeof parseSecrets>>;
+  const otherSecrets = parseSecrets("another secret, just as long as it has to be");
 
   test("without a proof, with the wrong secret or with client credentials", async () => {
     const headers = hello();
-    expect(await knocked({ protocol: peer, headers })).toEqual(refusal);
-    if (others === undefined) throw new Error("the test secret is invalid");
-    const foreign = prove(headers, others, Date.now()).headers;
-    expect(await knocked({ protocol: peer, headers: { ...headers, ...foreign } })).toEqual(refusal);
-    const asClient = { ...headers, ...bearer(town.token("root")) };
-    expect(await knocked({ protocol: peer, headers: asClient })).toEqual(refusal);
-    const { certificate: cert, key } = town.client("ada", "admin");
-    const own = prove(headers, secrets(), Date.now()).headers;
-    const shown = { ...tls, cert, key };
-    // A client certificate is refused even with a valid proof.
-    expect(await knocked({ protocol: peer, tls: shown, headers: { ...headers, ...own } })).toEqual(
+    expect(await upgradeOutcome({ protocol: peer, headers })).toEqual(refusal);
+    if (otherSecrets === undefined) throw new Error("the test secret is invalid");
+    const foreign = prove(headers, otherSecrets, Date.now()).headers;
+    expect(await upgradeOutcome({ protocol: peer, headers: { ...headers, ...foreign } })).toEqual(
       refusal,
     );
-    await nothingHappened();
+    const asClient = { ...headers, ...bearer(cluster.token("root")) };
+    expect(await upgradeOutcome({ protocol: peer, headers: asClient })).toEqual(refusal);
+    const { certificate: cert, key } = cluster.client("ada", "admin");
+    const own = prove(headers, secrets(), Date.now()).headers;
+    const clientTls = { ...tls, cert, key };
+    // A client certificate is refused even with a valid proof.
+    expect(
+      await upgradeOutcome({ protocol: peer, tls: clientTls, headers: { ...headers, ...own } }),
+    ).toEqual(refusal);
+    await expectUnchanged();
   });
 
   test("if its proof is replayed, stale or signs different headers", async () => {
     const once = { ...hello() };
     const proved = { ...once, ...prove(once, secrets(), Date.now()).headers };
     // Node 9 is accepted because the proof is valid and its epoch is newer.
-    expect((await knocked({ protocol: peer, headers: proved }))[0]).toBe(101);
+    expect((await upgradeOutcome({ protocol: peer, headers: proved }))[0]).toBe(101);
     // The replay is refused.
-    expect(await knocked({ protocol: peer, headers: proved })).toEqual(refusal);
-    for (const late of [-11_000, 11_000, -86_400_000]) {
+    expect(await upgradeOutcome({ protocol: peer, headers: proved })).toEqual(refusal);
+    for (const skewMs of [-11_000, 11_000, -86_400_000]) {
       const headers = hello();
-      const proof = prove(headers, secrets(), Date.now() + late).headers;
-      expect(await knocked({ protocol: peer, headers: { ...headers, ...proof } })).toEqual(refusal);
+      const proof = prove(headers, secrets(), Date.now() + skewMs).headers;
+      expect(await upgradeOutcome({ protocol: peer, headers: { ...headers, ...proof } })).toEqual(
+        refusal,
+      );
     }
     const changes: readonly Partial<Hello>[] = [
       { node: 8 },
@@ -251,10 +262,10 @@ describe("a node is refused", () => {
       const changed = { ...headers, ...hello({ ...change }) };
       expect([
         change,
-        ...(await knocked({ protocol: peer, headers: { ...changed, ...proof } })),
+        ...(await upgradeOutcome({ protocol: peer, headers: { ...changed, ...proof } })),
       ]).toEqual([change, ...refusal]);
     }
-    await nothingHappened();
+    await expectUnchanged();
   });
 
   test("if it requests to join without a proof", async () => {
@@ -277,32 +288,35 @@ describe("a node is refused", () => {
       },
     });
     const headers = encodeHello(joiningHello(Date.now()));
-    expect(await knocked({ protocol: peer, headers, behind: joining })).toEqual(refusal);
+    expect(await upgradeOutcome({ protocol: peer, headers, behind: joining })).toEqual(refusal);
     // Even an admin client may not run join.
     await expect(admin.admin("join", { address: "127.0.0.1:9" })).rejects.toMatchObject({
       code: "FORBIDDEN",
       applied: "no",
     });
-    await nothingHappened();
+    await expectUnchanged();
   });
 
   test("if its hello headers are malformed", async () => {
-    const whole = hello();
-    for (const name of Object.keys(whole)) {
+    const validHello = hello();
+    for (const name of Object.keys(validHello)) {
       for (const value of ["", "x", "-1", "1e9", "9".repeat(40), "0x1", " "]) {
-        const [status] = await knocked({ protocol: peer, headers: { ...whole, [name]: value } });
+        const [status] = await upgradeOutcome({
+          protocol: peer,
+          headers: { ...validHello, [name]: value },
+        });
         expect([name, value, status]).toEqual([name, value, expect.toSatisfy((s) => s !== 101)]);
       }
     }
-    await nothingHappened();
+    await expectUnchanged();
   });
 });
 
 describe("authorization", () => {
   test("readers cannot write, and writers cannot run admin commands", async () => {
     const [reader, writer] = [
-      await town.connect(node, "reader"),
-      await town.connect(node, "writer"),
+      await cluster.connect(node, "reader"),
+      await cluster.connect(node, "writer"),
     ];
     const forbidden = { code: "FORBIDDEN", applied: "no" };
     await expect(reader.put("attack", "x")).rejects.toMatchObject(forbidden);
@@ -315,11 +329,11 @@ describe("authorization", () => {
       await expect(client.createBucket("b")).rejects.toMatchObject(forbidden);
     }
     expect(Buffer.from((await reader.get("canary")).value ?? []).toString()).toBe("alive");
-    await nothingHappened();
+    await expectUnchanged();
   });
 
   test("a token limited to prefixes cannot access other keys", async () => {
-    const carts = await town.connect(node, "carts");
+    const carts = await cluster.connect(node, "carts");
     const forbidden = { code: "FORBIDDEN", applied: "no" };
     const shop = carts.bucket("shop");
     await carts.put("cart/1", "milk");
@@ -333,28 +347,30 @@ describe("authorization", () => {
     await expect(carts.bucket("other").get("cart/1")).rejects.toMatchObject(forbidden);
     await expect(carts.getMany(["cart/1", "canary"])).rejects.toMatchObject(forbidden);
     for (const prefix of ["", "c", "cart", "d", "canary"]) {
-      await expect(all(carts.scan({ prefix })), prefix).rejects.toMatchObject(forbidden);
+      await expect(collectKeys(carts.scan({ prefix })), prefix).rejects.toMatchObject(forbidden);
     }
-    expect(await all(carts.scan({ prefix: "cart/" }))).toEqual(["cart/1"]);
+    expect(await collectKeys(carts.scan({ prefix: "cart/" }))).toEqual(["cart/1"]);
     await carts.delete("cart/1");
     await shop.delete("user/1");
-    await nothingHappened();
+    await expectUnchanged();
   });
 });
 
-async function all(scan: AsyncIterable<[key: Uint8Array, found: unknown]>): Promise<string[]> {
+async function collectKeys(
+  scan: AsyncIterable<[key: Uint8Array, found: unknown]>,
+): Promise<string[]> {
   const keys: string[] = [];
   for await (const [key] of scan) keys.push(Buffer.from(key).toString());
   return keys;
 }
 
 test("a client certificate authenticates with the role it names", async () => {
-  const { certificate: cert, key } = town.client("eve", "read");
+  const { certificate: cert, key } = cluster.client("eve", "read");
   const client = await connect(node.address, { tls: { ...tls, cert, key } });
   expect(Buffer.from((await client.get("canary")).value ?? []).toString()).toBe("alive");
   await expect(client.put("attack", "x")).rejects.toMatchObject({ code: "FORBIDDEN" });
   await client.close();
-  await nothingHappened();
+  await expectUnchanged();
 });
 
 describe("joining a secured cluster", () => {
@@ -362,23 +378,23 @@ describe("joining a secured cluster", () => {
   afterAll(() => other.close());
 
   /** Returns "joined" or the error code. */
-  async function joined(more: Partial<NodeConfig>): Promise<unknown> {
+  async function tryJoin(overrides: Partial<NodeConfig>): Promise<unknown> {
     const name = `n${Math.random()}`;
-    return town.start(name, { join: [node.address], joinMsMax: 1_000, ...more }).then(
+    return cluster.start(name, { join: [node.address], joinMsMax: 1_000, ...overrides }).then(
       () => "joined",
       (error: { code: string }) => error.code,
     );
   }
 
   test("fails with the wrong secret, the wrong CA, no TLS or no proof", async () => {
-    expect(await joined({ peerSecretFile: `${other.base}/secret` })).toBe("PEER_AUTH_FAILED");
-    expect(await joined({ peerSecretFile: undefined })).toBe("PEER_AUTH_FAILED");
-    expect(await joined({ tlsCa: `${other.base}/ca.crt` })).toBe("TLS_FAILED");
+    expect(await tryJoin({ peerSecretFile: `${other.base}/secret` })).toBe("PEER_AUTH_FAILED");
+    expect(await tryJoin({ peerSecretFile: undefined })).toBe("PEER_AUTH_FAILED");
+    expect(await tryJoin({ tlsCa: `${other.base}/ca.crt` })).toBe("TLS_FAILED");
     // The joining node trusts the seed, but the seed does not trust the node's certificate.
     const files = { tlsCert: `${other.base}/node.crt`, tlsKey: `${other.base}/node.key` };
-    expect(await joined({ ...files, peerSecretFile: undefined })).toBe("PEER_AUTH_FAILED");
+    expect(await tryJoin({ ...files, peerSecretFile: undefined })).toBe("PEER_AUTH_FAILED");
     const plain = { tlsCert: undefined, tlsKey: undefined, tlsCa: undefined };
-    expect(await joined(plain)).toBe("SEED_UNREACHABLE");
-    await nothingHappened();
+    expect(await tryJoin(plain)).toBe("SEED_UNREACHABLE");
+    await expectUnchanged();
   });
 });

@@ -5,14 +5,14 @@ import { NodeClock } from "../../src/server/clock.ts";
 /** A node clock on a simulated machine with a wall clock error of `offsetMs`. */
 class Machine {
   elapsed = 500;
-  off: number;
+  offsetMs: number;
   readonly clock: NodeClock;
   #last = 0;
 
-  constructor(off: number) {
-    this.off = off;
+  constructor(offsetMs: number) {
+    this.offsetMs = offsetMs;
     this.clock = new NodeClock(
-      () => 10_000_000 + this.elapsed + this.off,
+      () => 10_000_000 + this.elapsed + this.offsetMs,
       () => this.elapsed,
     );
   }
@@ -21,8 +21,8 @@ class Machine {
   errorAfter(ms: number): number {
     for (let passed = 0; passed < ms; passed += 10) {
       this.elapsed += 10;
-      for (const look of [() => {}, () => this.clock.syncToWallClock()]) {
-        look();
+      for (const step of [() => {}, () => this.clock.syncToWallClock()]) {
+        step();
         const now = this.clock.now();
         expect(now).toBeGreaterThanOrEqual(this.#last);
         this.#last = now;
@@ -39,14 +39,14 @@ test("does not drift from a correct wall clock", () => {
 test("follows a forward jump of the wall clock immediately", () => {
   const machine = new Machine(-3_600_000);
   expect(machine.errorAfter(100)).toBeCloseTo(-3_600_000, 6);
-  machine.off = 0;
+  machine.offsetMs = 0;
   expect(machine.errorAfter(10)).toBeCloseTo(0, 6);
 });
 
 test("converges gradually after the wall clock is set back", () => {
   const machine = new Machine(5_000);
   machine.errorAfter(100);
-  machine.off = 0;
+  machine.offsetMs = 0;
   expect(machine.errorAfter(10_000)).toBeCloseTo(4_000, -2);
   expect(Math.abs(machine.errorAfter(60_000))).toBeLessThan(10);
 });

@@ -16,10 +16,10 @@ import { connect } from "../../src/client/client.ts";
 import type { Role } from "../../src/server/auth/authorization.ts";
 import type { NodeConfig } from "../../src/server/config/config.ts";
 import type { RunningNode } from "../../src/server/server.ts";
-import { startSmall } from "./open-world.ts";
+import { startSmallNode } from "./open-world.ts";
 
 /** `authority` overrides the signing CA. `days: 0` creates an expired certificate. */
-interface More {
+interface CertificateOptions {
   readonly authority?: CertificatePair;
   readonly days?: number;
 }
@@ -27,7 +27,7 @@ interface More {
 const hourMs = 3_600_000;
 
 /** Owns the files, nodes and connections of a test. `close` releases them. */
-export class ClosedWorld {
+export class AuthFixture {
   readonly directory = mkdtempSync(join(tmpdir(), "everwrite-closed-"));
   readonly authority = createAuthority(validFor(30));
   readonly #closers: (() => unknown)[] = [];
@@ -64,31 +64,34 @@ export class ClosedWorld {
   }
 
   /** Issues a client certificate and returns TLS options for `connect`. */
-  clientTls(name: string, role: Role, more: More = {}) {
-    return this.#shown({ kind: "client", name, role }, more);
+  clientTls(name: string, role: Role, overrides: CertificateOptions = {}) {
+    return this.#issueTls({ kind: "client", name, role }, overrides);
   }
 
   /** Like `clientTls`, with a node certificate. */
-  nodeTls(name: string, more: More = {}) {
-    return this.#shown({ kind: "node", name, hosts: ["127.0.0.1"] }, more);
+  nodeTls(name: string, overrides: CertificateOptions = {}) {
+    return this.#issueTls({ kind: "node", name, hosts: ["127.0.0.1"] }, overrides);
   }
 
-  #shown(holder: CertificateIdentity, { authority = this.authority, days = 30 }: More) {
+  #issueTls(
+    holder: CertificateIdentity,
+    { authority = this.authority, days = 30 }: CertificateOptions,
+  ) {
     const past = { from: new Date(Date.now() - 2 * hourMs), until: new Date(Date.now() - hourMs) };
     const pair = issueCertificate(authority, holder, days > 0 ? validFor(days) : past);
     return { ca: this.authority.certificate, cert: pair.certificate, key: pair.key };
   }
 
   /** Adds an entry to the token file and returns the new token. */
-  token(name: string, role: Role, more: object = {}): string {
+  token(name: string, role: Role, overrides: object = {}): string {
     const token = randomBytes(32).toString("base64url");
     const sha256 = createHash("sha256").update(token).digest("hex");
-    this.#tokens.push({ name, sha256, role, ...more });
+    this.#tokens.push({ name, sha256, role, ...overrides });
     this.writeTokens();
     return token;
   }
 
-  ruling(entry: object): void {
+  addTokenEntry(entry: object): void {
     this.#tokens.push(entry);
     this.writeTokens();
   }
@@ -103,8 +106,8 @@ export class ClosedWorld {
     return this.write(`${name}.json`, JSON.stringify({ tokens: this.#tokens }));
   }
 
-  async start(name: string, more: Partial<NodeConfig>): Promise<RunningNode> {
-    const node = await startSmall(this.path(name), more);
+  async start(name: string, overrides: Partial<NodeConfig>): Promise<RunningNode> {
+    const node = await startSmallNode(this.path(name), overrides);
     this.#closers.push(() => node.close().catch(() => undefined));
     return node;
   }
@@ -116,14 +119,14 @@ export class ClosedWorld {
   }
 
   /** Attempts a WebSocket upgrade without using the client library. */
-  knock(
+  tryUpgrade(
     { address }: Pick<RunningNode, "address">,
     options: {
       readonly protocol?: "everwrite.client.1" | "everwrite.peer.2";
       readonly headers?: Readonly<Record<string, string>>;
       readonly tls?: object | undefined;
     } = {},
-  ): Promise<Knocked> {
+  ): Promise<UpgradeOutcome> {
     const { protocol = "everwrite.client.1", headers = {}, tls } = options;
     const scheme = tls === undefined ? "ws" : "wss";
     const socket = new WebSocket(`${scheme}://${address}/`, protocol, { headers, ...tls });
@@ -140,7 +143,7 @@ export class ClosedWorld {
     });
   }
 
-  later(close: () => unknown): void {
+  defer(close: () => unknown): void {
     this.#closers.push(close);
   }
 
@@ -150,7 +153,7 @@ export class ClosedWorld {
   }
 }
 
-export interface Knocked {
+export interface UpgradeOutcome {
   readonly status: number;
   /** The refusal's error code, or the socket's error message. */
   readonly code: string;

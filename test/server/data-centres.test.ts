@@ -11,7 +11,7 @@ import { FarLink } from "../support/far-link.ts";
 import { openPort } from "./wires.ts";
 
 const oneWayMs = 40;
-const places = ["west", "west", "west", "east", "east", "east"] as const;
+const dcByNode = ["west", "west", "west", "east", "east", "east"] as const;
 
 let base = "";
 const nodes: RunningNode[] = [];
@@ -20,20 +20,20 @@ let west: Client;
 let east: Client;
 
 /** Identifies a connection's origin from the node ID or token in its HTTP headers. */
-function isFarFrom(dc: string): (head: string) => boolean {
+function isRemoteTo(dc: string): (head: string) => boolean {
   return (head) => {
     const node = /everwrite-node: (\d+)/i.exec(head)?.[1];
     const client = /bearer (\w+)/i.exec(head)?.[1];
-    const from = node === undefined ? client : places[Number(node) - 1];
+    const from = node === undefined ? client : dcByNode[Number(node) - 1];
     return from !== undefined && from !== dc;
   };
 }
 
 async function start(number: number): Promise<void> {
-  const dc = places[number - 1] ?? "";
+  const dc = dcByNode[number - 1] ?? "";
   const { listener, address } = await openPort();
   await listener.close();
-  const link = await FarLink.open(address, oneWayMs, isFarFrom(dc));
+  const link = await FarLink.open(address, oneWayMs, isRemoteTo(dc));
   links.push(link);
   const first = nodes[0]?.address;
   nodes.push(
@@ -62,25 +62,28 @@ const statusOf = async (client: Client): Promise<Status> =>
 
 /** The token tells the proxies the client's data centre. The nodes ignore it. */
 async function clientOf(dc: string): Promise<Client> {
-  const from = places.indexOf(dc as "west");
-  const near = links.slice(from, from + 3).map(({ address }) => address);
-  return connect(near, { dc, token: dc });
+  const from = dcByNode.indexOf(dc as "west");
+  const endpoints = links.slice(from, from + 3).map(({ address }) => address);
+  return connect(endpoints, { dc, token: dc });
 }
 
 /** Uses the median to tolerate outliers on a busy machine. */
-async function usualMs(count: number, act: (i: number) => Promise<unknown>): Promise<number> {
-  const took: number[] = [];
+async function medianLatencyMs(
+  count: number,
+  act: (i: number) => Promise<unknown>,
+): Promise<number> {
+  const latencies: number[] = [];
   for (let i = 0; i < count; i++) {
-    const since = performance.now();
+    const startedAt = performance.now();
     await act(i);
-    took.push(performance.now() - since);
+    latencies.push(performance.now() - startedAt);
   }
-  return took.sort((a, b) => a - b)[count >> 1] ?? 0;
+  return latencies.sort((a, b) => a - b)[count >> 1] ?? 0;
 }
 
 beforeAll(async () => {
   base = mkdtempSync(join(tmpdir(), "everwrite-far-"));
-  for (const number of places.keys()) await start(number + 1);
+  for (const number of dcByNode.keys()) await start(number + 1);
   west = await clientOf("west");
   east = await clientOf("east");
   const isSettled = async (): Promise<boolean> => {
@@ -100,25 +103,25 @@ afterAll(async () => {
 test("requests do not wait for the remote data centre, and writes reach it later", async () => {
   for (const client of [west, east]) {
     await client.put("warm", "up");
-    const putMs = await usualMs(60, (i) => client.put(`key ${i}`, "value"));
-    const getMs = await usualMs(60, (i) => client.get(`key ${i}`));
+    const putMs = await medianLatencyMs(60, (i) => client.put(`key ${i}`, "value"));
+    const getMs = await medianLatencyMs(60, (i) => client.get(`key ${i}`));
     expect(putMs).toBeLessThan(oneWayMs);
     expect(getMs).toBeLessThan(oneWayMs);
   }
   await west.put("news", "from the west");
-  const there = async (): Promise<string> => text((await east.get("news")).values[0]);
-  await expect.poll(there, { interval: 10 }).toBe("from the west");
+  const readInEast = async (): Promise<string> => text((await east.get("news")).values[0]);
+  await expect.poll(readInEast, { interval: 10 }).toBe("from the west");
 });
 
 test("both data centres accept writes during a partition and converge afterwards", async () => {
   const keys = Array.from({ length: 20 }, (_, i) => `apart ${i}`);
   for (const link of links) link.cut();
-  for (const [client, who] of [
+  for (const [client, dc] of [
     [west, "west"],
     [east, "east"],
   ] as const) {
-    for (const key of keys) expect((await client.put(key, who)).acks).toBeGreaterThanOrEqual(2);
-    for (const key of keys) expect((await client.get(key)).values.map(text)).toEqual([who]);
+    for (const key of keys) expect((await client.put(key, dc)).acks).toBeGreaterThanOrEqual(2);
+    for (const key of keys) expect((await client.get(key)).values.map(text)).toEqual([dc]);
   }
   for (const link of links) link.mend();
   for (const client of [west, east]) {

@@ -21,10 +21,10 @@ test.each([
   ["WORKER", "IO"],
   ["CORRUPTION", "CORRUPTION"],
   ["LOCKED", "DATA_DIR_LOCKED"],
-] as const)("engine open error %s is reported as %s", async (code, told) => {
+] as const)("engine open error %s is reported as %s", async (code, expected) => {
   const data = mkdtempSync(join(tmpdir(), "everwrite-node-store-"));
   failing.code = code;
   const settings = await checkConfig({ data });
-  await expect(openNodeEngine(settings)).rejects.toMatchObject({ code: told });
+  await expect(openNodeEngine(settings)).rejects.toMatchObject({ code: expected });
   rmSync(data, { recursive: true });
 });

@@ -9,25 +9,25 @@ import { NodeCounters } from "../../src/server/operations/counters.ts";
 
 afterEach(() => vi.useRealTimers());
 
-interface World {
+interface DriverFixture {
   readonly driver: Driver;
   readonly events: Event[];
   readonly done: string[];
   readonly counts: NodeCounters;
 }
 
-function world(
+function createDriver(
   step: (event: Event) => readonly Effect[],
-  parts: {
+  options: {
     readonly started?: readonly Effect[];
     readonly run?: (work: StoreWork, done: (outcome: StoreOutcome) => void) => void;
     readonly log?: Log;
   } = {},
-): World {
+): DriverFixture {
   const events: Event[] = [];
   const done: string[] = [];
   const core: Core = {
-    start: () => parts.started ?? [],
+    start: () => options.started ?? [],
     step: (event) => {
       events.push(event);
       return step(event);
@@ -39,8 +39,8 @@ function world(
     core,
     counters,
     clock: new NodeClock(),
-    log: parts.log ?? silentLog,
-    store: { run: parts.run ?? ((_work, answer) => answer({ kind: "durable" })) },
+    log: options.log ?? silentLog,
+    store: { run: options.run ?? ((_work, answer) => answer({ kind: "durable" })) },
     send: (to, message) => done.push(`${message.kind} to ${to}`),
     reply: (id, result: Result) => done.push(`reply ${id} ${result.kind}`),
     ringChanged: ({ epoch }) => done.push(`epoch ${epoch}`),
@@ -56,7 +56,7 @@ const ping = (to: number): Effect => ({
 });
 
 test("a message to self is delivered after the current event", () => {
-  const { driver, events, done } = world((event) =>
+  const { driver, events, done } = createDriver((event) =>
     event.kind === "request" ? [ping(1), ping(2)] : event.kind === "message" ? [ping(3)] : [],
   );
   driver.request(9, { kind: "admin", name: "ring", arguments: "", deadlineMs: 100 }, "ada");
@@ -66,7 +66,7 @@ test("a message to self is delivered after the current event", () => {
 });
 
 test("requests, messages to others and notices are counted by kind", () => {
-  const { driver, counts } = world((event) =>
+  const { driver, counts } = createDriver((event) =>
     event.kind === "request"
       ? [ping(1), ping(2), ping(3), { kind: "notice", notice: { kind: "hedged", node: 2 } }]
       : [],
@@ -82,7 +82,7 @@ test("requests, messages to others and notices are counted by kind", () => {
 
 test("every store outcome, synchronous or not, is delivered with its ticket", () => {
   const answers: ((outcome: StoreOutcome) => void)[] = [];
-  const { driver, events } = world(
+  const { driver, events } = createDriver(
     (event) =>
       event.kind === "link"
         ? [
@@ -105,7 +105,7 @@ test("every store outcome, synchronous or not, is delivered with its ticket", ()
 
 test("ticks arrive every 10 ms with monotonic time", () => {
   vi.useFakeTimers();
-  const { driver, events } = world(() => []);
+  const { driver, events } = createDriver(() => []);
   driver.start();
   vi.advanceTimersByTime(100);
   driver.stop();
@@ -117,7 +117,7 @@ test("ticks arrive every 10 ms with monotonic time", () => {
 
 test("ticks slow to 50 ms when idle and return to 10 ms on activity", () => {
   vi.useFakeTimers();
-  const { driver, events } = world((event) => (event.kind === "link" ? [ping(2)] : []));
+  const { driver, events } = createDriver((event) => (event.kind === "link" ? [ping(2)] : []));
   driver.start();
   const ticksWithin = (ms: number): number => {
     events.length = 0;
@@ -139,7 +139,7 @@ test("ticks slow to 50 ms when idle and return to 10 ms on activity", () => {
 test("an exception in the core fails only the current request", () => {
   const errors: string[] = [];
   const log = { ...silentLog, error: (event: string) => errors.push(event) };
-  const { driver, done } = world(
+  const { driver, done } = createDriver(
     (event) => {
       if (event.kind === "request" && event.id === 1) throw new Error("a bug");
       return event.kind === "request"
@@ -156,7 +156,7 @@ test("an exception in the core fails only the current request", () => {
 });
 
 test("startup effects run before the events they cause", () => {
-  const { driver, events, done } = world(() => [], { started: [ping(1), ping(2)] });
+  const { driver, events, done } = createDriver(() => [], { started: [ping(1), ping(2)] });
   driver.start();
   driver.stop();
   expect(done).toEqual(["ping to 2"]);
@@ -164,7 +164,7 @@ test("startup effects run before the events they cause", () => {
 });
 
 test("a stopped driver ignores events", () => {
-  const { driver, events } = world(() => []);
+  const { driver, events } = createDriver(() => []);
   driver.stop();
   driver.onLinkChanged(2, true);
   expect(events).toEqual([]);
@@ -188,8 +188,8 @@ test("the clock follows forward jumps but not backward jumps", () => {
 });
 
 test("actors are 16 hex digits, sort by age, and never repeat in a process", () => {
-  const drawn = Array.from({ length: 1000 }, newActor);
-  expect(new Set(drawn).size).toBe(drawn.length);
-  expect(drawn).toEqual([...drawn].sort());
-  for (const actor of drawn) expect(actor).toMatch(/^[0-9a-f]{16}$/);
+  const actors = Array.from({ length: 1000 }, newActor);
+  expect(new Set(actors).size).toBe(actors.length);
+  expect(actors).toEqual([...actors].sort());
+  for (const actor of actors) expect(actor).toMatch(/^[0-9a-f]{16}$/);
 });

@@ -7,19 +7,19 @@ import type { NodeConfig } from "../../src/server/config/config.ts";
 import { type RunningNode, startNode } from "../../src/server/server.ts";
 
 /** Starts a node with 16 partitions, small buffers and no fsync, for speed. */
-export function startSmall(data: string, more: Partial<NodeConfig>): Promise<RunningNode> {
+export function startSmallNode(data: string, overrides: Partial<NodeConfig>): Promise<RunningNode> {
   return startNode({
     data,
     listen: "127.0.0.1:0",
     durability: "os",
     memtableBytes: 1 << 20,
     cacheBytes: 1 << 20,
-    ...(more.join === undefined ? { partitions: 16 } : {}),
-    ...more,
+    ...(overrides.join === undefined ? { partitions: 16 } : {}),
+    ...overrides,
   });
 }
 
-export class OpenWorld {
+export class NodeFixture {
   readonly directory = mkdtempSync(join(tmpdir(), "everwrite-node-"));
   readonly #closers: (() => Promise<unknown>)[] = [];
 
@@ -27,8 +27,8 @@ export class OpenWorld {
     return join(this.directory, name);
   }
 
-  async start(name: string, more: Partial<NodeConfig> = {}): Promise<RunningNode> {
-    const node = await startSmall(this.path(name), more);
+  async start(name: string, overrides: Partial<NodeConfig> = {}): Promise<RunningNode> {
+    const node = await startSmallNode(this.path(name), overrides);
     // close() rejects after a disk failure, which `died` has already reported.
     this.#closers.push(() => node.close().catch(() => undefined));
     return node;

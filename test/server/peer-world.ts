@@ -8,7 +8,7 @@ import type { ForeignClaim } from "../../src/server/membership/duplicate-cluster
 import { encodeHello } from "../../src/transport/handshake.ts";
 import { KeepAlive } from "../../src/transport/keep-alive.ts";
 import { OutboxFlusher } from "../../src/transport/outbox.ts";
-import { clusterId, openGate, openPort, ringOf } from "./wires.ts";
+import { allowAllAuth, clusterId, openPort, ringOf } from "./wires.ts";
 
 /** Cleanup functions, run after each test. */
 export const closers: (() => unknown)[] = [];
@@ -19,13 +19,13 @@ export async function closeAll(): Promise<void> {
 
 export type Port = Awaited<ReturnType<typeof openPort>>;
 
-export interface World {
+export interface PeerNetwork {
   readonly ports: readonly Port[];
   readonly ring: RingState;
   readonly logged: { readonly event: string; readonly fields: Record<string, unknown> }[];
 }
 
-export async function portsFor(count: number): Promise<World> {
+export async function createPeerNetwork(count: number): Promise<PeerNetwork> {
   const ports: Port[] = [];
   for (let i = 0; i < count; i++) {
     const port = await openPort();
@@ -35,58 +35,58 @@ export async function portsFor(count: number): Promise<World> {
   return { ports, ring: ringOf(ports.map(({ address }) => address)), logged: [] };
 }
 
-export function leftBy(ring: RingState, node: number): RingState {
+export function withNodeLeft(ring: RingState, node: number): RingState {
   const members = ring.members.map((member) =>
     member.id === node ? { ...member, state: "left" as const } : member,
   );
   return { ...ring, members };
 }
 
-export interface Started {
+export interface TestPeer {
   readonly peers: Peers;
   readonly received: { readonly from: number; readonly message: Message }[];
   /** The frame epoch of each received message. */
   readonly epochs: number[];
   readonly links: string[];
   /** Peers that refused this node with NODE_UNKNOWN. */
-  readonly doubts: number[];
+  readonly refusedBy: number[];
   readonly claims: ForeignClaim[];
 }
 
-export function start(
-  { ports, ring, logged }: World,
+export function startPeer(
+  { ports, ring, logged }: PeerNetwork,
   self: number,
-  more: {
+  options: {
     readonly started?: number;
     readonly now?: () => number;
-    readonly gate?: PeerAuthenticator;
+    readonly auth?: PeerAuthenticator;
   } = {},
-): Started {
+): TestPeer {
   const received: { from: number; message: Message }[] = [];
   const epochs: number[] = [];
   const links: string[] = [];
-  const doubts: number[] = [];
+  const refusedBy: number[] = [];
   const claims: ForeignClaim[] = [];
-  const note = (event: string, fields?: object) =>
+  const record = (event: string, fields?: object) =>
     void logged.push({ event, fields: { ...fields } });
-  const log: Log = { ...silentLog, warn: note, error: note };
+  const log: Log = { ...silentLog, warn: record, error: record };
   const keepAlive = new KeepAlive();
   const peers = new Peers({
     self,
-    started: more.started ?? 1000 + self,
+    started: options.started ?? 1000 + self,
     ring,
     flusher: new OutboxFlusher(),
     keepAlive,
     log,
-    auth: more.gate ?? openGate,
-    now: more.now ?? Date.now,
+    auth: options.auth ?? allowAllAuth,
+    now: options.now ?? Date.now,
     deliver: (from, message, epoch) => {
       received.push({ from, message });
       epochs.push(epoch);
     },
     onLinkChanged: (peer, up) => links.push(`${peer} ${up ? "up" : "down"}`),
     onContextKeys: () => undefined,
-    onRefusedAsUnknown: (by) => doubts.push(by),
+    onRefusedAsUnknown: (by) => refusedBy.push(by),
     onForeignClaim: (claim) => claims.push(claim),
   });
   const port = ports[self - 1];
@@ -95,15 +95,15 @@ export function start(
     peers.close();
     keepAlive.stop();
   });
-  return { peers, received, epochs, links, doubts, claims };
+  return { peers, received, epochs, links, refusedBy, claims };
 }
 
 /** Attempts a raw peer upgrade. The status is 101 on success. */
-export function knock(
+export function tryPeerUpgrade(
   address: string,
   hello: Partial<Parameters<typeof encodeHello>[0]> = {},
 ): Promise<{ readonly status: number; readonly body: string; readonly socket: WebSocket }> {
-  const whole = {
+  const fullHello = {
     clusterId,
     node: 2,
     to: 1,
@@ -114,7 +114,7 @@ export function knock(
     ...hello,
   };
   const socket = new WebSocket(`ws://${address}/`, "everwrite.peer.2", {
-    headers: encodeHello(whole),
+    headers: encodeHello(fullHello),
   });
   closers.push(() => socket.terminate());
   return new Promise((resolve) => {
@@ -132,4 +132,8 @@ export function knock(
 
 export const ping = (sequence: number): Message => ({ kind: "ping", sequence });
 export const survey = (request: number): Message => ({ kind: "survey", request, question: "?" });
-export const page = (request: number): Message => ({ kind: "hints-reply", request, stored: true });
+export const bulkMessage = (request: number): Message => ({
+  kind: "hints-reply",
+  request,
+  stored: true,
+});

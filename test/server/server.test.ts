@@ -8,29 +8,29 @@ import { sendSeedRequest } from "../../src/server/membership/seed-request.ts";
 import type { RunningNode } from "../../src/server/server.ts";
 import { metaKey } from "../../src/store/keyspace.ts";
 import { closedAddress } from "../support/closed-address.ts";
-import { OpenWorld } from "./open-world.ts";
+import { NodeFixture } from "./open-world.ts";
 import { until } from "./wires.ts";
 
 const unreachable = await closedAddress();
 const alsoUnreachable = await closedAddress();
 
-let world: OpenWorld;
+let fixture: NodeFixture;
 
 beforeEach(() => {
-  world = new OpenWorld();
+  fixture = new NodeFixture();
 });
 
-afterEach(() => world.close());
+afterEach(() => fixture.close());
 
-const start = (name: string, more?: Partial<NodeConfig>) => world.start(name, more);
-const connect = (node: RunningNode) => world.connect(node);
+const start = (name: string, overrides?: Partial<NodeConfig>) => fixture.start(name, overrides);
+const connect = (node: RunningNode) => fixture.connect(node);
 
-async function three(): Promise<readonly [RunningNode, RunningNode, RunningNode]> {
+async function startThreeNodes(): Promise<readonly [RunningNode, RunningNode, RunningNode]> {
   const first = await start("n1");
   const second = await start("n2", { join: [first.address] });
   const third = await start("n3", { join: [second.address, first.address] });
   const client = await connect(first);
-  await until2(async () => {
+  await pollUntil(async () => {
     const status = (await client.admin("status")) as {
       nodes: { live: boolean }[];
       transfers: number;
@@ -40,7 +40,7 @@ async function three(): Promise<readonly [RunningNode, RunningNode, RunningNode]
   return [first, second, third];
 }
 
-async function until2(isTrue: () => Promise<boolean>): Promise<void> {
+async function pollUntil(isTrue: () => Promise<boolean>): Promise<void> {
   await expect.poll(isTrue, { timeout: 120_000, interval: 20 }).toBe(true);
 }
 
@@ -84,9 +84,9 @@ describe("one node", () => {
     const client = await connect(node);
     const acknowledged: string[] = [];
     let isClosing = false;
-    const writer = async (lane: number): Promise<void> => {
+    const writer = async (writerId: number): Promise<void> => {
       for (let i = 0; !isClosing; i++) {
-        const key = `${lane}-${i}`;
+        const key = `${writerId}-${i}`;
         try {
           await client.put(key, key, { timeoutMs: 500 });
           acknowledged.push(key);
@@ -95,7 +95,7 @@ describe("one node", () => {
         }
       }
     };
-    const writers = Array.from({ length: 8 }, (_, lane) => writer(lane));
+    const writers = Array.from({ length: 8 }, (_, writerId) => writer(writerId));
     await until(() => acknowledged.length > 200);
     const closed = node.close();
     isClosing = true;
@@ -135,7 +135,7 @@ test("a node stops with LOG_FAILED and fails the write when fsync fails", async 
 
 describe("three nodes", () => {
   test("form one cluster and read each other's writes", async () => {
-    const nodes = await three();
+    const nodes = await startThreeNodes();
     expect(new Set(nodes.map(({ clusterId }) => clusterId)).size).toBe(1);
     expect(nodes.map(({ id }) => id)).toEqual([1, 2, 3]);
     const [a, b, c] = [await connect(nodes[0]), await connect(nodes[1]), await connect(nodes[2])];
@@ -148,14 +148,14 @@ describe("three nodes", () => {
   });
 
   test("keep serving with one node down, which catches up after its restart", async () => {
-    const [first, second, third] = await three();
+    const [first, second, third] = await startThreeNodes();
     const client = await connect(first);
     await client.put("before", "1");
     await third.close();
     for (let i = 0; i < 50; i++) await client.put(`during-${i}`, String(i));
-    const back = await start("n3");
-    expect(back.id).toBe(3);
-    await until2(async () => {
+    const restarted = await start("n3");
+    expect(restarted.id).toBe(3);
+    await pollUntil(async () => {
       const status = (await client.admin("status")) as {
         rootsAgree: boolean;
         nodes: { live: boolean }[];
@@ -163,29 +163,29 @@ describe("three nodes", () => {
       return status.rootsAgree && status.nodes.every(({ live }) => live);
     });
     await Promise.all([first.close(), second.close()]);
-    const alone = await connect(back);
+    const alone = await connect(restarted);
     for (const i of [0, 49]) {
       expect(text((await alone.get(`during-${i}`, { r: 1 })).value)).toBe(String(i));
     }
   });
 
   test("serve after a full stop when only two restart", async () => {
-    const nodes = await three();
+    const nodes = await startThreeNodes();
     await (await connect(nodes[0])).put("key", "value");
     await Promise.all(nodes.map((node) => node.close()));
     const [second] = [await start("n2"), await start("n3")];
     const client = await connect(second);
-    await until2(async () => text((await client.get("key")).value) === "value");
+    await pollUntil(async () => text((await client.get("key")).value) === "value");
     await client.put("key2", "value2");
   });
 });
 
 describe("startup fails with a specific error", () => {
-  async function refusal(
+  async function startupError(
     config: Partial<NodeConfig> & { readonly data: string },
   ): Promise<unknown> {
-    const { data, ...more } = config;
-    return start(data, more).then(
+    const { data, ...overrides } = config;
+    return start(data, overrides).then(
       () => expect.unreachable("expected startup to fail"),
       (error: unknown) => error,
     );
@@ -194,7 +194,7 @@ describe("startup fails with a specific error", () => {
   test("if no seed is reachable, without creating a cluster", async () => {
     const seeds = [unreachable, alsoUnreachable];
     for (let round = 0; round < 2; round++) {
-      expect(await refusal({ data: "a", join: seeds, joinMsMax: 0 })).toMatchObject({
+      expect(await startupError({ data: "a", join: seeds, joinMsMax: 0 })).toMatchObject({
         code: "SEED_UNREACHABLE",
         message: expect.stringMatching(`${unreachable}.*ECONNREFUSED.*${alsoUnreachable}`),
       });
@@ -203,7 +203,7 @@ describe("startup fails with a specific error", () => {
 
   test("if the only seed is the node itself", async () => {
     const advertise = "127.0.0.1:3";
-    expect(await refusal({ data: "a", advertise, join: [advertise] })).toMatchObject({
+    expect(await startupError({ data: "a", advertise, join: [advertise] })).toMatchObject({
       code: "SEED_UNREACHABLE",
       message: expect.stringContaining("is this node's own address"),
     });
@@ -211,28 +211,28 @@ describe("startup fails with a specific error", () => {
 
   test("if the data directory is locked, even by the same process", async () => {
     await start("a");
-    expect(await refusal({ data: "a" })).toMatchObject({ code: "DATA_DIR_LOCKED" });
+    expect(await startupError({ data: "a" })).toMatchObject({ code: "DATA_DIR_LOCKED" });
   });
 
   test("if the data directory contains an embedded database", async () => {
-    const engine = await openEngine(world.path("a"));
+    const engine = await openEngine(fixture.path("a"));
     await engine.put("key", "value");
     await engine.close();
     // An embedded engine does not restrict its directory, so pass the permission check first.
     const { chmodSync } = await import("node:fs");
-    chmodSync(world.path("a"), 0o700);
-    expect(await refusal({ data: "a" })).toMatchObject({ code: "DATA_DIR_INVALID" });
+    chmodSync(fixture.path("a"), 0o700);
+    expect(await startupError({ data: "a" })).toMatchObject({ code: "DATA_DIR_INVALID" });
   });
 
   test("if settings conflict with the cluster's n or partitions", async () => {
     const first = await start("a", { n: 3 });
-    expect(await refusal({ data: "b", join: [first.address], n: 5 })).toMatchObject({
+    expect(await startupError({ data: "b", join: [first.address], n: 5 })).toMatchObject({
       code: "CONFIG_INVALID",
       message: expect.stringContaining("n was fixed at 3 when the cluster was created, got 5"),
     });
     await first.close();
     for (const wrong of [{ n: 2 }, { partitions: 32 }, { w: 4 }]) {
-      expect(await refusal({ data: "a", ...wrong })).toMatchObject({ code: "CONFIG_INVALID" });
+      expect(await startupError({ data: "a", ...wrong })).toMatchObject({ code: "CONFIG_INVALID" });
     }
     await start("a");
   });
@@ -240,7 +240,7 @@ describe("startup fails with a specific error", () => {
   test("if the advertised address has changed", async () => {
     const first = await start("a");
     await first.close();
-    expect(await refusal({ data: "a", advertise: unreachable })).toMatchObject({
+    expect(await startupError({ data: "a", advertise: unreachable })).toMatchObject({
       code: "IDENTITY_MISMATCH",
       message: expect.stringContaining(first.address),
     });
@@ -250,7 +250,7 @@ describe("startup fails with a specific error", () => {
     const first = await start("a");
     await first.close();
     const other = await start("b");
-    expect(await refusal({ data: "a", join: [other.address], partitions: 16 })).toMatchObject({
+    expect(await startupError({ data: "a", join: [other.address], partitions: 16 })).toMatchObject({
       code: "IDENTITY_MISMATCH",
       message: expect.stringContaining(other.clusterId),
     });
@@ -260,7 +260,7 @@ describe("startup fails with a specific error", () => {
 
   test("if the port is in use", async () => {
     const first = await start("a");
-    expect(await refusal({ data: "b", listen: first.address })).toMatchObject({
+    expect(await startupError({ data: "b", listen: first.address })).toMatchObject({
       code: "ADDRESS_UNAVAILABLE",
     });
   });
@@ -271,18 +271,18 @@ describe("startup fails with a specific error", () => {
     ["missing fields", '{"version":1,"id":1}', "CORRUPTION"],
   ])("if the identity record has %s", async (_name, record, code) => {
     await (await start("a")).close();
-    const engine = await openEngine(world.path("a"));
+    const engine = await openEngine(fixture.path("a"));
     await engine.put(metaKey(identityRecordName), record);
     await engine.close();
-    expect(await refusal({ data: "a" })).toMatchObject({ code });
+    expect(await startupError({ data: "a" })).toMatchObject({ code });
   });
 });
 
 describe("a join request", () => {
   const candidate = { dc: "dc1", rack: "rack1", weight: 1, protocol: 2 };
-  const asked = (more: object) => ({
+  const joinCommand = (overrides: object) => ({
     name: "join",
-    arguments: { ...candidate, attempt: "one", clock: Date.now(), ...more },
+    arguments: { ...candidate, attempt: "one", clock: Date.now(), ...overrides },
     timeoutMs: 5_000,
   });
 
@@ -295,7 +295,7 @@ describe("a join request", () => {
     ] as const) {
       const answer = await sendSeedRequest(
         node.address,
-        asked({ address, clock: Date.now() + skew }),
+        joinCommand({ address, clock: Date.now() + skew }),
       );
       expect(answer).toMatchObject({ code: "CLOCK_SKEW", message: expect.stringContaining(word) });
     }
@@ -305,18 +305,18 @@ describe("a join request", () => {
     const node = await start("a");
     const address = unreachable;
     const [first, same] = await Promise.all([
-      sendSeedRequest(node.address, asked({ address })),
-      sendSeedRequest(node.address, asked({ address })),
+      sendSeedRequest(node.address, joinCommand({ address })),
+      sendSeedRequest(node.address, joinCommand({ address })),
     ]);
     expect(first).toMatchObject({ kind: "answer", json: { id: 2 } });
     expect(same).toEqual(first);
-    expect(await sendSeedRequest(node.address, asked({ address }))).toEqual(first);
-    const other = await sendSeedRequest(node.address, asked({ address, attempt: "two" }));
+    expect(await sendSeedRequest(node.address, joinCommand({ address }))).toEqual(first);
+    const other = await sendSeedRequest(node.address, joinCommand({ address, attempt: "two" }));
     expect(other).toMatchObject({ kind: "answer", json: { id: 2 } });
     // Node 2 owns no data yet, so the next join does not wait for it.
     const third = await sendSeedRequest(
       node.address,
-      asked({ address: alsoUnreachable, attempt: "three" }),
+      joinCommand({ address: alsoUnreachable, attempt: "three" }),
     );
     expect(third).toMatchObject({ kind: "answer", json: { id: 3 } });
   });
@@ -329,7 +329,7 @@ describe("a join request", () => {
     [{ address: unreachable, weight: -1 }],
   ])("with arguments %j is rejected", async (wrong) => {
     const node = await start("a");
-    expect(await sendSeedRequest(node.address, asked(wrong))).toMatchObject({
+    expect(await sendSeedRequest(node.address, joinCommand(wrong))).toMatchObject({
       code: "INVALID_ARGUMENT",
     });
     await (await connect(node)).put("key", "still serves");

@@ -14,7 +14,7 @@ import { formatAddress } from "../../src/transport/address.ts";
 
 export const clusterId = "0123456789abcdef0123456789abcdef";
 
-export const openGate: ClientAuthenticator & PeerAuthenticator = {
+export const allowAllAuth: ClientAuthenticator & PeerAuthenticator = {
   ...noOutboundAuth,
   authenticatePeer: () => ({ kind: "proved", headers: {}, credential: undefined }),
   isPeerCredentialValid: () => true,
@@ -22,11 +22,14 @@ export const openGate: ClientAuthenticator & PeerAuthenticator = {
     kind: "pass",
     principal: { name: "anyone", role: "admin", scopes: undefined },
   }),
-  revalidateClient: (pass) => pass,
+  revalidateClient: (grant) => grant,
 };
 
 /** Builds a ring with node IDs from 1, in which every member owns every partition. */
-export function ringOf(addresses: readonly string[], more: Partial<RingState> = {}): RingState {
+export function ringOf(
+  addresses: readonly string[],
+  overrides: Partial<RingState> = {},
+): RingState {
   const members = addresses.map((address, i) => ({
     id: i + 1,
     address,
@@ -46,7 +49,7 @@ export function ringOf(addresses: readonly string[], more: Partial<RingState> = 
     moves: [],
     buckets: [],
     staged: [],
-    ...more,
+    ...overrides,
   };
 }
 

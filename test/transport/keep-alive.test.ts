@@ -10,19 +10,19 @@ afterEach(() => {
   vi.useRealTimers();
 });
 
-function probed(isHeard: boolean) {
-  return { probe: () => isHeard, terminate: vi.fn() };
+function stubSocket(isAlive: boolean) {
+  return { probe: () => isAlive, terminate: vi.fn() };
 }
 
 test("only a connection that misses two probes is terminated", () => {
   const keepAlive = new KeepAlive(2000);
-  const [live, silent, gone] = [probed(true), probed(false), probed(false)];
-  for (const each of [live, silent, gone]) keepAlive.add(each);
-  keepAlive.delete(gone);
+  const [live, silent, removed] = [stubSocket(true), stubSocket(false), stubSocket(false)];
+  for (const each of [live, silent, removed]) keepAlive.add(each);
+  keepAlive.delete(removed);
   vi.advanceTimersByTime(2000);
   expect(silent.terminate).not.toHaveBeenCalled();
   vi.advanceTimersByTime(2000);
-  expect([live, silent, gone].map(({ terminate }) => terminate.mock.calls.length)).toEqual([
+  expect([live, silent, removed].map(({ terminate }) => terminate.mock.calls.length)).toEqual([
     0, 1, 0,
   ]);
   keepAlive.stop();
@@ -31,7 +31,7 @@ test("only a connection that misses two probes is terminated", () => {
 
 test("a stall of the local process terminates no connection", () => {
   const keepAlive = new KeepAlive(2000);
-  const silent = probed(false);
+  const silent = stubSocket(false);
   keepAlive.add(silent);
   for (let i = 1; i <= 5; i++) {
     vi.spyOn(performance, "now").mockReturnValue(i * 10_000);

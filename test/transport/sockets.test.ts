@@ -17,20 +17,20 @@ afterEach(async () => {
   for (const close of closers.splice(0).reverse()) await close();
 });
 
-interface Opened {
+interface TestServer {
   readonly listener: Listener;
   readonly address: string;
   readonly received: Uint8Array[];
   readonly sockets: Socket[];
-  readonly ends: string[];
+  readonly closeReasons: string[];
 }
 
-async function open(
+async function startServer(
   admit?: (incoming: IncomingConnection) => Admission | undefined,
-): Promise<Opened> {
+): Promise<TestServer> {
   const received: Uint8Array[] = [];
   const sockets: Socket[] = [];
-  const ends: string[] = [];
+  const closeReasons: string[] = [];
   const listener = await listen({
     host: "127.0.0.1",
     port: 0,
@@ -42,23 +42,23 @@ async function open(
           sockets.push(socket);
           return {
             onMessage: (bytes) => received.push(bytes.slice()),
-            onClose: (why) => ends.push(why),
+            onClose: (why) => closeReasons.push(why),
           };
         },
       },
   });
   closers.push(() => listener.close());
-  return { listener, address: formatAddress(listener.address), received, sockets, ends };
+  return { listener, address: formatAddress(listener.address), received, sockets, closeReasons };
 }
 
-interface Dialled {
+interface TestClient {
   readonly socket: Socket;
   readonly opened: Promise<Readonly<Record<string, unknown>>>;
   readonly closed: Promise<{ readonly why: string; readonly code: string | undefined }>;
   readonly received: Uint8Array[];
 }
 
-function reach(address: string, headers: Record<string, string> = {}): Dialled {
+function dialClient(address: string, headers: Record<string, string> = {}): TestClient {
   const received: Uint8Array[] = [];
   let onOpen = (_headers: Readonly<Record<string, unknown>>): void => undefined;
   let onClose = (_end: { why: string; code: string | undefined }): void => undefined;
@@ -85,7 +85,7 @@ async function until(isTrue: () => boolean): Promise<void> {
 }
 
 /** Runs `act` on a raw WebSocket. Resolves with the close code or the refusal's HTTP status. */
-function stranger(address: string, protocol: string, act: (socket: WebSocket) => void) {
+function withRawSocket(address: string, protocol: string, act: (socket: WebSocket) => void) {
   return new Promise<number>((resolve, reject) => {
     const socket = new WebSocket(`ws://${address}/`, protocol, { perMessageDeflate: false });
     socket.on("open", () => act(socket));
@@ -97,9 +97,9 @@ function stranger(address: string, protocol: string, act: (socket: WebSocket) =>
   });
 }
 
-async function stillServes({ address, received }: Opened): Promise<void> {
+async function expectStillServing({ address, received }: TestServer): Promise<void> {
   const before = received.length;
-  const healthy = reach(address);
+  const healthy = dialClient(address);
   await healthy.opened;
   healthy.socket.send(Uint8Array.of(42));
   await until(() => received.length > before);
@@ -107,8 +107,8 @@ async function stillServes({ address, received }: Opened): Promise<void> {
 }
 
 test("delivers upgrade response headers and frames in both directions", async () => {
-  const node = await open();
-  const client = reach(node.address);
+  const node = await startServer();
+  const client = dialClient(node.address);
   expect((await client.opened)["everwrite-node"]).toBe("7");
   client.socket.send(Uint8Array.of(1, 2, 3));
   await until(() => node.received.length === 1);
@@ -121,47 +121,47 @@ test("delivers upgrade response headers and frames in both directions", async ()
 });
 
 /** Compare as strings, because deep equality on arrays of this size takes a second. */
-function textOf(bytes: Uint8Array): string {
+function toBase64(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString("base64");
 }
 
 test("frames of boundary lengths arrive intact and in order between probes", async () => {
-  const node = await open();
-  const client = reach(node.address);
+  const node = await startServer();
+  const client = dialClient(node.address);
   await client.opened;
   // Boundaries of the 7-bit and 16-bit length encodings and of the 16 KiB single write.
   const lengths = [0, 1, 125, 126, 255, 256, 16_383, 16_384, 16_385, 65_535, 65_536, 3];
   const sent = lengths.map((length) => Uint8Array.from({ length }, (_, i) => i * 7 + length));
-  const ways = [
+  const directions = [
     [client.socket, node.received],
     [node.sockets[0], client.received],
   ] as const;
-  for (const [socket, received] of ways) {
+  for (const [socket, received] of directions) {
     for (const bytes of sent) {
       socket?.send(bytes);
       socket?.probe();
     }
     await until(() => received.length >= sent.length);
-    expect(received.map(textOf)).toEqual(sent.map(textOf));
+    expect(received.map(toBase64)).toEqual(sent.map(toBase64));
   }
-  expect(ways.map(([socket]) => socket?.probe())).toEqual([true, true]);
-  expect(node.ends).toEqual([]);
+  expect(directions.map(([socket]) => socket?.probe())).toEqual([true, true]);
+  expect(node.closeReasons).toEqual([]);
 });
 
 test("a small frame is one write, and only the client adds a zero mask", async () => {
   const chunks: Buffer[] = [];
-  const node = await open();
-  const proxy = createServer((near) => {
+  const node = await startServer();
+  const proxy = createServer((downstream) => {
     const [host = "", port = ""] = node.address.split(":");
-    const far = connectTcp(Number(port), host);
-    near.on("data", (chunk) => chunks.push(chunk));
-    far.on("data", (chunk) => chunks.push(chunk));
-    near.pipe(far).pipe(near);
-    for (const end of [near, far]) end.on("error", () => end.destroy());
+    const upstream = connectTcp(Number(port), host);
+    downstream.on("data", (chunk) => chunks.push(chunk));
+    upstream.on("data", (chunk) => chunks.push(chunk));
+    downstream.pipe(upstream).pipe(downstream);
+    for (const end of [downstream, upstream]) end.on("error", () => end.destroy());
   });
   await new Promise<void>((resolve) => proxy.listen(0, "127.0.0.1", resolve));
   closers.push(() => proxy.close());
-  const client = reach(`127.0.0.1:${(proxy.address() as AddressInfo).port}`);
+  const client = dialClient(`127.0.0.1:${(proxy.address() as AddressInfo).port}`);
   await client.opened;
   chunks.length = 0;
   client.socket.send(Uint8Array.of(1, 2, 3));
@@ -172,66 +172,66 @@ test("a small frame is one write, and only the client adds a zero mask", async (
 });
 
 test("a plain HTTP GET returns the banner", async () => {
-  const node = await open();
+  const node = await startServer();
   const answer = await fetch(`http://${node.address}/`);
   expect([answer.status, await answer.text()]).toEqual([
     200,
     expect.stringContaining("Everwrite cluster"),
   ]);
   expect((await fetch(`http://${node.address}/`, { method: "POST", body: "x" })).status).toBe(405);
-  await stillServes(node);
+  await expectStillServing(node);
 });
 
 test("requests with an Origin header are refused", async () => {
-  const node = await open();
+  const node = await startServer();
   const origin = { origin: "http://example.com" };
   expect((await fetch(`http://${node.address}/`, { headers: origin })).status).toBe(403);
-  const refused = await reach(node.address, origin).closed;
+  const refused = await dialClient(node.address, origin).closed;
   expect(refused.code).toBe("ORIGIN_REFUSED");
-  await stillServes(node);
+  await expectStillServing(node);
 });
 
 test("an unsupported protocol version is refused", async () => {
-  const node = await open();
-  expect(await stranger(node.address, "everwrite.client.9", () => undefined)).toBe(400);
-  await stillServes(node);
+  const node = await startServer();
+  expect(await withRawSocket(node.address, "everwrite.client.9", () => undefined)).toBe(400);
+  await expectStillServing(node);
 });
 
 test("a refusal's code and message reach the client", async () => {
-  const node = await open(() => ({
+  const node = await startServer(() => ({
     kind: "refused",
     status: 403,
     code: "CLUSTER_MISMATCH",
     message: "this is another cluster",
   }));
-  const { why, code } = await reach(node.address).closed;
+  const { why, code } = await dialClient(node.address).closed;
   expect([code, why]).toEqual(["CLUSTER_MISMATCH", `${node.address}: this is another cluster`]);
 });
 
 test("closes with 1003 for text, 1009 for oversize and 1008 for too many fragments", async () => {
-  const node = await open();
-  const say = (act: (socket: WebSocket) => void) =>
-    stranger(node.address, "everwrite.client.1", act);
-  expect(await say((socket) => socket.send("hello"))).toBe(1003);
+  const node = await startServer();
+  const closeCodeAfter = (act: (socket: WebSocket) => void) =>
+    withRawSocket(node.address, "everwrite.client.1", act);
+  expect(await closeCodeAfter((socket) => socket.send("hello"))).toBe(1003);
   const exact = new Uint8Array(requestFrameBytesMax);
   expect(
-    await say((socket) => {
+    await closeCodeAfter((socket) => {
       socket.send(exact);
       socket.send(new Uint8Array(requestFrameBytesMax + 1));
     }),
   ).toBe(1009);
   expect(node.received.map(({ length }) => length)).toEqual([requestFrameBytesMax]);
   expect(
-    await say((socket) => {
+    await closeCodeAfter((socket) => {
       for (let i = 0; i < 10; i++) socket.send(Uint8Array.of(i), { fin: false });
     }),
   ).toBe(1008);
   expect(node.received).toHaveLength(1);
-  await stillServes(node);
+  await expectStillServing(node);
 });
 
 test("partial, malformed and oversized handshakes do not affect other clients", async () => {
-  const node = await open();
+  const node = await startServer();
   const { port } = node.listener.address;
   const ended: Promise<unknown>[] = [];
   for (const bytes of [
@@ -246,25 +246,25 @@ test("partial, malformed and oversized handshakes do not affect other clients", 
     ended.push(new Promise((resolve) => socket.once("close", resolve)));
     socket.resume();
   }
-  await stillServes(node);
+  await expectStillServing(node);
   // The last two close immediately; the first stays open until its timeout.
   await Promise.all(ended.slice(1));
 });
 
 test("a closed port and a non-Everwrite server give different errors", async () => {
-  const node = await open();
+  const node = await startServer();
   await node.listener.close();
-  expect((await reach(node.address).closed).why).toContain("ECONNREFUSED");
+  expect((await dialClient(node.address).closed).why).toContain("ECONNREFUSED");
   const { createServer } = await import("node:http");
   const other = createServer((_request, response) => response.end("hello"));
   await new Promise<void>((resolve) => other.listen(0, "127.0.0.1", resolve));
   closers.push(() => other.close());
   const { port } = other.address() as { port: number };
-  expect((await reach(`127.0.0.1:${port}`).closed).why).toContain("not an Everwrite node");
+  expect((await dialClient(`127.0.0.1:${port}`).closed).why).toContain("not an Everwrite node");
 });
 
 test("listening on a port in use fails and names the address", async () => {
-  const node = await open();
+  const node = await startServer();
   const again = listen({ ...node.listener.address, admit: () => expect.unreachable() });
   await expect(again).rejects.toMatchObject({
     code: "ADDRESS_UNAVAILABLE",
@@ -273,19 +273,19 @@ test("listening on a port in use fails and names the address", async () => {
 });
 
 test("closing the listener ends its connections and frees the port", async () => {
-  const node = await open();
-  const client = reach(node.address);
+  const node = await startServer();
+  const client = dialClient(node.address);
   await client.opened;
   await node.listener.close();
   await client.closed;
-  expect(node.ends).toHaveLength(1);
+  expect(node.closeReasons).toHaveLength(1);
   const again = await listen({ ...node.listener.address, admit: () => expect.unreachable() });
   await again.close();
 });
 
 test("a probe returns true while the remote end responds", async () => {
-  const node = await open();
-  const client = reach(node.address);
+  const node = await startServer();
+  const client = dialClient(node.address);
   await client.opened;
   await until(() => node.sockets.length === 1);
   const [socket] = node.sockets;

@@ -37,7 +37,7 @@ export interface ConnectionRequest {
 export interface ClientGrant {
   readonly principal: Principal;
   readonly entry?: TokenEntry | undefined;
-  readonly holder?: CertificateIdentity | undefined;
+  readonly identity?: CertificateIdentity | undefined;
 }
 
 export type ClientAuthResult =
@@ -189,7 +189,7 @@ export class Authenticator implements OutboundAuth {
       return this.#refuse(request, "AUTH_FAILED", "the token is not valid");
     }
     if (identity !== undefined) {
-      const grant = this.#grantFor({ holder: identity });
+      const grant = this.#grantFor({ identity });
       if (grant !== undefined) return { kind: "pass", ...grant };
       return this.#refuse(
         request,
@@ -206,25 +206,25 @@ export class Authenticator implements OutboundAuth {
   }
 
   /** Returns the client's current permissions, or undefined if they were revoked or expired. */
-  revalidateClient({ principal, entry, holder: identity }: ClientGrant): ClientGrant | undefined {
+  revalidateClient({ principal, entry, identity }: ClientGrant): ClientGrant | undefined {
     if (entry === undefined && identity === undefined) return { principal };
-    if (identity !== undefined) return this.#grantFor({ holder: identity });
+    if (identity !== undefined) return this.#grantFor({ identity });
     const { tokens } = this.#files.current;
     const current = entry === undefined ? undefined : tokens?.findCurrent(entry);
     return current === undefined ? undefined : this.#grantFor({ entry: current });
   }
 
-  #grantFor({ entry, holder: identity }: Omit<ClientGrant, "principal">): ClientGrant | undefined {
+  #grantFor({ entry, identity }: Omit<ClientGrant, "principal">): ClientGrant | undefined {
     const now = this.#deps.now();
     if (identity !== undefined) {
-      if (identity.kind !== "client" || identity.until <= now) return undefined;
+      if (identity.kind !== "client" || identity.expiresAt <= now) return undefined;
       // The token file overrides the certificate's role, which allows revoking a certificate.
       const fileEntry = this.#files.current.tokens?.findByCertificate(identity.name);
       const role = fileEntry?.role ?? identity.role;
       if (role === undefined || (fileEntry !== undefined && fileEntry.expires <= now))
         return undefined;
       const name = `certificate ${identity.name}`;
-      return { holder: identity, principal: { name, role, scopes: fileEntry?.scopes } };
+      return { identity, principal: { name, role, scopes: fileEntry?.scopes } };
     }
     if (entry === undefined || entry.expires <= now) return undefined;
     const { name, role, scopes } = entry;

@@ -7,12 +7,12 @@ import type { X509Certificate } from "node:crypto";
 import { type Role, roles } from "./authorization.ts";
 
 export type CertificateIdentity =
-  | { readonly kind: "node"; readonly name: string; readonly until: number }
+  | { readonly kind: "node"; readonly name: string; readonly expiresAt: number }
   | {
       readonly kind: "client";
       readonly name: string;
       readonly role: Role | undefined;
-      readonly until: number;
+      readonly expiresAt: number;
     };
 
 export interface PresentedCertificate {
@@ -37,8 +37,8 @@ export function parseCertificateIdentity(
   if (match === undefined || second !== undefined) return undefined;
   const [, kind, name = ""] = match;
   const expiresAt = Date.parse(certificate.validTo);
-  if (kind === "node") return { kind, name, until: expiresAt };
-  return { kind: "client", name, role: parseRole(certificate.subject), until: expiresAt };
+  if (kind === "node") return { kind, name, expiresAt };
+  return { kind: "client", name, role: parseRole(certificate.subject), expiresAt };
 }
 
 function isMatch(match: readonly string[]): boolean {

@@ -20,7 +20,7 @@ export interface ContextKeysDeps {
   newKey(number: number): MacKey;
   save(keys: MacKeys): Promise<void>;
   broadcast(keys: MacKeys): void;
-  failed(error: unknown): void;
+  onSaveError(error: unknown): void;
 }
 
 const keysMax = 2;
@@ -58,7 +58,7 @@ export class ContextKeys implements ContextSigner {
 
   /** Merges keys received from a peer. */
   merge(keys: readonly MacKey[]): void {
-    this.#update(() => keys).catch((error: unknown) => this.#deps.failed(error));
+    this.#update(() => keys).catch((error: unknown) => this.#deps.onSaveError(error));
   }
 
   close(): void {

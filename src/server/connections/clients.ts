@@ -110,7 +110,7 @@ export class Clients {
    */
   revalidate(cause?: "ca-changed"): void {
     for (const [connection, caller] of this.#connections) {
-      const mustReconnect = cause !== undefined && caller.grant.holder !== undefined;
+      const mustReconnect = cause !== undefined && caller.grant.identity !== undefined;
       const grant = mustReconnect ? undefined : this.#deps.auth.revalidateClient(caller.grant);
       if (grant === undefined) {
         this.#deps.log.audit("auth.ended", { by: caller.by });

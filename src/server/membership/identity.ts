@@ -104,6 +104,6 @@ export function createContextKeys(
       return engine.put(metaKey(identityRecordName), record, { sync: true });
     },
     broadcast,
-    failed: (error) => log.error("context-key.not-kept", { why: messageOf(error) }),
+    onSaveError: (error) => log.error("context-key.not-kept", { why: messageOf(error) }),
   });
 }

@@ -6,45 +6,48 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { Bucket, Client } from "../../../src/client/api.ts";
 import type { Role } from "../../../src/server/auth/authorization.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
-import { ClosedWorld } from "../closed-world.ts";
+import { AuthFixture } from "../closed-world.ts";
 
-const world = new ClosedWorld();
+const cluster = new AuthFixture();
 let node: RunningNode;
 let root: Client;
 
 const roles: readonly Role[] = ["read", "write", "admin"];
-const holds: readonly (readonly string[] | undefined)[] = [
+const prefixSets: readonly (readonly string[] | undefined)[] = [
   undefined,
   [":user/"],
   ["carts:user/"],
   [":"],
   [":user/ada", "carts:"],
 ];
-const names = new Map<string, { readonly role: Role; readonly prefixes?: readonly string[] }>();
+const permissions = new Map<
+  string,
+  { readonly role: Role; readonly prefixes?: readonly string[] }
+>();
 for (const role of roles) {
-  for (const [i, prefixes] of holds.entries()) {
+  for (const [i, prefixes] of prefixSets.entries()) {
     // Admin tokens cannot have prefixes.
     if (role === "admin" && prefixes !== undefined) continue;
-    names.set(`${role}-${i}`, prefixes === undefined ? { role } : { role, prefixes });
+    permissions.set(`${role}-${i}`, prefixes === undefined ? { role } : { role, prefixes });
   }
 }
 const tokens = new Map<string, string>();
 
 beforeAll(async () => {
-  for (const [name, { role, prefixes }] of names) {
-    tokens.set(name, world.token(name, role, prefixes === undefined ? {} : { prefixes }));
+  for (const [name, { role, prefixes }] of permissions) {
+    tokens.set(name, cluster.token(name, role, prefixes === undefined ? {} : { prefixes }));
   }
-  node = await world.start("node", { n: 1, tokenFile: world.writeTokens() });
-  root = await world.connect(node, { token: tokens.get("admin-0") });
+  node = await cluster.start("node", { n: 1, tokenFile: cluster.writeTokens() });
+  root = await cluster.connect(node, { token: tokens.get("admin-0") });
 });
 
-afterAll(() => world.close());
+afterAll(() => cluster.close());
 
 const buckets = ["", "carts", "other"] as const;
 const keys = ["user/ada", "user/bob", "user", "admin/x"] as const;
 
 /** The model: a scope matches on bucket and key prefix. */
-function isHeldTo(prefixes: readonly string[] | undefined, bucket: string, key: string): boolean {
+function isInScope(prefixes: readonly string[] | undefined, bucket: string, key: string): boolean {
   if (prefixes === undefined) return true;
   return prefixes.some((scope) => {
     const [name, prefix = ""] = scope.split(":");
@@ -65,56 +68,56 @@ async function outcome(attempt: () => Promise<unknown>): Promise<string> {
   }
 }
 
-async function all(entries: AsyncIterable<unknown>): Promise<void> {
+async function drain(entries: AsyncIterable<unknown>): Promise<void> {
   for await (const _entry of entries);
 }
 
 const text = (bytes: Uint8Array | undefined): string | undefined =>
   bytes === undefined ? undefined : new TextDecoder().decode(bytes);
 
-describe.each([...names])("%s", (name, { role, prefixes }) => {
+describe.each([...permissions])("%s", (name, { role, prefixes }) => {
   test("allowed operations succeed and forbidden ones change nothing", async () => {
-    const client = await world.connect(node, { token: tokens.get(name) });
+    const client = await cluster.connect(node, { token: tokens.get(name) });
     for (const bucket of buckets) {
       for (const key of keys) {
-        const theirs = bucketOf(client, bucket);
-        const ours = bucketOf(root, bucket);
-        const { context } = await ours.get(key);
-        await ours.put(key, "before", { context });
-        const isHeld = isHeldTo(prefixes, bucket, key);
-        const said = {
-          get: await outcome(() => theirs.get(key)),
-          scan: await outcome(() => all(theirs.scan({ prefix: key }))),
+        const asClient = bucketOf(client, bucket);
+        const asAdmin = bucketOf(root, bucket);
+        const { context } = await asAdmin.get(key);
+        await asAdmin.put(key, "before", { context });
+        const isAllowed = isInScope(prefixes, bucket, key);
+        const outcomes = {
+          get: await outcome(() => asClient.get(key)),
+          scan: await outcome(() => drain(asClient.scan({ prefix: key }))),
           // Write without reading first, so that a refusal can only come from the write.
-          put: await outcome(() => theirs.put(key, "after")),
+          put: await outcome(() => asClient.put(key, "after")),
         };
-        const mayWrite = isHeld && role !== "read";
-        expect({ bucket, key, ...said }).toEqual({
+        const mayWrite = isAllowed && role !== "read";
+        expect({ bucket, key, ...outcomes }).toEqual({
           bucket,
           key,
-          get: isHeld ? "done" : "FORBIDDEN",
-          scan: isHeld ? "done" : "FORBIDDEN",
+          get: isAllowed ? "done" : "FORBIDDEN",
+          scan: isAllowed ? "done" : "FORBIDDEN",
           put: mayWrite ? "done" : "FORBIDDEN",
         });
-        const after = await ours.get(key);
+        const after = await asAdmin.get(key);
         expect(after.values.map(text).sort()).toEqual(mayWrite ? ["after", "before"] : ["before"]);
-        const deleted = await outcome(() => theirs.delete(key, { context: after.context }));
+        const deleted = await outcome(() => asClient.delete(key, { context: after.context }));
         expect(deleted).toBe(mayWrite ? "done" : "FORBIDDEN");
-        expect((await ours.get(key)).values.length > 0).toBe(!mayWrite);
+        expect((await asAdmin.get(key)).values.length > 0).toBe(!mayWrite);
       }
     }
   });
 
   test("privileged commands require the admin role", async () => {
-    const client = await world.connect(node, { token: tokens.get(name) });
+    const client = await cluster.connect(node, { token: tokens.get(name) });
     for (const command of ["status", "ring"]) {
       expect(await outcome(() => client.admin(command))).toBe("done");
     }
-    const verdict = role === "admin" ? "done" : "FORBIDDEN";
+    const expected = role === "admin" ? "done" : "FORBIDDEN";
     for (const command of ["hints", "repair", "rotate-context-key"]) {
       expect({ command, is: await outcome(() => client.admin(command)) }).toEqual({
         command,
-        is: verdict,
+        is: expected,
       });
     }
     expect(await outcome(() => client.admin("join", {}))).toBe("FORBIDDEN");
@@ -125,8 +128,8 @@ describe.each([...names])("%s", (name, { role, prefixes }) => {
 });
 
 test("a scan wider than the allowed prefix is refused", async () => {
-  const held = await world.connect(node, { token: tokens.get("read-1") });
-  expect(await outcome(() => all(held.scan()))).toBe("FORBIDDEN");
-  expect(await outcome(() => all(held.scan({ prefix: "user/a" })))).toBe("done");
-  expect(await outcome(() => all(held.scan({ prefix: "use" })))).toBe("FORBIDDEN");
+  const scoped = await cluster.connect(node, { token: tokens.get("read-1") });
+  expect(await outcome(() => drain(scoped.scan()))).toBe("FORBIDDEN");
+  expect(await outcome(() => drain(scoped.scan({ prefix: "user/a" })))).toBe("done");
+  expect(await outcome(() => drain(scoped.scan({ prefix: "use" })))).toBe("FORBIDDEN");
 });

@@ -10,24 +10,24 @@ import { parseCertificateIdentity } from "../../../src/server/auth/certificates.
 
 const authority = createAuthority(validFor(1));
 
-function read(holder: Parameters<typeof issueCertificate>[1]) {
+function issueAndParse(holder: Parameters<typeof issueCertificate>[1]) {
   return parseCertificateIdentity(
     new X509Certificate(issueCertificate(authority, holder, validFor(1)).certificate),
   );
 }
 
 /** Has only the fields that the parser reads. */
-function made(more: Partial<X509Certificate>): X509Certificate {
-  return { subject: "CN=x", validTo: "Jan 1 2040 GMT", ...more } as X509Certificate;
+function stubCertificate(overrides: Partial<X509Certificate>): X509Certificate {
+  return { subject: "CN=x", validTo: "Jan 1 2040 GMT", ...overrides } as X509Certificate;
 }
 
 test("the URI gives the kind and name, and the organization gives a client's role", () => {
-  expect(read({ kind: "node", name: "n1", hosts: ["a.example"] })).toMatchObject({
+  expect(issueAndParse({ kind: "node", name: "n1", hosts: ["a.example"] })).toMatchObject({
     kind: "node",
     name: "n1",
   });
   for (const role of ["read", "write", "admin"] as const) {
-    expect(read({ kind: "client", name: "ada", role })).toMatchObject({
+    expect(issueAndParse({ kind: "client", name: "ada", role })).toMatchObject({
       kind: "client",
       name: "ada",
       role,
@@ -46,7 +46,7 @@ test.each([
   ["the URI inside another URI", "URI:https://x/?URI:everwrite://node/n1"],
 ])("a certificate with %s has no identity", (_what, subjectAltName) => {
   const subject = "CN=everwrite://node/n1";
-  expect(parseCertificateIdentity(made({ subjectAltName, subject }))).toBeUndefined();
+  expect(parseCertificateIdentity(stubCertificate({ subjectAltName, subject }))).toBeUndefined();
 });
 
 test.each([
@@ -56,7 +56,7 @@ test.each([
   ["inside another field", "CN=x O=admin"],
 ])("a client has no role without exactly one valid organization: %s", (_what, subject) => {
   const subjectAltName = "URI:everwrite://client/ada";
-  expect(parseCertificateIdentity(made({ subjectAltName, subject }))).toMatchObject({
+  expect(parseCertificateIdentity(stubCertificate({ subjectAltName, subject }))).toMatchObject({
     role: undefined,
   });
 });

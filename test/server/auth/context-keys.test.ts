@@ -6,14 +6,17 @@ import { emptyContext } from "../../../src/core/versions/versions.ts";
 import type { MacKeys } from "../../../src/server/auth/context-keys.ts";
 import { ContextKeys } from "../../../src/server/auth/context-keys.ts";
 import { newMacKey } from "../../../src/server/membership/identity.ts";
-import { ClosedWorld } from "../closed-world.ts";
+import { AuthFixture } from "../closed-world.ts";
 import { clusterId } from "../wires.ts";
 
 const key = keyOf("", Uint8Array.of(107));
 const context = { ...emptyContext, vector: [{ actor: "0".repeat(16), counter: 3, time: 0 }] };
-const founding: MacKeys = [newMacKey()];
+const initialKeys: MacKeys = [newMacKey()];
 
-function member(keys: MacKeys = founding, save: (keys: MacKeys) => Promise<void> = async () => {}) {
+function createNode(
+  keys: MacKeys = initialKeys,
+  save: (keys: MacKeys) => Promise<void> = async () => {},
+) {
   const saved: MacKeys[] = [];
   const told: MacKeys[] = [];
   const failures: unknown[] = [];
@@ -26,7 +29,7 @@ function member(keys: MacKeys = founding, save: (keys: MacKeys) => Promise<void>
       saved.push(all);
     },
     broadcast: (all) => void told.push(all),
-    failed: (error) => void failures.push(error),
+    onSaveError: (error) => void failures.push(error),
   });
   const seal = () => own.seal({ context, fastest: 1 }, key);
   const opens = (token: Uint8Array): string => {
@@ -39,68 +42,68 @@ function member(keys: MacKeys = founding, save: (keys: MacKeys) => Promise<void>
 const told = (keys: MacKeys): string =>
   keys.map(({ number, bytes }) => `${number} ${Buffer.from(bytes).toString("hex")}`).join();
 
-const numberIn = (token: Uint8Array): number | undefined => token[1];
+const keyNumberOf = (token: Uint8Array): number | undefined => token[1];
 
 describe("on one node", () => {
   beforeEach(() => void vi.useFakeTimers());
   afterEach(() => void vi.useRealTimers());
 
   test("a new key is saved and broadcast, and signs after 5 s", async () => {
-    const { own, seal, opens, saved, told } = member();
+    const { own, seal, opens, saved, told } = createNode();
     const old = seal();
     expect(await own.rotate()).toBe(2);
     expect(saved).toHaveLength(1);
     expect(told).toEqual(saved);
     vi.advanceTimersByTime(4_999);
-    expect(numberIn(seal())).toBe(1);
+    expect(keyNumberOf(seal())).toBe(1);
     vi.advanceTimersByTime(1);
-    expect(numberIn(seal())).toBe(2);
+    expect(keyNumberOf(seal())).toBe(2);
     expect([opens(old), opens(seal())]).toEqual(["opened", "opened"]);
     own.close();
   });
 
   test("only the two newest keys are accepted", async () => {
-    const { own, seal, opens } = member();
+    const { own, seal, opens } = createNode();
     const tokens = [seal()];
     for (let i = 0; i < 3; i++) {
       await own.rotate();
       vi.advanceTimersByTime(5_000);
       tokens.push(seal());
     }
-    expect(tokens.map(numberIn)).toEqual([1, 2, 3, 4]);
+    expect(tokens.map(keyNumberOf)).toEqual([1, 2, 3, 4]);
     expect(tokens.map(opens)).toEqual(["CONTEXT_INVALID", "CONTEXT_INVALID", "opened", "opened"]);
     own.close();
   });
 
   test("a key that cannot be saved is neither used nor broadcast", async () => {
-    const { own, told, seal } = member(founding, () => Promise.reject(new Error("full")));
+    const { own, told, seal } = createNode(initialKeys, () => Promise.reject(new Error("full")));
     await expect(own.rotate()).rejects.toThrow("full");
     vi.advanceTimersByTime(5_000);
-    expect([own.keys, told, numberIn(seal())]).toEqual([founding, [], 1]);
+    expect([own.keys, told, keyNumberOf(seal())]).toEqual([initialKeys, [], 1]);
     own.close();
   });
 });
 
 describe("between nodes", () => {
   test("a node that was down adopts the two newest keys", async () => {
-    const [here, away] = [member(), member()];
-    await here.own.rotate();
-    await here.own.rotate();
-    away.own.merge(here.own.keys);
-    here.own.merge(away.own.keys);
-    await expect.poll(() => away.own.keys.map(({ number }) => number)).toEqual([3, 2]);
-    expect(away.own.keys).toEqual(here.own.keys);
-    expect(here.own.keys.map(({ number }) => number)).toEqual([3, 2]);
+    const [online, offline] = [createNode(), createNode()];
+    await online.own.rotate();
+    await online.own.rotate();
+    offline.own.merge(online.own.keys);
+    online.own.merge(offline.own.keys);
+    await expect.poll(() => offline.own.keys.map(({ number }) => number)).toEqual([3, 2]);
+    expect(offline.own.keys).toEqual(online.own.keys);
+    expect(online.own.keys.map(({ number }) => number)).toEqual([3, 2]);
     // The node rebroadcasts, to reach peers that the sender cannot.
-    expect(away.told).toHaveLength(1);
-    away.own.merge(here.own.keys);
+    expect(offline.told).toHaveLength(1);
+    offline.own.merge(online.own.keys);
     await Promise.resolve();
-    expect(away.told).toHaveLength(1);
-    for (const { own } of [here, away]) own.close();
+    expect(offline.told).toHaveLength(1);
+    for (const { own } of [online, offline]) own.close();
   });
 
   test("concurrent rotations converge on the same keys", async () => {
-    const nodes = [member(), member(), member()] as const;
+    const nodes = [createNode(), createNode(), createNode()] as const;
     const [a, b, c] = nodes;
     await Promise.all([a.own.rotate(), b.own.rotate()]);
     const [ofA, ofB] = [a.own.keys, b.own.keys];
@@ -116,35 +119,35 @@ describe("between nodes", () => {
   });
 
   test("a rotation reaches every member, including one that was down", async () => {
-    const world = new ClosedWorld();
+    const cluster = new AuthFixture();
     try {
-      const peerSecretFile = world.secret();
-      const first = await world.start("a", { peerSecretFile });
+      const peerSecretFile = cluster.secret();
+      const first = await cluster.start("a", { peerSecretFile });
       const join = [first.address];
-      const second = await world.start("b", { join, peerSecretFile });
-      const third = await world.start("c", { join, peerSecretFile });
-      const client = await world.connect(first);
-      const isWhole = async (): Promise<boolean> => {
+      const second = await cluster.start("b", { join, peerSecretFile });
+      const third = await cluster.start("c", { join, peerSecretFile });
+      const client = await cluster.connect(first);
+      const isStable = async (): Promise<boolean> => {
         const { nodes, transfers } = (await client.admin("status")) as Status;
         return nodes.every(({ live }) => live) && nodes.length === 3 && transfers === 0;
       };
-      await expect.poll(isWhole, { timeout: 120_000 }).toBe(true);
+      await expect.poll(isStable, { timeout: 120_000 }).toBe(true);
       const { context: before } = await client.put("key", "1", { w: 3 });
       await third.close();
       expect(await client.admin("rotate-context-key")).toEqual({ number: 2 });
-      const back = await world.start("c", { peerSecretFile });
+      const restarted = await cluster.start("c", { peerSecretFile });
       // The new key starts signing after 5 s.
-      const sealed = async (): Promise<number | undefined> =>
-        numberIn(Buffer.from(String((await client.get("key")).context), "base64url"));
-      await expect.poll(sealed, { timeout: 120_000 }).toBe(2);
+      const signingKeyNumber = async (): Promise<number | undefined> =>
+        keyNumberOf(Buffer.from(String((await client.get("key")).context), "base64url"));
+      await expect.poll(signingKeyNumber, { timeout: 120_000 }).toBe(2);
       const { context: after } = await client.get("key");
-      for (const node of [second, back]) {
-        const other = await world.connect(node);
+      for (const node of [second, restarted]) {
+        const other = await cluster.connect(node);
         await other.put("key", "2", { context: before });
         await other.put("key", "3", { context: after });
       }
     } finally {
-      await world.close();
+      await cluster.close();
     }
   });
 });

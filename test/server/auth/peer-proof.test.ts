@@ -15,7 +15,7 @@ import {
 import { encodeHello } from "../../../src/transport/handshake.ts";
 
 const secrets = parseSecrets("a secret of the cluster") as PeerSecrets;
-const others = parseSecrets("a secret of another one") as PeerSecrets;
+const otherSecrets = parseSecrets("a secret of another one") as PeerSecrets;
 const claims = encodeHello({
   clusterId: "0".repeat(32),
   node: 2,
@@ -27,18 +27,18 @@ const claims = encodeHello({
 });
 const now = 1_700_000_000_000;
 
-function judged(
+function verify(
   headers: Readonly<Record<string, unknown>>,
-  more: Partial<Parameters<ProofVerifier["verify"]>[1]> = {},
+  overrides: Partial<Parameters<ProofVerifier["verify"]>[1]> = {},
 ) {
-  return new ProofVerifier(now - 60_000).verify(headers, { claims, secrets, now, ...more });
+  return new ProofVerifier(now - 60_000).verify(headers, { claims, secrets, now, ...overrides });
 }
 
 test("both sides prove that they know the secret without sending it", () => {
   const proof = prove(claims, secrets, now);
-  const verdict = judged(proof.headers);
-  expect(verdict.kind).toBe("proved");
-  const answer = verdict.kind === "proved" ? verdict.headers : {};
+  const result = verify(proof.headers);
+  expect(result.kind).toBe("proved");
+  const answer = result.kind === "proved" ? result.headers : {};
   expect(proof.verifyResponse(answer)).toBe(true);
   expect(proof.verifyResponse({})).toBe(false);
   // Reflecting the request's proof must fail.
@@ -54,23 +54,23 @@ test("the example in the protocol documentation verifies", () => {
     .trim()
     .split("\n")
     .map((line) => line.split(": "));
-  const shown = Object.fromEntries(lines) as Readonly<Record<string, string>>;
-  const marks = [nonceHeader, timeHeader, proofHeader, `answer ${proofHeader}`];
-  const said = lines.filter(([name = ""]) => !marks.includes(name));
-  expect(Object.fromEntries(said)).toEqual(claims);
-  const verdict = judged(shown, { now: Number(shown[timeHeader]) });
-  expect(verdict).toMatchObject({
+  const exampleHeaders = Object.fromEntries(lines) as Readonly<Record<string, string>>;
+  const proofHeaders = [nonceHeader, timeHeader, proofHeader, `answer ${proofHeader}`];
+  const claimLines = lines.filter(([name = ""]) => !proofHeaders.includes(name));
+  expect(Object.fromEntries(claimLines)).toEqual(claims);
+  const result = verify(exampleHeaders, { now: Number(exampleHeaders[timeHeader]) });
+  expect(result).toMatchObject({
     kind: "proved",
-    headers: { [proofHeader]: shown[`answer ${proofHeader}`] },
+    headers: { [proofHeader]: exampleHeaders[`answer ${proofHeader}`] },
   });
 });
 
 test("both sides reject a different secret", () => {
-  const proof = prove(claims, others, now);
-  expect(judged(proof.headers)).toMatchObject({ kind: "refused" });
-  const verdict = judged(proof.headers, { secrets: others });
+  const proof = prove(claims, otherSecrets, now);
+  expect(verify(proof.headers)).toMatchObject({ kind: "refused" });
+  const result = verify(proof.headers, { secrets: otherSecrets });
   expect(
-    verdict.kind === "proved" && prove(claims, secrets, now).verifyResponse(verdict.headers),
+    result.kind === "proved" && prove(claims, secrets, now).verifyResponse(result.headers),
   ).toBe(false);
 });
 
@@ -78,7 +78,7 @@ test("the proof covers every hello header", () => {
   const { headers } = prove(claims, secrets, now);
   for (const name of Object.keys(claims)) {
     const changed = { ...claims, [name]: `${claims[name]}1` };
-    expect(judged(headers, { claims: changed })).toMatchObject({ kind: "refused" });
+    expect(verify(headers, { claims: changed })).toMatchObject({ kind: "refused" });
   }
 });
 
@@ -89,7 +89,7 @@ test("changing any character invalidates the proof", () => {
     for (let i = 0; i < text.length; i++) {
       const other = text[i] === "1" ? "2" : "1";
       const changed = { ...headers, [name]: text.slice(0, i) + other + text.slice(i + 1) };
-      expect(judged(changed)).toMatchObject({ kind: "refused" });
+      expect(verify(changed)).toMatchObject({ kind: "refused" });
     }
   }
 });
@@ -99,16 +99,16 @@ test("arbitrary headers are refused without throwing", () => {
   fc.assert(
     fc.property(anything, anything, anything, (nonce, proof, time) => {
       const headers = { [nonceHeader]: nonce, [proofHeader]: proof, [timeHeader]: time };
-      return judged(headers).kind === "refused";
+      return verify(headers).kind === "refused";
     }),
   );
 });
 
 describe("a recorded proof", () => {
   test("is accepted only once", () => {
-    const judge = new ProofVerifier(now - 60_000);
+    const verifier = new ProofVerifier(now - 60_000);
     const { headers } = prove(claims, secrets, now);
-    const at = (later: number) => judge.verify(headers, { claims, secrets, now: now + later });
+    const at = (later: number) => verifier.verify(headers, { claims, secrets, now: now + later });
     expect(at(0).kind).toBe("proved");
     for (const later of [0, 1, proofSkewMsMax - 1, proofSkewMsMax, proofSkewMsMax + 1, 60_000]) {
       expect(at(later)).toMatchObject({ kind: "refused" });
@@ -117,8 +117,8 @@ describe("a recorded proof", () => {
 
   test("is refused if it predates the verifier's process", () => {
     const { headers } = prove(claims, secrets, now);
-    const judge = new ProofVerifier(now + 100);
-    expect(judge.verify(headers, { claims, secrets, now: now + 200 })).toMatchObject({
+    const verifier = new ProofVerifier(now + 100);
+    expect(verifier.verify(headers, { claims, secrets, now: now + 200 })).toMatchObject({
       kind: "refused",
       why: expect.stringContaining("ms off"),
     });
@@ -127,9 +127,9 @@ describe("a recorded proof", () => {
   test("is refused with clock skew, and accepted after correcting the offset", () => {
     for (const skew of [-3_600_000, -proofSkewMsMax - 1, proofSkewMsMax + 1, 3_600_000]) {
       const theirs = now + skew;
-      expect(judged(prove(claims, secrets, theirs).headers)).toMatchObject({ kind: "refused" });
+      expect(verify(prove(claims, secrets, theirs).headers)).toMatchObject({ kind: "refused" });
       const ahead = now - theirs;
-      expect(judged(prove(claims, secrets, theirs + ahead).headers).kind).toBe("proved");
+      expect(verify(prove(claims, secrets, theirs + ahead).headers).kind).toBe("proved");
     }
   });
 });
@@ -137,14 +137,14 @@ describe("a recorded proof", () => {
 test("both secrets are accepted during a rotation", () => {
   const both = parseSecrets("a secret of another one\na secret of the cluster\n") as PeerSecrets;
   for (const [theirs, ours] of [
-    [both, others],
-    [others, both],
+    [both, otherSecrets],
+    [otherSecrets, both],
     [secrets, both],
     [both, both],
   ] as const) {
     const proof = prove(claims, theirs, now);
-    const verdict = judged(proof.headers, { secrets: ours });
-    expect(verdict.kind === "proved" && proof.verifyResponse(verdict.headers)).toBe(true);
+    const result = verify(proof.headers, { secrets: ours });
+    expect(result.kind === "proved" && proof.verifyResponse(result.headers)).toBe(true);
   }
 });
 

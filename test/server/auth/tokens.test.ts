@@ -9,24 +9,24 @@ const hashOf = (token: string): string => createHash("sha256").update(token).dig
 const sha256 = hashOf("t0ken");
 const good = { name: "ada", sha256, role: "write" };
 
-const parsed = (...tokens: object[]) => parseTokens(JSON.stringify({ tokens }), "f.json");
+const parse = (...tokens: object[]) => parseTokens(JSON.stringify({ tokens }), "f.json");
 
 test("lookups match only the exact token or certificate name", () => {
-  const book = parsed(good, { name: "bob", certificate: "bob", role: "read" });
-  expect(book.find("t0ken")).toMatchObject({ name: "ada", role: "write", expires: Infinity });
-  for (const wrong of ["", "t0ke", "t0kenn", sha256]) expect(book.find(wrong)).toBeUndefined();
-  expect(book.findByCertificate("bob")).toMatchObject({ role: "read" });
-  expect(book.findByCertificate("ada")).toBeUndefined();
+  const registry = parse(good, { name: "bob", certificate: "bob", role: "read" });
+  expect(registry.find("t0ken")).toMatchObject({ name: "ada", role: "write", expires: Infinity });
+  for (const wrong of ["", "t0ke", "t0kenn", sha256]) expect(registry.find(wrong)).toBeUndefined();
+  expect(registry.findByCertificate("bob")).toMatchObject({ role: "read" });
+  expect(registry.findByCertificate("ada")).toBeUndefined();
 });
 
 test("an entry survives a reload only with the same name and credential", () => {
-  const before = parsed(good).find("t0ken");
+  const before = parse(good).find("t0ken");
   if (before === undefined) return expect.unreachable("the token was not found");
-  expect(parsed({ ...good, role: "read" }).findCurrent(before)?.role).toBe("read");
-  expect(parsed({ ...good, sha256: hashOf("new") }).findCurrent(before)).toBeUndefined();
-  expect(parsed({ ...good, name: "eve" }).findCurrent(before)).toBeUndefined();
-  const turned = { name: "ada", certificate: "ada", role: "write" };
-  expect(parsed(turned).findCurrent(before)).toBeUndefined();
+  expect(parse({ ...good, role: "read" }).findCurrent(before)?.role).toBe("read");
+  expect(parse({ ...good, sha256: hashOf("new") }).findCurrent(before)).toBeUndefined();
+  expect(parse({ ...good, name: "eve" }).findCurrent(before)).toBeUndefined();
+  const asCertificate = { name: "ada", certificate: "ada", role: "write" };
+  expect(parse(asCertificate).findCurrent(before)).toBeUndefined();
 });
 
 describe("an invalid token file is rejected with a reason", () => {
@@ -65,17 +65,17 @@ describe("an invalid token file is rejected with a reason", () => {
       /__proto__/,
     ],
   ])("%j", (entry, message) => {
-    expect(() => parsed(entry)).toThrow(message);
+    expect(() => parse(entry)).toThrow(message);
   });
 
   test("duplicate names or hashes", () => {
-    expect(() => parsed(good, { ...good, sha256: hashOf("x") })).toThrow(/twice/);
-    expect(() => parsed(good, { ...good, name: "bob" })).toThrow(/twice/);
+    expect(() => parse(good, { ...good, sha256: hashOf("x") })).toThrow(/twice/);
+    expect(() => parse(good, { ...good, name: "bob" })).toThrow(/twice/);
   });
 
   test("a token pasted in place of its hash is not echoed", () => {
     const token = "a-token-put-there-by-mistake";
-    expect(() => parsed({ ...good, sha256: token })).toThrow(
+    expect(() => parse({ ...good, sha256: token })).toThrow(
       expect.objectContaining({ message: expect.not.stringContaining(token) }),
     );
   });

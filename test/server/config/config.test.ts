@@ -9,7 +9,7 @@ import { prepareDirectory, readConfigFile, readSecretFile } from "../../../src/s
 const base = mkdtempSync(join(tmpdir(), "everwrite-config-"));
 afterAll(() => rmSync(base, { recursive: true, force: true }));
 
-const problemsOf = async (given: unknown): Promise<string> => {
+const validationMessage = async (given: unknown): Promise<string> => {
   const error = await checkConfig(given).catch((thrown: unknown) => thrown);
   expect(error).toMatchObject({ name: "ClusterError", code: "CONFIG_INVALID", applied: "no" });
   return (error as Error).message;
@@ -32,7 +32,7 @@ test("every setting except data has a default", async () => {
 });
 
 test("flags override the environment, which overrides the file", async () => {
-  const gathered = mergeConfigSources({
+  const merged = mergeConfigSources({
     file: { data: "file", rack: "file", dc: "file" },
     environment: {
       EVERWRITE_DATA: "env",
@@ -41,7 +41,7 @@ test("flags override the environment, which overrides the file", async () => {
     },
     flags: { data: "flag", n: "5", join: "a:1, b:2", w: undefined },
   });
-  expect(gathered).toEqual({
+  expect(merged).toEqual({
     data: "flag",
     rack: "env",
     dc: "file",
@@ -81,16 +81,18 @@ describe("an invalid setting is reported with its name, value and valid range", 
     [JSON.parse('{"__proto__": 1}'), "__proto__ is unknown"],
     [{ listen: "0.0.0.0:7400", insecure: true }, "advertise is missing"],
   ])("%j", async (given, message) => {
-    expect(await problemsOf(Object.assign(given, { data: "d", ...given }))).toContain(message);
+    expect(await validationMessage(Object.assign(given, { data: "d", ...given }))).toContain(
+      message,
+    );
   });
 
   test("a non-object configuration", async () => {
-    expect(await problemsOf(null)).toContain("must be an object");
+    expect(await validationMessage(null)).toContain("must be an object");
   });
 });
 
 test("all problems are listed at once", async () => {
-  const message = await problemsOf({ n: 0, r: -1, colour: "red", listen: "x" });
+  const message = await validationMessage({ n: 0, r: -1, colour: "red", listen: "x" });
   for (const name of ["data", "n ", "r ", "colour", "listen"]) expect(message).toContain(name);
   expect(message).toMatch(/^5 settings are invalid:\n/);
 });
@@ -114,8 +116,8 @@ describe("bind policy", () => {
     [{ ...tls, peerSecretFile, tokenFile }, []],
     [{ ...tls, tlsCa }, []],
     [{ ...tls, tlsCa, peerSecretFile, tokenFile }, []],
-  ])("settings %j are missing %j", async (closed, missing) => {
-    const checked = checkConfig({ ...open, ...closed });
+  ])("settings %j are missing %j", async (security, missing) => {
+    const checked = checkConfig({ ...open, ...security });
     if (missing.length === 0) return void (await checked);
     const error = await checked.catch((thrown: unknown) => thrown as Error);
     expect(error).toMatchObject({ code: "INSECURE_BIND" });
@@ -123,7 +125,7 @@ describe("bind policy", () => {
     const named = Object.values(flags).filter((flag) => message.includes(flag));
     expect(named).toEqual(missing);
     expect(message).toContain("--insecure");
-    await checkConfig({ ...open, ...closed, insecure: true });
+    await checkConfig({ ...open, ...security, insecure: true });
   });
 
   test.each(["0.0.0.0:7400", "192.168.1.2:7400", "[::]:7400", "example.com:7400"])(
@@ -149,7 +151,7 @@ describe("incomplete TLS settings are rejected", () => {
     [{ tlsCa: "ca" }, "tlsCert and tlsKey are missing"],
     [{ tlsCert: "" }, "tlsCert must be the path of a certificate"],
   ])("%j", async (given, message) => {
-    expect(await problemsOf({ data: "d", ...given })).toContain(message);
+    expect(await validationMessage({ data: "d", ...given })).toContain(message);
   });
 });
 

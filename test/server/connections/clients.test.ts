@@ -15,7 +15,7 @@ import { Clients } from "../../../src/server/connections/clients.ts";
 import { type Log, silentLog } from "../../../src/server/logging/log.ts";
 import { KeepAlive } from "../../../src/transport/keep-alive.ts";
 import { OutboxFlusher } from "../../../src/transport/outbox.ts";
-import { openGate, openPort, ringOf, until } from "../wires.ts";
+import { allowAllAuth, openPort, ringOf, until } from "../wires.ts";
 
 const closers: (() => unknown)[] = [];
 
@@ -25,16 +25,16 @@ afterEach(async () => {
 
 const key = keyOf("", Uint8Array.of(107));
 const context = { ...emptyContext, vector: [{ actor: "0".repeat(16), counter: 3, time: 0 }] };
-const sealed = Uint8Array.of(7, 7);
+const signedToken = Uint8Array.of(7, 7);
 
-interface Edge {
+interface TestServer {
   readonly clients: Clients;
   readonly address: string;
   readonly submitted: { readonly id: number; readonly command: Command }[];
   readonly logged: string[];
 }
 
-async function edge(limits: Partial<ClientLimits> = {}): Promise<Edge> {
+async function startServer(limits: Partial<ClientLimits> = {}): Promise<TestServer> {
   const port = await openPort();
   closers.push(() => port.listener.close());
   const submitted: { id: number; command: Command }[] = [];
@@ -47,9 +47,9 @@ async function edge(limits: Partial<ClientLimits> = {}): Promise<Edge> {
     keepAlive,
     log,
     limits: { ...clientLimits, ...limits },
-    auth: openGate,
+    auth: allowAllAuth,
     contexts: {
-      seal: () => sealed,
+      seal: () => signedToken,
       open: (token) =>
         token[0] === 7
           ? { kind: "context", context, fastest: 2 }
@@ -76,7 +76,7 @@ interface Client {
   send(...messages: Message[]): void;
 }
 
-async function connect({ address }: Edge): Promise<Client> {
+async function connect({ address }: TestServer): Promise<Client> {
   const socket = new WebSocket(`ws://${address}/`, "everwrite.client.1");
   closers.push(() => socket.terminate());
   const received: Message[] = [];
@@ -126,7 +126,7 @@ const request = (id: number, command: Command, token?: Uint8Array): Message => (
   token,
 });
 
-async function stillServes(node: Edge): Promise<void> {
+async function expectStillServing(node: TestServer): Promise<void> {
   const healthy = await connect(node);
   const before = node.submitted.length;
   healthy.send(request(1, get));
@@ -137,7 +137,7 @@ async function stillServes(node: Edge): Promise<void> {
 }
 
 test("request IDs are scoped to their connection", async () => {
-  const node = await edge();
+  const node = await startServer();
   const [a, b] = [await connect(node), await connect(node)];
   a.send(request(5, get));
   await until(() => node.submitted.length === 1);
@@ -155,14 +155,17 @@ test("request IDs are scoped to their connection", async () => {
 });
 
 test("contexts are signed in responses and verified in requests", async () => {
-  const node = await edge();
+  const node = await startServer();
   const client = await connect(node);
   client.send(request(1, get));
   await until(() => node.submitted.length === 1);
   node.clients.reply(node.submitted[0]?.id ?? 0, found(Uint8Array.of(1)));
   await until(() => client.received.length === 1);
-  expect(client.received[0]).toMatchObject({ token: sealed, result: { context: emptyContext } });
-  client.send(request(2, put, sealed), request(3, put, Uint8Array.of(1)), request(4, put));
+  expect(client.received[0]).toMatchObject({
+    token: signedToken,
+    result: { context: emptyContext },
+  });
+  client.send(request(2, put, signedToken), request(3, put, Uint8Array.of(1)), request(4, put));
   await until(() => node.submitted.length === 3 && client.received.length === 2);
   expect(node.submitted.slice(1).map(({ command }) => command)).toMatchObject([
     { context, fastest: 2 },
@@ -175,7 +178,7 @@ test("contexts are signed in responses and verified in requests", async () => {
 });
 
 test("an unsigned context is ignored", async () => {
-  const node = await edge();
+  const node = await startServer();
   const client = await connect(node);
   client.send(request(1, { ...put, context }), request(2, { ...put, context }, Uint8Array.of()));
   await until(() => node.submitted.length === 2);
@@ -183,7 +186,7 @@ test("an unsigned context is ignored", async () => {
 });
 
 test("a key that was never written returns no context token", async () => {
-  const node = await edge();
+  const node = await startServer();
   const client = await connect(node);
   client.send(request(1, get));
   await until(() => node.submitted.length === 1);
@@ -194,7 +197,7 @@ test("a key that was never written returns no context token", async () => {
 });
 
 test("server-level commands do not reach the core", async () => {
-  const node = await edge();
+  const node = await startServer();
   const client = await connect(node);
   const admin = (name: string): Command => ({
     kind: "admin",
@@ -209,7 +212,7 @@ test("server-level commands do not reach the core", async () => {
 });
 
 test("requests over the in-flight limit or with a duplicate ID are refused", async () => {
-  const node = await edge({ inFlightMax: 3 });
+  const node = await startServer({ inFlightMax: 3 });
   const client = await connect(node);
   client.send(...[1, 2, 2, 3, 4].map((id) => request(id, get)));
   await until(() => client.received.length === 2);
@@ -224,7 +227,7 @@ test("requests over the in-flight limit or with a duplicate ID are refused", asy
 });
 
 test("a ring watcher receives the current ring and every change", async () => {
-  const node = await edge();
+  const node = await startServer();
   const [watcher, other] = [await connect(node), await connect(node)];
   watcher.send({ kind: "watch-ring" });
   await until(() => watcher.received.length === 1);
@@ -250,14 +253,14 @@ describe("a protocol violation closes only its own connection, with a reason", (
     ["a truncated message", cut.take()[0]?.subarray(0, -1), /^FRAME_INVALID at byte/],
     ["a peer message", ping.take()[0], /^FRAME_INVALID: ping/],
   ])("%s", async (_name, bytes, why) => {
-    const node = await edge();
+    const node = await startServer();
     const client = await connect(node);
     client.socket.send(bytes ?? "");
     const [code, reason] = await client.closed;
     expect(code).toBe(1002);
     expect(reason).toMatch(why);
     expect(node.logged).toHaveLength(1);
-    await stillServes(node);
+    await expectStillServing(node);
   });
 });
 
@@ -265,7 +268,7 @@ describe("a client that does not read its responses", () => {
   const big = found(new Uint8Array(1 << 20));
 
   /** Queues `count` responses of 1 MiB for a client that has stopped reading. */
-  async function flood(node: Edge, count: number): Promise<Client> {
+  async function flood(node: TestServer, count: number): Promise<Client> {
     const client = await connect(node);
     for (let id = 1; id <= count; id++) client.send(request(id, get));
     await until(() => node.submitted.length === count);
@@ -275,11 +278,11 @@ describe("a client that does not read its responses", () => {
   }
 
   test("is paused until it reads again", async () => {
-    const node = await edge({ pauseBytes: 1 << 20 });
+    const node = await startServer({ pauseBytes: 1 << 20 });
     const client = await flood(node, 32);
     await new Promise((resolve) => setImmediate(resolve));
     client.send(request(99, get));
-    await stillServes(node);
+    await expectStillServing(node);
     expect(node.submitted.some(({ command }) => command === undefined)).toBe(false);
     expect(node.submitted).toHaveLength(33);
     client.socket.resume();
@@ -287,27 +290,27 @@ describe("a client that does not read its responses", () => {
   });
 
   test("is disconnected after the pause limit", async () => {
-    const node = await edge({ pauseBytes: 1 << 20, pauseMsMax: 50 });
+    const node = await startServer({ pauseBytes: 1 << 20, pauseMsMax: 50 });
     const client = await flood(node, 32);
     await until(() => node.clients.connections === 0);
     client.socket.resume();
     expect((await client.closed)[0]).not.toBe(1000);
     expect(node.logged[0]).toMatch(/slow reader/);
-    await stillServes(node);
+    await expectStillServing(node);
   });
 
   test("is disconnected immediately over the buffer limit", async () => {
-    const node = await edge({ bufferedBytesMax: 16 << 20 });
+    const node = await startServer({ bufferedBytesMax: 16 << 20 });
     const client = await flood(node, 64);
     await until(() => node.logged.length > 0);
     client.socket.resume();
     await client.closed;
-    await stillServes(node);
+    await expectStillServing(node);
   });
 });
 
 test("a response to a disconnected client is dropped", async () => {
-  const node = await edge();
+  const node = await startServer();
   const client = await connect(node);
   client.send(request(1, get));
   await until(() => node.submitted.length === 1);
@@ -315,11 +318,11 @@ test("a response to a disconnected client is dropped", async () => {
   await until(() => node.clients.connections === 0);
   node.clients.reply(node.submitted[0]?.id ?? 0, found(Uint8Array.of(1)));
   expect(node.clients.inFlight).toBe(0);
-  await stillServes(node);
+  await expectStillServing(node);
 });
 
 test("draining sends go-away and completes requests in flight", async () => {
-  const node = await edge();
+  const node = await startServer();
   const client = await connect(node);
   client.send(request(1, get), request(2, put));
   await until(() => node.submitted.length === 2);
@@ -337,7 +340,7 @@ test("draining sends go-away and completes requests in flight", async () => {
 });
 
 test("a request that outlasts the drain fails with applied: maybe", async () => {
-  const node = await edge();
+  const node = await startServer();
   const client = await connect(node);
   client.send(request(1, put));
   await until(() => node.submitted.length === 1);

@@ -10,27 +10,27 @@ import {
 } from "../../../src/server/auth/peer-proof.ts";
 import type { PeerAuthenticator } from "../../../src/server/connections/peers.ts";
 import {
+  bulkMessage,
   closeAll,
   closers,
-  knock,
-  leftBy,
+  createPeerNetwork,
   type Port,
-  page,
   ping,
-  portsFor,
-  start,
+  startPeer,
   survey,
+  tryPeerUpgrade,
+  withNodeLeft,
 } from "../peer-world.ts";
-import { clusterId, openGate, openPort, ringOf, until } from "../wires.ts";
+import { allowAllAuth, clusterId, openPort, ringOf, until } from "../wires.ts";
 
 afterEach(closeAll);
 
 test("messages on all lanes arrive with their sender's ID", async () => {
-  const world = await portsFor(2);
-  const [first, second] = [start(world, 1), start(world, 2)];
+  const network = await createPeerNetwork(2);
+  const [first, second] = [startPeer(network, 1), startPeer(network, 2)];
   await until(() => first.links.length === 1 && second.links.length === 1);
   expect([first.links, second.links]).toEqual([["2 up"], ["1 up"]]);
-  for (const message of [ping(1), survey(2), page(3)]) first.peers.send(2, message);
+  for (const message of [ping(1), survey(2), bulkMessage(3)]) first.peers.send(2, message);
   second.peers.send(1, ping(4));
   await until(() => second.received.length === 3 && first.received.length === 1);
   expect(second.received.map(({ from, message }) => `${from} ${message.kind}`).sort()).toEqual([
@@ -42,20 +42,20 @@ test("messages on all lanes arrive with their sender's ID", async () => {
 });
 
 test("each message arrives with the epoch in which it was sent", async () => {
-  const world = await portsFor(2);
-  const [first, second] = [start(world, 1), start(world, 2)];
+  const network = await createPeerNetwork(2);
+  const [first, second] = [startPeer(network, 1), startPeer(network, 2)];
   await until(() => first.links.includes("2 up"));
-  const { epoch } = world.ring;
+  const { epoch } = network.ring;
   first.peers.send(2, survey(1));
-  first.peers.setRing({ ...world.ring, epoch: epoch + 1 });
+  first.peers.setRing({ ...network.ring, epoch: epoch + 1 });
   first.peers.send(2, survey(2));
   await until(() => second.received.length === 2);
   expect(second.epochs).toEqual([epoch, epoch + 1]);
 });
 
 test("order is kept within a lane, across many frames", async () => {
-  const world = await portsFor(2);
-  const [first, second] = [start(world, 1), start(world, 2)];
+  const network = await createPeerNetwork(2);
+  const [first, second] = [startPeer(network, 1), startPeer(network, 2)];
   await until(() => first.links.includes("2 up"));
   for (let i = 0; i < 50_000; i++) first.peers.send(2, survey(i));
   await until(() => second.received.length === 50_000);
@@ -65,32 +65,34 @@ test("order is kept within a lane, across many frames", async () => {
 });
 
 test("a stopped peer is reported down and reconnects after a restart", async () => {
-  const world = await portsFor(2);
-  const first = start(world, 1);
-  const second = start(world, 2);
+  const network = await createPeerNetwork(2);
+  const first = startPeer(network, 1);
+  const second = startPeer(network, 2);
   await until(() => first.links.includes("2 up") && second.links.includes("1 up"));
   second.peers.close();
-  await world.ports[1]?.listener.close();
+  await network.ports[1]?.listener.close();
   await until(() => first.links.at(-1) === "2 down");
   first.peers.send(2, ping(1));
   expect(first.peers.dropped).toBe(1);
-  const again = await openPort(world.ports[1]?.listener.address.port);
+  const again = await openPort(network.ports[1]?.listener.address.port);
   closers.push(() => again.listener.close());
-  const revived = start({ ...world, ports: [world.ports[0] as Port, again] }, 2, { started: 9000 });
-  await until(() => first.links.at(-1) === "2 up" && revived.links.at(-1) === "1 up");
+  const restarted = startPeer({ ...network, ports: [network.ports[0] as Port, again] }, 2, {
+    started: 9000,
+  });
+  await until(() => first.links.at(-1) === "2 up" && restarted.links.at(-1) === "1 up");
   first.peers.send(2, ping(2));
-  await until(() => revived.received.length === 1);
+  await until(() => restarted.received.length === 1);
 });
 
 test("a starting peer receives queued messages and is not reported down", async () => {
-  const world = await portsFor(3);
-  const first = start(world, 1);
+  const network = await createPeerNetwork(3);
+  const first = startPeer(network, 1);
   first.peers.send(2, ping(1));
-  first.peers.send(2, page(2));
-  await world.ports[2]?.listener.close();
+  first.peers.send(2, bulkMessage(2));
+  await network.ports[2]?.listener.close();
   // Wait for at least one NOT_READY refusal.
   await new Promise((resolve) => setTimeout(resolve, 100));
-  const second = start(world, 2);
+  const second = startPeer(network, 2);
   await until(() => second.received.length === 2);
   expect(first.links).not.toContain("2 down");
   // Nothing listens at the third address, so its messages are not queued.
@@ -100,17 +102,17 @@ test("a starting peer receives queued messages and is not reported down", async 
 });
 
 test("ring changes add and remove connections and skip invalid addresses", async () => {
-  const world = await portsFor(3);
-  const addresses = world.ports.map(({ address }) => address);
-  const small = { ...world, ring: ringOf(addresses.slice(0, 2)) };
-  const [first, second] = [start(small, 1), start(small, 2)];
+  const network = await createPeerNetwork(3);
+  const addresses = network.ports.map(({ address }) => address);
+  const small = { ...network, ring: ringOf(addresses.slice(0, 2)) };
+  const [first, second] = [startPeer(small, 1), startPeer(small, 2)];
   await until(() => first.links.includes("2 up"));
   const bad = ["not an address", "a<b:7400", "[fe80::1%eth0]:7400"];
   const ring = ringOf([...addresses, ...bad], { epoch: 2 });
   for (const { peers } of [first, second]) peers.setRing(ring);
-  const third = start({ ...world, ring }, 3);
+  const third = startPeer({ ...network, ring }, 3);
   await until(() => first.links.includes("3 up") && third.links.length === 2);
-  first.peers.setRing({ ...leftBy(ring, 3), epoch: 3 });
+  first.peers.setRing({ ...withNodeLeft(ring, 3), epoch: 3 });
   expect(first.links.at(-1)).toBe("3 down");
   first.peers.send(3, ping(1));
   first.peers.send(4, ping(1));
@@ -120,35 +122,35 @@ test("ring changes add and remove connections and skip invalid addresses", async
 });
 
 test("a node that missed its removal is refused as unknown", async () => {
-  const world = await portsFor(2);
-  const [first, second] = [start(world, 1), start(world, 2)];
+  const network = await createPeerNetwork(2);
+  const [first, second] = [startPeer(network, 1), startPeer(network, 2)];
   await until(() => first.links.includes("2 up") && second.links.includes("1 up"));
   // Only node 1 receives the new ring.
-  first.peers.setRing({ ...leftBy(world.ring, 2), epoch: 2 });
-  await until(() => second.doubts.includes(1));
+  first.peers.setRing({ ...withNodeLeft(network.ring, 2), epoch: 2 });
+  await until(() => second.refusedBy.includes(1));
   expect(second.links.at(-1)).toBe("1 down");
 });
 
 test("no message is sent to a peer that fails to authenticate", async () => {
-  const world = await portsFor(2);
-  const impostor = start(world, 2);
+  const network = await createPeerNetwork(2);
+  const impostor = startPeer(network, 2);
   const prove = () => ({ headers: {}, verifyResponse: () => false });
-  const wary = start(world, 1, { gate: { ...openGate, prove } });
-  const refused = () => world.logged.some(({ fields }) => fields["code"] === "PEER_AUTH_FAILED");
+  const verifying = startPeer(network, 1, { auth: { ...allowAllAuth, prove } });
+  const refused = () => network.logged.some(({ fields }) => fields["code"] === "PEER_AUTH_FAILED");
   await until(refused);
-  wary.peers.send(2, { kind: "ring-ask" });
-  expect(wary.peers.dropped).toBe(1);
+  verifying.peers.send(2, { kind: "ring-ask" });
+  expect(verifying.peers.dropped).toBe(1);
   expect(impostor.received).toEqual([]);
-  expect(wary.links).not.toContain("2 up");
+  expect(verifying.links).not.toContain("2 up");
 });
 
 test("revalidation closes only connections with an invalid credential", async () => {
-  const world = await portsFor(2);
+  const network = await createPeerNetwork(2);
   const proofs = { hold: true };
-  const first = start(world, 1, {
-    gate: { ...openGate, isPeerCredentialValid: () => proofs.hold },
+  const first = startPeer(network, 1, {
+    auth: { ...allowAllAuth, isPeerCredentialValid: () => proofs.hold },
   });
-  const second = start(world, 2);
+  const second = startPeer(network, 2);
   await until(() => second.links.includes("1 up"));
   first.peers.revalidate();
   // Delivery shows that the connection is still open.
@@ -161,27 +163,30 @@ test("revalidation closes only connections with an invalid credential", async ()
 });
 
 test("a peer with clock skew authenticates using the time in the refusal", async () => {
-  const world = await portsFor(2);
+  const network = await createPeerNetwork(2);
   const secret = "a secret of the cluster";
-  const gateAt = (ahead: number): PeerAuthenticator => {
+  const authWithOffset = (ahead: number): PeerAuthenticator => {
     const secrets = parseSecrets(secret) as PeerSecrets;
-    const judge = new ProofVerifier(Date.now() + ahead - 60_000);
+    const verifier = new ProofVerifier(Date.now() + ahead - 60_000);
     return {
-      ...openGate,
-      prove: (claims, more) => prove(claims, secrets, Date.now() + ahead + more),
+      ...allowAllAuth,
+      prove: (claims, correctionMs) => prove(claims, secrets, Date.now() + ahead + correctionMs),
       authenticatePeer: ({ headers }, claims) => {
         const now = Date.now() + ahead;
-        const verdict = judge.verify(headers, { claims, secrets, now });
-        if (verdict.kind === "proved") return { ...verdict, credential: verdict.secret };
-        const refusal = { status: 403, code: "PEER_AUTH_FAILED", message: verdict.reason } as const;
+        const result = verifier.verify(headers, { claims, secrets, now });
+        if (result.kind === "proved") return { ...result, credential: result.secret };
+        const refusal = { status: 403, code: "PEER_AUTH_FAILED", message: result.reason } as const;
         return { kind: "refused", ...refusal, clock: now };
       },
     };
   };
-  const right = start(world, 1, { gate: gateAt(0) });
+  const accurate = startPeer(network, 1, { auth: authWithOffset(0) });
   const ahead = 3_600_000;
-  const wrong = start(world, 2, { gate: gateAt(ahead), now: () => Date.now() + ahead });
-  await until(() => right.links.includes("2 up") && wrong.links.includes("1 up"));
+  const skewed = startPeer(network, 2, {
+    auth: authWithOffset(ahead),
+    now: () => Date.now() + ahead,
+  });
+  await until(() => accurate.links.includes("2 up") && skewed.links.includes("1 up"));
 });
 
 describe("the handshake refuses", () => {
@@ -192,94 +197,98 @@ describe("the handshake refuses", () => {
     ["a peer with this node's ID", { node: 1 }, 409, "NODE_ID_IN_USE"],
     ["malformed headers", { started: Number.NaN }, 400, "FRAME_INVALID"],
   ])("%s", async (_name, hello, status, code) => {
-    const world = await portsFor(2);
-    start(world, 1);
-    const address = world.ports[0]?.address ?? "";
-    const refused = await knock(address, hello);
+    const network = await createPeerNetwork(2);
+    startPeer(network, 1);
+    const address = network.ports[0]?.address ?? "";
+    const refused = await tryPeerUpgrade(address, hello);
     expect([refused.status, JSON.parse(refused.body).code]).toEqual([status, code]);
-    expect(world.logged.at(-1)?.event).toBe("peer.refused");
-    expect((await knock(address)).status).toBe(101);
+    expect(network.logged.at(-1)?.event).toBe("peer.refused");
+    expect((await tryPeerUpgrade(address)).status).toBe(101);
   });
 
   test("a node of another cluster, and reports its claim only if authenticated", async () => {
-    const world = await portsFor(2);
-    const address = world.ports[0]?.address ?? "";
-    const theirs = { clusterId: clusterId.replace("0", "f") };
+    const network = await createPeerNetwork(2);
+    const address = network.ports[0]?.address ?? "";
+    const foreignHello = { clusterId: clusterId.replace("0", "f") };
     const why = { status: 403, code: "PEER_AUTH_FAILED", message: "no" } as const;
     const authenticatePeer = () => ({ kind: "refused", ...why }) as const;
-    const { claims: unheard } = start(world, 1, { gate: { ...openGate, authenticatePeer } });
-    expect((await knock(address, theirs)).status).toBe(403);
-    expect(unheard).toEqual([]);
-    const { claims } = start(world, 1);
-    expect((await knock(address, theirs)).status).toBe(403);
-    expect(claims).toEqual([{ ...theirs, by: 2, address: undefined }]);
+    const { claims: unauthenticatedClaims } = startPeer(network, 1, {
+      auth: { ...allowAllAuth, authenticatePeer },
+    });
+    expect((await tryPeerUpgrade(address, foreignHello)).status).toBe(403);
+    expect(unauthenticatedClaims).toEqual([]);
+    const { claims } = startPeer(network, 1);
+    expect((await tryPeerUpgrade(address, foreignHello)).status).toBe(403);
+    expect(claims).toEqual([{ ...foreignHello, by: 2, address: undefined }]);
   });
 
   test("a node that has left", async () => {
-    const world = await portsFor(2);
-    start({ ...world, ring: leftBy(world.ring, 2) }, 1);
-    expect((await knock(world.ports[0]?.address ?? "", { epoch: 9 })).status).toBe(403);
+    const network = await createPeerNetwork(2);
+    startPeer({ ...network, ring: withNodeLeft(network.ring, 2) }, 1);
+    expect((await tryPeerUpgrade(network.ports[0]?.address ?? "", { epoch: 9 })).status).toBe(403);
   });
 });
 
 test("a node ID is pinned to its first certificate name", async () => {
-  const world = await portsFor(2);
-  const shown: { name: string | undefined } = { name: "two" };
+  const network = await createPeerNetwork(2);
+  const presented: { name: string | undefined } = { name: "two" };
   const authenticatePeer = () =>
-    ({ kind: "proved", headers: {}, credential: undefined, name: shown.name }) as const;
-  start(world, 1, { gate: { ...openGate, authenticatePeer } });
-  const address = world.ports[0]?.address ?? "";
-  expect((await knock(address)).status).toBe(101);
+    ({ kind: "proved", headers: {}, credential: undefined, name: presented.name }) as const;
+  startPeer(network, 1, { auth: { ...allowAllAuth, authenticatePeer } });
+  const address = network.ports[0]?.address ?? "";
+  expect((await tryPeerUpgrade(address)).status).toBe(101);
   for (const name of ["three", undefined]) {
-    shown.name = name;
-    const refused = await knock(address);
+    presented.name = name;
+    const refused = await tryPeerUpgrade(address);
     expect([refused.status, JSON.parse(refused.body).code]).toEqual([403, "PEER_AUTH_FAILED"]);
   }
   // Several nodes may share a certificate.
-  shown.name = "two";
-  expect((await knock(address)).status).toBe(101);
-  expect((await knock(address, { node: 9, epoch: 2 })).status).toBe(101);
+  presented.name = "two";
+  expect((await tryPeerUpgrade(address)).status).toBe(101);
+  expect((await tryPeerUpgrade(address, { node: 9, epoch: 2 })).status).toBe(101);
 });
 
 test("an unknown node with a newer epoch is accepted", async () => {
-  const world = await portsFor(1);
-  start(world, 1);
-  expect((await knock(world.ports[0]?.address ?? "", { node: 9, epoch: 2 })).status).toBe(101);
+  const network = await createPeerNetwork(1);
+  startPeer(network, 1);
+  expect(
+    (await tryPeerUpgrade(network.ports[0]?.address ?? "", { node: 9, epoch: 2 })).status,
+  ).toBe(101);
 });
 
 test("a second process with a live node's ID is refused", async () => {
-  const world = await portsFor(2);
-  const [first, second] = [start(world, 1), start(world, 2)];
+  const network = await createPeerNetwork(2);
+  const [first, second] = [startPeer(network, 1), startPeer(network, 2)];
   await until(() => second.links.includes("1 up"));
-  const address = world.ports[0]?.address ?? "";
-  const copy = await knock(address, { started: 77 });
+  const address = network.ports[0]?.address ?? "";
+  const copy = await tryPeerUpgrade(address, { started: 77 });
   expect([copy.status, JSON.parse(copy.body).code]).toEqual([409, "NODE_ID_IN_USE"]);
   second.peers.send(1, ping(3));
   await until(() => first.received.length === 1);
 });
 
 test("a restarted node replaces the connections of its frozen predecessor", async () => {
-  const world = await portsFor(2);
-  start(world, 1);
-  const address = world.ports[0]?.address ?? "";
-  const { socket } = await knock(address, { started: 5 });
+  const network = await createPeerNetwork(2);
+  startPeer(network, 1);
+  const address = network.ports[0]?.address ?? "";
+  const { socket } = await tryPeerUpgrade(address, { started: 5 });
   socket.pause();
-  expect((await knock(address, { started: 77 })).status).toBe(409);
+  expect((await tryPeerUpgrade(address, { started: 77 })).status).toBe(409);
   const deadline = performance.now() + 10_000;
   let status = 409;
   while (status === 409 && performance.now() < deadline) {
-    status = (await knock(address, { started: 77 })).status;
+    status = (await tryPeerUpgrade(address, { started: 77 })).status;
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
   expect(status).toBe(101);
 });
 
 test("a peer with clock skew is accepted and the skew is logged", async () => {
-  const world = await portsFor(2);
-  const first = start(world, 1);
-  start(world, 2, { now: () => Date.now() + 300_000 });
+  const network = await createPeerNetwork(2);
+  const first = startPeer(network, 1);
+  startPeer(network, 2, { now: () => Date.now() + 300_000 });
   await until(() => first.links.includes("2 up"));
-  const skews = world.logged.filter(({ event }) => event === "peer.clock-skew");
+  const skews = network.logged.filter(({ event }) => event === "peer.clock-skew");
   expect(Math.abs(Number(skews[0]?.fields["skewMs"]))).toBeGreaterThan(290_000);
 });
 
@@ -298,28 +307,28 @@ describe("a peer's protocol violation closes only that connection", () => {
     ["a client message", framed({ kind: "go-away" })],
     ["a frame of another cluster", unmarked.take()[0] as Uint8Array],
   ])("%s", async (_name, bytes) => {
-    const world = await portsFor(2);
-    const first = start(world, 1);
-    const address = world.ports[0]?.address ?? "";
-    const { socket } = await knock(address);
+    const network = await createPeerNetwork(2);
+    const first = startPeer(network, 1);
+    const address = network.ports[0]?.address ?? "";
+    const { socket } = await tryPeerUpgrade(address);
     const code = new Promise<number>((resolve) => socket.once("close", resolve));
     socket.send(bytes);
     // A valid frame after the invalid one must be ignored.
     socket.send(framed(ping(1)));
     expect(await code).toBe(1002);
     expect(first.received).toEqual([]);
-    const healthy = await knock(address);
+    const healthy = await tryPeerUpgrade(address);
     healthy.socket.send(framed(ping(5)));
     await until(() => first.received.length === 1);
   });
 });
 
 test("a blocked data lane uses bounded memory and does not block pings", async () => {
-  const world = await portsFor(2);
-  const first = start(world, 1);
+  const network = await createPeerNetwork(2);
+  const first = startPeer(network, 1);
   const sockets: { readonly lane: string; pause(): void }[] = [];
-  const second = start(world, 2);
-  const port = world.ports[1] as Port;
+  const second = startPeer(network, 2);
+  const port = network.ports[1] as Port;
   const { admit } = port;
   port.admit = (incoming) => {
     const admission = admit(incoming);

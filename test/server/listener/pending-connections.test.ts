@@ -4,7 +4,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { AuthBackoff } from "../../../src/server/auth/authenticator.ts";
 import { PendingConnections } from "../../../src/server/listener/pending-connections.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
-import { ClosedWorld } from "../closed-world.ts";
+import { AuthFixture } from "../closed-world.ts";
 
 describe("pending connections", () => {
   let pending: PendingConnections;
@@ -51,20 +51,20 @@ describe("pending connections", () => {
 
 describe("authentication backoff", () => {
   test("starts after 10 failures per address and minute, and doubles up to 4 s", () => {
-    const failures = new AuthBackoff();
-    const delays = Array.from({ length: 20 }, () => failures.recordFailure("a", 1_000));
+    const backoff = new AuthBackoff();
+    const delays = Array.from({ length: 20 }, () => backoff.recordFailure("a", 1_000));
     expect(delays.slice(0, 10)).toEqual(new Array(10).fill(0));
     expect(delays.slice(10, 17)).toEqual([100, 200, 400, 800, 1_600, 3_200, 4_000]);
     expect(Math.max(...delays)).toBe(4_000);
-    expect(failures.recordFailure("b", 1_000)).toBe(0);
-    expect(failures.recordFailure("a", 61_001)).toBe(0);
+    expect(backoff.recordFailure("b", 1_000)).toBe(0);
+    expect(backoff.recordFailure("a", 61_001)).toBe(0);
   });
 
   test("evicts the oldest address at the limit", () => {
-    const failures = new AuthBackoff();
-    for (let i = 0; i < 11; i++) failures.recordFailure("a", 0);
-    for (let i = 0; i < 5_000; i++) failures.recordFailure(`address ${i}`, 0);
-    expect(failures.recordFailure("a", 0)).toBe(0);
+    const backoff = new AuthBackoff();
+    for (let i = 0; i < 11; i++) backoff.recordFailure("a", 0);
+    for (let i = 0; i < 5_000; i++) backoff.recordFailure(`address ${i}`, 0);
+    expect(backoff.recordFailure("a", 0)).toBe(0);
   });
 });
 
@@ -73,12 +73,12 @@ const request = "GET / HTTP/1.1\r\nUpgrade: webs";
 const hello = "\x16\x03\x01\x02";
 
 describe("a node with unauthenticated connections", () => {
-  let world: ClosedWorld;
+  let cluster: AuthFixture;
   const sockets: Socket[] = [];
 
   afterEach(async () => {
     for (const socket of sockets.splice(0)) socket.destroy();
-    await world.close();
+    await cluster.close();
   });
 
   /** Connects and sends an incomplete handshake. */
@@ -96,21 +96,21 @@ describe("a node with unauthenticated connections", () => {
 
   test.each(["in plaintext", "over TLS"])(
     "300 stalled handshakes %s are capped and do not block clients",
-    async (how) => {
-      world = new ClosedWorld();
-      const token = world.token("ada", "write");
-      const tls = how === "over TLS" ? { ca: world.authority.certificate } : undefined;
-      const closed = { tokenFile: world.writeTokens(), ...(tls && world.tls()) };
-      const node = await world.start("a", { n: 1, ...closed });
-      const early = await world.connect(node, { token, tls });
+    async (transport) => {
+      cluster = new AuthFixture();
+      const token = cluster.token("ada", "write");
+      const tls = transport === "over TLS" ? { ca: cluster.authority.certificate } : undefined;
+      const closed = { tokenFile: cluster.writeTokens(), ...(tls && cluster.tls()) };
+      const node = await cluster.start("a", { n: 1, ...closed });
+      const early = await cluster.connect(node, { token, tls });
       const headers = { authorization: `Bearer ${token}` };
-      const { socket: held } = await world.knock(node, { headers, tls });
+      const { socket: held } = await cluster.tryUpgrade(node, { headers, tls });
       for (let i = 0; i < 300; i++) {
-        await open(node, how === "over TLS" ? hello : request);
+        await open(node, transport === "over TLS" ? hello : request);
       }
       await early.put("key", "1");
       // Connect from the same address. Retry, because no slot can be evicted in the first 500 ms.
-      const late = await vi.waitFor(() => world.connect(node, { token, tls }), {
+      const late = await vi.waitFor(() => cluster.connect(node, { token, tls }), {
         timeout: 120_000,
         interval: 100,
       });
@@ -124,18 +124,18 @@ describe("a node with unauthenticated connections", () => {
   );
 
   test("repeated failures delay wrong tokens but not valid ones", async () => {
-    world = new ClosedWorld();
-    const token = world.token("ada", "write");
-    const node = await world.start("a", { n: 1, tokenFile: world.writeTokens() });
-    const knock = (shown: string) =>
-      world.knock(node, { headers: { authorization: `Bearer ${shown}` } });
-    for (let i = 0; i < 10; i++) expect((await knock("wrong")).status).toBe(403);
-    const began = performance.now();
-    const throttled = await Promise.all(Array.from({ length: 4 }, () => knock("wrong")));
+    cluster = new AuthFixture();
+    const token = cluster.token("ada", "write");
+    const node = await cluster.start("a", { n: 1, tokenFile: cluster.writeTokens() });
+    const tryToken = (presented: string) =>
+      cluster.tryUpgrade(node, { headers: { authorization: `Bearer ${presented}` } });
+    for (let i = 0; i < 10; i++) expect((await tryToken("wrong")).status).toBe(403);
+    const startedAt = performance.now();
+    const throttled = await Promise.all(Array.from({ length: 4 }, () => tryToken("wrong")));
     for (const { status, code } of throttled) expect([status, code]).toEqual([429, "AUTH_FAILED"]);
-    expect(performance.now() - began).toBeGreaterThan(700);
-    const right = performance.now();
-    expect((await knock(token)).status).toBe(101);
-    expect(performance.now() - right).toBeLessThan(700);
+    expect(performance.now() - startedAt).toBeGreaterThan(700);
+    const validStartedAt = performance.now();
+    expect((await tryToken(token)).status).toBe(101);
+    expect(performance.now() - validStartedAt).toBeLessThan(700);
   });
 });

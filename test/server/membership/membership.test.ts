@@ -7,22 +7,22 @@ import { isNewSingleNodeCluster } from "../../../src/server/membership/duplicate
 import type { RunningNode } from "../../../src/server/server.ts";
 import { closedAddress } from "../../support/closed-address.ts";
 import { sized } from "../../support/test-size.ts";
-import { OpenWorld } from "../open-world.ts";
+import { NodeFixture } from "../open-world.ts";
 
 const unreachable = await closedAddress();
 
-let world: OpenWorld;
+let fixture: NodeFixture;
 
 beforeEach(() => {
-  world = new OpenWorld();
+  fixture = new NodeFixture();
 });
 
-afterEach(() => world.close());
+afterEach(() => fixture.close());
 
-const start = (name: string, more?: Partial<NodeConfig>) => world.start(name, more);
-const connect = (node: RunningNode) => world.connect(node);
+const start = (name: string, overrides?: Partial<NodeConfig>) => fixture.start(name, overrides);
+const connect = (node: RunningNode) => fixture.connect(node);
 
-interface Seen {
+interface ClusterStatus {
   readonly nodes: readonly {
     readonly id: number;
     readonly state: string;
@@ -32,18 +32,22 @@ interface Seen {
   readonly rebuilding: number;
 }
 
-async function until(client: Client, isTrue: (status: Seen) => boolean): Promise<void> {
-  const look = async (): Promise<boolean> => isTrue((await client.admin("status")) as Seen);
-  await expect.poll(look, { timeout: 120_000, interval: 50 }).toBe(true);
+async function waitForStatus(
+  client: Client,
+  isTrue: (status: ClusterStatus) => boolean,
+): Promise<void> {
+  const check = async (): Promise<boolean> =>
+    isTrue((await client.admin("status")) as ClusterStatus);
+  await expect.poll(check, { timeout: 120_000, interval: 50 }).toBe(true);
 }
 
 /** Starts `size` nodes, waits for rebalancing, and connects a client to the first. */
-async function cluster(size: number, more: Partial<NodeConfig> = {}) {
-  const first = await start("n1", more);
+async function startCluster(size: number, overrides: Partial<NodeConfig> = {}) {
+  const first = await start("n1", overrides);
   const nodes = [first];
   for (let i = 2; i <= size; i++) nodes.push(await start(`n${i}`, { join: [first.address] }));
   const client = await connect(first);
-  await until(client, ({ nodes: seen, transfers, rebuilding }) => {
+  await waitForStatus(client, ({ nodes: seen, transfers, rebuilding }) => {
     return seen.filter(({ live }) => live).length === size && transfers === 0 && rebuilding === 0;
   });
   return { first, nodes, client };
@@ -64,30 +68,30 @@ async function expectAll(client: Client, value: string): Promise<void> {
 
 describe("an empty directory at a member's address", () => {
   test("replaces the dead member under a new ID and rebuilds its data", async () => {
-    const { first, nodes, client } = await cluster(3);
+    const { first, nodes, client } = await startCluster(3);
     await write(client, "kept");
     const third = nodes[2]!;
     const { address } = third;
     await third.close();
-    cpSync(world.path("n3"), world.path("old"), { recursive: true });
+    cpSync(fixture.path("n3"), fixture.path("old"), { recursive: true });
     await write(client, "newer");
-    const again = await start("n3b", { listen: address, join: [first.address] });
-    expect([again.id, again.state]).toEqual([4, "member"]);
-    await until(client, ({ nodes: seen, rebuilding }) => {
+    const replacement = await start("n3b", { listen: address, join: [first.address] });
+    expect([replacement.id, replacement.state]).toEqual([4, "member"]);
+    await waitForStatus(client, ({ nodes: seen, rebuilding }) => {
       const ids = seen.map(({ id }) => id).join();
       return ids === "1,2,4" && rebuilding === 0;
     });
-    const direct = await connect(again);
+    const direct = await connect(replacement);
     await expectAll(direct, "newer");
     // A node started on the old directory learns that it was replaced.
-    await again.close();
+    await replacement.close();
     const old = await start("old", { listen: address });
     await old.left;
     expect(old.state).toBe("left");
   }, 300_000);
 
   test("is refused while that member is live", async () => {
-    const { first, nodes } = await cluster(2);
+    const { first, nodes } = await startCluster(2);
     const { address } = nodes[1]!;
     const elsewhere = { advertise: address, join: [first.address], joinMsMax: 1_000 };
     await expect(start("n3", elsewhere)).rejects.toMatchObject({ code: "NODE_ID_IN_USE" });
@@ -95,21 +99,21 @@ describe("an empty directory at a member's address", () => {
 });
 
 test("a wiped first node that creates a duplicate cluster stops itself", async () => {
-  const { first, nodes, client } = await cluster(3);
+  const { first, nodes, client } = await startCluster(3);
   const { address, clusterId } = first;
   await write(client, "kept");
   await first.close();
-  const rival = await start("n1 again", { listen: address });
-  expect(rival.clusterId).not.toBe(clusterId);
-  const why = { code: "IDENTITY_MISMATCH", message: expect.stringContaining(clusterId) };
-  const died = await rival.died;
-  expect(died).toMatchObject(why);
+  const duplicate = await start("n1 again", { listen: address });
+  expect(duplicate.clusterId).not.toBe(clusterId);
+  const expectedError = { code: "IDENTITY_MISMATCH", message: expect.stringContaining(clusterId) };
+  const died = await duplicate.died;
+  expect(died).toMatchObject(expectedError);
   const others = nodes.slice(1).map((node) => `--join ${node.address}`);
   expect(others).toContain(/--join .*$/.exec(died.message)?.[0]);
   // Restarting on the same directory also fails.
-  await expect(start("n1 again", { listen: address })).rejects.toMatchObject(why);
-  const back = await start("n1 third", { listen: address, join: [nodes[1]!.address] });
-  expect(back.clusterId).toBe(clusterId);
+  await expect(start("n1 again", { listen: address })).rejects.toMatchObject(expectedError);
+  const restarted = await start("n1 third", { listen: address, join: [nodes[1]!.address] });
+  expect(restarted.clusterId).toBe(clusterId);
 }, 300_000);
 
 test("only a new single-node cluster is treated as a duplicate", () => {
@@ -125,46 +129,46 @@ test("only a new single-node cluster is treated as a duplicate", () => {
 
 describe("a node with a staged join", () => {
   test("serves no requests until its plan is committed", async () => {
-    const { first, client } = await cluster(1);
+    const { first, client } = await startCluster(1);
     await write(client, "kept");
     const second = await start("n2", { join: [first.address], stage: true });
     expect([second.id, second.state]).toEqual([2, "joining"]);
     // Joining through the staged node reports its NOT_READY rather than SEED_UNREACHABLE.
-    const asked = start("n3", { join: [unreachable, second.address], joinMsMax: 0 });
+    const joinAttempt = start("n3", { join: [unreachable, second.address], joinMsMax: 0 });
     const message = expect.stringContaining("node 2 is waiting to join");
-    await expect(asked).rejects.toMatchObject({ code: "NOT_READY", message });
-    const visitor = await connect(second).catch((error: unknown) => error);
-    if (visitor instanceof Error) expect(visitor).toMatchObject({ code: "NO_ENDPOINT" });
+    await expect(joinAttempt).rejects.toMatchObject({ code: "NOT_READY", message });
+    const earlyClient = await connect(second).catch((error: unknown) => error);
+    if (earlyClient instanceof Error) expect(earlyClient).toMatchObject({ code: "NO_ENDPOINT" });
     const plan = (await client.admin("plan")) as { id: string; copies: number };
     expect(plan.copies).toBe(16);
     await client.admin("commit", { plan: plan.id });
     await second.joined;
-    await until(client, ({ transfers }) => transfers === 0);
+    await waitForStatus(client, ({ transfers }) => transfers === 0);
     await expectAll(await connect(second), "kept");
   }, 300_000);
 
   test("stops when the plan is aborted, even if it was down at the time", async () => {
-    const { first, client } = await cluster(1);
+    const { first, client } = await startCluster(1);
     const waiting = await start("n2", { join: [first.address], stage: true });
     await client.admin("abort");
     expect(await waiting.died).toMatchObject({ code: "JOIN_ABORTED" });
-    const away = await start("n3", { join: [first.address], stage: true });
-    const { address } = away;
-    await away.close();
+    const offline = await start("n3", { join: [first.address], stage: true });
+    const { address } = offline;
+    await offline.close();
     await client.admin("abort");
-    const back = await start("n3", { listen: address });
-    expect(back.state).toBe("joining");
-    expect(await back.died).toMatchObject({ code: "JOIN_ABORTED" });
+    const restarted = await start("n3", { listen: address });
+    expect(restarted.state).toBe("joining");
+    expect(await restarted.died).toMatchObject({ code: "JOIN_ABORTED" });
   }, 300_000);
 });
 
 test("a cluster of one grows to two, and then three, without a failed write", async () => {
   const first = await start("n1");
   const client = await connect(first);
-  let isOver = false;
+  let isDone = false;
   const failures: unknown[] = [];
   const write = async (caller: number): Promise<void> => {
-    for (let i = 0; !isOver; i++) {
+    for (let i = 0; !isDone; i++) {
       await client.put(`${caller} ${i}`, "value").catch((error: unknown) => failures.push(error));
     }
   };
@@ -174,36 +178,36 @@ test("a cluster of one grows to two, and then three, without a failed write", as
   // Writes need two acknowledgements as soon as the second node's epoch is agreed.
   for (const name of ["n2", "n3"]) {
     await start(name, { join: [first.address] });
-    await until(client, ({ transfers, rebuilding }) => transfers + rebuilding === 0);
+    await waitForStatus(client, ({ transfers, rebuilding }) => transfers + rebuilding === 0);
   }
-  isOver = true;
+  isDone = true;
   await Promise.all(callers);
   expect(failures).toEqual([]);
 }, 300_000);
 
 test("leaving resolves `left` and loses no data", async () => {
-  const { nodes, client } = await cluster(4);
+  const { nodes, client } = await startCluster(4);
   await write(client, "kept");
   await client.admin("leave", { node: nodes[3]!.address });
   await nodes[3]!.left;
   await nodes[3]!.close();
   await expectAll(client, "kept");
-  await until(client, ({ nodes: seen }) => seen.map(({ id }) => id).join() === "1,2,3");
+  await waitForStatus(client, ({ nodes: seen }) => seen.map(({ id }) => id).join() === "1,2,3");
 }, 300_000);
 
 test("a two-node cluster recovers from a lost node with ring force and a replacement", async () => {
-  const { first, nodes, client } = await cluster(2, { r: 1, w: 1 });
+  const { first, nodes, client } = await startCluster(2, { r: 1, w: 1 });
   await write(client, "kept");
   const { address } = nodes[1]!;
   await nodes[1]!.close();
-  await until(client, ({ nodes: seen }) => seen.some(({ id, live }) => id === 2 && !live));
+  await waitForStatus(client, ({ nodes: seen }) => seen.some(({ id, live }) => id === 2 && !live));
   const refused = client.admin("remove", { node: 2 }, { timeoutMs: 4_000 });
-  const message = expect.stringContaining("away: 2: bring back who is away");
+  const message = expect.stringContaining("nodes down: 2; restart the down nodes");
   await expect(refused).rejects.toMatchObject({ code: "QUORUM_UNAVAILABLE", message });
   expect(await client.admin("ring-force", { lost: [2] })).toMatchObject({ generation: 2 });
   await expectAll(client, "kept");
-  const again = await start("n2b", { listen: address, join: [first.address] });
-  expect(again.id).toBe(3);
-  await until(client, ({ transfers, rebuilding }) => transfers + rebuilding === 0);
-  await expectAll(await connect(again), "kept");
+  const replacement = await start("n2b", { listen: address, join: [first.address] });
+  expect(replacement.id).toBe(3);
+  await waitForStatus(client, ({ transfers, rebuilding }) => transfers + rebuilding === 0);
+  await expectAll(await connect(replacement), "kept");
 }, 300_000);

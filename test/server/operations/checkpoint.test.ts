@@ -34,7 +34,7 @@ afterEach(async () => {
   rmSync(base, { recursive: true, force: true });
 });
 
-async function start(name: string, more: object = {}): Promise<RunningNode> {
+async function start(name: string, overrides: object = {}): Promise<RunningNode> {
   const node = await startNode({
     data: join(base, name),
     listen: "127.0.0.1:0",
@@ -43,7 +43,7 @@ async function start(name: string, more: object = {}): Promise<RunningNode> {
     cacheBytes: 1 << 20,
     backups: join(base, "backups", name),
     ...(name === "n1" ? { partitions: 16 } : {}),
-    ...more,
+    ...overrides,
   });
   nodes.set(name, node);
   return node;
@@ -60,7 +60,7 @@ async function startThree(): Promise<readonly RunningNode[]> {
   const first = await start("n1");
   const others = [];
   for (const name of ["n2", "n3"]) others.push(await start(name, { join: [first.address] }));
-  await settled(first, 3);
+  await waitForConvergence(first, 3);
   return [first, ...others];
 }
 
@@ -71,15 +71,15 @@ interface Status {
   readonly rootsAgree: boolean;
 }
 
-async function settled(node: RunningNode, live: number): Promise<void> {
+async function waitForConvergence(node: RunningNode, live: number): Promise<void> {
   await withClient(node, async (client) => {
-    const isSettled = async (): Promise<boolean> => {
+    const hasConverged = async (): Promise<boolean> => {
       const status = (await client.admin("status")) as Status;
       const { transfers, rebuilding, rootsAgree } = status;
       if (status.nodes.filter((one) => one.live).length !== live) return false;
       return transfers + rebuilding === 0 && rootsAgree;
     };
-    await vi.waitUntil(isSettled, { timeout: 120_000, interval: 50 });
+    await vi.waitUntil(hasConverged, { timeout: 120_000, interval: 50 });
   });
 }
 
@@ -92,20 +92,25 @@ async function withClient<T>(node: RunningNode, use: (client: Client) => Promise
   }
 }
 
-interface Made {
+interface CheckpointReport {
   readonly nodes: readonly { node: number; path: string; bytes: number; keys: number }[];
   readonly missing: readonly { node: number; code: string }[];
 }
 
-async function checkpoint(node: RunningNode, name: string, more: object = {}): Promise<Made> {
+async function checkpoint(
+  node: RunningNode,
+  name: string,
+  overrides: object = {},
+): Promise<CheckpointReport> {
   return withClient(
     node,
-    async (client) => (await client.admin("checkpoint", { name, ...more })) as Made,
+    async (client) =>
+      (await client.admin("checkpoint", { name, ...overrides })) as CheckpointReport,
   );
 }
 
 /** Reads with r = 3, and retries until restarted nodes have connected to their peers. */
-async function shownOf(client: Client, key: string): Promise<string | undefined> {
+async function readFromAll(client: Client, key: string): Promise<string | undefined> {
   const found = await vi.waitUntil(() => client.get(key, { r: 3 }).catch(() => undefined), {
     timeout: 120_000,
     interval: 50,
@@ -113,7 +118,7 @@ async function shownOf(client: Client, key: string): Promise<string | undefined>
   return found.value === undefined ? undefined : Buffer.from(found.value).toString();
 }
 
-async function over(client: Client, key: string, value: string): Promise<void> {
+async function overwrite(client: Client, key: string, value: string): Promise<void> {
   const { context } = await client.get(key);
   await client.put(key, value, { context, w: 3 });
 }
@@ -126,15 +131,15 @@ async function freePort(): Promise<number> {
   return port;
 }
 
-function pathIn({ nodes: made }: Made, node: number): string {
-  return made.find((one) => one.node === node)?.path ?? "";
+function checkpointPathOf({ nodes: report }: CheckpointReport, node: number): string {
+  return report.find((one) => one.node === node)?.path ?? "";
 }
 
 describe("a checkpoint", () => {
   test("taken under load contains all acknowledged writes on every node", async () => {
     const [first] = await startThree();
     if (first === undefined) throw new Error("no node");
-    const made = await withClient(first, async (client) => {
+    const report = await withClient(first, async (client) => {
       let acknowledged = 0;
       const written = (async () => {
         for (let i = 0; i < 300; i++) {
@@ -148,23 +153,23 @@ describe("a checkpoint", () => {
       await written;
       return { before, copies };
     });
-    expect(made.copies.missing).toEqual([]);
-    expect(made.copies.nodes.map(({ node }) => node)).toEqual([1, 2, 3]);
-    for (const { node, path, bytes, keys } of made.copies.nodes) {
+    expect(report.copies.missing).toEqual([]);
+    expect(report.copies.nodes.map(({ node }) => node)).toEqual([1, 2, 3]);
+    for (const { node, path, bytes, keys } of report.copies.nodes) {
       expect(path).toBe(join(base, "backups", `n${node}`, "monday", `node-${node}`));
       expect(bytes).toBeGreaterThan(1_000);
-      expect(keys).toBeGreaterThanOrEqual(made.before);
+      expect(keys).toBeGreaterThanOrEqual(report.before);
       expect(statSync(path).mode & 0o077).toBe(0);
     }
     await stop("n1", "n2", "n3");
     const data = join(base, "copy");
-    await restoreNode({ checkpoint: pathIn(made.copies, 2), data, whole: "alone" });
+    await restoreNode({ checkpoint: checkpointPathOf(report.copies, 2), data, whole: "alone" });
     const engine = await openEngine(data);
     const records = await engine
       .scan({ gte: Uint8Array.of(3), lt: Uint8Array.of(4) })
       .nextMany(999);
     await engine.close();
-    expect(records.length).toBeGreaterThanOrEqual(made.before);
+    expect(records.length).toBeGreaterThanOrEqual(report.before);
   });
 
   test("requires a valid, unused name and can target one node", async () => {
@@ -185,14 +190,14 @@ describe("a checkpoint", () => {
     const twice = await checkpoint(first, "a");
     expect(twice).toMatchObject({ nodes: [], missing: [{ node: 1, code: "CHECKPOINT_EXISTS" }] });
     const both = await Promise.all([checkpoint(first, "b"), checkpoint(first, "b")]);
-    expect(both.flatMap((made) => made.nodes)).toHaveLength(1);
+    expect(both.flatMap((report) => report.nodes)).toHaveLength(1);
   });
 
   test("that fails is reported, and the node keeps serving", async () => {
     writeFileSync(join(base, "backups"), "a file where a directory should be");
     const first = await start("n1");
-    const made = await checkpoint(first, "a");
-    expect(made).toMatchObject({ nodes: [], missing: [{ node: 1, code: "IO" }] });
+    const report = await checkpoint(first, "a");
+    expect(report).toMatchObject({ nodes: [], missing: [{ node: 1, code: "IO" }] });
     await withClient(first, (client) => client.put("still", "serves"));
   });
 });
@@ -200,25 +205,28 @@ describe("a checkpoint", () => {
 test("a restored node catches up on writes and deletes since its checkpoint", async () => {
   const [first, , third] = await startThree();
   if (first === undefined || third === undefined) throw new Error("no nodes");
-  const made = await withClient(first, async (client) => {
+  const report = await withClient(first, async (client) => {
     for (let i = 0; i < 20; i++) await client.put(`key ${i}`, "old", { w: 3 });
     return checkpoint(first, "monday");
   });
   await withClient(first, async (client) => {
     for (let i = 0; i < 10; i++) await client.delete(`key ${i}`, { w: 3 });
-    for (let i = 10; i < 20; i++) await over(client, `key ${i}`, "new");
+    for (let i = 10; i < 20; i++) await overwrite(client, `key ${i}`, "new");
     await client.createBucket("later");
   });
   const { address } = third;
   await stop("n3");
   rmSync(join(base, "n3"), { recursive: true });
-  const restored = await restoreNode({ checkpoint: pathIn(made, 3), data: join(base, "n3") });
+  const restored = await restoreNode({
+    checkpoint: checkpointPathOf(report, 3),
+    data: join(base, "n3"),
+  });
   expect(restored).toMatchObject({ id: 3, address, clusterId: first.clusterId });
   await start("n3", { listen: address });
-  await settled(first, 3);
+  await waitForConvergence(first, 3);
   await withClient(first, async (client) => {
-    for (let i = 0; i < 10; i++) expect(await shownOf(client, `key ${i}`)).toBeUndefined();
-    for (let i = 10; i < 20; i++) expect(await shownOf(client, `key ${i}`)).toBe("new");
+    for (let i = 0; i < 10; i++) expect(await readFromAll(client, `key ${i}`)).toBeUndefined();
+    for (let i = 10; i < 20; i++) expect(await readFromAll(client, `key ${i}`)).toBe("new");
     // Ring changes still work after the restored node's vote recovery.
     await client.createBucket("last");
   });
@@ -228,12 +236,12 @@ test("a cluster restores at new addresses and rejects old nodes and contexts", a
   const three = await startThree();
   const [first] = three;
   if (first === undefined) throw new Error("no node");
-  const made = await withClient(first, async (client) => {
+  const report = await withClient(first, async (client) => {
     for (let i = 0; i < 20; i++) await client.put(`key ${i}`, "then", { w: 3 });
     return checkpoint(first, "monday");
   });
   const token = await withClient(first, async (client) => {
-    for (let i = 0; i < 20; i++) await over(client, `key ${i}`, "lost");
+    for (let i = 0; i < 20; i++) await overwrite(client, `key ${i}`, "lost");
     return (await client.get("key 0")).context;
   });
   await stop("n1", "n2", "n3");
@@ -241,30 +249,30 @@ test("a cluster restores at new addresses and rejects old nodes and contexts", a
   const addresses = new Map(ports.map((port, i) => [i + 1, `127.0.0.1:${port}`]));
   const clash = { whole: "after", addresses: new Map([1, 2].map((id) => [id, "127.0.0.1:1"])) };
   await expect(
-    restoreNode({ checkpoint: pathIn(made, 1), data: join(base, "r1"), ...clash }),
+    restoreNode({ checkpoint: checkpointPathOf(report, 1), data: join(base, "r1"), ...clash }),
   ).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
   const ids = new Set<string>();
   for (const id of [1, 2, 3]) {
     const data = join(base, `r${id}`);
-    const options = { checkpoint: pathIn(made, id), data, whole: "after", addresses };
+    const options = { checkpoint: checkpointPathOf(report, id), data, whole: "after", addresses };
     const { clusterId, address } = await restoreNode(options);
     expect(address).toBe(addresses.get(id));
     ids.add(clusterId);
   }
   expect(ids.size).toBe(1);
   expect(ids.has(first.clusterId)).toBe(false);
-  const again = [];
-  for (const id of [1, 2]) again.push(await start(`r${id}`, { listen: addresses.get(id) }));
+  const restoredNodes = [];
+  for (const id of [1, 2]) restoredNodes.push(await start(`r${id}`, { listen: addresses.get(id) }));
   // The original node 3 is refused because it has the old cluster ID.
-  const [one] = again;
+  const [one] = restoredNodes;
   if (one === undefined) throw new Error("no node");
   await expect(start("n3", { join: [one.address] })).rejects.toMatchObject({
     code: "IDENTITY_MISMATCH",
   });
   await start("r3", { listen: addresses.get(3) });
-  await settled(one, 3);
+  await waitForConvergence(one, 3);
   await withClient(one, async (client) => {
-    for (let i = 0; i < 20; i++) expect(await shownOf(client, `key ${i}`)).toBe("then");
+    for (let i = 0; i < 20; i++) expect(await readFromAll(client, `key ${i}`)).toBe("then");
     await expect(client.put("key 0", "x", { context: token })).rejects.toMatchObject({
       code: "CONTEXT_WRONG_CLUSTER",
     });
@@ -276,12 +284,12 @@ describe("a restore is refused", () => {
   async function checkpointOfOne(): Promise<string> {
     const first = await start("n1");
     await withClient(first, (client) => client.put("key", "value"));
-    const path = pathIn(await checkpoint(first, "a"), 1);
+    const path = checkpointPathOf(await checkpoint(first, "a"), 1);
     await stop("n1");
     return path;
   }
 
-  async function refusal(checkpointPath: string, data = join(base, "new")): Promise<unknown> {
+  async function restoreError(checkpointPath: string, data = join(base, "new")): Promise<unknown> {
     const error = await restoreNode({ checkpoint: checkpointPath, data }).catch((e: unknown) => e);
     expect(existsSync(`${data}.restoring`)).toBe(false);
     return error;
@@ -292,35 +300,37 @@ describe("a restore is refused", () => {
     const full = join(base, "full");
     mkdirSync(full);
     writeFileSync(join(full, "mine"), "precious");
-    expect(await refusal(path, full)).toMatchObject({ code: "DATA_DIR_NOT_EMPTY" });
+    expect(await restoreError(path, full)).toMatchObject({ code: "DATA_DIR_NOT_EMPTY" });
     expect(readFileSync(join(full, "mine"), "utf8")).toBe("precious");
     const empty = join(base, "empty");
     mkdirSync(empty);
     await restoreNode({ checkpoint: path, data: empty });
     expect(statSync(empty).mode & 0o077).toBe(0);
     const below = join(full, "mine", "new");
-    expect(await refusal(path, below)).toMatchObject({ code: "DATA_DIR_INVALID" });
+    expect(await restoreError(path, below)).toMatchObject({ code: "DATA_DIR_INVALID" });
   });
 
   test("from a missing, non-node or damaged checkpoint", async () => {
-    expect(await refusal(join(base, "nowhere"))).toMatchObject({ code: "CHECKPOINT_INVALID" });
+    expect(await restoreError(join(base, "nowhere"))).toMatchObject({ code: "CHECKPOINT_INVALID" });
     const other = await openEngine(join(base, "embedded"));
     await other.put("key", "value");
     await other.close();
-    expect(await refusal(join(base, "embedded"))).toMatchObject({ code: "CHECKPOINT_INVALID" });
+    expect(await restoreError(join(base, "embedded"))).toMatchObject({
+      code: "CHECKPOINT_INVALID",
+    });
     const path = await checkpointOfOne();
     const log = readdirSync(path).find((name) => name.endsWith(".log")) ?? "";
     const bytes = readFileSync(join(path, log));
     const middle = Math.floor(bytes.length / 2);
     bytes[middle] = (bytes[middle] ?? 0) ^ 0x40;
     writeFileSync(join(path, log), bytes);
-    expect(await refusal(path)).toMatchObject({ code: "CHECKPOINT_INVALID" });
+    expect(await restoreError(path)).toMatchObject({ code: "CHECKPOINT_INVALID" });
   });
 
   test("from a checkpoint that contains a symbolic link", async () => {
     const path = await checkpointOfOne();
     appendFileSync(join(base, "secret"), "secret");
     symlinkSync(join(base, "secret"), join(path, "000099.sst"));
-    expect(await refusal(path)).toMatchObject({ code: "CHECKPOINT_INVALID" });
+    expect(await restoreError(path)).toMatchObject({ code: "CHECKPOINT_INVALID" });
   });
 });

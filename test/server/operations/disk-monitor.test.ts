@@ -16,27 +16,27 @@ test("logs a full disk, failed compaction and recovery once each", async () => {
   });
   const warn = vi.fn();
   const engine = { compact, stats: () => stats as unknown as EngineStats };
-  const watch = new DiskMonitor(engine, "n1", { ...silentLog, warn });
-  const pass = (ms: number) => vi.advanceTimersByTimeAsync(ms);
-  await pass(100_000);
+  const monitor = new DiskMonitor(engine, "n1", { ...silentLog, warn });
+  const advance = (ms: number) => vi.advanceTimersByTimeAsync(ms);
+  await advance(100_000);
   expect(warn).not.toHaveBeenCalled();
   expect(compact).not.toHaveBeenCalled();
   stats.diskFull = true;
-  await pass(100_000);
+  await advance(100_000);
   // Without new writes there is no second compaction.
   expect(compact).toHaveBeenCalledTimes(1);
   stats.userBytes += 1;
-  await pass(100_000);
+  await advance(100_000);
   expect(compact).toHaveBeenCalledTimes(2);
   stats.diskFull = false;
-  await pass(100_000);
+  await advance(100_000);
   expect(warn.mock.calls).toEqual([
     ["disk.full", { directory: "n1" }],
     ["disk.not-merged", { directory: "n1", why: "Error: no room for that" }],
     ["disk.has-room", { directory: "n1" }],
   ]);
-  watch.stop();
+  monitor.stop();
   stats.diskFull = true;
-  await pass(100_000);
+  await advance(100_000);
   expect(warn).toHaveBeenCalledTimes(3);
 });
