@@ -9,7 +9,7 @@ import { ClusterBucket } from "../../src/client/bucket.ts";
 import { Admin } from "../../src/core/admin/admin.ts";
 import { failed } from "../../src/core/base/failure.ts";
 import { ClusterError } from "../../src/errors.ts";
-import { AuthFixture } from "../server/closed-world.ts";
+import { AuthFixture } from "../server/auth-fixture.ts";
 import { type KvctlResult, kvctlInProcess, newDatabase, scratch } from "./run-kvctl.ts";
 
 interface Target {

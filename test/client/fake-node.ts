@@ -6,7 +6,7 @@ import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { Refusal } from "../../src/transport/refusal.ts";
 import type { Socket } from "../../src/transport/sockets.ts";
-import { openPort, ringOf } from "../server/wires.ts";
+import { openPort, ringOf } from "../server/helpers.ts";
 
 type Asked = Message & { readonly kind: "request" };
 type Answering = Result | "silence" | "cut";

@@ -4,7 +4,7 @@ import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import { nearestOf } from "../../src/client/routing.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
-import { ringOf, until } from "../server/wires.ts";
+import { ringOf, until } from "../server/helpers.ts";
 import { FarLink } from "../support/far-link.ts";
 import { FakeNode, refusal } from "./fake-node.ts";
 

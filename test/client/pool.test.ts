@@ -7,7 +7,7 @@ import { partitionOf } from "../../src/core/base/key.ts";
 import type { Command } from "../../src/core/commands.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { clientLimits } from "../../src/server/connections/client-connection.ts";
-import { ringOf, until } from "../server/wires.ts";
+import { ringOf, until } from "../server/helpers.ts";
 import { closedAddress } from "../support/closed-address.ts";
 import { FakeNode, found, stored, text } from "./fake-node.ts";
 
@@ -370,7 +370,7 @@ describe("a connection", () => {
 });
 
 test("refusals of a handshake are told in the node's own words", async () => {
-  const { openPort } = await import("../server/wires.ts");
+  const { openPort } = await import("../server/helpers.ts");
   const port = await openPort();
   closers.push(() => port.listener.close());
   const addresses = [port.address, unreachable];

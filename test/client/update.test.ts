@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { Increments } from "../../src/client/increment.ts";
 import { Turns } from "../../src/client/update-queue.ts";
 import { type Client, fromSiblings, pnCounter } from "../../src/index.ts";
-import { NodeFixture } from "../server/open-world.ts";
+import { NodeFixture } from "../server/node-fixture.ts";
 import { text } from "./fake-node.ts";
 
 const world = new NodeFixture();

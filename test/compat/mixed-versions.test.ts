@@ -4,7 +4,7 @@ import { pathToFileURL } from "node:url";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
 import { releaseVersion } from "../../src/core/base/protocol-version.ts";
 import { connect } from "../../src/index.ts";
-import { NodeFixture } from "../server/open-world.ts";
+import { NodeFixture } from "../server/node-fixture.ts";
 import { buildReleased } from "./released.mjs";
 
 const released = await import(pathToFileURL(join(buildReleased(), "dist/src/index.js")).href);

@@ -8,7 +8,7 @@ import { connect } from "../../src/client/client.ts";
 import { type RunningNode, startNode } from "../../src/server/server.ts";
 import { text } from "../client/fake-node.ts";
 import { FarLink } from "../support/far-link.ts";
-import { openPort } from "./wires.ts";
+import { openPort } from "./helpers.ts";
 
 const oneWayMs = 40;
 const dcByNode = ["west", "west", "west", "east", "east", "east"] as const;

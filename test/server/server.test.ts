@@ -8,8 +8,8 @@ import { sendSeedRequest } from "../../src/server/membership/seed-request.ts";
 import type { RunningNode } from "../../src/server/server.ts";
 import { metaKey } from "../../src/store/keyspace.ts";
 import { closedAddress } from "../support/closed-address.ts";
-import { NodeFixture } from "./open-world.ts";
-import { until } from "./wires.ts";
+import { until } from "./helpers.ts";
+import { NodeFixture } from "./node-fixture.ts";
 
 const unreachable = await closedAddress();
 const alsoUnreachable = await closedAddress();

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { Bucket, Client } from "../../../src/client/api.ts";
 import type { Role } from "../../../src/server/auth/authorization.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
-import { AuthFixture } from "../closed-world.ts";
+import { AuthFixture } from "../auth-fixture.ts";
 
 const cluster = new AuthFixture();
 let node: RunningNode;

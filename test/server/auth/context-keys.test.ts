@@ -6,8 +6,8 @@ import { emptyContext } from "../../../src/core/versions/versions.ts";
 import type { MacKeys } from "../../../src/server/auth/context-keys.ts";
 import { ContextKeys } from "../../../src/server/auth/context-keys.ts";
 import { newMacKey } from "../../../src/server/membership/identity.ts";
-import { AuthFixture } from "../closed-world.ts";
-import { clusterId } from "../wires.ts";
+import { AuthFixture } from "../auth-fixture.ts";
+import { clusterId } from "../helpers.ts";
 
 const key = keyOf("", Uint8Array.of(107));
 const context = { ...emptyContext, vector: [{ actor: "0".repeat(16), counter: 3, time: 0 }] };

@@ -8,7 +8,7 @@ import { Authenticator } from "../../../src/server/auth/authenticator.ts";
 import { silentLog } from "../../../src/server/logging/log.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
 import { encodeHello, joiningHello } from "../../../src/transport/handshake.ts";
-import { AuthFixture } from "../closed-world.ts";
+import { AuthFixture } from "../auth-fixture.ts";
 
 let cluster: AuthFixture;
 

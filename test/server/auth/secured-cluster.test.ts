@@ -6,7 +6,7 @@ import type { Client } from "../../../src/client/api.ts";
 import type { NodeConfig } from "../../../src/server/config/config.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
 import { encodeHello, joiningHello } from "../../../src/transport/handshake.ts";
-import { AuthFixture } from "../closed-world.ts";
+import { AuthFixture } from "../auth-fixture.ts";
 
 let cluster: AuthFixture;
 

@@ -9,6 +9,7 @@ import {
   prove,
 } from "../../../src/server/auth/peer-proof.ts";
 import type { PeerAuthenticator } from "../../../src/server/connections/peers.ts";
+import { allowAllAuth, clusterId, openPort, ringOf, until } from "../helpers.ts";
 import {
   bulkMessage,
   closeAll,
@@ -20,8 +21,7 @@ import {
   survey,
   tryPeerUpgrade,
   withNodeLeft,
-} from "../peer-world.ts";
-import { allowAllAuth, clusterId, openPort, ringOf, until } from "../wires.ts";
+} from "../peers-fixture.ts";
 
 afterEach(closeAll);
 

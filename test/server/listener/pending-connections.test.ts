@@ -4,7 +4,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { AuthBackoff } from "../../../src/server/auth/authenticator.ts";
 import { PendingConnections } from "../../../src/server/listener/pending-connections.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
-import { AuthFixture } from "../closed-world.ts";
+import { AuthFixture } from "../auth-fixture.ts";
 
 describe("pending connections", () => {
   let pending: PendingConnections;

@@ -7,7 +7,7 @@ import { isNewSingleNodeCluster } from "../../../src/server/membership/duplicate
 import type { RunningNode } from "../../../src/server/server.ts";
 import { closedAddress } from "../../support/closed-address.ts";
 import { sized } from "../../support/test-size.ts";
-import { NodeFixture } from "../open-world.ts";
+import { NodeFixture } from "../node-fixture.ts";
 
 const unreachable = await closedAddress();
 

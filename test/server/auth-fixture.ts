@@ -16,7 +16,7 @@ import { connect } from "../../src/client/client.ts";
 import type { Role } from "../../src/server/auth/authorization.ts";
 import type { NodeConfig } from "../../src/server/config/config.ts";
 import type { RunningNode } from "../../src/server/server.ts";
-import { startSmallNode } from "./open-world.ts";
+import { startSmallNode } from "./node-fixture.ts";
 
 /** `authority` overrides the signing CA. `days: 0` creates an expired certificate. */
 interface CertificateOptions {
