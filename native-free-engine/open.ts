@@ -93,7 +93,8 @@ function diskFullError(
     bytes += log.bytesSync();
     log.closeSync();
   }
-  const message = `cannot open ${directory}: the disk is full; ${formatMebibytes(bytes)} must be free`;
+  const required = formatMebibytes(bytes);
+  const message = `cannot open ${directory}: the disk is full; ${required} must be free`;
   return new EngineError("DISK_FULL", message, { cause });
 }
 

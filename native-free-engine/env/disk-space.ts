@@ -112,7 +112,8 @@ export class DiskSpaceMonitor {
       "DISK_FULL",
       `only ${formatMebibytes(free)} free on the disk of ${this.#directory}, ` +
         "below the reserve; free up space: " +
-        `deletes need ${formatMebibytes(reserve / 2)} and puts need ${formatMebibytes(resumeRatio * reserve)}`,
+        `deletes need ${formatMebibytes(reserve / 2)} ` +
+        `and puts need ${formatMebibytes(resumeRatio * reserve)}`,
     );
   }
 }

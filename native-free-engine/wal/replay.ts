@@ -254,7 +254,7 @@ function stopReplay(
     const from = position === 0 ? at : fileHeaderBytes;
     for (const record of readableRecords(other, from)) {
       if (record.durableSequence > sequence) {
-        const proof = `the record at byte ${record.at} of ${other.file} shows that this data was synced`;
+        const proof = `${other.file} at byte ${record.at} records that this data was synced`;
         throw corruptionError({ file: log.file, offset: at }, `${what}; ${proof}`);
       }
       end = Math.max(end, record.endSequence);
