@@ -15,7 +15,7 @@ import { sipHash } from "../base/siphash.ts";
 import { copyToSlab } from "../base/slab.ts";
 import { type CausalContext, emptyContext } from "../versions/versions.ts";
 import { MalformedError, WireReader } from "./reader.ts";
-import { readContext as readFields, writeContext } from "./versions.ts";
+import { readContext, writeContext } from "./versions.ts";
 import { WireWriter } from "./writer.ts";
 
 export interface ContextPayload {
@@ -160,7 +160,7 @@ function decodePayload(token: Uint8Array): ContextPayload | undefined {
   reader.end = token.length - macBytes;
   try {
     const fastest = reader.varint();
-    const context = readFields(reader);
+    const context = readContext(reader);
     reader.finish();
     return { context, fastest };
   } catch (error) {

@@ -110,8 +110,8 @@ describe("what a writer of ours never writes", () => {
   };
 
   test("an unknown kind", () => {
-    expect(refused(0x7f)).toBe("1: 127 is no kind of message");
-    expect(refused(0x09, 0)).toBe("2: 9 is no kind of message");
+    expect(refused(0x7f)).toBe("1: unknown message kind 127");
+    expect(refused(0x09, 0)).toBe("2: unknown message kind 9");
   });
 
   test("another version of the protocol", () => {
@@ -129,7 +129,7 @@ describe("what a writer of ours never writes", () => {
   });
 
   test("a number in more bytes than it needs, or beyond 53 bits", () => {
-    const why = "1: a number that is too large or in more bytes than it needs";
+    const why = "1: varint exceeds 53 bits or is not minimally encoded";
     expect(refused(kinds.ping, 0x80, 0)).toBe(why);
     expect(refused(kinds.ping, ...Array(7).fill(0xff), 0x1f)).toBe(why);
     expect(refused(kinds.ping, ...Array(9).fill(0xff), 1)).toBe(why);
@@ -139,7 +139,7 @@ describe("what a writer of ours never writes", () => {
   test("a list longer than the bytes that remain, before it is built", () => {
     // 2^49 tokens of eight bytes each.
     const count = [...Array(7).fill(0x80), 0x01];
-    const why = "3: 562949953421312 elements, where 0 bytes remain";
+    const why = "3: list is too long: 562949953421312 elements (limit 65536) in 0 bytes";
     expect(refused(kinds["tree-pull"], 1, 1, ...count)).toBe(why);
   });
 
@@ -154,7 +154,7 @@ describe("what a writer of ours never writes", () => {
     expect(refused(...push, 0, 2, ...earlier, ...earlier, 0, 0)).toMatch("dots out of order");
     expect(refused(...push, 0, 2, ...earlier, ...later, 0, 0)).toBe("taken");
     const entry = [...actor, 1, 0];
-    expect(refused(...push, 2, ...entry, ...entry, 0, 0, 0)).toMatch("a vector out of order");
+    expect(refused(...push, 2, ...entry, ...entry, 0, 0, 0)).toMatch("vector entries out of order");
     const operation = [4, 1, 0, 0, 0];
     const next = (...told: number[]) => refused(...push, 0, 0, 2, ...operation, ...told, 0);
     expect(next(2, 9, 0, 0, 0)).toBe("taken");
@@ -169,7 +169,7 @@ describe("what a writer of ours never writes", () => {
     const put = (...at: number[]) =>
       refused(kinds.request, 1, 0, 2, 0, 0, 1, 65, 0, ...at, 1, 0, 0, 0, 0, 1);
     expect(put(...Array(6).fill(0xff), 0x3f)).toBe("taken");
-    expect(put(...Array(6).fill(0xff), 0x7f)).toMatch("is no time of an operation");
+    expect(put(...Array(6).fill(0xff), 0x7f)).toMatch("exceeds 48 bits");
   });
 
   test("an actor spelt out that the vector has, or a place that the vector has not", () => {
@@ -177,21 +177,25 @@ describe("what a writer of ours never writes", () => {
     const push = [kinds["tree-push"], 0, 0, 0, 1, 0, 1, 65, 0, 0, 0, 0, 0, 0, 0, 0];
     const vector = [1, ...actor, 1, 0];
     expect(refused(...push, ...vector, 1, 1, 2, 0, 0)).toBe("taken");
-    expect(refused(...push, ...vector, 1, 0, ...actor, 2, 0, 0)).toMatch("has already");
-    expect(refused(...push, ...vector, 1, 2, 2, 0, 0)).toMatch("has already");
+    expect(refused(...push, ...vector, 1, 0, ...actor, 2, 0, 0)).toMatch("already in the vector");
+    expect(refused(...push, ...vector, 1, 2, 2, 0, 0)).toMatch("already in the vector");
   });
 
   test("text that is no UTF-8, a key of no bytes, a bucket with a zero byte", () => {
-    expect(refused(kinds.survey, 0, 2, 0xc3, 0x28)).toBe("2: text that is no UTF-8");
+    expect(refused(kinds.survey, 0, 2, 0xc3, 0x28)).toBe("2: text is not valid UTF-8");
     const token = Array(8).fill(0);
-    expect(refused(kinds.read, 0, 0, 0, 0, ...token, 1)).toBe("4: a key of 0 bytes");
-    expect(refused(kinds.read, 0, 0, 1, 0, 1, 65, ...token, 1)).toMatch(/^3: a bucket's name/);
+    expect(refused(kinds.read, 0, 0, 0, 0, ...token, 1)).toBe(
+      "4: key must be 1..1024 bytes, got 0",
+    );
+    expect(refused(kinds.read, 0, 0, 1, 0, 1, 65, ...token, 1)).toMatch(/^3: bucket name/);
   });
 
   test("a write that is to be passed on, to nobody", () => {
     const about = [1, 2, 0, 1, 65, ...Array(8).fill(0), 0, 0, 0, 0, 0, 0];
     expect(refused(kinds.write, ...about, 1, 7, 9)).toBe("taken");
-    expect(refused(kinds.write, ...about, 0, 9)).toBe("20: a write to be passed on to nobody");
+    expect(refused(kinds.write, ...about, 0, 9)).toBe(
+      "20: relay flag is set but the relay list is empty",
+    );
   });
 
   test("more messages than any frame of ours has", () => {

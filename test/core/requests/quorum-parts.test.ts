@@ -109,7 +109,7 @@ describe("placement", () => {
   test("a stand-in with nobody to stand in for counts for no quorum", () => {
     const around = { self: 4, nodes: 4, owners: [1, 2, 3], dead: [] };
     const { copies } = placeWrite(surroundings(around));
-    expect(copies[0]).toMatchObject({ node: 4, sets: 0, hintFor: [1, 2, 3] });
+    expect(copies[0]).toMatchObject({ node: 4, ownerSets: 0, hintFor: [1, 2, 3] });
     expect(copies.slice(1).map(({ ownerSets }) => ownerSets)).toEqual([
       currentOwnersBit,
       currentOwnersBit,
