@@ -37,7 +37,7 @@ function answerOf(state: Member["state"], moves: readonly Move[]): readonly Mess
     },
     ring: () => ring,
     standing: { of: () => "current" },
-    cleanup: { isSettled: () => true },
+    cleanup: { isWatermarkCurrent: () => true },
   });
   const key = keyOf("", Uint8Array.of(1));
   replica.receive(0, 1, {

@@ -194,7 +194,7 @@ describe("members that cannot agree any more", () => {
     await world.restart(2);
     await world.run(8_000);
     const refused = await world.admin(1, "remove", { node: 3 }, 5_000).catch(String);
-    const way = /away: 3; votes forgotten by 2: .* ring force --lost 3$/;
+    const way = /nodes down: 3; nodes in vote recovery: 2; .* ring force --lost 3$/;
     expect(refused).toMatch(way);
     expect(await world.admin(1, "status", {})).toMatchObject({
       membershipLock: expect.stringMatching(way),
@@ -214,7 +214,7 @@ describe("members that cannot agree any more", () => {
       await world.restart(3);
       await world.run(20_000);
       const refused = await world.admin(1, "bucket-create", { name: "never" }, 5_000).catch(String);
-      expect(refused).toMatch(/votes forgotten by 2, 3: kvctl ring force/);
+      expect(refused).toMatch(/nodes in vote recovery: 2, 3; run kvctl ring force/);
       await world.admin(at, "ring-force", { lost: [] });
       await world.run(5_000);
       // Each of them has its vote: any two are enough.

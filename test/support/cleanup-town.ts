@@ -103,7 +103,7 @@ export class CleanupTown {
       },
       replicaState: {
         of: () => (this.filling.has(id) ? "rebuilding" : "current"),
-        lost: () => void this.filling.set(id, new Set()),
+        markLost: () => void this.filling.set(id, new Set()),
       },
       formerOwnerCleanup: { isHandedOver: () => this.given.has(id) },
       exchanges: {

@@ -73,7 +73,7 @@ export class QuorumNode {
       r,
       w,
       standing: { of: () => this.standing },
-      cleanup: { isSettled: () => !this.isStarting },
+      cleanup: { isWatermarkCurrent: () => !this.isStarting },
       random: seededRandom(id),
       started: world.started,
       startedOf: (node: NodeId) => (this.strangers.has(node) ? undefined : world.started),

@@ -67,7 +67,7 @@ const broadcastTimeoutMs = 1_000;
 /** Fraction of a proposal's timeout that is reserved for diagnosing a missing voter quorum. */
 const diagnosisTimeFraction = 0.2;
 
-export interface AdminDeps extends Omit<MembershipDeps, "reports" | "announce"> {
+export interface AdminDeps extends Omit<MembershipDeps, "collectReports" | "announceGeneration"> {
   readonly r: number;
   readonly w: number;
   readonly replicaState: ReplicaStateView;
@@ -105,8 +105,8 @@ export class Admin {
     const membership = {
       ...deps,
       propose: this.#propose,
-      reports: this.#collectReports,
-      announce: (generation: number, done: () => void) => {
+      collectReports: this.#collectReports,
+      announceGeneration: (generation: number, done: () => void) => {
         this.#broadcast({ ask: "force", generation }, isAnswerTo.force, done);
       },
     };
@@ -148,6 +148,7 @@ export class Admin {
     const handler = Object.hasOwn(this.#commands, command.name)
       ? this.#commands[command.name]
       : undefined;
+    // Clients detect an older server by the text of this error (client/scan.ts).
     if (handler !== undefined) handler({ now, deadlineMs: command.deadlineMs, args, answer });
     else answer(failed("INVALID_ARGUMENT", `there is no command ${JSON.stringify(command.name)}`));
   }
@@ -244,7 +245,7 @@ export class Admin {
       return;
     }
     const partition = this.#deps.ring().partitionOf(key);
-    const question = { ask: "versions", ...key.given } as const;
+    const question = { ask: "versions", ...key.json } as const;
     this.#survey(now, question, deadlineMs, answer, (reports) => {
       const owners = this.#deps.ring().owners(partition);
       const replicas = [...reports]
@@ -343,5 +344,5 @@ export class Admin {
 /** Returns the parsed key with its JSON form for surveys, or undefined if the key is invalid. */
 function parseKeyArguments({ bucket = "", key }: AdminArguments) {
   if (!isBucket(bucket) || !isHexKey(key)) return undefined;
-  return { ...keyFromHex(bucket, key), given: { bucket, key } };
+  return { ...keyFromHex(bucket, key), json: { bucket, key } };
 }

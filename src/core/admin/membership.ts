@@ -171,7 +171,7 @@ function parseChange(
   if (node === undefined) {
     // Other values may be nested too deeply to stringify.
     const isName = typeof name === "string" || typeof name === "number";
-    const label = isName ? JSON.stringify(name).slice(0, 64) : "nobody";
+    const label = isName ? JSON.stringify(name).slice(0, 64) : "the given node";
     return failed("NODE_UNKNOWN", `${label} is not a member of the cluster`);
   }
   if (kind === "leave" || kind === "remove") return { kind, node };

@@ -61,7 +61,7 @@ export interface PlanInput {
 export function estimateSizes(
   ring: RingView,
   reports: ReadonlyMap<NodeId, StateReport>,
-): Pick<PlanInput, "bytesOf" | "filling"> {
+): Pick<PlanInput, "replicaBytes" | "rebuildingReplicas"> {
   const owned = countPartitionsByNode(ring.state.owners);
   let rebuildingReplicas = 0;
   for (const { rebuilding } of reports.values()) rebuildingReplicas += rebuilding;

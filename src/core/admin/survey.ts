@@ -14,7 +14,7 @@ const surveysMax = 64;
 
 interface PendingSurvey {
   readonly waiting: Set<NodeId>;
-  readonly until: Millis;
+  readonly deadline: Millis;
   onAnswer(from: NodeId, answer: unknown): void;
   done(): void;
 }
@@ -55,7 +55,7 @@ export class Surveys {
     const answers = new Map<NodeId, Answer>();
     this.#pending.set(request, {
       waiting,
-      until: now + timeoutMs,
+      deadline: now + timeoutMs,
       onAnswer: (from, answer) => {
         if (isAnswer(answer)) answers.set(from, answer);
       },
@@ -80,7 +80,7 @@ export class Surveys {
     for (const [request, survey] of this.#pending) {
       const { waiting } = survey;
       for (const node of waiting) if (!this.#deps.liveness.isLive(node)) waiting.delete(node);
-      if (waiting.size === 0 || now >= survey.until) this.#finish(request, survey);
+      if (waiting.size === 0 || now >= survey.deadline) this.#finish(request, survey);
     }
   }
 
@@ -110,6 +110,7 @@ interface EpochWaiter {
   readonly reply: (answer: { readonly epoch: number }) => void;
 }
 
+/** Delays replies to `epoch` surveys until this node has installed the requested epoch. */
 export class EpochWaiters {
   readonly #ring: () => RingView;
   #waiting: EpochWaiter[] = [];

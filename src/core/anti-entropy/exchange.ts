@@ -3,7 +3,7 @@
  * owners, to deliver writes that hints and read repair missed. Rebuilding partitions have priority,
  * then requested repairs, then periodic exchanges.
  *
- * Tree comparisons are cheap, so many run concurrently and unthrottled. Key syncs are expensive:
+ * Tree comparisons are cheap, so they run concurrently and unthrottled. Key syncs are expensive:
  * one runs per peer, throttled by the background budget unless it is part of a requested repair.
  */
 
@@ -42,7 +42,7 @@ const startIntervalMs = 50;
 /** Limits latency spikes during a join: larger batches delay requests by tens of milliseconds. */
 const rebuildsPerBatchMax = 8;
 const shareMin = 0.02;
-const rebuildOptions = { isThorough: true, isFilling: true } as const;
+const rebuildOptions = { isExhaustive: true, isRebuild: true } as const;
 
 export interface ExchangeDeps extends NodeContext {
   readonly replicaState: RebuildView;
@@ -140,7 +140,7 @@ export class Exchanges {
     const repair: RepairRequest = { waiting: new Set(pairs.map(pairKey)), counts, done };
     for (const pair of pairs) {
       const count = (end?: ExchangeResult): void => recordResult(repair, pair, end);
-      const options = { isThorough: true, done: count };
+      const options = { isExhaustive: true, done: count };
       this.#queue.push({ pair, options, onPeerDown: () => count() });
     }
     if (pairs.length === 0) done(counts);
@@ -149,7 +149,7 @@ export class Exchanges {
   /** Sends the peer the keys that it lacks from a partition that this node no longer holds. */
   handOver(pair: ExchangePair, done: (succeeded: boolean) => void): void {
     const ended = ({ kind }: ExchangeResult): void => done(kind !== "failed");
-    const options = { isThorough: true, isGiving: true, done: ended };
+    const options = { isExhaustive: true, isPushOnly: true, done: ended };
     this.#queue.push({ pair, options, onPeerDown: () => done(false) });
   }
 
@@ -205,7 +205,7 @@ export class Exchanges {
     const { replicaState, liveness } = this.#deps;
     const isLive = (node: NodeId): boolean => liveness.isLive(node);
     const { localIntervalMs, remoteIntervalMs } = tuning;
-    const intervals = { roundMs: localIntervalMs, farRoundMs: remoteIntervalMs, isLive };
+    const intervals = { localIntervalMs, remoteIntervalMs, isLive };
     for (const pair of this.#schedule.takeDue(now, ring, intervals)) {
       if (replicaState.of(pair.partition) === "rebuilding") continue;
       this.#tryStart(now, pair, { isExhaustive: false });

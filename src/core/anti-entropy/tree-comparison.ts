@@ -130,8 +130,8 @@ export class TreeComparison {
       this.#readLocalHashes("leaves", parents, (local, at) => {
         const differing = differingIndexes(local, hashes).map((index) => ({
           leaf: parents[Math.floor(index / fanOut)]! * fanOut + (index % fanOut),
-          mine: local[index]!,
-          theirs: hashes[index]!,
+          local: local[index]!,
+          remote: hashes[index]!,
         }));
         done(differing, at);
       });

@@ -28,7 +28,7 @@ export interface AcceptorDeps {
 /** A rejection carries the higher ballot that the acceptor has promised. */
 export type AcceptorReply =
   | { readonly kind: "granted"; readonly accepted: Accepted | undefined }
-  | { readonly kind: "outdone"; readonly by: Ballot };
+  | { readonly kind: "rejected"; readonly by: Ballot };
 type ReplyCallback = (answer: AcceptorReply, now: Millis) => void;
 
 const voteRecordName = "vote";
@@ -67,7 +67,7 @@ export class Acceptor {
   prepare(now: Millis, ballot: Ballot, done: ReplyCallback): void {
     const vote = this.#currentVote();
     const order = compareBallots(ballot, vote.promised);
-    if (order < 0) done({ kind: "outdone", by: vote.promised }, now);
+    if (order < 0) done({ kind: "rejected", by: vote.promised }, now);
     else {
       const { accepted } = vote;
       const next = { ...vote, promised: ballot };
@@ -78,7 +78,7 @@ export class Acceptor {
   accept(now: Millis, { ballot, state }: Accepted, done: ReplyCallback): void {
     const vote = this.#currentVote();
     if (compareBallots(ballot, vote.promised) < 0) {
-      done({ kind: "outdone", by: vote.promised }, now);
+      done({ kind: "rejected", by: vote.promised }, now);
       return;
     }
     const accepted = { ballot, state };

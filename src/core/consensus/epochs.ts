@@ -180,7 +180,7 @@ export class Epochs {
     const { out } = this.#deps;
     if (message.kind === "prepare") {
       this.#acceptor.prepare(now, ballot, (answer) => {
-        if (answer.kind === "outdone") {
+        if (answer.kind === "rejected") {
           out.send(from, { kind: "rejected", epoch, ballot: answer.by });
         } else out.send(from, { kind: "promise", epoch, ballot, accepted: answer.accepted });
       });
@@ -194,7 +194,7 @@ export class Epochs {
       return;
     }
     this.#acceptor.accept(now, { ballot, state }, (answer) => {
-      if (answer.kind === "outdone") {
+      if (answer.kind === "rejected") {
         out.send(from, { kind: "rejected", epoch, ballot: answer.by });
       } else out.send(from, { kind: "accepted", epoch, ballot });
     });

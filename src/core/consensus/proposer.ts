@@ -33,7 +33,7 @@ export interface ProposerDeps extends NodeContext {
 interface Proposal {
   readonly change: ProposedChange;
   readonly done: ProposalCallback;
-  readonly until: Millis;
+  readonly deadline: Millis;
   /** Encoded rings sent for this proposal in the current epoch. Any of them may still be chosen. */
   proposedRings: Uint8Array[];
 }
@@ -78,7 +78,7 @@ export class Proposer {
       );
       return;
     }
-    this.#queue.push({ change, done, until: now + timeoutMs, proposedRings: [] });
+    this.#queue.push({ change, done, deadline: now + timeoutMs, proposedRings: [] });
     this.#startNextAttempt(now);
   }
 
@@ -93,7 +93,7 @@ export class Proposer {
   }
 
   tick(now: Millis): void {
-    const expired = this.#queue.filter(({ until: deadline }) => now >= deadline);
+    const expired = this.#queue.filter(({ deadline }) => now >= deadline);
     for (const proposal of expired) {
       if (proposal === this.#queue[0] && this.#attempt?.phase !== "deciding") {
         this.#attempt = undefined;
@@ -162,7 +162,7 @@ export class Proposer {
     const { self, acceptor } = this.#deps;
     acceptor.prepare(now, attempt.ballot, (answer, later) => {
       if (this.#attempt !== attempt) return;
-      if (answer.kind === "outdone") {
+      if (answer.kind === "rejected") {
         this.#onRejected(later, attempt, answer.by);
         return;
       }

@@ -101,7 +101,7 @@ export class OutboundTransfers {
       this.#close(from, request, "refused");
     else if (isFull && !this.#leases.has(leaseKey)) this.#close(from, request, "busy");
     else {
-      const task = { to: from, ask: request, after, index: 0, notBefore: now, isReading: false };
+      const task = { to: from, request, after, index: 0, notBefore: now, isReading: false };
       this.#leases.set(leaseKey, { at: now, task });
       this.#readChunk(now, leaseKey, task);
     }

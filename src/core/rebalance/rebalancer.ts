@@ -46,7 +46,7 @@ export class Rebalancer {
       isHandedOver: (partition) => hasNoHints() && this.formerOwnerCleanup.isHandedOver(partition),
       ...context,
     });
-    const queries: Pick<MoveCoordinatorDeps, "isFilled" | "askFilled"> = {
+    const queries: Pick<MoveCoordinatorDeps, "isComplete" | "queryCompleteness"> = {
       isComplete: (now, node, partition) => this.completeness.isComplete(now, node, partition),
       queryCompleteness: (node, partitions) => this.completeness.query(node, partitions),
     };

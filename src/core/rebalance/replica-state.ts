@@ -16,7 +16,7 @@
 
 import type { Millis, NodeId, Partition } from "../base/ids.ts";
 import { epochsPerGeneration } from "../base/limits.ts";
-import type { ReplicaStatus as Level } from "../messages.ts";
+import type { ReplicaStatus } from "../messages.ts";
 import type { NodeContext, PendingRebuild, ReplicaStateView } from "../node-context.ts";
 import type { RingState } from "../ring/ring-state.ts";
 import { CatchUp } from "./catch-up.ts";
@@ -93,7 +93,7 @@ export class ReplicaState implements ReplicaStateView {
     });
   }
 
-  of(partition: Partition): Level {
+  of(partition: Partition): ReplicaStatus {
     const ring = this.#deps.ring();
     // A fallback node has only some writes, so its "not found" is not authoritative.
     if (!ring.replicas(partition).includes(ring.self)) return "catching-up";
@@ -237,7 +237,11 @@ export class ReplicaState implements ReplicaStateView {
     if (this.#complete?.[partition] === 1) return;
     const known = this.#rebuilds.get(partition);
     const { epoch } = this.#deps.ring().state;
-    const none = { peers: new Set<NodeId>(), filled: new Map(), whole: new Set<NodeId>() };
+    const none = {
+      syncedPeers: new Set<NodeId>(),
+      completeSince: new Map(),
+      syncedCompletePeers: new Set<NodeId>(),
+    };
     const progress = known ?? { since, epoch, ...none };
     if (this.#canFinishRebuild(partition, progress)) this.#finishRebuild(partition);
     else if (known === undefined) {

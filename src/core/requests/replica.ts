@@ -28,7 +28,7 @@ type WriteOutcome = (ReplicaMessage & { readonly kind: "write-reply" })["outcome
 
 export interface ReplicaDeps extends NodeContext {
   readonly standing: ReplicaStateView;
-  readonly cleanup: { isSettled(partition: Partition): boolean };
+  readonly cleanup: { isWatermarkCurrent(partition: Partition): boolean };
 }
 
 export class ReplicaHandler {
@@ -60,7 +60,7 @@ export class ReplicaHandler {
     const partition = ring.partitionOf(key);
     const holders = ring.replicas(partition);
     const isHolder = holders.includes(self);
-    if (isHolder && !cleanup.isSettled(partition)) {
+    if (isHolder && !cleanup.isWatermarkCurrent(partition)) {
       out.send(from, { ...notReadyReply, request });
       return;
     }
@@ -141,7 +141,7 @@ export class ReplicaHandler {
       this.#sendListReply(from, { request, partition }, undefined, "not-owner");
       return;
     }
-    if (!this.#deps.cleanup.isSettled(partition)) {
+    if (!this.#deps.cleanup.isWatermarkCurrent(partition)) {
       this.#sendListReply(from, { request, partition }, undefined, "NOT_READY");
       return;
     }

@@ -155,7 +155,7 @@ function checkBuckets({ buckets, n }: RingState, problems: string[]): void {
 
 function checkStaged({ members, staged }: RingState, problems: string[]): void {
   if (staged.length > stagedChangesMax)
-    problems.push(`${staged.length} staged changes exceed the limit of ${stagedMax}`);
+    problems.push(`${staged.length} staged changes exceed the limit of ${stagedChangesMax}`);
   const stateOf = new Map(members.map(({ id, state }) => [id, state]));
   const touched = new Set<NodeId>();
   for (const change of staged) {
@@ -204,7 +204,7 @@ function validateOwners(
   allowed: ReadonlyMap<NodeId, string>,
   n: number,
 ): string | undefined {
-  if (row.length === 0) return "nobody";
+  if (row.length === 0) return "no node";
   for (const [index, node] of row.entries()) {
     const dc = allowed.get(node);
     if (dc === undefined) return `node ${node}, which is not an eligible owner`;

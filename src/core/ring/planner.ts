@@ -126,6 +126,10 @@ export interface ShareOptions {
 /** Absorbs floating-point error when comparing remainders. */
 const tolerance = 1e-6;
 
+/**
+ * Returns the replica count of each member: proportional to weight, rounded by largest remainder.
+ * Ties favour the member that already holds more, so that breaking a tie moves no data.
+ */
 export function allocateShares(
   members: readonly Member[],
   { partitions, copies, held }: ShareOptions,

@@ -89,7 +89,7 @@ class PrimaryBalancer {
         }
       }
     }
-    throw new Error("assertion failed: leads within the bounds always exist");
+    throw new Error("assertion failed: no augmenting path balances the primaries");
   }
 
   #hasSlack(node: NodeId, direction: Direction): boolean {

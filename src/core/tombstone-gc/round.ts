@@ -51,7 +51,7 @@ export type GcRoundResult =
   | { readonly kind: "proven"; readonly floor: WatermarkUpdate }
   | { readonly kind: "failed"; readonly why: string };
 
-type Step = "cut" | "rest" | "loose" | "compare" | "spread" | "seal" | "over";
+type Step = "cut" | "rest" | "strays" | "compare" | "spread" | "seal" | "done";
 type Cut = StoreOutcome & { readonly kind: "cut" };
 type RoundReply = GcMessage & { readonly kind: "cut" | "loose" | "sealed" };
 
@@ -81,7 +81,7 @@ export class GcRound {
 
   /** True in the steps that count against `busyMax`. */
   get isBusy(): boolean {
-    return this.#step !== "cut" && this.#step !== "rest" && this.#step !== "over";
+    return this.#step !== "cut" && this.#step !== "rest" && this.#step !== "done";
   }
 
   start(now: Millis): void {
@@ -110,7 +110,7 @@ export class GcRound {
         }
         return;
       case "loose":
-        if (this.#step === "loose" && message.isFree) this.#onNoStrays(now, from);
+        if (this.#step === "strays" && message.isFree) this.#onNoStrays(now, from);
         return;
       case "sealed":
         if (this.#step !== "seal") return;
@@ -123,13 +123,13 @@ export class GcRound {
   /** The round leaves the `rest` step only if `hasFreeSlot` is true. */
   tick(now: Millis, hasFreeSlot: boolean): void {
     const { tuning, liveness, self } = this.#deps;
-    if (this.#step === "over") return;
+    if (this.#step === "done") return;
     const dead = this.#owners.find((owner) => owner !== self && !liveness.isLive(owner));
     if (this.#deps.ring().state !== this.#ring.state) this.#fail(now, "the ring has changed");
     else if (dead !== undefined) this.#fail(now, `node ${dead} is down`);
     else if (this.#step === "rest") {
       if (now - this.#startedAt >= tuning.restMs && hasFreeSlot) this.#startStrayCheck(now);
-    } else if (this.#step === "loose") this.#tickStrayCheck(now);
+    } else if (this.#step === "strays") this.#tickStrayCheck(now);
     else if (this.#step === "compare" || this.#step === "spread") this.#tickExchange(now);
     else if (now - this.#stepStartedAt >= tuning.answerMs) this.#fail(now, this.#timeoutMessage());
   }
@@ -161,7 +161,7 @@ export class GcRound {
   }
 
   #startStrayCheck(now: Millis): void {
-    this.#enterStep(now, "loose", dataBearingMembers(this.#ring));
+    this.#enterStep(now, "strays", dataBearingMembers(this.#ring));
     this.#sendStrayCheck(now);
   }
 
@@ -172,7 +172,7 @@ export class GcRound {
     for (const node of this.#waiting) {
       if (node === self) {
         out.store({ kind: "loose", partition, isHolder: true }, (outcome, later) => {
-          if (this.#step !== "loose") return;
+          if (this.#step !== "strays") return;
           if (outcome.kind === "loose" && outcome.isFree) this.#onNoStrays(later, self);
         });
       } else out.send(node, { kind: "loose-ask", partition, attempt, epoch });
@@ -238,7 +238,7 @@ export class GcRound {
   }
 
   #succeed(now: Millis): void {
-    this.#step = "over";
+    this.#step = "done";
     const { expiredBefore } = this.#deps;
     const floor = { round: this.#round, events: sortedEvents(this.#maxCounters), expiredBefore };
     this.#deps.onEnd(now, { kind: "proven", floor });
@@ -249,8 +249,8 @@ export class GcRound {
   }
 
   #fail(now: Millis, why: string): void {
-    if (this.#step === "over") return;
-    this.#step = "over";
+    if (this.#step === "done") return;
+    this.#step = "done";
     this.#deps.onEnd(now, { kind: "failed", why });
   }
 }

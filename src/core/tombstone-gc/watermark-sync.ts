@@ -21,7 +21,7 @@ export interface WatermarkSyncDeps extends NodeContext {
 
 export interface GcReplicaState extends ReplicaStateView {
   /** Starts a rebuild because the partition's local data cannot be trusted. */
-  lost(now: Millis, partition: Partition): void;
+  markLost(now: Millis, partition: Partition): void;
 }
 
 /** Retry interval for watermark requests and round announcements. */
@@ -30,7 +30,7 @@ const retryMs = 1_000;
 const roundCheckTimeoutMs = 10_000;
 
 interface PendingRoundCheck {
-  readonly until: Millis;
+  readonly deadline: Millis;
   readonly owners: Set<NodeId>;
 }
 
@@ -130,7 +130,7 @@ export class WatermarkSync {
         this.#pendingChecks.delete(partition);
         // Restart the rebuild: exchanges made before the store discarded the data do not count.
         const isHeld = this.#deps.ring().heldPartitions().includes(partition);
-        if (hasMissed && isHeld) this.#deps.replicaState.lost(at, partition);
+        if (hasMissed && isHeld) this.#deps.replicaState.markLost(at, partition);
       });
     });
   }
@@ -169,7 +169,7 @@ export class WatermarkSync {
 
   #updatePendingChecks(now: Millis, ring: RingView): void {
     if (ring !== this.#lastRing) this.#trackGainedPartitions(now, ring);
-    for (const [partition, { until: deadline, owners }] of this.#pendingChecks) {
+    for (const [partition, { deadline, owners }] of this.#pendingChecks) {
       const isAwaited = [...owners].some((owner) => this.#deps.liveness.isLive(owner));
       if (now >= deadline || !isAwaited) this.#pendingChecks.delete(partition);
     }
@@ -187,7 +187,7 @@ export class WatermarkSync {
       if (before?.has(partition)) continue;
       const owners = ring.owners(partition).filter((owner) => owner !== ring.self);
       this.#pendingChecks.set(partition, {
-        until: now + roundCheckTimeoutMs,
+        deadline: now + roundCheckTimeoutMs,
         owners: new Set(owners),
       });
     }
@@ -227,7 +227,7 @@ export class WatermarkSync {
     const isHeld = this.#deps.ring().heldPartitions().includes(partition);
     this.#missedRounds.add(partition);
     if (isRolledBack && isHeld) out.notice({ kind: "rolled-back", partition, round });
-    if (isHeld) replicaState.lost(now, partition);
+    if (isHeld) replicaState.markLost(now, partition);
   }
 
   /** Promises the round once the rebuild has restored the data below the watermark. */

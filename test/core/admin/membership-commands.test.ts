@@ -112,7 +112,7 @@ describe("join", () => {
     const one = desk(3);
     const live = one.ask("join", comer(3));
     expect(live).toMatchObject({ code: "NODE_ID_IN_USE", applied: "no" });
-    expect(live.message).toContain("n3:7400 is the address of node 3, which is live");
+    expect(live.message).toContain("address n3:7400 is in use by node 3, which is live");
     one.down.add(3);
     expect(one.ask("join", comer(3))).toMatchObject({ id: 4 });
     expect([one.roleOf(3), one.roleOf(4)]).toEqual(["left", "member"]);
@@ -230,7 +230,7 @@ test("plan warns of a node that is down and is to take what another one has", ()
   expect(one.ask("plan", { changes })["warnings"]).toEqual([]);
   one.down.add(5);
   const warning = expect.stringMatching(
-    /^node 5 is down, and is to get \d copies: start or remove/,
+    /^node 5 is down but must receive \d replicas; start or remove/,
   );
   expect(one.ask("plan", { changes })["warnings"]).toEqual([warning]);
 });

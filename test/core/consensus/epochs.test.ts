@@ -227,7 +227,7 @@ describe("what cannot be is refused with a notice", () => {
   const cases: readonly [string, RingState, RegExp][] = [
     ["another cluster", { ...next, clusterId: "0".repeat(32) }, /of cluster 0000/],
     ["an older generation", { ...next, generation: 0 }, /fenced/],
-    ["another n", { ...next, n: 2 }, /n would become 2/],
+    ["another n", { ...next, n: 2 }, /n cannot change from 3 to 2/],
     ["another state for this epoch", { ...base, n: 3, owners: [...base.owners].reverse() }, /two/],
     ["an owner twice", { ...next, owners: next.owners.map(() => [1, 1]) }, /twice/],
   ];

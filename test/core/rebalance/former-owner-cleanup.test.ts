@@ -19,11 +19,11 @@ function run(outcome: StoreOutcome, isTaken: boolean) {
   const ring = {
     self: 1,
     partitions,
-    held: () => [],
+    heldPartitions: () => [],
     owners: () => [2],
-    holders: () => [2],
+    replicas: () => [2],
     dcOf: () => "dc1",
-    future: () => undefined,
+    pendingOwners: () => undefined,
   } as unknown as RingView;
   const parts = {
     self: 1,
@@ -36,9 +36,9 @@ function run(outcome: StoreOutcome, isTaken: boolean) {
         due.push(() => then(outcome, now));
       },
     },
-    isFilled: () => false,
-    askFilled: () => undefined,
-    give: (_: unknown, done: (isGiven: boolean) => void) => {
+    isComplete: () => false,
+    queryCompleteness: () => undefined,
+    handOver: (_: unknown, done: (isGiven: boolean) => void) => {
       counts.gives += 1;
       due.push(() => done(isTaken));
     },

@@ -42,9 +42,9 @@ class Bench {
       ...stubContext(),
       self,
       ring: () => this.ring,
-      isFilled: (_now: number, node: number, partition: number) =>
+      isComplete: (_now: number, node: number, partition: number) =>
         this.filled.has(node) && !this.unfilled.has(`${node}/${partition}`),
-      askFilled: () => {},
+      queryCompleteness: () => {},
       liveness: {
         isLive: (node: number) => !this.down.has(node),
         latencyMs: () => 1,

@@ -25,21 +25,21 @@ function ringIn(epoch: number): Ring {
 
 function filledAt(standing: ReplicaStatus) {
   const sent: Message[] = [];
-  const world = { ring: ringIn(5), isGiven: false };
+  const world = { ring: ringIn(5), isHandedOver: false };
   const filled = new PeerCompleteness({
     ...stubContext(),
     self: 1,
     out: { send: (_to, message) => sent.push(message), store: () => {}, notice: () => {} },
     replicaState: { of: () => standing },
     ring: () => world.ring,
-    isHandedOver: () => world.isGiven,
+    isHandedOver: () => world.isHandedOver,
   });
   return { filled, sent, world };
 }
 
-function answerOf(standing: ReplicaStatus, isGiven = false): Message | undefined {
+function answerOf(standing: ReplicaStatus, isHandedOver = false): Message | undefined {
   const { filled, sent, world } = filledAt(standing);
-  world.isGiven = isGiven;
+  world.isHandedOver = isHandedOver;
   filled.receive(0, 2, { kind: "filled-ask", epoch: 5, partitions: [0, 1, 2, 99] });
   return sent[0];
 }

@@ -186,7 +186,7 @@ describe("the addressees of a hint", () => {
 });
 
 describe("comparing in turn", () => {
-  const pace = { roundMs: 1_000, farRoundMs: 10_000, share: 1, isLive: () => true };
+  const pace = { localIntervalMs: 1_000, remoteIntervalMs: 10_000, share: 1, isLive: () => true };
 
   /** The pairs that a node takes in so long, by its peers. */
   function taken(self: number, ms: number, more: Partial<typeof pace> = {}): Map<number, number> {

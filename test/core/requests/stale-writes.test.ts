@@ -40,7 +40,7 @@ function answersTo(stale: number): readonly Message[] {
     },
     ring: () => ring,
     standing: { of: () => "current" },
-    cleanup: { isSettled: () => true },
+    cleanup: { isWatermarkCurrent: () => true },
   });
   replica.receive(0, 2, {
     kind: "write",

@@ -259,10 +259,14 @@ describe("a state is called unsound when", () => {
     ["owners are more than n", { owners: [[1, 2, 3, 4], ...sound.owners.slice(1)] }, /more than/],
     ["a number is used twice", { members: [...members, members[0]!] }, /used twice/],
     ["an address is used twice", { members: [...members, memberOf(5, candidateOf(1))] }, /of two/],
-    ["a move leads nowhere", { moves: [{ partition: 0, to: sound.owners[0]! }] }, /where it is/],
+    [
+      "a move leads nowhere",
+      { moves: [{ partition: 0, to: sound.owners[0]! }] },
+      /its current owners/,
+    ],
     ["a move is of no partition", { moves: [{ partition: 8, to: [1] }] }, /does not exist/],
     ["moves are out of order", { moves: [...sound.moves].reverse() }, /out of order/],
-    ["nobody is left", { members: [], owners: sound.owners, moves: [] }, /nobody is a member/],
+    ["nobody is left", { members: [], owners: sound.owners, moves: [] }, /has no members/],
   ];
   for (const [name, change, fault] of cases) {
     test(name, () => expect(checkRing({ ...sound, ...change }).join("; ")).toMatch(fault));

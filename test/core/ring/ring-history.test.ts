@@ -188,7 +188,7 @@ class History {
  * more, where whoever is to get a copy has one of that partition already.
  */
 function expectLeastMoves({ state, step }: History): void {
-  const wish = { bytesOf: () => 1, isLive: () => true, filling: 0, state };
+  const wish = { replicaBytes: () => 1, isLive: () => true, rebuildingReplicas: 0, state };
   for (const { id } of state.members.filter((one) => one.state === "member")) {
     const plan = buildPlan({ ...wish, changes: [{ kind: "leave", node: id }] });
     if ("kind" in plan) continue;

@@ -256,7 +256,7 @@ test("abort leaves no partition with fewer owners than there can be", () => {
 });
 
 describe("a plan", () => {
-  const input = { bytesOf: () => 1_000, isLive: () => true, filling: 0 };
+  const input = { replicaBytes: () => 1_000, isLive: () => true, rebuildingReplicas: 0 };
 
   test("tells moves, copies, bytes and balance of what it would do", () => {
     const state = must(stageJoin(ringOf([1, 2, 3].map((id) => memberOf(id))), candidateOf(9)));
@@ -309,8 +309,8 @@ describe("a plan", () => {
     });
     if ("kind" in plan) throw new Error(plan.message);
     const said = plan.warnings.join("; ");
-    expect(said).toMatch(/4 partitions lose every copy/);
+    expect(said).toMatch(/4 partitions will lose all their replicas/);
     expect(said).toMatch(/node 1 is live/);
-    expect(said).toMatch(/3 copies are not complete/);
+    expect(said).toMatch(/3 replicas are still rebuilding/);
   });
 });

@@ -53,7 +53,7 @@ function answerOf(message: GcMessage, situation: Situation = {}): Message | unde
       recordReply: () => {},
       recordTimeout: () => {},
     },
-    replicaState: { of: () => world.standing, lost: () => {} },
+    replicaState: { of: () => world.standing, markLost: () => {} },
     exchanges: { exchangeNow: () => {} },
     formerOwnerCleanup: { isHandedOver: () => false },
     tuning: gcDefaults,

@@ -64,7 +64,7 @@ class Desk {
     },
     replicaState: {
       of: () => this.standing,
-      lost: () => void this.lost.push(`at ${this.held.floor.round}`),
+      markLost: () => void this.lost.push(`at ${this.held.floor.round}`),
     },
     ring: () => this.ring,
   });
