@@ -29,9 +29,11 @@ function client(from: CertificatePair = authority): CertificatePair {
 
 interface HandshakeResult {
   /** Undefined if the client accepted the server's certificate. */
-  readonly refused: string | undefined;
+  readonly clientError: string | undefined;
   /** The server's verification result for the client certificate. */
-  readonly judged: { readonly isAuthorized: boolean; readonly why: string | undefined } | undefined;
+  readonly clientAuth:
+    | { readonly isAuthorized: boolean; readonly authError: string | undefined }
+    | undefined;
   readonly protocol: string | null | undefined;
 }
 
@@ -48,7 +50,7 @@ async function handshake(options: {
     ca = authority.certificate,
     host = "127.0.0.1",
   } = options;
-  let judged: HandshakeResult["judged"];
+  let clientAuth: HandshakeResult["clientAuth"];
   const server = createServer({
     cert: serverPair.certificate,
     key: serverPair.key,
@@ -62,14 +64,17 @@ async function handshake(options: {
   const serverDone = new Promise<void>((resolve) => {
     server.on("tlsClientError", () => resolve());
     server.on("secureConnection", (socket: TLSSocket) => {
-      const why = socket.authorizationError as unknown;
-      judged = { isAuthorized: socket.authorized, why: why === null ? undefined : String(why) };
+      const authError = socket.authorizationError as unknown;
+      clientAuth = {
+        isAuthorized: socket.authorized,
+        authError: authError === null ? undefined : String(authError),
+      };
       socket.on("error", () => {});
       resolve();
     });
   });
   const { port } = server.address() as AddressInfo;
-  const ended = await new Promise<Pick<HandshakeResult, "refused" | "protocol">>((resolve) => {
+  const ended = await new Promise<Pick<HandshakeResult, "clientError" | "protocol">>((resolve) => {
     const socket = connect({
       port,
       host: "127.0.0.1",
@@ -79,15 +84,15 @@ async function handshake(options: {
       checkServerIdentity: (_name, certificate) => checkHost(host, certificate.raw),
     });
     socket.on("secureConnect", () => {
-      resolve({ refused: undefined, protocol: socket.getProtocol() });
+      resolve({ clientError: undefined, protocol: socket.getProtocol() });
       socket.end();
     });
     socket.on("error", (error: NodeJS.ErrnoException) => {
-      resolve({ refused: error.code ?? error.message, protocol: undefined });
+      resolve({ clientError: error.code ?? error.message, protocol: undefined });
     });
   });
   await serverDone;
-  return { ...ended, judged };
+  return { ...ended, clientAuth };
 }
 
 function checkHost(host: string, raw: Uint8Array): Error | undefined {
@@ -179,12 +184,12 @@ describe("TLS handshake", () => {
   test("both sides authenticate with TLS 1.3", async () => {
     const server = node(["127.0.0.1", "localhost"]);
     expect(await handshake({ server, client: client() })).toEqual({
-      refused: undefined,
+      clientError: undefined,
       protocol: "TLSv1.3",
-      judged: { isAuthorized: true, why: undefined },
+      clientAuth: { isAuthorized: true, authError: undefined },
     });
     const peer = await handshake({ server, client: node(["b"]), host: "localhost" });
-    expect(peer.judged).toMatchObject({ isAuthorized: true });
+    expect(peer.clientAuth).toMatchObject({ isAuthorized: true });
   });
 
   test("rejects a server certificate with the wrong CA, validity, host or usage", async () => {
@@ -200,7 +205,7 @@ describe("TLS handshake", () => {
       [client(), /^INVALID_PURPOSE$/],
     ];
     for (const [server, code] of wrong) {
-      expect((await handshake({ server })).refused).toMatch(code);
+      expect((await handshake({ server })).clientError).toMatch(code);
     }
   });
 
@@ -209,13 +214,13 @@ describe("TLS handshake", () => {
     const now = Date.now();
     const past = { from: new Date(now - 20 * dayMs), until: new Date(now - 10 * dayMs) };
     const identity: CertificateIdentity = { kind: "client", name: "ada", role: "admin" };
-    const why = async (clientPair?: CertificatePair): Promise<string | undefined> =>
+    const authError = async (clientPair?: CertificatePair): Promise<string | undefined> =>
       (await handshake(clientPair === undefined ? { server } : { server, client: clientPair }))
-        .judged?.why;
-    expect(await why(client())).toBeUndefined();
-    expect(await why(client(createAuthority(decade)))).toMatch(/^UNABLE_TO_/);
-    expect(await why(issueCertificate(authority, identity, past))).toBe("CERT_HAS_EXPIRED");
-    expect(await why()).toMatch(/^UNABLE_TO_/);
+        .clientAuth?.authError;
+    expect(await authError(client())).toBeUndefined();
+    expect(await authError(client(createAuthority(decade)))).toMatch(/^UNABLE_TO_/);
+    expect(await authError(issueCertificate(authority, identity, past))).toBe("CERT_HAS_EXPIRED");
+    expect(await authError()).toMatch(/^UNABLE_TO_/);
   });
 });
 
