@@ -44,11 +44,15 @@ async function del(invocation: Invocation): Promise<number> {
 
 async function delOnCluster(invocation: Invocation): Promise<number> {
   const key = parseKeyArgument(invocation);
-  const { w, strict } = parseQuorumOptions(invocation);
-  const context = await parseContextOption(invocation);
-  const stored = await withClient(invocation, (client) =>
-    selectBucket(client, invocation).delete(key, { context, w, strict }),
-  );
+  const { r, w, strict } = parseQuorumOptions(invocation);
+  const explicitContext = await parseContextOption(invocation);
+  const stored = await withClient(invocation, async (client) => {
+    const bucket = selectBucket(client, invocation);
+    // delete() reads a missing context itself, but always with the default read quorum.
+    const readsFirst = explicitContext === undefined && r !== undefined;
+    const context = readsFirst ? (await bucket.get(key, { r, strict })).context : explicitContext;
+    return bucket.delete(key, { context, w, strict });
+  });
   await printWriteResult(invocation.output, { deleted: true, keyBytes: key.length }, stored);
   return exitCodes.ok;
 }

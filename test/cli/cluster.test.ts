@@ -349,4 +349,13 @@ describe("with nodes down", () => {
     const wide = await run("put", "alone", "2", "--blind", "--w", "3", "--timeout", "1s");
     expect([6, 7]).toContain(wide.code);
   });
+
+  test("two of three down: del reads the context with the quorum from --r", async () => {
+    const { run } = cluster;
+    expect((await run("put", "deleted", "1", "--blind", "--w", "1")).code).toBe(0);
+    const del = ["del", "deleted", "--w", "1", "--strict"];
+    expect([6, 7]).toContain((await run(...del)).code);
+    expect(await run(...del, "--r", "1")).toMatchObject({ code: 0 });
+    expect((await run("get", "deleted", "--r", "1")).code).toBe(3);
+  });
 });
