@@ -48,6 +48,7 @@ import {
   globalOptions,
   type Invocation,
   type ValueSyntax,
+  withQuorumHint,
 } from "./lib/command.ts";
 import {
   hasOption,
@@ -127,7 +128,7 @@ export async function runProgram(argv: readonly string[], streams: Streams): Pro
     }
     return end.code;
   } catch (error) {
-    return await reportFailure(error, output);
+    return await reportFailure(error, output, line.spec);
   }
 }
 
@@ -232,13 +233,17 @@ async function run(spec: CommandSpec, request: Request): Promise<number> {
   }
 }
 
-async function reportFailure(error: unknown, output: Output): Promise<number> {
+async function reportFailure(
+  error: unknown,
+  output: Output,
+  spec: CommandSpec | undefined,
+): Promise<number> {
   // Commander throws after printing the help for --help.
   if (error instanceof CommanderError && error.exitCode === 0) return exitCodes.ok;
   // No command was given, and commander has printed the help to stderr.
   if (error instanceof CommanderError && error.code === "commander.help") return exitCodes.usage;
   const failure = describeFailure(fromCommander(error), await codeRegistryFor(error));
-  output.fail(failure);
+  output.fail(withQuorumHint(failure, spec));
   if (process.env["KVCTL_DEBUG"] && error instanceof Error) output.note(error.stack ?? "");
   return failure.exit;
 }

@@ -117,7 +117,7 @@ async function exportCluster(invocation: Invocation): Promise<number> {
   return exitCodes.ok;
 }
 
-/** export has no --r or --w, so the general advice for a missed quorum does not apply. */
+/** The remedy for a missed quorum. export has no --r, so it suggests lowering the bucket's r. */
 async function quorumHint(
   invocation: Invocation,
   client: Client,

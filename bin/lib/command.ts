@@ -1,6 +1,6 @@
 /** The definition of a command, its shared options, and the invocation that it receives. */
 
-import { usageError } from "./exit.ts";
+import { type CommandFailure, usageError } from "./exit.ts";
 import type { Output } from "./output.ts";
 
 export interface CommandSpec {
@@ -109,4 +109,17 @@ export function isForCluster({ db, endpoints, options }: Invocation): boolean {
     throw usageError(`--${misplaced} ${reason}`);
   }
   return hasNodes;
+}
+
+/** After a missed quorum, extends the hint with the quorum flags that the command accepts. */
+export function withQuorumHint(
+  failure: CommandFailure,
+  spec: CommandSpec | undefined,
+): CommandFailure {
+  const { code, hint } = failure;
+  if (code !== "QUORUM_UNAVAILABLE" && code !== "READ_TIMEOUT") return failure;
+  if (!spec?.options?.includes(flags.readQuorum)) return failure;
+  const writes = code === "QUORUM_UNAVAILABLE" && spec.options.includes(flags.writeQuorum);
+  const lowered = writes ? "--r 1 --w 1" : "--r 1";
+  return { ...failure, hint: `${hint}; to require only one replica, use ${lowered}` };
 }

@@ -358,4 +358,19 @@ describe("with nodes down", () => {
     expect(await run(...del, "--r", "1")).toMatchObject({ code: 0 });
     expect((await run("get", "deleted", "--r", "1")).code).toBe(3);
   });
+
+  test("two of three down: a quorum error suggests only flags that the command accepts", async () => {
+    const suggestedFlags = async (...args: string[]) => {
+      const { error } = JSON.parse((await cluster.run(...args, "--json")).stderr);
+      expect(error.code).toMatch(/^(QUORUM_UNAVAILABLE|READ_TIMEOUT)$/);
+      expect(error.hint).toContain("kvctl status");
+      return error.hint.match(/--\w+/g) ?? [];
+    };
+    // Requests time out until the failure detector has marked the second node as down.
+    await expect
+      .poll(() => suggestedFlags("put", "k", "v", "--strict"), { timeout: 60_000 })
+      .toEqual(["--r", "--w"]);
+    expect(await suggestedFlags("get", "k", "--strict")).toEqual(["--r"]);
+    expect(await suggestedFlags("scan")).toEqual([]);
+  });
 });
