@@ -72,11 +72,10 @@ async function scanNode(invocation: Invocation, directory: NodeDirectory): Promi
     await output.result({ count }, `${count}\n`);
     return;
   }
+  const format = entryFormatter(invocation);
   await printLines(output, scanNodeEntries(invocation, directory), (entry) => {
     if (output.json && !keysOnly) return nodeEntryLine(entry, options);
-    if (output.json) return entryLine(entry.key, undefined, parseEncoding(options));
-    const values = keysOnly ? [] : entry.values.map((value) => `\t${escapeBytes(value)}`);
-    return `${escapeBytes(entry.key)}${values.join("")}\n`;
+    return format(entry.key, entry.values);
   });
 }
 

@@ -304,6 +304,18 @@ test("an export of a node's directory restores buckets and expiry times", async 
   expect(merged).toMatchObject({ code: 0, stderr: expect.stringContaining("ignored the bucket") });
 });
 
+test("a text scan of a node's directory applies --hex and --base64", async () => {
+  const { client, node, path } = await newCluster();
+  await client.put("k", Uint8Array.of(0xff));
+  await node.close();
+  const scan = async (...args: string[]) =>
+    (await kvctlInProcess(["--db", path, "scan", ...args])).stdout;
+  expect(await scan()).toBe("k\t\\xff\n");
+  expect(await scan("--hex")).toBe("6b\tff\n");
+  expect(await scan("--base64")).toBe("aw==\t/w==\n");
+  expect(await scan("--hex", "--keys-only")).toBe("6b\n");
+});
+
 test("export and import respect token roles and prefixes", async () => {
   const world = newWorld();
   const token = world.token("admin", "admin");
