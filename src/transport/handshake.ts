@@ -98,7 +98,7 @@ export function checkHello(
     return { status: 421, code: "NODE_UNKNOWN", message };
   }
   if (hello.node === self) {
-    const message = `node ID ${self} is in use; check for a node running on a copied data directory`;
+    const message = `node ID ${self} is in use; check for a node with a copied data directory`;
     return { status: 409, code: "NODE_ID_IN_USE", message };
   }
   const member = ring.members.find(({ id }) => id === hello.node);

@@ -198,11 +198,11 @@ describe("a peer hello", () => {
     for (const name of Object.keys(proved)) {
       await forEachMutation(proved[name] ?? "", (mutated) => {
         if (mutated === proved[name]) return;
-        const verdict = verifier.verify(
+        const result = verifier.verify(
           { ...proved, [name]: mutated },
           { claims: headers, secrets, now },
         );
-        expect(verdict.kind).toBe("refused");
+        expect(result.kind).toBe("refused");
       });
     }
     expect(verifier.verify(proved, { claims: headers, secrets, now }).kind).toBe("proved");

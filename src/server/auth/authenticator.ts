@@ -14,9 +14,9 @@ import type { DialTls, Headers } from "../../transport/sockets.ts";
 import { type Log, throttleLog } from "../logging/log.ts";
 import type { Principal } from "./authorization.ts";
 import {
-  type CertificateIdentity,
   type PresentedCertificate,
   parseCertificateIdentity,
+  type VerifiedIdentity,
 } from "./certificates.ts";
 import {
   CredentialFiles,
@@ -37,7 +37,7 @@ export interface ConnectionRequest {
 export interface ClientGrant {
   readonly principal: Principal;
   readonly entry?: TokenEntry | undefined;
-  readonly identity?: CertificateIdentity | undefined;
+  readonly identity?: VerifiedIdentity | undefined;
 }
 
 export type ClientAuthResult =
@@ -244,14 +244,14 @@ export class Authenticator implements OutboundAuth {
   }
 }
 
-function checkNodeIdentity(identity: CertificateIdentity | undefined): string | undefined {
+function checkNodeIdentity(identity: VerifiedIdentity | undefined): string | undefined {
   if (identity?.kind === "node") return undefined;
   return identity === undefined
     ? "not an Everwrite node certificate"
     : "client certificates cannot authenticate nodes";
 }
 
-function checkClientIdentity(identity: CertificateIdentity | undefined): string | undefined {
+function checkClientIdentity(identity: VerifiedIdentity | undefined): string | undefined {
   if (identity?.kind === "client") return undefined;
   return identity === undefined
     ? "not an Everwrite client certificate"

@@ -6,7 +6,7 @@
 import type { X509Certificate } from "node:crypto";
 import { type Role, roles } from "./authorization.ts";
 
-export type CertificateIdentity =
+export type VerifiedIdentity =
   | { readonly kind: "node"; readonly name: string; readonly expiresAt: number }
   | {
       readonly kind: "client";
@@ -26,7 +26,7 @@ const identityUriPattern = /^URI:everwrite:\/\/(node|client)\/([A-Za-z0-9._-]{1,
 /** Returns undefined unless the certificate has exactly one everwrite:// URI. */
 export function parseCertificateIdentity(
   certificate: X509Certificate,
-): CertificateIdentity | undefined {
+): VerifiedIdentity | undefined {
   const names = certificate.subjectAltName ?? "";
   // Node.js quotes names with special characters such as commas, which could hide a forged URI.
   if (names.includes('"')) return undefined;

@@ -271,7 +271,7 @@ export function invalidConfig(problems: readonly string[]): ClusterError {
   const message =
     problems.length === 1 && only !== undefined
       ? only
-      : `${problems.length} settings are invalid:\n${problems.map((line) => `  ${line}`).join("\n")}`;
+      : [`${problems.length} settings are invalid:`, ...problems].join("\n  ");
   return new ClusterError("CONFIG_INVALID", message);
 }
 

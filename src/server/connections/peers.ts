@@ -242,7 +242,7 @@ export class Peers {
     const pinned = this.#certificateNames.get(node);
     if (pinned === undefined || pinned === name) return undefined;
     const presented = name === undefined ? "none" : `certificate ${name}`;
-    const message = `node ${node} previously used certificate ${pinned}, but now presented ${presented}`;
+    const message = `node ${node} is pinned to certificate ${pinned}, but presented ${presented}`;
     return { status: 403, code: "PEER_AUTH_FAILED", message };
   }
 

@@ -18,9 +18,9 @@ function createNode(
   save: (keys: MacKeys) => Promise<void> = async () => {},
 ) {
   const saved: MacKeys[] = [];
-  const told: MacKeys[] = [];
+  const broadcasts: MacKeys[] = [];
   const failures: unknown[] = [];
-  const own = new ContextKeys({
+  const contextKeys = new ContextKeys({
     clusterId,
     keys,
     newKey: newMacKey,
@@ -28,18 +28,18 @@ function createNode(
       await save(all);
       saved.push(all);
     },
-    broadcast: (all) => void told.push(all),
+    broadcast: (all) => void broadcasts.push(all),
     onSaveError: (error) => void failures.push(error),
   });
-  const seal = () => own.seal({ context, fastest: 1 }, key);
+  const seal = () => contextKeys.seal({ context, fastest: 1 }, key);
   const opens = (token: Uint8Array): string => {
-    const opened = own.open(token, key);
+    const opened = contextKeys.open(token, key);
     return opened.kind === "failed" ? opened.code : "opened";
   };
-  return { own, saved, told, failures, seal, opens };
+  return { contextKeys, saved, broadcasts, failures, seal, opens };
 }
 
-const told = (keys: MacKeys): string =>
+const formatKeys = (keys: MacKeys): string =>
   keys.map(({ number, bytes }) => `${number} ${Buffer.from(bytes).toString("hex")}`).join();
 
 const keyNumberOf = (token: Uint8Array): number | undefined => token[1];
@@ -49,73 +49,76 @@ describe("on one node", () => {
   afterEach(() => void vi.useRealTimers());
 
   test("a new key is saved and broadcast, and signs after 5 s", async () => {
-    const { own, seal, opens, saved, told } = createNode();
+    const { contextKeys, seal, opens, saved, broadcasts } = createNode();
     const old = seal();
-    expect(await own.rotate()).toBe(2);
+    expect(await contextKeys.rotate()).toBe(2);
     expect(saved).toHaveLength(1);
-    expect(told).toEqual(saved);
+    expect(broadcasts).toEqual(saved);
     vi.advanceTimersByTime(4_999);
     expect(keyNumberOf(seal())).toBe(1);
     vi.advanceTimersByTime(1);
     expect(keyNumberOf(seal())).toBe(2);
     expect([opens(old), opens(seal())]).toEqual(["opened", "opened"]);
-    own.close();
+    contextKeys.close();
   });
 
   test("only the two newest keys are accepted", async () => {
-    const { own, seal, opens } = createNode();
+    const { contextKeys, seal, opens } = createNode();
     const tokens = [seal()];
     for (let i = 0; i < 3; i++) {
-      await own.rotate();
+      await contextKeys.rotate();
       vi.advanceTimersByTime(5_000);
       tokens.push(seal());
     }
     expect(tokens.map(keyNumberOf)).toEqual([1, 2, 3, 4]);
     expect(tokens.map(opens)).toEqual(["CONTEXT_INVALID", "CONTEXT_INVALID", "opened", "opened"]);
-    own.close();
+    contextKeys.close();
   });
 
   test("a key that cannot be saved is neither used nor broadcast", async () => {
-    const { own, told, seal } = createNode(initialKeys, () => Promise.reject(new Error("full")));
-    await expect(own.rotate()).rejects.toThrow("full");
+    const { contextKeys, broadcasts, seal } = createNode(initialKeys, () =>
+      Promise.reject(new Error("full")),
+    );
+    await expect(contextKeys.rotate()).rejects.toThrow("full");
     vi.advanceTimersByTime(5_000);
-    expect([own.keys, told, keyNumberOf(seal())]).toEqual([initialKeys, [], 1]);
-    own.close();
+    expect([contextKeys.keys, broadcasts, keyNumberOf(seal())]).toEqual([initialKeys, [], 1]);
+    contextKeys.close();
   });
 });
 
 describe("between nodes", () => {
   test("a node that was down adopts the two newest keys", async () => {
     const [online, offline] = [createNode(), createNode()];
-    await online.own.rotate();
-    await online.own.rotate();
-    offline.own.merge(online.own.keys);
-    online.own.merge(offline.own.keys);
-    await expect.poll(() => offline.own.keys.map(({ number }) => number)).toEqual([3, 2]);
-    expect(offline.own.keys).toEqual(online.own.keys);
-    expect(online.own.keys.map(({ number }) => number)).toEqual([3, 2]);
+    await online.contextKeys.rotate();
+    await online.contextKeys.rotate();
+    offline.contextKeys.merge(online.contextKeys.keys);
+    online.contextKeys.merge(offline.contextKeys.keys);
+    await expect.poll(() => offline.contextKeys.keys.map(({ number }) => number)).toEqual([3, 2]);
+    expect(offline.contextKeys.keys).toEqual(online.contextKeys.keys);
+    expect(online.contextKeys.keys.map(({ number }) => number)).toEqual([3, 2]);
     // The node rebroadcasts, to reach peers that the sender cannot.
-    expect(offline.told).toHaveLength(1);
-    offline.own.merge(online.own.keys);
+    expect(offline.broadcasts).toHaveLength(1);
+    offline.contextKeys.merge(online.contextKeys.keys);
     await Promise.resolve();
-    expect(offline.told).toHaveLength(1);
-    for (const { own } of [online, offline]) own.close();
+    expect(offline.broadcasts).toHaveLength(1);
+    for (const { contextKeys } of [online, offline]) contextKeys.close();
   });
 
   test("concurrent rotations converge on the same keys", async () => {
     const nodes = [createNode(), createNode(), createNode()] as const;
     const [a, b, c] = nodes;
-    await Promise.all([a.own.rotate(), b.own.rotate()]);
-    const [ofA, ofB] = [a.own.keys, b.own.keys];
-    a.own.merge(ofB);
-    b.own.merge(ofA);
-    c.own.merge(ofA);
-    c.own.merge(ofB);
+    await Promise.all([a.contextKeys.rotate(), b.contextKeys.rotate()]);
+    const [ofA, ofB] = [a.contextKeys.keys, b.contextKeys.keys];
+    a.contextKeys.merge(ofB);
+    b.contextKeys.merge(ofA);
+    c.contextKeys.merge(ofA);
+    c.contextKeys.merge(ofB);
     // Updates are asynchronous because they are saved first.
-    const distinct = (): number => new Set(nodes.map(({ own }) => told(own.keys))).size;
+    const distinct = (): number =>
+      new Set(nodes.map(({ contextKeys }) => formatKeys(contextKeys.keys))).size;
     await expect.poll(distinct).toBe(1);
-    expect([told(ofA), told(ofB)]).toContain(told(a.own.keys));
-    for (const { own } of nodes) own.close();
+    expect([formatKeys(ofA), formatKeys(ofB)]).toContain(formatKeys(a.contextKeys.keys));
+    for (const { contextKeys } of nodes) contextKeys.close();
   });
 
   test("a rotation reaches every member, including one that was down", async () => {
