@@ -46,7 +46,7 @@ describe("judge", () => {
 
   test("more answers than questions is a bug", () => {
     expect(() => evaluateQuorum({ need: 1, asked: 1, acked: 1, failed: 1 })).toThrow(
-      /more answers/,
+      /must not outnumber/,
     );
   });
 });
