@@ -275,7 +275,9 @@ describe("admin commands", () => {
     const { run } = cluster;
     const empty = await run("commit");
     expect(empty).toMatchObject({ code: 4, stdout: "" });
-    expect(empty.stderr).toMatch(/^kvctl: no change waits to be committed \(NOTHING_STAGED\)/);
+    expect(empty.stderr).toMatch(
+      /^kvctl: there are no staged changes to commit \(NOTHING_STAGED\)/,
+    );
     expect((await run("weight", "1", "1e3")).stderr).toContain("above 0, at most 100");
   });
 

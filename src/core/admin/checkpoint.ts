@@ -57,7 +57,7 @@ export function checkpointCommands(deps: CheckpointDeps): Readonly<Record<string
 /** Returns the problem, if any. Rejects paths, which could escape the checkpoint directory. */
 export function validateCheckpointName(name: string): string | undefined {
   if (/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(name)) return undefined;
-  return "the name must be 1 to 64 letters, digits, '-', '_' or '.', starting with a letter or digit";
+  return "name must be 1 to 64 letters, digits, '-', '_' or '.', starting with a letter or digit";
 }
 
 export function answerCheckpoint(

@@ -97,7 +97,8 @@ function checkForcePreconditions(
   const survivors = currentMemberIds(state).filter((node) => !lost.includes(node));
   const unresponsive = survivors.filter((node) => !reports.has(node));
   if (unresponsive.length > 0) {
-    const message = `no answer from nodes ${unresponsive.join(", ")}; restart them or add them to --lost`;
+    const nodes = unresponsive.join(", ");
+    const message = `no answer from nodes ${nodes}; restart them or add them to --lost`;
     return failed("QUORUM_UNAVAILABLE", message);
   }
   const ahead = survivors.find((node) => (reports.get(node)?.epoch ?? 0) > state.epoch);

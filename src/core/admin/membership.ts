@@ -45,9 +45,9 @@ export function membershipCommands(deps: MembershipDeps): Readonly<Record<string
     leave: changeHandler("leave"),
     remove: changeHandler("remove"),
     weight: changeHandler("weight"),
-    commit: ({ now: currentId, deadlineMs, args, answer }) => {
+    commit: ({ now, deadlineMs, args, answer }) => {
       const change: RingChange = (state) => commit(state, args["plan"]);
-      deps.propose(currentId, change, (outcome) => answer(toResult(outcome)), deadlineMs);
+      deps.propose(now, change, (outcome) => answer(toResult(outcome)), deadlineMs);
     },
     abort: ({ now, deadlineMs, answer }) => {
       let hasChanged = false;
@@ -90,7 +90,8 @@ function join(deps: MembershipDeps, { now, deadlineMs, args, answer }: AdminRequ
     if (sameAddress.some(isRetriedJoin)) return state;
     const [existing] = sameAddress;
     if (existing !== undefined && (sameAddress.length > 1 || isLive(existing.id))) {
-      const message = `address ${address} is in use by node ${sameAddress.at(-1)?.id}, which is live`;
+      const id = sameAddress.at(-1)?.id;
+      const message = `address ${address} is in use by node ${id}, which is live`;
       return failed("NODE_ID_IN_USE", message);
     }
     const apply = args["stage"] === true ? stageJoin : admitNode;

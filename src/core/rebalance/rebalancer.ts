@@ -23,8 +23,12 @@ export interface RebalancerDeps extends NodeContext {
   hasNoHints(): boolean;
 }
 
-const transferKinds: ReadonlySet<Message["kind"]> = new Set([
-  ...(["transfer-ask", "transfer-chunk", "transfer-close", "filled-ask", "filled"] as const),
+const transferKinds: ReadonlySet<Message["kind"]> = new Set<TransferMessage["kind"]>([
+  "transfer-ask",
+  "transfer-chunk",
+  "transfer-close",
+  "filled-ask",
+  "filled",
 ]);
 
 export function isTransferMessage(message: Message): message is TransferMessage {

@@ -9,12 +9,12 @@ import type { NodeId } from "../base/ids.ts";
 /** Reorders each row in place. */
 export function balancePrimaries(rows: NodeId[][]): void {
   const balancer = new PrimaryBalancer(rows);
-  for (const node of balancer.nodes) balancer.balance(node, "away");
-  for (const node of balancer.nodes) balancer.balance(node, "here");
+  for (const node of balancer.nodes) balancer.balance(node, "shed");
+  for (const node of balancer.nodes) balancer.balance(node, "gain");
 }
 
-/** Whether the node must give up primaries (`away`) or gain them (`here`). */
-type Direction = "away" | "here";
+/** Whether the node is the primary of too many partitions or too few. */
+type Direction = "shed" | "gain";
 
 interface Bound {
   readonly most: number;
@@ -56,18 +56,18 @@ class PrimaryBalancer {
     ) {
       const row = this.#rows[index] ?? [];
       const [first] = row;
-      if ((first === node) !== (direction === "away") || !row.includes(node)) continue;
+      if ((first === node) !== (direction === "shed") || !row.includes(node)) continue;
       const other =
-        direction === "away" ? row.find((next) => this.#hasSlack(next, direction)) : first;
+        direction === "shed" ? row.find((next) => this.#hasSlack(next, direction)) : first;
       if (other === undefined || !this.#hasSlack(other, direction)) continue;
-      this.#setPrimary(index, direction === "away" ? other : node);
+      this.#setPrimary(index, direction === "shed" ? other : node);
     }
     while (this.#isOutOfBounds(node, direction)) this.#augment(node, direction);
   }
 
   #isOutOfBounds(node: NodeId, direction: Direction): boolean {
     const { most, least } = this.#bounds.get(node) ?? { most: 0, least: 0 };
-    return direction === "away" ? this.#count(node) > most : this.#count(node) < least;
+    return direction === "shed" ? this.#count(node) > most : this.#count(node) < least;
   }
 
   /** Moves one primary role along a chain of nodes found by breadth-first search. */
@@ -79,8 +79,8 @@ class PrimaryBalancer {
       for (let index = 0; index < this.#rows.length; index++) {
         const row = this.#rows[index] ?? [];
         const first = row[0];
-        if ((first === at) !== (direction === "away") || !row.includes(at)) continue;
-        for (const next of direction === "away" ? row : [first ?? at]) {
+        if ((first === at) !== (direction === "shed") || !row.includes(at)) continue;
+        for (const next of direction === "shed" ? row : [first ?? at]) {
           if (reachedBy.has(next)) continue;
           reachedBy.set(next, [index, at]);
           if (!this.#hasSlack(next, direction)) continue;
@@ -94,7 +94,7 @@ class PrimaryBalancer {
 
   #hasSlack(node: NodeId, direction: Direction): boolean {
     const { most, least } = this.#bounds.get(node) ?? { most: 0, least: 0 };
-    return direction === "away" ? this.#count(node) < most : this.#count(node) > least;
+    return direction === "shed" ? this.#count(node) < most : this.#count(node) > least;
   }
 
   #applyPath(
@@ -107,7 +107,7 @@ class PrimaryBalancer {
       const step = reachedBy.get(node);
       if (step === undefined) return;
       const [index, from] = step;
-      this.#setPrimary(index, direction === "away" ? node : from);
+      this.#setPrimary(index, direction === "shed" ? node : from);
       node = from;
     }
   }

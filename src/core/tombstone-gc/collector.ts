@@ -74,7 +74,14 @@ export interface GcReport {
 type Write = Message & { readonly kind: "write" };
 
 const gcKinds: ReadonlySet<Message["kind"]> = new Set<GcMessage["kind"]>([
-  ...(["cut-ask", "cut", "loose-ask", "loose", "seal", "sealed", "floor", "rounds"] as const),
+  "cut-ask",
+  "cut",
+  "loose-ask",
+  "loose",
+  "seal",
+  "sealed",
+  "floor",
+  "rounds",
 ]);
 
 export function isGcMessage(message: Message): message is GcMessage {
