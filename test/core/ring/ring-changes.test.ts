@@ -286,8 +286,8 @@ describe("a state is called unsound when", () => {
       [{ generation: 2 }, /generation/],
       [{ clusterId: "0".repeat(32) }, /cluster/],
       [{ n: 2 }, /n cannot change/],
-      [{ members: before.members.slice(1) }, /forgotten/],
-      [{ members: revived }, /come back/],
+      [{ members: before.members.slice(1) }, /is missing/],
+      [{ members: revived }, /cannot return/],
       [{ owners: [...before.owners, ...before.owners] }, /partitions/],
     ] as const) {
       expect(checkSuccessor(before, { ...next, ...change }).join()).toMatch(fault);
