@@ -39,7 +39,7 @@ function lstatIfExists(path: string): Stats | undefined {
 }
 
 /** Creates the directory and any missing parents with mode 0700. */
-export function makePrivateDirectory(path: string): void {
+export function makeCheckpointDirectory(path: string): void {
   makeDirectory(path, 0o700);
   syncPath(dirname(path));
 }
@@ -72,7 +72,7 @@ export function findNonRegularFile(directory: string): string | undefined {
 
 /** Copies rather than hard-links, so that changes to the copy cannot affect the checkpoint. */
 export function copyFiles(from: string, to: string): void {
-  makePrivateDirectory(to);
+  makeCheckpointDirectory(to);
   for (const { name } of dataEntries(from)) {
     copyFileSync(join(from, name), join(to, name), constants.COPYFILE_FICLONE);
     syncPath(join(to, name));

@@ -9,7 +9,7 @@ import type { Engine } from "../../../native-free-engine/index.ts";
 import type { NodeId } from "../../core/base/ids.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
 import {
-  makePrivateDirectory,
+  makeCheckpointDirectory,
   pathKind,
   removeDirectory,
   renameDurably,
@@ -48,7 +48,7 @@ async function makeCheckpoint(
   const path = join(parent, `node-${id}`);
   const partial = join(parent, `.node-${id}.partial`);
   try {
-    makePrivateDirectory(parent);
+    makeCheckpointDirectory(parent);
     if (pathKind(path) !== "nothing") {
       throw new ClusterError(
         "CHECKPOINT_EXISTS",
@@ -57,7 +57,7 @@ async function makeCheckpoint(
     }
     // Remove a partial checkpoint left by a crash.
     removeDirectory(partial);
-    makePrivateDirectory(partial);
+    makeCheckpointDirectory(partial);
     await engine.checkpoint(partial);
     renameDurably(partial, path);
     return { path, bytes: totalFileBytes(path) };

@@ -120,7 +120,7 @@ describe("a recorded proof", () => {
     const verifier = new ProofVerifier(now + 100);
     expect(verifier.verify(headers, { claims, secrets, now: now + 200 })).toMatchObject({
       kind: "refused",
-      why: expect.stringContaining("ms off"),
+      reason: expect.stringContaining("ms off"),
     });
   });
 

@@ -251,7 +251,7 @@ describe("a protocol violation closes only its own connection, with a reason", (
     ["a malformed frame", Uint8Array.of(200, 1, 2), /^FRAME_INVALID at byte 0/],
     ["an empty frame", new Uint8Array(0), /^FRAME_INVALID at byte 0/],
     ["a truncated message", cut.take()[0]?.subarray(0, -1), /^FRAME_INVALID at byte/],
-    ["a peer message", ping.take()[0], /^FRAME_INVALID: ping/],
+    ["a peer message", ping.take()[0], /^FRAME_INVALID: clients may not send ping/],
   ])("%s", async (_name, bytes, why) => {
     const node = await startServer();
     const client = await connect(node);
