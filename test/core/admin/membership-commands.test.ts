@@ -253,7 +253,7 @@ describe("ring force", () => {
     const two = desk(2);
     const refused = two.ask("ring-force", { lost: [2] });
     expect(refused).toMatchObject({ code: "INVALID_ARGUMENT" });
-    expect(refused.message).toContain("node 2 answers");
+    expect(refused.message).toContain("node 2 is running");
     expect(two.state.generation).toBe(1);
   });
 
@@ -276,7 +276,7 @@ describe("ring force", () => {
     one.down.add(3).add(4).add(5);
     const refused = one.ask("ring-force", { lost: [3, 4] });
     expect(refused).toMatchObject({ code: "QUORUM_UNAVAILABLE", applied: "no" });
-    expect(refused.message).toContain("no answer from 5");
+    expect(refused.message).toContain("no answer from nodes 5");
     one.ahead.add(2);
     const lost = [3, 4, 5];
     expect(one.ask("ring-force", { lost })).toMatchObject({ code: "NOT_READY" });

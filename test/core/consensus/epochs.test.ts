@@ -225,7 +225,7 @@ describe("what cannot be is refused with a notice", () => {
   const base = ringOf([1, 2, 3].map((id) => memberOf(id)));
   const next = { ...base, epoch: 2 };
   const cases: readonly [string, RingState, RegExp][] = [
-    ["another cluster", { ...next, clusterId: "0".repeat(32) }, /of cluster 0000/],
+    ["another cluster", { ...next, clusterId: "0".repeat(32) }, /from cluster 0000/],
     ["an older generation", { ...next, generation: 0 }, /fenced/],
     ["another n", { ...next, n: 2 }, /n cannot change from 3 to 2/],
     ["another state for this epoch", { ...base, n: 3, owners: [...base.owners].reverse() }, /two/],
@@ -296,7 +296,7 @@ test("a vote that cannot be read is not cast again for that epoch", () => {
   const box = council.propose(1, weighing(1, 2), 3_000);
   council.run(4_000);
   expect(box.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
-  expect(council.notices.join()).toMatch(/damaged/);
+  expect(council.notices.join()).toMatch(/corrupt/);
   council.start(2);
   council.propose(1, weighing(1, 3));
   council.run(2_000);

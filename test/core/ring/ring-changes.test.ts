@@ -253,7 +253,7 @@ describe("a state is called unsound when", () => {
     ["the epoch is none", { epoch: 0 }, /epoch/],
     ["n is none", { n: 8 }, /n is 8/],
     ["partitions are no power of two", { owners: sound.owners.slice(1) }, /power of two/],
-    ["a partition has no owner", { owners: [[], ...sound.owners.slice(1)] }, /nobody/],
+    ["a partition has no owner", { owners: [[], ...sound.owners.slice(1)] }, /no node/],
     [
       "a partition has a stranger",
       { owners: [[9], ...sound.owners.slice(1)] },
