@@ -94,7 +94,7 @@ function parseProperties({ options }: Invocation): BucketProperties {
 function parseBucketQuorum(text: unknown, name: string): number | undefined {
   if (text === undefined) return undefined;
   if (/^\d+$/.test(String(text))) return Number(text);
-  const message = `${name} must be 1 to n, or 0 for the cluster default, got ${JSON.stringify(text)}`;
+  const message = `${name} must be 1 to n, or 0 for the default, got ${JSON.stringify(text)}`;
   throw new CommandError("QUORUM_INVALID", message);
 }
 

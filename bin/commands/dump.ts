@@ -68,7 +68,8 @@ function formatList(items: readonly unknown[], indent: string): string {
       return text === undefined ? [] : [`${name}=${text}`];
     });
     const rest = fields.filter(([, field]) => formatScalar(field) === undefined);
-    return `${indent}${pairs.join("  ")}\n${formatObject(Object.fromEntries(rest), `${indent}    `)}`;
+    const nested = formatObject(Object.fromEntries(rest), `${indent}    `);
+    return `${indent}${pairs.join("  ")}\n${nested}`;
   });
   return `${items.length}\n${lines.join("")}`;
 }

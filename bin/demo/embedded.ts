@@ -68,8 +68,9 @@ async function runSteps(
     });
     await reporter.check(lost.length === 0 && acknowledged.length > 0, {
       name: "kept",
-      successText: `all ${count(acknowledged.length)} acknowledged writes survived ${killCount} kills`,
-      failureText: `${plural(lost.length, "acknowledged write")} lost: ${lost.slice(0, 5).join(", ")}`,
+      successText: `${count(acknowledged.length)} acknowledged writes survived ${killCount} kills`,
+      failureText:
+        `${plural(lost.length, "acknowledged write")} lost: ` + lost.slice(0, 5).join(", "),
     });
   });
   await verifyAll(reporter, directory);
@@ -161,7 +162,8 @@ async function scanCountry(
   const names = found.slice(0, 3).map((key) => key.split("/")[2]);
   await reporter.check(found.join("\n") === expected.join("\n"), {
     name: "scanned",
-    successText: `${found.length} towns of ${country.name} in ${ms.toFixed(1)} ms: ${names.join(", ")} …`,
+    successText:
+      `${found.length} towns of ${country.name} in ${ms.toFixed(1)} ms: ` + `${names.join(", ")} …`,
     failureText: `the scan of ${country.name} returned ${found.length} of ${expected.length} towns`,
   });
 }
@@ -187,7 +189,7 @@ async function crashOnce(
     const recoveryText = `reopened in ${duration(openMs)} (${count(entries)} replayed${torn})`;
     await reporter.check(crash.isKilled && lost.length === 0 && wrong === 0, {
       name: `kill -9 #${kill}`,
-      successText: `after ${count(crash.acknowledged.length)} acknowledged sync puts; ${recoveryText}`,
+      successText: `${count(crash.acknowledged.length)} acknowledged sync puts; ${recoveryText}`,
       failureText: crash.isKilled
         ? `${count(lost.length)} acknowledged writes lost, ${count(wrong)} wrong`
         : "the writer exited early or timed out",

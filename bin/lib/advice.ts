@@ -63,7 +63,7 @@ export const advice: Readonly<Record<string, string>> = {
   TLS_FAILED:
     "pass the cluster's CA with --tls-ca, and your certificate with --tls-cert and --tls-key",
   TOO_MANY_SIBLINGS:
-    "inspect the siblings with kvctl get KEY --siblings, then replace them by a put without --blind",
+    "inspect the values with get KEY --siblings, then replace them using put without --blind",
   TTL_INVALID: "use a positive duration of at most ten years, such as 500ms, 1h or 7d",
   WRITE_TIMEOUT: "read the key before retrying the write",
 };

@@ -361,7 +361,7 @@ describe("with nodes down", () => {
     expect((await run("get", "deleted", "--r", "1")).code).toBe(3);
   });
 
-  test("two of three down: a quorum error suggests only flags that the command accepts", async () => {
+  test("two of three down: quorum errors suggest only the command's own flags", async () => {
     const suggestedFlags = async (...args: string[]) => {
       const { error } = JSON.parse((await cluster.run(...args, "--json")).stderr);
       expect(error.code).toMatch(/^(QUORUM_UNAVAILABLE|READ_TIMEOUT)$/);

@@ -157,7 +157,7 @@ describe("dump", () => {
     expect(JSON.parse(json.stdout)).toHaveProperty("kind");
   });
 
-  test("prints the readable entries of a corrupt table, reports the corruption and exits 1", async () => {
+  test("prints a corrupt table's damage and readable entries, and exits 1", async () => {
     const database = await populatedDatabase();
     await database.run("compact");
     const table = newestFile(database, /\.sst$/);

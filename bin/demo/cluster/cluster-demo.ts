@@ -132,7 +132,7 @@ class ClusterDemo {
     const ms = performance.now() - started;
     await this.#reporter.check(isReady, {
       name: "started",
-      successText: `${this.#nodes.length} nodes with ${this.#partitionCountText()} in ${duration(ms)}`,
+      successText: `${this.#nodes.length} nodes with ${this.#partitionsText()} in ${duration(ms)}`,
       failureText: `the cluster has not formed after ${duration(ms)}`,
     });
   }
@@ -148,7 +148,8 @@ class ClusterDemo {
         `${plural(stats.writes, "record")} through node 1 in ${duration(ms)}, ` +
         rate(stats.writes, ms) +
         rate(stats.writes, ms),
-      failureText: `only ${count(stats.writes)} of ${count(cities.length)}; ${stats.errorSamples.join("; ")}`,
+      failureText:
+        `only ${count(stats.writes)} of ${count(cities.length)}; ` + stats.errorSamples.join("; "),
     });
   }
 
@@ -165,7 +166,9 @@ class ClusterDemo {
     await this.#reporter.check(stats.reads === total && stats.mismatches + stats.errors === 0, {
       name: "read",
       successText: `and verified all records through node 2 in ${duration(ms)}, ${rate(total, ms)}`,
-      failureText: `${count(stats.mismatches)} wrong, ${count(stats.errors)} failed; ${stats.errorSamples.join("; ")}`,
+      failureText:
+        `${count(stats.mismatches)} wrong, ${count(stats.errors)} failed; ` +
+        stats.errorSamples.join("; "),
     });
   }
 
@@ -189,7 +192,9 @@ class ClusterDemo {
       successText:
         `one node under load: ${count(stats.writes)} writes and ${count(stats.reads)} reads, ` +
         `no errors, in ${duration(ms)}`,
-      failureText: `${count(stats.errors)} failed, ${count(stats.mismatches)} wrong; ${stats.errorSamples.join("; ")}`,
+      failureText:
+        `${count(stats.errors)} failed, ${count(stats.mismatches)} wrong; ` +
+        stats.errorSamples.join("; "),
     });
   }
 
@@ -236,7 +241,7 @@ class ClusterDemo {
     await this.#reporter.check(isSame && unequal === 0 && wrong === 0 && keys > 0, {
       name: "compared",
       successText: `${count(keys)} keys have identical values and versions: ${same}`,
-      failureText: `${plural(unequal, "key")} differ between replicas, ${count(wrong)} missing or wrong`,
+      failureText: `${plural(unequal, "key")} inconsistent, ${count(wrong)} missing or wrong`,
     });
   }
 
@@ -292,7 +297,7 @@ class ClusterDemo {
     return false;
   }
 
-  #partitionCountText(): string {
+  #partitionsText(): string {
     return plural(this.#dashboard.ring?.owners.length ?? 0, "partition");
   }
 }

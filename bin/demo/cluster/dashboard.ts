@@ -58,7 +58,8 @@ function renderStatusPanel({
     const memberIndex = ring?.members.findIndex(({ id }) => id === node.id) ?? 0;
     const state = node.live ? "up  " : "DOWN";
     const hints = node.hints === 0 ? "" : `  ${count(node.hints)} hints pending`;
-    return `  ${colorize(memberIndex, memberSymbol(memberIndex))}  ${node.address.padEnd(16)} ${state}${hints}`;
+    const symbol = colorize(memberIndex, memberSymbol(memberIndex));
+    return `  ${symbol}  ${node.address.padEnd(16)} ${state}${hints}`;
   });
   const agree = status?.rootsAgree === true ? "replicas agree" : "replicas differ";
   return [
