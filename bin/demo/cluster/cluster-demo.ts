@@ -146,7 +146,6 @@ class ClusterDemo {
       name: "imported",
       successText:
         `${plural(stats.writes, "record")} through node 1 in ${duration(ms)}, ` +
-        rate(stats.writes, ms) +
         rate(stats.writes, ms),
       failureText:
         `only ${count(stats.writes)} of ${count(cities.length)}; ` + stats.errorSamples.join("; "),
