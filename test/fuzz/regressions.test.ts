@@ -42,7 +42,7 @@ test("config file over 4 MiB is rejected", () => {
   try {
     const path = join(base, "node.json");
     writeFileSync(path, `{"data":"n1"}${" ".repeat(5 << 20)}`, { mode: 0o600 });
-    expect(() => readConfigFile(path)).toThrow(/more than 4194304/);
+    expect(() => readConfigFile(path)).toThrow(/over the limit of 4194304/);
   } finally {
     rmSync(base, { recursive: true });
   }
