@@ -1,6 +1,6 @@
 /**
- * The package as a user gets it: packed, installed in an empty directory without development and
- * optional dependencies, and loaded both ways under a Node that refuses native add-ons.
+ * Packs the package, installs it in an empty directory without development or optional
+ * dependencies, and loads it with `import` and `require` under `--no-addons`.
  */
 import { execFileSync, spawnSync } from "node:child_process";
 import {
@@ -48,7 +48,7 @@ beforeAll(() => {
 afterAll(() => rmSync(scratch, { recursive: true, force: true }));
 
 describe("the tarball", () => {
-  test("holds what exports and bin point to", () => {
+  test("contains every target of exports and bin", () => {
     const targets = [
       ...Object.values(manifest.bin),
       ...Object.values(manifest.exports).flatMap((target) =>
@@ -58,22 +58,22 @@ describe("the tarball", () => {
     expect(targets.map((path) => path.replace(/^\.\//, "")).filter(isMissing)).toEqual([]);
   });
 
-  test("holds what was built, declarations that have a source, and documents", () => {
+  test("contains only build output, current declarations and documentation", () => {
     const strays = packed.filter((path) => {
       if (path === "bench/package.json" || path.startsWith("docs/")) return false;
       if (!path.startsWith("dist/")) return !/^(package\.json|LICENSE|[A-Z]+\.md)$/.test(path);
-      // The build removes what an earlier one left.
+      // The build deletes stale .js files, so only declarations can be stale.
       if (path.endsWith(".js")) return false;
       return !existsSync(join(root, path.replace(/^dist\//, "").replace(/\.d\.ts$/, ".ts")));
     });
     expect(strays).toEqual([]);
   });
 
-  test("holds no tests or native code", () => {
+  test("contains no tests or native code", () => {
     expect(packed.filter((path) => /^dist\/test\/|\.node$/.test(path))).toEqual([]);
   });
 
-  test("has a client without an engine, and an engine without a cluster", () => {
+  test("keeps the client and engine chunks independent", () => {
     const neededBy = (name: string) => {
       const text = readFileSync(join(root, "dist", "chunks", `${name}.js`), "utf8");
       return [...text.matchAll(/^(?:import|export) .*"\.\/(.+)\.js";$/gm)].map(([, file]) => file);
@@ -85,7 +85,7 @@ describe("the tarball", () => {
     expect(neededBy("engine").sort()).toEqual(["base", "threads"]);
   });
 
-  test("depends on what its sources import, and on nothing else", () => {
+  test("declares exactly the dependencies that the source imports", () => {
     const shipped = readSources().filter(({ path }) =>
       /^(bin|src|native-free-engine)\//.test(path),
     );
@@ -105,7 +105,7 @@ describe("the build", () => {
     return directory;
   };
 
-  test("removes what has no source any more", () => {
+  test("deletes the output of removed source files", () => {
     const sources = ["src", "native-free-engine", "bin", "bench"];
     const directory = copyOf("renamed", ".build.mjs", ...sources);
     const output = join(directory, "dist", "src");
@@ -116,13 +116,13 @@ describe("the build", () => {
     expect(readdirSync(output).sort()).toEqual(["index.d.ts", "index.js"]);
   });
 
-  test("writes declarations again that were removed", () => {
+  test("regenerates deleted declarations", () => {
     const directory = copyOf("emptied", "tsconfig.json");
     const output = join(directory, "dist");
     mkdirSync(join(directory, "src"));
     writeFileSync(join(directory, "src", "index.ts"), "export const one = 1;\n");
     run(process.execPath, [compiler], directory);
-    // As `rm -r dist/*` does.
+    // Keep dot files, as `rm -r dist/*` does.
     const seen = readdirSync(output).filter((name) => !name.startsWith("."));
     for (const name of seen) rmSync(join(output, name), { recursive: true });
     run(process.execPath, [compiler], directory);
@@ -130,13 +130,13 @@ describe("the build", () => {
   });
 });
 
-describe("the benchmarks of the package", () => {
+describe("the packaged benchmarks", () => {
   interface Pins {
     readonly dependencies: Readonly<Record<string, string>>;
     readonly devDependencies?: Readonly<Record<string, string>>;
   }
 
-  test("import what bench/package.json pins, at the version that is developed with", () => {
+  test("pin their imports to the versions used in development", () => {
     const { dependencies: pins } = readJson<Pins>("bench/package.json");
     const benches = readSources().filter(({ path }) => path.startsWith("bench/"));
     const imported = new Set(
@@ -151,7 +151,7 @@ describe("the benchmarks of the package", () => {
     }
   });
 
-  test("run as kvctl bench, with what they need installed on demand", () => {
+  test("run as kvctl bench and install their dependencies on demand", () => {
     const peers = join(scratch, "peers");
     const json = join(scratch, "results.json");
     const rows = ["--workloads", "fillrandom,readrandom", "--n", "2000", "--rounds", "1"];
@@ -169,7 +169,7 @@ describe("the benchmarks of the package", () => {
     expect(bench(["compare", json, json])).toMatchObject({ status: 0, stderr: "" });
   });
 
-  test("say in one line what they lack where nothing can be installed", () => {
+  test("name the missing package in one line when installation fails", () => {
     const offline = { npm_config_offline: "true", npm_config_cache: join(scratch, "empty") };
     const options = ["--peers", "none", "--n", "1000", "--peers-dir", join(scratch, "none")];
     const ran = bench(["engine", ...options], offline);
@@ -190,13 +190,13 @@ describe("an installation without optional dependencies", () => {
 
   test.each(doors)("loads %s with import and with require", (door) => {
     const names = "JSON.stringify(Object.keys(door).sort())";
-    const imported = node(`const door = await import("${door}"); console.log(${names})`, "module");
-    const required = node(`const door = require("${door}"); console.log(${names})`, "commonjs");
+    const imported = node(`const api = await import("${door}"); console.log(${names})`, "module");
+    const required = node(`const api = require("${door}"); console.log(${names})`, "commonjs");
     expect(JSON.parse(imported).length).toBeGreaterThan(0);
     expect(JSON.parse(required)).toEqual(JSON.parse(imported));
   });
 
-  test("has one class of errors, whichever door it comes through", () => {
+  test("exports the same error class from every entry point", () => {
     const printed = node(
       `import { EngineError } from "everwrite";
        import { EngineError as OfEngine } from "everwrite/engine";
@@ -238,7 +238,7 @@ describe("an installation without optional dependencies", () => {
          await engine.close();
        });`,
       );
-      // Elsewhere, so that it finds no packages.
+      // Write the bundle outside the installation, where no packages can be resolved.
       const dir = mkdtempSync(join(tmpdir(), "everwrite-bundle-"));
       try {
         const name = format === "es" ? "[name].mjs" : "[name].cjs";
@@ -305,7 +305,7 @@ function node(script: string, type: "module" | "commonjs"): string {
   return run(process.execPath, args, scratch);
 }
 
-/** What it printed; on failure, an error that shows all of it. */
+/** Returns stdout. On failure, throws an error that includes stdout and stderr. */
 function run(program: string, args: readonly string[], cwd: string): string {
   try {
     return execFileSync(program, args, {

@@ -24,7 +24,7 @@ const tests = {
     ...["--reporter=default", "--reporter=json", `--outputFile.json=${report}`],
   ],
   count: countVitest,
-  // What takes minutes shows how far it is; the others say all at once when they are done.
+  // Stream the output of long steps. Other steps print their output when they finish.
   isLive: true,
 };
 const others = [
@@ -53,13 +53,12 @@ if (isLong) await take([mutants]);
 rmSync(scratch, { recursive: true, force: true });
 
 const seconds = ((Date.now() - startedAt) / 1000).toFixed(0);
-process.stdout.write(`\n${seconds} s in all\n`);
+process.stdout.write(`\n${seconds} s total\n`);
 if (total.skipped > 0) process.stdout.write(`\n${total.skipped} skipped\n`);
 if (failures.length > 0) process.stdout.write(`\nfailed: ${failures.join(", ")}\n`);
 process.stdout.write(`\n${total.passed} passed, ${total.failed} failed\n`);
 process.exitCode = total.failed > 0 ? 1 : 0;
 
-/** One step after the other. */
 async function take(steps) {
   for (const step of steps) {
     const title = `\n=== ${step.name}: ${step.command.slice(0, 3).join(" ")}\n`;
@@ -77,7 +76,7 @@ async function take(steps) {
   }
 }
 
-/** Runs a command of node_modules/.bin, and keeps the end of what it prints. */
+/** Runs a command from node_modules/.bin and returns its exit code and last 64 KiB of output. */
 function run({ command: [program, ...args], isLive }) {
   return new Promise((resolve) => {
     const path = [join(process.cwd(), "node_modules", ".bin"), process.env.PATH].join(delimiter);
@@ -100,7 +99,7 @@ function run({ command: [program, ...args], isLive }) {
 function count(step, code, output) {
   if (step.count === undefined) return { passed: code === 0 ? 1 : 0, failed: code === 0 ? 0 : 1 };
   const counted = step.count(output);
-  // A runner that fails or says nothing has failed, whatever its tests did.
+  // A missing summary or a nonzero exit code counts as a failure, even if no test failed.
   if (counted === undefined) return { passed: 0, failed: 1 };
   if (code !== 0 && counted.failed === 0) return { ...counted, failed: 1 };
   return counted;
@@ -118,7 +117,7 @@ function countVitest() {
   }
 }
 
-/** The suite's own last line: "level-suite: tests 1467 assertions 5130 failed 0". */
+/** Parses a summary such as "level-suite: tests 1467 assertions 5130 failed 0". */
 function countLevel(output) {
   const found = /^level-suite: tests (\d+) assertions \d+ failed (\d+)$/m.exec(output);
   if (found === null) return undefined;
@@ -126,7 +125,7 @@ function countLevel(output) {
   return { passed: Number(found[1]) - failed, failed };
 }
 
-/** "53 of 53 mutants killed in 80 s": each is a test that the tests can fail. */
+/** Parses a summary such as "53 of 53 mutants killed in 80 s". Each mutant counts as a test. */
 function countMutants(output) {
   const found = /^(\d+) of (\d+) mutants killed/m.exec(output);
   if (found === null) return undefined;

@@ -1,7 +1,6 @@
 /**
- * The rules of the house that a program can check, so that no reviewer has to remember them:
- * layers and cycles, who may import what, sizes, names, and what must not be left lying about.
- * Each test lists the offenders: an empty list is a tidy repository.
+ * Enforces the repository's structure: layers, import cycles, dependencies, file names and
+ * leftovers. Each test expects an empty list of offenders.
  */
 import { existsSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path";
@@ -13,7 +12,7 @@ const sources = readSources();
 const engine = sources.filter(({ path }) => path.startsWith("native-free-engine/"));
 const shipped = sources.filter(({ path }) => /^(bin|src|native-free-engine)\//.test(path));
 
-/** One importer per package (or one folder): replacing one is a one-file change. */
+/** The files or folders that may import each package, so that replacing it is a local change. */
 const importersOf: Readonly<Record<string, readonly string[]>> = {
   "xxhash-wasm": ["native-free-engine/base/hash.ts"],
   "bloom-filters": ["native-free-engine/sstable/bloom-filter.ts"],
@@ -35,7 +34,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
   "node:zlib": ["native-free-engine/sstable/compression.ts"],
 };
 
-/** kvctl's doors: the client, a node, the engine, and looks into directories. */
+/** kvctl may import the client, the server and engine entry points, and data directory tools. */
 const seenByKvctl = new RegExp(
   [
     "^bin/|^src/client/|^src/(index|server/serve|errors|settings-text|core/base/limits|server/auth/tokens)\\.ts",
@@ -44,7 +43,7 @@ const seenByKvctl = new RegExp(
   ].join("|"),
 );
 
-/** What a layer may see of ours. The first matching layer rules. */
+/** The project files that each layer may import. The first matching rule applies. */
 const layers: readonly { readonly of: RegExp; readonly sees: RegExp }[] = [
   { of: /^native-free-engine\/base\//, sees: /^native-free-engine\/(base\/|errors\.ts)/ },
   { of: /^native-free-engine\//, sees: /^native-free-engine\// },
@@ -65,7 +64,7 @@ describe("imports", () => {
     ).toEqual([]);
   });
 
-  test("no layer sees one above it", () => {
+  test("each layer imports only the layers below it", () => {
     expect(
       offenders(({ path, imports }) => {
         const layer = layers.find(({ of }) => of.test(path));
@@ -74,7 +73,7 @@ describe("imports", () => {
     ).toEqual([]);
   });
 
-  test("there are no cycles", () => {
+  test("no files import each other in a cycle", () => {
     expect(findCycle(sources)).toEqual([]);
   });
 
@@ -103,7 +102,7 @@ describe("imports", () => {
     ]);
   });
 
-  test("the package's door begins with what is small, and loads the rest when it is used", () => {
+  test("the main entry point loads the engine, client and server lazily", () => {
     const ours =
       /^src\/((index|errors|path-settings)\.ts|client\/(context\.ts|crdt\/|resolvers\.ts))/;
     const below =
@@ -112,13 +111,13 @@ describe("imports", () => {
     expect(loaded.filter((path) => !ours.test(path) && !below.test(path))).toEqual([]);
   });
 
-  test("a client loads neither the engine nor a server's parts", () => {
+  test("the client loads neither the engine nor the server", () => {
     const loaded = loadedWith("src/client/client.ts");
     const heavy =
       /^(native-free-engine\/(?!base\/)|src\/(store|core\/(requests|anti-entropy|consensus))\/)/;
     const servers = /^src\/server\//;
     expect(loaded.filter((path) => heavy.test(path) || servers.test(path))).toEqual([
-      // A small file that base/ stands on.
+      // The engine's base/ folder depends on this small file.
       "native-free-engine/errors.ts",
     ]);
   });
@@ -131,8 +130,8 @@ describe("imports", () => {
 });
 
 describe("the engine", () => {
-  test("takes time and chance from its ports alone", () => {
-    // Where the ports are made, and where a thread that never answers has to be given up.
+  test("gets time and randomness only through Env", () => {
+    // These files implement `Clock` and the timeout for unresponsive worker threads.
     const edges = ["system-clock.ts", "compaction/thread-workers.ts"];
     const banned = ["Date.now", "Math.random", "performance", "setTimeout", "setInterval"];
     const inside = engine.filter(({ path }) => !edges.some((edge) => path.endsWith(edge)));
@@ -153,7 +152,7 @@ describe("the engine", () => {
 });
 
 describe("names and comments", () => {
-  test("a file is named in kebab-case, for a thing", () => {
+  test("file names are specific and in kebab-case", () => {
     const banned = /utils?|helpers?|common|misc|manager|base-class/;
     const bad = sources
       .map(({ path }) => path)
@@ -164,20 +163,20 @@ describe("names and comments", () => {
     expect(bad).toEqual([]);
   });
 
-  test("index.ts is only a package's door", () => {
+  test("only package entry points are named index.ts", () => {
     const doors = ["native-free-engine/index.ts", "src/index.ts"];
     const indexes = sources.filter(({ path }) => basename(path) === "index.ts");
     expect(indexes.map(({ path }) => path).filter((path) => !doors.includes(path))).toEqual([]);
   });
 
-  test("a file opens by saying what it is for", () => {
+  test("every shipped file has a header comment", () => {
     const silent = shipped.filter(({ text }) => !/^(#!.*\n)?\/\*\*/.test(text));
     expect(silent.map(({ path }) => path)).toEqual([]);
   });
 });
 
 describe("leftovers", () => {
-  test("nothing is focused, half done or commented out", () => {
+  test("no focused tests or to-do markers remain", () => {
     const marks = new RegExp(
       `\\b(TO${"DO"}|FIX${"ME"}|XX${"X"})\\b|\\b(test|describe|it)\\.on${"ly"}\\b`,
     );
@@ -200,7 +199,7 @@ describe("leftovers", () => {
   });
 });
 
-/** What is loaded with a file before anything in it is called, itself included. */
+/** Returns the file and its transitive static imports. */
 function loadedWith(first: string): string[] {
   const byPath = new Map(sources.map((source) => [source.path, source]));
   const loaded = new Set([first]);
@@ -222,7 +221,7 @@ function offendingNames(banned: readonly string[], among: readonly Source[]): st
   );
 }
 
-/** Over everything that git tracks, so that documents and scripts count too. */
+/** Searches all tracked files, including documents and scripts. */
 function offendingLines(pattern: RegExp): string[] {
   return (trackedFiles() ?? [])
     .filter((path) => path !== "package-lock.json")

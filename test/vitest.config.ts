@@ -1,6 +1,6 @@
 /**
- * The unit tests run from the TypeScript sources. What needs threads or a real process runs the
- * built package, which `build-first.ts` brings up to date.
+ * Unit tests run from the TypeScript sources. Tests that need threads or child processes use the
+ * built package, which the global setup rebuilds.
  */
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
@@ -40,10 +40,9 @@ export default defineConfig({
     pool: "forks",
     // More workers than cores: many tests wait for processes of their own.
     maxWorkers: Math.min(4, availableParallelism() * 2),
-    // Time limits end what hangs and judge nothing: a machine five times slower than usual fits.
+    // Timeouts only catch hangs. They allow for a machine that is five times slower than usual.
     testTimeout: 300_000,
     hookTimeout: 300_000,
-    // A forgotten promise must fail the run, not pass with a warning.
     dangerouslyIgnoreUnhandledErrors: false,
     sequence: { sequencer: SlowFirst },
     projects: [

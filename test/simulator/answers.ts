@@ -1,7 +1,8 @@
 /**
- * What clients are told, held against what stores did: contexts cover what they come with and only
- * grow, a strict read that began after a strict acknowledgement knows of it, and what was surely
- * refused was nowhere applied.
+ * Checks client replies against store activity:
+ * - A causal context covers the values returned with it, and includes the request's context.
+ * - A strict read sees every strict write that was acknowledged before the read began.
+ * - No store applies a write that was reported as not applied.
  */
 
 import type { NodeId } from "../../src/core/base/ids.ts";
@@ -15,9 +16,8 @@ import { contains, reaches } from "./reach.ts";
 
 interface Attempts {
   asked: number;
-  /** Answered with "surely not applied". */
+  /** Attempts that failed with `applied: "no"`. */
   refused: number;
-  /** By whom it was written, if by anybody. */
   appliedBy: NodeId | undefined;
 }
 
@@ -31,7 +31,7 @@ export class Answers {
   /** For each acknowledged strict write, the node that the client sent it to. */
   readonly #strict = new Map<string, NodeId>();
   readonly #isFar: (from: NodeId, to: NodeId) => boolean;
-  /** Asked and not answered, by node. */
+  /** Number of pending requests per node. */
   readonly #open = new Map<NodeId, number>();
   /** False once a disk is lost or a data centre has fewer than n owners. Moves leave it true. */
   checksStrictReads = true;
@@ -46,11 +46,12 @@ export class Answers {
     this.#attemptsOf(work.change.operation).appliedBy = node;
   }
 
-  /** A client asks; what is returned is to be called with the answer. */
+  /** Records a client request. Returns a callback that checks the reply. */
   asked(node: NodeId, command: Command): (result: Result) => void {
     const open = (this.#open.get(node) ?? 0) + 1;
     this.#open.set(node, open);
-    if (open > 2 * requestsMax) this.wrongs.push(`${open} requests wait at node ${node}`);
+    if (open > 2 * requestsMax)
+      this.wrongs.push(`too many pending requests at node ${node}: ${open}`);
     if (command.kind === "put") this.#attemptsOf(command.operation).asked += 1;
     const before = this.#strictOf(node, command);
     return (result) => {
@@ -60,7 +61,6 @@ export class Answers {
     };
   }
 
-  /** A process that ends answers nothing any more. */
   ended(node: NodeId): void {
     this.#open.delete(node);
   }
@@ -69,16 +69,16 @@ export class Answers {
     return this.#open.get(node) ?? 0;
   }
 
-  /** Whether any store took up the operation of this name. */
+  /** Whether any store applied the operation. */
   isApplied(operation: string): boolean {
     return this.#attempts.get(operation)?.appliedBy !== undefined;
   }
 
-  /** To be asked at the end: what was refused may have been applied only later. */
+  /** Read this at the end of a run, because a store may apply a write after its rejection. */
   get liesAboutRefusals(): readonly string[] {
     return [...this.#attempts].flatMap(([name, { asked, refused, appliedBy }]) =>
       asked > 0 && refused === asked && appliedBy !== undefined
-        ? [`operation ${name} was surely not applied, and node ${appliedBy} has applied it`]
+        ? [`operation ${name} was reported as not applied, but node ${appliedBy} applied it`]
         : [],
     );
   }
@@ -95,13 +95,13 @@ export class Answers {
       }
     }
     if (!this.checksStrictReads || before.length === 0) return;
-    // What a floor has covered meanwhile is followed no longer.
+    // Skip writes that the GC watermark passed during the read.
     const still = new Set(this.#durability.acknowledgedOf(key));
     for (const { value, key: name } of before.filter((one) => still.has(one))) {
-      // An attempt that was passed on may stand there under the dot of the other.
+      // A retried write may be stored under the dot of any attempt.
       if (this.#durability.dotsOf(key, value).some((dot) => reaches(context, dot))) continue;
       const when = `acknowledged before a strict read of ${name}`;
-      this.wrongs.push(`${value} was ${when} began, which does not know of it`);
+      this.wrongs.push(`${value} was ${when} began, but the read missed it`);
     }
   }
 
@@ -110,16 +110,16 @@ export class Answers {
     if (result.kind === "failed" && result.applied === "no") attempts.refused += 1;
     if (result.kind !== "stored") return;
     if (attempts.appliedBy === undefined) {
-      this.wrongs.push(`${toMapKey(command.key)}: a write was acknowledged that nobody made`);
+      this.wrongs.push(`${toMapKey(command.key)}: a write was acknowledged but never applied`);
     }
     const { key, context = emptyContext, value } = command;
     if (!contains(result.context, context)) {
-      this.wrongs.push(`${toMapKey(key)}: the context of a write lacks some of what it was given`);
+      this.wrongs.push(`${toMapKey(key)}: the reply context does not include the request context`);
     }
     if (value === undefined) return;
     const text = Buffer.from(value).toString();
     const dots = this.#durability.dotsOf(key, text);
-    // One that was made before, and is superseded since, is known by the name of its operation.
+    // If an earlier attempt is already superseded, the context holds only its operation ID.
     const name = nameOfOperation(command.operation);
     const isNamed = result.context.operations.some((known) => nameOfOperation(known) === name);
     if (!isNamed && dots.length > 0 && !dots.some((dot) => reaches(result.context, dot))) {

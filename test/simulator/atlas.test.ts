@@ -1,4 +1,4 @@
-/** What a run may destroy, and what an acknowledgement stands on. */
+/** Limits on the disks that a run may destroy. */
 import { expect, test } from "vitest";
 import type { Member } from "../../src/core/ring/ring-state.ts";
 import { Atlas, standsOnW } from "./atlas.ts";
@@ -6,7 +6,7 @@ import { filledOptions, foundedRing } from "./founding.ts";
 
 const dcOf = (id: number): string => (id <= 3 ? "west" : "east");
 
-/** Two data centres of three; of each partition the first nodes of the west are gone already. */
+/** A ring of two three-node data centres, in which the nodes in `gone` own no partitions. */
 function ringWith(gone: readonly number[], state: Member["state"]) {
   const ring = foundedRing(filledOptions({ seed: 1, nodes: 6, dcOf }));
   const members = ring.members.map((member) =>
@@ -19,20 +19,20 @@ function ringWith(gone: readonly number[], state: Member["state"]) {
   };
 }
 
-test("three owners in each data centre: a write stands on two of them", () => {
+test("three owners per data centre guarantee two copies", () => {
   expect(standsOnW({ ring: ringWith([], "member"), w: 2 })).toBe(true);
 });
 
-test("where only the last owner of a data centre is left, a write stands on it alone", () => {
+test("a data centre with one remaining owner does not guarantee two copies", () => {
   expect(standsOnW({ ring: ringWith([1, 2], "member"), w: 2 })).toBe(false);
   expect(standsOnW({ ring: ringWith([1, 2], "leaving"), w: 2 })).toBe(false);
 });
 
-test("a data centre that nobody serves any more does not count", () => {
+test("a data centre without serving members is ignored", () => {
   expect(standsOnW({ ring: ringWith([1, 2, 3], "left"), w: 2 })).toBe(true);
 });
 
-test("nobody leaves while a disk is damaged, but where anything may be lost", () => {
+test("a damaged disk blocks leaves unless the run allows data loss", () => {
   const [within, beyond] = [false, true].map((isBeyond) => new Atlas({ isBeyond }));
   expect([within?.mayLeave, beyond?.mayLeave]).toEqual([true, true]);
   for (const atlas of [within, beyond]) atlas?.damaged.add(6);

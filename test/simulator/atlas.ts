@@ -1,15 +1,14 @@
 /**
- * Which disks a run may destroy. An acknowledged write is on W disks, and while fewer than W of
- * them are lost before the others have made up for it, it must be kept: with W = 2, one. A run
- * within that promise must lose nothing; a run beyond it must still never show what was not
- * written.
+ * Limits the disks that a run may destroy. An acknowledged write is on w disks and must survive the
+ * loss of w - 1 of them, so a normal run with w = 2 destroys at most one. A run that allows data
+ * loss destroys more, but must still never return a value that was not written.
  */
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { World } from "./world.ts";
 
 export class Atlas {
   readonly isBeyond: boolean;
-  /** Nodes whose disk is damaged, and is there still. */
+  /** Nodes with a damaged disk that have not been replaced yet. */
   readonly damaged = new Set<NodeId>();
   #destroyed = 0;
 
@@ -17,16 +16,15 @@ export class Atlas {
     this.isBeyond = isBeyond;
   }
 
-  /** Else a damaged disk may come to be the only one in its data centre before it is replaced. */
+  /** A leave could make a damaged disk the only replica in its data centre. */
   get mayLeave(): boolean {
     return this.isBeyond || this.damaged.size === 0;
   }
 
-  /** Whether what this node has on its disk may be lost now. */
   mayDestroy(world: World, node: NodeId): boolean {
     if (this.damaged.has(node)) return false;
     if (this.#destroyed === 0) return this.isBeyond || (isStaying(world) && standsOnW(world));
-    // Without a majority of members nobody could be let in for those that are lost.
+    // Keep a majority alive, so that replacement nodes can join.
     const members = world.ring.members.filter(({ state }) => state !== "left");
     const gone = members.filter(({ id }) => this.damaged.has(id) || !world.ids.includes(id));
     return this.isBeyond && 2 * (members.length - gone.length - 1) > members.length;
@@ -42,16 +40,16 @@ function isStaying({ ring }: World): boolean {
 }
 
 /**
- * Where a partition has fewer owners in a data centre than W, all that there are must do for a
- * write: few are there, or leave one after the other while clients still ask them, or leaving was
- * taken back after its partitions had gone.
+ * Whether every acknowledged write has at least w copies. The write quorum shrinks when a partition
+ * has fewer than w owners in a data centre: the data centre is small, its nodes are leaving, or a
+ * leave was aborted after partitions had moved.
  */
 export function standsOnW({ ring, w }: Pick<World, "ring" | "w">): boolean {
   const { members, owners } = ring;
   const centres = new Map(members.map(({ id, dc }) => [id, dc]));
   const serving = members.filter(({ state }) => state === "member" || state === "leaving");
   return [...new Set(serving.map(({ dc }) => dc))].every((dc) =>
-    // One more, because a coordinator may know a ring that is older or newer by one change.
+    // Require w + 1 owners, because a coordinator's ring may be off by one change.
     owners.every((row) => row.filter((id) => centres.get(id) === dc).length > w),
   );
 }

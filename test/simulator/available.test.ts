@@ -1,4 +1,4 @@
-/** Whoever is left of a cluster serves, as long as they are as many as the quorums ask for. */
+/** A cluster serves requests as long as enough nodes are up to form a quorum. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { get, put } from "./story.ts";
@@ -16,7 +16,7 @@ function subsetsOf(ids: readonly NodeId[]): readonly (readonly NodeId[])[] {
   return subsetsOf(others).flatMap((rest) => [rest, [first, ...rest]]);
 }
 
-test("with every set of four nodes away that leaves a quorum, every node answers all", async () => {
+test("every subset of four nodes that forms a quorum serves all keys", async () => {
   const world = new World({ seed: 461, nodes: 4, partitions: 8 });
   await world.start();
   const keys = Array.from({ length: 8 }, (_, i) => `key ${i}`);
@@ -29,7 +29,7 @@ test("with every set of four nodes away that leaves a quorum, every node answers
       for (const [i, key] of keys.entries()) {
         const at = world.live[i % world.live.length] ?? 1;
         const where = `${key} at node ${at} without ${away.join(" ")}, w ${w}`;
-        // Whoever is left and has nothing says that it cannot be sure.
+        // An empty result must be marked as degraded.
         const { values, context, degraded } = await get(world, at, key, r);
         expect(values.length > 0 || degraded, where).toBe(true);
         expect(await put(world, at, key, `${where}`, { w, context }), where).toMatchObject({

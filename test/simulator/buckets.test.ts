@@ -1,4 +1,4 @@
-/** Buckets and values that expire, told by whole clusters in virtual time. */
+/** Buckets and TTLs in a simulated cluster. */
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { keyOf } from "../../src/core/base/key.ts";
@@ -56,7 +56,7 @@ async function worldWith(properties: object, nodes = 3, more: object = {}): Prom
 }
 
 describe("a bucket", () => {
-  test("is followed by every live node once the command is answered", async () => {
+  test("is known to every live node when bucket-create returns", async () => {
     for (const delayMs of [1, 300]) {
       const world = new World({ seed: 2, nodes: 3 });
       await world.start();
@@ -68,7 +68,7 @@ describe("a bucket", () => {
     }
   });
 
-  test("is known to every node once it is created through one, and who was away", async () => {
+  test("reaches a node that was down during its creation", async () => {
     const world = new World({ seed: 1, nodes: 3 });
     await world.start();
     world.crash(3);
@@ -82,7 +82,7 @@ describe("a bucket", () => {
     }
   });
 
-  test("says what r and w are where a request does not", async () => {
+  test("sets the default r and w", async () => {
     const world = await worldWith({ r: 3, w: 3 });
     expect(await put(world, 1, "a")).toMatchObject({ kind: "stored", acks: 3 });
     world.crash(3);
@@ -90,7 +90,7 @@ describe("a bucket", () => {
     const strict = { strict: true };
     expect(await put(world, 1, "b", strict)).toMatchObject({ code: "QUORUM_UNAVAILABLE" });
     expect(await put(world, 1, "b", { ...strict, w: 2 })).toMatchObject({ kind: "stored" });
-    // Elsewhere the cluster's own two are enough.
+    // Other buckets use the cluster default of 2.
     const other = { ...strict, key: keyIn("other") };
     expect(await put(world, 1, "c", other)).toMatchObject({ kind: "stored" });
     const get = { kind: "get", r: undefined, deadlineMs: 500, trace: false, ...strict } as const;
@@ -100,7 +100,7 @@ describe("a bucket", () => {
     expect(await world.ask(1, { ...get, key: keyIn("other") })).toMatchObject({ kind: "found" });
   });
 
-  test("says how long values live where a write does not", async () => {
+  test("sets the default TTL", async () => {
     const world = await worldWith({ ttlMs: 10_000 });
     await put(world, 1, "usual");
     await put(world, 2, "short", { ttlMs: 1_000 });
@@ -110,15 +110,15 @@ describe("a bucket", () => {
     expect(await valuesAt(world, 1)).toEqual(["for ever", "usual"]);
     await world.run(9_000);
     expect(await valuesAt(world, 1)).toEqual(["for ever"]);
-    // What is set later is of writes to come.
+    // A new TTL applies only to later writes.
     await world.admin(2, "bucket-set", { name: "sessions", ttlMs: 1_000 });
     await world.run(5_000);
     expect(await valuesAt(world, 1)).toEqual(["for ever"]);
   });
 });
 
-describe("a bucket in which the last write wins", () => {
-  test("shows nothing once the last has expired, and none of those before", async () => {
+describe("a last-write-wins bucket", () => {
+  test("returns no older value after the newest expires", async () => {
     const world = await worldWith({ resolver: "lww" });
     await put(world, 1, "logged in");
     await world.run(100);
@@ -128,7 +128,7 @@ describe("a bucket in which the last write wins", () => {
     for (const id of world.ids) expect(await valuesAt(world, id)).toEqual([]);
   });
 
-  test("shows nothing once the last has expired, whoever had the others", async () => {
+  test("returns no concurrent older value after the newest expires", async () => {
     const cleanup = { intervalMs: 2_000, retryMs: 500, restMs: 200, skewMs: 1_000 };
     const world = await worldWith({ resolver: "lww" }, 3, { cleanup });
     for (const id of [2, 3]) world.network.cut(1, id);
@@ -140,7 +140,7 @@ describe("a bucket in which the last write wins", () => {
     for (const id of world.ids) {
       expect(await valuesAt(world, id, 3)).toEqual(["logged in", "logged out"]);
     }
-    // Clean-up, too, must not bring back what is hidden, nor go on for ever.
+    // Tombstone GC must finish without resurrecting the hidden value.
     for (let i = 0; i < 5; i++) {
       await world.run(10_000);
       for (const id of world.ids) expect(await valuesAt(world, id), `${i}`).toEqual([]);
@@ -155,7 +155,7 @@ describe("a bucket in which the last write wins", () => {
     for (const id of world.ids) expect(await valuesAt(world, id)).toEqual(["back"]);
   });
 
-  test("takes any number of writes that have read nothing", async () => {
+  test("accepts more blind writes than the sibling limit", async () => {
     const world = await worldWith({ resolver: "lww" });
     for (let i = 0; i < siblingsMax + 6; i++) {
       expect(await put(world, 1 + (i % 3), `${i}`)).toMatchObject({ kind: "stored" });
@@ -164,7 +164,7 @@ describe("a bucket in which the last write wins", () => {
     expect(await valuesAt(world, 1)).toEqual([`${siblingsMax + 5}`]);
   });
 
-  test("keeps one of two writes, though each was tried again where the other was", async () => {
+  test("keeps a value when two writes are retried at each other's coordinator", async () => {
     const world = await worldWith({ resolver: "lww" });
     for (const [a, b] of [
       [1, 2],
@@ -185,7 +185,7 @@ describe("a bucket in which the last write wins", () => {
 });
 
 describe("an expired value", () => {
-  test("never comes back: by a hint, a comparison, a read repair, or a restart", async () => {
+  test("is not resurrected by hints, anti-entropy, read repair or a restart", async () => {
     const world = await worldWith({ ttlMs: 5_000 }, 5);
     world.crash(3);
     world.crash(4);
@@ -220,7 +220,7 @@ describe("an expired value", () => {
     expect(replicas.map(({ versions }) => versions.siblings.length)).toEqual([1, 1, 1]);
   });
 
-  test("changes no digest: replicas agree all the time, and nothing is sent for it", async () => {
+  test("changes no digest and triggers no repair", async () => {
     const world = await worldWith({ ttlMs: 3_000 });
     await put(world, 1, "old");
     await world.run(1_000);
@@ -239,7 +239,7 @@ describe("an expired value", () => {
     expect(moved).toEqual([]);
   });
 
-  test("is hidden by the clock of whoever coordinates, so a slow one shows it longer", async () => {
+  test("stays visible longer at a coordinator with a slow clock", async () => {
     const world = new World({ seed: 3, nodes: 3 });
     world.clockOf(2).set(-30_000);
     await world.start();
@@ -247,7 +247,7 @@ describe("an expired value", () => {
     await world.run(1_000);
     await put(world, 1, "old");
     await world.run(20_000);
-    // Nobody removes by the clock: the slow one still shows it, and that takes it nowhere else.
+    // Expiry only filters reads. Node 2 still returns the value, but the other nodes do not.
     expect(await valuesAt(world, 2)).toEqual(["old"]);
     for (const id of [1, 3]) expect(await valuesAt(world, id)).toEqual([]);
     await world.run(30_000);

@@ -1,4 +1,4 @@
-/** The cluster changes while it works: who comes, who goes, and who is gone for good. */
+/** Joins, leaves, removals and replacements in a cluster that serves requests. */
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
@@ -16,7 +16,7 @@ function stateOf(world: World, node: NodeId) {
   return world.ring.members.find(({ id }) => id === node)?.state;
 }
 
-/** By the most and the least that members own of their data centre's copies. */
+/** The largest difference in partition count between two members. */
 function spreadOf({ owners, members }: RingState): number {
   const owned = members
     .filter(({ state }) => state === "member")
@@ -36,7 +36,7 @@ function movedKeys(before: RingState, after: RingState, names: readonly string[]
 }
 
 describe("under load", () => {
-  test("one joins and another leaves: no request fails, and the ring is balanced", async () => {
+  test("a join and a leave fail no request and keep the ring balanced", async () => {
     const world = new World({ seed: 41, nodes: 4, partitions: 32, tickMs: 10 });
     await world.start();
     const { client, history } = startClient(world, { keys, seed: 1, ms: 60_000 });
@@ -46,7 +46,7 @@ describe("under load", () => {
     expect(spreadOf(world.ring)).toBeLessThanOrEqual(1);
     await world.admin(id, "leave", { node: 2 });
     expect(await world.runUntil(() => stateOf(world, 2) === "left")).toBe(true);
-    // What it was asked before is answered before it ends.
+    // Let the node finish its pending requests.
     await world.run(1_000);
     world.crash(2);
     await world.run(60_000);
@@ -57,7 +57,7 @@ describe("under load", () => {
     expect(history.filter(({ outcome }) => outcome === "acked").length).toBeGreaterThan(1_000);
   });
 
-  test("what has to move moves once, and nothing else does", async () => {
+  test("a join transfers at most 5 % more keys than necessary", async () => {
     const world = new World({ seed: 42, nodes: 4, partitions: 32 });
     await world.start();
     const many = Array.from({ length: 600 }, (_, i) => `many ${i}`);
@@ -74,7 +74,7 @@ describe("under load", () => {
     await agreedOn(world, many);
   });
 
-  test("a weight moves what it says, and an abort takes back what has not moved", async () => {
+  test("weight changes and an abort fail no request and lose no write", async () => {
     const world = new World({ seed: 43, nodes: 5, partitions: 32 });
     await world.start();
     const { client, history } = startClient(world, { keys, seed: 2, ms: 30_000 });
@@ -90,7 +90,7 @@ describe("under load", () => {
 });
 
 describe("a staged change", () => {
-  test("moves nothing before it is committed; who waits neither owns nor answers", async () => {
+  test("gives the new node no partitions or requests until the commit", async () => {
     const world = new World({ seed: 44, nodes: 3 });
     await world.start();
     for (const key of keys) await put(world, 1, key, "kept");
@@ -108,7 +108,7 @@ describe("a staged change", () => {
     expect((await get(world, id, "key 0")).values).toEqual(["kept"]);
   });
 
-  test("is taken back by an abort, and its node is told", async () => {
+  test("is cancelled by an abort, and the new node learns that it left", async () => {
     const world = new World({ seed: 45, nodes: 3 });
     await world.start();
     const id = await world.join(1, { stage: true });
@@ -119,8 +119,8 @@ describe("a staged change", () => {
   });
 });
 
-describe("a node that is gone for good", () => {
-  test("is removed: others fill what it owned, and it is not heard any more", async () => {
+describe("a permanently lost node", () => {
+  test("is removed without data loss and stays out after a restart", async () => {
     const world = new World({ seed: 46, nodes: 5 });
     await world.start();
     const { client, history } = startClient(world, { keys, seed: 3, ms: 30_000 });
@@ -137,7 +137,7 @@ describe("a node that is gone for good", () => {
     expect([...world.watch.wrongs, ...client.wrongs]).toEqual([]);
   });
 
-  test("is replaced at its address: the newcomer refills under a new number", async () => {
+  test("is replaced at the same address by a node with a new ID", async () => {
     const world = new World({ seed: 47, nodes: 4 });
     await world.start();
     const { client, history } = startClient(world, { keys, seed: 4, ms: 40_000 });
@@ -156,7 +156,7 @@ describe("a node that is gone for good", () => {
     expect([...world.watch.wrongs, ...client.wrongs]).toEqual([]);
   });
 
-  test("was one of two: the other forces the ring, and a replacement makes them two", async () => {
+  test("in a two-node cluster is replaced after ring force", async () => {
     const world = new World({ seed: 48, nodes: 2 });
     await world.start();
     for (const key of keys) await put(world, 2, key, "kept");
@@ -170,7 +170,7 @@ describe("a node that is gone for good", () => {
     const id = await world.join(1, { address: "n2:7400" });
     await world.run(30_000);
     expect(world.isAtRest).toBe(true);
-    // What is left of the lost one finds out that it is fenced off.
+    // The lost node restarts and learns that it is fenced off.
     await world.restart(2);
     await world.run(10_000);
     expect(world.ringOf(2).members.find((member) => member.id === 2)?.state).toBe("left");
@@ -181,8 +181,8 @@ describe("a node that is gone for good", () => {
   });
 });
 
-describe("two plans on two sides of a cut", () => {
-  test("only that of the majority is committed, and both sides hold it after healing", async () => {
+describe("conflicting ring changes during a network partition", () => {
+  test("only the majority's change is committed", async () => {
     const world = new World({ seed: 49, nodes: 5, partitions: 32 });
     await world.start();
     world.network.partition([1, 2], [3, 4, 5]);
@@ -196,7 +196,7 @@ describe("two plans on two sides of a cut", () => {
     expect(world.watch.wrongs).toEqual([]);
   });
 
-  test("with no majority on either side neither is", async () => {
+  test("neither change is committed without a majority", async () => {
     const world = new World({ seed: 50, nodes: 4, partitions: 32 });
     await world.start();
     world.network.partition([1, 2], [3, 4]);

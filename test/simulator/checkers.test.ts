@@ -1,4 +1,4 @@
-/** Every checker of the simulated world says so when it is shown what must not be. */
+/** Verifies that each of the simulator's checkers detects the violations that it is built for. */
 import { describe, expect, test } from "vitest";
 import { partitionOf } from "../../src/core/base/key.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
@@ -33,7 +33,7 @@ function newWatch(): Watch {
   return new Watch({ partitions: 16, isFar: () => false });
 }
 
-/** A coordinator's write, durable at it. */
+/** Reports a write that is durable at its coordinator. */
 function coordinate(watch: Watch, node: number, value: string, counter = 1): Versions {
   const versions = versionsOf(value, counter);
   const operation = { at: 1, nonce: counter, retried: false };
@@ -77,7 +77,7 @@ function answer(watch: Watch, command: Command, result: Result): void {
   watch.asked(1, command, () => {})(result);
 }
 
-describe("the history of clients", () => {
+describe("the history checker", () => {
   const written = (value: string | undefined, more: Partial<WriteSeen> = {}): WriteSeen => ({
     key: "a",
     value,
@@ -87,25 +87,40 @@ describe("the history of clients", () => {
   });
   const held = (...values: string[]) => new Map([["a", [{ values, versions: values.join() }]]]);
   const bad: [string, WriteSeen[], string[], RegExp][] = [
-    ["a lost write", [written("1")], [], /1 was acknowledged, and is lost/],
-    ["a made-up value", [written("1")], ["1", "2"], /2 was never written/],
-    ["a refused write", [written("1", { outcome: "failed" })], ["1"], /refused, and is there/],
-    ["an expired value", [written("1", { expiresAt: 5 })], ["1"], /1 expired, and is there/],
-    ["a deleted value", [written("1"), written(undefined, { knew: ["1"] })], ["1"], /came back/],
+    ["detects a lost write", [written("1")], [], /1 was acknowledged, and is lost/],
+    ["detects a value that was never written", [written("1")], ["1", "2"], /2 was never written/],
     [
-      "a value that a later one descends from at two removes",
+      "detects a rejected write that is stored",
+      [written("1", { outcome: "failed" })],
+      ["1"],
+      /refused, and is there/,
+    ],
+    [
+      "detects an expired value that is stored",
+      [written("1", { expiresAt: 5 })],
+      ["1"],
+      /1 expired, and is there/,
+    ],
+    [
+      "detects a resurrected deleted value",
+      [written("1"), written(undefined, { knew: ["1"] })],
+      ["1"],
+      /reappeared/,
+    ],
+    [
+      "detects a resurrected value that was superseded transitively",
       [written("1"), written("2", { knew: ["1"] }), written("3", { knew: ["2"] })],
       ["1", "3"],
       /1 was superseded, and came back/,
     ],
     [
-      "siblings of which one knew the other",
+      "detects siblings that are not concurrent",
       [written("1"), written("2", { knew: ["1"], outcome: "maybe" })],
       ["1", "2"],
-      /2 knew 1, and both are there/,
+      /2 supersedes 1, but both are stored/,
     ],
     [
-      "a write that went for one that is not there either",
+      "detects a lost write when its successor is missing too",
       [written("1"), written("2", { knew: ["1"], outcome: "maybe" })],
       [],
       /1 was acknowledged, and is lost/,
@@ -115,19 +130,19 @@ describe("the history of clients", () => {
     expect(findWrongs(history, held(...values)).join("\n")).toMatch(wrong);
   });
 
-  test("a write that went for one that no store took up", () => {
+  test("detects a lost write when its delete was never applied", () => {
     const later = written(undefined, { knew: ["1"], outcome: "maybe", operation: "1/1" });
     const history = [written("1"), later];
     expect(findWrongs(history, held())).toEqual([]);
     expect(findWrongs(history, held(), () => false)).toHaveLength(1);
   });
 
-  test("a value that has expired is not lost, nor is what it was written over", () => {
+  test("accepts the absence of an expired value and its predecessor", () => {
     const history = [written("1"), written("2", { knew: ["1"], expiresAt: 5 })];
     expect(findWrongs(history, held())).toEqual([]);
   });
 
-  test("what has expired may stay with an older value, and may not come back otherwise", () => {
+  test("accepts an expired value that masks an older one, unless it was superseded", () => {
     const history = [written("1"), written("2", { expiresAt: 5 })];
     const copy = { values: ["1", "2"], covers: ["2"], versions: "" };
     expect(findWrongs(history, new Map([["a", [copy]]]))).toEqual([]);
@@ -136,45 +151,45 @@ describe("the history of clients", () => {
     expect(told).toContain("a: 2 was superseded, and came back");
   });
 
-  test("replicas that differ", () => {
+  test("detects replicas that differ", () => {
     const copies = ["1", "2"].map((value) => ({ values: [value], versions: value }));
     const told = findWrongs([written("1"), written("2")], new Map([["a", copies]]));
     expect(told).toContain("a: replicas differ");
   });
 });
 
-describe("what stores and nodes say", () => {
-  test("a dot that stands for two writes", () => {
+describe("the invariant monitor", () => {
+  test("detects a dot that identifies two writes", () => {
     const watch = newWatch();
     coordinate(watch, 1, "milk");
     coordinate(watch, 2, "bread");
-    expect(watch.wrongs.join()).toMatch(/stands for/);
+    expect(watch.wrongs.join()).toMatch(/already used for/);
   });
 
-  test("an epoch with two states, and a ring that none may be", () => {
+  test("detects conflicting epochs and invalid rings", () => {
     const watch = newWatch();
     const ring = foundedRing(filledOptions({ seed: 1, nodes: 3 }));
     watch.installed(1, ring);
     watch.installed(2, { ...ring, n: 2 });
-    expect(watch.wrongs.join()).toMatch(/has another state/);
+    expect(watch.wrongs.join()).toMatch(/has a conflicting state/);
     expect(ringWrongs(ring)).toEqual([]);
     const [first = [], ...others] = ring.owners;
     const twice = { ...ring, owners: [[1, 1, 2], ...others] };
-    expect(ringWrongs(twice).join()).toMatch(/an owner twice/);
+    expect(ringWrongs(twice).join()).toMatch(/a duplicate owner/);
     const few = { ...ring, owners: [first.slice(1), ...others] };
-    expect(ringWrongs(few).join()).toMatch(/2 owners of 3/);
+    expect(ringWrongs(few).join()).toMatch(/2 of 3 owners/);
     const members = ring.members.map((one) => ({ ...one, state: "left" as const }));
-    expect(ringWrongs({ ...ring, members }).join()).toMatch(/which is no member/);
+    expect(ringWrongs({ ...ring, members }).join()).toMatch(/which is not a member/);
   });
 
-  test("an acknowledgement of more copies than there are", () => {
+  test("detects more acknowledgements than durable copies", () => {
     const watch = newWatch();
     const versions = coordinate(watch, 1, "milk");
     answer(watch, putOf("milk"), storedWith(versions, 2));
-    expect(watch.wrongs.join()).toMatch(/acknowledged 2 times, and is durable 1/);
+    expect(watch.wrongs.join()).toMatch(/2 acknowledgements but 1 durable copies/);
   });
 
-  test("a stand-in that has delivered before the client is told counts as a copy", () => {
+  test("counts a hint that was delivered before the reply as a copy", () => {
     const watch = newWatch();
     const versions = coordinate(watch, 1, "milk");
     const entry = { key: cart, versions };
@@ -190,7 +205,7 @@ describe("what stores and nodes say", () => {
     expect(watch.wrongs).toEqual([]);
   });
 
-  test("an acknowledged copy that goes, but not one whose disk was destroyed", () => {
+  test("detects a dropped copy, but accepts the loss of a destroyed disk", () => {
     const [moved, burnt] = [newWatch(), newWatch()];
     for (const watch of [moved, burnt]) {
       const versions = coordinate(watch, 1, "milk");
@@ -207,7 +222,7 @@ describe("what stores and nodes say", () => {
     expect(burnt.wrongs).toEqual([]);
   });
 
-  test("copies that stay while a partition moves are no more than it has owners", () => {
+  test("requires no more copies than owners after a move", () => {
     const watch = newWatch();
     const ring = foundedRing(filledOptions({ seed: 1, nodes: 5 }));
     for (const { id } of ring.members) watch.installed(id, ring);
@@ -229,7 +244,7 @@ describe("what stores and nodes say", () => {
     expect(watch.wrongs.join()).toMatch(/2 copies of milk are left/);
   });
 
-  test("a hint that goes before anybody has what is in it", () => {
+  test("detects a hint that is dropped before delivery", () => {
     const watch = newWatch();
     const versions = versionsOf("milk");
     const entry = { key: cart, versions };
@@ -253,40 +268,40 @@ describe("what stores and nodes say", () => {
     const dropped = { key: cart, digest: digestOf(versions) };
     const dropping = { kind: "drop-hints", target: 3, entries: [dropped] } as const;
     watch.stored(2, dropping, { kind: "durable" });
-    expect(watch.wrongs.join()).toMatch(/drops the hint of milk, which nobody else has/);
+    expect(watch.wrongs.join()).toMatch(/dropped a hint with the last copy of milk/);
   });
 });
 
-describe("what clients are told", () => {
+describe("the reply checker", () => {
   const get: Command = {
     ...({ kind: "get", key: cart, r: undefined, strict: true } as const),
     deadlineMs: 1_000,
     trace: false,
   };
 
-  test("a context of a read that does not cover a value", () => {
+  test("detects a read context that does not cover a returned value", () => {
     const watch = newWatch();
     coordinate(watch, 1, "milk");
     answer(watch, get, foundWith(noVersions, ["milk"]));
     expect(watch.wrongs.join()).toMatch(/does not cover its value milk/);
   });
 
-  test("a context of a write that lacks what it was given, or its own", () => {
+  test("detects a write context that omits the request context or the new dot", () => {
     const watch = newWatch();
     coordinate(watch, 1, "milk");
     const { context } = { context: contextOf(versionsOf("milk")) };
     answer(watch, { ...putOf("milk"), context }, storedWith(noVersions, 1));
-    expect(watch.wrongs.join()).toMatch(/lacks some of what it was given/);
+    expect(watch.wrongs.join()).toMatch(/does not include the request context/);
     expect(watch.wrongs.join()).toMatch(/the write of milk does not cover it/);
   });
 
-  test("an acknowledgement of what nobody wrote", () => {
+  test("detects an acknowledged write that no store applied", () => {
     const watch = newWatch();
     answer(watch, putOf("milk"), storedWith(noVersions, 1));
-    expect(watch.wrongs.join()).toMatch(/acknowledged that nobody made/);
+    expect(watch.wrongs.join()).toMatch(/acknowledged but never applied/);
   });
 
-  test("a strict read behind a strict write, unless a disk was lost", () => {
+  test("detects a stale strict read, unless a disk was lost", () => {
     const [steady, moving] = [newWatch(), newWatch()];
     for (const watch of [steady, moving]) {
       const versions = coordinate(watch, 1, "milk");
@@ -298,18 +313,18 @@ describe("what clients are told", () => {
     expect(moving.wrongs).toEqual([]);
   });
 
-  test("a refusal of what was done, also when it is done later", () => {
+  test("detects a rejected write that is applied later", () => {
     const watch = newWatch();
     const refused = { code: "NO", message: "", applied: "no", retryAfterMs: 0 } as const;
     answer(watch, putOf("milk"), { kind: "failed", ...refused });
     expect(watch.wrongs).toEqual([]);
     coordinate(watch, 2, "milk");
-    expect(watch.wrongs.join()).toMatch(/surely not applied, and node 2 has applied it/);
+    expect(watch.wrongs.join()).toMatch(/reported as not applied, but node 2 applied it/);
   });
 });
 
-describe("a world that should be at rest", () => {
-  test("says what it waits for, and then nothing", async () => {
+describe("the quiescence check", () => {
+  test("reports hints until they are delivered", async () => {
     const world = new World({ seed: 7, nodes: 4 });
     await world.start();
     expect(await findUnrest(world)).toEqual([]);
@@ -322,7 +337,7 @@ describe("a world that should be at rest", () => {
     expect(await findUnrest(world)).toEqual([]);
   });
 
-  test("is told by the ring in force, not by that of a node that has left", async () => {
+  test("uses the newest ring instead of the ring of a node that left", async () => {
     const world = new World({ seed: 3, nodes: 3 });
     await world.start();
     await world.admin(2, "leave", { node: 1 });
@@ -336,7 +351,7 @@ describe("a world that should be at rest", () => {
     expect(held.get("cart")).toHaveLength(3);
   });
 
-  test("shows a tree that is not that of its store", async () => {
+  test("detects a Merkle tree that does not match its store", async () => {
     const world = new World({ seed: 8, nodes: 3 });
     await world.start();
     await put(world, 1, "a", "here");
@@ -353,7 +368,7 @@ describe("a world that should be at rest", () => {
         done({ ...outcome, hashes: [{ ...first, low: first.low ^ 1 }, ...others] });
       });
     const unrest = (await findUnrest(world)).join("\n");
-    expect(unrest).toMatch(/the tree of partition 0 at node 2 is not that of its store/);
+    expect(unrest).toMatch(/the tree of partition 0 at node 2 does not match its store/);
     expect(unrest).toMatch(/the trees of partition 0 differ/);
   });
 });

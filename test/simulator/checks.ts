@@ -1,37 +1,36 @@
 /**
- * What must hold once faults have ended and replicas have had time to agree, told only from what
- * clients saw and what every owner holds: nothing acknowledged is lost, nothing superseded comes
- * back, siblings are exactly the writes that did not know of each other. No version vectors here:
- * a write knows the values that its client had read, and what their writers knew.
+ * Checks the converged replicas against the client history: no acknowledged write is lost, no
+ * superseded value reappears, and all siblings are concurrent. The check does not use version
+ * vectors. A write supersedes the values that its client had read, transitively.
  */
 
 /** One write as its client saw it. Values are unique. */
 export interface WriteSeen {
   readonly key: string;
-  /** Absent: a delete. */
+  /** Undefined for a delete. */
   readonly value: string | undefined;
   /** Values that the context of the write covered. */
   readonly knew: readonly string[];
-  /** `failed` only when the cluster said that it was surely not applied. */
+  /** `failed` only if the cluster reported `applied: "no"`. */
   outcome: "acked" | "maybe" | "failed";
-  /** Names it to whoever saw what stores took up. */
+  /** The operation ID to pass to `IsApplied`. */
   operation?: string | undefined;
-  /** Nobody is shown it any more from then on, which is over when all is judged. Absent: never. */
+  /** Expiry time, if the write has a TTL. The check assumes that this time has passed. */
   expiresAt?: number;
 }
 
-/** Whether any store took the operation up; where nobody looks, each may have been. */
+/** Whether any store applied the operation. Return true if that is unknown. */
 export type IsApplied = (operation: string) => boolean;
 
-/** What one owner holds of a key at the end: its values, and its versions in canonical text. */
+/** The final state of a key at one owner. `versions` is canonical text, for comparison. */
 export interface Held {
   readonly values: readonly string[];
-  /** Of the values those that have expired, and are kept for as long as an older one lasts. */
+  /** Expired values that remain stored because they mask an older, unexpired sibling. */
   readonly covers?: readonly string[];
   readonly versions: string;
 }
 
-/** Everything that is wrong, in words; empty when all is well. */
+/** Returns one message per violation. */
 export function findWrongs(
   history: readonly WriteSeen[],
   held: ReadonlyMap<string, readonly Held[]>,
@@ -56,7 +55,7 @@ export function findWrongs(
   return [...new Set(wrongs)];
 }
 
-/** The history of one key, in which each write has all that it descends from. */
+/** The causal history of one key. */
 class CausalKey {
   readonly #writes: readonly WriteSeen[];
   readonly #values: ReadonlySet<string>;
@@ -88,7 +87,7 @@ class CausalKey {
       if (this.#isSuperseded(value)) wrongs.push(`${key}: ${value} was superseded, and came back`);
       for (const other of write === undefined ? [] : this.#pastOf(write)) {
         if (this.#values.has(other))
-          wrongs.push(`${key}: ${value} knew ${other}, and both are there`);
+          wrongs.push(`${key}: ${value} supersedes ${other}, but both are stored`);
       }
     }
     for (const { value, outcome } of this.#writes) {
@@ -98,14 +97,14 @@ class CausalKey {
     return wrongs;
   }
 
-  /** By a write that is surely everywhere, or one that descends from it. */
+  /** Whether an acknowledged write supersedes the value. */
   #isSuperseded(value: string): boolean {
     return this.#writes.some(
       (write) => write.outcome === "acked" && this.#pastOf(write).has(value),
     );
   }
 
-  /** It is there or had its time, or so has some write that knew it, or was a delete. */
+  /** Whether the value is stored, expired, deleted, or superseded by a value that is. */
   #isExplained(value: string): boolean {
     const known = this.#explained.get(value);
     if (known !== undefined) return known;
@@ -127,7 +126,7 @@ class CausalKey {
     const known = this.#pasts.get(write);
     if (known !== undefined) return known;
     const past = new Set<string>();
-    // No write knows itself: what it knew was read before.
+    // Caching the unfinished set is safe, because the causal history has no cycles.
     this.#pasts.set(write, past);
     for (const value of write.knew) {
       past.add(value);

@@ -1,7 +1,6 @@
 /**
- * Clean-up rounds among faults: nodes lose power, are cut off, stand still, come back with an old
- * copy of their disk; the ring changes. Rounds come as often as they can, so that most of what is
- * deleted is forgotten while something is going wrong.
+ * Tombstone GC under power cuts, network partitions, pauses, disk rollbacks and ring changes. GC
+ * rounds are frequent, so that most tombstones are collected while faults are active.
  */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
@@ -27,7 +26,7 @@ const seeds = Array.from(
 );
 const keys = Array.from({ length: 12 }, (_, i) => `key ${i}`);
 const troubleMs = 90_000;
-/** Longer than a client asks again for: its operations are forgotten after that. */
+/** The grace period must exceed a client's retry time, because GC removes operation IDs. */
 const cleanup = {
   intervalMs: 1_000,
   retryMs: 500,
@@ -35,10 +34,10 @@ const cleanup = {
   looseAgainMs: 300,
   skewMs: 500,
 };
-/** Some values end by themselves, most of them in the middle of it all. */
+/** Half of the values have a TTL, short enough that most expire during the fault phase. */
 const ttlMsOf = (random: Random): number => [0, 0, 0, 500, 3_000, 10_000][random.below(6)] ?? 0;
 
-/** One node a run comes back with a disk that is some seconds older than it was. */
+/** Rolls back the disk of one node by a few seconds, once per run. */
 function oldDisk(operator: Operator): Kind {
   let image: Image | undefined;
   let node: NodeId | undefined;
@@ -62,7 +61,7 @@ function oldDisk(operator: Operator): Kind {
       world.crash(node);
       world.restore(node, image);
       await world.restart(node);
-      return `node ${node} comes back with an old disk`;
+      return `node ${node} restarts with a rolled-back disk`;
     },
   };
 }
@@ -84,12 +83,12 @@ function startClients(world: World, seed: number, history: WriteSeen[]): SimClie
   });
 }
 
-/** The ring is at rest most of the time: while a partition moves there is no round. */
+/** Makes a fault four times rarer. Frequent ring changes would block GC, which waits for moves. */
 function rare(kind: Kind): Kind {
   return { ...kind, everyMs: 4 * kind.everyMs };
 }
 
-/** Faults that pass: in between everybody is there, and a round can come to its end. */
+/** Heals the fault within 2.6 s, because a GC round completes only while all nodes are up. */
 function brief(kind: Kind): Kind {
   return {
     name: `brief ${kind.name}`,
@@ -106,7 +105,7 @@ function brief(kind: Kind): Kind {
 }
 
 for (const seed of seeds) {
-  test(`seed ${seed}: what is forgotten stays away, and what is not stays`, async () => {
+  test(`seed ${seed}: tombstone GC neither resurrects nor loses values`, async () => {
     const world = new World({ seed, nodes: 5, partitions: 4, cleanup, tickMs: 10 });
     await world.start();
     world.network.weather = rough;

@@ -1,4 +1,4 @@
-/** Clean-up rounds over whole clusters: what is forgotten, and what never comes back. */
+/** Tombstone GC in a simulated cluster. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { versionsAt } from "./inspect.ts";
@@ -6,11 +6,11 @@ import { roundsAt } from "./rounds.ts";
 import { agreedOn, get, ownersOf, put } from "./story.ts";
 import { World } from "./world.ts";
 
-/** Rounds as soon as there is something to reap, and no client that repeats its requests. */
+/** The short grace period is safe because these tests do not retry requests. */
 const quick = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
 const keys = Array.from({ length: 24 }, (_, i) => `key ${i}`);
 
-/** Keys with a past, over all nodes. */
+/** Counts the keys with collectable version metadata on all live nodes. */
 async function reapableIn(world: World): Promise<number> {
   let reapable = 0;
   for (const id of world.live) {
@@ -24,7 +24,7 @@ async function remove(world: World, at: NodeId, key: string): Promise<void> {
   expect(await put(world, at, key, undefined, { context })).toMatchObject({ kind: "stored" });
 }
 
-test("after one round at rest there are no tombstones, no vectors and no operations", async () => {
+test("GC removes all tombstones, version vectors and operation IDs in an idle cluster", async () => {
   const world = new World({ seed: 1, nodes: 5, cleanup: quick });
   await world.start();
   for (const key of keys) await put(world, 1, key, `of ${key}`);
@@ -49,7 +49,7 @@ test("after one round at rest there are no tombstones, no vectors and no operati
   expect(world.watch.wrongs).toEqual([]);
 });
 
-test("nothing is forgotten while a member is away, nothing deleted comes with it", async () => {
+test("GC waits for a member that is down, and its return resurrects no value", async () => {
   const world = new World({ seed: 2, nodes: 3, cleanup: quick });
   await world.start();
   for (const key of keys) await put(world, 1, key, "old");
@@ -66,7 +66,7 @@ test("nothing is forgotten while a member is away, nothing deleted comes with it
   for (const key of keys) expect(values[key]).toEqual([]);
 });
 
-test("an old copy of a directory brings back nothing that was cleaned up since", async () => {
+test("a rolled-back data directory resurrects no value after GC", async () => {
   const world = new World({ seed: 3, nodes: 3, cleanup: quick });
   await world.start();
   for (const key of keys) await put(world, 1, key, "old");

@@ -1,7 +1,6 @@
 /**
- * The clocks of one machine, driven by virtual time: a wall clock that may be wrong, leap and run
- * at a pace of its own, and the time since some start, which never goes back. They go on when a
- * process ends.
+ * The clocks of a simulated machine: a wall clock with offset, jumps and drift, and a monotonic
+ * clock. Both keep running across process restarts.
  */
 import type { Clock } from "../../native-free-engine/env/clock.ts";
 import type { Timeline } from "./timeline.ts";
@@ -9,7 +8,7 @@ import type { Timeline } from "./timeline.ts";
 export class MachineClock {
   readonly #timeline: Timeline;
   #aheadMs = 0;
-  /** What its pace has added until `#since`, and adds for each millisecond from then on. */
+  /** Drift accumulated before the last call of `drift`. */
   #gainedMs = 0;
   #gain = 0;
   #since = 0;
@@ -18,7 +17,7 @@ export class MachineClock {
     this.#timeline = timeline;
   }
 
-  /** Milliseconds since 1970, as this machine has it. */
+  /** Unix time in milliseconds. */
   wall(): number {
     return this.elapsed() + this.#aheadMs;
   }
@@ -35,7 +34,7 @@ export class MachineClock {
     this.#aheadMs += byMs;
   }
 
-  /** From now on it gains so many milliseconds in a thousand seconds; negative: it loses them. */
+  /** Sets the drift rate. A negative rate makes the clocks run slow. */
   drift(partsPerMillion: number): void {
     this.#gainedMs = this.#gained();
     this.#since = this.#timeline.now;
@@ -47,13 +46,13 @@ export class MachineClock {
   }
 }
 
-/** What the engine of one process sees of them: it sleeps on the timeline. */
+/** The engine's `Clock` for one process, in virtual time. */
 export class EngineClock implements Clock {
   readonly #timeline: Timeline;
   readonly #machine: MachineClock;
-  /** Each look takes a little, so that paces and turns have something to measure. */
+  /** Each reading adds 1 ns, so that rate limits and event-loop budgets see time pass. */
   #looks = 0;
-  /** Once the process is gone, nothing that slept ever wakes. */
+  /** Set on a crash. Pending sleeps then never resolve. */
   isStopped = false;
 
   constructor(timeline: Timeline, machine: MachineClock) {
@@ -75,7 +74,7 @@ export class EngineClock implements Clock {
       const wake = (): void => {
         if (!this.isStopped) resolve();
       };
-      // Each happening is a turn of the loop.
+      // Each timeline event represents one event-loop turn.
       if (ms <= 0) this.#timeline.afterTurn(wake);
       else this.#timeline.after(ms, wake);
     });

@@ -1,7 +1,6 @@
-/** Runs as people type them and as files keep them: the words for what decides a run. */
+/** Command lines and corpus files that reproduce a run. */
 import { type RunOptions, secondsUsual } from "./run.ts";
 
-/** The command that repeats a run. */
 export function commandOf(options: RunOptions): string {
   const { seed, nodes, seconds = secondsUsual, clients, without = [], script } = options;
   const words = [`npm run sim -- --seed ${seed}`, `--seconds ${seconds}`];
@@ -12,7 +11,7 @@ export function commandOf(options: RunOptions): string {
   return words.join(" ");
 }
 
-/** A run that is kept, because of what it once found or of all that happens in it. */
+/** A saved run that exposed a bug or covers many faults. */
 export interface Kept {
   readonly why: string;
   readonly run: RunOptions;
@@ -20,7 +19,7 @@ export interface Kept {
 
 export function parseKept(text: string): Kept {
   const { why, run } = JSON.parse(text) as Partial<Kept>;
-  if (typeof why !== "string" || why === "") throw new Error("a kept run says why");
-  if (typeof run?.seed !== "number") throw new Error("a kept run has a seed");
+  if (typeof why !== "string" || why === "") throw new Error('corpus entry needs a "why" string');
+  if (typeof run?.seed !== "number") throw new Error('corpus entry needs a numeric "run.seed"');
   return { why, run };
 }

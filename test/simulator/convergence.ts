@@ -1,25 +1,25 @@
 /**
- * The second phase of a run: everything is mended, nobody writes, and within a stated time all
- * owners of a key hold the same, and nothing else waits to be done.
+ * The convergence phase of a run. After faults and writes stop, the replicas of every key must
+ * agree and background work must finish within a time limit.
  */
 import type { Held } from "./checks.ts";
 import { heldIn } from "./inspect.ts";
 import { findUnrest } from "./unrest.ts";
 import type { World } from "./world.ts";
 
-/** At most so long after everything is mended and the ring is at rest. */
+/** Time limit, counted from when all faults are healed and the ring is stable. */
 export const convergenceMs = 120_000;
-/** After that nothing changes: what comes back later would be seen. */
+/** How long to keep running after convergence, to catch values that reappear late. */
 const calmMs = 5_000;
 const lookMs = 1_000;
-/** A round of clean-up takes no longer. */
+/** Upper bound on the duration of a GC round. */
 const roundMs = 10_000;
 
 type AllHeld = ReadonlyMap<string, readonly Held[]>;
 
 export interface Converged {
   readonly held: AllHeld;
-  /** From the mending on; absent: it did not come about. */
+  /** Undefined if the replicas did not converge. */
   readonly tookMs: number | undefined;
   readonly wrongs: readonly string[];
 }
@@ -37,13 +37,17 @@ export async function converge(world: World, keys: readonly string[]): Promise<C
       return { held: later, tookMs, wrongs };
     }
     if (tookMs >= convergenceMs) {
-      return { held, tookMs: undefined, wrongs: [`${tookMs} ms after the end: ${why.join("; ")}`] };
+      return {
+        held,
+        tookMs: undefined,
+        wrongs: [`not converged after ${tookMs} ms: ${why.join("; ")}`],
+      };
     }
     await world.run(lookMs);
   }
 }
 
-/** A clean-up round strips one copy after the other: it may be in the middle of that. */
+/** Waits out a GC round in progress, which strips version metadata one replica at a time. */
 async function heldAfterRound(world: World, keys: readonly string[]): Promise<AllHeld> {
   const until = world.timeline.now + roundMs;
   for (;;) {
@@ -63,7 +67,7 @@ function differencesIn(held: AllHeld): string[] {
 async function reasonsApart(world: World, held: AllHeld): Promise<string[]> {
   const reasons = differencesIn(held);
   if (reasons.length > 0) return reasons;
-  // What a former owner has left it keeps for a time of grace, in case the move was a mistake.
+  // Former owners keep their data for a grace period, in case the move is reverted.
   return (await findUnrest(world)).filter((reason) => !reason.endsWith("left over"));
 }
 
@@ -71,17 +75,17 @@ function changesBetween(before: AllHeld, after: AllHeld): string[] {
   const changed: string[] = [];
   for (const [key, copies] of after) {
     const [then, now] = [valuesOf(before.get(key)), valuesOf(copies)];
-    if (then !== now) changed.push(`${key}: ${then} became ${now}, and nobody wrote`);
+    if (then !== now) changed.push(`${key}: ${then} changed to ${now} without a write`);
   }
   return changed;
 }
 
-/** One write stands there once, however often it was tried. */
+/** A write must be stored once, however often it was retried. */
 function twinsIn(held: AllHeld): string[] {
   const isTwice = ({ values }: Held): boolean => new Set(values).size < values.length;
   return [...held].flatMap(([key, copies]) => {
     const copy = copies.find(isTwice);
-    return copy === undefined ? [] : [`${key}: one write stands there twice: ${copy.values}`];
+    return copy === undefined ? [] : [`${key}: a write is stored twice: ${copy.values}`];
   });
 }
 

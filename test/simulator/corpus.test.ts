@@ -1,7 +1,4 @@
-/**
- * Runs that are kept: those that found something once, made as small as they could be, and some in
- * which much happens. Each says why it is there.
- */
+/** Replays the saved runs in corpus/. Each file states why it is kept. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";

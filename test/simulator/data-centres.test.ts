@@ -1,4 +1,4 @@
-/** Two data centres of three nodes each, far apart. */
+/** Replication between two data centres of three nodes each. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { calm } from "./network.ts";
@@ -9,7 +9,7 @@ const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`);
 const west: readonly NodeId[] = [1, 2, 3];
 const east: readonly NodeId[] = [4, 5, 6];
 
-/** 80 ms there and back. */
+/** The round trip between the data centres takes 80 ms. */
 async function twoOf(seed: number): Promise<World> {
   const dcOf = (id: NodeId): string => (west.includes(id) ? "west" : "east");
   const world = new World({ seed, nodes: 6, dcOf });
@@ -24,7 +24,7 @@ async function msOf(world: World, act: () => Promise<unknown>): Promise<number> 
   return world.timeline.now - start;
 }
 
-test("no client waits for the other data centre, and one message a write crosses", async () => {
+test("requests do not wait for the remote data centre, and each write crosses once", async () => {
   const world = await twoOf(31);
   const before = world.watch.farEntries;
   const slowest = { put: 0, get: 0 };
@@ -47,7 +47,7 @@ test("no client waits for the other data centre, and one message a write crosses
   for (const key of keys) expect(values[key]).toEqual([`of ${key}`]);
 });
 
-test("cut apart both take writes; healed, both hold everything, one message a write", async () => {
+test("partitioned data centres accept writes and exchange each once after healing", async () => {
   const world = await twoOf(32);
   for (const key of keys) await put(world, 1, key, "before");
   await world.run(2_000);
@@ -72,7 +72,7 @@ test("cut apart both take writes; healed, both hold everything, one message a wr
   expect(world.watch.farEntries - before).toBe(2 * keys.length);
 });
 
-test("a retry that only the other side of a cut took stays one write, 200 writes on", async () => {
+test("a retry in a partitioned data centre is deduplicated after 200 later writes", async () => {
   const world = await twoOf(34);
   world.network.partition(west, east);
   await world.run(8_000);
@@ -87,7 +87,7 @@ test("a retry that only the other side of a cut took stays one write, 200 writes
   expect(await agreedOn(world, ["a"])).toEqual({ a: ["200"] });
 });
 
-test("the outage of a whole data centre stops nobody in the other", async () => {
+test("an outage of one data centre fails no request in the other", async () => {
   const world = await twoOf(33);
   for (const key of keys) await put(world, 4, key, "before");
   await world.run(2_000);

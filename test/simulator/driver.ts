@@ -1,6 +1,6 @@
 /**
- * The loop of a simulated node: an event goes to its core, and what the core asks for is done, as
- * the runtime's driver does it. A bug in the core is not survived here, it ends the run.
+ * Passes events to the core of a simulated node and performs the resulting effects. Unlike the
+ * server's driver, it does not catch exceptions: a bug in the core ends the run.
  */
 
 import type { NodeId } from "../../src/core/base/ids.ts";
@@ -12,15 +12,14 @@ import type { Trace } from "./trace.ts";
 import type { Watch } from "./watch.ts";
 
 export interface DriverParts {
-  /** From one tick of a node to the next. */
   readonly tickMs: number;
   readonly timeline: Timeline;
   readonly trace: Trace;
   readonly watch: Watch;
-  /** May crash the node, which then performs no more. */
+  /** May crash the node, which discards its remaining effects. */
   beforeEffect(node: NodeId, effect: Effect): void;
   noticed(node: NodeId, effect: Extract<Effect, { kind: "notice" }>): void;
-  /** To another node. */
+  /** Sends a message to another node. */
   post(from: NodeId, to: NodeId, message: Message): void;
 }
 
@@ -44,14 +43,16 @@ export class Driver {
     timeline.afterQuietly(tickMs, tick);
   }
 
-  /** Nothing happens to a process that has ended, and to one that stands still it happens later. */
+  /**
+   * Delivers an event. Drops it if the process has crashed, and queues it if the process is frozen.
+   */
   step(host: Host, life: Life, happening: Happening): void {
     if (host.life !== life) return;
     if (host.backlog !== undefined) {
       host.backlog.push(() => this.step(host, life, happening));
       return;
     }
-    // Written into it, as each happens once: copies took 3 % of a run.
+    // Each event is delivered once, so it can be mutated. Copying took 3 % of the run time.
     const event = happening as { now?: number };
     event.now = life.clock.now();
     this.#perform(host, life, life.node.step(event as Event));

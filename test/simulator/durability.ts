@@ -1,8 +1,7 @@
 /**
- * Where each write is durable, told from the answers of stores alone. An acknowledgement stands on
- * as many copies as it says, and from then on that many stay, but for disks that were destroyed
- * from outside; a hint goes only once its target has what was in it. What is below a clean-up floor
- * is followed no further: all owners have had it.
+ * Tracks where each write is durable, using only store results. An acknowledged write must have and
+ * keep the reported number of copies, apart from disks that a fault destroyed. A hint may be
+ * dropped only after delivery. Tracking ends when the GC watermark passes the write.
  */
 
 import type { Hash, NodeId, Partition } from "../../src/core/base/ids.ts";
@@ -12,7 +11,7 @@ import { digestOf } from "../../src/core/versions/digest.ts";
 import type { Dot, Versions } from "../../src/core/versions/versions.ts";
 import { reaches } from "./reach.ts";
 
-/** A node's own copy, or what it keeps for another. */
+/** A node's own replica, or its hints for the given target. */
 type Slot = "own" | NodeId;
 
 export interface Tracked {
@@ -20,21 +19,21 @@ export interface Tracked {
   readonly partition: Partition;
   readonly dot: Dot;
   readonly value: string;
-  /** By node, in which of its copies the write is, or something that saw it. */
+  /** Per node, the slots that hold the write or a write that supersedes it. */
   readonly at: Map<NodeId, Set<Slot>>;
-  /** Copies that its acknowledgement stands on; 0 before. */
+  /** Copies that must remain. 0 until the write is acknowledged. */
   need: number;
-  /** Copies that were destroyed from outside. */
+  /** Copies that a fault destroyed. */
   lost: number;
-  /** Stand-ins that had delivered it, and let go of it, before the client was told. */
+  /** Hints that were delivered and dropped before the client got its reply. */
   delivered: number;
 }
 
-/** All that is tracked of one key, in the order of its beginning. */
+/** The tracked writes of one key, oldest first. */
 class History {
   readonly #all: Tracked[] = [];
   readonly #byValue = new Map<string, Tracked[]>();
-  /** By copy, what is not in it, and how much of `all` was looked at for that. */
+  /** Per node and slot, the writes that are missing among the first `scanned` entries of `all`. */
   readonly #lacks = new Map<string, { looked: number; lacking: readonly Tracked[] }>();
 
   constructor(all: readonly Tracked[] = []) {
@@ -56,7 +55,7 @@ class History {
     return this.#byValue.get(value) ?? [];
   }
 
-  /** Most of a long history is in every copy: to look at it all each time took a tenth of a run. */
+  /** Checks only the writes that the slot lacks. Scanning all of them took 10 % of the run time. */
   reached(node: NodeId, slot: Slot, versions: Versions): void {
     const name = `${node} ${slot}`;
     const { looked, lacking } = this.#lacks.get(name) ?? { looked: 0, lacking: [] };
@@ -72,7 +71,7 @@ class History {
     this.#lacks.set(name, { looked: this.all.length, lacking: still });
   }
 
-  /** Some of it has left a copy. */
+  /** Call this when a write is removed from any slot. */
   left(): void {
     this.#lacks.clear();
   }
@@ -83,12 +82,12 @@ export class Durability {
   readonly #partitions: number;
   readonly #ownersOf: (partition: Partition) => number;
   readonly #byKey = new Map<string, History>();
-  /** What was handed out to be delivered, by keeper, target, key and digest. */
+  /** Hints that were read for delivery, by holder, target, key and digest. */
   readonly #handedOut = new Map<string, Versions>();
-  /** What the store has said of a write in hand, which `durable` does not repeat. */
+  /** Versions from each pending write's `written` result. The `durable` result omits them. */
   readonly #written = new Map<StoreWork, Versions>();
 
-  /** `ownersOf` says how many copies of a partition there are while nothing moves. */
+  /** `ownersOf` returns a partition's number of owners, excluding pending owners. */
   constructor(partitions: number, ownersOf: (partition: Partition) => number) {
     this.#partitions = partitions;
     this.#ownersOf = ownersOf;
@@ -102,7 +101,7 @@ export class Durability {
         if (outcome.kind === "durable") this.#coordinated(node, work);
         break;
       case "merge":
-        // Of what came from an older round, some was not taken in.
+        // The store skipped some entries if they came from an older GC round.
         if (outcome.kind !== "merged" || outcome.stale > 0) break;
         for (const { key, versions } of work.entries) this.#reached(node, "own", key, versions);
         break;
@@ -130,24 +129,24 @@ export class Durability {
     }
   }
 
-  /** A client was told so. Deletes have no value, and are judged by what comes back. */
+  /** Records an acknowledged put. The history checker covers deletes. */
   acknowledged(key: Key, value: string, acks: number): void {
     const twins = this.#byKey.get(toMapKey(key))?.of(value) ?? [];
     const [first] = twins;
     if (first === undefined) return;
     const nodes = new Set(twins.flatMap(({ at }) => [...at.keys()]));
     const lost = twins.reduce((sum, one) => sum + one.lost, 0);
-    // Who stood in for a slow owner counts beside it, and lets go again; and while a partition
-    // moves, owners of before and of after acknowledge.
+    // `acks` can exceed the number of permanent copies: a slow owner and its fallback node may both
+    // reply, and so may the current and pending owners during a move.
     const owners = new Set(twins.flatMap(({ at }) => [...at].flatMap(ownersIn)));
     first.need = Math.min(acks, owners.size + lost, this.#ownersOf(first.partition));
     const delivered = twins.reduce((sum, one) => sum + one.delivered, 0);
     if (nodes.size + lost + delivered < acks) {
-      this.wrongs.push(`${value} was acknowledged ${acks} times, and is durable ${nodes.size}`);
+      this.wrongs.push(`${value} has ${acks} acknowledgements but ${nodes.size} durable copies`);
     }
   }
 
-  /** A disk is gone, or older, or damaged: nothing that was on it is counted any more. */
+  /** Stops counting the copies on a disk that was lost, rolled back or damaged. */
   destroyed(node: NodeId): void {
     for (const history of this.#byKey.values()) {
       for (const tracked of history.all) if (tracked.at.delete(node)) tracked.lost += 1;
@@ -155,7 +154,6 @@ export class Durability {
     }
   }
 
-  /** A partition that moved away was dropped, and nothing of it is there any more. */
   removed(node: NodeId, partition: Partition): void {
     for (const { all } of this.#byKey.values()) {
       if (all[0]?.partition !== partition) continue;
@@ -163,12 +161,12 @@ export class Durability {
     }
   }
 
-  /** Acknowledged writes to a key that no floor has covered yet. */
+  /** Acknowledged writes to the key that are above the GC watermark. */
   acknowledgedOf(key: Key): readonly Tracked[] {
     return this.#of(key).filter(({ need }) => need > 0);
   }
 
-  /** The dots that stand for a value, of all attempts at writing it. */
+  /** The dots of all attempts to write the value. */
   dotsOf(key: Key, value: string): readonly Dot[] {
     return (this.#byKey.get(toMapKey(key))?.of(value) ?? []).map(({ dot }) => dot);
   }
@@ -204,12 +202,12 @@ export class Durability {
     this.#handedOut.delete(name);
     if (versions === undefined) return;
     const kept = this.#of(entry.key).filter(({ at }) => at.get(node)?.has(target) === true);
-    // Another hint was joined with it meanwhile: then it stayed.
+    // The store keeps a hint that was merged with a newer one during delivery.
     if (kept.some(({ dot }) => !reaches(versions, dot))) return;
     for (const tracked of kept) {
       this.#leave(tracked, node, target);
       if (tracked.at.size > 0 || tracked.lost > 0) continue;
-      this.wrongs.push(`node ${node} drops the hint of ${tracked.value}, which nobody else has`);
+      this.wrongs.push(`node ${node} dropped a hint with the last copy of ${tracked.value}`);
     }
   }
 
@@ -224,10 +222,10 @@ export class Durability {
     if (tracked.need === 0 && isDelivered) tracked.delivered += 1;
     if (tracked.at.size + tracked.lost >= tracked.need) return;
     const { value, need } = tracked;
-    // A retried write may stand there under its other dot.
+    // A retried write may survive under the dot of another attempt.
     if ((history?.of(value).length ?? 0) > 1) return;
     const left = `${tracked.at.size} copies of ${value} are left`;
-    this.wrongs.push(`${left} as node ${node} lets go of it; ${need} were acknowledged`);
+    this.wrongs.push(`${left} after node ${node} dropped it; ${need} were acknowledged`);
   }
 
   #forget(partition: Partition, events: readonly Dot[]): void {
@@ -248,7 +246,7 @@ function isSame(a: Dot, b: Dot): boolean {
   return a.actor === b.actor && a.counter === b.counter;
 }
 
-/** For whom a node has a write: itself, or others. */
+/** The owners on behalf of which a node stores a write. */
 function ownersIn([node, slots]: readonly [NodeId, ReadonlySet<Slot>]): readonly NodeId[] {
   return [...slots].map((slot) => (slot === "own" ? node : slot));
 }

@@ -1,4 +1,4 @@
-/** What a world begins with. */
+/** Options and initial ring of a simulated cluster. */
 
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
@@ -20,15 +20,15 @@ export interface WorldOptions {
   /** The cluster protocol at the start. Default: the newest. */
   readonly protocol?: number;
   readonly weather?: Weather;
-  /** What a sync of a disk takes at most. */
+  /** Maximum duration of a disk sync. */
   readonly diskMsMax?: number;
-  /** Small ones make tables out of little. */
+  /** Use a small value to produce SSTables from little data. */
   readonly memtableBytes?: number;
-  /** From one tick of a node to the next. Its own are 10 ms, but ticks are what rest costs. */
+  /** Default: 50. Real nodes use 10, but ticks dominate the cost of simulating an idle cluster. */
   readonly tickMs?: number;
-  /** Where there is no time for clean-up at its usual pace. */
+  /** Overrides the timing of tombstone GC. */
   readonly cleanup?: Partial<GcTuning>;
-  /** Where each of the first nodes is; all in one data centre by default. */
+  /** The data centre of each initial node. Default: the same for all. */
   readonly dcOf?: (id: NodeId) => string;
 }
 
@@ -39,7 +39,7 @@ export function filledOptions(options: WorldOptions): Required<WorldOptions> {
   return { ...usual, ...engine, cleanup: {}, protocol: protocolVersionMax, dcOf, ...options };
 }
 
-/** Founded with everybody at once: every world begins in the middle of its life. */
+/** Builds a ring that already contains all nodes, so that tests need no joins. */
 export function foundedRing(options: Required<WorldOptions>): RingState {
   const { nodes, n, partitions, dcOf, protocol } = options;
   const members = Array.from({ length: nodes }, (_, i): Member => {

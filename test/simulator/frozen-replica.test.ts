@@ -1,7 +1,4 @@
-/**
- * A node freezes: it keeps its connections and says nothing. What those notice that ask the others,
- * while no failure detector has spoken yet and after it has, in virtual time.
- */
+/** Read latency while one replica is frozen with its connections open. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { calm } from "./network.ts";
@@ -10,7 +7,7 @@ import { World } from "./world.ts";
 
 const keys = Array.from({ length: 50 }, (_, i) => `key ${i}`);
 
-/** Milliseconds that reads took, one in each millisecond, at these nodes in turn. */
+/** Sends one read per millisecond, round-robin. Returns the sorted latencies in milliseconds. */
 async function readsFor(world: World, at: readonly NodeId[], ms: number): Promise<number[]> {
   const took: number[] = [];
   const read = async (i: number): Promise<void> => {
@@ -28,8 +25,8 @@ async function readsFor(world: World, at: readonly NodeId[], ms: number): Promis
   return took.sort((a, b) => a - b);
 }
 
-test.each([1, 2, 3])("frozen node %i is waited for by few reads, for a hedge", async (frozen) => {
-  // Hedges go out at ticks: these come as often as a real node's.
+test.each([1, 2, 3])("hedging keeps reads under 50 ms with node %i frozen", async (frozen) => {
+  // Hedged requests are sent on ticks, so use the tick interval of a real node.
   const world = new World({ seed: 7, nodes: 3, weather: calm, tickMs: 10 });
   await world.start();
   for (const key of keys) await put(world, frozen, key, "value");

@@ -1,7 +1,6 @@
 /**
- * One machine of a world: its disk, its clocks and its number last, everything else lives from
- * start to crash. Opening does what the runtime does with a directory, without sockets and without
- * a process.
+ * A simulated machine. Its disk, clocks and node ID survive a crash; all other state belongs to one
+ * incarnation. Startup opens the data directory as the server does, but without sockets.
  */
 
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
@@ -23,16 +22,15 @@ import type { Schedule } from "../support/memory-disk/file.ts";
 import { EngineClock, MachineClock } from "./clocks.ts";
 import type { Timeline } from "./timeline.ts";
 
-/** What a directory holds, and what a copy of it brings back. */
+/** The contents of a data directory. */
 export interface Image {
   readonly disk: MemoryDisk;
-  /** Whose directory it is. */
   readonly of: NodeId;
-  /** Of the latest process on it. */
+  /** Start time of the last incarnation that used the directory. */
   readonly started: number;
 }
 
-/** How slow a disk is: what each of its syncs takes is multiplied by this. */
+/** Multiplies the duration of each sync. */
 export interface DiskPace {
   factor: number;
 }
@@ -43,7 +41,7 @@ export interface Host {
   readonly pace: DiskPace;
   image: Image;
   life: Life | undefined;
-  /** While its process is frozen: what waits for it. */
+  /** Queued events. Defined only while the process is frozen. */
   backlog: (() => void)[] | undefined;
 }
 
@@ -53,7 +51,7 @@ export interface Life {
   readonly store: Store;
   readonly engine: Engine;
   readonly engineClock: EngineClock;
-  /** What the core takes for the time. */
+  /** The clock that timestamps the core's events. */
   readonly clock: NodeClock;
   readonly answers: Map<number, (result: Result) => void>;
 }
@@ -61,14 +59,14 @@ export interface Life {
 export interface OpenParts {
   readonly timeline: Timeline;
   readonly seed: number;
-  /** Tells this life from all others of the world. */
+  /** Unique among all incarnations in the cluster. */
   readonly life: number;
   readonly partitions: number;
   readonly memtableBytes: number;
   readonly r: number;
   readonly w: number;
   readonly cleanup: Partial<GcTuning>;
-  /** For a directory that holds none. */
+  /** Used if the directory has no stored ring. */
   readonly ring: RingState;
   onDamage(partition: Partition | undefined): void;
   onFatal(): void;
@@ -84,8 +82,8 @@ export function newHost(id: NodeId, timeline: Timeline, newDisk: NewDisk): Host 
 export type NewDisk = (pace: DiskPace) => MemoryDisk;
 
 /**
- * Disks whose syncs take up to so long: between a write and its acknowledgement there has to be a
- * moment in which the power can fail. With 0 there is none.
+ * Creates disks on which a sync takes up to `diskMsMax`. The delay lets a power cut fall between a
+ * write and its sync. With 0, syncs are instant.
  */
 export function disksOn(
   timeline: Timeline,
@@ -130,7 +128,7 @@ export function openDatabase(
 export async function openLife(host: Host, parts: OpenParts): Promise<Life> {
   const { timeline, seed, r, w, partitions, memtableBytes, onDamage, onFatal } = parts;
   const { disk, of } = host.image;
-  // As the runtime does, which knows a directory by the record of its identity.
+  // The server makes the same check with the directory's identity record.
   if (of !== host.id) throw new Error(`the directory belongs to node ${of}`);
   const engineClock = new EngineClock(timeline, host.clock);
   const engine = await openDatabase(disk, engineClock, memtableBytes);
@@ -161,7 +159,7 @@ export async function openLife(host: Host, parts: OpenParts): Promise<Life> {
   return { node, store, engine, engineClock, clock, answers: new Map() };
 }
 
-/** Without its time, which is that of the node it happens to. */
+/** A core event before the driver adds the receiving node's time. */
 export type Happening = Event extends infer Each
   ? Each extends Event
     ? Omit<Each, "now">
@@ -172,7 +170,7 @@ function run(store: Store, work: StoreWork): Promise<StoreOutcome> {
   return new Promise((resolve) => store.run(work, resolve));
 }
 
-/** Unlike any other, as the real ones are by time and chance. */
+/** Builds a unique actor ID, with counters in place of the random part of a real one. */
 function actorOf(now: number, life: number, drawn: number): string {
   const time = now.toString(16).padStart(11, "0").slice(-10);
   return time + (life * 4096 + drawn).toString(16).padStart(6, "0");

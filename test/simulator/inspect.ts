@@ -1,4 +1,4 @@
-/** What the owners of a world hold, in the form that the checks compare; and where its ring is. */
+/** Reads replica contents and ring state from a simulated cluster. */
 
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { StoreOutcome } from "../../src/core/events.ts";
@@ -9,7 +9,7 @@ import type { Held } from "./checks.ts";
 import { keyFrom, textOf } from "./workload.ts";
 import type { World } from "./world.ts";
 
-/** By the ring in force: who has left still runs, and may hear of a later one last of all. */
+/** Reads each key at its owners in the newest ring. A node that has left may have a stale ring. */
 export async function heldIn(
   world: World,
   keys: readonly string[],
@@ -50,19 +50,21 @@ function heldFrom({ vector, dots, siblings }: Versions): Held {
   };
 }
 
-/** It has had its time, and stays only for as long as an older one lasts, which it may hide. */
+/**
+ * Whether the sibling must remain stored after it expires, to mask an older one that outlives it.
+ */
 function isCover(sibling: Sibling, siblings: readonly Sibling[]): boolean {
   const { expiresAt } = sibling;
   const lasts = (other: Sibling): boolean => other.expiresAt === 0 || other.expiresAt > expiresAt;
   return expiresAt !== 0 && siblings.some((one) => isLaterSibling(sibling, one) && lasts(one));
 }
 
-/** Where the ring stands, for people. */
+/** Formats the ring state for failure reports. */
 export function describeRing(world: World): string {
   const { members, moves, epoch, generation } = world.ring;
   const nodes = members.map(({ id, state }) => {
     const knows = world.live.includes(id) ? `epoch ${world.ringOf(id).epoch}` : "down";
-    return `node ${id} ${state}, ${knows}, fills ${world.watch.fillingOf(id).join(" ")}`;
+    return `node ${id} ${state}, ${knows}, rebuilding ${world.watch.fillingOf(id).join(" ")}`;
   });
   const moving = moves.map(({ partition, to }) => `${partition} to ${to.join(" ")}`).join(", ");
   return [`epoch ${generation}/${epoch}, moves ${moving}`, ...nodes].join("\n");

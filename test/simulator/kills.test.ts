@@ -1,7 +1,6 @@
 /**
- * The ring changes under load, and whoever is about to do the next step dies first, or whoever it
- * is for, or the proposer. The change goes on where it was, or is made anew when it is asked for
- * again, and nothing is lost. `npm run kills` goes through every single step.
+ * Kills the sender, receiver or proposer at a sample of the steps of a ring change under load. The
+ * change must resume or succeed on retry, without data loss. `npm run kills` covers every step.
  */
 import { expect, test } from "vitest";
 import { sized } from "../support/test-size.ts";
@@ -10,7 +9,9 @@ import { type Death, type Moment, play } from "./kills/play.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 
-/** One death for each kind of step: by turns at its first, middle and last, of another party. */
+/**
+ * Picks one kill per kind of step, rotating the victim and the occurrence (first, middle, last).
+ */
 function deathsAt(moments: readonly Moment[]): readonly Death[] {
   const steps = [...new Set(moments.map(({ step }) => step))];
   return steps.map((each, i): Death => {
@@ -22,7 +23,7 @@ function deathsAt(moments: readonly Moment[]): readonly Death[] {
 }
 
 test.each(ringChanges.map((change, i) => [change.name, change, seed + i] as const))(
-  "whoever dies at whatever step of a %s: it comes to its end, and nothing is lost",
+  "a %s completes without data loss when a node is killed at any step",
   async (name, change, at) => {
     const { moments, wrongs } = await play(change, at);
     expect(wrongs).toEqual([]);

@@ -1,6 +1,6 @@
 /**
- * All kinds of faults that a run may meet, by name. A seed meets about two thirds of them: runs in
- * which some kind is absent reach what its presence would hide.
+ * All fault kinds, by name. Each seed enables about two thirds of them (swarm testing), because one
+ * kind of fault can hide the bugs that another would expose.
  */
 
 import { failingDisks, foreignDisks, fullDisks, oldDisks, rot, slowDisks } from "./faults/disk.ts";
@@ -27,7 +27,7 @@ import type { Operator } from "./operator.ts";
 import { type Kind, streamOf } from "./trouble.ts";
 import { Upheaval } from "./upheaval.ts";
 
-/** What every frame is exposed to, by the name that switches it off. */
+/** Faults that apply to every frame, with the network conditions that disable each. */
 const exposures = {
   latency: { delayMsMax: 2 },
   loss: { loss: 0 },
@@ -37,7 +37,7 @@ const exposures = {
 
 export interface Choice {
   readonly seed: number;
-  /** Names of kinds that are switched off. */
+  /** Names of disabled fault kinds. */
   readonly without: readonly string[];
 }
 

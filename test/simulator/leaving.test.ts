@@ -1,4 +1,4 @@
-/** The end of a leave: who has said that nothing is lost with it takes nothing more. */
+/** A node leaves the cluster without losing acknowledged writes. */
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Command } from "../../src/core/commands.ts";
@@ -10,7 +10,7 @@ interface Hints {
   readonly hints: readonly { readonly holder: number; readonly target: number }[];
 }
 
-/** A cluster that node 4 is leaving: all that it owned has moved. */
+/** Starts a leave of node 4 and runs until all its partitions have moved. */
 async function beginning(): Promise<World> {
   const world = new World({ seed: 77, nodes: 4 });
   await world.start();
@@ -24,7 +24,7 @@ function stateOf(world: World) {
   return world.ringOf(1).members.find(({ id }) => id === 4)?.state;
 }
 
-test("a node that is struck out while cut off has acknowledged nothing alone", async () => {
+test("isolating a node at the end of its leave loses no acknowledged write", async () => {
   const first = await beginning();
   const begun = first.timeline.now;
   expect(await first.runUntil(() => stateOf(first) === "left")).toBe(true);
@@ -57,20 +57,20 @@ test("a node that is struck out while cut off has acknowledged nothing alone", a
 
 const names = Array.from({ length: 40 }, (_, i) => `key ${i}`);
 
-/** Three nodes and one that came later: the first have partitions left that they hold no longer. */
+/** Grows a cluster from three nodes to four. Former owners still store the moved partitions. */
 async function grown(seed: number) {
   const cleanup = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
   const world = new World({ seed, nodes: 3, cleanup, diskMsMax: 5 });
   await world.start();
   for (const name of names) await put(world, 1, name, `of ${name}`);
-  // Each partition has had a round, and none has one later.
+  // Let every partition finish its only GC round.
   await world.run(20_000);
   const newcomer = await world.join(1);
   expect(await world.runUntil(() => world.isAtRest)).toBe(true);
   return { world, newcomer };
 }
 
-/** The newcomer leaves, and the three hold everything again. */
+/** Makes the new node leave, and checks that the original nodes hold all keys. */
 async function takeBack(world: World, newcomer: NodeId): Promise<void> {
   await world.admin(1, "leave", { node: newcomer });
   const isGone = (): boolean =>
@@ -81,21 +81,21 @@ async function takeBack(world: World, newcomer: NodeId): Promise<void> {
   expect(world.watch.wrongs).toEqual([]);
 }
 
-test("what was dropped comes back by a later leave, with the floor that it had", async () => {
+test("a leave returns a dropped partition and its GC watermark to the former owner", async () => {
   const { world, newcomer } = await grown(78);
-  // Former owners drop what they have after ten minutes.
+  // Former owners drop their data after ten minutes.
   await world.run(620_000);
   await takeBack(world, newcomer);
 });
 
-test("who dies while it drops a partition gets all of it back by a later leave", async () => {
+test("a leave returns all data to a node that crashed while dropping the partition", async () => {
   const { world, newcomer } = await grown(79);
   let victim: NodeId | undefined;
   world.beforeEffect = (node, effect) => {
     const isDrop = effect.kind === "store" && effect.work.kind === "drop-partition";
     if (!isDrop || node === newcomer || victim !== undefined) return;
     victim = node;
-    // Each of its syncs takes up to 5 ms.
+    // Crash in the middle of the drop. Each sync takes up to 5 ms.
     world.timeline.after(4, () => world.crash(node));
   };
   expect(await world.runUntil(() => world.startable.length > 0, 620_000)).toBe(true);
@@ -104,10 +104,10 @@ test("who dies while it drops a partition gets all of it back by a later leave",
   await takeBack(world, newcomer);
 });
 
-describe("while another member is down", () => {
+describe("a leave while another member is down", () => {
   const names = Array.from({ length: 60 }, (_, i) => `key ${i}`);
 
-  test("what that one was to get goes to others, and so do the hints for it", async () => {
+  test("redirects that member's moves and hints to other nodes", async () => {
     const world = new World({ seed: 79, nodes: 5 });
     await world.start();
     for (const name of names.slice(0, 30)) await put(world, 1, name, `of ${name}`);
@@ -124,14 +124,14 @@ describe("while another member is down", () => {
     await world.restart(5);
     await world.run(20_000);
     await agreedOn(world, names);
-    // What 4 acknowledged is on as many nodes as before: any one of them may go now.
+    // The writes that node 4 acknowledged must still survive the loss of any one node.
     world.crash(1);
     await world.run(5_000);
     for (const name of names) expect((await get(world, 2, name)).values).toEqual([`of ${name}`]);
     expect(world.watch.wrongs).toEqual([]);
   });
 
-  test("it waits where nobody else could take its copies, until that one is back", async () => {
+  test("waits for that member if no other node can take the replicas", async () => {
     const world = new World({ seed: 80, nodes: 4 });
     await world.start();
     world.crash(3);

@@ -1,4 +1,4 @@
-/** Clients that act on a world for a while, each as fast as it is answered. */
+/** Runs a closed-loop client against a simulated cluster for a fixed time. */
 import { seededRandom } from "../../src/core/base/random.ts";
 import type { WriteSeen } from "./checks.ts";
 import { type ClientOptions, SimClient } from "./workload.ts";
@@ -8,7 +8,7 @@ export interface LoadOptions extends Partial<Omit<ClientOptions, "world" | "rand
   readonly keys: readonly string[];
   readonly seed: number;
   readonly ms: number;
-  /** From one step to the next, at most twice so long. */
+  /** Mean pause between operations. Default: 12. */
   readonly pauseMs?: number;
 }
 
@@ -17,7 +17,7 @@ export interface Load {
   readonly history: WriteSeen[];
 }
 
-/** Goes on while somebody runs the world. */
+/** The client makes progress only while the caller advances virtual time. */
 export function startClient(world: World, options: LoadOptions): Load {
   const { seed, ms, pauseMs = 12, name = "x", deadlineMs = 2_000, history = [] } = options;
   const until = world.timeline.now + ms;

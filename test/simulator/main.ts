@@ -1,4 +1,4 @@
-/** `npm run sim`: random runs from the command line. See run.ts for what one is. */
+/** `npm run sim`: the command line for randomized runs. See run.ts. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -11,7 +11,7 @@ import { shrink } from "./shrink.ts";
 const { values } = parseArgs({
   options: {
     seed: { type: "string", default: "1" },
-    /** So many seeds, from that one on. */
+    /** Number of consecutive seeds to run. */
     seeds: { type: "string", default: "1" },
     nodes: { type: "string" },
     seconds: { type: "string", default: "60" },
@@ -19,10 +19,10 @@ const { values } = parseArgs({
     without: { type: "string" },
     script: { type: "string" },
     "until-event": { type: "string" },
-    /** Makes a failing run smaller, and keeps it under a name in test/simulator/corpus. */
+    /** Minimizes a failing run and saves it in test/simulator/corpus under `--name`. */
     shrink: { type: "boolean", default: false },
     name: { type: "string" },
-    /** Goes on after a failure. */
+    /** Continues after a failure. */
     all: { type: "boolean", default: false },
   },
 });
@@ -38,13 +38,13 @@ const without = listOf(values.without);
 const known = kindNames(new Operator());
 for (const name of without ?? []) {
   if (known.includes(name)) continue;
-  print(`there is no kind of fault ${name}; there are ${known.join(", ")}`);
+  print(`unknown fault kind ${name}; use one of ${known.join(", ")}`);
   process.exit(2);
 }
 
 let seed = Number(values.seed);
 process.on("unhandledRejection", (error) => {
-  print(`seed ${seed}: FAILED, a rejection that nobody handles`);
+  print(`seed ${seed}: FAILED, unhandled rejection`);
   print(error instanceof Error ? (error.stack ?? error.message) : String(error));
   print(`repeat with: ${commandOf(optionsOf(seed))}`);
   process.exit(1);
@@ -78,22 +78,22 @@ async function runAndTell(options: RunOptions): Promise<Outcome> {
   const outcome = await runSeed(options);
   const { user, system } = process.cpuUsage(before);
   const { world, history, clients, story, struck, wrongs, convergedMs, isBeyond } = outcome;
-  // Of all its threads: what others do on the machine is not in it.
+  // CPU time of all threads, which is independent of other load on the machine.
   const tookS = (user + system) / 1e6;
   const simulatedS = (world.timeline.now - world.timeline.start) / 1_000;
   if (wrongs.length > 0 || options.eventsMax !== undefined) print(story);
   for (const line of world.trace.lines) print(line);
-  for (const wrong of wrongs) print(`WRONG ${wrong}`);
+  for (const wrong of wrongs) print(`VIOLATION ${wrong}`);
   const acked = history.filter(({ outcome: how }) => how === "acked").length;
   const answered = clients.reduce((sum, client) => sum + client.answered, 0);
   print(
     [
       `seed ${options.seed}: ${wrongs.length === 0 ? "ok" : "FAILED"}`,
-      isBeyond ? "beyond what is promised" : "within what is promised",
-      `${struck.length} strikes, ${world.timeline.happened} events`,
-      `${simulatedS.toFixed(0)} s simulated in ${tookS.toFixed(1)} s of processor time`,
+      isBeyond ? "data loss allowed" : "no data loss allowed",
+      `${struck.length} faults, ${world.timeline.happened} events`,
+      `${simulatedS.toFixed(0)} s simulated in ${tookS.toFixed(1)} s of CPU time`,
       `${answered} operations answered, ${acked} of ${history.length} writes acknowledged`,
-      `agreed after ${((convergedMs ?? Number.NaN) / 1_000).toFixed(1)} s`,
+      `converged after ${((convergedMs ?? Number.NaN) / 1_000).toFixed(1)} s`,
       `trace ${world.trace.digest()}`,
     ].join(", "),
   );
@@ -102,12 +102,12 @@ async function runAndTell(options: RunOptions): Promise<Outcome> {
 
 async function shrinkAndKeep(options: RunOptions): Promise<void> {
   const shrunk = await shrink(options, { run: runSeed, runsMax, said: print });
-  if (shrunk === undefined) return print("it does not fail again");
+  if (shrunk === undefined) return print("the failure did not reproduce");
   const { options: run, wrongs, runs } = shrunk;
   const path = join("test", "simulator", "corpus", `${values.name ?? `seed-${run.seed}`}.json`);
   const why = `found by seed ${options.seed}: ${wrongs[0]?.split("\n")[0] ?? ""}`;
   writeFileSync(path, `${JSON.stringify({ why, run }, undefined, 2)}\n`);
   print(`after ${runs} runs: ${commandOf(run)}`);
-  for (const wrong of wrongs) print(`WRONG ${wrong}`);
-  print(`kept as ${path}`);
+  for (const wrong of wrongs) print(`VIOLATION ${wrong}`);
+  print(`saved as ${path}`);
 }

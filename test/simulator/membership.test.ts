@@ -1,4 +1,4 @@
-/** Nodes that come while a cluster is at work. */
+/** Nodes join a cluster that serves requests. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
@@ -14,7 +14,7 @@ function ringAt(world: World, node: NodeId): Ring {
   return new Ring(world.ringOf(node), node);
 }
 
-test("a founder with data grows to five nodes while it is written to", async () => {
+test("a single node grows to five under write load", async () => {
   const world = new World({ seed: 21, nodes: 1, w: 1, r: 1, tickMs: 10 });
   await world.start();
   const { client, history } = startClient(world, { keys, seed: 5, ms: 60_000 });
@@ -32,13 +32,13 @@ test("a founder with data grows to five nodes while it is written to", async () 
   expect(history.filter(({ outcome }) => outcome === "acked").length).toBeGreaterThan(500);
 });
 
-test("a newcomer says that nothing is there only once it holds what it should", async () => {
+test("a new node does not report existing keys as missing", async () => {
   const world = new World({ seed: 22, nodes: 3 });
   await world.start();
   const { history } = startClient(world, { keys, seed: 6, ms: 5_000 });
   await world.run(8_000);
   const id = await world.join(2);
-  // From its first moment on, reads through the newcomer show every acknowledged write.
+  // Read through the new node before its transfers complete.
   const { client: reader } = startClient(world, { keys, seed: 7, ms: 0, name: "reader" });
   for (const key of keys) {
     const acked = history.filter((write) => write.key === key && write.outcome === "acked");
@@ -58,7 +58,7 @@ test("a newcomer says that nothing is there only once it holds what it should", 
   expect(reader.refused).toBe(0);
 });
 
-test("two nodes that join at once are both let in, and everybody agrees on the ring", async () => {
+test("two concurrent joins succeed, and all nodes agree on the ring", async () => {
   const world = new World({ seed: 23, nodes: 3 });
   await world.start();
   const first = world.join(1);

@@ -1,8 +1,7 @@
 /**
- * A network that delays, loses, repeats, reorders and keeps back, from a seed. Each kind of trouble
- * has a stream of chance of its own, drawn from for every frame, so that switching one off leaves
- * the others as they were. Links can be cut one way at a time, so that every shape of cut can be
- * made of them, and two places may have weather of their own between them.
+ * A seeded network that delays, drops, duplicates and reorders frames. Each fault has its own
+ * random stream, advanced for every frame, so disabling one fault does not affect the others. Links
+ * are cut per direction, which allows any partition topology.
  */
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
@@ -11,10 +10,12 @@ import type { Timeline } from "./timeline.ts";
 export interface Weather {
   readonly delayMsMin: number;
   readonly delayMsMax: number;
-  /** Chances from 0 to 1. */
+  /** Probability from 0 to 1, as are `repeat` and `echo`. */
   readonly loss: number;
   readonly repeat: number;
-  /** A frame comes once more, seconds later: perhaps to another life of its receiver. */
+  /**
+   * Probability of a duplicate that arrives seconds later, possibly after the receiver restarts.
+   */
   readonly echo: number;
 }
 
@@ -23,9 +24,9 @@ export const rough: Weather = { ...calm, delayMsMax: 60, loss: 0.02, repeat: 0.0
 
 const echoMsMin = 500;
 const echoMsMax = 10_000;
-/** Frames that are kept of each sender, to be sent once more by who has them. */
+/** Frames recorded per sender for `replay`. */
 const keptMax = 48;
-/** What a slow receiver has not taken in after so long is lost, as queues are bounded. */
+/** A frame that would queue longer at a slow receiver is dropped, as real queues are bounded. */
 const queueMsMax = 4_000;
 
 interface Sent {
@@ -35,10 +36,9 @@ interface Sent {
   deliver(frame: Uint8Array): void;
 }
 
-/** Who takes in little at a time. */
 interface Slowness {
   readonly bytesPerMs: number;
-  /** Until then it is busy with what came before. */
+  /** When the receiver finishes reading the queued frames. */
   busyUntil: number;
 }
 
@@ -46,19 +46,17 @@ export class Network {
   weather: Weather;
   sent = 0;
   bytes = 0;
-  /** Frames on links that pass this test are counted apart: those between data centres, say. */
   isFar: (from: NodeId, to: NodeId) => boolean = () => false;
-  /** On far links, in place of the usual. */
+  /** Replaces `conditions` on links between data centres. */
   farWeather: Weather | undefined;
   readonly #timeline: Timeline;
   readonly #streams: Readonly<Record<"delay" | "loss" | "repeat" | "echo", Random>>;
-  /** By who made them, so that one kind of trouble does not mend what another has broken. */
+  /** Cut links by tag, so that healing one fault does not heal another. */
   readonly #cuts = new Map<string, Set<number>>();
   readonly #slow = new Map<NodeId, Slowness>();
-  /** The latest frames of each process, and some of each that ended. */
   readonly #kept = new Map<NodeId, Sent[]>();
   readonly #past = new Map<NodeId, Sent[]>();
-  /** Whether anybody will ask for frames of the past. */
+  /** Enables recording for `replay`. */
   keepsPast = false;
 
   constructor(timeline: Timeline, seed: number, weather: Weather) {
@@ -106,26 +104,26 @@ export class Network {
     }
   }
 
-  /** Mends what was cut by somebody; by default, everything. */
+  /** Restores the links that were cut with `tag`, or all links. */
   heal(by?: string): void {
     if (by === undefined) this.#cuts.clear();
     else this.#cuts.delete(by);
   }
 
-  /** From now on the node takes in so many bytes a millisecond; absent: as many as come. */
+  /** Limits the node's inbound bandwidth. Omit `bytesPerMs` to remove the limit. */
   slow(node: NodeId, bytesPerMs?: number): void {
     if (bytesPerMs === undefined) this.#slow.delete(node);
     else this.#slow.set(node, { bytesPerMs, busyUntil: 0 });
   }
 
-  /** A process is gone: what it has sent is of the past. */
+  /** Makes the crashed node's recent frames available to `replay`. */
   ended(node: NodeId): void {
     const past = [...(this.#past.get(node) ?? []), ...(this.#kept.get(node) ?? [])];
     this.#past.set(node, past.slice(-2 * keptMax));
     this.#kept.delete(node);
   }
 
-  /** Frames of processes that this node was before come once more. Gives how many. */
+  /** Redelivers random frames of the node's earlier incarnations. Returns their number. */
   replay(node: NodeId, random: Random): number {
     const past = this.#past.get(node) ?? [];
     const chosen = past.filter(() => random.below(2) === 0);
@@ -137,13 +135,13 @@ export class Network {
     const { from, to, frame } = sent;
     const waitMs = this.#slow.size === 0 ? 0 : this.#queueFor(to, frame.length, afterMs);
     if (waitMs > queueMsMax) return;
-    // What a node does when a frame comes says itself whether it wakes any promise.
+    // The driver calls `markAsyncWork` if the delivery starts asynchronous work.
     this.#timeline.afterQuietly(afterMs + waitMs, () => {
       if (!this.isCut(from, to)) sent.deliver(frame);
     });
   }
 
-  /** How much later a frame is taken in than it comes. */
+  /** Returns the frame's queueing delay in milliseconds. */
   #queueFor(to: NodeId, bytes: number, afterMs: number): number {
     const slow = this.#slow.get(to);
     if (slow === undefined) return 0;

@@ -1,4 +1,4 @@
-/** A cluster gets a second data centre while it serves, and one day gives up its first. */
+/** Adding and decommissioning a data centre while the cluster serves requests. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { calm } from "./network.ts";
@@ -37,10 +37,10 @@ async function grown(seed: number): Promise<{ world: World; east: readonly NodeI
   return { world, east };
 }
 
-test("its nodes get everything from the other one, and then serve by themselves", async () => {
+test("a new data centre receives all data and then serves requests locally", async () => {
   const { world, east } = await grown(41);
   const [first = 0, second = 0] = east;
-  // While data is on its way its nodes answer for the others, never "absent" by themselves.
+  // During the transfer, the new nodes must read remotely instead of reporting keys as missing.
   for (const key of keys.slice(0, 20)) {
     const { values, context, degraded } = await get(world, first, key);
     expect([values, degraded], key).toEqual([["before"], false]);
@@ -70,16 +70,16 @@ test("its nodes get everything from the other one, and then serve by themselves"
   for (const key of keys) expect(values[key], key).toEqual(["alone"]);
 });
 
-test("one that all its members leave is given up without a loss", async () => {
+test("decommissioning a data centre loses no write", async () => {
   const { world, east } = await grown(42);
   const [first = 0] = east;
   await settled(world, first);
-  // Cut off, the old one still acknowledges what the new one has not heard of.
+  // Acknowledge writes in the old data centre that the new one has not received.
   world.network.partition([1, 2, 3], east);
   await world.run(6_000);
   for (const key of keys.slice(0, 10)) {
     const { context } = await get(world, 1, key);
-    await put(world, 1, key, "at the last", { context });
+    await put(world, 1, key, "last", { context });
   }
   world.network.heal();
   for (const id of [1, 2, 3]) await world.admin(first, "leave", { node: id }, 30_000);
@@ -102,11 +102,11 @@ test("one that all its members leave is given up without a loss", async () => {
   for (const row of ring.owners) expect([...row].sort()).toEqual([...east]);
   for (const key of keys) {
     const { values } = await get(world, first, key);
-    expect(values, key).toEqual([keys.indexOf(key) < 10 ? "at the last" : "before"]);
+    expect(values, key).toEqual([keys.indexOf(key) < 10 ? "last" : "before"]);
   }
 });
 
-test("what no hint brings across is brought by comparing", async () => {
+test("anti-entropy replicates across data centres when hints are lost", async () => {
   const dcOf = (id: NodeId): string => (id <= 3 ? "west" : "east");
   const world = new World({ seed: 43, nodes: 6, dcOf });
   world.network.farWeather = { ...calm, delayMsMin: 40, delayMsMax: 41 };
@@ -114,12 +114,12 @@ test("what no hint brings across is brought by comparing", async () => {
   world.network.partition([1, 2, 3], [4, 5, 6]);
   await world.run(6_000);
   for (const key of keys) expect(await put(world, 1, key, "west")).toMatchObject({ acks: 2 });
-  // It keeps the hints for the east, and does not come back.
+  // Node 1 holds the hints for the east and never restarts.
   world.crash(1);
   world.network.heal();
   const before = world.watch.farEntries;
   await world.run(100_000);
   for (const key of keys) expect((await get(world, 5, key)).values, key).toEqual(["west"]);
-  // One owner there got them, from one here, and told the others.
+  // Each key crossed once, then spread within the east.
   expect(world.watch.farEntries - before).toBe(keys.length);
 });

@@ -1,4 +1,4 @@
-/** A node comes back with an old copy of its directory, and nobody tells it so but the others. */
+/** A node restarts from an old copy of its data directory and detects that through its peers. */
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { keyFrom, textOf } from "./workload.ts";
@@ -37,7 +37,9 @@ function hasForgotten(world: World, id: NodeId): boolean {
   return world.notices.some(({ node, notice }) => node === id && notice.kind === "forgotten");
 }
 
-/** These were put back to how they were before the last changes, all at the same time. */
+/**
+ * Returns a cluster in which the `old` nodes are stopped and rolled back to before a ring change.
+ */
 async function withOldDisks(seed: number, old: readonly NodeId[]): Promise<World> {
   const world = new World({ seed, nodes: 3 });
   await world.start();
@@ -62,8 +64,8 @@ async function settled(world: World): Promise<Status> {
   return (await world.admin(1, "status", {})) as Status;
 }
 
-describe("a node with an old copy of its directory", () => {
-  test("refills, does not deny what it forgot, and brings nothing back", async () => {
+describe("a rolled-back node", () => {
+  test("rebuilds without hiding newer writes or resurrecting deleted values", async () => {
     const world = new World({ seed: 5, nodes: 3 });
     await world.start();
     for (const key of keys) await put(world, 1, key, "old");
@@ -71,7 +73,7 @@ describe("a node with an old copy of its directory", () => {
     const image = world.imageOf(3);
     await world.restart(3);
     await world.run(5_000);
-    // The third node has a part in each of these, and forgets it.
+    // Node 3 coordinates these writes, then loses them in the rollback.
     for (const key of keys.slice(0, 10)) await put(world, 3, key, undefined);
     for (const key of keys.slice(10)) await put(world, 3, key, "new");
     for (let i = 0; i < 10; i++) await put(world, 3, `later ${i}`, "later");
@@ -80,7 +82,7 @@ describe("a node with an old copy of its directory", () => {
     await world.restart(3);
     await world.run(3_000);
     expect(hasForgotten(world, 3)).toBe(true);
-    // One of the two that remember is away: the third alone must not make a majority with its word.
+    // With node 2 down, an empty reply from node 3 must not count towards the quorum.
     world.crash(2);
     await world.run(6_000);
     for (let i = 0; i < 10; i++) {
@@ -99,7 +101,7 @@ describe("a node with an old copy of its directory", () => {
     }
   });
 
-  test("denies nothing with another that was away, once it knows that it forgot", async () => {
+  test("does not form an empty read quorum with a node that missed the write", async () => {
     const world = new World({ seed: 9, nodes: 3 });
     await world.start();
     world.crash(3, 1);
@@ -107,7 +109,7 @@ describe("a node with an old copy of its directory", () => {
     await world.restart(3);
     world.crash(1);
     await world.run(6_000);
-    // Acknowledged by two of three, of which one forgets and the other goes away.
+    // Nodes 2 and 3 acknowledge these writes. Then node 3 is rolled back and node 2 crashes.
     for (const key of keys) await put(world, 3, key, "new");
     world.crash(3);
     world.restore(3, image);
@@ -132,7 +134,7 @@ describe("a node with an old copy of its directory", () => {
     for (const key of keys) expect((await get(world, 1, key, 3)).values).toEqual(["new"]);
   });
 
-  test("is told late, by the only one that heard of what it did", async () => {
+  test("detects the rollback when the only peer that saw its last run returns", async () => {
     const world = new World({ seed: 6, nodes: 3 });
     await world.start();
     world.crash(1, 1);
@@ -153,7 +155,7 @@ describe("a node with an old copy of its directory", () => {
     expect(await settled(world)).toMatchObject({ rebuilding: 0, underReplicated: 0 });
   });
 
-  test("of two lets the cluster change again, once the other has told it", async () => {
+  test("recovers its votes in a two-node cluster", async () => {
     const world = new World({ seed: 7, nodes: 2 });
     await world.start();
     world.crash(2, 1);
@@ -172,7 +174,7 @@ describe("a node with an old copy of its directory", () => {
     expect(buckets).toMatchObject([{ name: "after" }, { name: "before" }]);
   });
 
-  test("that is only started again refills nothing", async () => {
+  test("is not confused with a node that only restarted", async () => {
     const world = new World({ seed: 8, nodes: 3 });
     await world.start();
     for (let i = 0; i < 4; i++) {
@@ -187,8 +189,8 @@ describe("a node with an old copy of its directory", () => {
   });
 });
 
-describe("members that cannot agree any more", () => {
-  test("say who forgot and who is away, and any of them goes on without who is lost", async () => {
+describe("a cluster without a voter quorum", () => {
+  test("names the unavailable voters and recovers with ring force --lost", async () => {
     const world = await withOldDisks(10, [2]);
     world.crash(3);
     await world.restart(2);
@@ -207,7 +209,7 @@ describe("members that cannot agree any more", () => {
     expect(world.watch.wrongs).toEqual([]);
   });
 
-  test("since two forgot their votes at once vote anew after one command", async () => {
+  test("recovers from two simultaneous rollbacks with one ring force", async () => {
     for (const at of [1, 2]) {
       const world = await withOldDisks(11, [2, 3]);
       await world.restart(2);
@@ -217,7 +219,7 @@ describe("members that cannot agree any more", () => {
       expect(refused).toMatch(/nodes in vote recovery: 2, 3; run kvctl ring force/);
       await world.admin(at, "ring-force", { lost: [] });
       await world.run(5_000);
-      // Each of them has its vote: any two are enough.
+      // All three nodes vote again, so any two form a majority.
       for (const away of [1, 2, 3]) {
         world.crash(away);
         const via = away === 1 ? 2 : 1;

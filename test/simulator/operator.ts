@@ -1,7 +1,4 @@
-/**
- * Who looks after a world: starts what is down, lets nodes in for those that are lost, and takes up
- * again what failed half-way until it is done.
- */
+/** A simulated operator: restarts crashed nodes, replaces lost ones and retries failed joins. */
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { votersOf } from "../../src/core/consensus/proposer.ts";
 import type { Member } from "../../src/core/ring/ring-state.ts";
@@ -15,7 +12,7 @@ const restMsMax = 600_000;
 
 export class Operator {
   readonly atlas: Atlas;
-  /** Where nodes stand that asked to be let in at these addresses, and have no answer. */
+  /** Maps the address of each unfinished join to its data centre. */
   readonly #asking = new Map<string, string>();
   #joined = 0;
 
@@ -23,7 +20,7 @@ export class Operator {
     this.atlas = atlas;
   }
 
-  /** One that asked in vain; it goes before any new one. */
+  /** An unfinished join, to be retried before any new one. */
   get waiting(): Place | undefined {
     for (const [address, dc] of this.#asking) return { address, dc };
     return undefined;
@@ -42,11 +39,11 @@ export class Operator {
       this.#asking.delete(address);
       return `node ${id} joins at ${address} through ${via}`;
     } catch (error) {
-      return `${address} is not let in through ${via}: ${reasonOf(error)}`;
+      return `${address} fails to join through ${via}: ${reasonOf(error)}`;
     }
   }
 
-  /** A machine is gone with its disk: another one will ask to be let in at its address. */
+  /** Destroys the node and its disk, and queues a join at the same address. */
   replace(world: World, node: NodeId): void {
     const member = world.ring.members.find(({ id }) => id === node);
     world.forget(node);
@@ -84,7 +81,7 @@ export class Operator {
     }
   }
 
-  /** To be called once everything else is mended: false when the ring does not come to rest. */
+  /** Completes all membership changes after faults are healed. Returns false on timeout. */
   async finish(world: World): Promise<boolean> {
     for (const node of this.atlas.damaged) this.replace(world, node);
     await this.#forceIfNoMajority(world);
@@ -92,11 +89,11 @@ export class Operator {
     for (const { id, state } of world.ring.members) {
       if (state === "left" || world.ids.includes(id)) continue;
       try {
-        // Who is leaving may be gone before it could propose.
+        // Use a voter, because a leaving node may be removed before it can propose.
         const proposers = votersOf(world.ring).filter((voter) => world.serving.includes(voter));
         await world.admin(proposers[0] ?? 1, "remove", { node: id });
       } catch (error) {
-        // Who forgot its promises votes again once all others have promised it something.
+        // Vote recovery needs replies from all other voters, so a lost voter blocks it.
         if (!this.atlas.isBeyond || !reasonOf(error).includes("QUORUM_UNAVAILABLE")) throw error;
         await this.#force(world);
         break;
@@ -115,14 +112,13 @@ export class Operator {
     }
   }
 
-  /** Where so many disks are lost that the others cannot agree. */
   async #forceIfNoMajority(world: World): Promise<void> {
     const voters = votersOf(world.ring);
     const lost = voters.filter((id) => !world.ids.includes(id));
     if (2 * lost.length >= voters.length) await this.#force(world);
   }
 
-  /** Says at any node who is lost for good. */
+  /** Runs `ring force` with all destroyed members marked as lost. */
   async #force(world: World): Promise<void> {
     const present = world.ring.members.filter(({ state }) => state !== "left");
     const lost = present.map(({ id }) => id).filter((id) => !world.ids.includes(id));

@@ -1,4 +1,4 @@
-/** Whether an event is in versions or a context, looked up plainly: not by the code under test. */
+/** Causality checks that are implemented independently of the code under test. */
 import type { CausalContext, Dot, Versions } from "../../src/core/versions/versions.ts";
 
 export function reaches(known: CausalContext | Versions, { actor, counter }: Dot): boolean {
@@ -15,7 +15,7 @@ export function reaches(known: CausalContext | Versions, { actor, counter }: Dot
   return false;
 }
 
-/** Whether one context has everything that the other has. */
+/** Whether `greater` includes every write in `lesser`. */
 export function contains(greater: CausalContext, lesser: CausalContext): boolean {
   const { vector, dots } = lesser;
   return [...vector, ...dots].every((event) => reaches(greater, event));

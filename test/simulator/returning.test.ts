@@ -1,4 +1,4 @@
-/** Nodes that come back: with nothing, or after a long time. */
+/** Nodes that return with an empty disk, an old disk, or after long downtime. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Effect } from "../../src/core/events.ts";
@@ -12,7 +12,7 @@ import { World } from "./world.ts";
 
 const keys = Array.from({ length: 80 }, (_, i) => `key ${i}`);
 
-/** A voice that counts, and says that there is nothing. */
+/** Whether the effect is a "not found" reply that counts towards the read quorum. */
 function isDenial(effect: Effect): boolean {
   if (effect.kind !== "send" || effect.message.kind !== "read-reply") return false;
   const { standing, digest, failure } = effect.message;
@@ -20,7 +20,7 @@ function isDenial(effect: Effect): boolean {
   return standing !== "rebuilding" && failure === undefined && isEmpty;
 }
 
-test("a node whose disk was wiped denies nothing before it has refilled", async () => {
+test("a wiped node reports no key as missing while it rebuilds", async () => {
   const world = new World({ seed: 61, nodes: 4, partitions: 32 });
   await world.start();
   for (const [i, key] of keys.entries()) await put(world, (i % 4) + 1, key, `of ${key}`);
@@ -32,7 +32,7 @@ test("a node whose disk was wiped denies nothing before it has refilled", async 
   world.forget(3);
   await world.run(6_000);
   const id = await world.join(2, { address: "n3:7400" });
-  // Every key is read through every node, the newcomer among them, while it refills.
+  // Read through all nodes, including the replacement, during the rebuild.
   let reads = 0;
   while (!world.isFilled || reads < 2 * keys.length) {
     const key = keys[reads % keys.length] ?? "";
@@ -48,7 +48,7 @@ test("a node whose disk was wiped denies nothing before it has refilled", async 
   for (const key of keys) expect(values[key]).toEqual([`of ${key}`]);
 });
 
-test("wiped under load: nothing acknowledged is lost, and no dot issued twice", async () => {
+test("wiping nodes under load loses no acknowledged write and reuses no dot", async () => {
   const world = new World({ seed: 62, nodes: 4, tickMs: 10 });
   await world.start();
   const { client, history } = startClient(world, { keys, seed: 8, ms: 40_000 });
@@ -66,7 +66,7 @@ test("wiped under load: nothing acknowledged is lost, and no dot issued twice", 
   expect([...world.watch.wrongs, ...client.wrongs]).toEqual([]);
 });
 
-test("away for hours while everything was deleted and half of it written anew", async () => {
+test("a node that was down for ten minutes resurrects no deleted value", async () => {
   const world = new World({ seed: 63, nodes: 4, tickMs: 10 });
   await world.start();
   for (const [i, key] of keys.entries()) await put(world, (i % 4) + 1, key, "before");
@@ -80,7 +80,7 @@ test("away for hours while everything was deleted and half of it written anew", 
   }
   await world.run(600_000);
   await world.restart(3);
-  // From its first moment on, and through it, nothing deleted is shown.
+  // Read through node 3 before it has caught up.
   for (const [i, key] of keys.entries()) {
     const { values } = await get(world, 3, key);
     expect(values, key).toEqual(i % 2 === 0 ? ["after"] : []);
@@ -91,7 +91,7 @@ test("away for hours while everything was deleted and half of it written anew", 
   expect(world.watch.wrongs).toEqual([]);
 });
 
-test("back from an old copy, with its first words lost: nothing deleted is shown", async () => {
+test("a rolled-back node returns no deleted value if its first messages are lost", async () => {
   const cleanup = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
   const world = new World({ seed: 64, nodes: 3, cleanup, tickMs: 10 });
   await world.start();
@@ -106,7 +106,7 @@ test("back from an old copy, with its first words lost: nothing deleted is shown
   world.crash(3);
   await world.run(6_000);
   world.restore(3, copy);
-  // The others are not connected to it yet when it greets them.
+  // Drop the startup messages of node 3, as if its connections were not up yet.
   for (const other of [1, 2]) world.network.cut(3, other);
   await world.restart(3);
   world.timeline.after(50, () => world.network.heal());

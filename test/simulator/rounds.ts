@@ -1,4 +1,4 @@
-/** What the store of a node in a world says of clean-up. */
+/** Reads the tombstone GC state of a simulated node. */
 
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { PartitionGcState } from "../../src/core/events.ts";
@@ -11,7 +11,7 @@ export async function roundsAt(world: World, node: NodeId): Promise<readonly Par
     if (outcome.kind === "rounds") rounds = outcome.rounds;
   });
   await world.timeline.runUntil(world.timeline.now + 10_000, () => rounds !== undefined);
-  // What a former owner has left waits for its removal.
+  // Ignore partitions that have moved away and await removal.
   const ring = new Ring(world.ring, node);
   return (rounds ?? []).filter(({ partition }) => ring.replicas(partition).includes(node));
 }

@@ -1,6 +1,6 @@
 /**
- * One random run from its seed: a world, clients, trouble of all kinds, and then, with everything
- * mended, what must hold. The same seed is the same run, to the last byte.
+ * One randomized run: start a cluster and clients, inject faults, heal them and check the
+ * invariants. The same options reproduce the run byte for byte.
  */
 import { seededRandom } from "../../src/core/base/random.ts";
 import { Atlas } from "./atlas.ts";
@@ -15,19 +15,18 @@ import { makeTrouble, settle } from "./trouble.ts";
 import { SimClient } from "./workload.ts";
 import { World } from "./world.ts";
 
-/** All that decides a run. */
 export interface RunOptions {
   readonly seed: number;
-  /** In one data centre; by default five, or for every third seed three in each of two. */
+  /** Nodes in a single data centre. Default: 5, or two data centres of 3 for every third seed. */
   readonly nodes?: number | undefined;
-  /** Of trouble; mending and agreeing come after it. */
+  /** Duration of the fault phase. */
   readonly seconds?: number | undefined;
   readonly clients?: number | undefined;
-  /** Kinds of faults that are switched off. */
+  /** Names of disabled fault kinds. */
   readonly without?: readonly string[] | undefined;
-  /** The only strikes that are carried out; absent: all. */
+  /** Names of the faults to inject, such as `crash 3`. Default: all. */
   readonly script?: readonly string[] | undefined;
-  /** Stops after so many happenings, and shows the last of them. */
+  /** Stops after this many events and keeps the last trace lines. */
   readonly eventsMax?: number | undefined;
 }
 
@@ -35,31 +34,30 @@ export interface Outcome {
   readonly world: World;
   readonly history: readonly WriteSeen[];
   readonly clients: readonly SimClient[];
-  /** Names of the strikes that did something. */
+  /** Names of the faults that took effect. */
   readonly struck: readonly string[];
-  /** More was destroyed than copies were acknowledged. */
+  /** Whether the run may destroy all acknowledged copies of a write. */
   readonly isBeyond: boolean;
-  /** From the mending to the agreement of all replicas. */
+  /** Duration of the convergence phase. */
   readonly convergedMs: number | undefined;
-  /** What was done to the world, and how it ended, for people. */
+  /** The fault log and final ring state, as text. */
   readonly story: string;
-  /** Everything that should not be; empty when all is well. */
   readonly wrongs: readonly string[];
 }
 
 export const secondsUsual = 20;
-/** Together, in peace, they ask for about 50 operations a second. */
+/** Without faults, ten clients send about 50 operations per second. */
 const clientsUsual = 10;
 
 const keys = ["a", "b", "c", "d", "e", "f", "g", "h"];
 const pauseMsMax = 250;
-/** Finer than in told stories: here chance has to find what nobody thought of. */
+/** Shorter than in scripted scenarios, to explore more interleavings. */
 const tickMs = 25;
 const settleMs = 2_000;
-/** Rounds as often as they can be: some of what is deleted is forgotten in the middle of it all. */
+/** Frequent GC rounds, so that some tombstones are collected during the fault phase. */
 const quickRounds = { intervalMs: 2_000, retryMs: 500, restMs: 10_000, looseAgainMs: 300 };
 const memtables = [8 << 10, 64 << 10, 256 << 10];
-/** What nobody can promise when more copies are destroyed than were acknowledged. */
+/** Violations that are expected in a run that allows data loss. */
 const loss = /was acknowledged, and is lost$|was superseded, and came back$/;
 
 export async function runSeed(options: RunOptions): Promise<Outcome> {
@@ -72,7 +70,6 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
 
 async function play(world: World, options: RunOptions): Promise<Outcome> {
   const { seed, seconds = secondsUsual, without = [], script } = options;
-  // A fifth of the runs goes beyond what is promised.
   const operator = new Operator(new Atlas({ isBeyond: seed % 5 === 4 }));
   const { isBeyond } = operator.atlas;
   const history: WriteSeen[] = [];
@@ -88,7 +85,7 @@ async function play(world: World, options: RunOptions): Promise<Outcome> {
     const kinds = kindsOf({ seed, without }, operator);
     await makeTrouble(world, { seed, ms: seconds * 1_000, kinds, done, struck, script });
     await settle(world, settleMs, (id) => operator.start(world, id));
-    if (!(await operator.finish(world))) wrongs.push("the ring does not come to rest");
+    if (!(await operator.finish(world))) wrongs.push("the ring did not stabilize");
     else {
       const converged = await converge(world, keys);
       convergedMs = converged.tookMs;
@@ -112,7 +109,7 @@ function worldOf({ seed, nodes }: RunOptions): World {
   return new World({ seed, nodes: 6, dcOf: (id) => (id <= 3 ? "west" : "east"), ...more });
 }
 
-/** Clients act until the end of the trouble, each as fast as it is answered. */
+/** Starts closed-loop clients that run until the fault phase ends. */
 function startClients(
   world: World,
   { seed, clients = clientsUsual, seconds = secondsUsual }: RunOptions,
@@ -134,7 +131,7 @@ function startClients(
   });
 }
 
-/** Said in the code that was run, not in terms of where that lies. */
+/** Formats an error with its stack and causes. */
 function textOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const cause = error.cause === undefined ? "" : `, caused by ${textOf(error.cause)}`;

@@ -1,4 +1,4 @@
-/** The same seed is the same run in another process, where nothing is optimised. */
+/** A seed produces the same run in any process, with or without JIT optimisation. */
 import { spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
 import { runSeed } from "./run.ts";

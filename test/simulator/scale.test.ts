@@ -1,6 +1,6 @@
 /**
- * What more nodes, other quorums and a client that knows the partitions change (Dynamo, sections
- * 2.3, 6.1 and 6.4), counted in virtual time: no machine's speed is in it.
+ * Effects of cluster size, quorum size and partition-aware routing (Dynamo, sections 2.3, 6.1 and
+ * 6.4). Measurements use virtual time, so they do not depend on the machine.
  */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
@@ -13,7 +13,7 @@ import { World } from "./world.ts";
 
 const keys = Array.from({ length: 240 }, (_, i) => `key ${i}`);
 
-/** A question to one more copy, and its answer with the whole record. */
+/** Size of a hedged read plus its reply with the full record. */
 const hedgeBytes = 167;
 
 async function clusterOf(nodes: number, weather = calm): Promise<World> {
@@ -22,7 +22,7 @@ async function clusterOf(nodes: number, weather = calm): Promise<World> {
   return world;
 }
 
-/** A put and a get of every key, each at its first owner, as a client that knows the ring asks. */
+/** Writes and reads every key at its first owner, as a partition-aware client does. */
 async function putAndGetAll(world: World): Promise<void> {
   for (const key of keys) {
     const [first] = ownersOf(world, key) as [NodeId];
@@ -31,7 +31,7 @@ async function putAndGetAll(world: World): Promise<void> {
   }
 }
 
-/** Pieces of work on keys that the busiest node did for each put and get. */
+/** Store operations per request on the busiest node. */
 async function busiestIn(world: World): Promise<number> {
   const works = new Map<NodeId, number>();
   world.beforeEffect = (node, effect) => {
@@ -45,18 +45,18 @@ async function busiestIn(world: World): Promise<number> {
   return Math.max(...works.values()) / (2 * keys.length);
 }
 
-test("each node added takes its part of the work from the others", async () => {
+test("load per node falls in proportion to cluster size", async () => {
   const busiest: number[] = [];
   for (const nodes of [3, 4, 5, 6]) busiest.push(await busiestIn(await clusterOf(nodes)));
   for (const [i, work] of busiest.entries()) {
-    // Three copies: with three nodes each does a third of all, with six a sixth.
+    // Total work is constant, so each node's fair share is 1 / nodes.
     const fair = ((busiest[0] ?? 0) * 3) / (3 + i);
     expect(work, `${3 + i} nodes`).toBeLessThan(1.25 * fair);
   }
   expect(busiest).toEqual([...busiest].sort((a, b) => b - a));
 });
 
-test("answers take longer the more replicas must agree, and the farther they are", async () => {
+test("latency grows with quorum size and network delay", async () => {
   const near = await clusterOf(3, { ...calm, delayMsMin: 1, delayMsMax: 30 });
   const far = await clusterOf(3, { ...calm, delayMsMin: 40, delayMsMax: 69 });
   const slow = { near: await msByQuorum(near), far: await msByQuorum(far) };
@@ -64,7 +64,7 @@ test("answers take longer the more replicas must agree, and the farther they are
   expect(slow.far[1]).toBeGreaterThan(2 * (slow.near[1] ?? 0));
 });
 
-/** What all requests took together with r = w = 1, 2 and 3. */
+/** Total request time with r = w = 1, 2 and 3. */
 async function msByQuorum(world: World): Promise<readonly number[]> {
   const times: number[] = [];
   for (const quorum of [1, 2, 3]) {
@@ -80,7 +80,7 @@ async function msByQuorum(world: World): Promise<readonly number[]> {
   return times;
 }
 
-test("a client that knows the partitions saves messages that any other needs", async () => {
+test("partition-aware routing needs fewer messages than random routing", async () => {
   const messagesOf = async (nodeFor: (world: World, key: string) => NodeId): Promise<number> => {
     const world = await clusterOf(6);
     const before = requestMessages(world);
@@ -98,25 +98,25 @@ test("a client that knows the partitions saves messages that any other needs", a
   expect(aware).toBeLessThan(0.9 * any);
 });
 
-test("what a request costs does not grow with the number of nodes, nor what they say", async () => {
+test("request cost and gossip per node do not grow with cluster size", async () => {
   const costs = [];
   for (const nodes of [10, sized({ short: 20, long: 50 })]) {
     const scale = new Scale({ nodes, seed: 90, requests: 60, partitions: 64 });
     await scale.start();
     const [put, get] = [await scale.costOf("put"), await scale.costOf("get")];
-    // The client asks and is answered. Two copies go to others, and one other is asked to read.
+    // A put is one round trip to the client and two to replicas. A get needs only one replica.
     expect(put.messages).toBe(6);
     // At most one read in twenty is hedged.
     expect(get.messages).toBeGreaterThanOrEqual(4);
     expect(get.messages).toBeLessThanOrEqual(4.1);
     costs.push({ put, get });
     const { suspicions, gossipBytes } = await scale.rest(5_000);
-    expect(suspicions, "nodes that are there, taken for absent").toBe(0);
+    expect(suspicions, "false suspicions").toBe(0);
     expect(gossipBytes).toBeLessThan(2_000);
   }
   const usual = { put: 6, get: 4 };
   for (const kind of ["put", "get"] as const) {
-    // Whether a get is hedged is chance, and not what this is about.
+    // Subtract hedged reads, which occur at random.
     const [small = 0, large = 0] = costs.map((cost) => {
       return cost[kind].bytes - (hedgeBytes * (cost[kind].messages - usual[kind])) / 2;
     });
@@ -124,7 +124,7 @@ test("what a request costs does not grow with the number of nodes, nor what they
   }
 }, 300_000);
 
-test("of ten, none takes over far more than its part when one dies", async () => {
+test("no node of ten takes over 1.5 times its share of a failed node's load", async () => {
   const requests = sized({ short: 1_500, long: 3_000 });
   const scale = new Scale({ nodes: 10, seed: 92, requests });
   await scale.start();
@@ -145,7 +145,7 @@ test("of ten, none takes over far more than its part when one dies", async () =>
   expect(Math.max(...taken) / fair, taken.join()).toBeLessThan(1.5);
 });
 
-/** Between nodes, this node's own copy left out. */
+/** Counts the inter-node messages of puts and gets. */
 function requestMessages(world: World): number {
   const kinds = ["read", "read-reply", "write", "write-reply", "forward", "forward-reply"] as const;
   return kinds.reduce((sum, kind) => sum + (world.watch.counts.get(kind) ?? 0), 0);

@@ -1,7 +1,4 @@
-/**
- * Stories of deletes: what was deleted stays so, whatever comes late, and what is made anew under
- * the same key stays, too.
- */
+/** Late messages neither resurrect a deleted value nor delete a recreated key. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { startClient } from "./load.ts";
@@ -9,7 +6,6 @@ import { roundsAt } from "./rounds.ts";
 import { agreedOn, dropHints, get, ownersOf, put } from "./story.ts";
 import { World } from "./world.ts";
 
-/** Clean-up as soon as there is something to reap. */
 const quick = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
 const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`);
 
@@ -26,7 +22,7 @@ async function tombstonesIn(world: World): Promise<number> {
   return tombstones;
 }
 
-test("a tombstone that a stand-in kept for long does not take the key made anew", async () => {
+test("a late hinted tombstone does not delete a recreated key", async () => {
   const world = new World({ seed: 401, nodes: 5, cleanup: quick });
   await world.start();
   const [first, , absent] = ownersOf(world, "a") as [NodeId, NodeId, NodeId];
@@ -36,7 +32,7 @@ test("a tombstone that a stand-in kept for long does not take the key made anew"
   await world.run(6_000);
   await remove(world, first, "a");
   await world.run(2_000);
-  // Whoever keeps the tombstone for the absent owner is away when that returns.
+  // The fallback node that holds the tombstone is down when the owner returns.
   const kept = world.notices.findLast(
     ({ notice }) => notice.kind === "hint-kept" && notice.target === absent,
   );
@@ -54,7 +50,7 @@ test("a tombstone that a stand-in kept for long does not take the key made anew"
   expect(world.watch.wrongs).toEqual([]);
 });
 
-test.each([1, 2])("deleted on two of three, by comparing with node %i alone", async (peer) => {
+test.each([1, 2])("anti-entropy with node %i alone propagates deletes", async (peer) => {
   const world = new World({ seed: 402, nodes: 3 });
   await world.start();
   for (const key of keys) await put(world, 1, key, "old");
@@ -70,13 +66,13 @@ test.each([1, 2])("deleted on two of three, by comparing with node %i alone", as
   for (const key of keys) expect(values[key], key).toEqual([]);
 });
 
-test("deletes that race with hints of what they delete win", async () => {
+test("deletes win races with hints of the deleted values", async () => {
   const world = new World({ seed: 403, nodes: 4 });
   await world.start();
   world.crash(3);
   await world.run(6_000);
   for (const key of keys) await put(world, 1, key, "old");
-  // What is sent from now on overtakes what was sent before.
+  // Reorder and duplicate messages.
   world.network.weather = { ...world.network.weather, delayMsMin: 1, delayMsMax: 400, repeat: 0.3 };
   await world.restart(3);
   for (const key of keys) await remove(world, 1, key);
@@ -86,7 +82,7 @@ test("deletes that race with hints of what they delete win", async () => {
   expect(world.watch.wrongs).toEqual([]);
 });
 
-test("deletes while their partitions move are deletes at the new owners", async () => {
+test("deletes during a move reach the new owners", async () => {
   const world = new World({ seed: 404, nodes: 3, partitions: 8 });
   await world.start();
   for (const key of keys) await put(world, 1, key, "old");
@@ -104,7 +100,7 @@ test("deletes while their partitions move are deletes at the new owners", async 
   expect(client.wrongs).toEqual([]);
 });
 
-test("a context from before a delete that is long forgotten brings nothing back", async () => {
+test("a context older than a collected tombstone resurrects no value", async () => {
   const world = new World({ seed: 405, nodes: 3, cleanup: quick });
   await world.start();
   for (const key of ["a", "b"]) await put(world, 1, key, "old");
@@ -113,7 +109,7 @@ test("a context from before a delete that is long forgotten brings nothing back"
   await world.run(30_000);
   expect(await tombstonesIn(world)).toBe(0);
   await put(world, 3, "b", "anew");
-  // The client that read the old values so long ago now writes over them.
+  // Write with the contexts that were read before the deletes.
   await put(world, 2, "a", "mine", { context: a.context });
   await put(world, 2, "b", "mine", { context: b.context });
   await world.run(30_000);

@@ -1,12 +1,12 @@
 /**
- * Stories of dots: a node that has forgotten what it did never names two writes alike, or the
- * second would take the place of the first, acknowledged, on every replica.
+ * A node that lost state never reuses a dot. Replicas would treat two writes with the same dot as
+ * one, and lose an acknowledged write.
  */
 import { expect, test } from "vitest";
 import { agreedOn, get, put } from "./story.ts";
 import { World } from "./world.ts";
 
-test("what was done since the backup is not done again under the same names", async () => {
+test("a node restored from a backup reuses no dot", async () => {
   const world = new World({ seed: 441, nodes: 3 });
   await world.start();
   expect(await put(world, 3, "a", "first")).toMatchObject({ kind: "stored" });
@@ -20,7 +20,7 @@ test("what was done since the backup is not done again under the same names", as
   world.crash(3);
   world.restore(3, backup);
   await world.restart(3);
-  // The same node, the same key, the same context, from a disk that knows nothing of the second.
+  // Same node, key and context as the second write, which the restored disk lacks.
   const third = await put(world, 3, "a", "third", { context: seen.context });
   expect(third).toMatchObject({ kind: "stored" });
   await world.run(60_000);
@@ -28,13 +28,13 @@ test("what was done since the backup is not done again under the same names", as
   expect(world.watch.wrongs).toEqual([]);
 });
 
-test("a coordinator whose disk does not let it read takes nobody's place", async () => {
+test("a coordinator with read errors overwrites no existing value", async () => {
   const world = new World({ seed: 442, nodes: 3 });
   await world.start();
   const keys = Array.from({ length: 12 }, (_, i) => `key ${i}`);
   for (const key of keys)
     expect(await put(world, 1, key, "first")).toMatchObject({ kind: "stored" });
-  // What it holds goes into tables at its next start, and the disk then refuses to read them.
+  // Restart so that the data moves to SSTables, then fail all disk reads.
   world.crash(1, 1);
   await world.restart(1);
   await world.run(5_000);
@@ -55,7 +55,7 @@ test("a coordinator whose disk does not let it read takes nobody's place", async
   expect(world.watch.wrongs).toEqual([]);
 });
 
-test("a node that lost its disk comes back with a number and dots of its own", async () => {
+test("a wiped node rejoins with a new ID and reuses no dot", async () => {
   const world = new World({ seed: 443, nodes: 4 });
   await world.start();
   for (let i = 0; i < 10; i++) await put(world, 3, `key ${i}`, "before");

@@ -1,4 +1,4 @@
-/** Stories of hints: whoever dies or stands still in the middle, what was kept arrives. */
+/** Hints are delivered even if their holder or target crashes or freezes. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { agreedOn, get, ownersOf, put } from "./story.ts";
@@ -6,7 +6,6 @@ import { World } from "./world.ts";
 
 const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`);
 
-/** Those who keep something for a node that is down. */
 function keepersFor(world: World, target: NodeId): readonly NodeId[] {
   const kept = world.notices.filter(
     ({ notice }) => notice.kind === "hint-kept" && notice.target === target,
@@ -23,7 +22,7 @@ async function hintsAt(world: World, node: NodeId): Promise<number> {
   return hints ?? -1;
 }
 
-test("a node that starts with hints for one that is up already delivers them", async () => {
+test("a restarted node delivers its hints to a target that is already up", async () => {
   const world = new World({ seed: 411, nodes: 4 });
   await world.start();
   const [first, absent] = ownersOf(world, "a") as [NodeId, NodeId];
@@ -44,7 +43,9 @@ test("a node that starts with hints for one that is up already delivers them", a
   expect(await agreedOn(world, ["a"])).toEqual({ a: ["kept"] });
 });
 
-/** One of the two ends dies as the nth message of a delivery is about to be sent. */
+/**
+ * Crashes the victim before the nth handoff message. Returns false if there were fewer messages.
+ */
 async function deliver(victim: "keeper" | "target", nth: number): Promise<boolean> {
   const world = new World({ seed: 412, nodes: 4, partitions: 8, diskMsMax: 3 });
   await world.start();
@@ -71,7 +72,7 @@ async function deliver(victim: "keeper" | "target", nth: number): Promise<boolea
 }
 
 test.each(["keeper", "target"] as const)(
-  "a delivery outlives its %s at every step",
+  "hinted handoff survives a crash of the %s at every step",
   async (who) => {
     let steps = 0;
     while (await deliver(who, steps + 1)) steps += 1;
@@ -79,7 +80,7 @@ test.each(["keeper", "target"] as const)(
   },
 );
 
-test("two minutes of standstill drop no hint, and answer nothing late", async () => {
+test("a node frozen for two minutes loses no hint and sends no late acknowledgement", async () => {
   const world = new World({ seed: 413, nodes: 4 });
   await world.start();
   const [first, absent] = ownersOf(world, "a") as [NodeId, NodeId];
@@ -87,7 +88,7 @@ test("two minutes of standstill drop no hint, and answer nothing late", async ()
   await world.run(6_000);
   expect(await put(world, first, "a", "kept")).toMatchObject({ kind: "stored" });
   const [keeper = 0] = keepersFor(world, absent).filter((node) => node !== first);
-  // It stops with a request in hand and hints on its disk, and knows nothing of it.
+  // Freeze the holder while it has a pending request.
   const asked = put(world, keeper, "b", "late");
   world.freeze(keeper);
   const answered = await asked;
@@ -98,7 +99,7 @@ test("two minutes of standstill drop no hint, and answer nothing late", async ()
   await world.run(60_000);
   expect(await hintsAt(world, keeper)).toBe(0);
   expect(await agreedOn(world, ["a"])).toEqual({ a: ["kept"] });
-  // What it was asked for is there or it is not, everywhere alike.
+  // The pending write may or may not be applied, but all replicas must agree.
   const [value = "late"] = (await agreedOn(world, ["b"]))["b"] ?? [];
   expect(value).toBe("late");
   expect((await get(world, absent, "a")).values).toEqual(["kept"]);

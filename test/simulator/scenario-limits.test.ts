@@ -1,10 +1,10 @@
-/** Stories of too much: limits hold for clients, and never for what replicas owe each other. */
+/** The sibling limit applies to client writes, but never to replication. */
 import { expect, test } from "vitest";
 import { siblingsMax } from "../../src/core/base/limits.ts";
 import { agreedOn, get, put } from "./story.ts";
 import { World } from "./world.ts";
 
-test("what two sides made apart is more than any client may make, and still meets", async () => {
+test("replicas merge more siblings than the limit after a network partition", async () => {
   const world = new World({ seed: 421, nodes: 5 });
   await world.start();
   world.network.partition([1, 2], [3, 4, 5]);
@@ -19,7 +19,7 @@ test("what two sides made apart is more than any client may make, and still meet
   expect((await agreedOn(world, ["a"]))["a"]).toHaveLength(2 * each);
   const { values, context } = await get(world, 2, "a");
   expect(values).toHaveLength(2 * each);
-  // One more is refused, and one that has seen them all takes their place.
+  // A blind write is rejected, but a write with the full context replaces all siblings.
   const refused = await put(world, 5, "a", "blind");
   expect(refused).toMatchObject({ kind: "failed", code: "TOO_MANY_SIBLINGS", applied: "no" });
   expect(await put(world, 5, "a", "resolved", { context })).toMatchObject({ kind: "stored" });
@@ -27,7 +27,7 @@ test("what two sides made apart is more than any client may make, and still meet
   expect(await agreedOn(world, ["a"])).toEqual({ a: ["resolved"] });
 });
 
-test("ten thousand blind puts leave a bounded key that all agree on", async () => {
+test("10,000 blind puts converge to a bounded number of siblings", async () => {
   const world = new World({ seed: 422, nodes: 3 });
   await world.start();
   const codes = new Map<string, number>();
@@ -40,6 +40,6 @@ test("ten thousand blind puts leave a bounded key that all agree on", async () =
   expect(codes.get("stored")).toBeLessThanOrEqual(siblingsMax + 2);
   await world.run(20_000);
   expect((await agreedOn(world, ["a"]))["a"]).toHaveLength(codes.get("stored") ?? 0);
-  // Nobody else was harmed.
+  // Other keys are unaffected.
   expect(await put(world, 2, "b", "fine")).toMatchObject({ kind: "stored" });
 });

@@ -1,4 +1,4 @@
-/** Stories of networks and clocks that are neither broken nor whole. */
+/** Partial network failures and clock skew. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
@@ -26,7 +26,7 @@ async function expectWhole(
   expect([...world.watch.wrongs, ...clients.flatMap(({ wrongs }) => wrongs)]).toEqual([]);
 }
 
-test("one that is not heard by another still has its writes taken, and all agree", async () => {
+test("all nodes accept writes during a one-way link failure and converge", async () => {
   const world = new World({ seed: 451, nodes: 3 });
   await world.start();
   world.network.cut(1, 2);
@@ -43,7 +43,7 @@ test("one that is not heard by another still has its writes taken, and all agree
   }
 });
 
-test("two sides that only one node sees both of: all take writes, and all agree", async () => {
+test("all nodes accept writes during a bridged partition and converge", async () => {
   const world = new World({ seed: 452, nodes: 5 });
   await world.start();
   world.network.partition([1, 2], [4, 5]);
@@ -58,7 +58,7 @@ test("two sides that only one node sees both of: all take writes, and all agree"
   for (const [i, key] of keys.entries()) expect(values[key]).toEqual([`through ${1 + (i % 5)}`]);
 });
 
-test("links that clog one by one, and clear in another order, lose nothing", async () => {
+test("cutting and restoring links in random order loses no write", async () => {
   const world = new World({ seed: 453, nodes: 5, tickMs: 25 });
   await world.start();
   const random = seededRandom(453);
@@ -84,7 +84,7 @@ test("links that clog one by one, and clear in another order, lose nothing", asy
   await expectWhole(world, load);
 });
 
-test("a clock an hour ahead, and then an hour behind, decides nothing", async () => {
+test("a clock skew of one hour in either direction does not reorder writes", async () => {
   const quick = { intervalMs: 2_000, retryMs: 500, restMs: 5_000 };
   const world = new World({ seed: 454, nodes: 3, cleanup: quick });
   await world.start();
@@ -111,7 +111,7 @@ test("a clock an hour ahead, and then an hour behind, decides nothing", async ()
   expect(world.watch.wrongs).toEqual([]);
 });
 
-test("one joins, one leaves and one dies, all at once and under load", async () => {
+test("a concurrent join, leave and crash under load lose no write", async () => {
   const world = new World({ seed: 455, nodes: 5, partitions: 8, tickMs: 25 });
   await world.start();
   const load = startClients(world, 20_000);

@@ -1,4 +1,4 @@
-/** Stories of power and disks: what was acknowledged is there, whenever the light goes out. */
+/** Acknowledged writes survive power cuts and disk errors. */
 import { expect, test } from "vitest";
 import { agreedOn, get, ownersOf, put } from "./story.ts";
 import { World } from "./world.ts";
@@ -10,7 +10,7 @@ async function restartAll(world: World): Promise<void> {
   await world.run(3_000);
 }
 
-test("all who acknowledged lose power at once, as soon as they have", async () => {
+test("a write survives a cluster-wide power cut right after its acknowledgement", async () => {
   const world = new World({ seed: 431, nodes: 3, ...slowDisks });
   await world.start();
   for (let i = 0; i < 20; i++) {
@@ -21,7 +21,7 @@ test("all who acknowledged lose power at once, as soon as they have", async () =
   }
 });
 
-test("everybody loses power at every single step of a put", async () => {
+test("a cluster-wide power cut at any step of a put loses no acknowledged write", async () => {
   const world = new World({ seed: 432, nodes: 3, ...slowDisks });
   await world.start();
   let isOver = false;
@@ -55,7 +55,7 @@ test("everybody loses power at every single step of a put", async () => {
   expect(world.watch.wrongs).toEqual([]);
 });
 
-test("a disk that fails a write stops its node, which has acknowledged nothing", async () => {
+test("a disk write error stops the node before it acknowledges", async () => {
   const world = new World({ seed: 433, nodes: 3, ...slowDisks });
   await world.start();
   await put(world, 1, "a", "before");
@@ -63,7 +63,7 @@ test("a disk that fails a write stops its node, which has acknowledged nothing",
     const key = `key ${operation}`;
     const disk = world.diskOf(2);
     disk.failAt(disk.operations + operation, "EIO");
-    // All three must have it: node 2 as well.
+    // With w = 3, the write needs an acknowledgement from node 2.
     const refused = await put(world, 1, key, "all", { w: 3 });
     const answered = refused?.kind === "stored";
     await world.run(1_000);

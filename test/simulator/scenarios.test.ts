@@ -1,4 +1,4 @@
-/** Short stories of a cluster, each the smallest that shows one promise. */
+/** One minimal scenario for each basic cluster guarantee. */
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
@@ -7,8 +7,8 @@ import { World } from "./world.ts";
 
 const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`);
 
-describe("always writeable", () => {
-  test("one node of three takes every write with w = 1, and all converge unread", async () => {
+describe("write availability", () => {
+  test("one node of three accepts w = 1 writes, and replicas converge without reads", async () => {
     const world = new World({ seed: 1, nodes: 3 });
     await world.start();
     world.crash(2);
@@ -24,13 +24,12 @@ describe("always writeable", () => {
     for (const key of keys) expect(values[key]).toEqual([`of ${key}`]);
   });
 
-  test("with all hints lost, comparing trees alone brings everything over", async () => {
+  test("anti-entropy repairs a replica when all hints are lost", async () => {
     const world = new World({ seed: 2, nodes: 3 });
     await world.start();
     world.crash(2);
     await world.run(6_000);
     for (const key of keys) await put(world, 1, key, `of ${key}`);
-    // Each holds hints for node 2; they go before it returns.
     for (const holder of [1, 3]) await dropHints(world, holder, 2);
     await world.restart(2);
     await world.run(90_000);
@@ -55,7 +54,7 @@ describe("always writeable", () => {
     expect(await agreedOn(world, ["a"])).toEqual({ a: ["kept"] });
   });
 
-  test("w copies that nobody can take are refused before anything is written", async () => {
+  test("a write is rejected and not applied when fewer than w nodes are up", async () => {
     const world = new World({ seed: 4, nodes: 3 });
     await world.start();
     world.crash(2);
@@ -70,8 +69,8 @@ describe("always writeable", () => {
   });
 });
 
-describe("divided and joined again", () => {
-  test("both sides write; a read shows exactly the siblings, and one merge ends it", async () => {
+describe("concurrent writes and deletes", () => {
+  test("writes on both sides of a partition become siblings until a write merges them", async () => {
     const world = new World({ seed: 5, nodes: 5 });
     await world.start();
     for (const key of keys) await put(world, 1, key, "before");
@@ -98,7 +97,7 @@ describe("divided and joined again", () => {
     for (const key of keys) expect(values[key]).toEqual(["merged"]);
   });
 
-  test("a delete that saw a value keeps it away, wherever an old copy comes from", async () => {
+  test("a stale replica does not resurrect a deleted value", async () => {
     const world = new World({ seed: 6, nodes: 3 });
     await world.start();
     await put(world, 1, "a", "old");
@@ -111,7 +110,7 @@ describe("divided and joined again", () => {
     expect((await get(world, 3, "a")).values).toEqual([]);
   });
 
-  test("a delete does not take a value that it did not see", async () => {
+  test("a delete keeps a concurrent value", async () => {
     const world = new World({ seed: 7, nodes: 3 });
     await world.start();
     await put(world, 1, "a", "seen");
@@ -123,8 +122,8 @@ describe("divided and joined again", () => {
   });
 });
 
-describe("starting again", () => {
-  test("all nodes at once: what is there is served, what is not can be called absent", async () => {
+describe("restarts and retries", () => {
+  test("a restarted cluster serves existing keys and reports missing ones", async () => {
     const world = new World({ seed: 8, nodes: 3 });
     await world.start();
     for (const key of keys) await put(world, 1, key, `of ${key}`);
@@ -135,17 +134,17 @@ describe("starting again", () => {
     expect((await get(world, 3, "never written")).values).toEqual([]);
   });
 
-  test("an acknowledgement meant for the process before counts for nothing", async () => {
+  test("an acknowledgement for a previous incarnation is ignored", async () => {
     const world = new World({ seed: 12, nodes: 3 });
     await world.start();
     world.crash(3);
     await world.run(6_000);
-    // Node 2 answers the first write after the node that sent it has started again …
+    // Node 2 acknowledges the first write only after node 1 has restarted.
     world.freeze(2);
     void put(world, 1, "a", "first");
     await world.run(5);
     world.crash(1, 0);
-    // … and never hears of the second.
+    // Node 2 never receives the second write.
     world.network.cut(1, 2);
     await world.restart(1);
     await world.run(50);
@@ -154,7 +153,7 @@ describe("starting again", () => {
     expect(await second).toMatchObject({ kind: "failed", applied: "maybe" });
   });
 
-  test("a client that retries one write through two coordinators makes one value", async () => {
+  test("a write retried through other coordinators is stored once", async () => {
     const world = new World({ seed: 9, nodes: 3 });
     await world.start();
     const write = (at: NodeId, retried: boolean) => world.ask(at, attempt("once", retried));
@@ -163,7 +162,7 @@ describe("starting again", () => {
     expect(await agreedOn(world, ["a"])).toEqual({ a: ["once"] });
   });
 
-  test("a retry that only a node took that is cut off stays one write, 200 writes on", async () => {
+  test("a retry at an isolated node is deduplicated after 200 later writes", async () => {
     const world = new World({ seed: 12, nodes: 3 });
     await world.start();
     world.network.partition([1, 2], [3]);
@@ -181,7 +180,7 @@ describe("starting again", () => {
     expect(await agreedOn(world, ["a"])).toEqual({ a: ["200"] });
   });
 
-  test("a hundred and one writers that take turns leave at most two siblings", async () => {
+  test("101 alternating writes from two clients leave two siblings", async () => {
     const world = new World({ seed: 10, nodes: 3 });
     await world.start();
     let mine: CausalContext | undefined;
@@ -198,7 +197,7 @@ describe("starting again", () => {
     expect((await agreedOn(world, ["a"]))["a"]).toEqual(["100", "99"]);
   });
 
-  test("an expired value is shown by no replica", async () => {
+  test("no replica returns an expired value", async () => {
     const world = new World({ seed: 11, nodes: 3 });
     await world.start();
     await put(world, 1, "a", "short", { ttlMs: 1_000 });

@@ -1,6 +1,6 @@
 /**
- * The client's own sessions over a cluster in trouble, each read of one replica: what a session has
- * seen it sees again, or is told that it cannot; and what it has seen go never comes back to it.
+ * Client sessions with r = 1 under faults. A read must either include everything that the session
+ * has seen or fail, and a superseded value must never reappear.
  */
 import { expect, test } from "vitest";
 import type { Bucket, Found } from "../../src/client/api.ts";
@@ -27,7 +27,7 @@ const clusterId = "5eed".repeat(8);
 const macKeys = [{ number: 1, bytes: new Uint8Array(16) }] as const;
 const about = { strict: false, deadlineMs: 600, trace: false };
 
-/** Each request goes to another node: a session that stays at one proves little. */
+/** Sends each request to a random node, because reads from one node are trivially monotonic. */
 function bucketOf(world: World, random: Random): Bucket {
   const ask = async (command: Command): Promise<Result & { context: CausalContext }> => {
     const node = world.serving[random.below(Math.max(1, world.serving.length))] ?? 1;
@@ -49,7 +49,7 @@ function bucketOf(world: World, random: Random): Bucket {
     const stored = await ask({ kind: "put", key, ...more });
     return { context: sealed(key, stored.context), acks: 2 };
   };
-  const refuse = (): never => expect.unreachable("not of this test");
+  const refuse = (): never => expect.unreachable("not used in this test");
   return {
     get: async (name, options) => {
       const key = keyFrom(textOf(name as Uint8Array));
@@ -66,7 +66,7 @@ function bucketOf(world: World, random: Random): Bucket {
   };
 }
 
-/** One program with one session; remembers plainly what it was shown. */
+/** Runs one session and checks each result against the earlier ones. */
 class Program {
   readonly counts = { read: 0, wrote: 0, refused: 0, failed: 0 };
   readonly wrongs: string[] = [];
@@ -103,7 +103,7 @@ class Program {
   #judge(key: string, context: CausalContext, values: readonly string[] | undefined): void {
     const last = this.#last.get(key);
     if (last !== undefined && !contains(context, last.context)) {
-      this.wrongs.push(`${this.#name} goes back behind what it knew of ${key}`);
+      this.wrongs.push(`${this.#name} received an older context for ${key}`);
     }
     this.#last.set(key, { context, values: values ?? last?.values ?? [] });
     if (values === undefined) return;
@@ -114,7 +114,7 @@ class Program {
   }
 }
 
-test.each([seed, seed + 1])("sessions never go back, seed %i", async (own) => {
+test.each([seed, seed + 1])("session reads are monotonic, seed %i", async (own) => {
   const cleanup = { intervalMs: 1e9 };
   const world = new World({ seed: own, nodes: 5, w: 2, r: 1, diskMsMax: 3, cleanup });
   await world.start();

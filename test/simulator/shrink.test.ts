@@ -1,4 +1,4 @@
-/** Failing runs get smaller, while they fail in the same way. */
+/** Minimization of failing runs. */
 import { expect, test } from "vitest";
 import { commandOf, parseKept } from "./command.ts";
 import type { RunOptions } from "./run.ts";
@@ -6,7 +6,7 @@ import { shrink, type Trial } from "./shrink.ts";
 
 const all = Array.from({ length: 40 }, (_, i) => `${i % 2 === 0 ? "crash" : "cut"} ${i}`);
 
-/** As a cluster that breaks when all of these strikes meet it, and at least so many nodes. */
+/** A fake run that fails if it has all `needed` faults and at least `nodesMin` nodes. */
 function breaksBy(needed: readonly string[], nodesMin: number) {
   return async (options: RunOptions): Promise<Trial> => {
     const { script = all, without = [], nodes = 5 } = options;
@@ -19,7 +19,7 @@ function breaksBy(needed: readonly string[], nodesMin: number) {
   };
 }
 
-test("what is not needed goes: kinds, nodes, clients, time, and strike by strike", async () => {
+test("shrinking removes unneeded fault kinds, nodes, clients, time and faults", async () => {
   const run = breaksBy(["crash 4", "crash 30"], 4);
   const shrunk = await shrink({ seed: 7, seconds: 20 }, { run, runsMax: 200 });
   expect(shrunk?.options).toEqual({
@@ -33,16 +33,16 @@ test("what is not needed goes: kinds, nodes, clients, time, and strike by strike
   expect(shrunk?.wrongs).toHaveLength(1);
 });
 
-test("strikes of several kinds that only fail together stay together", async () => {
+test("shrinking keeps faults that fail only in combination", async () => {
   const needed = ["cut 1", "crash 16", "cut 39"];
   const shrunk = await shrink({ seed: 7 }, { run: breaksBy(needed, 1), runsMax: 500 });
   expect(shrunk?.options.script).toEqual(needed);
 });
 
-test("a failure of another kind does not count, and a run that passes is none", async () => {
+test("shrinking ignores different failures and passing runs", async () => {
   const run = async ({ nodes = 5 }: RunOptions): Promise<Trial> => ({
     struck: [],
-    wrongs: [nodes === 5 ? "a: x.1 was read and never written" : "the ring does not come to rest"],
+    wrongs: [nodes === 5 ? "a: x.1 was read and never written" : "the ring did not stabilize"],
   });
   const shrunk = await shrink({ seed: 1 }, { run, runsMax: 50 });
   expect(shrunk?.options.nodes).toBeUndefined();
@@ -50,12 +50,12 @@ test("a failure of another kind does not count, and a run that passes is none", 
   expect(await shrink({ seed: 1 }, { run: fine, runsMax: 50 })).toBeUndefined();
 });
 
-test("it ends after so many runs", async () => {
+test("shrinking stops after runsMax runs", async () => {
   const shrunk = await shrink({ seed: 7 }, { run: breaksBy(["cut 1"], 1), runsMax: 9 });
   expect(shrunk?.runs).toBe(9);
 });
 
-test("a run is said as the command that repeats it, and a kept one as what was kept", () => {
+test("a run formats as a command and parses from a corpus entry", () => {
   const run = { seed: 7, seconds: 5, nodes: 4, without: ["cut"], script: ["crash 3", "join 1"] };
   expect(commandOf(run)).toBe(
     'npm run sim -- --seed 7 --seconds 5 --nodes 4 --without cut --script "crash 3,join 1"',

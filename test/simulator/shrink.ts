@@ -1,20 +1,16 @@
 /**
- * Makes a failing run smaller while it fails in the same way: first its configuration (kinds of
- * faults off, fewer nodes and clients, less time), then its script, the list of strikes, of which
- * ever smaller parts are left out (delta debugging). The same algorithm for any kind of run: all it
- * knows of one is whether it fails.
+ * Minimizes a failing run while preserving the failure. Reduces the configuration first (fault
+ * kinds, nodes, clients, duration), then the list of faults by delta debugging.
  */
 import type { RunOptions } from "./run.ts";
 
 export interface Trial {
-  /** What is wrong; empty when all is well. */
   readonly wrongs: readonly string[];
   readonly struck: readonly string[];
 }
 
 export interface ShrinkParts {
   readonly run: (options: RunOptions) => Promise<Trial>;
-  /** At most so many runs. */
   readonly runsMax: number;
   readonly said?: (line: string) => void;
 }
@@ -69,7 +65,7 @@ class Shrinker {
     }
   }
 
-  /** Leaves out halves, then quarters and so on, as long as anything can be left out. */
+  /** Removes halves of the script, then quarters and so on, until no fault can be removed. */
   async script(): Promise<void> {
     if (!(await this.#try({ script: this.#trial.struck }))) return;
     for (let parts = 2; ; ) {
@@ -106,7 +102,7 @@ function kindOf(strike: string): string {
   return strike.replace(/ \d+$/, "");
 }
 
-/** What is wrong, whatever key, node and value it is wrong with. */
+/** Strips keys, values and numbers from a violation, so that failures compare across runs. */
 function shapeOf(wrong: string): string {
   const [line = ""] = wrong.split("\n");
   return line

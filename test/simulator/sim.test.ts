@@ -7,7 +7,7 @@ import { runSeed } from "./run.ts";
 const first = Number(process.env["SEED"] ?? 1);
 const count = Number(process.env["SEEDS"] ?? sized({ short: 5, long: 60 }));
 
-describe("a cluster under loss, crashes, cuts, standstill and changes of its ring", () => {
+describe("invariants hold under random network, process, disk and membership faults", () => {
   for (let seed = first; seed < first + count; seed++) test(`seed ${seed}`, () => play(seed));
 });
 

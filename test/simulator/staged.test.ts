@@ -1,4 +1,4 @@
-/** Nodes that wait to be let in: they hold nobody up, and own nothing before their plan is made. */
+/** Staged, conflicting and aborted ring changes. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { roundsAt } from "./rounds.ts";
@@ -8,7 +8,7 @@ import { World } from "./world.ts";
 const quick = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
 const comer = { address: "somewhere:1", dc: "dc1", rack: "rack1", weight: 1, stage: true };
 
-test("a node that waits, and is away, stops no clean-up round", async () => {
+test("a staged node that is down does not block tombstone GC", async () => {
   const world = new World({ seed: 41, nodes: 3, cleanup: quick });
   await world.start();
   await world.admin(1, "join", { ...comer, protocol: 2 });
@@ -26,7 +26,7 @@ test("a node that waits, and is away, stops no clean-up round", async () => {
   expect(world.watch.wrongs).toEqual([]);
 });
 
-test("of two plans on two sides of a cut one is made, and both sides keep to it", async () => {
+test("both sides of a network partition adopt the majority's ring change", async () => {
   const world = new World({ seed: 42, nodes: 5 });
   await world.start();
   world.network.partition([1, 2], [3, 4, 5]);
@@ -55,7 +55,7 @@ test("of two plans on two sides of a cut one is made, and both sides keep to it"
   expect(world.watch.wrongs).toEqual([]);
 });
 
-test("abort while partitions move leaves them where they are, and the newcomer goes", async () => {
+test("aborting a join restores the owners and removes the new node", async () => {
   const world = new World({ seed: 43, nodes: 4 });
   await world.start();
   const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`);

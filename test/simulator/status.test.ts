@@ -1,15 +1,15 @@
-/** What `status` says of a cluster that is being written to. */
+/** The `status` command under write load. */
 import { expect, test } from "vitest";
 import { nextPollArgs } from "../../bin/lib/cluster-health.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Status } from "../../src/index.ts";
 import { World } from "./world.ts";
 
-test("under steady writes all copies count as the same once each partition was", async () => {
+test("status reports rootsAgree once each partition has matched in some poll", async () => {
   const world = new World({ seed: 7, nodes: 3 });
   await world.start();
   let operations = 0;
-  /** Some writes are always on their way. */
+  /** Starts a write without waiting for it, so that replicas differ during each poll. */
   const write = (): void => {
     operations += 1;
     void world.ask(1, {
@@ -38,7 +38,7 @@ test("under steady writes all copies count as the same once each partition was",
   }
   expect(found).toMatchObject({ rootsAgree: true, differing: [] });
   expect(looks).toBeGreaterThan(0);
-  // After the ring has changed, nothing is remembered of it.
+  // Poll results from an older epoch are discarded.
   const stale = { epoch: found.epoch - 1, differing: [] };
   expect(await look(stale)).toMatchObject({ rootsAgree: false });
 });

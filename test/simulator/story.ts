@@ -1,4 +1,4 @@
-/** The words that stories of a cluster are told in: one request at one node, and what they hold. */
+/** Requests and assertions for scripted scenarios. */
 import { expect } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
@@ -40,7 +40,7 @@ export async function put(
   });
 }
 
-/** One of several attempts of the same write, to the key "a". */
+/** Builds a put to key "a" with a fixed operation ID, to simulate retries. */
 export function attempt(value: string, retried: boolean): Command {
   return {
     kind: "put",
@@ -70,7 +70,7 @@ export async function get(world: World, at: NodeId, key: string, r?: number) {
   return { values, context: result.context, degraded: result.degraded };
 }
 
-/** All owners hold the same of these keys; gives their values. */
+/** Asserts that all owners agree on each key, and returns the values. */
 export async function agreedOn(
   world: World,
   keys: readonly string[],
@@ -106,7 +106,7 @@ export async function dropHints(world: World, holder: NodeId, target: NodeId): P
       }
     });
     await world.timeline.runUntil(world.timeline.now + 10_000, () => isLast !== undefined);
-    if (isLast === undefined) throw new Error("hints are not answered");
+    if (isLast === undefined) throw new Error("timed out while dropping hints");
     if (isLast) return;
   }
 }

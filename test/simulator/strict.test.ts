@@ -1,7 +1,7 @@
 /**
  * Strict quorums (r + w > n, owners only) under crashes, network partitions, pauses and message
- * loss, with and without partition moves. This file generates the requests; answers.ts checks that
- * each read sees all earlier acknowledged writes.
+ * loss, with and without partition moves. This file generates the requests; `ReplyChecker` checks
+ * that each read sees all earlier acknowledged writes.
  */
 import { expect, test } from "vitest";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
@@ -37,7 +37,7 @@ async function ask(world: World, random: Random, name: string): Promise<"read" |
 
 /** Starts five nodes and four clients that send strict requests for 20 s. */
 async function startWorkload(own: number) {
-  // What a clean-up strips is known no longer to contexts, and would look forgotten.
+  // Disable tombstone GC. It strips dots from contexts, which would look like missed writes.
   const cleanup = { intervalMs: 1e9 };
   const world = new World({ seed: own, nodes: 5, diskMsMax: 3, cleanup });
   await world.start();
@@ -57,7 +57,7 @@ async function startWorkload(own: number) {
   return { world, counts };
 }
 
-test.each([seed, seed + 1])("strict reads know of strict writes, seed %i", async (own) => {
+test.each([seed, seed + 1])("strict reads see strict writes, seed %i", async (own) => {
   const { world, counts } = await startWorkload(own);
   const operator = new Operator();
   const kinds = [crashes(operator, 3), blackouts(operator), cuts, freezes];

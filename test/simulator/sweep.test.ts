@@ -1,14 +1,11 @@
-/**
- * A sample of the sweep over every block of every file of one node, each flipped, zeroed, and
- * overwritten by another. `npm run sweep` does all of them.
- */
+/** Corrupts a sample of one node's disk blocks. `npm run sweep` covers every block. */
 import { expect, test } from "vitest";
 import { sized } from "../support/test-size.ts";
 import { type BlockFault, blockBytes, Sweep } from "./sweep.ts";
 
 const isWhole = process.env["SWEEP"] === "all";
 const seed = Number(process.env["SEED"] ?? 1);
-/** Of each file so many blocks, spread over it. */
+/** Approximate number of evenly spaced blocks to sample per file. */
 const blocksMax = isWhole ? Number.POSITIVE_INFINITY : sized({ short: 2, long: 4 });
 
 function sampled(faults: readonly BlockFault[]): readonly BlockFault[] {
@@ -22,7 +19,7 @@ function sampled(faults: readonly BlockFault[]): readonly BlockFault[] {
   });
 }
 
-test("one bad block of one node is repaired or reported, never spread, never shown", async () => {
+test("a corrupt block is repaired or reported, and never replicated or returned", async () => {
   const sweep = await Sweep.prepare(seed);
   const faults = sampled(sweep.faults);
   const kinds = new Set(sweep.faults.map(({ path }) => path.replace(/^.*[/.-]|\d+/g, "")));

@@ -1,7 +1,6 @@
 /**
- * One fault in one block of one file of one node, in a cluster of three that stands still: the node
- * repairs it or says so, and nobody ever shows a wrong value for it. Each fault is tried on the
- * same cluster, whose three disks are put back before.
+ * Corrupts one disk block of one node in a stopped three-node cluster. The node must repair or
+ * report the damage, and no node may return a wrong value. All disks are restored between faults.
  */
 
 import { isEngineError } from "../../native-free-engine/errors.ts";
@@ -19,7 +18,7 @@ import { textOf } from "./workload.ts";
 import { World } from "./world.ts";
 
 export const blockBytes = 512;
-/** The node whose disk is hurt; the third was away while the last keys were written. */
+/** The node to corrupt. It also holds hints for `staleNode`, which missed the last writes. */
 export const victim: NodeId = 3;
 const absent: NodeId = 2;
 const keys = Array.from({ length: 48 }, (_, i) => `key ${i}`);
@@ -32,20 +31,18 @@ export interface BlockFault {
   readonly kind: FaultKind;
 }
 
-/** What came of one fault. */
 export interface Verdict {
-  /** The node refused to start, by a code and a place. */
+  /** The node refused to start. */
   readonly isRefused: boolean;
-  /** It started, and said that something is not to be believed. */
+  /** The node started and marked a replica as rebuilding. */
   readonly isReported: boolean;
-  /** Everything that must not be; empty when all is well. */
   readonly wrongs: readonly string[];
 }
 
 export class Sweep {
   readonly #world: World;
   readonly #images = new Map<NodeId, Image>();
-  /** By key, what is there now, and all that ever was. */
+  /** The latest value of each key, or "" if it is deleted. */
   readonly #expected = new Map<string, string>();
   readonly #past = new Map<string, readonly string[]>();
 
@@ -60,7 +57,7 @@ export class Sweep {
     this.#world = world;
   }
 
-  /** Every block of every file that the node has, with each kind of fault. */
+  /** Every combination of a block of the victim and a kind of corruption. */
   get faults(): readonly BlockFault[] {
     const { disk } = this.#imageOf(victim);
     return disk
@@ -72,7 +69,7 @@ export class Sweep {
       );
   }
 
-  /** Hurts the disk, starts everybody, and looks at all there is to see. */
+  /** Applies the fault, starts all nodes and checks their replies and stored data. */
   async judge(fault: BlockFault): Promise<Verdict> {
     const world = this.#world;
     const name = `${fault.kind} of block ${fault.block} of ${fault.path}`;
@@ -87,10 +84,9 @@ export class Sweep {
     if (refusal !== undefined && !isEngineError(refusal, "CORRUPTION")) {
       wrongs.push(`the start fails with ${String(refusal)}`);
     } else if (refusal !== undefined) {
-      // As an operator would, who is told so.
       await this.#salvage();
       const second = await this.#start();
-      // Where the mark of a node's directory was in it, the node has to be replaced.
+      // If the block held the data directory's marker, the node cannot start and must be replaced.
       if (second === undefined) wrongs.push(...(await this.#look()));
       else if (!/DATA_DIR_INVALID/.test(String((second as { code?: unknown }).code))) {
         wrongs.push(`after a salvage the start fails with ${String(second)}`);
@@ -112,7 +108,7 @@ export class Sweep {
   async #fill(): Promise<void> {
     const world = this.#world;
     await world.start();
-    // Two tables each, of which one has older values, and then a log, with hints in it.
+    // Give each node two SSTables with different versions, then a WAL that includes hints.
     for (const version of ["first", "second"]) {
       await this.#write(0, keys.length, version);
       await world.run(2_000);
@@ -131,7 +127,7 @@ export class Sweep {
     for (const id of world.ids) this.#images.set(id, world.imageOf(id));
   }
 
-  /** Over what is there; every fourth is deleted at the end. */
+  /** Overwrites the keys. The "last" version deletes every fourth key instead. */
   async #write(from: number, to: number, version: string): Promise<void> {
     for (const key of keys.slice(from, to)) {
       const isDelete = version === "last" && keys.indexOf(key) % 4 === 0;
@@ -153,7 +149,7 @@ export class Sweep {
     }
   }
 
-  /** Gives why the node does not start, twice the same. */
+  /** Starts the victim and returns the error, if any. A second attempt must fail the same way. */
   async #start(): Promise<unknown> {
     const why = async (): Promise<unknown> => {
       try {
@@ -170,7 +166,7 @@ export class Sweep {
     return isSame ? first : new Error(`${String(first)}, and then ${String(second)}`);
   }
 
-  /** As `kvctl salvage` does. */
+  /** Performs the steps of `kvctl salvage`. */
   async #salvage(): Promise<void> {
     const clock = this.#clockOf(victim);
     const salvaging = salvageDatabase(
@@ -197,7 +193,7 @@ export class Sweep {
     return new EngineClock(this.#world.timeline, this.#world.clockOf(id));
   }
 
-  /** Engines sleep in virtual time: the world runs until it is done. */
+  /** Advances virtual time until `work` settles, because the engine sleeps on the timeline. */
   async #ended(work: Promise<unknown>): Promise<void> {
     let isOver = false;
     const end = (): void => {
@@ -205,13 +201,13 @@ export class Sweep {
     };
     void work.then(end, end);
     await this.#world.runUntil(() => isOver, 60_000);
-    if (!isOver) throw new Error("the engine does not come to an end");
+    if (!isOver) throw new Error("the engine operation did not finish within 60 s");
     await work;
   }
 
   /**
-   * With the one that was away, and then alone: what the hurt node shows was written to that key,
-   * if perhaps not last, and it denies nothing without saying that it is unsure.
+   * Reads from the victim, first with the stale node and then alone. Values may be stale but must
+   * have been written to the key. A lost key must be reported as degraded.
    */
   async #look(): Promise<string[]> {
     const wrongs: string[] = [];
@@ -232,13 +228,14 @@ export class Sweep {
         const found = await get(world, at, key, side.length).catch(() => undefined);
         if (found === undefined || (found.degraded && found.values.length === 0)) continue;
         const shown = found.values.join();
-        if (!past.includes(shown)) wrongs.push(`${key} is "${shown}" to ${side.join(" and ")}`);
+        if (!past.includes(shown))
+          wrongs.push(`${key} reads as "${shown}" at ${side.join(" and ")}`);
       }
     }
     return wrongs;
   }
 
-  /** Together: every key is what it was, and the two healthy nodes hold just that. */
+  /** Checks that the two healthy nodes store and return the latest value of every key. */
   async #lookLater(): Promise<string[]> {
     const world = this.#world;
     const wrongs: string[] = [];
@@ -249,13 +246,13 @@ export class Sweep {
         if (shown !== value) wrongs.push(`${key} is "${shown}" at node ${at}`);
         const { siblings } = await versionsAt(world, at, key);
         const held = siblings.map((each) => textOf(each.value));
-        if (held.join() !== value) wrongs.push(`${key} is held as "${held.join()}" by ${at}`);
+        if (held.join() !== value) wrongs.push(`${key} is stored as "${held.join()}" on ${at}`);
       }
     }
     return wrongs;
   }
 
-  /** What the hurt node still lacks, and does not say. */
+  /** Finds wrong values and unreported data loss on the victim. */
   async #hidden(isReported: boolean): Promise<string[]> {
     const wrongs: string[] = [];
     if (!this.#world.live.includes(victim)) return wrongs;
@@ -264,8 +261,8 @@ export class Sweep {
       if (held === undefined) continue;
       const shown = held.siblings.map((each) => textOf(each.value)).join();
       if (shown === value) continue;
-      if (shown !== "") wrongs.push(`${key} is held as "${shown}" by the hurt node`);
-      else if (!isReported) wrongs.push(`${key} is lost on the hurt node, and it does not say so`);
+      if (shown !== "") wrongs.push(`${key} is stored as "${shown}" on the victim`);
+      else if (!isReported) wrongs.push(`the victim lost ${key} without reporting it`);
     }
     return wrongs;
   }
@@ -277,7 +274,7 @@ export class Sweep {
   }
 }
 
-/** Blocks up to the last that holds anything, and one of the prepared space behind them. */
+/** The blocks up to the last nonzero byte, plus one block of preallocated space. */
 function usedBlocks(disk: MemoryDisk, path: string): readonly number[] {
   const bytes = disk.bytesOf(path);
   const used = bytes.findLastIndex((byte) => byte !== 0) + 1;
@@ -285,7 +282,7 @@ function usedBlocks(disk: MemoryDisk, path: string): readonly number[] {
   return Array.from({ length: blocks }, (_, block) => block);
 }
 
-/** The disk with that fault; undefined where it would change nothing. */
+/** Returns a corrupted copy of the disk, or undefined if the fault changes no byte. */
 function damaged(
   disk: MemoryDisk,
   { path, block, kind }: BlockFault,
@@ -304,7 +301,7 @@ function damaged(
   return hurt;
 }
 
-/** What belongs to another place of this disk: a write that went to the wrong one. */
+/** Returns the contents of another block, to simulate a misdirected write. */
 function elsewhere(
   disk: MemoryDisk,
   here: { readonly path: string; readonly block: number; readonly length: number },

@@ -1,4 +1,4 @@
-/** Everything that simulated code must not do, done once: the tripwire's test steps into each. */
+/** One example of each nondeterministic call that the determinism guard must reject. */
 import { randomBytes, randomUUID } from "node:crypto";
 import { existsSync, readdirSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";

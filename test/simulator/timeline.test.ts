@@ -1,14 +1,14 @@
-/** Virtual time and promises: what comes before what, run in place or by turns of the real loop. */
+/** The order of events and microtasks in both modes of `Timeline`. */
 import { describe, expect, test } from "vitest";
 import { Timeline } from "./timeline.ts";
 
 const ways = [
-  { name: "with promises run in place", timeline: () => new Timeline() },
-  { name: "with turns of the real loop", timeline: () => new Timeline(0, "turns") },
+  { name: "with microtasks drained inline", timeline: () => new Timeline() },
+  { name: "with real event-loop turns", timeline: () => new Timeline(0, "turns") },
 ];
 
 describe.each(ways)("virtual time $name", ({ timeline }) => {
-  test("what promises lead to, however far, runs before the next happening", async () => {
+  test("a promise chain completes before the next event", async () => {
     const [time, seen] = [timeline(), [] as string[]];
     time.after(1, () => {
       void chain(50).then(() => seen.push("chain"));
@@ -20,7 +20,7 @@ describe.each(ways)("virtual time $name", ({ timeline }) => {
     expect(time.now).toBe(2);
   });
 
-  test("a quiet happening that stirs is waited for", async () => {
+  test("markAsyncWork drains microtasks after a synchronous event", async () => {
     const [time, seen] = [timeline(), [] as string[]];
     time.afterQuietly(1, () => {
       time.stir();
@@ -31,7 +31,7 @@ describe.each(ways)("virtual time $name", ({ timeline }) => {
     expect(seen).toEqual(["chain", "next"]);
   });
 
-  test("the end of a turn comes after its promises, and before the next happening", async () => {
+  test("afterTurn runs after microtasks and before the next event", async () => {
     const [time, seen] = [timeline(), [] as string[]];
     time.afterQuietly(1, () => {
       void chain(9).then(() => seen.push("chain"));
@@ -45,7 +45,7 @@ describe.each(ways)("virtual time $name", ({ timeline }) => {
     expect(seen).toEqual(["chain", "end", "end of another", "next"]);
   });
 
-  test("it stops where it is told, and goes on from there", async () => {
+  test("runUntil stops when its condition holds and can resume", async () => {
     const [time, seen] = [timeline(), [] as number[]];
     for (let at = 1; at <= 4; at++) time.after(at, () => void seen.push(at));
     await time.runUntil(10, () => seen.length === 2);
@@ -55,7 +55,7 @@ describe.each(ways)("virtual time $name", ({ timeline }) => {
     expect(seen).toEqual([1, 2, 3]);
   });
 
-  test("what throws in a happening ends the run", async () => {
+  test("an exception in an event rejects runUntil", async () => {
     const time = timeline();
     time.after(1, () => {
       throw new Error("a bug");

@@ -1,11 +1,9 @@
 /**
- * Virtual time: everything that happens, in the order of (time, number). Asynchronous code runs
- * between two happenings, until nothing is left to run; then time leaps to the next one. Most
- * happenings of a node at rest wake nobody: a quiet one says so, unless `stir` was called in it.
+ * A discrete-event scheduler. Events run in order of virtual time, then insertion. Microtasks are
+ * drained after each event, except after the synchronous events that dominate an idle cluster.
  *
- * What promises lead to is run in place, by the very call with which Node ends each of its own
- * callbacks. Where that cannot be had, turns of the real loop do the same, at many times the cost:
- * timeline.test.ts compares the two.
+ * Draining uses `process._tickCallback`. Without it, the scheduler yields to the real event loop,
+ * which is many times slower. timeline.test.ts covers both modes.
  */
 
 type RunPromises = () => void;
@@ -24,7 +22,7 @@ interface Happening {
   readonly isQuiet: boolean;
 }
 
-/** Thrown where a run was to stop. */
+/** Thrown when a run reaches `eventsMax`. */
 export class EventLimit extends Error {
   override readonly name = "EventLimit";
 }
@@ -51,30 +49,30 @@ export class Timeline {
     this.#add(ms, run, false);
   }
 
-  /** As `after`, for what wakes no promise unless it calls `stir`. */
+  /** Like `after`, but drains microtasks only if `run` calls `markAsyncWork`. */
   afterQuietly(ms: number, run: () => void): void {
     this.#add(ms, run, true);
   }
 
-  /** Once all promises have run that this happening has set going; before anything else does. */
+  /** Calls `run` after the current event's microtasks and before the next event. */
   afterTurn(run: () => void): void {
     this.#isStirred = true;
     this.#turnEnds.push(run);
   }
 
-  /** Asynchronous code has something to do before time goes on. */
+  /** Requests that microtasks be drained before the next event. */
   stir(): void {
     this.#isStirred = true;
   }
 
-  /** Until that time, or until `isDone` says so after some happening. */
+  /** Runs events until time `end`, or until `isDone` returns true. */
   runUntil(end: number, isDone: () => boolean = () => false): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#goOn({ end, isDone, resolve, reject });
     });
   }
 
-  /** In a turn of the real loop, as only there promises can be run in place. */
+  /** Continues in a new macrotask, because a microtask cannot drain the microtask queue. */
   #goOn(run: Run): void {
     nextTurn(() => {
       try {
@@ -87,7 +85,7 @@ export class Timeline {
     });
   }
 
-  /** True when the run is over; otherwise the real loop has a turn first. */
+  /** Returns true if the run is done, or false to yield to the real event loop. */
   #advance({ end, isDone }: Run): boolean {
     for (let left = happeningsPerTurn; left > 0; left--) {
       while (this.#isStirred) {
@@ -111,7 +109,7 @@ export class Timeline {
     return false;
   }
 
-  /** All promises have run. What waits for that may set others going. */
+  /** Runs the `afterTurn` callbacks, which may queue more microtasks. */
   #turned(): void {
     const ends = this.#turnEnds;
     this.#isStirred = ends.length > 0;
@@ -157,16 +155,13 @@ function isBefore(a: Happening, b: Happening): boolean {
   return a.at !== b.at ? a.at < b.at : a.number < b.number;
 }
 
-/** The real one, from before any tripwire. No simulated code ever sees it. */
+/** Captured before the determinism guard replaces it. */
 const nextTurn = setImmediate;
 
-/** Whoever waits on the real loop, the runner of tests above all, must not wait for long. */
+/** Bounds how long the simulator blocks the real event loop, which the test runner needs. */
 const happeningsPerTurn = 4_096;
 
-/**
- * All microtasks: whatever promises lead to without time going by. Node ends its own callbacks with
- * it, and does not promise that it stays.
- */
+/** Returns Node's undocumented function that drains microtasks, if it exists. */
 function promisesInPlace(): RunPromises | undefined {
   const { _tickCallback: run } = process as { _tickCallback?: RunPromises };
   return typeof run === "function" ? run : undefined;

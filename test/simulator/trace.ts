@@ -1,13 +1,12 @@
 /**
- * What happened in a world, as one number: SHA-256 over every frame that was sent, when, by whom
- * and to whom, and over all that nodes noticed. Two runs of one seed give the same, or chance or
- * real time has crept in. The latest lines are kept for whoever stops a run in the middle.
+ * A SHA-256 hash of every frame and notice in a run, with times and node IDs. Different hashes for
+ * one seed reveal nondeterminism. The last trace lines can be kept for `--until-event`.
  */
 import { createHash } from "node:crypto";
 import type { NodeId } from "../../src/core/base/ids.ts";
 
 const linesMax = 60;
-/** Hashed at a time: a call for each frame would cost more than the hashing. */
+/** Input is buffered, because one hash call per frame would cost more than the hashing. */
 const pageBytes = 64 << 10;
 const headBytes = 24;
 
@@ -16,7 +15,7 @@ export class Trace {
   readonly #page = Buffer.alloc(pageBytes);
   #filled = 0;
   readonly #lines: string[] = [];
-  /** Lines cost more than all the rest, and few want them. */
+  /** Off by default, because formatting lines costs more than the rest of tracing. */
   keepsLines = false;
 
   frame(at: number, { from, to }: { from: NodeId; to: NodeId }, bytes: Uint8Array): void {
@@ -27,7 +26,7 @@ export class Trace {
     this.#add(bytes);
   }
 
-  /** `text` is only made when somebody looks at it. */
+  /** Calls `text` only if `keepsLines` is set. */
   say(at: number, node: NodeId, text: () => string): void {
     if (!this.keepsLines) return;
     this.#lines.push(`${at.toFixed(3)} node ${node} ${text()}`);
@@ -37,14 +36,13 @@ export class Trace {
   note(at: number, node: NodeId, what: unknown): void {
     const text = JSON.stringify(what);
     this.#add(Buffer.from(`${at} ${node} ${text}\n`));
-    this.say(at, node, () => `notes ${text}`);
+    this.say(at, node, () => `reports ${text}`);
   }
 
   get lines(): readonly string[] {
     return this.#lines;
   }
 
-  /** Of everything up to now. */
   digest(): string {
     this.#flush();
     return this.#hash.copy().digest("hex");

@@ -1,4 +1,4 @@
-/** What a change of the ring leaves alone: trees, and data that is where it shall be. */
+/** Ring changes cause no unnecessary Merkle tree rebuilds or transfers. */
 import { expect, test } from "vitest";
 import { MerkleTree } from "../../src/core/anti-entropy/merkle.ts";
 import type { NodeId, Partition } from "../../src/core/base/ids.ts";
@@ -35,7 +35,7 @@ async function rootOf(world: World, node: NodeId, partition: Partition) {
   return outcome;
 }
 
-/** The root of a tree over what the store lists. */
+/** Computes the Merkle root from the stored entries. */
 async function rootAnew(world: World, node: NodeId, partition: Partition) {
   const bounds = { after: undefined, limit: 10_000, bytes: 1 << 30 };
   const outcome = await work(world, node, { kind: "list", partition, ...bounds });
@@ -47,7 +47,7 @@ async function rootAnew(world: World, node: NodeId, partition: Partition) {
   return tree.root();
 }
 
-test("no tree is made anew: each is ready throughout, and right at the end", async () => {
+test("Merkle trees stay ready during a join and are correct afterwards", async () => {
   const world = await filled(4, 61);
   await world.join(1);
   const all = Array.from({ length: partitions }, (_, partition) => partition);
@@ -73,7 +73,7 @@ test("no tree is made anew: each is ready throughout, and right at the end", asy
   await agreedOn(world, keys);
 });
 
-test("a node leaves whose partitions the others hold already: nothing moves", async () => {
+test("a leave transfers nothing if the other nodes already hold all partitions", async () => {
   const world = await filled(3, 62);
   const before = world.watch.entries;
   await world.admin(1, "leave", { node: 3 });

@@ -1,4 +1,4 @@
-/** The tripwire itself: it bites our own code, and nobody else. */
+/** The determinism guard rejects calls from project code only. */
 import { expect, test } from "vitest";
 import { systemClock } from "../../native-free-engine/env/system-clock.ts";
 import { newActor } from "../../src/server/clock.ts";
@@ -6,19 +6,19 @@ import * as temptations from "./temptations.ts";
 import { guarded, TripwireError } from "./tripwire.ts";
 
 for (const [name, give] of Object.entries(temptations)) {
-  test(`${name} is found out`, async () => {
+  test(`the guard rejects ${name}`, async () => {
     await expect(guarded(async () => give())).rejects.toThrow(TripwireError);
     expect(give).not.toThrow();
   });
 }
 
-test("the product's own clock and chance are found out where they are asked", async () => {
+test("the guard rejects the system clock and random actor IDs", async () => {
   await expect(guarded(async () => systemClock.now())).rejects.toThrow(/Date\.now|now is called/);
   await expect(guarded(async () => systemClock.sleep(1))).rejects.toThrow(TripwireError);
   await expect(guarded(async () => newActor())).rejects.toThrow(TripwireError);
 });
 
-test("the test runner may look at the clock, and everything is as before afterwards", async () => {
+test("the guard allows calls from tests and restores the globals afterwards", async () => {
   const before = { Date, now: Date.now, setTimeout, random: Math.random };
   await guarded(async () => {
     expect(Date.now()).toBeGreaterThan(0);

@@ -1,8 +1,7 @@
 /**
- * While a run is on, nothing that is simulated may see real time, chance, timers or files: a trap
- * stands at each of them, and throws when our own code is what stepped into it. Whoever runs the
- * simulator (the test runner, Node itself) passes. Nothing of ours is exempt: the end of a turn of
- * the real loop, which the timeline waits for, was taken from Node before any trap was set.
+ * Makes real clocks, randomness, timers and file access throw when project code calls them during a
+ * simulation. Calls from Node and the test runner are allowed. The timeline needs no exemption,
+ * because it captures `setImmediate` before the guard is installed.
  */
 import crypto from "node:crypto";
 import fs from "node:fs";
@@ -18,12 +17,12 @@ type Holder = Record<string, unknown>;
 
 const chance = ["randomBytes", "randomInt", "randomUUID", "randomFillSync", "randomFill"];
 const timerNames = ["setTimeout", "setInterval", "setImmediate"];
-/** A call of ours in a stack. Tests themselves may look at the clock. */
+/** Matches a stack frame in the product or the simulator. */
 const ourFrame = /[/\\](?:src|native-free-engine|test[/\\]sim)[/\\][\w./\\-]+\.[jt]s:/;
 const frameMax = 24;
 const ours = /everwrite-programs/;
 
-/** Runs it with all traps set. One run at a time has them; they end with it. */
+/** Calls `run` with the guard installed. Calls must not overlap. */
 export async function guarded<T>(run: () => Promise<T>): Promise<T> {
   const restore: (() => void)[] = [];
   const trap = (holder: object, name: string): void => {
@@ -37,7 +36,7 @@ export async function guarded<T>(run: () => Promise<T>): Promise<T> {
   trap(Date, "now");
   trap(performance, "now");
   trap(process, "uptime");
-  // Before what carries it, which takes it along as it is then.
+  // Wrap `bigint` first, because the wrapper of `hrtime` copies its properties.
   trap(process.hrtime, "bigint");
   trap(process, "hrtime");
   trap(Math, "random");
@@ -68,11 +67,11 @@ function trapFor(name: string, original: (...given: never[]) => unknown): unknow
       ? original.apply(this, given)
       : Reflect.construct(original, given);
   }
-  // Some carry others with them, such as setTimeout its promises.
+  // Preserve attached properties, such as the promisified form of `setTimeout`.
   return Object.defineProperties(trapped, Object.getOwnPropertyDescriptors(original));
 }
 
-/** `new Date()` looks at the clock, `new Date(0)` does not. */
+/** Guards `Date()` and `new Date()`. `new Date(0)` does not read the clock and is allowed. */
 function trapDate(): () => void {
   const original = Date;
   globalThis.Date = new Proxy(original, {

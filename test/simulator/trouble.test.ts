@@ -1,4 +1,4 @@
-/** Kinds of faults do not disturb each other: each has its own schedule and chance. */
+/** Fault kinds have independent schedules and random streams. */
 import { expect, test } from "vitest";
 import { Atlas } from "./atlas.ts";
 import { kindNames, kindsOf, weatherOf } from "./kinds.ts";
@@ -15,7 +15,7 @@ function dueIn(seed: number, without: readonly string[]): string[] {
   return strikes.map(({ name, at }) => `${at} ${name}`);
 }
 
-test("with one kind switched off all others come when they came before", () => {
+test("disabling one fault kind does not change the schedule of the others", () => {
   for (const seed of seeds) {
     const before = dueIn(seed, []);
     for (const name of kindNames(new Operator())) {
@@ -25,7 +25,7 @@ test("with one kind switched off all others come when they came before", () => {
   }
 });
 
-test("what one strike draws does not depend on the others that are carried out", async () => {
+test("a fault's random choices do not depend on other faults", async () => {
   const drawn = async (script?: readonly string[]): Promise<Map<string, number>> => {
     const world = new World({ seed: 1, nodes: 3 });
     await world.start();
@@ -49,7 +49,7 @@ test("what one strike draws does not depend on the others that are carried out",
   expect([...fewer]).toEqual([...all].filter(([name]) => some.includes(name)));
 });
 
-test("every kind is met by some of a few seeds, and every exposure can be switched off", () => {
+test("eight seeds cover every fault kind, and frame faults can be disabled", () => {
   const names = kindNames(new Operator());
   const met = new Set(
     seeds.flatMap((seed) => kindsOf({ seed, without: [] }, new Operator()).map(({ name }) => name)),
@@ -61,7 +61,7 @@ test("every kind is met by some of a few seeds, and every exposure can be switch
   expect(calm).toMatchObject({ loss: 0, repeat: 0, echo: 0, delayMsMax: 2 });
 });
 
-test("within the promise one disk is destroyed, and beyond it a majority stays", async () => {
+test("a run destroys one disk, or a minority of disks if it allows data loss", async () => {
   const world = new World({ seed: 2, nodes: 5 });
   await world.start();
   const within = new Atlas({ isBeyond: false });
@@ -77,7 +77,7 @@ test("within the promise one disk is destroyed, and beyond it a majority stays",
   expect(beyond.mayDestroy(world, 3)).toBe(false);
 });
 
-test("every fault that has a shape of its own does what it says", async () => {
+test("every fault kind takes effect within 12 attempts", async () => {
   const world = new World({ seed: 3, nodes: 8, diskMsMax: 5 });
   await world.start();
   const operator = new Operator(new Atlas({ isBeyond: true }));
@@ -87,7 +87,7 @@ test("every fault that has a shape of its own does what it says", async () => {
   for (const kind of allOf(operator)) {
     for (let attempt = 0; attempt < 12 && !said.has(kind.name); attempt++) {
       for (const id of world.startable) await operator.start(world, id);
-      // One is always down, and has been up since it was down before.
+      // Some faults need a node that is down and has restarted since the previous attempt.
       world.crash(world.ids[0] ?? 1);
       const what = await kind.strike(world, streamOf(attempt, kind.name));
       if (what !== "") said.set(kind.name, what);
@@ -104,7 +104,7 @@ function allOf(operator: Operator) {
       .flat()
       .map((kind) => [kind.name, kind]),
   );
-  // Who is to be removed must be gone, and only then there is room for another.
+  // "remove" needs a lost node, and "join" needs the room that the removal frees.
   const first = ["lose", "remove", "join"];
   const orderOf = (name: string): number => (first.includes(name) ? first.indexOf(name) : 9);
   return [...byName.values()].sort((a, b) => orderOf(a.name) - orderOf(b.name));

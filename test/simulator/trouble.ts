@@ -1,20 +1,19 @@
 /**
- * Faults for a world, each kind on a schedule and streams of chance of its own: with one kind
- * switched off the others come at the same times as before, and so do the other strikes of a kind
- * when one of them is left out. What is broken is mended by the same kind a little later, and by
- * `settle` at the end.
+ * Schedules and injects faults. Each kind has its own schedule and each fault its own random
+ * stream, so removing one does not change the others. A later fault of the same kind, or
+ * `healAndSettle`, undoes the damage.
  */
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import { calm } from "./network.ts";
 import type { World } from "./world.ts";
 
-/** Does one thing, and says what. Empty: nothing could be done now. */
+/** Injects one fault and returns its description, or "" if the fault does not apply now. */
 export type Fault = (world: World, random: Random) => Promise<string> | string;
 
 export interface Kind {
   readonly name: string;
-  /** From one to the next it takes up to twice so long. */
+  /** Mean interval between faults. */
   readonly everyMs: number;
   readonly strike: Fault;
 }
@@ -23,22 +22,22 @@ export interface Trouble {
   readonly seed: number;
   readonly ms: number;
   readonly kinds: readonly Kind[];
-  /** Where it is written down what was done, and when. */
+  /** Receives the time and description of each injected fault. */
   readonly done?: string[];
-  /** Where the names of the strikes are written down that did something. */
+  /** Receives the names of the faults that took effect. */
   readonly struck?: string[];
-  /** Only strikes of these names are carried out; absent: all. */
+  /** Names of the faults to inject. Default: all. */
   readonly script?: readonly string[] | undefined;
 }
 
 interface Strike {
-  /** Of the kind, and which of its strikes: `crash 3`. */
+  /** The kind and a sequence number, such as `crash 3`. */
   readonly name: string;
   readonly kind: Kind;
   readonly at: number;
 }
 
-/** Runs the world with faults for so long. Gives what was done, and when. */
+/** Runs the cluster with faults for `ms` and returns the fault log. */
 export async function makeTrouble(world: World, trouble: Trouble): Promise<string[]> {
   const { seed, ms, script, done = [], struck = [] } = trouble;
   const start = world.timeline.now;
@@ -56,7 +55,7 @@ export async function makeTrouble(world: World, trouble: Trouble): Promise<strin
   return done;
 }
 
-/** Everything that is due, in order of time. */
+/** Returns the faults in time order. */
 export function strikesOf({ seed, ms, kinds }: Pick<Trouble, "seed" | "ms" | "kinds">): Strike[] {
   const strikes: Strike[] = [];
   for (const kind of kinds) {
@@ -70,7 +69,7 @@ export function strikesOf({ seed, ms, kinds }: Pick<Trouble, "seed" | "ms" | "ki
   return strikes.sort((a, b) => a.at - b.at);
 }
 
-/** Mends everything, and gives replicas the time to agree. */
+/** Heals all faults, restarts crashed nodes and runs for `ms`. */
 export async function settle(
   world: World,
   ms = 90_000,
@@ -87,15 +86,15 @@ export async function settle(
     world.clockOf(id).drift(0);
     world.thaw(id);
   }
-  // Who has met a full or broken disk may still be about to die of it.
+  // A node that hit a disk error may still be about to crash.
   await world.run(1_000);
   for (const id of world.startable) await start(id);
   await world.run(ms);
 }
 
-/** One of these nodes, the same one as long as it is among them. */
+/** Picks a node by rendezvous hashing, so removing other candidates does not change the choice. */
 export function pick(from: readonly NodeId[], random: Random): NodeId | undefined {
-  // Drawn from also when there is nothing to choose: the stream goes on as it would have.
+  // Draw even if there are no candidates, so that later draws stay the same.
   const salt = random.below(2 ** 32);
   let best: { readonly id: NodeId; readonly lot: number } | undefined;
   for (const id of from) {
@@ -105,7 +104,7 @@ export function pick(from: readonly NodeId[], random: Random): NodeId | undefine
   return best?.id;
 }
 
-/** Chance for one purpose, whatever else is drawn. */
+/** Derives an independent random stream from a seed and a name. */
 export function streamOf(seed: number, name: string): Random {
   let hash = 0x811c9dc5;
   for (const letter of `${seed} ${name}`) {

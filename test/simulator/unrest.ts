@@ -1,7 +1,6 @@
 /**
- * What is not at rest in a world that should be, each with its reason: rings that differ, owners
- * that are too few or twice the same, hints that nobody delivered, what former owners still have,
- * trees that are not those of what is stored, and clients that wait for an answer.
+ * Checks that a cluster is quiescent: all nodes have the same valid ring, no hints or requests are
+ * pending, former owners have dropped their data, and Merkle trees match the stores.
  */
 
 import { fanOut, leavesPerTree, MerkleTree } from "../../src/core/anti-entropy/merkle.ts";
@@ -16,7 +15,7 @@ type OutcomeOf<K extends StoreOutcome["kind"]> = Extract<StoreOutcome, { readonl
 const parents = Array.from({ length: fanOut }, (_, i) => i);
 const leaves = Array.from({ length: leavesPerTree }, (_, i) => i);
 
-/** Empty when everything is where it should be. */
+/** Returns the reasons why the cluster is not quiescent, if any. */
 export async function findUnrest(world: World): Promise<string[]> {
   const { ring } = world;
   const unrest = [...ringWrongs(ring)];
@@ -32,19 +31,19 @@ export async function findUnrest(world: World): Promise<string[]> {
     const waiting = world.watch.answers.unansweredAt(id);
     if (waiting > 0) unrest.push(`${waiting} requests at node ${id} are not answered`);
     const fills = world.watch.fillingOf(id);
-    if (fills.length > 0) unrest.push(`node ${id} still fills ${fills.join(" ")}`);
+    if (fills.length > 0) unrest.push(`node ${id} is still rebuilding ${fills.join(" ")}`);
     unrest.push(...(await hintsLeft(world, id)));
     unrest.push(...(await partitionsOf(world, id, roots)));
   }
   for (const [partition, found] of roots) {
     if (found.size < 2) continue;
-    const sides = [...found.values()].map((nodes) => nodes.join(" ")).join(", not as ");
+    const sides = [...found.values()].map((nodes) => nodes.join(" ")).join(" versus ");
     unrest.push(`the trees of partition ${partition} differ: ${sides}`);
   }
   return unrest;
 }
 
-/** What no ring may be: told from the state alone. */
+/** Reports unfinished moves and missing, duplicate or departed owners. */
 export function ringWrongs({ owners, members, moves, n }: RingState): string[] {
   const wrongs: string[] = [];
   if (moves.length > 0) wrongs.push(`${moves.length} partitions have yet to move`);
@@ -53,15 +52,16 @@ export function ringWrongs({ owners, members, moves, n }: RingState): string[] {
   for (const { dc } of staying) dcs.set(dc, (dcs.get(dc) ?? 0) + 1);
   const wanted = [...dcs.values()].reduce((sum, size) => sum + Math.min(n, size), 0);
   for (const [partition, row] of owners.entries()) {
-    if (new Set(row).size < row.length) wrongs.push(`${partition} has an owner twice: ${row}`);
+    if (new Set(row).size < row.length)
+      wrongs.push(`partition ${partition} has a duplicate owner: ${row}`);
     for (const owner of row) {
       const member = members.find(({ id }) => id === owner);
       if (member === undefined || member.state === "left") {
-        wrongs.push(`partition ${partition} is owned by ${owner}, which is no member`);
+        wrongs.push(`partition ${partition} is owned by ${owner}, which is not a member`);
       }
     }
     if (moves.length === 0 && row.length < wanted) {
-      wrongs.push(`partition ${partition} has ${row.length} owners of ${wanted}: ${row}`);
+      wrongs.push(`partition ${partition} has ${row.length} of ${wanted} owners: ${row}`);
     }
   }
   return wrongs;
@@ -74,7 +74,7 @@ async function hintsLeft(world: World, id: NodeId): Promise<string[]> {
     .map(({ target, keys }) => `node ${id} keeps ${keys} hints for ${target}`);
 }
 
-/** Of what it holds, that its tree is right; of what it does not, that nothing is left. */
+/** Checks the Merkle trees of the node's replicas, and that it stores no other partitions. */
 async function partitionsOf(
   world: World,
   id: NodeId,
@@ -86,7 +86,7 @@ async function partitionsOf(
     if (!ring.replicas(partition).includes(id)) {
       const work = { kind: "loose", partition, isHolder: false } as const;
       const { isFree } = await ask(world, id, work, "loose");
-      if (!isFree) unrest.push(`node ${id} has something of partition ${partition} left over`);
+      if (!isFree) unrest.push(`node ${id} has data of partition ${partition} left over`);
       continue;
     }
     const tree = await treeOf(world, id, partition);
@@ -96,7 +96,7 @@ async function partitionsOf(
     }
     const said = text(tree);
     if (said !== text(await treeAnew(world, id, partition))) {
-      unrest.push(`the tree of partition ${partition} at node ${id} is not that of its store`);
+      unrest.push(`the tree of partition ${partition} at node ${id} does not match its store`);
     }
     const same = roots.get(partition) ?? new Map<string, NodeId[]>();
     same.set(said, [...(same.get(said) ?? []), id]);
@@ -115,7 +115,7 @@ async function treeOf(
   return ready ? hashes : undefined;
 }
 
-/** From what the store holds of each key now. */
+/** Computes the leaf hashes from the stored keys. */
 async function treeAnew(world: World, id: NodeId, partition: Partition): Promise<readonly Hash[]> {
   const { digests } = await ask(world, id, { kind: "leaf", partition, leaves }, "leaf");
   const tree = new MerkleTree({ partition, partitions: world.ring.owners.length });
@@ -138,6 +138,7 @@ async function ask<K extends StoreOutcome["kind"]>(
     answer = outcome;
   });
   await world.runUntil(() => answer !== undefined, 10_000);
-  if (answer?.kind !== kind) throw new Error(`node ${id} says ${JSON.stringify(answer)}`);
+  if (answer?.kind !== kind)
+    throw new Error(`unexpected store result at node ${id}: ${JSON.stringify(answer)}`);
   return answer as OutcomeOf<K>;
 }

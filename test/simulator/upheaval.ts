@@ -1,6 +1,6 @@
 /**
- * Changes of the ring among the faults: nodes join, leave, lose their disk and are replaced or
- * removed, and weights change, whether or not those who decide can hear each other.
+ * Membership faults: joins, leaves, disk losses, removals, weight changes and aborts. They are
+ * attempted whether or not the voters can reach each other.
  */
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Random } from "../../src/core/base/random.ts";
@@ -46,7 +46,7 @@ export class Upheaval {
     return this.#operator.command(world, via, "leave", { node });
   }
 
-  /** Whoever is gone with its disk and is not replaced. */
+  /** Removes a member that lost its disk and has not been replaced. */
   async #remove(world: World, random: Random): Promise<string> {
     const gone = membersOf(world).filter((id) => !world.ids.includes(id));
     const [node, via] = [pick(gone, random), pick(world.serving, random)];

@@ -1,7 +1,7 @@
 /**
- * What must never be, at any moment and under any trouble, judged from outside by what nodes store
- * and say: no dot stands for two writes, no epoch has two states, no acknowledgement lacks its
- * copies (durability.ts), and no answer contradicts what was done (answers.ts).
+ * Observes messages and store results to check the invariants that hold under any fault: a dot
+ * identifies one write, and an epoch has one ring state. Also feeds `DurabilityChecker` and
+ * `ReplyChecker`.
  */
 
 import type { NodeId, Partition } from "../../src/core/base/ids.ts";
@@ -16,7 +16,6 @@ import { Durability } from "./durability.ts";
 
 export interface WatchParts {
   readonly partitions: number;
-  /** Whether the two are in different data centres. */
   isFar(from: NodeId, to: NodeId): boolean;
 }
 
@@ -24,20 +23,19 @@ export class Watch {
   readonly durability: Durability;
   readonly answers: Answers;
   readonly #wrongs: string[] = [];
-  /** Messages by kind: all of them, and those between data centres. */
   readonly counts = new Map<Message["kind"], number>();
   readonly farCounts = new Map<Message["kind"], number>();
-  /** Entries that copies were brought by, one for each time that one was sent. */
+  /** Entries sent in replication batches. An entry counts each time it is sent. */
   entries = 0;
-  /** Versions of keys that went between data centres, by whatever kind of message. */
+  /** Entries sent between data centres, in any kind of message. */
   farEntries = 0;
-  /** By dot: the key and the value it stands for. */
+  /** The key and value that each dot identifies. */
   readonly #dots = new Map<string, string>();
   readonly #seen = new WeakSet<object>();
   readonly #epochs = new Map<string, string>();
-  /** By node, the partitions that it is still filling, as it said last. */
+  /** The partitions that each node last reported as rebuilding. */
   readonly #filling = new Map<NodeId, Set<Partition>>();
-  /** By node, the ring that it has in force. */
+  /** The current ring of each node. */
   readonly #rings = new Map<NodeId, RingState>();
   readonly #parts: WatchParts;
 
@@ -50,14 +48,15 @@ export class Watch {
     this.answers = new Answers(this.durability, parts.isFar);
   }
 
-  /** Everything that was seen up to now. */
   get wrongs(): readonly string[] {
     const { answers, durability } = this;
     const told = [...this.#wrongs, ...durability.wrongs, ...answers.wrongs];
     return [...told, ...answers.liesAboutRefusals];
   }
 
-  /** A client asks: what is returned is to be called with the answer, and tells the client. */
+  /**
+   * Records a client request. Returns a callback that checks the reply and passes it to `onReply`.
+   */
   asked(node: NodeId, command: Command, tell: (result: Result) => void): (result: Result) => void {
     const judge = this.answers.asked(node, command);
     return (result) => {
@@ -66,7 +65,7 @@ export class Watch {
     };
   }
 
-  /** What was on the node's disk is gone, older, or hurt. */
+  /** Call this when a disk is lost, rolled back or damaged. */
   lost(node: NodeId): void {
     this.durability.destroyed(node);
     this.answers.checksStrictReads = false;
@@ -79,7 +78,7 @@ export class Watch {
     this.answers.stored(node, work, outcome);
     this.durability.stored(node, work, outcome);
     if (work.kind !== "drop-partition" || outcome.kind !== "durable") return;
-    // One that came back meanwhile keeps what has come with it.
+    // The node keeps the data if the partition was assigned to it again during the drop.
     const { owners = [], moves = [] } = this.#rings.get(node) ?? {};
     const isBack = moves.some(({ partition, to }) => {
       return partition === work.partition && to.includes(node);
@@ -110,13 +109,12 @@ export class Watch {
     this.#filling.set(node, filling);
   }
 
-  /** A process that ends says nothing more. */
   ended(node: NodeId): void {
     this.#filling.delete(node);
     this.answers.ended(node);
   }
 
-  /** Whether none of the nodes says that it still fills something. */
+  /** Whether none of the nodes is rebuilding a replica. */
   areFilled(nodes: readonly NodeId[]): boolean {
     return nodes.every((node) => this.fillingOf(node).length === 0);
   }
@@ -126,7 +124,7 @@ export class Watch {
   }
 
   installed(node: NodeId, state: RingState): void {
-    // Of what it does not hold any more, a node says nothing.
+    // A node sends no state notice for a partition that it no longer holds.
     const isHeld = (partition: Partition): boolean =>
       state.owners[partition]?.includes(node) === true ||
       state.moves.some((move) => move.partition === partition && move.to.includes(node));
@@ -138,13 +136,15 @@ export class Watch {
     this.#epochs.set(name, known ?? text);
     if (known === undefined && hasSmallDataCentre(state)) this.answers.checksStrictReads = false;
     if (known !== undefined && known !== text) {
-      this.#wrongs.push(`epoch ${name} has another state at node ${node}: ${known} and ${text}`);
+      this.#wrongs.push(
+        `epoch ${name} has a conflicting state at node ${node}: ${known} and ${text}`,
+      );
     }
   }
 
   #look(key: Key, { siblings }: Versions, who: string): void {
     for (const sibling of siblings) {
-      // One and the same goes to several nodes.
+      // The same sibling object is sent to several nodes. Check it once.
       if (this.#seen.has(sibling)) continue;
       this.#seen.add(sibling);
       const { dot, value, time } = sibling;
@@ -155,7 +155,7 @@ export class Watch {
       const known = this.#dots.get(name);
       if (known === undefined) this.#dots.set(name, text);
       else if (known !== text) {
-        this.#wrongs.push(`${who} the dot ${name} for ${text}, which stands for ${known}`);
+        this.#wrongs.push(`${who} dot ${name} for ${text}, already used for ${known}`);
       }
     }
   }

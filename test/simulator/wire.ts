@@ -1,4 +1,4 @@
-/** What passes between the nodes of a world: every message crosses as bytes, also the smallest. */
+/** Encodes and decodes every simulated message with the real wire format. */
 
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
@@ -42,7 +42,7 @@ export class Wire {
       trace.frame(timeline.now, way, bytes);
       network.send(from, to, bytes, (arrived) => {
         const frame = decodeFrame(arrived, protocolVersionMax);
-        if (frame.kind === "invalid") throw new Error(`a frame of ours is invalid: ${frame.why}`);
+        if (frame.kind === "invalid") throw new Error(`a node sent an invalid frame: ${frame.why}`);
         for (const each of frame.messages) deliver(each, frame.epoch);
       });
     }

@@ -1,7 +1,6 @@
 /**
- * Clients for a world: each reads a key, and writes over what it saw, or blindly, or deletes. What
- * they saw is the history that the checks judge. A client that gets no answer asks another node
- * with the same operation, as the real one does.
+ * A simulated client that reads, overwrites, blindly writes and deletes keys, and records its
+ * writes for the history checker. Like the real client, it retries with the same operation ID.
  */
 
 import type { NodeId } from "../../src/core/base/ids.ts";
@@ -25,7 +24,7 @@ export interface ClientOptions {
   readonly r?: number;
   /** Nodes that this client can reach; all by default. */
   readonly nodes?: readonly NodeId[];
-  /** How long a value is to live; 0 is for ever, as by default. */
+  /** Chooses the TTL of a write. Default: 0 (no expiry). */
   readonly ttlMsOf?: (random: Random) => number;
 }
 
@@ -39,22 +38,21 @@ const avoidMs = 2_000;
 export class SimClient {
   readonly #options: ClientOptions;
   readonly #avoidUntil = new Map<NodeId, number>();
-  /** Writes by their value: `history` as far as this client has looked at it. */
+  /** An index of `history` by value, extended on each read. */
   readonly #known = new Map<string, WriteSeen[]>();
   #looked = 0;
   #writes = 0;
   answered = 0;
   refused = 0;
-  /** What was said by those who did not do it. */
+  /** One message per failed attempt. */
   readonly refusals: string[] = [];
-  /** Answers that no history of writes explains. */
   readonly wrongs: string[] = [];
 
   constructor(options: ClientOptions) {
     this.#options = options;
   }
 
-  /** One step of the client's life. */
+  /** Performs one random operation. */
   async act(): Promise<void> {
     const { random, keys } = this.#options;
     const key = keys[random.below(keys.length)]!;
@@ -86,8 +84,8 @@ export class SimClient {
   }
 
   /**
-   * What is read was written to that key, not surely refused before, and has not had its time. If a
-   * node tried a write again elsewhere, its time may have begun again, as with a client's attempts.
+   * Checks that each value was written to the key, was not rejected and has not expired. Retried
+   * writes are exempt from the expiry check, because each attempt restarts the TTL.
    */
   #judge(
     key: string,
@@ -112,7 +110,7 @@ export class SimClient {
     }
   }
 
-  /** Over what was seen; without it, blindly. */
+  /** Overwrites the values in `seen`, or writes blindly if it is undefined. */
   async write(key: string, seen: Seen | undefined): Promise<WriteSeen> {
     const value = `${this.#options.name}.${++this.#writes}`;
     return this.#put(key, value, seen);
@@ -130,7 +128,7 @@ export class SimClient {
     const nonce = random.below(2 ** 32);
     write.operation = nameOfOperation({ at, nonce });
     const ttlMs = value === undefined ? 0 : (this.#options.ttlMsOf?.(random) ?? 0);
-    // Nobody knows until when, as long as nobody says that it is written.
+    // The expiry time is unknown until the write is acknowledged.
     if (ttlMs > 0) write.expiresAt = Number.POSITIVE_INFINITY;
     let attempts = 0;
     const result = await this.#ask(() => ({
@@ -147,26 +145,26 @@ export class SimClient {
     }));
     if (result?.kind === "stored") {
       write.outcome = "acked";
-      // A node that stood still may do an earlier attempt only now, and its time begins then.
+      // After a retry, a frozen node may still apply the first attempt and restart the TTL.
       if (ttlMs > 0 && attempts === 1) write.expiresAt = Math.ceil(world.timeline.now + ttlMs);
       if (result.acks < (w ?? world.w) && standsOnW(world)) {
         this.wrongs.push(`${key}: ${value} was acknowledged with ${result.acks} copies`);
       }
     }
-    // Only when every attempt was surely refused was nothing applied.
+    // After a retry, an earlier attempt may have been applied.
     else if (result?.kind === "failed" && result.applied === "no" && attempts === 1) {
       write.outcome = "failed";
     }
     return write;
   }
 
-  /** Up to three attempts, each at another node. */
+  /** Makes up to three attempts, each at a random node. */
   async #ask(command: () => Command): Promise<Result | undefined> {
     const { world, random } = this.#options;
     let last: Result | undefined;
     for (let attempt = 0; attempt < 3; attempt++) {
       const live = world.serving.filter((id) => (this.#options.nodes ?? world.ids).includes(id));
-      // As the real client does: a node that let a request wait is passed over for a while.
+      // Like the real client, avoid nodes that recently timed out.
       const now = world.timeline.now;
       const prompt = live.filter((id) => (this.#avoidUntil.get(id) ?? 0) <= now);
       const choice = prompt.length > 0 ? prompt : live;

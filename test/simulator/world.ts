@@ -1,6 +1,6 @@
 /**
- * A whole cluster in one process and in virtual time: the real nodes, stores and engines, on disks
- * in memory and a network with weather. A seed decides everything, so a failure can be repeated.
+ * A cluster in one process and in virtual time. It runs the real core, store and engine on
+ * in-memory disks and a simulated network. The seed determines the whole run.
  */
 import { loadHash } from "../../native-free-engine/base/hash.ts";
 import { loadFilterPackage } from "../../native-free-engine/sstable/bloom-filter.ts";
@@ -35,9 +35,8 @@ export class World {
   readonly trace = new Trace();
   readonly network: Network;
   readonly notices: { readonly at: number; readonly node: NodeId; readonly notice: Notice }[] = [];
-  /** Looks at everything that nodes say and store, and says what must never be. */
   readonly watch: Watch;
-  /** Called before each effect is performed: may crash the node, which then performs no more. */
+  /** Called before each effect. May crash the node, which discards its remaining effects. */
   beforeEffect: (node: NodeId, effect: Effect) => void = () => {};
   readonly #options: Required<WorldOptions>;
   readonly #wire: Wire;
@@ -45,9 +44,9 @@ export class World {
   readonly #newDisk: NewDisk;
   readonly #hosts = new Map<NodeId, Host>();
   readonly #founded: RingState;
-  /** Of nodes that were let in later: the ring that they were told. */
+  /** The ring that each new node received in its join reply. */
   readonly #rings = new Map<NodeId, RingState>();
-  /** Asked for with every message; a node stays where it is. */
+  /** Caches each node's data centre, which never changes and is needed for every message. */
   readonly #dcs = new Map<NodeId, string>();
   #requests = 0;
   #joined = 0;
@@ -78,7 +77,7 @@ export class World {
     return [...this.#hosts.keys()];
   }
 
-  /** Copies that a write needs that names no number. */
+  /** The default write quorum. */
   get w(): number {
     return this.#options.w;
   }
@@ -87,7 +86,7 @@ export class World {
     return this.ids.filter((id) => this.#host(id).life !== undefined);
   }
 
-  /** Live nodes that do not know otherwise than that they serve clients. */
+  /** Live nodes that serve clients according to their own ring. */
   get serving(): readonly NodeId[] {
     return this.live.filter((id) => {
       const { state } = this.ringOf(id).members.find((member) => member.id === id) ?? {};
@@ -95,17 +94,16 @@ export class World {
     });
   }
 
-  /** Nodes that are down and could be started again. */
   get startable(): readonly NodeId[] {
     return this.ids.filter((id) => this.#host(id).life === undefined);
   }
 
-  /** What takes real time. */
+  /** Loads dependencies. This does real I/O, so call it before installing the determinism guard. */
   async prepare(): Promise<void> {
     await Promise.all([loadHash(), loadFilterPackage()]);
   }
 
-  /** Starts every node, and waits until they know each other and agree that nothing is there. */
+  /** Starts all nodes and waits until no replica is rebuilding. */
   async start(): Promise<void> {
     await this.prepare();
     for (const id of this.ids) await this.restart(id);
@@ -117,13 +115,13 @@ export class World {
     return this.timeline.runUntil(this.timeline.now + ms);
   }
 
-  /** Runs until it is so, at most so long; false when it did not come about. */
+  /** Runs until `isDone` returns true. Returns false if `ms` passes first. */
   async runUntil(isDone: () => boolean, ms = 120_000): Promise<boolean> {
     await this.timeline.runUntil(this.timeline.now + ms, isDone);
     return isDone();
   }
 
-  /** As `runUntil`, for what costs something to find out: it looks every tenth of a second. */
+  /** Like `runUntil`, but for expensive conditions: checks every 100 ms instead of every event. */
   async runUntilCalm(isDone: () => boolean, ms: number): Promise<boolean> {
     const end = this.timeline.now + ms;
     while (!isDone()) {
@@ -133,14 +131,14 @@ export class World {
     return true;
   }
 
-  /** For a client's own pauses: resolves in virtual time, while somebody runs the world. */
+  /** Resolves after `ms` of virtual time. Does not advance the time itself. */
   pause(ms: number): Promise<void> {
     return new Promise((resolve) => {
       this.timeline.after(ms, resolve);
     });
   }
 
-  /** Stops a node as a power cut does: what was not synced may be gone. */
+  /** Simulates a power cut. `survival` is the fraction of unsynced data that survives. */
   crash(id: NodeId, survival = 0.5): void {
     const host = this.#host(id);
     if (host.life === undefined) return;
@@ -153,7 +151,7 @@ export class World {
     this.#linkAll(id, false);
   }
 
-  /** Stops its process without ending it; `thaw` lets it go on. Its connections stay. */
+  /** Pauses the process until `thaw`. Its connections stay open. */
   freeze(id: NodeId): void {
     this.#host(id).backlog ??= [];
   }
@@ -165,17 +163,17 @@ export class World {
     for (const happen of waiting) this.timeline.after(0, happen);
   }
 
-  /** Whatever is written beyond so much fails; a crash makes room again. */
+  /** Limits the size of the node's disk until its next crash. */
   setCapacity(id: NodeId, bytes: number): void {
     this.#host(id).image.disk.capacityBytes = bytes;
   }
 
-  /** A copy of what is on the node's disk at this moment, as a backup would take it. */
+  /** Copies the node's disk, including unsynced data. */
   imageOf(id: NodeId): Image {
     return this.#copy(this.#host(id), 1);
   }
 
-  /** Another disk for a node that is down. The image stays good for another time. */
+  /** Replaces the disk of a stopped node with a copy of `image`. */
   restore(id: NodeId, image: Image): void {
     const host = this.#host(id);
     if (host.life !== undefined) throw new Error(`node ${id} is running`);
@@ -183,7 +181,7 @@ export class World {
     host.image = { ...image, disk: image.disk.crash({ survival: 1 }) };
   }
 
-  /** Starts a node with what is not its own. False: it refuses, and has its own back. */
+  /** Tries to start the node on `image`. On failure, restores its own disk and returns false. */
   async startsWith(id: NodeId, image: Image): Promise<boolean> {
     const host = this.#host(id);
     const own = host.image;
@@ -216,14 +214,14 @@ export class World {
     await this.runUntil(() => opened !== undefined, 60_000);
     const life = opened as Life | Error | undefined;
     if (life === undefined || life instanceof Error) {
-      throw new Error(`node ${id} does not open`, { cause: life });
+      throw new Error(`node ${id} failed to start`, { cause: life });
     }
     host.life = life;
     this.#driver.start(host, life);
     this.#linkAll(id, true);
   }
 
-  /** A new node asks one that is there to be let in, and starts. Gives its number. */
+  /** Adds a node through member `via`, starts it and returns its ID. */
   async join(
     via: NodeId,
     more: Partial<JoinCandidate> & { stage?: boolean } = {},
@@ -233,21 +231,21 @@ export class World {
     const candidate = { address, dc: "dc1", rack: "r1", weight: 1, protocol: 2, ...more };
     const told = await this.admin(via, "join", candidate, deadlineMs);
     const { id, ring } = told as { id: NodeId; ring: RingState };
-    if (this.#hosts.has(id)) throw new Error(`node ${id} is there already`);
+    if (this.#hosts.has(id)) throw new Error(`node ${id} already exists`);
     this.#addHost(id);
     this.#rings.set(id, ring);
     await this.restart(id);
     return id;
   }
 
-  /** The machine is there no longer: its disk, its address, everything. */
+  /** Permanently removes the machine and its disk, without changing the ring. */
   forget(id: NodeId): void {
     this.crash(id);
     this.watch.lost(id);
     this.#hosts.delete(id);
   }
 
-  /** An operator's command. Throws when it is refused, with the code in the message. */
+  /** Runs an admin command. On failure, throws an error with the code in its message. */
   async admin(via: NodeId, name: string, given: object, deadlineMs = 10_000): Promise<unknown> {
     const text = JSON.stringify(given);
     const result = await this.ask(via, { kind: "admin", name, arguments: text, deadlineMs });
@@ -256,15 +254,17 @@ export class World {
     throw new Error(`${name} at node ${via}: ${why}`);
   }
 
-  /** A client's request at a node; resolves in virtual time. `undefined`: the node is gone. */
+  /**
+   * Sends a client request. Resolves to undefined if the node is down or does not reply in time.
+   */
   request(id: NodeId, command: Command): Promise<Result | undefined> {
     const { life } = this.#hosts.get(id) ?? {};
     if (life === undefined) return Promise.resolve(undefined);
     const request = ++this.#requests;
     return new Promise((resolve) => {
       life.answers.set(request, this.watch.asked(id, command, resolve));
-      // Whoever asks a node that dies gets no answer; the client's own deadline ends the wait. An
-      // answer that comes still is heard by nobody but those who watch.
+      // A crashed node never replies, so the client times out. The monitor still checks late
+      // replies.
       this.timeline.afterQuietly(command.deadlineMs + 500, () => {
         if (!life.answers.has(request)) return;
         this.timeline.stir();
@@ -274,7 +274,7 @@ export class World {
     });
   }
 
-  /** As `request`, and runs the world until the answer is there. */
+  /** Like `request`, but advances virtual time until the request completes. */
   async ask(id: NodeId, command: Command): Promise<Result | undefined> {
     let answer: { readonly result: Result | undefined } | undefined;
     void this.request(id, command).then((result) => {
@@ -290,7 +290,7 @@ export class World {
     return life.store;
   }
 
-  /** As it is now: a crash puts another in its place. */
+  /** The node's current disk. A crash replaces this object. */
   diskOf(id: NodeId): MemoryDisk {
     return this.#host(id).image.disk;
   }
@@ -299,7 +299,7 @@ export class World {
     return this.#host(id).life?.node.ring.state ?? this.#founded;
   }
 
-  /** The newest ring that any live node has in force. */
+  /** The newest ring that any live node has installed. */
   get ring(): RingState {
     const states = this.live.map((id) => this.ringOf(id));
     const isNewer = (a: RingState, b: RingState): boolean =>
@@ -307,12 +307,12 @@ export class World {
     return states.reduce((best, each) => (isNewer(each, best) ? each : best), this.#founded);
   }
 
-  /** Whether no live member says that it still fills something. */
+  /** Whether no live member is rebuilding a replica. */
   get isFilled(): boolean {
     return this.watch.areFilled(this.#present);
   }
 
-  /** Nothing moves and nobody leaves; every live member knows it, and has what it should. */
+  /** Whether all live members have the newest ring and no move, leave or rebuild is in progress. */
   get isAtRest(): boolean {
     const { epoch, generation, moves, members } = this.ring;
     if (members.some(({ state }) => state === "leaving")) return false;
@@ -339,7 +339,7 @@ export class World {
 
   async #open(host: Host): Promise<Life> {
     let opened: Life | undefined;
-    // What its store says while it opens, the node hears once it is there.
+    // Defer store callbacks until the node has finished starting.
     const tell = (happen: (life: Life) => void): void =>
       this.timeline.after(opened === undefined ? 1 : 0, () => {
         if (opened === undefined) tell(happen);
@@ -372,7 +372,7 @@ export class World {
     });
   }
 
-  /** Connections break at once when a process dies, and come back when it does. */
+  /** Reports link changes immediately when a node crashes or starts. */
   #linkAll(id: NodeId, up: boolean): void {
     for (const other of this.ids) {
       const host = this.#host(other);

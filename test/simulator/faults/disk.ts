@@ -1,4 +1,4 @@
-/** Faults of disks: full, failing, slow, older than they should be, another node's, rotten. */
+/** Disk faults: no space, I/O errors, slow syncs, rollback, swapped disks and corruption. */
 
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
@@ -9,12 +9,12 @@ import { type Kind, pick } from "../trouble.ts";
 import type { World } from "../world.ts";
 
 const blockBytes = 4096;
-/** Steps of the disk from the strike to the fault. */
+/** Maximum number of disk operations between injecting an error and its occurrence. */
 const stepsMax = 30;
 const slownessMax = 100;
 const bitsMax = 8;
 
-/** Disks that take nothing more: their nodes refuse, and die of it. */
+/** Fills a disk, so that its writes fail. */
 export function fullDisks(liveMin: number): Kind {
   return {
     name: "disk-full",
@@ -28,7 +28,7 @@ export function fullDisks(liveMin: number): Kind {
   };
 }
 
-/** A write, sync or read that fails, once or for ever. */
+/** Fails a write, sync or read, once or permanently. */
 export function failingDisks(liveMin: number): Kind {
   return {
     name: "disk-error",
@@ -41,13 +41,14 @@ export function failingDisks(liveMin: number): Kind {
       const disk = world.diskOf(node);
       if (isRead) disk.failReadAt(disk.reads + steps, "EIO");
       else disk.failAt(disk.operations + steps, fault);
-      const what = isRead ? `read ${steps} gives EIO` : `step ${steps} gives ${fault}`;
+      const what = isRead
+        ? `read ${steps} fails with EIO`
+        : `operation ${steps} fails with ${fault}`;
       return `${what} on the disk of node ${node}`;
     },
   };
 }
 
-/** One disk that takes long for everything. */
 export const slowDisks: Kind = {
   name: "disk-slow",
   everyMs: 5_000,
@@ -61,7 +62,7 @@ export const slowDisks: Kind = {
   },
 };
 
-/** A directory is put back from a copy that was made some seconds before. */
+/** Restores a data directory from a copy that is a few seconds old. */
 export function oldDisks(operator: Operator): Kind {
   let copy: { readonly node: NodeId; readonly image: Image } | undefined;
   return {
@@ -74,18 +75,18 @@ export function oldDisks(operator: Operator): Kind {
         return "";
       }
       const { image, node: old } = copy;
-      // The same process must not go on with it: a copy of a disk in use is not told so soon.
+      // Rollback detection compares incarnations, so the copy must predate the latest start.
       const isOlder = world.startable.includes(old) && world.imageOf(old).started > image.started;
       if (!isOlder || !operator.atlas.mayDestroy(world, old)) return "";
       operator.atlas.destroyed();
       copy = undefined;
       world.restore(old, image);
-      return `node ${old} comes back with an old disk: ${await operator.start(world, old)}`;
+      return `node ${old} is rolled back: ${await operator.start(world, old)}`;
     },
   };
 }
 
-/** A node is started with the disk of another, which it refuses; then it gets back its own. */
+/** Checks that a node refuses to start on another node's disk, then restarts it on its own. */
 export function foreignDisks(operator: Operator): Kind {
   return {
     name: "disk-foreign",
@@ -101,7 +102,7 @@ export function foreignDisks(operator: Operator): Kind {
   };
 }
 
-/** Bits turn over, or a block is found where another was written. */
+/** Flips bits, or overwrites a block with another block of the disk. */
 export function rot(operator: Operator, how: "rot" | "misdirected"): Kind {
   return {
     name: how === "rot" ? "disk-rot" : "disk-misdirected",
@@ -137,7 +138,7 @@ function turnBits(disk: MemoryDisk, path: string, random: Random): string {
     bytes[at] = (bytes[at] ?? 0) ^ (1 << random.below(8));
   }
   disk.replace(path, bytes);
-  return `${bits} bits of ${path} turn over`;
+  return `${bits} bits of ${path} are flipped`;
 }
 
 function misdirect(
@@ -152,5 +153,5 @@ function misdirect(
   const block = from.subarray(start, start + Math.min(blockBytes, bytes.length - at));
   bytes.set(block, at);
   disk.replace(path, bytes);
-  return `bytes ${start} of ${source} stand at ${at} of ${path}`;
+  return `the block at ${start} of ${source} overwrites offset ${at} of ${path}`;
 }

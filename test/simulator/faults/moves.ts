@@ -55,7 +55,7 @@ export function isolateGroup(world: World, group: readonly NodeId[]): void {
   }
 }
 
-/** Each strike isolates a quorum of the old owners when the next switch of owners is proposed. */
+/** Isolates a quorum of the old owners when the next switch of owners is proposed. */
 export function moveCuts(): Kind {
   let isActive = false;
   return {
@@ -67,7 +67,7 @@ export function moveCuts(): Kind {
       const previous = world.beforeEffect;
       world.beforeEffect = (node, effect) => {
         previous(node, effect);
-        // A calm network means that the fault phase has ended.
+        // A healthy network means that the fault phase has ended.
         if (world.network.weather === calm) return;
         const [move] = switchesIn(world, node, effect);
         if (move === undefined) return;
@@ -83,7 +83,7 @@ export function moveCuts(): Kind {
   };
 }
 
-/** Writes at the new owner and reads at the old one. answers.ts checks the results. */
+/** Writes at the new owner and reads at the old one. `ReplyChecker` checks the results. */
 async function probe(world: World, move: Switch, random: Random): Promise<void> {
   const common = { key: keyFrom(move.key), strict: true, deadlineMs: 600, trace: false };
   for (let round = 0; round < probeRounds; round++) {

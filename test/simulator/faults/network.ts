@@ -1,4 +1,4 @@
-/** Faults of the network: cuts of every shape, storms, slow receivers, frames of the past. */
+/** Network faults: partitions, flapping links, loss bursts, slow receivers and replayed frames. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import { rough } from "../network.ts";
@@ -8,7 +8,7 @@ import type { World } from "../world.ts";
 const flapMsMin = 50;
 const flapMsMax = 500;
 
-/** Two sides that do not hear each other, or only one of them the other. */
+/** Splits the nodes into two groups, in one or both directions, or heals the previous split. */
 export const cuts: Kind = {
   name: "cut",
   everyMs: 2_500,
@@ -17,17 +17,18 @@ export const cuts: Kind = {
     const sideOf = new Map<NodeId, number>(world.ids.map((id) => [id, random.below(2)]));
     const [left, right] = [0, 1].map((side) => world.ids.filter((id) => sideOf.get(id) === side));
     world.network.heal("");
-    if (shape === 0 || left === undefined || right === undefined) return "the network is whole";
+    if (shape === 0 || left === undefined || right === undefined)
+      return "the network partition heals";
     if (shape === 1) {
       for (const from of left) for (const to of right) world.network.cut(from, to);
-      return `${left.join(" ")} are not heard by ${right.join(" ")}`;
+      return `links from ${left.join(" ")} to ${right.join(" ")} are cut`;
     }
     world.network.partition(left, right);
-    return `${left.join(" ")} and ${right.join(" ")} are apart`;
+    return `${left.join(" ")} are partitioned from ${right.join(" ")}`;
   },
 };
 
-/** Two sides that do not hear each other, and one between them that hears and is heard by both. */
+/** Splits the nodes into two groups, with one node that stays connected to both. */
 export const bridges: Kind = {
   name: "bridge",
   everyMs: 7_000,
@@ -45,11 +46,11 @@ export const bridges: Kind = {
         world.network.cut(other, one, "bridge");
       }
     }
-    return `${left.join(" ")} and ${right.join(" ")} are apart, and ${bridge} hears both`;
+    return `${left.join(" ")} are partitioned from ${right.join(" ")}; ${bridge} reaches both`;
   },
 };
 
-/** One way between two nodes that comes and goes. */
+/** Repeatedly cuts and restores one direction of a link. */
 export const flaps: Kind = {
   name: "flap",
   everyMs: 4_000,
@@ -66,11 +67,11 @@ export const flaps: Kind = {
       });
       afterMs += flapMsMin + random.below(flapMsMax - flapMsMin);
     }
-    return `the way from ${from} to ${to} comes and goes ${times} times`;
+    return `the link from ${from} to ${to} flaps ${times} times`;
   },
 };
 
-/** Some nodes lose their ways one by one, and get them back in another order. */
+/** Isolates some nodes one by one, then reconnects them in a different order. */
 export const swizzles: Kind = {
   name: "swizzle",
   everyMs: 12_000,
@@ -93,7 +94,7 @@ function isolate(world: World, id: NodeId, by: string): void {
   }
 }
 
-/** For some seconds hardly anything comes through, and what does is late, twice and in disorder. */
+/** Causes up to 3.5 s of heavy loss, delay, duplication and reordering. */
 export const storms: Kind = {
   name: "storm",
   everyMs: 8_000,
@@ -112,11 +113,11 @@ export const storms: Kind = {
     world.timeline.after(ms, () => {
       if (world.network.weather === weather) world.network.weather = before;
     });
-    return `a storm of ${ms} ms: ${JSON.stringify(weather)}`;
+    return `the network degrades for ${ms} ms: ${JSON.stringify(weather)}`;
   },
 };
 
-/** A node that takes in little of what comes. */
+/** Limits the inbound bandwidth of one node. */
 export const slowReceivers: Kind = {
   name: "slow-receiver",
   everyMs: 6_000,
@@ -126,11 +127,11 @@ export const slowReceivers: Kind = {
     for (const id of world.ids) world.network.slow(id);
     if (node === undefined || !isSlow) return "";
     world.network.slow(node, bytesPerMs);
-    return `node ${node} takes in ${bytesPerMs} bytes a millisecond`;
+    return `node ${node} receives at most ${bytesPerMs} bytes/ms`;
   },
 };
 
-/** What a node sent before it lost its power comes once more. */
+/** Redelivers frames that a node sent before it crashed. */
 export const replays: Kind = {
   name: "replay",
   everyMs: 4_000,
@@ -138,6 +139,6 @@ export const replays: Kind = {
     const node = pick(world.ids, random);
     if (node === undefined) return "";
     const frames = world.network.replay(node, random);
-    return frames === 0 ? "" : `${frames} frames of earlier lives of node ${node} come again`;
+    return frames === 0 ? "" : `${frames} old frames of node ${node} are replayed`;
   },
 };

@@ -1,14 +1,14 @@
-/** Faults of processes: they lose their power, stand still, and their clocks are wrong. */
+/** Process faults: power cuts, pauses and clock errors. */
 import type { Operator } from "../operator.ts";
 import { type Kind, pick } from "../trouble.ts";
 
-/** How much of what was not synced a power cut leaves: nothing, some sectors, nearly all, all. */
+/** Fractions of unsynced data that may survive a power cut. */
 const survivals = [0, 0.5, 0.9, 1] as const;
 const aheadMsMax = 20_000;
 const leapMsMax = 600_000;
 const driftMax = 500;
 
-/** Power cuts, and starts of what was cut, with another clock now and then. */
+/** Cuts the power of a live node or restarts a crashed one, with equal probability. */
 export function crashes(operator: Operator, liveMin: number): Kind {
   return {
     name: "crash",
@@ -20,12 +20,12 @@ export function crashes(operator: Operator, liveMin: number): Kind {
       if (isStart && down !== undefined) return operator.start(world, down);
       if (isStart || live === undefined || world.live.length <= liveMin) return "";
       world.crash(live, survival);
-      return `node ${live} loses its power, ${survival} of what was not synced survives`;
+      return `node ${live} loses power; ${survival} of its unsynced data survives`;
     },
   };
 }
 
-/** The power of the whole house fails: only what every acknowledgement stands on is left. */
+/** Cuts the power of all nodes at once and discards all unsynced data. */
 export function blackouts(operator: Operator): Kind {
   return {
     name: "blackout",
@@ -34,12 +34,12 @@ export function blackouts(operator: Operator): Kind {
       for (const id of world.live) world.crash(id, 0);
       await world.run(100);
       for (const id of world.startable) await operator.start(world, id);
-      return "everybody loses power at once";
+      return "all nodes lose power";
     },
   };
 }
 
-/** A process that stands still for longer than any time-out, and knows nothing of it. */
+/** Pauses a process as SIGSTOP does, typically for longer than any timeout. */
 export const freezes: Kind = {
   name: "freeze",
   everyMs: 5_000,
@@ -48,11 +48,11 @@ export const freezes: Kind = {
     for (const id of world.ids) world.thaw(id);
     if (node === undefined || !stands) return "";
     world.freeze(node);
-    return `node ${node} stands still`;
+    return `node ${node} freezes`;
   },
 };
 
-/** Clocks that are wrong at a start: whoever is down comes back with it. */
+/** Offsets the clock of a node that is down. */
 export const clockOffsets: Kind = {
   name: "clock-offset",
   everyMs: 6_000,
@@ -61,11 +61,11 @@ export const clockOffsets: Kind = {
     const aheadMs = random.below(2 * aheadMsMax) - aheadMsMax;
     if (node === undefined) return "";
     world.clockOf(node).set(aheadMs);
-    return `node ${node}, which is down, has a clock that is ${aheadMs} ms ahead`;
+    return `the clock of stopped node ${node} is set ${aheadMs} ms ahead`;
   },
 };
 
-/** Clocks that are set while a process runs, forth and back. */
+/** Steps the wall clock of a running node forward or backward. */
 export const clockLeaps: Kind = {
   name: "clock-leap",
   everyMs: 8_000,
@@ -74,7 +74,7 @@ export const clockLeaps: Kind = {
     const byMs = random.below(2 * leapMsMax) - leapMsMax;
     if (node === undefined) return "";
     world.clockOf(node).leap(byMs);
-    return `the clock of node ${node} leaps by ${byMs} ms`;
+    return `the clock of node ${node} jumps by ${byMs} ms`;
   },
 };
 
@@ -86,6 +86,6 @@ export const clockDrifts: Kind = {
     const partsPerMillion = random.below(2 * driftMax) - driftMax;
     if (node === undefined) return "";
     world.clockOf(node).drift(partsPerMillion);
-    return `the clock of node ${node} runs ${partsPerMillion} millionths too fast`;
+    return `the clock of node ${node} drifts by ${partsPerMillion} ppm`;
   },
 };

@@ -1,16 +1,14 @@
-/** Changes of a ring of four, for who would have one of them end in the middle. */
+/** The changes to a four-node ring that the kill campaign interrupts. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
 import type { World } from "../world.ts";
 
 export interface RingChange {
   readonly name: string;
-  /** What it is made for. */
   prepare(world: World): Promise<void>;
   ask(world: World, via: NodeId): Promise<unknown>;
-  /** Nobody has to ask again. */
+  /** Whether the cluster accepted the request, so that no retry is needed. */
   isBegun(world: World): boolean;
-  /** What the ring has to be like in the end. */
   isMade(after: RingState, before: RingState): boolean;
 }
 
@@ -38,7 +36,7 @@ export const ringChanges: readonly RingChange[] = [
       members.filter(isMember).length === founders - 1 && spreadOf(owners, members) <= 1,
   },
   {
-    // An empty directory at a member's address: a new number in the old place.
+    // A node with an empty directory joins at a member's address and takes over its partitions.
     name: "replacement",
     prepare: async (world) => {
       world.forget(gone);
@@ -58,7 +56,7 @@ function isMember({ state }: Member): boolean {
   return state === "member";
 }
 
-/** By how many partitions the shares of two members differ at most. */
+/** The largest difference in partition count between two members. */
 function spreadOf(owners: RingState["owners"], members: readonly Member[]): number {
   const shares = members
     .filter(isMember)

@@ -1,4 +1,4 @@
-/** `npm run kills`: whoever takes part in a change of the ring dies at each step. See play.ts. */
+/** `npm run kills`: kills each participant at each step of a ring change. See run.ts. */
 import { parseArgs } from "node:util";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import { type RingChange, ringChanges } from "./changes.ts";
@@ -8,11 +8,11 @@ const { values } = parseArgs({
   options: {
     seed: { type: "string", default: "1" },
     seeds: { type: "string", default: "1" },
-    /** Only these changes, separated by commas. */
+    /** Comma-separated names of the ring changes to run. */
     only: { type: "string", default: ringChanges.map(({ name }) => name).join(",") },
-    /** So many deaths of each change, chosen by the seed; all by default. */
+    /** Approximate number of kills to sample per ring change. Default: all. */
     deaths: { type: "string", default: "Infinity" },
-    /** Only this one: a step, how often it has been done by then, and who dies, with commas. */
+    /** Runs a single kill, given as `step,occurrence,victim`. */
     death: { type: "string" },
   },
 });
@@ -45,7 +45,7 @@ async function killAll(change: RingChange, seed: number): Promise<void> {
       hasDied: true,
       wrongs: [error instanceof Error ? (error.stack ?? error.message) : String(error)],
     }));
-    const missed = played.hasDied ? [] : ["nobody died"];
+    const missed = played.hasDied ? [] : ["the kill point was not reached"];
     tell(change, seed, death, [...missed, ...played.wrongs]);
   }
   print(`seed ${seed}, ${change.name}: ${deaths.length} deaths of ${all.length}`);
@@ -60,7 +60,7 @@ function tell(
   if (wrongs.length === 0) return;
   const which = death === undefined ? "--deaths 0" : `--death "${textOf(death)}"`;
   print(`FAILED npm run kills -- --seed ${seed} --only ${name} ${which}`);
-  for (const wrong of wrongs.slice(0, wrongsMax)) print(`WRONG ${wrong.slice(0, columnsMax)}`);
+  for (const wrong of wrongs.slice(0, wrongsMax)) print(`VIOLATION ${wrong.slice(0, columnsMax)}`);
   process.exitCode = 1;
 }
 

@@ -1,7 +1,6 @@
 /**
- * One change of the ring under load, in which a node dies at one step of it, and comes back a
- * little later. The same seed goes the same way up to that death, so a play without one tells all
- * moments at which somebody can die.
+ * Runs one ring change under load, kills a node at one step and restarts it. Runs with the same
+ * seed are identical up to the kill, so a run without a kill lists all kill points.
  */
 
 import type { NodeId } from "../../../src/core/base/ids.ts";
@@ -14,11 +13,11 @@ import { put } from "../story.ts";
 import { World } from "../world.ts";
 import { founders, type RingChange } from "./changes.ts";
 
-/** A step is done for the nth time. */
+/** The nth occurrence of a step. */
 export interface Moment {
   readonly step: string;
   readonly nth: number;
-  /** Whoever does it, whoever it is meant for, and whoever proposed last: each live one once. */
+  /** The live nodes among the acting node, the receiver and the last proposer. */
   readonly parties: readonly NodeId[];
 }
 
@@ -29,16 +28,15 @@ export interface Death extends Pick<Moment, "step" | "nth"> {
 export interface Played {
   readonly moments: readonly Moment[];
   readonly hasDied: boolean;
-  /** Everything that should not be; empty when all is well. */
   readonly wrongs: readonly string[];
 }
 
 const keys = Array.from({ length: 40 }, (_, i) => `key ${i}`);
-/** So much that partitions come in several chunks. */
+/** Large values make a partition transfer span several chunks. */
 const large = Array.from({ length: 12 }, (_, i) => `large ${i}`);
 const largeBytes = 33 << 10;
 const load = { ms: 6_000, pauseMs: 60, deadlineMs: 500 };
-/** What a client may still be at after its time: three attempts. */
+/** Time for the client to finish its last operation, with up to three attempts. */
 const lateMs = 4_000;
 const awayMs = 2_500;
 const changeMsMax = 240_000;
@@ -58,7 +56,7 @@ export async function play(change: RingChange, seed: number, death?: Death): Pro
   const until = world.timeline.now + changeMsMax;
   for (let i = seed; !isOver() && world.timeline.now < until; i++) {
     const via = world.serving[i % world.serving.length];
-    // Whoever gets no answer asks another one, if nothing has come of it.
+    // Retry through another node until the change has started.
     if (via !== undefined && !change.isBegun(world)) {
       await change.ask(world, via).catch(() => undefined);
     }
@@ -69,7 +67,7 @@ export async function play(change: RingChange, seed: number, death?: Death): Pro
   await world.run(Math.max(0, quietAt - world.timeline.now));
   const { held, wrongs } = await converge(world, [...keys, ...large]);
   const all = [...wrongs, ...findWrongs(history, held), ...world.watch.wrongs, ...client.wrongs];
-  if (!isOver()) all.push(`the change has not come to its end: ${describeRing(world)}`);
+  if (!isOver()) all.push(`the ring change did not complete: ${describeRing(world)}`);
   return { ...watched, wrongs: all };
 }
 
@@ -78,13 +76,13 @@ async function fill(world: World): Promise<WriteSeen[]> {
   for (const key of [...keys, ...large]) {
     const value = `first of ${key}`.padEnd(key.startsWith("large") ? largeBytes : 0, ".");
     const result = await put(world, 1, key, value);
-    if (result?.kind !== "stored") throw new Error(`${key} is not written`);
+    if (result?.kind !== "stored") throw new Error(`failed to write ${key}`);
     history.push({ key, value, knew: [], outcome: "acked" });
   }
   return history;
 }
 
-/** Takes note of each step, and kills the victim before the one at which it is to die. */
+/** Records each step, and kills the victim just before the selected one. */
 function watch(world: World, death: Death | undefined, seed: number) {
   const watched: { moments: Moment[]; hasDied: boolean } = { moments: [], hasDied: false };
   const counts = new Map<string, number>();
@@ -100,13 +98,13 @@ function watch(world: World, death: Death | undefined, seed: number) {
     watched.moments.push({ step, nth, parties });
     if (step !== death?.step || nth !== death.nth || !parties.includes(death.victim)) return;
     watched.hasDied = true;
-    // Its process ends, or for every other seed the power, which takes what was not synced.
+    // Odd seeds simulate a process crash. Even seeds simulate a power cut, losing unsynced data.
     world.crash(death.victim, seed % 2);
   };
   return watched;
 }
 
-/** The steps of a change, by what others see of them; whatever goes on anyway is none. */
+/** Names the ring-change step that the effect performs. Undefined for unrelated effects. */
 function stepIn(effect: Effect): string | undefined {
   if (effect.kind === "store") {
     const { work } = effect;

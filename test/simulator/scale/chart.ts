@@ -1,4 +1,4 @@
-/** Draws each figure as bars, one a size of cluster, on a scale of its own from zero. */
+/** Draws one SVG bar chart per metric, with one bar per cluster size and an axis from zero. */
 import type { ScaleFigures } from "./measure.ts";
 import { digits, type Figure, figures, isFigure } from "./report.ts";
 
@@ -17,14 +17,14 @@ export function chartOf(measured: readonly ScaleFigures[]): string {
     const y = margin.top + Math.floor(i / columns) * (panel.height + panel.gap);
     return drawPanel(figure, measured, { x, y });
   });
-  const title = "What more nodes cost: each figure by the number of nodes";
+  const title = "Cost by cluster size";
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}"`,
     ` viewBox="0 0 ${width} ${height}" font-family="system-ui, sans-serif" font-size="11">\n`,
     `<title>${title}</title>\n`,
     `<rect width="${width}" height="${height}" fill="#ffffff"/>\n`,
     text({ x: margin.left, y: 22, weight: 600 }, title),
-    text({ x: margin.left, y: 38 }, "counted in virtual time; — where there is no figure"),
+    text({ x: margin.left, y: 38 }, "measured in virtual time; — marks a timeout"),
     ...drawn,
     "</svg>\n",
   ].join("");

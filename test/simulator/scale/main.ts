@@ -1,7 +1,6 @@
 /**
- * `npm run scale`: clusters of several sizes from the command line. See measure.ts for what. Large
- * ones take long: what earlier runs printed with --json can be put together with --from, and with
- * --tick nodes look at the time less often.
+ * `npm run scale`: measures clusters of several sizes (see measure.ts). Large clusters are slow to
+ * simulate. Raise `--tick`, or run each size with `--json` and combine the results with `--from`.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";
@@ -15,12 +14,12 @@ const { values } = parseArgs({
     seed: { type: "string", default: "1" },
     requests: { type: "string", default: "200" },
     partitions: { type: "string" },
-    /** Milliseconds. */
+    /** Tick interval in milliseconds. */
     tick: { type: "string" },
     json: { type: "boolean", default: false },
-    /** Figures of earlier runs: files, with commas. Nothing is measured then. */
+    /** Comma-separated result files to report instead of measuring. */
     from: { type: "string" },
-    /** A file for the charts. */
+    /** Output path for the charts. */
     svg: { type: "string" },
   },
 });

@@ -1,6 +1,6 @@
 /**
- * What a cluster of so many nodes costs and how fast it agrees: the real nodes, stores and engines,
- * counted in virtual time, so that no machine's speed is in it.
+ * Measures message costs and propagation times for a cluster size. Measurements use virtual time,
+ * so they do not depend on the machine.
  */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import { partitionOf } from "../../../src/core/base/key.ts";
@@ -17,42 +17,42 @@ export interface ScaleOptions {
   /** Requests of each kind. */
   readonly requests: number;
   readonly partitions?: number;
-  /** From one tick of a node to the next. Of many nodes most of the work is to look at the time. */
+  /** Tick interval. Ticks dominate the cost of simulating a large cluster. */
   readonly tickMs?: number;
 }
 
-/** Of one request, between nodes and with its client's question and answer. */
+/** The cost of one request. `messages` includes the client's request and reply. */
 export interface Cost {
   readonly messages: number;
-  /** Between nodes alone. */
+  /** Inter-node bytes only. */
   readonly bytes: number;
 }
 
 export interface ScaleFigures {
   readonly nodes: number;
   readonly partitions: number;
-  /** Copies on the node with most of them, by the average. */
+  /** Ratio of the maximum to the mean number of replicas per node. */
   readonly ownership: number;
   readonly put: Cost;
   readonly get: Cost;
-  /** Each node's part of what is said while nobody asks for anything, in a second. */
+  /** Bytes per second and node in an idle cluster. */
   readonly gossipBytes: number;
   readonly idleBytes: number;
-  /** Nodes that were taken for absent meanwhile, although all were there. */
+  /** False suspicions while the cluster was idle and healthy. */
   readonly suspicions: number;
-  /** Rounds of gossip until everybody has heard of one node's suspicion. */
+  /** Gossip rounds until one node's suspicion reaches all nodes. */
   readonly newsRounds: number;
-  /** Until nobody sends requests to a node that stands still; its connections stay. */
+  /** Time until all nodes mark a frozen node as down. Its connections stay open. */
   readonly absentMs: number;
-  /** From the question of a node that joins to the decision, and until all have the epoch. */
+  /** Time until the first node installs a join's epoch. `joinedMs` is the time until the last. */
   readonly joinMs: number;
   readonly joinedMs: number;
 }
 
-/** As in a real node. */
+/** The tick interval of a real node. */
 const tickMsUsual = 10;
 const restMs = 10_000;
-/** Where it is not so by then, it is no figure. */
+/** A measurement that takes longer is reported as NaN. */
 const patienceMs = 120_000;
 const clientMessages = 2;
 
@@ -70,7 +70,7 @@ export class Scale {
     this.observer = new Observer(this.world);
   }
 
-  /** Everybody has met everybody. */
+  /** Starts the cluster and waits until all nodes consider each other up. */
   async start(): Promise<void> {
     await this.world.start();
     await this.#untilAllAreThere();
@@ -100,7 +100,7 @@ export class Scale {
     return Math.max(...counts.values()) / average;
   }
 
-  /** Each at the first owner of its key, as a client asks that knows the ring. */
+  /** Sends each request to the key's first owner, as a partition-aware client does. */
   async costOf(kind: "put" | "get"): Promise<Cost> {
     const { requests } = this.#options;
     const { traffic } = this.observer;
@@ -129,7 +129,7 @@ export class Scale {
     };
   }
 
-  /** Two that probe each other lose sight of each other; the others hear of it by gossip alone. */
+  /** Cuts the link between two nodes that probe each other, and times the resulting gossip. */
   async newsRounds(): Promise<number> {
     const { world, observer } = this;
     const [one = 1, other = 2] = world.ids;

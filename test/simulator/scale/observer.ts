@@ -1,7 +1,4 @@
-/**
- * Watches a world from outside: what is sent, whom each node does not expect an answer from, when
- * each had which epoch in force, and whom a piece of gossip has reached.
- */
+/** Records a cluster's traffic, suspicions, epoch changes and gossip propagation. */
 
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Effect } from "../../../src/core/events.ts";
@@ -9,20 +6,18 @@ import type { Message } from "../../../src/core/messages.ts";
 import type { World } from "../world.ts";
 import { Traffic } from "./traffic.ts";
 
-/** What requests have stores do, for owners and in their place. */
+/** Store operations that client requests cause on owners and fallback nodes. */
 const worksOnKeys: ReadonlySet<string> = new Set(["read", "write", "merge", "keep-hints"]);
 
 export class Observer {
   readonly traffic = new Traffic();
-  /** By node: whom it would send no request to. */
+  /** Per node, the peers that it considers down. */
   readonly down = new Map<NodeId, ReadonlySet<NodeId>>();
-  /** Of how many it is so, over all nodes. */
+  /** Total size of the sets in `down`. */
   absences = 0;
-  /** Which epoch took force, where and when. */
   readonly installs: { readonly node: NodeId; readonly epoch: number; readonly at: number }[] = [];
-  /** How often a node began to take another for absent. */
+  /** How often any node marked a peer as down. */
   suspicions = 0;
-  /** Pieces of work on keys that each node did. */
   readonly works = new Map<NodeId, number>();
   readonly #world: World;
   #rumour: { readonly of: NodeId; readonly about: NodeId; readonly heard: Set<NodeId> } | undefined;
@@ -32,7 +27,7 @@ export class Observer {
     world.beforeEffect = (node, effect) => this.#see(node, effect);
   }
 
-  /** From now on: who is told that `of` suspects `about`. */
+  /** Returns a growing set of the nodes that have learned that `of` suspects `about`. */
   follow(of: NodeId, about: NodeId): ReadonlySet<NodeId> {
     const heard = new Set([of]);
     this.#rumour = { of, about, heard };
@@ -58,7 +53,7 @@ export class Observer {
     }
   }
 
-  /** Told is as good as heard, where nothing is lost. */
+  /** Counts gossip as received when it is sent, which assumes a network without loss. */
   #hear(from: NodeId, to: NodeId, message: Message): void {
     const rumour = this.#rumour;
     if (rumour === undefined || this.#world.network.isCut(from, to)) return;

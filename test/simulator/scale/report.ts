@@ -1,4 +1,4 @@
-/** The figures of clusters of several sizes, side by side: as a table, and as charts. */
+/** Defines the scale metrics and formats them as a table. */
 import type { ScaleFigures } from "./measure.ts";
 
 export interface Figure {
@@ -8,18 +8,18 @@ export interface Figure {
 }
 
 export const figures: readonly Figure[] = [
-  { name: "copies on the fullest node", unit: "x the average", of: ({ ownership }) => ownership },
-  { name: "messages of a put", unit: "", of: ({ put }) => put.messages },
-  { name: "messages of a get", unit: "", of: ({ get }) => get.messages },
-  { name: "bytes of a put between nodes", unit: "B", of: ({ put }) => put.bytes },
-  { name: "bytes of a get between nodes", unit: "B", of: ({ get }) => get.bytes },
-  { name: "gossip of a node at rest", unit: "B/s", of: ({ gossipBytes }) => gossipBytes },
-  { name: "all that a node says at rest", unit: "B/s", of: ({ idleBytes }) => idleBytes },
-  { name: "live nodes taken for absent", unit: "in 10 s", of: ({ suspicions }) => suspicions },
-  { name: "news at everybody", unit: "rounds", of: ({ newsRounds }) => newsRounds },
-  { name: "a frozen node asked by nobody", unit: "ms", of: ({ absentMs }) => absentMs },
-  { name: "a join is decided", unit: "ms", of: ({ joinMs }) => joinMs },
-  { name: "a join is known to all", unit: "ms", of: ({ joinedMs }) => joinedMs },
+  { name: "replicas on the fullest node", unit: "x the average", of: ({ ownership }) => ownership },
+  { name: "messages per put", unit: "", of: ({ put }) => put.messages },
+  { name: "messages per get", unit: "", of: ({ get }) => get.messages },
+  { name: "inter-node bytes per put", unit: "B", of: ({ put }) => put.bytes },
+  { name: "inter-node bytes per get", unit: "B", of: ({ get }) => get.bytes },
+  { name: "gossip per idle node", unit: "B/s", of: ({ gossipBytes }) => gossipBytes },
+  { name: "total traffic per idle node", unit: "B/s", of: ({ idleBytes }) => idleBytes },
+  { name: "false suspicions", unit: "in 10 s", of: ({ suspicions }) => suspicions },
+  { name: "gossip reaches all nodes", unit: "rounds", of: ({ newsRounds }) => newsRounds },
+  { name: "all nodes detect a frozen node", unit: "ms", of: ({ absentMs }) => absentMs },
+  { name: "a join is committed", unit: "ms", of: ({ joinMs }) => joinMs },
+  { name: "a join reaches all nodes", unit: "ms", of: ({ joinedMs }) => joinedMs },
 ];
 
 export function tableOf(measured: readonly ScaleFigures[]): string {
@@ -40,12 +40,11 @@ export function tableOf(measured: readonly ScaleFigures[]): string {
   return lines.join("\n");
 }
 
-/** What did not come about in time is none; JSON has null for it. */
+/** A measurement that timed out is NaN, or null if read from JSON. */
 export function isFigure(value: number): boolean {
   return Number.isFinite(value);
 }
 
-/** As much of a number as anybody reads. */
 export function digits(value: number): string {
   if (!isFigure(value)) return "—";
   return value >= 100 ? String(Math.round(value)) : String(Math.round(100 * value) / 100);

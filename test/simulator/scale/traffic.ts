@@ -1,4 +1,4 @@
-/** What nodes say to each other, counted by kind: messages, and their bytes in a frame. */
+/** Counts inter-node messages and their encoded bytes, by message kind. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { FrameWriter } from "../../../src/core/protocol/codec.ts";
@@ -10,19 +10,18 @@ export interface Sum {
 
 type Kind = Message["kind"];
 
-/** What a put or a get is made of, between nodes. */
 export const requestKinds: readonly Kind[] = [
   ...(["read", "read-reply", "write", "write-reply", "forward", "forward-reply"] as const),
   ...(["list", "list-reply", "hints", "hints-reply"] as const),
 ];
 
-/** What nodes tell and ask each other to know who is there. */
+/** Messages of failure detection and rollback detection. */
 export const gossipKinds: readonly Kind[] = [
   ...(["gossip", "gossip-reply", "ping", "pong", "ping-for", "pong-for"] as const),
   ...(["lives-ask", "lives"] as const),
 ];
 
-/** Of a frame that holds nothing: each message is one of many in a frame of a busy node. */
+/** The frame header is not counted, because a busy node sends many messages per frame. */
 const headBytes = 10;
 
 export class Traffic {
@@ -41,7 +40,7 @@ export class Traffic {
     for (const frame of writer.take()) sum.bytes += frame.length - headBytes;
   }
 
-  /** Of these kinds, or of all, since `forget`. */
+  /** Totals since the last `reset`, for the given kinds or for all. */
   sumOf(kinds?: readonly Kind[]): Sum {
     const sum = { messages: 0, bytes: 0 };
     for (const [kind, { messages, bytes }] of this.#sums) {
