@@ -28,7 +28,7 @@ interface Manifest {
 
 const manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as Manifest;
 const compiler = join(root, "node_modules", "typescript", "bin", "tsc");
-const doors = ["everwrite", "everwrite/engine", "everwrite/level"];
+const entryPoints = ["everwrite", "everwrite/engine", "everwrite/level"];
 
 let scratch = "";
 let packed: readonly string[] = [];
@@ -41,8 +41,8 @@ beforeAll(() => {
   ];
   packed = files.map(({ path }) => path);
   writeFileSync(join(scratch, "package.json"), '{ "name": "user", "private": true }\n');
-  const quietly = ["--no-audit", "--no-fund", "--prefer-offline"];
-  npm(scratch, "install", "--omit=dev", "--omit=optional", ...quietly, join(scratch, filename));
+  const quietFlags = ["--no-audit", "--no-fund", "--prefer-offline"];
+  npm(scratch, "install", "--omit=dev", "--omit=optional", ...quietFlags, join(scratch, filename));
 });
 
 afterAll(() => rmSync(scratch, { recursive: true, force: true }));
@@ -59,14 +59,14 @@ describe("the tarball", () => {
   });
 
   test("contains only build output, current declarations and documentation", () => {
-    const strays = packed.filter((path) => {
+    const unexpected = packed.filter((path) => {
       if (path === "bench/package.json" || path.startsWith("docs/")) return false;
       if (!path.startsWith("dist/")) return !/^(package\.json|LICENSE|[A-Z]+\.md)$/.test(path);
       // The build deletes stale .js files, so only declarations can be stale.
       if (path.endsWith(".js")) return false;
       return !existsSync(join(root, path.replace(/^dist\//, "").replace(/\.d\.ts$/, ".ts")));
     });
-    expect(strays).toEqual([]);
+    expect(unexpected).toEqual([]);
   });
 
   test("contains no tests or native code", () => {
@@ -74,15 +74,15 @@ describe("the tarball", () => {
   });
 
   test("keeps the client and engine chunks independent", () => {
-    const neededBy = (name: string) => {
+    const importsOfChunk = (name: string) => {
       const text = readFileSync(join(root, "dist", "chunks", `${name}.js`), "utf8");
       return [...text.matchAll(/^(?:import|export) .*"\.\/(.+)\.js";$/gm)].map(([, file]) => file);
     };
-    expect(neededBy("kvctl")).toEqual([]);
-    expect(neededBy("base")).toEqual([]);
-    expect(neededBy("client")).toEqual(["base"]);
-    expect(neededBy("threads")).toEqual(["base"]);
-    expect(neededBy("engine").sort()).toEqual(["base", "threads"]);
+    expect(importsOfChunk("kvctl")).toEqual([]);
+    expect(importsOfChunk("base")).toEqual([]);
+    expect(importsOfChunk("client")).toEqual(["base"]);
+    expect(importsOfChunk("threads")).toEqual(["base"]);
+    expect(importsOfChunk("engine").sort()).toEqual(["base", "threads"]);
   });
 
   test("declares exactly the dependencies that the source imports", () => {
@@ -90,13 +90,13 @@ describe("the tarball", () => {
       /^(bin|src|native-free-engine)\//.test(path),
     );
     const imported = shipped.flatMap(({ packages }) => packages);
-    const ours = imported.filter((name) => !name.startsWith("node:"));
-    expect([...new Set(ours)].sort()).toEqual(Object.keys(manifest.dependencies).sort());
+    const external = imported.filter((name) => !name.startsWith("node:"));
+    expect([...new Set(external)].sort()).toEqual(Object.keys(manifest.dependencies).sort());
   });
 });
 
 describe("the build", () => {
-  const copyOf = (name: string, ...parts: readonly string[]): string => {
+  const copyProject = (name: string, ...parts: readonly string[]): string => {
     const directory = join(scratch, name);
     for (const part of ["package.json", ...parts]) {
       cpSync(join(root, part), join(directory, part), { recursive: true });
@@ -107,7 +107,7 @@ describe("the build", () => {
 
   test("deletes the output of removed source files", () => {
     const sources = ["src", "native-free-engine", "bin", "bench"];
-    const directory = copyOf("renamed", ".build.mjs", ...sources);
+    const directory = copyProject("renamed", ".build.mjs", ...sources);
     const output = join(directory, "dist", "src");
     mkdirSync(output, { recursive: true });
     for (const name of ["gone.js", "gone.d.ts", "index.d.ts"])
@@ -117,14 +117,14 @@ describe("the build", () => {
   });
 
   test("regenerates deleted declarations", () => {
-    const directory = copyOf("emptied", "tsconfig.json");
+    const directory = copyProject("emptied", "tsconfig.json");
     const output = join(directory, "dist");
     mkdirSync(join(directory, "src"));
     writeFileSync(join(directory, "src", "index.ts"), "export const one = 1;\n");
     run(process.execPath, [compiler], directory);
     // Keep dot files, as `rm -r dist/*` does.
-    const seen = readdirSync(output).filter((name) => !name.startsWith("."));
-    for (const name of seen) rmSync(join(output, name), { recursive: true });
+    const visible = readdirSync(output).filter((name) => !name.startsWith("."));
+    for (const name of visible) rmSync(join(output, name), { recursive: true });
     run(process.execPath, [compiler], directory);
     expect(readdirSync(join(output, "src"))).toEqual(["index.d.ts"]);
   });
@@ -155,11 +155,11 @@ describe("the packaged benchmarks", () => {
     const peers = join(scratch, "peers");
     const json = join(scratch, "results.json");
     const rows = ["--workloads", "fillrandom,readrandom", "--n", "2000", "--rounds", "1"];
-    const where = ["--peers-dir", peers, "--json", json];
-    const ran = bench(["engine", "--peers", "none", ...rows, ...where]);
-    expect(ran.stderr).toContain("installing hdr-histogram-js into");
-    expect(ran).toMatchObject({ status: 0 });
-    expect(ran.stdout).toMatch(/^readrandom ×128 +[\d,]+ /m);
+    const pathFlags = ["--peers-dir", peers, "--json", json];
+    const result = bench(["engine", "--peers", "none", ...rows, ...pathFlags]);
+    expect(result.stderr).toContain("installing hdr-histogram-js into");
+    expect(result).toMatchObject({ status: 0 });
+    expect(result.stdout).toMatch(/^readrandom ×128 +[\d,]+ /m);
     expect(Object.keys(readJson<Pins>(join(peers, "package.json")).dependencies)).toEqual([
       "hdr-histogram-js",
     ]);
@@ -172,11 +172,11 @@ describe("the packaged benchmarks", () => {
   test("name the missing package in one line when installation fails", () => {
     const offline = { npm_config_offline: "true", npm_config_cache: join(scratch, "empty") };
     const options = ["--peers", "none", "--n", "1000", "--peers-dir", join(scratch, "none")];
-    const ran = bench(["engine", ...options], offline);
-    expect(ran).toMatchObject({ status: 1, stdout: "" });
-    const [installing, lacking, ...rest] = ran.stderr.trim().split("\n");
+    const result = bench(["engine", ...options], offline);
+    expect(result).toMatchObject({ status: 1, stdout: "" });
+    const [installing, errorLine, ...rest] = result.stderr.trim().split("\n");
     expect(installing).toContain("installing hdr-histogram-js into");
-    expect(lacking).toMatch(/^the benchmark needs the package hdr-histogram-js, .*--peers-dir/);
+    expect(errorLine).toMatch(/^the benchmark needs the package hdr-histogram-js, .*--peers-dir/);
     expect(rest).toEqual([]);
   });
 });
@@ -188,10 +188,16 @@ describe("an installation without optional dependencies", () => {
     expect(files.filter((path) => path.endsWith(".node"))).toEqual([]);
   });
 
-  test.each(doors)("loads %s with import and with require", (door) => {
+  test.each(entryPoints)("loads %s with import and with require", (entryPoint) => {
     const names = "JSON.stringify(Object.keys(door).sort())";
-    const imported = node(`const api = await import("${door}"); console.log(${names})`, "module");
-    const required = node(`const api = require("${door}"); console.log(${names})`, "commonjs");
+    const imported = node(
+      `const api = await import("${entryPoint}"); console.log(${names})`,
+      "module",
+    );
+    const required = node(
+      `const api = require("${entryPoint}"); console.log(${names})`,
+      "commonjs",
+    );
     expect(JSON.parse(imported).length).toBeGreaterThan(0);
     expect(JSON.parse(required)).toEqual(JSON.parse(imported));
   });

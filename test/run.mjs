@@ -27,7 +27,7 @@ const tests = {
   // Stream the output of long steps. Other steps print their output when they finish.
   isLive: true,
 };
-const others = [
+const otherChecks = [
   { name: "lint and format", command: ["biome", "check", "--error-on-warnings", "."] },
   { name: "unused code", command: ["knip"] },
   { name: "package", command: ["publint", "--strict", "--pack", "npm"] },
@@ -47,9 +47,9 @@ const mutants = {
 const total = { passed: 0, failed: 0, skipped: 0 };
 const failures = [];
 const startedAt = Date.now();
-await take([declarations, build]);
-await Promise.all([take([tests]), take(others)]);
-if (isLong) await take([mutants]);
+await runInSequence([declarations, build]);
+await Promise.all([runInSequence([tests]), runInSequence(otherChecks)]);
+if (isLong) await runInSequence([mutants]);
 rmSync(scratch, { recursive: true, force: true });
 
 const seconds = ((Date.now() - startedAt) / 1000).toFixed(0);
@@ -59,7 +59,7 @@ if (failures.length > 0) process.stdout.write(`\nfailed: ${failures.join(", ")}\
 process.stdout.write(`\n${total.passed} passed, ${total.failed} failed\n`);
 process.exitCode = total.failed > 0 ? 1 : 0;
 
-async function take(steps) {
+async function runInSequence(steps) {
   for (const step of steps) {
     const title = `\n=== ${step.name}: ${step.command.slice(0, 3).join(" ")}\n`;
     if (step.isLive) process.stdout.write(title);
@@ -71,8 +71,8 @@ async function take(steps) {
     total.failed += counted.failed;
     total.skipped += counted.skipped ?? 0;
     const seconds = ((Date.now() - started) / 1000).toFixed(1);
-    const verdict = `=== ${step.name}: ${counted.failed > 0 ? "FAILED" : "ok"}, ${seconds} s\n`;
-    process.stdout.write(step.isLive ? verdict : title + output + verdict);
+    const summary = `=== ${step.name}: ${counted.failed > 0 ? "FAILED" : "ok"}, ${seconds} s\n`;
+    process.stdout.write(step.isLive ? summary : title + output + summary);
   }
 }
 

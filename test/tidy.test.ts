@@ -35,7 +35,7 @@ const importersOf: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** kvctl may import the client, the server and engine entry points, and data directory tools. */
-const seenByKvctl = new RegExp(
+const kvctlImports = new RegExp(
   [
     "^bin/|^src/client/|^src/(index|server/serve|errors|settings-text|core/base/limits|server/auth/tokens)\\.ts",
     "^src/store/(node-directory|store-format|mark-incomplete)\\.ts",
@@ -44,16 +44,19 @@ const seenByKvctl = new RegExp(
 );
 
 /** The project files that each layer may import. The first matching rule applies. */
-const layers: readonly { readonly of: RegExp; readonly sees: RegExp }[] = [
-  { of: /^native-free-engine\/base\//, sees: /^native-free-engine\/(base\/|errors\.ts)/ },
-  { of: /^native-free-engine\//, sees: /^native-free-engine\// },
-  { of: /^src\/core\//, sees: /^(src\/core\/|native-free-engine\/base\/)/ },
-  { of: /^src\//, sees: /^(src\/|native-free-engine\/((index|errors)\.ts|base\/))/ },
-  { of: /^bin\/commands\/bench\.ts$/, sees: /^(bin\/|bench\/run\.ts)/ },
-  { of: /^bin\//, sees: seenByKvctl },
-  { of: /^bench\/engine\/(micro\/suites|scenarios\/cold)\.ts$/, sees: /./ },
-  { of: /^bench\//, sees: /^(bench\/|src\/index|native-free-engine\/(index|inspect|level)\.ts)/ },
-  { of: /^test\//, sees: /./ },
+const layers: readonly { readonly files: RegExp; readonly mayImport: RegExp }[] = [
+  { files: /^native-free-engine\/base\//, mayImport: /^native-free-engine\/(base\/|errors\.ts)/ },
+  { files: /^native-free-engine\//, mayImport: /^native-free-engine\// },
+  { files: /^src\/core\//, mayImport: /^(src\/core\/|native-free-engine\/base\/)/ },
+  { files: /^src\//, mayImport: /^(src\/|native-free-engine\/((index|errors)\.ts|base\/))/ },
+  { files: /^bin\/commands\/bench\.ts$/, mayImport: /^(bin\/|bench\/run\.ts)/ },
+  { files: /^bin\//, mayImport: kvctlImports },
+  { files: /^bench\/engine\/(micro\/suites|scenarios\/cold)\.ts$/, mayImport: /./ },
+  {
+    files: /^bench\//,
+    mayImport: /^(bench\/|src\/index|native-free-engine\/(index|inspect|level)\.ts)/,
+  },
+  { files: /^test\//, mayImport: /./ },
 ];
 
 describe("imports", () => {
@@ -67,8 +70,8 @@ describe("imports", () => {
   test("each layer imports only the layers below it", () => {
     expect(
       offenders(({ path, imports }) => {
-        const layer = layers.find(({ of }) => of.test(path));
-        return imports.filter((imported) => layer === undefined || !layer.sees.test(imported));
+        const layer = layers.find(({ files }) => files.test(path));
+        return imports.filter((imported) => layer === undefined || !layer.mayImport.test(imported));
       }),
     ).toEqual([]);
   });
@@ -103,12 +106,12 @@ describe("imports", () => {
   });
 
   test("the main entry point loads the engine, client and server lazily", () => {
-    const ours =
+    const eager =
       /^src\/((index|errors|path-settings)\.ts|client\/(context\.ts|crdt\/|resolvers\.ts))/;
-    const below =
+    const shared =
       /^(native-free-engine\/(errors\.ts|base\/)|src\/core\/versions\/last-write-wins\.ts)/;
     const loaded = loadedWith("src/index.ts");
-    expect(loaded.filter((path) => !ours.test(path) && !below.test(path))).toEqual([]);
+    expect(loaded.filter((path) => !eager.test(path) && !shared.test(path))).toEqual([]);
   });
 
   test("the client loads neither the engine nor the server", () => {
@@ -123,18 +126,18 @@ describe("imports", () => {
   });
 
   test("no module of the package awaits at its top level, so that require() can load it", () => {
-    expect(offenders(({ tree }) => tree.statements.filter(awaits).map(firstLine), shipped)).toEqual(
-      [],
-    );
+    expect(
+      offenders(({ tree }) => tree.statements.filter(hasTopLevelAwait).map(firstLine), shipped),
+    ).toEqual([]);
   });
 });
 
 describe("the engine", () => {
   test("gets time and randomness only through Env", () => {
     // These files implement `Clock` and the timeout for unresponsive worker threads.
-    const edges = ["system-clock.ts", "compaction/thread-workers.ts"];
+    const exempt = ["system-clock.ts", "compaction/thread-workers.ts"];
     const banned = ["Date.now", "Math.random", "performance", "setTimeout", "setInterval"];
-    const inside = engine.filter(({ path }) => !edges.some((edge) => path.endsWith(edge)));
+    const inside = engine.filter(({ path }) => !exempt.some((edge) => path.endsWith(edge)));
     expect(offendingNames(banned, inside)).toEqual([]);
     expect(offendingLines(/new Date\(\)/).filter((place) => /^native/.test(place))).toEqual([]);
   });
@@ -164,14 +167,16 @@ describe("names and comments", () => {
   });
 
   test("only package entry points are named index.ts", () => {
-    const doors = ["native-free-engine/index.ts", "src/index.ts"];
+    const entryPoints = ["native-free-engine/index.ts", "src/index.ts"];
     const indexes = sources.filter(({ path }) => basename(path) === "index.ts");
-    expect(indexes.map(({ path }) => path).filter((path) => !doors.includes(path))).toEqual([]);
+    expect(indexes.map(({ path }) => path).filter((path) => !entryPoints.includes(path))).toEqual(
+      [],
+    );
   });
 
   test("every shipped file has a header comment", () => {
-    const silent = shipped.filter(({ text }) => !/^(#!.*\n)?\/\*\*/.test(text));
-    expect(silent.map(({ path }) => path)).toEqual([]);
+    const withoutHeader = shipped.filter(({ text }) => !/^(#!.*\n)?\/\*\*/.test(text));
+    expect(withoutHeader.map(({ path }) => path)).toEqual([]);
   });
 });
 
@@ -261,11 +266,11 @@ function findCycle(among: readonly Source[]): string[] {
   return [];
 }
 
-function awaits(statement: ts.Node): boolean {
+function hasTopLevelAwait(statement: ts.Node): boolean {
   if (ts.isFunctionLike(statement)) return false;
   if (ts.isAwaitExpression(statement)) return true;
   if (ts.isForOfStatement(statement) && statement.awaitModifier) return true;
-  return ts.forEachChild(statement, (child) => awaits(child) || undefined) ?? false;
+  return ts.forEachChild(statement, (child) => hasTopLevelAwait(child) || undefined) ?? false;
 }
 
 function firstLine(node: ts.Node): string {

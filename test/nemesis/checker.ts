@@ -2,7 +2,7 @@
 import { spawn } from "node:child_process";
 import { keyOf, partitionOf } from "../../src/core/base/key.ts";
 import type { RingState } from "../../src/index.ts";
-import { findWrongs, type Held } from "../simulator/checks.ts";
+import { checkHistory, type StoredKey } from "../simulator/checks.ts";
 import type { PackageApi } from "./cluster.ts";
 import type { HistoryWrite } from "./history.ts";
 import { workloadOf, workloads } from "./workloads.ts";
@@ -27,12 +27,12 @@ export interface CheckerInput {
   readonly reads: ReadonlyMap<string, readonly string[]>;
 }
 
-const absent: Held = { values: [], versions: "" };
+const absent: StoredKey = { values: [], versions: "" };
 
 /** Returns one message per violation. */
 export function checkFinalState({ api, writes, ring, contents, reads }: CheckerInput): string[] {
   const violations: string[] = [];
-  const replicasByKey = new Map<string, readonly Held[]>();
+  const replicasByKey = new Map<string, readonly StoredKey[]>();
   const keys = new Set(writes.map(({ key }) => key));
   for (const key of keys) {
     const owners = ownersOf(key, ring);
@@ -55,12 +55,13 @@ export function checkFinalState({ api, writes, ring, contents, reads }: CheckerI
       if (!keys.has(key)) violations.push(`node ${id} holds ${key}, which was never written`);
     }
   }
-  return [...violations, ...findWrongs(writes, replicasByKey)];
+  return [...violations, ...checkHistory(writes, replicasByKey)];
 }
 
 /** Compares only dots if tombstone GC has stripped the version metadata from some replicas. */
-function normalizeVersions(replicas: readonly Held[]): readonly Held[] {
-  const isStripped = ({ versions }: Held): boolean => versions === "" || versions.startsWith(";;");
+function normalizeVersions(replicas: readonly StoredKey[]): readonly StoredKey[] {
+  const isStripped = ({ versions }: StoredKey): boolean =>
+    versions === "" || versions.startsWith(";;");
   if (!replicas.some(isStripped)) return replicas;
   return replicas.map(({ values, versions }) => {
     const [, , dots = versions] = versions.split(";");
@@ -72,7 +73,7 @@ function ownersOf(key: string, { owners }: CheckerInput["ring"]): readonly numbe
   return owners[partitionOf(keyOf("", Buffer.from(key)), owners.length)] ?? [];
 }
 
-function decodeEntry(api: PackageApi, entry: ExportedEntry | undefined): Held {
+function decodeEntry(api: PackageApi, entry: ExportedEntry | undefined): StoredKey {
   if (entry === undefined) return absent;
   const values = entry.values ?? (entry.value === undefined ? [] : [entry.value]);
   const bytes = values.map((value) => Buffer.from(value));

@@ -4,9 +4,9 @@
  */
 import { closeSync, openSync, writeSync } from "node:fs";
 import type { Applied } from "../../src/index.ts";
-import type { WriteSeen } from "../simulator/checks.ts";
+import type { ObservedWrite } from "../simulator/checks.ts";
 
-export interface HistoryWrite extends WriteSeen {
+export interface HistoryWrite extends ObservedWrite {
   readonly workload: string;
 }
 

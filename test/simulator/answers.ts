@@ -11,62 +11,62 @@ import { requestsMax } from "../../src/core/base/limits.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { emptyContext } from "../../src/core/versions/versions.ts";
-import type { Durability, Tracked } from "./durability.ts";
-import { contains, reaches } from "./reach.ts";
+import type { DurabilityChecker, TrackedWrite } from "./durability.ts";
+import { includesContext, includesDot } from "./reach.ts";
 
 interface Attempts {
-  asked: number;
+  sent: number;
   /** Attempts that failed with `applied: "no"`. */
   refused: number;
   appliedBy: NodeId | undefined;
 }
 
-type OperationName = { readonly at: number; readonly nonce: number };
+type OperationId = { readonly at: number; readonly nonce: number };
 type Put = Extract<Command, { kind: "put" }>;
 
-export class Answers {
+export class ReplyChecker {
   readonly wrongs: string[] = [];
-  readonly #durability: Durability;
+  readonly #durability: DurabilityChecker;
   readonly #attempts = new Map<string, Attempts>();
   /** For each acknowledged strict write, the node that the client sent it to. */
-  readonly #strict = new Map<string, NodeId>();
+  readonly #strictWrites = new Map<string, NodeId>();
   readonly #isFar: (from: NodeId, to: NodeId) => boolean;
   /** Number of pending requests per node. */
-  readonly #open = new Map<NodeId, number>();
+  readonly #pendingRequests = new Map<NodeId, number>();
   /** False once a disk is lost or a data centre has fewer than n owners. Moves leave it true. */
   checksStrictReads = true;
 
-  constructor(durability: Durability, isFar: (from: NodeId, to: NodeId) => boolean) {
+  constructor(durability: DurabilityChecker, isFar: (from: NodeId, to: NodeId) => boolean) {
     this.#isFar = isFar;
     this.#durability = durability;
   }
 
-  stored(node: NodeId, work: StoreWork, outcome: StoreOutcome): void {
+  onStoreResult(node: NodeId, work: StoreWork, outcome: StoreOutcome): void {
     if (work.kind !== "write" || outcome.kind !== "written" || outcome.isDuplicate) return;
     this.#attemptsOf(work.change.operation).appliedBy = node;
   }
 
   /** Records a client request. Returns a callback that checks the reply. */
-  asked(node: NodeId, command: Command): (result: Result) => void {
-    const open = (this.#open.get(node) ?? 0) + 1;
-    this.#open.set(node, open);
+  onRequest(node: NodeId, command: Command): (result: Result) => void {
+    const open = (this.#pendingRequests.get(node) ?? 0) + 1;
+    this.#pendingRequests.set(node, open);
     if (open > 2 * requestsMax)
       this.wrongs.push(`too many pending requests at node ${node}: ${open}`);
-    if (command.kind === "put") this.#attemptsOf(command.operation).asked += 1;
-    const before = this.#strictOf(node, command);
+    if (command.kind === "put") this.#attemptsOf(command.operation).sent += 1;
+    const before = this.#priorStrictWrites(node, command);
     return (result) => {
-      this.#open.set(node, (this.#open.get(node) ?? 1) - 1);
-      if (command.kind === "get") this.#read(command.key, result, before);
-      if (command.kind === "put") this.#wrote(node, command, result);
+      this.#pendingRequests.set(node, (this.#pendingRequests.get(node) ?? 1) - 1);
+      if (command.kind === "get") this.#checkRead(command.key, result, before);
+      if (command.kind === "put") this.#checkWrite(node, command, result);
     };
   }
 
-  ended(node: NodeId): void {
-    this.#open.delete(node);
+  onCrash(node: NodeId): void {
+    this.#pendingRequests.delete(node);
   }
 
-  unansweredAt(node: NodeId): number {
-    return this.#open.get(node) ?? 0;
+  pendingRequestsAt(node: NodeId): number {
+    return this.#pendingRequests.get(node) ?? 0;
   }
 
   /** Whether any store applied the operation. */
@@ -75,20 +75,20 @@ export class Answers {
   }
 
   /** Read this at the end of a run, because a store may apply a write after its rejection. */
-  get liesAboutRefusals(): readonly string[] {
-    return [...this.#attempts].flatMap(([name, { asked, refused, appliedBy }]) =>
-      asked > 0 && refused === asked && appliedBy !== undefined
+  get falseRejections(): readonly string[] {
+    return [...this.#attempts].flatMap(([name, { sent, refused, appliedBy }]) =>
+      sent > 0 && refused === sent && appliedBy !== undefined
         ? [`operation ${name} was reported as not applied, but node ${appliedBy} applied it`]
         : [],
     );
   }
 
-  #read(key: Key, result: Result, before: readonly Tracked[]): void {
+  #checkRead(key: Key, result: Result, before: readonly TrackedWrite[]): void {
     if (result.kind !== "found") return;
     const { context } = result;
     for (const value of result.values.map((bytes) => Buffer.from(bytes).toString())) {
       const dots = this.#durability.dotsOf(key, value);
-      if (dots.length > 0 && !dots.some((dot) => reaches(context, dot))) {
+      if (dots.length > 0 && !dots.some((dot) => includesDot(context, dot))) {
         this.wrongs.push(
           `${toMapKey(key)}: the context of a read does not cover its value ${value}`,
         );
@@ -96,16 +96,16 @@ export class Answers {
     }
     if (!this.checksStrictReads || before.length === 0) return;
     // Skip writes that the GC watermark passed during the read.
-    const still = new Set(this.#durability.acknowledgedOf(key));
-    for (const { value, key: name } of before.filter((one) => still.has(one))) {
+    const stillTracked = new Set(this.#durability.acknowledgedWrites(key));
+    for (const { value, key: name } of before.filter((one) => stillTracked.has(one))) {
       // A retried write may be stored under the dot of any attempt.
-      if (this.#durability.dotsOf(key, value).some((dot) => reaches(context, dot))) continue;
+      if (this.#durability.dotsOf(key, value).some((dot) => includesDot(context, dot))) continue;
       const when = `acknowledged before a strict read of ${name}`;
       this.wrongs.push(`${value} was ${when} began, but the read missed it`);
     }
   }
 
-  #wrote(node: NodeId, command: Put, result: Result): void {
+  #checkWrite(node: NodeId, command: Put, result: Result): void {
     const attempts = this.#attemptsOf(command.operation);
     if (result.kind === "failed" && result.applied === "no") attempts.refused += 1;
     if (result.kind !== "stored") return;
@@ -113,40 +113,46 @@ export class Answers {
       this.wrongs.push(`${toMapKey(command.key)}: a write was acknowledged but never applied`);
     }
     const { key, context = emptyContext, value } = command;
-    if (!contains(result.context, context)) {
+    if (!includesContext(result.context, context)) {
       this.wrongs.push(`${toMapKey(key)}: the reply context does not include the request context`);
     }
     if (value === undefined) return;
     const text = Buffer.from(value).toString();
     const dots = this.#durability.dotsOf(key, text);
     // If an earlier attempt is already superseded, the context holds only its operation ID.
-    const name = nameOfOperation(command.operation);
-    const isNamed = result.context.operations.some((known) => nameOfOperation(known) === name);
-    if (!isNamed && dots.length > 0 && !dots.some((dot) => reaches(result.context, dot))) {
+    const name = formatOperationId(command.operation);
+    const hasOperationId = result.context.operations.some(
+      (known) => formatOperationId(known) === name,
+    );
+    if (
+      !hasOperationId &&
+      dots.length > 0 &&
+      !dots.some((dot) => includesDot(result.context, dot))
+    ) {
       this.wrongs.push(`${toMapKey(key)}: the context of the write of ${text} does not cover it`);
     }
-    this.#durability.acknowledged(key, text, result.acks);
-    if (command.strict) this.#strict.set(`${toMapKey(key)}=${text}`, node);
+    this.#durability.onAcknowledged(key, text, result.acks);
+    if (command.strict) this.#strictWrites.set(`${toMapKey(key)}=${text}`, node);
   }
 
   /** Strict writes of the key that were already acknowledged in the data centre of `node`. */
-  #strictOf(node: NodeId, command: Command): readonly Tracked[] {
+  #priorStrictWrites(node: NodeId, command: Command): readonly TrackedWrite[] {
     if (command.kind !== "get" || !command.strict) return [];
-    const all = this.#durability.acknowledgedOf(command.key);
+    const all = this.#durability.acknowledgedWrites(command.key);
     return all.filter(({ key, value }) => {
-      const writer = this.#strict.get(`${key}=${value}`);
+      const writer = this.#strictWrites.get(`${key}=${value}`);
       return writer !== undefined && !this.#isFar(writer, node);
     });
   }
 
-  #attemptsOf(operation: OperationName): Attempts {
-    const name = nameOfOperation(operation);
-    const known = this.#attempts.get(name) ?? { asked: 0, refused: 0, appliedBy: undefined };
+  #attemptsOf(operation: OperationId): Attempts {
+    const name = formatOperationId(operation);
+    const known = this.#attempts.get(name) ?? { sent: 0, refused: 0, appliedBy: undefined };
     this.#attempts.set(name, known);
     return known;
   }
 }
 
-export function nameOfOperation({ at, nonce }: OperationName): string {
+export function formatOperationId({ at, nonce }: OperationId): string {
   return `${at}/${nonce}`;
 }

@@ -1,14 +1,14 @@
 /** Limits on the disks that a run may destroy. */
 import { expect, test } from "vitest";
 import type { Member } from "../../src/core/ring/ring-state.ts";
-import { Atlas, standsOnW } from "./atlas.ts";
-import { filledOptions, foundedRing } from "./founding.ts";
+import { DiskLossBudget, guaranteesWCopies } from "./atlas.ts";
+import { buildInitialRing, resolveSimOptions } from "./founding.ts";
 
 const dcOf = (id: number): string => (id <= 3 ? "west" : "east");
 
 /** A ring of two three-node data centres, in which the nodes in `gone` own no partitions. */
 function ringWith(gone: readonly number[], state: Member["state"]) {
-  const ring = foundedRing(filledOptions({ seed: 1, nodes: 6, dcOf }));
+  const ring = buildInitialRing(resolveSimOptions({ seed: 1, nodes: 6, dcOf }));
   const members = ring.members.map((member) =>
     dcOf(member.id) === "west" ? { ...member, state } : member,
   );
@@ -20,20 +20,20 @@ function ringWith(gone: readonly number[], state: Member["state"]) {
 }
 
 test("three owners per data centre guarantee two copies", () => {
-  expect(standsOnW({ ring: ringWith([], "member"), w: 2 })).toBe(true);
+  expect(guaranteesWCopies({ ring: ringWith([], "member"), w: 2 })).toBe(true);
 });
 
 test("a data centre with one remaining owner does not guarantee two copies", () => {
-  expect(standsOnW({ ring: ringWith([1, 2], "member"), w: 2 })).toBe(false);
-  expect(standsOnW({ ring: ringWith([1, 2], "leaving"), w: 2 })).toBe(false);
+  expect(guaranteesWCopies({ ring: ringWith([1, 2], "member"), w: 2 })).toBe(false);
+  expect(guaranteesWCopies({ ring: ringWith([1, 2], "leaving"), w: 2 })).toBe(false);
 });
 
 test("a data centre without serving members is ignored", () => {
-  expect(standsOnW({ ring: ringWith([1, 2, 3], "left"), w: 2 })).toBe(true);
+  expect(guaranteesWCopies({ ring: ringWith([1, 2, 3], "left"), w: 2 })).toBe(true);
 });
 
 test("a damaged disk blocks leaves unless the run allows data loss", () => {
-  const [within, beyond] = [false, true].map((isBeyond) => new Atlas({ isBeyond }));
+  const [within, beyond] = [false, true].map((isBeyond) => new DiskLossBudget({ isBeyond }));
   expect([within?.mayLeave, beyond?.mayLeave]).toEqual([true, true]);
   for (const atlas of [within, beyond]) atlas?.damaged.add(6);
   expect([within?.mayLeave, beyond?.mayLeave]).toEqual([false, true]);

@@ -4,9 +4,9 @@
  * loss destroys more, but must still never return a value that was not written.
  */
 import type { NodeId } from "../../src/core/base/ids.ts";
-import type { World } from "./world.ts";
+import type { SimCluster } from "./world.ts";
 
-export class Atlas {
+export class DiskLossBudget {
   readonly isBeyond: boolean;
   /** Nodes with a damaged disk that have not been replaced yet. */
   readonly damaged = new Set<NodeId>();
@@ -21,21 +21,22 @@ export class Atlas {
     return this.isBeyond || this.damaged.size === 0;
   }
 
-  mayDestroy(world: World, node: NodeId): boolean {
+  mayDestroy(world: SimCluster, node: NodeId): boolean {
     if (this.damaged.has(node)) return false;
-    if (this.#destroyed === 0) return this.isBeyond || (isStaying(world) && standsOnW(world));
+    if (this.#destroyed === 0)
+      return this.isBeyond || (hasNoLeavingMember(world) && guaranteesWCopies(world));
     // Keep a majority alive, so that replacement nodes can join.
     const members = world.ring.members.filter(({ state }) => state !== "left");
     const gone = members.filter(({ id }) => this.damaged.has(id) || !world.ids.includes(id));
     return this.isBeyond && 2 * (members.length - gone.length - 1) > members.length;
   }
 
-  destroyed(): void {
+  recordLoss(): void {
     this.#destroyed += 1;
   }
 }
 
-function isStaying({ ring }: World): boolean {
+function hasNoLeavingMember({ ring }: SimCluster): boolean {
   return ring.members.every(({ state }) => state !== "leaving");
 }
 
@@ -44,7 +45,7 @@ function isStaying({ ring }: World): boolean {
  * has fewer than w owners in a data centre: the data centre is small, its nodes are leaving, or a
  * leave was aborted after partitions had moved.
  */
-export function standsOnW({ ring, w }: Pick<World, "ring" | "w">): boolean {
+export function guaranteesWCopies({ ring, w }: Pick<SimCluster, "ring" | "w">): boolean {
   const { members, owners } = ring;
   const centres = new Map(members.map(({ id, dc }) => [id, dc]));
   const serving = members.filter(({ state }) => state === "member" || state === "leaving");

@@ -6,15 +6,15 @@ import { siblingsMax } from "../../src/core/base/limits.ts";
 import type { Command } from "../../src/core/commands.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
 import { textOf } from "./workload.ts";
-import { World } from "./world.ts";
+import { SimCluster } from "./world.ts";
 
 let operations = 0;
 
 type Put = Command & { readonly kind: "put" };
 
-function put(world: World, at: NodeId, value: string | undefined, more: Partial<Put> = {}) {
+function put(world: SimCluster, at: NodeId, value: string | undefined, more: Partial<Put> = {}) {
   operations += 1;
-  return world.ask(at, {
+  return world.runRequest(at, {
     kind: "put",
     key: keyIn("sessions"),
     context: undefined,
@@ -33,23 +33,27 @@ function keyIn(bucket: string, text = "key") {
   return keyOf(bucket, Buffer.from(text));
 }
 
-async function valuesAt(world: World, at: NodeId, r?: number): Promise<string[]> {
-  return (await foundAt(world, at, r)).values;
+async function valuesAt(world: SimCluster, at: NodeId, r?: number): Promise<string[]> {
+  return (await readAt(world, at, r)).values;
 }
 
-async function foundAt(
-  world: World,
+async function readAt(
+  world: SimCluster,
   at: NodeId,
   r?: number,
 ): Promise<{ values: string[]; context: CausalContext }> {
   const about = { strict: false, deadlineMs: 2_000, trace: false };
-  const result = await world.ask(at, { kind: "get", key: keyIn("sessions"), r, ...about });
+  const result = await world.runRequest(at, { kind: "get", key: keyIn("sessions"), r, ...about });
   if (result?.kind !== "found") throw new Error(`get at ${at}: ${JSON.stringify(result)}`);
   return { values: result.values.map(textOf).sort(), context: result.context };
 }
 
-async function worldWith(properties: object, nodes = 3, more: object = {}): Promise<World> {
-  const world = new World({ seed: 20261121, nodes, ...more });
+async function startWithBucket(
+  properties: object,
+  nodes = 3,
+  more: object = {},
+): Promise<SimCluster> {
+  const world = new SimCluster({ seed: 20261121, nodes, ...more });
   await world.start();
   await world.admin(1, "bucket-create", { name: "sessions", ...properties });
   return world;
@@ -58,7 +62,7 @@ async function worldWith(properties: object, nodes = 3, more: object = {}): Prom
 describe("a bucket", () => {
   test("is known to every live node when bucket-create returns", async () => {
     for (const delayMs of [1, 300]) {
-      const world = new World({ seed: 2, nodes: 3 });
+      const world = new SimCluster({ seed: 2, nodes: 3 });
       await world.start();
       world.crash(2);
       world.network.weather = { ...world.network.weather, delayMsMin: 1, delayMsMax: delayMs };
@@ -69,7 +73,7 @@ describe("a bucket", () => {
   });
 
   test("reaches a node that was down during its creation", async () => {
-    const world = new World({ seed: 1, nodes: 3 });
+    const world = new SimCluster({ seed: 1, nodes: 3 });
     await world.start();
     world.crash(3);
     await world.admin(1, "bucket-create", { name: "sessions", ttlMs: 5_000 });
@@ -83,7 +87,7 @@ describe("a bucket", () => {
   });
 
   test("sets the default r and w", async () => {
-    const world = await worldWith({ r: 3, w: 3 });
+    const world = await startWithBucket({ r: 3, w: 3 });
     expect(await put(world, 1, "a")).toMatchObject({ kind: "stored", acks: 3 });
     world.crash(3);
     await world.run(6_000);
@@ -94,14 +98,16 @@ describe("a bucket", () => {
     const other = { ...strict, key: keyIn("other") };
     expect(await put(world, 1, "c", other)).toMatchObject({ kind: "stored" });
     const get = { kind: "get", r: undefined, deadlineMs: 500, trace: false, ...strict } as const;
-    expect(await world.ask(1, { ...get, key: keyIn("sessions") })).toMatchObject({
+    expect(await world.runRequest(1, { ...get, key: keyIn("sessions") })).toMatchObject({
       code: "QUORUM_UNAVAILABLE",
     });
-    expect(await world.ask(1, { ...get, key: keyIn("other") })).toMatchObject({ kind: "found" });
+    expect(await world.runRequest(1, { ...get, key: keyIn("other") })).toMatchObject({
+      kind: "found",
+    });
   });
 
   test("sets the default TTL", async () => {
-    const world = await worldWith({ ttlMs: 10_000 });
+    const world = await startWithBucket({ ttlMs: 10_000 });
     await put(world, 1, "usual");
     await put(world, 2, "short", { ttlMs: 1_000 });
     await put(world, 3, "for ever", { ttlMs: 0 });
@@ -119,7 +125,7 @@ describe("a bucket", () => {
 
 describe("a last-write-wins bucket", () => {
   test("returns no older value after the newest expires", async () => {
-    const world = await worldWith({ resolver: "lww" });
+    const world = await startWithBucket({ resolver: "lww" });
     await put(world, 1, "logged in");
     await world.run(100);
     await put(world, 2, "logged out", { ttlMs: 1_000 });
@@ -130,7 +136,7 @@ describe("a last-write-wins bucket", () => {
 
   test("returns no concurrent older value after the newest expires", async () => {
     const cleanup = { intervalMs: 2_000, retryMs: 500, restMs: 200, skewMs: 1_000 };
-    const world = await worldWith({ resolver: "lww" }, 3, { cleanup });
+    const world = await startWithBucket({ resolver: "lww" }, 3, { cleanup });
     for (const id of [2, 3]) world.network.cut(1, id);
     await put(world, 1, "logged in", { w: 1 });
     await world.run(100);
@@ -145,7 +151,7 @@ describe("a last-write-wins bucket", () => {
       await world.run(10_000);
       for (const id of world.ids) expect(await valuesAt(world, id), `${i}`).toEqual([]);
     }
-    expect(await scannedAt(world, 1)).toEqual([]);
+    expect(await scanAt(world, 1)).toEqual([]);
     const from = world.notices.length;
     await world.run(30_000);
     const rounds = world.notices.slice(from).filter(({ notice }) => notice.kind === "cleaned");
@@ -156,7 +162,7 @@ describe("a last-write-wins bucket", () => {
   });
 
   test("accepts more blind writes than the sibling limit", async () => {
-    const world = await worldWith({ resolver: "lww" });
+    const world = await startWithBucket({ resolver: "lww" });
     for (let i = 0; i < siblingsMax + 6; i++) {
       expect(await put(world, 1 + (i % 3), `${i}`)).toMatchObject({ kind: "stored" });
     }
@@ -165,7 +171,7 @@ describe("a last-write-wins bucket", () => {
   });
 
   test("keeps a value when two writes are retried at each other's coordinator", async () => {
-    const world = await worldWith({ resolver: "lww" });
+    const world = await startWithBucket({ resolver: "lww" });
     for (const [a, b] of [
       [1, 2],
       [1, 3],
@@ -186,7 +192,7 @@ describe("a last-write-wins bucket", () => {
 
 describe("an expired value", () => {
   test("is not resurrected by hints, anti-entropy, read repair or a restart", async () => {
-    const world = await worldWith({ ttlMs: 5_000 }, 5);
+    const world = await startWithBucket({ ttlMs: 5_000 }, 5);
     world.crash(3);
     world.crash(4);
     await world.run(6_000);
@@ -200,14 +206,14 @@ describe("an expired value", () => {
         for (const r of [1, 3]) expect(await valuesAt(world, id, r), `node ${id}`).toEqual([]);
       }
     }
-    expect(await scannedAt(world, 2)).toEqual([]);
+    expect(await scanAt(world, 2)).toEqual([]);
   });
 
   test("is superseded by a write with the context of a read that did not show it", async () => {
-    const world = await worldWith({ ttlMs: 1_000 });
+    const world = await startWithBucket({ ttlMs: 1_000 });
     await put(world, 1, "old");
     await world.run(2_000);
-    const { values, context } = await foundAt(world, 2);
+    const { values, context } = await readAt(world, 2);
     expect(values).toEqual([]);
     await put(world, 2, "new", { context, ttlMs: 0 });
     await world.run(15_000);
@@ -221,7 +227,7 @@ describe("an expired value", () => {
   });
 
   test("changes no digest and triggers no repair", async () => {
-    const world = await worldWith({ ttlMs: 3_000 });
+    const world = await startWithBucket({ ttlMs: 3_000 });
     await put(world, 1, "old");
     await world.run(1_000);
     const roots = async (): Promise<unknown> => {
@@ -240,8 +246,8 @@ describe("an expired value", () => {
   });
 
   test("stays visible longer at a coordinator with a slow clock", async () => {
-    const world = new World({ seed: 3, nodes: 3 });
-    world.clockOf(2).set(-30_000);
+    const world = new SimCluster({ seed: 3, nodes: 3 });
+    world.clockOf(2).setOffset(-30_000);
     await world.start();
     await world.admin(1, "bucket-create", { name: "sessions", ttlMs: 10_000 });
     await world.run(1_000);
@@ -255,8 +261,8 @@ describe("an expired value", () => {
   });
 });
 
-async function scannedAt(world: World, at: NodeId): Promise<readonly object[]> {
-  const page = await world.ask(at, {
+async function scanAt(world: SimCluster, at: NodeId): Promise<readonly object[]> {
+  const page = await world.runRequest(at, {
     kind: "scan",
     partition: partitionOf(world),
     after: undefined,
@@ -269,7 +275,7 @@ async function scannedAt(world: World, at: NodeId): Promise<readonly object[]> {
   return page.entries;
 }
 
-function partitionOf(world: World): number {
+function partitionOf(world: SimCluster): number {
   const { high } = keyIn("sessions");
   return Math.floor(high / (4294967296 / world.ringOf(1).owners.length));
 }

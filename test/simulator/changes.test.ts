@@ -3,16 +3,16 @@ import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
-import { findWrongs } from "./checks.ts";
-import { heldIn } from "./inspect.ts";
+import { checkHistory } from "./checks.ts";
+import { readReplicas } from "./inspect.ts";
 import { startClient } from "./load.ts";
-import { agreedOn, get, put } from "./story.ts";
+import { convergedValues, get, put } from "./story.ts";
 import { keyFrom } from "./workload.ts";
-import { World } from "./world.ts";
+import { SimCluster } from "./world.ts";
 
 const keys = Array.from({ length: 60 }, (_, i) => `key ${i}`);
 
-function stateOf(world: World, node: NodeId) {
+function stateOf(world: SimCluster, node: NodeId) {
   return world.ring.members.find(({ id }) => id === node)?.state;
 }
 
@@ -26,18 +26,20 @@ function spreadOf({ owners, members }: RingState): number {
 
 /** Keys that nodes own after the change and did not own before. */
 function movedKeys(before: RingState, after: RingState, names: readonly string[]): number {
-  const [was, is] = [new Ring(before, 0), new Ring(after, 0)];
+  const [oldRing, newRing] = [new Ring(before, 0), new Ring(after, 0)];
   return names.reduce((sum, name) => {
     const key = keyFrom(name);
-    const owners = was.owners(was.partitionOf(key));
-    const come = is.owners(is.partitionOf(key)).filter((node) => !owners.includes(node));
-    return sum + come.length;
+    const owners = oldRing.owners(oldRing.partitionOf(key));
+    const newOwners = newRing
+      .owners(newRing.partitionOf(key))
+      .filter((node) => !owners.includes(node));
+    return sum + newOwners.length;
   }, 0);
 }
 
 describe("under load", () => {
   test("a join and a leave fail no request and keep the ring balanced", async () => {
-    const world = new World({ seed: 41, nodes: 4, partitions: 32, tickMs: 10 });
+    const world = new SimCluster({ seed: 41, nodes: 4, partitions: 32, tickMs: 10 });
     await world.start();
     const { client, history } = startClient(world, { keys, seed: 1, ms: 60_000 });
     await world.run(5_000);
@@ -51,31 +53,31 @@ describe("under load", () => {
     world.crash(2);
     await world.run(60_000);
     expect(spreadOf(world.ring)).toBeLessThanOrEqual(1);
-    expect(client.refusals).toEqual([]);
-    expect(findWrongs(history, await heldIn(world, keys))).toEqual([]);
+    expect(client.failures).toEqual([]);
+    expect(checkHistory(history, await readReplicas(world, keys))).toEqual([]);
     expect([...world.watch.wrongs, ...client.wrongs]).toEqual([]);
     expect(history.filter(({ outcome }) => outcome === "acked").length).toBeGreaterThan(1_000);
   });
 
   test("a join transfers at most 5 % more keys than necessary", async () => {
-    const world = new World({ seed: 42, nodes: 4, partitions: 32 });
+    const world = new SimCluster({ seed: 42, nodes: 4, partitions: 32 });
     await world.start();
     const many = Array.from({ length: 600 }, (_, i) => `many ${i}`);
     for (const [i, key] of many.entries()) await put(world, (i % 4) + 1, key, "x".repeat(100));
     await world.run(30_000);
     const before = world.ring;
-    const sentBefore = world.watch.entries;
+    const sentBefore = world.watch.entriesSent;
     await world.join(2);
     expect(await world.runUntil(() => world.isAtRest)).toBe(true);
     const optimum = movedKeys(before, world.ring, many);
     expect(optimum).toBeGreaterThan(200);
     await world.run(30_000);
-    expect(world.watch.entries - sentBefore).toBeLessThanOrEqual(1.05 * optimum);
-    await agreedOn(world, many);
+    expect(world.watch.entriesSent - sentBefore).toBeLessThanOrEqual(1.05 * optimum);
+    await convergedValues(world, many);
   });
 
   test("weight changes and an abort fail no request and lose no write", async () => {
-    const world = new World({ seed: 43, nodes: 5, partitions: 32 });
+    const world = new SimCluster({ seed: 43, nodes: 5, partitions: 32 });
     await world.start();
     const { client, history } = startClient(world, { keys, seed: 2, ms: 30_000 });
     await world.admin(1, "weight", { node: 5, weight: 3 });
@@ -84,14 +86,14 @@ describe("under load", () => {
     await world.admin(3, "weight", { node: 4, weight: 2 });
     expect(await world.runUntil(() => world.isAtRest)).toBe(true);
     await world.run(30_000);
-    expect(client.refusals).toEqual([]);
-    expect(findWrongs(history, await heldIn(world, keys))).toEqual([]);
+    expect(client.failures).toEqual([]);
+    expect(checkHistory(history, await readReplicas(world, keys))).toEqual([]);
   });
 });
 
 describe("a staged change", () => {
   test("gives the new node no partitions or requests until the commit", async () => {
-    const world = new World({ seed: 44, nodes: 3 });
+    const world = new SimCluster({ seed: 44, nodes: 3 });
     await world.start();
     for (const key of keys) await put(world, 1, key, "kept");
     const { owners } = world.ring;
@@ -109,7 +111,7 @@ describe("a staged change", () => {
   });
 
   test("is cancelled by an abort, and the new node learns that it left", async () => {
-    const world = new World({ seed: 45, nodes: 3 });
+    const world = new SimCluster({ seed: 45, nodes: 3 });
     await world.start();
     const id = await world.join(1, { stage: true });
     await world.admin(2, "abort", {});
@@ -121,7 +123,7 @@ describe("a staged change", () => {
 
 describe("a permanently lost node", () => {
   test("is removed without data loss and stays out after a restart", async () => {
-    const world = new World({ seed: 46, nodes: 5 });
+    const world = new SimCluster({ seed: 46, nodes: 5 });
     await world.start();
     const { client, history } = startClient(world, { keys, seed: 3, ms: 30_000 });
     await world.run(5_000);
@@ -133,17 +135,17 @@ describe("a permanently lost node", () => {
     await world.run(60_000);
     expect(world.ringOf(3).members.find(({ id }) => id === 3)?.state).toBe("left");
     world.crash(3);
-    expect(findWrongs(history, await heldIn(world, keys))).toEqual([]);
+    expect(checkHistory(history, await readReplicas(world, keys))).toEqual([]);
     expect([...world.watch.wrongs, ...client.wrongs]).toEqual([]);
   });
 
   test("is replaced at the same address by a node with a new ID", async () => {
-    const world = new World({ seed: 47, nodes: 4 });
+    const world = new SimCluster({ seed: 47, nodes: 4 });
     await world.start();
     const { client, history } = startClient(world, { keys, seed: 4, ms: 40_000 });
     await world.run(5_000);
     const before = world.ring.owners;
-    world.forget(3);
+    world.destroy(3);
     await world.run(6_000);
     const id = await world.join(1, { address: "n3:7400" });
     expect(id).toBe(5);
@@ -152,12 +154,12 @@ describe("a permanently lost node", () => {
     expect(world.ring.owners).toEqual(swapped);
     await world.run(60_000);
     expect(world.isAtRest).toBe(true);
-    expect(findWrongs(history, await heldIn(world, keys))).toEqual([]);
+    expect(checkHistory(history, await readReplicas(world, keys))).toEqual([]);
     expect([...world.watch.wrongs, ...client.wrongs]).toEqual([]);
   });
 
   test("in a two-node cluster is replaced after ring force", async () => {
-    const world = new World({ seed: 48, nodes: 2 });
+    const world = new SimCluster({ seed: 48, nodes: 2 });
     await world.start();
     for (const key of keys) await put(world, 2, key, "kept");
     await world.run(5_000);
@@ -176,19 +178,19 @@ describe("a permanently lost node", () => {
     expect(world.ringOf(2).members.find((member) => member.id === 2)?.state).toBe("left");
     world.crash(2);
     expect((await get(world, id, "key 1")).values).toEqual(["kept"]);
-    await agreedOn(world, keys);
+    await convergedValues(world, keys);
     expect(world.watch.wrongs).toEqual([]);
   });
 });
 
 describe("conflicting ring changes during a network partition", () => {
   test("only the majority's change is committed", async () => {
-    const world = new World({ seed: 49, nodes: 5, partitions: 32 });
+    const world = new SimCluster({ seed: 49, nodes: 5, partitions: 32 });
     await world.start();
     world.network.partition([1, 2], [3, 4, 5]);
     await world.run(8_000);
-    const few = world.admin(1, "leave", { node: 5 }, 3_000).catch(String);
-    expect(await few).toContain("QUORUM_UNAVAILABLE");
+    const minority = world.admin(1, "leave", { node: 5 }, 3_000).catch(String);
+    expect(await minority).toContain("QUORUM_UNAVAILABLE");
     await world.admin(3, "leave", { node: 1 }, 3_000);
     world.network.heal();
     expect(await world.runUntil(() => world.isAtRest)).toBe(true);
@@ -197,7 +199,7 @@ describe("conflicting ring changes during a network partition", () => {
   });
 
   test("neither change is committed without a majority", async () => {
-    const world = new World({ seed: 50, nodes: 4, partitions: 32 });
+    const world = new SimCluster({ seed: 50, nodes: 4, partitions: 32 });
     await world.start();
     world.network.partition([1, 2], [3, 4]);
     await world.run(8_000);

@@ -11,14 +11,14 @@ import {
   noVersions,
   type Versions,
 } from "../../src/core/versions/versions.ts";
-import { findWrongs, type WriteSeen } from "./checks.ts";
-import { filledOptions, foundedRing } from "./founding.ts";
-import { heldIn } from "./inspect.ts";
+import { checkHistory, type ObservedWrite } from "./checks.ts";
+import { buildInitialRing, resolveSimOptions } from "./founding.ts";
+import { readReplicas } from "./inspect.ts";
 import { put } from "./story.ts";
-import { findUnrest, ringWrongs } from "./unrest.ts";
-import { Watch } from "./watch.ts";
+import { checkQuiescence, findRingViolations } from "./unrest.ts";
+import { InvariantMonitor } from "./watch.ts";
 import { keyFrom } from "./workload.ts";
-import { World } from "./world.ts";
+import { SimCluster } from "./world.ts";
 
 const cart = keyFrom("cart");
 const actor = "0".repeat(15);
@@ -29,12 +29,12 @@ function versionsOf(value: string, counter = 1, over: Versions = noVersions): Ve
   return applyWrite(over, contextOf(over), { actor: `${actor}1`, counter }, change).versions;
 }
 
-function newWatch(): Watch {
-  return new Watch({ partitions: 16, isFar: () => false });
+function createMonitor(): InvariantMonitor {
+  return new InvariantMonitor({ partitions: 16, isFar: () => false });
 }
 
 /** Reports a write that is durable at its coordinator. */
-function coordinate(watch: Watch, node: number, value: string, counter = 1): Versions {
+function reportWrite(watch: InvariantMonitor, node: number, value: string, counter = 1): Versions {
   const versions = versionsOf(value, counter);
   const operation = { at: 1, nonce: counter, retried: false };
   const work: StoreWork = {
@@ -45,8 +45,8 @@ function coordinate(watch: Watch, node: number, value: string, counter = 1): Ver
   };
   const context = contextOf(versions);
   const written = { kind: "written", versions, context, isDuplicate: false, round: 0 } as const;
-  watch.stored(node, work, written);
-  watch.stored(node, work, { kind: "durable" });
+  watch.onStoreResult(node, work, written);
+  watch.onStoreResult(node, work, { kind: "durable" });
   return versions;
 }
 
@@ -73,12 +73,15 @@ function foundWith(versions: Versions, values: readonly string[]): Result {
   };
 }
 
-function answer(watch: Watch, command: Command, result: Result): void {
-  watch.asked(1, command, () => {})(result);
+function reportReply(watch: InvariantMonitor, command: Command, result: Result): void {
+  watch.onRequest(1, command, () => {})(result);
 }
 
 describe("the history checker", () => {
-  const written = (value: string | undefined, more: Partial<WriteSeen> = {}): WriteSeen => ({
+  const written = (
+    value: string | undefined,
+    more: Partial<ObservedWrite> = {},
+  ): ObservedWrite => ({
     key: "a",
     value,
     knew: [],
@@ -86,7 +89,7 @@ describe("the history checker", () => {
     ...more,
   });
   const held = (...values: string[]) => new Map([["a", [{ values, versions: values.join() }]]]);
-  const bad: [string, WriteSeen[], string[], RegExp][] = [
+  const bad: [string, ObservedWrite[], string[], RegExp][] = [
     ["detects a lost write", [written("1")], [], /1 was acknowledged, and is lost/],
     ["detects a value that was never written", [written("1")], ["1", "2"], /2 was never written/],
     [
@@ -127,125 +130,129 @@ describe("the history checker", () => {
     ],
   ];
   test.each(bad)("%s", (_name, history, values, wrong) => {
-    expect(findWrongs(history, held(...values)).join("\n")).toMatch(wrong);
+    expect(checkHistory(history, held(...values)).join("\n")).toMatch(wrong);
   });
 
   test("detects a lost write when its delete was never applied", () => {
     const later = written(undefined, { knew: ["1"], outcome: "maybe", operation: "1/1" });
     const history = [written("1"), later];
-    expect(findWrongs(history, held())).toEqual([]);
-    expect(findWrongs(history, held(), () => false)).toHaveLength(1);
+    expect(checkHistory(history, held())).toEqual([]);
+    expect(checkHistory(history, held(), () => false)).toHaveLength(1);
   });
 
   test("accepts the absence of an expired value and its predecessor", () => {
     const history = [written("1"), written("2", { knew: ["1"], expiresAt: 5 })];
-    expect(findWrongs(history, held())).toEqual([]);
+    expect(checkHistory(history, held())).toEqual([]);
   });
 
   test("accepts an expired value that masks an older one, unless it was superseded", () => {
     const history = [written("1"), written("2", { expiresAt: 5 })];
     const copy = { values: ["1", "2"], covers: ["2"], versions: "" };
-    expect(findWrongs(history, new Map([["a", [copy]]]))).toEqual([]);
+    expect(checkHistory(history, new Map([["a", [copy]]]))).toEqual([]);
     const later = written("3", { knew: ["2"], outcome: "acked" });
-    const told = findWrongs([...history, later], new Map([["a", [copy]]]));
-    expect(told).toContain("a: 2 was superseded, and came back");
+    const reported = checkHistory([...history, later], new Map([["a", [copy]]]));
+    expect(reported).toContain("a: 2 was superseded, and came back");
   });
 
   test("detects replicas that differ", () => {
     const copies = ["1", "2"].map((value) => ({ values: [value], versions: value }));
-    const told = findWrongs([written("1"), written("2")], new Map([["a", copies]]));
-    expect(told).toContain("a: replicas differ");
+    const reported = checkHistory([written("1"), written("2")], new Map([["a", copies]]));
+    expect(reported).toContain("a: replicas differ");
   });
 });
 
 describe("the invariant monitor", () => {
   test("detects a dot that identifies two writes", () => {
-    const watch = newWatch();
-    coordinate(watch, 1, "milk");
-    coordinate(watch, 2, "bread");
+    const watch = createMonitor();
+    reportWrite(watch, 1, "milk");
+    reportWrite(watch, 2, "bread");
     expect(watch.wrongs.join()).toMatch(/already used for/);
   });
 
   test("detects conflicting epochs and invalid rings", () => {
-    const watch = newWatch();
-    const ring = foundedRing(filledOptions({ seed: 1, nodes: 3 }));
-    watch.installed(1, ring);
-    watch.installed(2, { ...ring, n: 2 });
+    const watch = createMonitor();
+    const ring = buildInitialRing(resolveSimOptions({ seed: 1, nodes: 3 }));
+    watch.onRingInstalled(1, ring);
+    watch.onRingInstalled(2, { ...ring, n: 2 });
     expect(watch.wrongs.join()).toMatch(/has a conflicting state/);
-    expect(ringWrongs(ring)).toEqual([]);
+    expect(findRingViolations(ring)).toEqual([]);
     const [first = [], ...others] = ring.owners;
     const twice = { ...ring, owners: [[1, 1, 2], ...others] };
-    expect(ringWrongs(twice).join()).toMatch(/a duplicate owner/);
+    expect(findRingViolations(twice).join()).toMatch(/a duplicate owner/);
     const few = { ...ring, owners: [first.slice(1), ...others] };
-    expect(ringWrongs(few).join()).toMatch(/2 of 3 owners/);
+    expect(findRingViolations(few).join()).toMatch(/2 of 3 owners/);
     const members = ring.members.map((one) => ({ ...one, state: "left" as const }));
-    expect(ringWrongs({ ...ring, members }).join()).toMatch(/which is not a member/);
+    expect(findRingViolations({ ...ring, members }).join()).toMatch(/which is not a member/);
   });
 
   test("detects more acknowledgements than durable copies", () => {
-    const watch = newWatch();
-    const versions = coordinate(watch, 1, "milk");
-    answer(watch, putOf("milk"), storedWith(versions, 2));
+    const watch = createMonitor();
+    const versions = reportWrite(watch, 1, "milk");
+    reportReply(watch, putOf("milk"), storedWith(versions, 2));
     expect(watch.wrongs.join()).toMatch(/2 acknowledgements but 1 durable copies/);
   });
 
   test("counts a hint that was delivered before the reply as a copy", () => {
-    const watch = newWatch();
-    const versions = coordinate(watch, 1, "milk");
+    const watch = createMonitor();
+    const versions = reportWrite(watch, 1, "milk");
     const entry = { key: cart, versions };
     const keeping = { kind: "keep-hints", targets: [3], entry } as const;
-    watch.stored(2, keeping, { kind: "durable" });
+    watch.onStoreResult(2, keeping, { kind: "durable" });
     const merged = { kind: "merged", changed: 1, stale: 0 } as const;
-    watch.stored(3, { kind: "merge", entries: [entry], round: 0 }, merged);
+    watch.onStoreResult(3, { kind: "merge", entries: [entry], round: 0 }, merged);
     const reading = { kind: "read-hints", target: 3, bytes: 9 } as const;
-    watch.stored(2, reading, { kind: "hints", entries: [entry], isLast: true });
+    watch.onStoreResult(2, reading, { kind: "hints", entries: [entry], isLast: true });
     const dropped = { key: cart, digest: digestOf(versions) };
-    watch.stored(2, { kind: "drop-hints", target: 3, entries: [dropped] }, { kind: "durable" });
-    answer(watch, putOf("milk"), storedWith(versions, 3));
+    watch.onStoreResult(
+      2,
+      { kind: "drop-hints", target: 3, entries: [dropped] },
+      { kind: "durable" },
+    );
+    reportReply(watch, putOf("milk"), storedWith(versions, 3));
     expect(watch.wrongs).toEqual([]);
   });
 
   test("detects a dropped copy, but accepts the loss of a destroyed disk", () => {
-    const [moved, burnt] = [newWatch(), newWatch()];
-    for (const watch of [moved, burnt]) {
-      const versions = coordinate(watch, 1, "milk");
+    const [moved, destroyed] = [createMonitor(), createMonitor()];
+    for (const watch of [moved, destroyed]) {
+      const versions = reportWrite(watch, 1, "milk");
       const entries = [{ key: cart, versions }];
       const merged = { kind: "merged", changed: 1, stale: 0 } as const;
-      watch.stored(2, { kind: "merge", entries, round: 0 }, merged);
-      answer(watch, putOf("milk"), storedWith(versions, 2));
+      watch.onStoreResult(2, { kind: "merge", entries, round: 0 }, merged);
+      reportReply(watch, putOf("milk"), storedWith(versions, 2));
       expect(watch.wrongs).toEqual([]);
     }
-    const { partition = 0 } = moved.durability.acknowledgedOf(cart)[0] ?? {};
-    moved.stored(2, { kind: "drop-partition", partition }, { kind: "durable" });
+    const { partition = 0 } = moved.durability.acknowledgedWrites(cart)[0] ?? {};
+    moved.onStoreResult(2, { kind: "drop-partition", partition }, { kind: "durable" });
     expect(moved.wrongs.join()).toMatch(/1 copies of milk are left/);
-    burnt.lost(2);
-    expect(burnt.wrongs).toEqual([]);
+    destroyed.onDiskLost(2);
+    expect(destroyed.wrongs).toEqual([]);
   });
 
   test("requires no more copies than owners after a move", () => {
-    const watch = newWatch();
-    const ring = foundedRing(filledOptions({ seed: 1, nodes: 5 }));
-    for (const { id } of ring.members) watch.installed(id, ring);
+    const watch = createMonitor();
+    const ring = buildInitialRing(resolveSimOptions({ seed: 1, nodes: 5 }));
+    for (const { id } of ring.members) watch.onRingInstalled(id, ring);
     const partition = partitionOf(cart, ring.owners.length);
     const owners = ring.owners[partition] ?? [];
     const before = ring.members.map(({ id }) => id).find((id) => !owners.includes(id)) ?? 0;
     const [first = 0, ...others] = owners;
-    const versions = coordinate(watch, first, "milk");
+    const versions = reportWrite(watch, first, "milk");
     const merged = { kind: "merged", changed: 1, stale: 0 } as const;
     const entries = [{ key: cart, versions }];
     for (const node of [...others, before]) {
-      watch.stored(node, { kind: "merge", entries, round: 0 }, merged);
+      watch.onStoreResult(node, { kind: "merge", entries, round: 0 }, merged);
     }
-    answer(watch, putOf("milk"), storedWith(versions, 4));
-    watch.stored(before, { kind: "drop-partition", partition }, { kind: "durable" });
+    reportReply(watch, putOf("milk"), storedWith(versions, 4));
+    watch.onStoreResult(before, { kind: "drop-partition", partition }, { kind: "durable" });
     expect(watch.wrongs).toEqual([]);
-    watch.installed(first, { ...ring, epoch: 2, owners: ring.owners.map(() => [before]) });
-    watch.stored(first, { kind: "drop-partition", partition }, { kind: "durable" });
+    watch.onRingInstalled(first, { ...ring, epoch: 2, owners: ring.owners.map(() => [before]) });
+    watch.onStoreResult(first, { kind: "drop-partition", partition }, { kind: "durable" });
     expect(watch.wrongs.join()).toMatch(/2 copies of milk are left/);
   });
 
   test("detects a hint that is dropped before delivery", () => {
-    const watch = newWatch();
+    const watch = createMonitor();
     const versions = versionsOf("milk");
     const entry = { key: cart, versions };
     const work: StoreWork = {
@@ -261,13 +268,13 @@ describe("the invariant monitor", () => {
     };
     const context = contextOf(versions);
     const written = { kind: "written", versions, context, isDuplicate: false, round: 0 } as const;
-    watch.stored(2, work, written);
-    watch.stored(2, work, { kind: "durable" });
+    watch.onStoreResult(2, work, written);
+    watch.onStoreResult(2, work, { kind: "durable" });
     const reading = { kind: "read-hints", target: 3, bytes: 9 } as const;
-    watch.stored(2, reading, { kind: "hints", entries: [entry], isLast: true });
+    watch.onStoreResult(2, reading, { kind: "hints", entries: [entry], isLast: true });
     const dropped = { key: cart, digest: digestOf(versions) };
     const dropping = { kind: "drop-hints", target: 3, entries: [dropped] } as const;
-    watch.stored(2, dropping, { kind: "durable" });
+    watch.onStoreResult(2, dropping, { kind: "durable" });
     expect(watch.wrongs.join()).toMatch(/dropped a hint with the last copy of milk/);
   });
 });
@@ -280,65 +287,65 @@ describe("the reply checker", () => {
   };
 
   test("detects a read context that does not cover a returned value", () => {
-    const watch = newWatch();
-    coordinate(watch, 1, "milk");
-    answer(watch, get, foundWith(noVersions, ["milk"]));
+    const watch = createMonitor();
+    reportWrite(watch, 1, "milk");
+    reportReply(watch, get, foundWith(noVersions, ["milk"]));
     expect(watch.wrongs.join()).toMatch(/does not cover its value milk/);
   });
 
   test("detects a write context that omits the request context or the new dot", () => {
-    const watch = newWatch();
-    coordinate(watch, 1, "milk");
+    const watch = createMonitor();
+    reportWrite(watch, 1, "milk");
     const { context } = { context: contextOf(versionsOf("milk")) };
-    answer(watch, { ...putOf("milk"), context }, storedWith(noVersions, 1));
+    reportReply(watch, { ...putOf("milk"), context }, storedWith(noVersions, 1));
     expect(watch.wrongs.join()).toMatch(/does not include the request context/);
     expect(watch.wrongs.join()).toMatch(/the write of milk does not cover it/);
   });
 
   test("detects an acknowledged write that no store applied", () => {
-    const watch = newWatch();
-    answer(watch, putOf("milk"), storedWith(noVersions, 1));
+    const watch = createMonitor();
+    reportReply(watch, putOf("milk"), storedWith(noVersions, 1));
     expect(watch.wrongs.join()).toMatch(/acknowledged but never applied/);
   });
 
   test("detects a stale strict read, unless a disk was lost", () => {
-    const [steady, moving] = [newWatch(), newWatch()];
-    for (const watch of [steady, moving]) {
-      const versions = coordinate(watch, 1, "milk");
-      answer(watch, putOf("milk", 1, true), storedWith(versions, 1));
-      if (watch === moving) watch.lost(3);
-      answer(watch, get, foundWith(noVersions, []));
+    const [healthy, withDiskLoss] = [createMonitor(), createMonitor()];
+    for (const watch of [healthy, withDiskLoss]) {
+      const versions = reportWrite(watch, 1, "milk");
+      reportReply(watch, putOf("milk", 1, true), storedWith(versions, 1));
+      if (watch === withDiskLoss) watch.onDiskLost(3);
+      reportReply(watch, get, foundWith(noVersions, []));
     }
-    expect(steady.wrongs.join()).toMatch(/milk was acknowledged before a strict read/);
-    expect(moving.wrongs).toEqual([]);
+    expect(healthy.wrongs.join()).toMatch(/milk was acknowledged before a strict read/);
+    expect(withDiskLoss.wrongs).toEqual([]);
   });
 
   test("detects a rejected write that is applied later", () => {
-    const watch = newWatch();
+    const watch = createMonitor();
     const refused = { code: "NO", message: "", applied: "no", retryAfterMs: 0 } as const;
-    answer(watch, putOf("milk"), { kind: "failed", ...refused });
+    reportReply(watch, putOf("milk"), { kind: "failed", ...refused });
     expect(watch.wrongs).toEqual([]);
-    coordinate(watch, 2, "milk");
+    reportWrite(watch, 2, "milk");
     expect(watch.wrongs.join()).toMatch(/reported as not applied, but node 2 applied it/);
   });
 });
 
 describe("the quiescence check", () => {
   test("reports hints until they are delivered", async () => {
-    const world = new World({ seed: 7, nodes: 4 });
+    const world = new SimCluster({ seed: 7, nodes: 4 });
     await world.start();
-    expect(await findUnrest(world)).toEqual([]);
+    expect(await checkQuiescence(world)).toEqual([]);
     world.crash(3);
     await world.run(6_000);
     for (let i = 0; i < 12; i++) await put(world, 1, `key ${i}`, "kept");
-    expect((await findUnrest(world)).join("\n")).toMatch(/keeps \d+ hints for 3/);
+    expect((await checkQuiescence(world)).join("\n")).toMatch(/keeps \d+ hints for 3/);
     await world.restart(3);
     await world.run(60_000);
-    expect(await findUnrest(world)).toEqual([]);
+    expect(await checkQuiescence(world)).toEqual([]);
   });
 
   test("uses the newest ring instead of the ring of a node that left", async () => {
-    const world = new World({ seed: 3, nodes: 3 });
+    const world = new SimCluster({ seed: 3, nodes: 3 });
     await world.start();
     await world.admin(2, "leave", { node: 1 });
     const hasLeft = (): boolean => world.ringOf(1).members[0]?.state === "left";
@@ -347,12 +354,12 @@ describe("the quiescence check", () => {
     expect(await world.join(2)).toBe(4);
     expect(await world.runUntil(() => world.isAtRest)).toBe(true);
     expect(world.ringOf(1).epoch).toBeLessThan(world.ring.epoch);
-    const held = await heldIn(world, ["cart"]);
+    const held = await readReplicas(world, ["cart"]);
     expect(held.get("cart")).toHaveLength(3);
   });
 
   test("detects a Merkle tree that does not match its store", async () => {
-    const world = new World({ seed: 8, nodes: 3 });
+    const world = new SimCluster({ seed: 8, nodes: 3 });
     await world.start();
     await put(world, 1, "a", "here");
     await world.run(5_000);
@@ -367,7 +374,7 @@ describe("the quiescence check", () => {
         const [first = { high: 0, low: 0 }, ...others] = outcome.hashes;
         done({ ...outcome, hashes: [{ ...first, low: first.low ^ 1 }, ...others] });
       });
-    const unrest = (await findUnrest(world)).join("\n");
+    const unrest = (await checkQuiescence(world)).join("\n");
     expect(unrest).toMatch(/the tree of partition 0 at node 2 does not match its store/);
     expect(unrest).toMatch(/the trees of partition 0 differ/);
   });

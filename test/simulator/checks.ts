@@ -5,7 +5,7 @@
  */
 
 /** One write as its client saw it. Values are unique. */
-export interface WriteSeen {
+export interface ObservedWrite {
   readonly key: string;
   /** Undefined for a delete. */
   readonly value: string | undefined;
@@ -23,21 +23,21 @@ export interface WriteSeen {
 export type IsApplied = (operation: string) => boolean;
 
 /** The final state of a key at one owner. `versions` is canonical text, for comparison. */
-export interface Held {
+export interface StoredKey {
   readonly values: readonly string[];
   /** Expired values that remain stored because they mask an older, unexpired sibling. */
-  readonly covers?: readonly string[];
+  readonly masking?: readonly string[];
   readonly versions: string;
 }
 
 /** Returns one message per violation. */
-export function findWrongs(
-  history: readonly WriteSeen[],
-  held: ReadonlyMap<string, readonly Held[]>,
+export function checkHistory(
+  history: readonly ObservedWrite[],
+  held: ReadonlyMap<string, readonly StoredKey[]>,
   isApplied: IsApplied = () => true,
 ): string[] {
   const wrongs: string[] = [];
-  const byKey = new Map<string, WriteSeen[]>();
+  const byKey = new Map<string, ObservedWrite[]>();
   for (const write of history) {
     const writes = byKey.get(write.key) ?? [];
     writes.push(write);
@@ -50,25 +50,29 @@ export function findWrongs(
     for (const copy of copies) {
       if (copy.versions !== first.versions) wrongs.push(`${key}: replicas differ`);
     }
-    wrongs.push(...new CausalKey(writes, first, isApplied).wrongs(key));
+    wrongs.push(...new KeyHistory(writes, first, isApplied).wrongs(key));
   }
   return [...new Set(wrongs)];
 }
 
 /** The causal history of one key. */
-class CausalKey {
-  readonly #writes: readonly WriteSeen[];
+class KeyHistory {
+  readonly #writes: readonly ObservedWrite[];
   readonly #values: ReadonlySet<string>;
-  readonly #covers: ReadonlySet<string>;
+  readonly #masking: ReadonlySet<string>;
   readonly #isApplied: IsApplied;
-  readonly #byValue: ReadonlyMap<string, WriteSeen>;
-  readonly #pasts = new Map<WriteSeen, ReadonlySet<string>>();
-  readonly #explained = new Map<string, boolean>();
+  readonly #byValue: ReadonlyMap<string, ObservedWrite>;
+  readonly #ancestors = new Map<ObservedWrite, ReadonlySet<string>>();
+  readonly #accountedFor = new Map<string, boolean>();
 
-  constructor(writes: readonly WriteSeen[], { values, covers }: Held, isApplied: IsApplied) {
+  constructor(
+    writes: readonly ObservedWrite[],
+    { values, masking }: StoredKey,
+    isApplied: IsApplied,
+  ) {
     this.#writes = writes;
     this.#values = new Set(values);
-    this.#covers = new Set(covers);
+    this.#masking = new Set(masking);
     this.#isApplied = isApplied;
     this.#byValue = new Map(
       writes.flatMap((write) => (write.value === undefined ? [] : [[write.value, write] as const])),
@@ -82,16 +86,16 @@ class CausalKey {
       if (write === undefined) wrongs.push(`${key}: ${value} was never written`);
       else if (write.outcome === "failed")
         wrongs.push(`${key}: ${value} was refused, and is there`);
-      else if (write.expiresAt !== undefined && !this.#covers.has(value))
+      else if (write.expiresAt !== undefined && !this.#masking.has(value))
         wrongs.push(`${key}: ${value} expired, and is there`);
       if (this.#isSuperseded(value)) wrongs.push(`${key}: ${value} was superseded, and came back`);
-      for (const other of write === undefined ? [] : this.#pastOf(write)) {
+      for (const other of write === undefined ? [] : this.#ancestorsOf(write)) {
         if (this.#values.has(other))
           wrongs.push(`${key}: ${value} supersedes ${other}, but both are stored`);
       }
     }
     for (const { value, outcome } of this.#writes) {
-      if (value === undefined || outcome !== "acked" || this.#isExplained(value)) continue;
+      if (value === undefined || outcome !== "acked" || this.#isAccountedFor(value)) continue;
       wrongs.push(`${key}: ${value} was acknowledged, and is lost`);
     }
     return wrongs;
@@ -100,43 +104,43 @@ class CausalKey {
   /** Whether an acknowledged write supersedes the value. */
   #isSuperseded(value: string): boolean {
     return this.#writes.some(
-      (write) => write.outcome === "acked" && this.#pastOf(write).has(value),
+      (write) => write.outcome === "acked" && this.#ancestorsOf(write).has(value),
     );
   }
 
   /** Whether the value is stored, expired, deleted, or superseded by a value that is. */
-  #isExplained(value: string): boolean {
-    const known = this.#explained.get(value);
+  #isAccountedFor(value: string): boolean {
+    const known = this.#accountedFor.get(value);
     if (known !== undefined) return known;
-    this.#explained.set(value, false);
-    const isExplained =
+    this.#accountedFor.set(value, false);
+    const isAccountedFor =
       this.#values.has(value) ||
       this.#byValue.get(value)?.expiresAt !== undefined ||
       this.#writes.some(
         (write) =>
-          this.#mayBeThere(write) &&
-          this.#pastOf(write).has(value) &&
-          (write.value === undefined || this.#isExplained(write.value)),
+          this.#mayBeApplied(write) &&
+          this.#ancestorsOf(write).has(value) &&
+          (write.value === undefined || this.#isAccountedFor(write.value)),
       );
-    this.#explained.set(value, isExplained);
-    return isExplained;
+    this.#accountedFor.set(value, isAccountedFor);
+    return isAccountedFor;
   }
 
-  #pastOf(write: WriteSeen): ReadonlySet<string> {
-    const known = this.#pasts.get(write);
+  #ancestorsOf(write: ObservedWrite): ReadonlySet<string> {
+    const known = this.#ancestors.get(write);
     if (known !== undefined) return known;
     const past = new Set<string>();
     // Caching the unfinished set is safe, because the causal history has no cycles.
-    this.#pasts.set(write, past);
+    this.#ancestors.set(write, past);
     for (const value of write.knew) {
       past.add(value);
       const earlier = this.#byValue.get(value);
-      for (const older of earlier === undefined ? [] : this.#pastOf(earlier)) past.add(older);
+      for (const older of earlier === undefined ? [] : this.#ancestorsOf(earlier)) past.add(older);
     }
     return past;
   }
 
-  #mayBeThere({ outcome, operation }: WriteSeen): boolean {
+  #mayBeApplied({ outcome, operation }: ObservedWrite): boolean {
     if (outcome !== "maybe") return outcome === "acked";
     return operation === undefined || this.#isApplied(operation);
   }

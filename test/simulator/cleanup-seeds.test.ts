@@ -6,18 +6,18 @@ import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import { sized } from "../support/test-size.ts";
-import { findWrongs, type WriteSeen } from "./checks.ts";
-import { cuts } from "./faults/network.ts";
+import { checkHistory, type ObservedWrite } from "./checks.ts";
+import { networkPartitions } from "./faults/network.ts";
 import { crashes, freezes } from "./faults/process.ts";
-import type { Image } from "./host.ts";
-import { heldIn } from "./inspect.ts";
-import { rough } from "./network.ts";
+import type { HostImage } from "./host.ts";
+import { readReplicas } from "./inspect.ts";
+import { lossyNetwork } from "./network.ts";
 import { Operator } from "./operator.ts";
-import { roundsAt } from "./rounds.ts";
-import { type Kind, makeTrouble, settle } from "./trouble.ts";
-import { Upheaval } from "./upheaval.ts";
+import { readGcStates } from "./rounds.ts";
+import { healAndSettle, runWithFaults, type SimFaultKind } from "./trouble.ts";
+import { MembershipFaults } from "./upheaval.ts";
 import { SimClient } from "./workload.ts";
-import { World } from "./world.ts";
+import { SimCluster } from "./world.ts";
 
 const first = Number(process.env["SEED"] ?? 1);
 const seeds = Array.from(
@@ -25,7 +25,7 @@ const seeds = Array.from(
   (_, i) => first + i,
 );
 const keys = Array.from({ length: 12 }, (_, i) => `key ${i}`);
-const troubleMs = 90_000;
+const faultPhaseMs = 90_000;
 /** The grace period must exceed a client's retry time, because GC removes operation IDs. */
 const cleanup = {
   intervalMs: 1_000,
@@ -38,14 +38,14 @@ const cleanup = {
 const ttlMsOf = (random: Random): number => [0, 0, 0, 500, 3_000, 10_000][random.below(6)] ?? 0;
 
 /** Rolls back the disk of one node by a few seconds, once per run. */
-function oldDisk(operator: Operator): Kind {
-  let image: Image | undefined;
+function diskRollback(operator: Operator): SimFaultKind {
+  let image: HostImage | undefined;
   let node: NodeId | undefined;
   let isDone = false;
   return {
     name: "old disk",
     everyMs: 12_000,
-    strike: async (world: World, random: Random) => {
+    strike: async (world: SimCluster, random: Random) => {
       const live = world.live;
       const chosen = live[random.below(1 << 20) % live.length];
       if (image === undefined) {
@@ -53,10 +53,10 @@ function oldDisk(operator: Operator): Kind {
         if (node !== undefined) image = world.imageOf(node);
         return "";
       }
-      const isWhole = world.startable.length === 0 && world.isFilled;
-      if (isDone || node === undefined || !isWhole || !live.includes(node)) return "";
+      const isHealthy = world.stopped.length === 0 && world.isRebuilt;
+      if (isDone || node === undefined || !isHealthy || !live.includes(node)) return "";
       if (!operator.atlas.mayDestroy(world, node)) return "";
-      operator.atlas.destroyed();
+      operator.atlas.recordLoss();
       isDone = true;
       world.crash(node);
       world.restore(node, image);
@@ -66,15 +66,15 @@ function oldDisk(operator: Operator): Kind {
   };
 }
 
-function startClients(world: World, seed: number, history: WriteSeen[]): SimClient[] {
-  const until = world.timeline.now + troubleMs;
+function startClients(world: SimCluster, seed: number, history: ObservedWrite[]): SimClient[] {
+  const until = world.timeline.now + faultPhaseMs;
   return ["x", "y", "z"].map((name, i) => {
     const random = seededRandom(seed * 100 + i);
     const more = { name, deadlineMs: 300, ttlMsOf };
     const client = new SimClient({ world, random, keys, history, ...more });
     const loop = async (): Promise<void> => {
       while (world.timeline.now < until) {
-        await client.act();
+        await client.step();
         await world.pause(50 + random.below(400));
       }
     };
@@ -84,12 +84,12 @@ function startClients(world: World, seed: number, history: WriteSeen[]): SimClie
 }
 
 /** Makes a fault four times rarer. Frequent ring changes would block GC, which waits for moves. */
-function rare(kind: Kind): Kind {
+function rare(kind: SimFaultKind): SimFaultKind {
   return { ...kind, everyMs: 4 * kind.everyMs };
 }
 
 /** Heals the fault within 2.6 s, because a GC round completes only while all nodes are up. */
-function brief(kind: Kind): Kind {
+function brief(kind: SimFaultKind): SimFaultKind {
   return {
     name: `brief ${kind.name}`,
     everyMs: 9_000,
@@ -98,7 +98,7 @@ function brief(kind: Kind): Kind {
       await world.run(100 + random.below(2_500));
       world.network.heal();
       for (const id of world.ids) world.thaw(id);
-      for (const id of world.startable) await world.restart(id);
+      for (const id of world.stopped) await world.restart(id);
       return what;
     },
   };
@@ -106,31 +106,31 @@ function brief(kind: Kind): Kind {
 
 for (const seed of seeds) {
   test(`seed ${seed}: tombstone GC neither resurrects nor loses values`, async () => {
-    const world = new World({ seed, nodes: 5, partitions: 4, cleanup, tickMs: 10 });
+    const world = new SimCluster({ seed, nodes: 5, partitions: 4, cleanup, tickMs: 10 });
     await world.start();
-    world.network.weather = rough;
-    const history: WriteSeen[] = [];
+    world.network.weather = lossyNetwork;
+    const history: ObservedWrite[] = [];
     const clients = startClients(world, seed, history);
     const operator = new Operator();
-    const upheaval = new Upheaval(operator);
-    const changes = seed % 2 === 0 ? upheaval.kinds.map(rare) : [];
-    const kinds = [...[crashes(operator, 4), cuts, freezes].map(brief), ...changes];
-    const done = await makeTrouble(world, {
+    const membershipFaults = new MembershipFaults(operator);
+    const changes = seed % 2 === 0 ? membershipFaults.kinds.map(rare) : [];
+    const kinds = [...[crashes(operator, 4), networkPartitions, freezes].map(brief), ...changes];
+    const done = await runWithFaults(world, {
       seed,
-      ms: troubleMs,
-      kinds: [...kinds, oldDisk(operator)],
+      ms: faultPhaseMs,
+      kinds: [...kinds, diskRollback(operator)],
     });
-    await settle(world, 10_000);
+    await healAndSettle(world, 10_000);
     const isAtRest = await operator.finish(world);
     const rounds = world.notices.filter(({ notice }) => notice.kind === "cleaned").length;
     const why = `SEED=${seed} after ${rounds} rounds\n${done.join("\n")}`;
     expect(isAtRest, why).toBe(true);
     await world.run(90_000);
     const wrongs = [...world.watch.wrongs, ...clients.flatMap((client) => client.wrongs)];
-    expect([...wrongs, ...findWrongs(history, await heldIn(world, keys))], why).toEqual([]);
+    expect([...wrongs, ...checkHistory(history, await readReplicas(world, keys))], why).toEqual([]);
     expect(rounds, why).toBeGreaterThan(2);
     for (const id of world.live) {
-      const tombstones = (await roundsAt(world, id)).map((state) => state.tombstones);
+      const tombstones = (await readGcStates(world, id)).map((state) => state.tombstones);
       expect(tombstones, `node ${id}, ${why}`).toEqual(tombstones.map(() => 0));
     }
   });

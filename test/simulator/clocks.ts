@@ -7,11 +7,11 @@ import type { Timeline } from "./timeline.ts";
 
 export class MachineClock {
   readonly #timeline: Timeline;
-  #aheadMs = 0;
+  #offsetMs = 0;
   /** Drift accumulated before the last call of `drift`. */
-  #gainedMs = 0;
-  #gain = 0;
-  #since = 0;
+  #pastDriftMs = 0;
+  #driftRate = 0;
+  #rateChangedAt = 0;
 
   constructor(timeline: Timeline) {
     this.#timeline = timeline;
@@ -19,30 +19,30 @@ export class MachineClock {
 
   /** Unix time in milliseconds. */
   wall(): number {
-    return this.elapsed() + this.#aheadMs;
+    return this.elapsed() + this.#offsetMs;
   }
 
   elapsed(): number {
-    return this.#timeline.now + this.#gained();
+    return this.#timeline.now + this.#totalDriftMs();
   }
 
-  set(aheadMs: number): void {
-    this.#aheadMs = aheadMs;
+  setOffset(aheadMs: number): void {
+    this.#offsetMs = aheadMs;
   }
 
-  leap(byMs: number): void {
-    this.#aheadMs += byMs;
+  jump(byMs: number): void {
+    this.#offsetMs += byMs;
   }
 
   /** Sets the drift rate. A negative rate makes the clocks run slow. */
   drift(partsPerMillion: number): void {
-    this.#gainedMs = this.#gained();
-    this.#since = this.#timeline.now;
-    this.#gain = partsPerMillion / 1e6;
+    this.#pastDriftMs = this.#totalDriftMs();
+    this.#rateChangedAt = this.#timeline.now;
+    this.#driftRate = partsPerMillion / 1e6;
   }
 
-  #gained(): number {
-    return this.#gainedMs + (this.#timeline.now - this.#since) * this.#gain;
+  #totalDriftMs(): number {
+    return this.#pastDriftMs + (this.#timeline.now - this.#rateChangedAt) * this.#driftRate;
   }
 }
 
@@ -51,7 +51,7 @@ export class EngineClock implements Clock {
   readonly #timeline: Timeline;
   readonly #machine: MachineClock;
   /** Each reading adds 1 ns, so that rate limits and event-loop budgets see time pass. */
-  #looks = 0;
+  #readings = 0;
   /** Set on a crash. Pending sleeps then never resolve. */
   isStopped = false;
 
@@ -65,8 +65,8 @@ export class EngineClock implements Clock {
   }
 
   elapsed(): number {
-    this.#looks += 1;
-    return this.#machine.elapsed() + this.#looks * 1e-6;
+    this.#readings += 1;
+    return this.#machine.elapsed() + this.#readings * 1e-6;
   }
 
   sleep(ms: number): Promise<void> {

@@ -1,39 +1,39 @@
 /** Replication between two data centres of three nodes each. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
-import { calm } from "./network.ts";
-import { agreedOn, attempt, get, put } from "./story.ts";
-import { World } from "./world.ts";
+import { healthyNetwork } from "./network.ts";
+import { convergedValues, get, put, putAttempt } from "./story.ts";
+import { SimCluster } from "./world.ts";
 
 const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`);
 const west: readonly NodeId[] = [1, 2, 3];
 const east: readonly NodeId[] = [4, 5, 6];
 
 /** The round trip between the data centres takes 80 ms. */
-async function twoOf(seed: number): Promise<World> {
+async function startTwoDataCentres(seed: number): Promise<SimCluster> {
   const dcOf = (id: NodeId): string => (west.includes(id) ? "west" : "east");
-  const world = new World({ seed, nodes: 6, dcOf });
-  world.network.farWeather = { ...calm, delayMsMin: 40, delayMsMax: 41 };
+  const world = new SimCluster({ seed, nodes: 6, dcOf });
+  world.network.farWeather = { ...healthyNetwork, delayMsMin: 40, delayMsMax: 41 };
   await world.start();
   return world;
 }
 
-async function msOf(world: World, act: () => Promise<unknown>): Promise<number> {
+async function measureMs(world: SimCluster, act: () => Promise<unknown>): Promise<number> {
   const start = world.timeline.now;
   await act();
   return world.timeline.now - start;
 }
 
 test("requests do not wait for the remote data centre, and each write crosses once", async () => {
-  const world = await twoOf(31);
-  const before = world.watch.farEntries;
+  const world = await startTwoDataCentres(31);
+  const before = world.watch.crossDcEntries;
   const slowest = { put: 0, get: 0 };
   for (const [i, key] of keys.entries()) {
     const at = [...west, ...east][i % 6] as NodeId;
-    const putMs = await msOf(world, async () => {
+    const putMs = await measureMs(world, async () => {
       expect(await put(world, at, key, `of ${key}`)).toMatchObject({ kind: "stored" });
     });
-    const getMs = await msOf(world, async () => {
+    const getMs = await measureMs(world, async () => {
       expect((await get(world, at, key)).values).toEqual([`of ${key}`]);
     });
     slowest.put = Math.max(slowest.put, putMs);
@@ -42,13 +42,13 @@ test("requests do not wait for the remote data centre, and each write crosses on
   expect(slowest.put).toBeLessThan(15);
   expect(slowest.get).toBeLessThan(15);
   await world.run(1_000);
-  expect(world.watch.farEntries - before).toBe(keys.length);
-  const values = await agreedOn(world, keys);
+  expect(world.watch.crossDcEntries - before).toBe(keys.length);
+  const values = await convergedValues(world, keys);
   for (const key of keys) expect(values[key]).toEqual([`of ${key}`]);
 });
 
 test("partitioned data centres accept writes and exchange each once after healing", async () => {
-  const world = await twoOf(32);
+  const world = await startTwoDataCentres(32);
   for (const key of keys) await put(world, 1, key, "before");
   await world.run(2_000);
   world.network.partition(west, east);
@@ -64,31 +64,31 @@ test("partitioned data centres accept writes and exchange each once after healin
     }
   }
   await world.run(10_000);
-  const before = world.watch.farEntries;
+  const before = world.watch.crossDcEntries;
   world.network.heal();
   await world.run(60_000);
-  const values = await agreedOn(world, keys);
+  const values = await convergedValues(world, keys);
   for (const key of keys) expect(values[key], key).toEqual(["east", "west"]);
-  expect(world.watch.farEntries - before).toBe(2 * keys.length);
+  expect(world.watch.crossDcEntries - before).toBe(2 * keys.length);
 });
 
 test("a retry in a partitioned data centre is deduplicated after 200 later writes", async () => {
-  const world = await twoOf(34);
+  const world = await startTwoDataCentres(34);
   world.network.partition(west, east);
   await world.run(8_000);
-  expect(await world.ask(1, attempt("first", false))).toMatchObject({ kind: "stored" });
-  expect(await world.ask(4, attempt("first", true))).toMatchObject({ kind: "stored" });
+  expect(await world.runRequest(1, putAttempt("first", false))).toMatchObject({ kind: "stored" });
+  expect(await world.runRequest(4, putAttempt("first", true))).toMatchObject({ kind: "stored" });
   for (let i = 1; i <= 200; i++) {
     const { context } = await get(world, 1, "a");
     await put(world, 1 + (i % 2), "a", `${i}`, { context });
   }
   world.network.heal();
   await world.run(60_000);
-  expect(await agreedOn(world, ["a"])).toEqual({ a: ["200"] });
+  expect(await convergedValues(world, ["a"])).toEqual({ a: ["200"] });
 });
 
 test("an outage of one data centre fails no request in the other", async () => {
-  const world = await twoOf(33);
+  const world = await startTwoDataCentres(33);
   for (const key of keys) await put(world, 4, key, "before");
   await world.run(2_000);
   for (const id of east) world.crash(id);
@@ -102,6 +102,6 @@ test("an outage of one data centre fails no request in the other", async () => {
   expect(failed).toBe(0);
   for (const id of east) await world.restart(id);
   await world.run(60_000);
-  const values = await agreedOn(world, keys);
+  const values = await convergedValues(world, keys);
   for (const key of keys) expect(values[key], key).toEqual(["after"]);
 });

@@ -6,11 +6,11 @@ import { planOwners } from "../../src/core/ring/planner.ts";
 import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
 import type { GcTuning } from "../../src/core/tombstone-gc/collector.ts";
 
-import { calm, type Weather } from "./network.ts";
+import { healthyNetwork, type NetworkConditions } from "./network.ts";
 
 const clusterId = "5eed".repeat(8);
 
-export interface WorldOptions {
+export interface SimClusterOptions {
   readonly seed: number;
   readonly nodes: number;
   readonly n?: number;
@@ -19,7 +19,7 @@ export interface WorldOptions {
   readonly partitions?: number;
   /** The cluster protocol at the start. Default: the newest. */
   readonly protocol?: number;
-  readonly weather?: Weather;
+  readonly weather?: NetworkConditions;
   /** Maximum duration of a disk sync. */
   readonly diskMsMax?: number;
   /** Use a small value to produce SSTables from little data. */
@@ -32,23 +32,23 @@ export interface WorldOptions {
   readonly dcOf?: (id: NodeId) => string;
 }
 
-export function filledOptions(options: WorldOptions): Required<WorldOptions> {
+export function resolveSimOptions(options: SimClusterOptions): Required<SimClusterOptions> {
   const dcOf = (): string => "dc1";
-  const usual = { n: 3, r: 2, w: 2, partitions: 16, weather: calm, diskMsMax: 0 };
+  const defaults = { n: 3, r: 2, w: 2, partitions: 16, weather: healthyNetwork, diskMsMax: 0 };
   const engine = { memtableBytes: 256 << 10, tickMs: 50 };
-  return { ...usual, ...engine, cleanup: {}, protocol: protocolVersionMax, dcOf, ...options };
+  return { ...defaults, ...engine, cleanup: {}, protocol: protocolVersionMax, dcOf, ...options };
 }
 
 /** Builds a ring that already contains all nodes, so that tests need no joins. */
-export function foundedRing(options: Required<WorldOptions>): RingState {
+export function buildInitialRing(options: Required<SimClusterOptions>): RingState {
   const { nodes, n, partitions, dcOf, protocol } = options;
   const members = Array.from({ length: nodes }, (_, i): Member => {
     const id = i + 1;
     const address = `n${id}:7400`;
     return { id, address, dc: dcOf(id), rack: "r1", weight: 1, state: "member" };
   });
-  const nobody = Array.from({ length: partitions }, () => []);
-  const owners = planOwners(members, n, nobody);
+  const noOwners = Array.from({ length: partitions }, () => []);
+  const owners = planOwners(members, n, noOwners);
   const changes = { moves: [], buckets: [], staged: [], ...(protocol > 1 && { protocol }) };
   return { clusterId, generation: 1, epoch: 1, n, members, owners, ...changes };
 }

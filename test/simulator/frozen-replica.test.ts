@@ -1,19 +1,23 @@
 /** Read latency while one replica is frozen with its connections open. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
-import { calm } from "./network.ts";
+import { healthyNetwork } from "./network.ts";
 import { get, put } from "./story.ts";
-import { World } from "./world.ts";
+import { SimCluster } from "./world.ts";
 
 const keys = Array.from({ length: 50 }, (_, i) => `key ${i}`);
 
 /** Sends one read per millisecond, round-robin. Returns the sorted latencies in milliseconds. */
-async function readsFor(world: World, at: readonly NodeId[], ms: number): Promise<number[]> {
-  const took: number[] = [];
+async function measureReads(
+  world: SimCluster,
+  at: readonly NodeId[],
+  ms: number,
+): Promise<number[]> {
+  const latencies: number[] = [];
   const read = async (i: number): Promise<void> => {
     const began = world.timeline.now;
     await get(world, at[i % at.length] ?? 1, keys[i % keys.length] ?? "");
-    took.push(world.timeline.now - began);
+    latencies.push(world.timeline.now - began);
   };
   const reads: Promise<void>[] = [];
   for (let i = 0; i < ms; i++) {
@@ -22,23 +26,23 @@ async function readsFor(world: World, at: readonly NodeId[], ms: number): Promis
   }
   await world.run(3_000);
   await Promise.all(reads);
-  return took.sort((a, b) => a - b);
+  return latencies.sort((a, b) => a - b);
 }
 
 test.each([1, 2, 3])("hedging keeps reads under 50 ms with node %i frozen", async (frozen) => {
   // Hedged requests are sent on ticks, so use the tick interval of a real node.
-  const world = new World({ seed: 7, nodes: 3, weather: calm, tickMs: 10 });
+  const world = new SimCluster({ seed: 7, nodes: 3, weather: healthyNetwork, tickMs: 10 });
   await world.start();
   for (const key of keys) await put(world, frozen, key, "value");
   const others = world.ids.filter((id) => id !== frozen);
-  const quiet = await readsFor(world, others, 1_000);
-  expect(quiet.at(-1)).toBeLessThan(50);
+  const baseline = await measureReads(world, others, 1_000);
+  expect(baseline.at(-1)).toBeLessThan(50);
   world.freeze(frozen);
-  const took = await readsFor(world, others, 2_000);
-  expect(took.length).toBe(2_000);
-  expect(took.at(-1)).toBeLessThan(50);
+  const latencies = await measureReads(world, others, 2_000);
+  expect(latencies.length).toBe(2_000);
+  expect(latencies.at(-1)).toBeLessThan(50);
   world.thaw(frozen);
   await world.run(1_000);
-  const after = await readsFor(world, others, 500);
+  const after = await measureReads(world, others, 500);
   expect(after.at(-1)).toBeLessThan(50);
 });

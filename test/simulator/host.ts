@@ -23,40 +23,40 @@ import { EngineClock, MachineClock } from "./clocks.ts";
 import type { Timeline } from "./timeline.ts";
 
 /** The contents of a data directory. */
-export interface Image {
+export interface HostImage {
   readonly disk: MemoryDisk;
-  readonly of: NodeId;
+  readonly nodeId: NodeId;
   /** Start time of the last incarnation that used the directory. */
   readonly started: number;
 }
 
 /** Multiplies the duration of each sync. */
-export interface DiskPace {
+export interface DiskSlowdown {
   factor: number;
 }
 
 export interface Host {
   readonly id: NodeId;
   readonly clock: MachineClock;
-  readonly pace: DiskPace;
-  image: Image;
-  life: Life | undefined;
+  readonly slowdown: DiskSlowdown;
+  image: HostImage;
+  life: SimIncarnation | undefined;
   /** Queued events. Defined only while the process is frozen. */
   backlog: (() => void)[] | undefined;
 }
 
 /** One run of a node's process. */
-export interface Life {
+export interface SimIncarnation {
   readonly node: Node;
   readonly store: Store;
   readonly engine: Engine;
   readonly engineClock: EngineClock;
   /** The clock that timestamps the core's events. */
   readonly clock: NodeClock;
-  readonly answers: Map<number, (result: Result) => void>;
+  readonly pendingReplies: Map<number, (result: Result) => void>;
 }
 
-export interface OpenParts {
+export interface IncarnationDeps {
   readonly timeline: Timeline;
   readonly seed: number;
   /** Unique among all incarnations in the cluster. */
@@ -72,32 +72,32 @@ export interface OpenParts {
   onFatal(): void;
 }
 
-export function newHost(id: NodeId, timeline: Timeline, newDisk: NewDisk): Host {
-  const pace = { factor: 1 };
-  const image = { disk: newDisk(pace), of: id, started: 0 };
+export function newHost(id: NodeId, timeline: Timeline, newDisk: DiskFactory): Host {
+  const slowdown = { factor: 1 };
+  const image = { disk: newDisk(slowdown), of: id, started: 0 };
   const clock = new MachineClock(timeline);
-  return { id, clock, pace, image, life: undefined, backlog: undefined };
+  return { id, clock, slowdown, image, life: undefined, backlog: undefined };
 }
 
-export type NewDisk = (pace: DiskPace) => MemoryDisk;
+export type DiskFactory = (slowdown: DiskSlowdown) => MemoryDisk;
 
 /**
  * Creates disks on which a sync takes up to `diskMsMax`. The delay lets a power cut fall between a
  * write and its sync. With 0, syncs are instant.
  */
-export function disksOn(
+export function createDiskFactory(
   timeline: Timeline,
   { seed, diskMsMax }: { readonly seed: number; readonly diskMsMax: number },
-): NewDisk {
+): DiskFactory {
   const now = (): number => timeline.now;
   if (diskMsMax === 0) return () => new MemoryDisk({ now });
   let disks = 0;
-  return (pace) => {
+  return (slowdown) => {
     disks += 1;
     const random = seededRandom(seed * 64 + 63 + disks * 7_919);
     const schedule: Schedule = (run) =>
       new Promise((resolve, reject) => {
-        timeline.after(((1 + random.below(999)) / 1_000) * diskMsMax * pace.factor, () => {
+        timeline.after(((1 + random.below(999)) / 1_000) * diskMsMax * slowdown.factor, () => {
           try {
             resolve(run());
           } catch (error) {
@@ -125,15 +125,15 @@ export function openDatabase(
   );
 }
 
-export async function openLife(host: Host, parts: OpenParts): Promise<Life> {
-  const { timeline, seed, r, w, partitions, memtableBytes, onDamage, onFatal } = parts;
-  const { disk, of } = host.image;
+export async function openIncarnation(host: Host, deps: IncarnationDeps): Promise<SimIncarnation> {
+  const { timeline, seed, r, w, partitions, memtableBytes, onDamage, onFatal } = deps;
+  const { disk, nodeId } = host.image;
   // The server makes the same check with the directory's identity record.
-  if (of !== host.id) throw new Error(`the directory belongs to node ${of}`);
+  if (nodeId !== host.id) throw new Error(`the directory belongs to node ${nodeId}`);
   const engineClock = new EngineClock(timeline, host.clock);
   const engine = await openDatabase(disk, engineClock, memtableBytes);
-  let drawn = 0;
-  const newActor = (): string => actorOf(engineClock.now(), parts.life, ++drawn);
+  let actorCount = 0;
+  const newActor = (): string => actorOf(engineClock.now(), deps.life, ++actorCount);
   const opening = Store.open({ engine, partitions, newActor, onDamage, onFatal });
   const store = await opening.catch(async (error: unknown) => {
     await engine.close();
@@ -142,25 +142,25 @@ export async function openLife(host: Host, parts: OpenParts): Promise<Life> {
   const saved = await run(store, { kind: "load-meta", name: "ring" });
   if (saved.kind === "failed") throw new Error(`the ring cannot be read: ${saved.message}`);
   const bytes = saved.kind === "meta" ? saved.bytes : undefined;
-  const known = bytes === undefined ? undefined : decodeRing(bytes);
-  if (known === undefined) {
-    await run(store, { kind: "save-meta", name: "ring", bytes: encodeRing(parts.ring) });
+  const storedRing = bytes === undefined ? undefined : decodeRing(bytes);
+  if (storedRing === undefined) {
+    await run(store, { kind: "save-meta", name: "ring", bytes: encodeRing(deps.ring) });
   }
   const clock = new NodeClock(
     () => host.clock.wall(),
     () => host.clock.elapsed(),
   );
   const started = Math.max(Math.floor(clock.now()), host.image.started + 1);
-  host.image = { disk, of, started };
-  const random = seededRandom(seed * 1_000_003 + parts.life);
-  const ring = known ?? parts.ring;
-  const { cleanup } = parts;
+  host.image = { disk, nodeId, started };
+  const random = seededRandom(seed * 1_000_003 + deps.life);
+  const ring = storedRing ?? deps.ring;
+  const { cleanup } = deps;
   const node = new Node({ self: host.id, started, ring, random, r, w, cleanup });
-  return { node, store, engine, engineClock, clock, answers: new Map() };
+  return { node, store, engine, engineClock, clock, pendingReplies: new Map() };
 }
 
 /** A core event before the driver adds the receiving node's time. */
-export type Happening = Event extends infer Each
+export type UntimedEvent = Event extends infer Each
   ? Each extends Event
     ? Omit<Each, "now">
     : never
@@ -171,7 +171,7 @@ function run(store: Store, work: StoreWork): Promise<StoreOutcome> {
 }
 
 /** Builds a unique actor ID, with counters in place of the random part of a real one. */
-function actorOf(now: number, life: number, drawn: number): string {
+function actorOf(now: number, life: number, actorCount: number): string {
   const time = now.toString(16).padStart(11, "0").slice(-10);
-  return time + (life * 4096 + drawn).toString(16).padStart(6, "0");
+  return time + (life * 4096 + actorCount).toString(16).padStart(6, "0");
 }

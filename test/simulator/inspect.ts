@@ -5,29 +5,29 @@ import type { StoreOutcome } from "../../src/core/events.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import { isLaterSibling } from "../../src/core/versions/last-write-wins.ts";
 import type { Sibling, Versions } from "../../src/core/versions/versions.ts";
-import type { Held } from "./checks.ts";
+import type { StoredKey } from "./checks.ts";
 import { keyFrom, textOf } from "./workload.ts";
-import type { World } from "./world.ts";
+import type { SimCluster } from "./world.ts";
 
 /** Reads each key at its owners in the newest ring. A node that has left may have a stale ring. */
-export async function heldIn(
-  world: World,
+export async function readReplicas(
+  world: SimCluster,
   keys: readonly string[],
-): Promise<ReadonlyMap<string, readonly Held[]>> {
-  const held = new Map<string, Held[]>();
+): Promise<ReadonlyMap<string, readonly StoredKey[]>> {
+  const held = new Map<string, StoredKey[]>();
   for (const text of keys) {
     const key = keyFrom(text);
     const ring = new Ring(world.ring, 0);
-    const copies: Held[] = [];
+    const copies: StoredKey[] = [];
     for (const owner of ring.owners(ring.partitionOf(key))) {
-      copies.push(heldFrom(await versionsAt(world, owner, text)));
+      copies.push(toStoredKey(await versionsAt(world, owner, text)));
     }
     held.set(text, copies);
   }
   return held;
 }
 
-export async function versionsAt(world: World, node: NodeId, text: string): Promise<Versions> {
+export async function versionsAt(world: SimCluster, node: NodeId, text: string): Promise<Versions> {
   let found: StoreOutcome | undefined;
   world.storeOf(node).run({ kind: "read", key: keyFrom(text), targets: [] }, (outcome) => {
     found = outcome;
@@ -38,10 +38,10 @@ export async function versionsAt(world: World, node: NodeId, text: string): Prom
   return found.versions;
 }
 
-function heldFrom({ vector, dots, siblings }: Versions): Held {
+function toStoredKey({ vector, dots, siblings }: Versions): StoredKey {
   return {
     values: siblings.map(({ value }) => textOf(value)),
-    covers: siblings.filter((one) => isCover(one, siblings)).map(({ value }) => textOf(value)),
+    masking: siblings.filter((one) => isMasking(one, siblings)).map(({ value }) => textOf(value)),
     versions: JSON.stringify([
       vector.map(({ actor, counter }) => [actor, counter]),
       dots.map(({ actor, counter }) => [actor, counter]),
@@ -53,18 +53,19 @@ function heldFrom({ vector, dots, siblings }: Versions): Held {
 /**
  * Whether the sibling must remain stored after it expires, to mask an older one that outlives it.
  */
-function isCover(sibling: Sibling, siblings: readonly Sibling[]): boolean {
+function isMasking(sibling: Sibling, siblings: readonly Sibling[]): boolean {
   const { expiresAt } = sibling;
-  const lasts = (other: Sibling): boolean => other.expiresAt === 0 || other.expiresAt > expiresAt;
-  return expiresAt !== 0 && siblings.some((one) => isLaterSibling(sibling, one) && lasts(one));
+  const outlives = (other: Sibling): boolean =>
+    other.expiresAt === 0 || other.expiresAt > expiresAt;
+  return expiresAt !== 0 && siblings.some((one) => isLaterSibling(sibling, one) && outlives(one));
 }
 
 /** Formats the ring state for failure reports. */
-export function describeRing(world: World): string {
+export function describeRing(world: SimCluster): string {
   const { members, moves, epoch, generation } = world.ring;
   const nodes = members.map(({ id, state }) => {
-    const knows = world.live.includes(id) ? `epoch ${world.ringOf(id).epoch}` : "down";
-    return `node ${id} ${state}, ${knows}, rebuilding ${world.watch.fillingOf(id).join(" ")}`;
+    const status = world.live.includes(id) ? `epoch ${world.ringOf(id).epoch}` : "down";
+    return `node ${id} ${state}, ${status}, rebuilding ${world.watch.rebuildingAt(id).join(" ")}`;
   });
   const moving = moves.map(({ partition, to }) => `${partition} to ${to.join(" ")}`).join(", ");
   return [`epoch ${generation}/${epoch}, moves ${moving}`, ...nodes].join("\n");

@@ -5,35 +5,35 @@
 import { expect, test } from "vitest";
 import { sized } from "../support/test-size.ts";
 import { ringChanges } from "./kills/changes.ts";
-import { type Death, type Moment, play } from "./kills/play.ts";
+import { type Kill, type KillPoint, runRingChange } from "./kills/play.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 
 /**
  * Picks one kill per kind of step, rotating the victim and the occurrence (first, middle, last).
  */
-function deathsAt(moments: readonly Moment[]): readonly Death[] {
+function sampleKills(moments: readonly KillPoint[]): readonly Kill[] {
   const steps = [...new Set(moments.map(({ step }) => step))];
-  return steps.map((each, i): Death => {
-    const times = moments.filter((moment) => moment.step === each);
-    const place = Math.round(((times.length - 1) * (i % 3)) / 2);
-    const { step, nth, parties } = times[place]!;
-    return { step, nth, victim: parties[i % parties.length]! };
+  return steps.map((each, i): Kill => {
+    const occurrences = moments.filter((moment) => moment.step === each);
+    const index = Math.round(((occurrences.length - 1) * (i % 3)) / 2);
+    const { step, nth, participants } = occurrences[index]!;
+    return { step, nth, victim: participants[i % participants.length]! };
   });
 }
 
 test.each(ringChanges.map((change, i) => [change.name, change, seed + i] as const))(
   "a %s completes without data loss when a node is killed at any step",
-  async (name, change, at) => {
-    const { moments, wrongs } = await play(change, at);
+  async (name, change, runSeed) => {
+    const { moments, wrongs } = await runRingChange(change, runSeed);
     expect(wrongs).toEqual([]);
-    const deaths = deathsAt(moments);
-    expect(deaths.map(({ step }) => step)).toEqual(
+    const kills = sampleKills(moments);
+    expect(kills.map(({ step }) => step)).toEqual(
       expect.arrayContaining(["sending transfer-chunk", "sending accept", "saving ring"]),
     );
-    for (const death of deaths.filter((_, i) => (i + at) % sized({ short: 3, long: 1 }) === 0)) {
-      const why = `npm run kills -- --seed ${at} --only ${name}: ${JSON.stringify(death)}`;
-      const { hasDied, wrongs: found } = await play(change, at, death);
+    for (const kill of kills.filter((_, i) => (i + runSeed) % sized({ short: 3, long: 1 }) === 0)) {
+      const why = `npm run kills -- --seed ${runSeed} --only ${name}: ${JSON.stringify(kill)}`;
+      const { hasDied, wrongs: found } = await runRingChange(change, runSeed, kill);
       expect({ hasDied, found }, why).toEqual({ hasDied: true, found: [] });
     }
   },

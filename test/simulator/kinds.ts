@@ -3,86 +3,96 @@
  * kind of fault can hide the bugs that another would expose.
  */
 
-import { failingDisks, foreignDisks, fullDisks, oldDisks, rot, slowDisks } from "./faults/disk.ts";
+import {
+  diskCorruption,
+  diskRollbacks,
+  failingDisks,
+  foreignDisks,
+  fullDisks,
+  slowDisks,
+} from "./faults/disk.ts";
 import { moveCuts } from "./faults/moves.ts";
 import {
-  bridges,
-  cuts,
-  flaps,
-  replays,
+  bridgedPartitions,
+  flappingLinks,
+  frameReplays,
+  lossBursts,
+  networkPartitions,
   slowReceivers,
-  storms,
-  swizzles,
+  staggeredIsolations,
 } from "./faults/network.ts";
 import {
   blackouts,
   clockDrifts,
-  clockLeaps,
+  clockJumps,
   clockOffsets,
   crashes,
   freezes,
 } from "./faults/process.ts";
-import { rough, type Weather } from "./network.ts";
+import { lossyNetwork, type NetworkConditions } from "./network.ts";
 import type { Operator } from "./operator.ts";
-import { type Kind, streamOf } from "./trouble.ts";
-import { Upheaval } from "./upheaval.ts";
+import { randomStream, type SimFaultKind } from "./trouble.ts";
+import { MembershipFaults } from "./upheaval.ts";
 
 /** Faults that apply to every frame, with the network conditions that disable each. */
-const exposures = {
+const frameFaults = {
   latency: { delayMsMax: 2 },
   loss: { loss: 0 },
   repeat: { repeat: 0 },
   echo: { echo: 0 },
 } as const;
 
-export interface Choice {
+export interface FaultSelection {
   readonly seed: number;
   /** Names of disabled fault kinds. */
   readonly without: readonly string[];
 }
 
-export function kindsOf({ seed, without }: Choice, operator: Operator): readonly Kind[] {
+export function selectFaultKinds(
+  { seed, without }: FaultSelection,
+  operator: Operator,
+): readonly SimFaultKind[] {
   const all = allKinds(operator);
-  const chosen = all.filter(({ name }) => streamOf(seed, `with ${name}`).below(3) > 0);
+  const chosen = all.filter(({ name }) => randomStream(seed, `with ${name}`).below(3) > 0);
   return chosen.filter(({ name }) => !without.includes(name));
 }
 
-export function weatherOf({ without }: Choice): Weather {
-  let weather: Weather = rough;
-  for (const [name, calm] of Object.entries(exposures)) {
-    if (without.includes(name)) weather = { ...weather, ...calm };
+export function selectNetworkConditions({ without }: FaultSelection): NetworkConditions {
+  let weather: NetworkConditions = lossyNetwork;
+  for (const [name, disabled] of Object.entries(frameFaults)) {
+    if (without.includes(name)) weather = { ...weather, ...disabled };
   }
   return weather;
 }
 
 /** Every name that `without` may hold. */
-export function kindNames(operator: Operator): readonly string[] {
-  return [...Object.keys(exposures), ...allKinds(operator).map(({ name }) => name)];
+export function faultKindNames(operator: Operator): readonly string[] {
+  return [...Object.keys(frameFaults), ...allKinds(operator).map(({ name }) => name)];
 }
 
-function allKinds(operator: Operator): readonly Kind[] {
+function allKinds(operator: Operator): readonly SimFaultKind[] {
   return [
     crashes(operator, 3),
     blackouts(operator),
     freezes,
     clockOffsets,
-    clockLeaps,
+    clockJumps,
     clockDrifts,
-    cuts,
-    bridges,
-    flaps,
-    swizzles,
-    storms,
+    networkPartitions,
+    bridgedPartitions,
+    flappingLinks,
+    staggeredIsolations,
+    lossBursts,
     slowReceivers,
-    replays,
+    frameReplays,
     fullDisks(4),
     failingDisks(4),
     slowDisks,
-    oldDisks(operator),
+    diskRollbacks(operator),
     foreignDisks(operator),
-    rot(operator, "rot"),
-    rot(operator, "misdirected"),
-    ...new Upheaval(operator).kinds,
+    diskCorruption(operator, "rot"),
+    diskCorruption(operator, "misdirected"),
+    ...new MembershipFaults(operator).kinds,
     moveCuts(),
   ];
 }

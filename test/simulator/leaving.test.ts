@@ -2,17 +2,17 @@
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Command } from "../../src/core/commands.ts";
-import { agreedOn, get, put } from "./story.ts";
+import { convergedValues, get, put } from "./story.ts";
 import { keyFrom } from "./workload.ts";
-import { World } from "./world.ts";
+import { SimCluster } from "./world.ts";
 
 interface Hints {
   readonly hints: readonly { readonly holder: number; readonly target: number }[];
 }
 
 /** Starts a leave of node 4 and runs until all its partitions have moved. */
-async function beginning(): Promise<World> {
-  const world = new World({ seed: 77, nodes: 4 });
+async function startLeave(): Promise<SimCluster> {
+  const world = new SimCluster({ seed: 77, nodes: 4 });
   await world.start();
   await world.admin(1, "leave", { node: 4 });
   const isIdle = (): boolean => world.ringOf(4).moves.length === 0;
@@ -20,21 +20,21 @@ async function beginning(): Promise<World> {
   return world;
 }
 
-function stateOf(world: World) {
+function stateOf(world: SimCluster) {
   return world.ringOf(1).members.find(({ id }) => id === 4)?.state;
 }
 
 test("isolating a node at the end of its leave loses no acknowledged write", async () => {
-  const first = await beginning();
+  const first = await startLeave();
   const begun = first.timeline.now;
   expect(await first.runUntil(() => stateOf(first) === "left")).toBe(true);
   const took = first.timeline.now - begun;
-  let unheard = 0;
+  let leftWhileIsolated = 0;
   for (const early of [220, 180, 140, 100, 60, 20]) {
-    const world = await beginning();
+    const world = await startLeave();
     await world.run(took - early);
     world.network.partition([4], [1, 2, 3]);
-    const wanted: Command = {
+    const command: Command = {
       ...({ kind: "put", key: keyFrom("late"), context: undefined } as const),
       value: Buffer.from("v"),
       deadlineMs: 10_000,
@@ -44,23 +44,23 @@ test("isolating a node at the end of its leave loses no acknowledged write", asy
       w: 1,
       strict: false,
     };
-    const outcome = await world.ask(4, wanted);
-    unheard += Number(stateOf(world) === "left");
+    const outcome = await world.runRequest(4, command);
+    leftWhileIsolated += Number(stateOf(world) === "left");
     world.network.heal();
     expect(await world.runUntil(() => stateOf(world) === "left")).toBe(true);
-    const { late } = await agreedOn(world, ["late"]);
+    const { late } = await convergedValues(world, ["late"]);
     if (outcome?.kind === "stored") expect(late).toEqual(["v"]);
     expect(world.watch.wrongs).toEqual([]);
   }
-  expect(unheard).toBeGreaterThan(0);
+  expect(leftWhileIsolated).toBeGreaterThan(0);
 });
 
 const names = Array.from({ length: 40 }, (_, i) => `key ${i}`);
 
 /** Grows a cluster from three nodes to four. Former owners still store the moved partitions. */
-async function grown(seed: number) {
+async function startAndGrow(seed: number) {
   const cleanup = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
-  const world = new World({ seed, nodes: 3, cleanup, diskMsMax: 5 });
+  const world = new SimCluster({ seed, nodes: 3, cleanup, diskMsMax: 5 });
   await world.start();
   for (const name of names) await put(world, 1, name, `of ${name}`);
   // Let every partition finish its only GC round.
@@ -71,25 +71,25 @@ async function grown(seed: number) {
 }
 
 /** Makes the new node leave, and checks that the original nodes hold all keys. */
-async function takeBack(world: World, newcomer: NodeId): Promise<void> {
+async function leaveAndVerify(world: SimCluster, newcomer: NodeId): Promise<void> {
   await world.admin(1, "leave", { node: newcomer });
-  const isGone = (): boolean =>
+  const hasLeft = (): boolean =>
     world.ringOf(1).members.find(({ id }) => id === newcomer)?.state === "left";
-  expect(await world.runUntil(isGone, 120_000)).toBe(true);
-  const values = await agreedOn(world, names);
+  expect(await world.runUntil(hasLeft, 120_000)).toBe(true);
+  const values = await convergedValues(world, names);
   for (const name of names) expect(values[name]).toEqual([`of ${name}`]);
   expect(world.watch.wrongs).toEqual([]);
 }
 
 test("a leave returns a dropped partition and its GC watermark to the former owner", async () => {
-  const { world, newcomer } = await grown(78);
+  const { world, newcomer } = await startAndGrow(78);
   // Former owners drop their data after ten minutes.
   await world.run(620_000);
-  await takeBack(world, newcomer);
+  await leaveAndVerify(world, newcomer);
 });
 
 test("a leave returns all data to a node that crashed while dropping the partition", async () => {
-  const { world, newcomer } = await grown(79);
+  const { world, newcomer } = await startAndGrow(79);
   let victim: NodeId | undefined;
   world.beforeEffect = (node, effect) => {
     const isDrop = effect.kind === "store" && effect.work.kind === "drop-partition";
@@ -98,17 +98,17 @@ test("a leave returns all data to a node that crashed while dropping the partiti
     // Crash in the middle of the drop. Each sync takes up to 5 ms.
     world.timeline.after(4, () => world.crash(node));
   };
-  expect(await world.runUntil(() => world.startable.length > 0, 620_000)).toBe(true);
-  for (const id of world.startable) await world.restart(id);
+  expect(await world.runUntil(() => world.stopped.length > 0, 620_000)).toBe(true);
+  for (const id of world.stopped) await world.restart(id);
   await world.run(3_000);
-  await takeBack(world, newcomer);
+  await leaveAndVerify(world, newcomer);
 });
 
 describe("a leave while another member is down", () => {
   const names = Array.from({ length: 60 }, (_, i) => `key ${i}`);
 
   test("redirects that member's moves and hints to other nodes", async () => {
-    const world = new World({ seed: 79, nodes: 5 });
+    const world = new SimCluster({ seed: 79, nodes: 5 });
     await world.start();
     for (const name of names.slice(0, 30)) await put(world, 1, name, `of ${name}`);
     world.crash(5);
@@ -117,13 +117,13 @@ describe("a leave while another member is down", () => {
     const kept = ((await world.admin(1, "hints", {})) as Hints).hints;
     expect(kept.some(({ holder, target }) => holder === 4 && target === 5)).toBe(true);
     await world.admin(1, "leave", { node: 4 });
-    const takes = world.ringOf(1).moves.filter(({ to }) => to.includes(5));
-    expect(takes.length).toBeGreaterThan(0);
+    const movesToDownNode = world.ringOf(1).moves.filter(({ to }) => to.includes(5));
+    expect(movesToDownNode.length).toBeGreaterThan(0);
     expect(await world.runUntil(() => stateOf(world) === "left", 300_000)).toBe(true);
     world.crash(4);
     await world.restart(5);
     await world.run(20_000);
-    await agreedOn(world, names);
+    await convergedValues(world, names);
     // The writes that node 4 acknowledged must still survive the loss of any one node.
     world.crash(1);
     await world.run(5_000);
@@ -132,7 +132,7 @@ describe("a leave while another member is down", () => {
   });
 
   test("waits for that member if no other node can take the replicas", async () => {
-    const world = new World({ seed: 80, nodes: 4 });
+    const world = new SimCluster({ seed: 80, nodes: 4 });
     await world.start();
     world.crash(3);
     await world.run(5_000);
@@ -145,7 +145,7 @@ describe("a leave while another member is down", () => {
     expect(moves.length).toBeGreaterThan(0);
     await world.restart(3);
     expect(await world.runUntil(() => stateOf(world) === "left", 120_000)).toBe(true);
-    await agreedOn(world, names);
+    await convergedValues(world, names);
     expect(world.watch.wrongs).toEqual([]);
   });
 });

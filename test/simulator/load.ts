@@ -1,10 +1,10 @@
 /** Runs a closed-loop client against a simulated cluster for a fixed time. */
 import { seededRandom } from "../../src/core/base/random.ts";
-import type { WriteSeen } from "./checks.ts";
-import { type ClientOptions, SimClient } from "./workload.ts";
-import type { World } from "./world.ts";
+import type { ObservedWrite } from "./checks.ts";
+import { SimClient, type SimClientOptions } from "./workload.ts";
+import type { SimCluster } from "./world.ts";
 
-export interface LoadOptions extends Partial<Omit<ClientOptions, "world" | "random">> {
+export interface LoadOptions extends Partial<Omit<SimClientOptions, "world" | "random">> {
   readonly keys: readonly string[];
   readonly seed: number;
   readonly ms: number;
@@ -14,18 +14,18 @@ export interface LoadOptions extends Partial<Omit<ClientOptions, "world" | "rand
 
 export interface Load {
   readonly client: SimClient;
-  readonly history: WriteSeen[];
+  readonly history: ObservedWrite[];
 }
 
 /** The client makes progress only while the caller advances virtual time. */
-export function startClient(world: World, options: LoadOptions): Load {
+export function startClient(world: SimCluster, options: LoadOptions): Load {
   const { seed, ms, pauseMs = 12, name = "x", deadlineMs = 2_000, history = [] } = options;
   const until = world.timeline.now + ms;
   const random = seededRandom(seed);
   const client = new SimClient({ ...options, world, random, name, deadlineMs, history });
   const loop = async (): Promise<void> => {
     while (world.timeline.now < until) {
-      await client.act();
+      await client.step();
       await world.pause(1 + random.below(2 * pauseMs));
     }
   };

@@ -2,10 +2,10 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { commandOf } from "./command.ts";
-import { kindNames } from "./kinds.ts";
+import { reproCommand } from "./command.ts";
+import { faultKindNames } from "./kinds.ts";
 import { Operator } from "./operator.ts";
-import { type Outcome, type RunOptions, runSeed } from "./run.ts";
+import { type RunOptions, runSeed, type SimResult } from "./run.ts";
 import { shrink } from "./shrink.ts";
 
 const { values } = parseArgs({
@@ -29,13 +29,13 @@ const { values } = parseArgs({
 
 const runsMax = 200;
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
-const numberOf = (text: string | undefined): number | undefined =>
+const parseNumber = (text: string | undefined): number | undefined =>
   text === undefined ? undefined : Number(text);
-const listOf = (text: string | undefined): string[] | undefined =>
+const parseList = (text: string | undefined): string[] | undefined =>
   text?.split(",").filter((word) => word !== "");
 
-const without = listOf(values.without);
-const known = kindNames(new Operator());
+const without = parseList(values.without);
+const known = faultKindNames(new Operator());
 for (const name of without ?? []) {
   if (known.includes(name)) continue;
   print(`unknown fault kind ${name}; use one of ${known.join(", ")}`);
@@ -46,41 +46,41 @@ let seed = Number(values.seed);
 process.on("unhandledRejection", (error) => {
   print(`seed ${seed}: FAILED, unhandled rejection`);
   print(error instanceof Error ? (error.stack ?? error.message) : String(error));
-  print(`repeat with: ${commandOf(optionsOf(seed))}`);
+  print(`repeat with: ${reproCommand(optionsOf(seed))}`);
   process.exit(1);
 });
 
 const end = seed + Number(values.seeds);
 for (; seed < end; seed++) {
   const options = optionsOf(seed);
-  const outcome = await runAndTell(options);
+  const outcome = await runAndReport(options);
   if (outcome.wrongs.length === 0) continue;
-  print(`repeat with: ${commandOf(options)}`);
+  print(`repeat with: ${reproCommand(options)}`);
   process.exitCode = 1;
-  if (values.shrink) await shrinkAndKeep(options);
+  if (values.shrink) await shrinkAndSave(options);
   if (!values.all) break;
 }
 
 function optionsOf(one: number): RunOptions {
   return {
     seed: one,
-    nodes: numberOf(values.nodes),
+    nodes: parseNumber(values.nodes),
     seconds: Number(values.seconds),
-    clients: numberOf(values.clients),
+    clients: parseNumber(values.clients),
     without,
-    script: listOf(values.script),
-    eventsMax: numberOf(values["until-event"]),
+    script: parseList(values.script),
+    eventsMax: parseNumber(values["until-event"]),
   };
 }
 
-async function runAndTell(options: RunOptions): Promise<Outcome> {
+async function runAndReport(options: RunOptions): Promise<SimResult> {
   const before = process.cpuUsage();
   const outcome = await runSeed(options);
   const { user, system } = process.cpuUsage(before);
   const { world, history, clients, story, struck, wrongs, convergedMs, isBeyond } = outcome;
   // CPU time of all threads, which is independent of other load on the machine.
-  const tookS = (user + system) / 1e6;
-  const simulatedS = (world.timeline.now - world.timeline.start) / 1_000;
+  const cpuSeconds = (user + system) / 1e6;
+  const simulatedSeconds = (world.timeline.now - world.timeline.start) / 1_000;
   if (wrongs.length > 0 || options.eventsMax !== undefined) print(story);
   for (const line of world.trace.lines) print(line);
   for (const wrong of wrongs) print(`VIOLATION ${wrong}`);
@@ -90,8 +90,8 @@ async function runAndTell(options: RunOptions): Promise<Outcome> {
     [
       `seed ${options.seed}: ${wrongs.length === 0 ? "ok" : "FAILED"}`,
       isBeyond ? "data loss allowed" : "no data loss allowed",
-      `${struck.length} faults, ${world.timeline.happened} events`,
-      `${simulatedS.toFixed(0)} s simulated in ${tookS.toFixed(1)} s of CPU time`,
+      `${struck.length} faults, ${world.timeline.eventCount} events`,
+      `${simulatedSeconds.toFixed(0)} s simulated in ${cpuSeconds.toFixed(1)} s of CPU time`,
       `${answered} operations answered, ${acked} of ${history.length} writes acknowledged`,
       `converged after ${((convergedMs ?? Number.NaN) / 1_000).toFixed(1)} s`,
       `trace ${world.trace.digest()}`,
@@ -100,14 +100,14 @@ async function runAndTell(options: RunOptions): Promise<Outcome> {
   return outcome;
 }
 
-async function shrinkAndKeep(options: RunOptions): Promise<void> {
-  const shrunk = await shrink(options, { run: runSeed, runsMax, said: print });
+async function shrinkAndSave(options: RunOptions): Promise<void> {
+  const shrunk = await shrink(options, { run: runSeed, runsMax, log: print });
   if (shrunk === undefined) return print("the failure did not reproduce");
   const { options: run, wrongs, runs } = shrunk;
   const path = join("test", "simulator", "corpus", `${values.name ?? `seed-${run.seed}`}.json`);
   const why = `found by seed ${options.seed}: ${wrongs[0]?.split("\n")[0] ?? ""}`;
   writeFileSync(path, `${JSON.stringify({ why, run }, undefined, 2)}\n`);
-  print(`after ${runs} runs: ${commandOf(run)}`);
+  print(`after ${runs} runs: ${reproCommand(run)}`);
   for (const wrong of wrongs) print(`VIOLATION ${wrong}`);
   print(`saved as ${path}`);
 }

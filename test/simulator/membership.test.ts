@@ -2,20 +2,20 @@
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
-import { findWrongs } from "./checks.ts";
-import { heldIn } from "./inspect.ts";
+import { checkHistory } from "./checks.ts";
+import { readReplicas } from "./inspect.ts";
 import { startClient } from "./load.ts";
 import { keyFrom } from "./workload.ts";
-import { World } from "./world.ts";
+import { SimCluster } from "./world.ts";
 
 const keys = Array.from({ length: 40 }, (_, i) => `key ${i}`);
 
-function ringAt(world: World, node: NodeId): Ring {
+function ringAt(world: SimCluster, node: NodeId): Ring {
   return new Ring(world.ringOf(node), node);
 }
 
 test("a single node grows to five under write load", async () => {
-  const world = new World({ seed: 21, nodes: 1, w: 1, r: 1, tickMs: 10 });
+  const world = new SimCluster({ seed: 21, nodes: 1, w: 1, r: 1, tickMs: 10 });
   await world.start();
   const { client, history } = startClient(world, { keys, seed: 5, ms: 60_000 });
   for (let i = 0; i < 4; i++) {
@@ -27,13 +27,13 @@ test("a single node grows to five under write load", async () => {
   expect(ring.state.moves).toEqual([]);
   const owned = world.ids.map((id) => ring.state.owners.filter((row) => row.includes(id)).length);
   expect(Math.max(...owned) - Math.min(...owned)).toBeLessThanOrEqual(1);
-  expect(findWrongs(history, await heldIn(world, keys))).toEqual([]);
-  expect(client.refused).toBe(0);
+  expect(checkHistory(history, await readReplicas(world, keys))).toEqual([]);
+  expect(client.failedAttempts).toBe(0);
   expect(history.filter(({ outcome }) => outcome === "acked").length).toBeGreaterThan(500);
 });
 
 test("a new node does not report existing keys as missing", async () => {
-  const world = new World({ seed: 22, nodes: 3 });
+  const world = new SimCluster({ seed: 22, nodes: 3 });
   await world.start();
   const { history } = startClient(world, { keys, seed: 6, ms: 5_000 });
   await world.run(8_000);
@@ -44,7 +44,7 @@ test("a new node does not report existing keys as missing", async () => {
     const acked = history.filter((write) => write.key === key && write.outcome === "acked");
     const last = acked.at(-1);
     if (last?.value === undefined) continue;
-    const result = await world.ask(id, {
+    const result = await world.runRequest(id, {
       kind: "get",
       key: keyFrom(key),
       r: undefined,
@@ -55,11 +55,11 @@ test("a new node does not report existing keys as missing", async () => {
     if (result?.kind !== "found") throw new Error(`${key}: ${JSON.stringify(result)}`);
     expect(result.values.length, key).toBeGreaterThan(0);
   }
-  expect(reader.refused).toBe(0);
+  expect(reader.failedAttempts).toBe(0);
 });
 
 test("two concurrent joins succeed, and all nodes agree on the ring", async () => {
-  const world = new World({ seed: 23, nodes: 3 });
+  const world = new SimCluster({ seed: 23, nodes: 3 });
   await world.start();
   const first = world.join(1);
   const second = world.join(2);

@@ -1,9 +1,9 @@
 /** Adding and decommissioning a data centre while the cluster serves requests. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
-import { calm } from "./network.ts";
-import { agreedOn, get, put } from "./story.ts";
-import { World } from "./world.ts";
+import { healthyNetwork } from "./network.ts";
+import { convergedValues, get, put } from "./story.ts";
+import { SimCluster } from "./world.ts";
 
 const keys = Array.from({ length: 60 }, (_, i) => `key ${i}`);
 
@@ -14,11 +14,11 @@ interface Status {
   readonly hintsPending: number;
 }
 
-async function statusOf(world: World, at: NodeId): Promise<Status> {
+async function statusOf(world: SimCluster, at: NodeId): Promise<Status> {
   return (await world.admin(at, "status", {}, 10_000)) as Status;
 }
 
-async function settled(world: World, at: NodeId): Promise<Status> {
+async function waitForTransfers(world: SimCluster, at: NodeId): Promise<Status> {
   for (let round = 0; round < 120; round++) {
     const status = await statusOf(world, at);
     if (status.transfers === 0 && status.rebuilding === 0) return status;
@@ -27,9 +27,11 @@ async function settled(world: World, at: NodeId): Promise<Status> {
   return statusOf(world, at);
 }
 
-async function grown(seed: number): Promise<{ world: World; east: readonly NodeId[] }> {
-  const world = new World({ seed, nodes: 3, dcOf: () => "west" });
-  world.network.farWeather = { ...calm, delayMsMin: 40, delayMsMax: 41 };
+async function startAndAddDataCentre(
+  seed: number,
+): Promise<{ world: SimCluster; east: readonly NodeId[] }> {
+  const world = new SimCluster({ seed, nodes: 3, dcOf: () => "west" });
+  world.network.farWeather = { ...healthyNetwork, delayMsMin: 40, delayMsMax: 41 };
   await world.start();
   for (const key of keys) await put(world, 1, key, "before");
   const east: NodeId[] = [];
@@ -38,7 +40,7 @@ async function grown(seed: number): Promise<{ world: World; east: readonly NodeI
 }
 
 test("a new data centre receives all data and then serves requests locally", async () => {
-  const { world, east } = await grown(41);
+  const { world, east } = await startAndAddDataCentre(41);
   const [first = 0, second = 0] = east;
   // During the transfer, the new nodes must read remotely instead of reporting keys as missing.
   for (const key of keys.slice(0, 20)) {
@@ -46,7 +48,7 @@ test("a new data centre receives all data and then serves requests locally", asy
     expect([values, degraded], key).toEqual([["before"], false]);
     expect(await put(world, first, key, "during", { context })).toMatchObject({ kind: "stored" });
   }
-  const status = await settled(world, second);
+  const status = await waitForTransfers(world, second);
   expect(status).toMatchObject({ transfers: 0, underReplicated: 0, rebuilding: 0 });
   const since = world.timeline.now;
   for (const key of keys) {
@@ -66,14 +68,14 @@ test("a new data centre receives all data and then serves requests locally", asy
   }
   for (const id of [1, 2, 3]) await world.restart(id);
   await world.run(30_000);
-  const values = await agreedOn(world, keys);
+  const values = await convergedValues(world, keys);
   for (const key of keys) expect(values[key], key).toEqual(["alone"]);
 });
 
 test("decommissioning a data centre loses no write", async () => {
-  const { world, east } = await grown(42);
+  const { world, east } = await startAndAddDataCentre(42);
   const [first = 0] = east;
-  await settled(world, first);
+  await waitForTransfers(world, first);
   // Acknowledge writes in the old data centre that the new one has not received.
   world.network.partition([1, 2, 3], east);
   await world.run(6_000);
@@ -89,7 +91,7 @@ test("decommissioning a data centre loses no write", async () => {
     await world.run(1_000);
   }
   for (const id of [1, 2, 3]) world.crash(id);
-  await settled(world, first);
+  await waitForTransfers(world, first);
   const ring = world.ringOf(first);
   expect(ring.members.map(({ state }) => state)).toEqual([
     "left",
@@ -108,8 +110,8 @@ test("decommissioning a data centre loses no write", async () => {
 
 test("anti-entropy replicates across data centres when hints are lost", async () => {
   const dcOf = (id: NodeId): string => (id <= 3 ? "west" : "east");
-  const world = new World({ seed: 43, nodes: 6, dcOf });
-  world.network.farWeather = { ...calm, delayMsMin: 40, delayMsMax: 41 };
+  const world = new SimCluster({ seed: 43, nodes: 6, dcOf });
+  world.network.farWeather = { ...healthyNetwork, delayMsMin: 40, delayMsMax: 41 };
   await world.start();
   world.network.partition([1, 2, 3], [4, 5, 6]);
   await world.run(6_000);
@@ -117,9 +119,9 @@ test("anti-entropy replicates across data centres when hints are lost", async ()
   // Node 1 holds the hints for the east and never restarts.
   world.crash(1);
   world.network.heal();
-  const before = world.watch.farEntries;
+  const before = world.watch.crossDcEntries;
   await world.run(100_000);
   for (const key of keys) expect((await get(world, 5, key)).values, key).toEqual(["west"]);
   // Each key crossed once, then spread within the east.
-  expect(world.watch.farEntries - before).toBe(keys.length);
+  expect(world.watch.crossDcEntries - before).toBe(keys.length);
 });

@@ -2,41 +2,45 @@
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { votersOf } from "../../src/core/consensus/proposer.ts";
 import type { Member } from "../../src/core/ring/ring-state.ts";
-import { Atlas } from "./atlas.ts";
-import type { World } from "./world.ts";
+import { DiskLossBudget } from "./atlas.ts";
+import type { SimCluster } from "./world.ts";
 
-type Place = Pick<Member, "address" | "dc">;
+type NodeLocation = Pick<Member, "address" | "dc">;
 
-const patienceMs = 2_000;
-const restMsMax = 600_000;
+const commandTimeoutMs = 2_000;
+const stabilizeTimeoutMs = 600_000;
 
 export class Operator {
-  readonly atlas: Atlas;
+  readonly atlas: DiskLossBudget;
   /** Maps the address of each unfinished join to its data centre. */
-  readonly #asking = new Map<string, string>();
+  readonly #pendingJoins = new Map<string, string>();
   #joined = 0;
 
-  constructor(atlas = new Atlas({ isBeyond: false })) {
+  constructor(atlas = new DiskLossBudget({ isBeyond: false })) {
     this.atlas = atlas;
   }
 
   /** An unfinished join, to be retried before any new one. */
-  get waiting(): Place | undefined {
-    for (const [address, dc] of this.#asking) return { address, dc };
+  get pendingJoin(): NodeLocation | undefined {
+    for (const [address, dc] of this.#pendingJoins) return { address, dc };
     return undefined;
   }
 
-  newPlace(dc: string): Place {
+  newLocation(dc: string): NodeLocation {
     this.#joined += 1;
     return { address: `late-${this.#joined}:7400`, dc };
   }
 
-  async letIn(world: World, { address, dc }: Place, via: NodeId | undefined): Promise<string> {
+  async join(
+    world: SimCluster,
+    { address, dc }: NodeLocation,
+    via: NodeId | undefined,
+  ): Promise<string> {
     if (via === undefined) return "";
-    this.#asking.set(address, dc);
+    this.#pendingJoins.set(address, dc);
     try {
-      const id = await world.join(via, { address, dc }, patienceMs);
-      this.#asking.delete(address);
+      const id = await world.join(via, { address, dc }, commandTimeoutMs);
+      this.#pendingJoins.delete(address);
       return `node ${id} joins at ${address} through ${via}`;
     } catch (error) {
       return `${address} fails to join through ${via}: ${reasonOf(error)}`;
@@ -44,17 +48,17 @@ export class Operator {
   }
 
   /** Destroys the node and its disk, and queues a join at the same address. */
-  replace(world: World, node: NodeId): void {
+  replace(world: SimCluster, node: NodeId): void {
     const member = world.ring.members.find(({ id }) => id === node);
-    world.forget(node);
+    world.destroy(node);
     this.atlas.damaged.delete(node);
     if (member !== undefined && member.state !== "left") {
-      this.#asking.set(member.address, member.dc);
+      this.#pendingJoins.set(member.address, member.dc);
     }
   }
 
   /** A node with a damaged disk may refuse to start; then it is replaced. */
-  async start(world: World, node: NodeId): Promise<string> {
+  async start(world: SimCluster, node: NodeId): Promise<string> {
     try {
       await world.restart(node);
       return `node ${node} starts`;
@@ -66,7 +70,7 @@ export class Operator {
   }
 
   async command(
-    world: World,
+    world: SimCluster,
     via: NodeId | undefined,
     name: string,
     given: object,
@@ -74,7 +78,7 @@ export class Operator {
     if (via === undefined) return "";
     const what = `${name} ${JSON.stringify(given)} at node ${via}`;
     try {
-      await world.admin(via, name, given, patienceMs);
+      await world.admin(via, name, given, commandTimeoutMs);
       return what;
     } catch (error) {
       return `${what}: ${reasonOf(error)}`;
@@ -82,10 +86,10 @@ export class Operator {
   }
 
   /** Completes all membership changes after faults are healed. Returns false on timeout. */
-  async finish(world: World): Promise<boolean> {
+  async finish(world: SimCluster): Promise<boolean> {
     for (const node of this.atlas.damaged) this.replace(world, node);
     await this.#forceIfNoMajority(world);
-    await this.#letAllIn(world);
+    await this.#retryPendingJoins(world);
     for (const { id, state } of world.ring.members) {
       if (state === "left" || world.ids.includes(id)) continue;
       try {
@@ -95,31 +99,34 @@ export class Operator {
       } catch (error) {
         // Vote recovery needs replies from all other voters, so a lost voter blocks it.
         if (!this.atlas.isBeyond || !reasonOf(error).includes("QUORUM_UNAVAILABLE")) throw error;
-        await this.#force(world);
+        await this.#forceRing(world);
         break;
       }
     }
-    await this.#letAllIn(world);
-    return world.runUntilCalm(() => world.isAtRest && this.#asking.size === 0, restMsMax);
+    await this.#retryPendingJoins(world);
+    return world.pollUntil(
+      () => world.isAtRest && this.#pendingJoins.size === 0,
+      stabilizeTimeoutMs,
+    );
   }
 
-  async #letAllIn(world: World): Promise<void> {
-    for (let i = 0; i < 40 && this.#asking.size > 0; i++) {
-      for (const [address, dc] of [...this.#asking]) {
-        await this.letIn(world, { address, dc }, world.serving[i % world.serving.length]);
+  async #retryPendingJoins(world: SimCluster): Promise<void> {
+    for (let i = 0; i < 40 && this.#pendingJoins.size > 0; i++) {
+      for (const [address, dc] of [...this.#pendingJoins]) {
+        await this.join(world, { address, dc }, world.serving[i % world.serving.length]);
       }
       await world.run(1_000);
     }
   }
 
-  async #forceIfNoMajority(world: World): Promise<void> {
+  async #forceIfNoMajority(world: SimCluster): Promise<void> {
     const voters = votersOf(world.ring);
     const lost = voters.filter((id) => !world.ids.includes(id));
-    if (2 * lost.length >= voters.length) await this.#force(world);
+    if (2 * lost.length >= voters.length) await this.#forceRing(world);
   }
 
   /** Runs `ring force` with all destroyed members marked as lost. */
-  async #force(world: World): Promise<void> {
+  async #forceRing(world: SimCluster): Promise<void> {
     const present = world.ring.members.filter(({ state }) => state !== "left");
     const lost = present.map(({ id }) => id).filter((id) => !world.ids.includes(id));
     await world.admin(world.serving[0] ?? 1, "ring-force", { lost });

@@ -1,7 +1,7 @@
 /** The switch to protocol 2, and the writes that it enables, in a simulated cluster. */
 import { expect, test } from "vitest";
 import { keyOf } from "../../src/core/base/key.ts";
-import { World } from "./world.ts";
+import { SimCluster } from "./world.ts";
 
 const request = { key: keyOf("", Buffer.from("k")), strict: false, deadlineMs: 2_000 };
 
@@ -12,7 +12,7 @@ function putSiblings(expiresAt, retried = false) {
 }
 
 test("the cluster protocol rises only after a member that was down has reported", async () => {
-  const world = new World({ seed: 1, nodes: 3, protocol: 1 });
+  const world = new SimCluster({ seed: 1, nodes: 3, protocol: 1 });
   await world.prepare();
   for (const id of [1, 2]) await world.restart(id);
   await world.run(30_000);
@@ -20,7 +20,10 @@ test("the cluster protocol rises only after a member that was down has reported"
     clusterProtocol: 1,
     nodes: [{ protocol: 2 }, { protocol: 2 }, { protocol: null, version: null }],
   });
-  expect(await world.ask(1, putSiblings(0))).toMatchObject({ code: "NOT_READY", applied: "no" });
+  expect(await world.runRequest(1, putSiblings(0))).toMatchObject({
+    code: "NOT_READY",
+    applied: "no",
+  });
 
   await world.restart(3);
   await world.run(10_000);
@@ -34,13 +37,13 @@ test("the cluster protocol rises only after a member that was down has reported"
 });
 
 test("a sibling set sent to every node at once is stored once", async () => {
-  const world = new World({ seed: 2, nodes: 5 });
+  const world = new SimCluster({ seed: 2, nodes: 5 });
   await world.start();
   const expiresAt = Math.floor(world.timeline.now) + 60_000;
   const attempts = world.ids.map((id) => world.request(id, putSiblings(expiresAt, id > 1)));
   await world.run(5_000);
   for (const attempt of attempts) expect(await attempt).toMatchObject({ kind: "stored" });
-  const { values, expiries } = await world.ask(1, { ...request, kind: "get", r: 3 });
+  const { values, expiries } = await world.runRequest(1, { ...request, kind: "get", r: 3 });
   expect(values.map((value) => Buffer.from(value).toString())).toEqual(["a", "b", "c"]);
   expect(expiries).toEqual([expiresAt, expiresAt, 0]);
 });

@@ -1,7 +1,7 @@
 /** Causality checks that are implemented independently of the code under test. */
 import type { CausalContext, Dot, Versions } from "../../src/core/versions/versions.ts";
 
-export function reaches(known: CausalContext | Versions, { actor, counter }: Dot): boolean {
+export function includesDot(known: CausalContext | Versions, { actor, counter }: Dot): boolean {
   for (const entry of known.vector) {
     if (entry.counter >= counter && entry.actor === actor) return true;
   }
@@ -16,7 +16,7 @@ export function reaches(known: CausalContext | Versions, { actor, counter }: Dot
 }
 
 /** Whether `greater` includes every write in `lesser`. */
-export function contains(greater: CausalContext, lesser: CausalContext): boolean {
+export function includesContext(greater: CausalContext, lesser: CausalContext): boolean {
   const { vector, dots } = lesser;
-  return [...vector, ...dots].every((event) => reaches(greater, event));
+  return [...vector, ...dots].every((event) => includesDot(greater, event));
 }

@@ -3,17 +3,17 @@ import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Effect } from "../../src/core/events.ts";
 import { emptyDigest } from "../../src/core/requests/read-replies.ts";
-import { findWrongs } from "./checks.ts";
-import { heldIn } from "./inspect.ts";
+import { checkHistory } from "./checks.ts";
+import { readReplicas } from "./inspect.ts";
 import { startClient } from "./load.ts";
-import { agreedOn, get, put } from "./story.ts";
+import { convergedValues, get, put } from "./story.ts";
 import { keyFrom, textOf } from "./workload.ts";
-import { World } from "./world.ts";
+import { SimCluster } from "./world.ts";
 
 const keys = Array.from({ length: 80 }, (_, i) => `key ${i}`);
 
 /** Whether the effect is a "not found" reply that counts towards the read quorum. */
-function isDenial(effect: Effect): boolean {
+function isNotFoundReply(effect: Effect): boolean {
   if (effect.kind !== "send" || effect.message.kind !== "read-reply") return false;
   const { standing, digest, failure } = effect.message;
   const isEmpty = digest.high === emptyDigest.high && digest.low === emptyDigest.low;
@@ -21,53 +21,53 @@ function isDenial(effect: Effect): boolean {
 }
 
 test("a wiped node reports no key as missing while it rebuilds", async () => {
-  const world = new World({ seed: 61, nodes: 4, partitions: 32 });
+  const world = new SimCluster({ seed: 61, nodes: 4, partitions: 32 });
   await world.start();
   for (const [i, key] of keys.entries()) await put(world, (i % 4) + 1, key, `of ${key}`);
   await world.run(10_000);
-  const denials: NodeId[] = [];
+  const notFoundSenders: NodeId[] = [];
   world.beforeEffect = (node, effect) => {
-    if (isDenial(effect)) denials.push(node);
+    if (isNotFoundReply(effect)) notFoundSenders.push(node);
   };
-  world.forget(3);
+  world.destroy(3);
   await world.run(6_000);
   const id = await world.join(2, { address: "n3:7400" });
   // Read through all nodes, including the replacement, during the rebuild.
   let reads = 0;
-  while (!world.isFilled || reads < 2 * keys.length) {
+  while (!world.isRebuilt || reads < 2 * keys.length) {
     const key = keys[reads % keys.length] ?? "";
     const at = world.serving[reads % world.serving.length] ?? 1;
     expect((await get(world, at, key)).values).toEqual([`of ${key}`]);
     reads += 1;
     await world.run(3);
   }
-  expect(denials).toEqual([]);
+  expect(notFoundSenders).toEqual([]);
   await world.run(20_000);
   expect(world.serving).toContain(id);
-  const values = await agreedOn(world, keys);
+  const values = await convergedValues(world, keys);
   for (const key of keys) expect(values[key]).toEqual([`of ${key}`]);
 });
 
 test("wiping nodes under load loses no acknowledged write and reuses no dot", async () => {
-  const world = new World({ seed: 62, nodes: 4, tickMs: 10 });
+  const world = new SimCluster({ seed: 62, nodes: 4, tickMs: 10 });
   await world.start();
   const { client, history } = startClient(world, { keys, seed: 8, ms: 40_000 });
   await world.run(5_000);
   for (const [round, gone] of [2, 3].entries()) {
-    world.forget(gone);
+    world.destroy(gone);
     await world.run(4_000);
     await world.join(1, { address: `n${gone}:7400` });
-    await world.runUntil(() => world.isFilled);
+    await world.runUntil(() => world.isRebuilt);
     expect(world.ring.members.filter(({ state }) => state === "left")).toHaveLength(round + 1);
     await world.run(5_000);
   }
   await world.run(60_000);
-  expect(findWrongs(history, await heldIn(world, keys))).toEqual([]);
+  expect(checkHistory(history, await readReplicas(world, keys))).toEqual([]);
   expect([...world.watch.wrongs, ...client.wrongs]).toEqual([]);
 });
 
 test("a node that was down for ten minutes resurrects no deleted value", async () => {
-  const world = new World({ seed: 63, nodes: 4, tickMs: 10 });
+  const world = new SimCluster({ seed: 63, nodes: 4, tickMs: 10 });
   await world.start();
   for (const [i, key] of keys.entries()) await put(world, (i % 4) + 1, key, "before");
   await world.run(10_000);
@@ -86,14 +86,14 @@ test("a node that was down for ten minutes resurrects no deleted value", async (
     expect(values, key).toEqual(i % 2 === 0 ? ["after"] : []);
   }
   await world.run(60_000);
-  const values = await agreedOn(world, keys);
+  const values = await convergedValues(world, keys);
   for (const [i, key] of keys.entries()) expect(values[key]).toEqual(i % 2 === 0 ? ["after"] : []);
   expect(world.watch.wrongs).toEqual([]);
 });
 
 test("a rolled-back node returns no deleted value if its first messages are lost", async () => {
   const cleanup = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
-  const world = new World({ seed: 64, nodes: 3, cleanup, tickMs: 10 });
+  const world = new SimCluster({ seed: 64, nodes: 3, cleanup, tickMs: 10 });
   await world.start();
   for (const key of keys) await put(world, 1, key, "before");
   await world.run(2_000);
@@ -110,7 +110,7 @@ test("a rolled-back node returns no deleted value if its first messages are lost
   for (const other of [1, 2]) world.network.cut(3, other);
   await world.restart(3);
   world.timeline.after(50, () => world.network.heal());
-  const shown: string[] = [];
+  const resurrected: string[] = [];
   let answers = 0;
   for (let i = 0; i < 1_000; i++) {
     const key = keyFrom(keys[i % keys.length] ?? "");
@@ -118,11 +118,11 @@ test("a rolled-back node returns no deleted value if its first messages are lost
     void world.request(3, { kind: "get", key, ...read }).then((result) => {
       if (result?.kind !== "found") return;
       answers += 1;
-      for (const value of result.values) shown.push(`${i}: ${textOf(value)}`);
+      for (const value of result.values) resurrected.push(`${i}: ${textOf(value)}`);
     });
     await world.run(10);
   }
   await world.run(3_000);
   expect(answers).toBeGreaterThan(900);
-  expect(shown).toEqual([]);
+  expect(resurrected).toEqual([]);
 }, 300_000);

@@ -3,9 +3,12 @@
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { PartitionGcState } from "../../src/core/events.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
-import type { World } from "./world.ts";
+import type { SimCluster } from "./world.ts";
 
-export async function roundsAt(world: World, node: NodeId): Promise<readonly PartitionGcState[]> {
+export async function readGcStates(
+  world: SimCluster,
+  node: NodeId,
+): Promise<readonly PartitionGcState[]> {
   let rounds: readonly PartitionGcState[] | undefined;
   world.storeOf(node).run({ kind: "survey-rounds" }, (outcome) => {
     if (outcome.kind === "rounds") rounds = outcome.rounds;

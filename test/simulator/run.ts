@@ -3,17 +3,17 @@
  * invariants. The same options reproduce the run byte for byte.
  */
 import { seededRandom } from "../../src/core/base/random.ts";
-import { Atlas } from "./atlas.ts";
-import { findWrongs, type WriteSeen } from "./checks.ts";
+import { DiskLossBudget } from "./atlas.ts";
+import { checkHistory, type ObservedWrite } from "./checks.ts";
 import { converge } from "./convergence.ts";
 import { describeRing } from "./inspect.ts";
-import { kindsOf, weatherOf } from "./kinds.ts";
+import { selectFaultKinds, selectNetworkConditions } from "./kinds.ts";
 import { Operator } from "./operator.ts";
 import { EventLimit } from "./timeline.ts";
-import { guarded } from "./tripwire.ts";
-import { makeTrouble, settle } from "./trouble.ts";
+import { withDeterminismGuard } from "./tripwire.ts";
+import { healAndSettle, runWithFaults } from "./trouble.ts";
 import { SimClient } from "./workload.ts";
-import { World } from "./world.ts";
+import { SimCluster } from "./world.ts";
 
 export interface RunOptions {
   readonly seed: number;
@@ -30,9 +30,9 @@ export interface RunOptions {
   readonly eventsMax?: number | undefined;
 }
 
-export interface Outcome {
-  readonly world: World;
-  readonly history: readonly WriteSeen[];
+export interface SimResult {
+  readonly world: SimCluster;
+  readonly history: readonly ObservedWrite[];
   readonly clients: readonly SimClient[];
   /** Names of the faults that took effect. */
   readonly struck: readonly string[];
@@ -45,9 +45,9 @@ export interface Outcome {
   readonly wrongs: readonly string[];
 }
 
-export const secondsUsual = 20;
+export const secondsDefault = 20;
 /** Without faults, ten clients send about 50 operations per second. */
-const clientsUsual = 10;
+const clientsDefault = 10;
 
 const keys = ["a", "b", "c", "d", "e", "f", "g", "h"];
 const pauseMsMax = 250;
@@ -55,65 +55,69 @@ const pauseMsMax = 250;
 const tickMs = 25;
 const settleMs = 2_000;
 /** Frequent GC rounds, so that some tombstones are collected during the fault phase. */
-const quickRounds = { intervalMs: 2_000, retryMs: 500, restMs: 10_000, looseAgainMs: 300 };
-const memtables = [8 << 10, 64 << 10, 256 << 10];
+const fastGc = { intervalMs: 2_000, retryMs: 500, restMs: 10_000, looseAgainMs: 300 };
+const memtableSizes = [8 << 10, 64 << 10, 256 << 10];
 /** Violations that are expected in a run that allows data loss. */
-const loss = /was acknowledged, and is lost$|was superseded, and came back$/;
+const dataLossPattern = /was acknowledged, and is lost$|was superseded, and came back$/;
 
-export async function runSeed(options: RunOptions): Promise<Outcome> {
-  const world = worldOf(options);
-  world.timeline.happenedMax = options.eventsMax ?? Number.POSITIVE_INFINITY;
+export async function runSeed(options: RunOptions): Promise<SimResult> {
+  const world = createCluster(options);
+  world.timeline.eventsMax = options.eventsMax ?? Number.POSITIVE_INFINITY;
   world.trace.keepsLines = options.eventsMax !== undefined;
   await world.prepare();
-  return guarded(() => play(world, options));
+  return withDeterminismGuard(() => simulate(world, options));
 }
 
-async function play(world: World, options: RunOptions): Promise<Outcome> {
-  const { seed, seconds = secondsUsual, without = [], script } = options;
-  const operator = new Operator(new Atlas({ isBeyond: seed % 5 === 4 }));
+async function simulate(world: SimCluster, options: RunOptions): Promise<SimResult> {
+  const { seed, seconds = secondsDefault, without = [], script } = options;
+  const operator = new Operator(new DiskLossBudget({ isBeyond: seed % 5 === 4 }));
   const { isBeyond } = operator.atlas;
-  const history: WriteSeen[] = [];
+  const history: ObservedWrite[] = [];
   const clients: SimClient[] = [];
   const [done, struck, wrongs]: [string[], string[], string[]] = [[], [], []];
   let convergedMs: number | undefined;
   try {
     await world.start();
-    world.network.keepsPast = true;
-    world.network.weather = weatherOf({ seed, without });
+    world.network.recordsFrames = true;
+    world.network.weather = selectNetworkConditions({ seed, without });
     world.network.farWeather = { ...world.network.weather, delayMsMin: 40, delayMsMax: 120 };
     clients.push(...startClients(world, options, history));
-    const kinds = kindsOf({ seed, without }, operator);
-    await makeTrouble(world, { seed, ms: seconds * 1_000, kinds, done, struck, script });
-    await settle(world, settleMs, (id) => operator.start(world, id));
+    const kinds = selectFaultKinds({ seed, without }, operator);
+    await runWithFaults(world, { seed, ms: seconds * 1_000, kinds, done, struck, script });
+    await healAndSettle(world, settleMs, (id) => operator.start(world, id));
     if (!(await operator.finish(world))) wrongs.push("the ring did not stabilize");
     else {
       const converged = await converge(world, keys);
       convergedMs = converged.tookMs;
-      const isApplied = (operation: string): boolean => world.watch.answers.isApplied(operation);
-      const found = findWrongs(history, converged.held, isApplied);
-      wrongs.push(...converged.wrongs, ...found.filter((wrong) => !isBeyond || !loss.test(wrong)));
+      const isApplied = (operation: string): boolean => world.watch.replies.isApplied(operation);
+      const found = checkHistory(history, converged.held, isApplied);
+      wrongs.push(
+        ...converged.wrongs,
+        ...found.filter((wrong) => !isBeyond || !dataLossPattern.test(wrong)),
+      );
     }
   } catch (error) {
-    if (!(error instanceof EventLimit)) wrongs.push(textOf(error));
+    if (!(error instanceof EventLimit)) wrongs.push(formatError(error));
   }
   wrongs.push(...world.watch.wrongs, ...clients.flatMap((client) => client.wrongs));
   const story = [`SEED=${seed}`, ...done, describeRing(world)].join("\n");
   return { world, history, clients, struck, isBeyond, convergedMs, story, wrongs };
 }
 
-function worldOf({ seed, nodes }: RunOptions): World {
-  const memtableBytes = memtables[seed % memtables.length] ?? 8 << 10;
+function createCluster({ seed, nodes }: RunOptions): SimCluster {
+  const memtableBytes = memtableSizes[seed % memtableSizes.length] ?? 8 << 10;
   const disk = { diskMsMax: 5, memtableBytes, tickMs };
-  const more = { ...disk, ...(seed % 4 < 2 ? { cleanup: quickRounds } : {}) };
-  if (nodes !== undefined || seed % 3 !== 0) return new World({ seed, nodes: nodes ?? 5, ...more });
-  return new World({ seed, nodes: 6, dcOf: (id) => (id <= 3 ? "west" : "east"), ...more });
+  const more = { ...disk, ...(seed % 4 < 2 ? { cleanup: fastGc } : {}) };
+  if (nodes !== undefined || seed % 3 !== 0)
+    return new SimCluster({ seed, nodes: nodes ?? 5, ...more });
+  return new SimCluster({ seed, nodes: 6, dcOf: (id) => (id <= 3 ? "west" : "east"), ...more });
 }
 
 /** Starts closed-loop clients that run until the fault phase ends. */
 function startClients(
-  world: World,
-  { seed, clients = clientsUsual, seconds = secondsUsual }: RunOptions,
-  history: WriteSeen[],
+  world: SimCluster,
+  { seed, clients = clientsDefault, seconds = secondsDefault }: RunOptions,
+  history: ObservedWrite[],
 ): readonly SimClient[] {
   const until = world.timeline.now + seconds * 1_000;
   return Array.from({ length: clients }, (_, i) => {
@@ -122,7 +126,7 @@ function startClients(
     const client = new SimClient({ world, random, keys, history, name, deadlineMs: 600 });
     const loop = async (): Promise<void> => {
       while (world.timeline.now < until) {
-        await client.act();
+        await client.step();
         await world.pause(5 + random.below(pauseMsMax));
       }
     };
@@ -132,8 +136,8 @@ function startClients(
 }
 
 /** Formats an error with its stack and causes. */
-function textOf(error: unknown): string {
+function formatError(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
-  const cause = error.cause === undefined ? "" : `, caused by ${textOf(error.cause)}`;
+  const cause = error.cause === undefined ? "" : `, caused by ${formatError(error.cause)}`;
   return `${error.stack ?? error.message}${cause}`;
 }

@@ -6,24 +6,24 @@ import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
 import { sized } from "../support/test-size.ts";
-import { calm } from "./network.ts";
-import { Scale } from "./scale/measure.ts";
+import { healthyNetwork } from "./network.ts";
+import { ScaleBenchmark } from "./scale/measure.ts";
 import { get, ownersOf, put } from "./story.ts";
-import { World } from "./world.ts";
+import { SimCluster } from "./world.ts";
 
 const keys = Array.from({ length: 240 }, (_, i) => `key ${i}`);
 
 /** Size of a hedged read plus its reply with the full record. */
 const hedgeBytes = 167;
 
-async function clusterOf(nodes: number, weather = calm): Promise<World> {
-  const world = new World({ seed: 70 + nodes, nodes, weather, tickMs: 10 });
+async function startCluster(nodes: number, weather = healthyNetwork): Promise<SimCluster> {
+  const world = new SimCluster({ seed: 70 + nodes, nodes, weather, tickMs: 10 });
   await world.start();
   return world;
 }
 
 /** Writes and reads every key at its first owner, as a partition-aware client does. */
-async function putAndGetAll(world: World): Promise<void> {
+async function putAndGetAll(world: SimCluster): Promise<void> {
   for (const key of keys) {
     const [first] = ownersOf(world, key) as [NodeId];
     expect(await put(world, first, key, "value")).toMatchObject({ kind: "stored" });
@@ -32,7 +32,7 @@ async function putAndGetAll(world: World): Promise<void> {
 }
 
 /** Store operations per request on the busiest node. */
-async function busiestIn(world: World): Promise<number> {
+async function measurePeakLoad(world: SimCluster): Promise<number> {
   const works = new Map<NodeId, number>();
   world.beforeEffect = (node, effect) => {
     if (effect.kind !== "store") return;
@@ -47,7 +47,7 @@ async function busiestIn(world: World): Promise<number> {
 
 test("load per node falls in proportion to cluster size", async () => {
   const busiest: number[] = [];
-  for (const nodes of [3, 4, 5, 6]) busiest.push(await busiestIn(await clusterOf(nodes)));
+  for (const nodes of [3, 4, 5, 6]) busiest.push(await measurePeakLoad(await startCluster(nodes)));
   for (const [i, work] of busiest.entries()) {
     // Total work is constant, so each node's fair share is 1 / nodes.
     const fair = ((busiest[0] ?? 0) * 3) / (3 + i);
@@ -57,15 +57,15 @@ test("load per node falls in proportion to cluster size", async () => {
 });
 
 test("latency grows with quorum size and network delay", async () => {
-  const near = await clusterOf(3, { ...calm, delayMsMin: 1, delayMsMax: 30 });
-  const far = await clusterOf(3, { ...calm, delayMsMin: 40, delayMsMax: 69 });
+  const near = await startCluster(3, { ...healthyNetwork, delayMsMin: 1, delayMsMax: 30 });
+  const far = await startCluster(3, { ...healthyNetwork, delayMsMin: 40, delayMsMax: 69 });
   const slow = { near: await msByQuorum(near), far: await msByQuorum(far) };
   for (const times of Object.values(slow)) expect(times).toEqual([...times].sort((a, b) => a - b));
   expect(slow.far[1]).toBeGreaterThan(2 * (slow.near[1] ?? 0));
 });
 
 /** Total request time with r = w = 1, 2 and 3. */
-async function msByQuorum(world: World): Promise<readonly number[]> {
+async function msByQuorum(world: SimCluster): Promise<readonly number[]> {
   const times: number[] = [];
   for (const quorum of [1, 2, 3]) {
     const began = world.timeline.now;
@@ -81,8 +81,10 @@ async function msByQuorum(world: World): Promise<readonly number[]> {
 }
 
 test("partition-aware routing needs fewer messages than random routing", async () => {
-  const messagesOf = async (nodeFor: (world: World, key: string) => NodeId): Promise<number> => {
-    const world = await clusterOf(6);
+  const measureMessages = async (
+    nodeFor: (world: SimCluster, key: string) => NodeId,
+  ): Promise<number> => {
+    const world = await startCluster(6);
     const before = requestMessages(world);
     for (const key of keys) {
       const at = nodeFor(world, key);
@@ -93,15 +95,15 @@ test("partition-aware routing needs fewer messages than random routing", async (
     return (requestMessages(world) - before) / (2 * keys.length);
   };
   const random = seededRandom(5);
-  const aware = await messagesOf((world, key) => ownersOf(world, key)[0] as NodeId);
-  const any = await messagesOf(() => 1 + random.below(6));
+  const aware = await measureMessages((world, key) => ownersOf(world, key)[0] as NodeId);
+  const any = await measureMessages(() => 1 + random.below(6));
   expect(aware).toBeLessThan(0.9 * any);
 });
 
 test("request cost and gossip per node do not grow with cluster size", async () => {
   const costs = [];
   for (const nodes of [10, sized({ short: 20, long: 50 })]) {
-    const scale = new Scale({ nodes, seed: 90, requests: 60, partitions: 64 });
+    const scale = new ScaleBenchmark({ nodes, seed: 90, requests: 60, partitions: 64 });
     await scale.start();
     const [put, get] = [await scale.costOf("put"), await scale.costOf("get")];
     // A put is one round trip to the client and two to replicas. A get needs only one replica.
@@ -110,15 +112,15 @@ test("request cost and gossip per node do not grow with cluster size", async () 
     expect(get.messages).toBeGreaterThanOrEqual(4);
     expect(get.messages).toBeLessThanOrEqual(4.1);
     costs.push({ put, get });
-    const { suspicions, gossipBytes } = await scale.rest(5_000);
+    const { suspicions, gossipBytes } = await scale.measureIdle(5_000);
     expect(suspicions, "false suspicions").toBe(0);
     expect(gossipBytes).toBeLessThan(2_000);
   }
-  const usual = { put: 6, get: 4 };
+  const unhedgedMessages = { put: 6, get: 4 };
   for (const kind of ["put", "get"] as const) {
     // Subtract hedged reads, which occur at random.
     const [small = 0, large = 0] = costs.map((cost) => {
-      return cost[kind].bytes - (hedgeBytes * (cost[kind].messages - usual[kind])) / 2;
+      return cost[kind].bytes - (hedgeBytes * (cost[kind].messages - unhedgedMessages[kind])) / 2;
     });
     expect(Math.abs(large / small - 1), `bytes of a ${kind}`).toBeLessThan(0.05);
   }
@@ -126,18 +128,18 @@ test("request cost and gossip per node do not grow with cluster size", async () 
 
 test("no node of ten takes over 1.5 times its share of a failed node's load", async () => {
   const requests = sized({ short: 1_500, long: 3_000 });
-  const scale = new Scale({ nodes: 10, seed: 92, requests });
+  const scale = new ScaleBenchmark({ nodes: 10, seed: 92, requests });
   await scale.start();
-  const workOf = async (): Promise<ReadonlyMap<NodeId, number>> => {
+  const measureLoad = async (): Promise<ReadonlyMap<NodeId, number>> => {
     scale.observer.works.clear();
-    for (const kind of ["put", "get"] as const) await scale.askAll(kind);
+    for (const kind of ["put", "get"] as const) await scale.sendRequests(kind);
     return new Map(scale.observer.works);
   };
-  const before = await workOf();
+  const before = await measureLoad();
   const dead = 5;
   scale.world.crash(dead);
   await scale.world.run(5_000);
-  const after = await workOf();
+  const after = await measureLoad();
   const lost = before.get(dead) ?? 0;
   const fair = lost / scale.world.live.length;
   const taken = scale.world.live.map((id) => (after.get(id) ?? 0) - (before.get(id) ?? 0));
@@ -146,7 +148,7 @@ test("no node of ten takes over 1.5 times its share of a failed node's load", as
 });
 
 /** Counts the inter-node messages of puts and gets. */
-function requestMessages(world: World): number {
+function requestMessages(world: SimCluster): number {
   const kinds = ["read", "read-reply", "write", "write-reply", "forward", "forward-reply"] as const;
-  return kinds.reduce((sum, kind) => sum + (world.watch.counts.get(kind) ?? 0), 0);
+  return kinds.reduce((sum, kind) => sum + (world.watch.messageCounts.get(kind) ?? 0), 0);
 }

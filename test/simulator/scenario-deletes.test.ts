@@ -2,28 +2,28 @@
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { startClient } from "./load.ts";
-import { roundsAt } from "./rounds.ts";
-import { agreedOn, dropHints, get, ownersOf, put } from "./story.ts";
-import { World } from "./world.ts";
+import { readGcStates } from "./rounds.ts";
+import { convergedValues, dropHints, get, ownersOf, put } from "./story.ts";
+import { SimCluster } from "./world.ts";
 
 const quick = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
 const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`);
 
-async function remove(world: World, at: NodeId, key: string): Promise<void> {
+async function remove(world: SimCluster, at: NodeId, key: string): Promise<void> {
   const { context } = await get(world, at, key);
   expect(await put(world, at, key, undefined, { context })).toMatchObject({ kind: "stored" });
 }
 
-async function tombstonesIn(world: World): Promise<number> {
+async function countTombstones(world: SimCluster): Promise<number> {
   let tombstones = 0;
   for (const id of world.live) {
-    for (const state of await roundsAt(world, id)) tombstones += state.tombstones;
+    for (const state of await readGcStates(world, id)) tombstones += state.tombstones;
   }
   return tombstones;
 }
 
 test("a late hinted tombstone does not delete a recreated key", async () => {
-  const world = new World({ seed: 401, nodes: 5, cleanup: quick });
+  const world = new SimCluster({ seed: 401, nodes: 5, cleanup: quick });
   await world.start();
   const [first, , absent] = ownersOf(world, "a") as [NodeId, NodeId, NodeId];
   await put(world, first, "a", "old");
@@ -36,22 +36,22 @@ test("a late hinted tombstone does not delete a recreated key", async () => {
   const kept = world.notices.findLast(
     ({ notice }) => notice.kind === "hint-kept" && notice.target === absent,
   );
-  const keeper = kept?.node ?? 0;
-  expect(ownersOf(world, "a")).not.toContain(keeper);
-  world.crash(keeper, 1);
+  const holder = kept?.node ?? 0;
+  expect(ownersOf(world, "a")).not.toContain(holder);
+  world.crash(holder, 1);
   await world.restart(absent);
   await world.run(30_000);
   expect(await put(world, first, "a", "new")).toMatchObject({ kind: "stored" });
   await world.run(30_000);
-  await world.restart(keeper);
+  await world.restart(holder);
   await world.run(60_000);
-  expect(await agreedOn(world, ["a"])).toEqual({ a: ["new"] });
-  expect(await tombstonesIn(world)).toBe(0);
+  expect(await convergedValues(world, ["a"])).toEqual({ a: ["new"] });
+  expect(await countTombstones(world)).toBe(0);
   expect(world.watch.wrongs).toEqual([]);
 });
 
 test.each([1, 2])("anti-entropy with node %i alone propagates deletes", async (peer) => {
-  const world = new World({ seed: 402, nodes: 3 });
+  const world = new SimCluster({ seed: 402, nodes: 3 });
   await world.start();
   for (const key of keys) await put(world, 1, key, "old");
   await world.run(5_000);
@@ -62,12 +62,12 @@ test.each([1, 2])("anti-entropy with node %i alone propagates deletes", async (p
   world.network.partition([3], [3 - peer]);
   await world.restart(3);
   await world.run(90_000);
-  const values = await agreedOn(world, keys);
+  const values = await convergedValues(world, keys);
   for (const key of keys) expect(values[key], key).toEqual([]);
 });
 
 test("deletes win races with hints of the deleted values", async () => {
-  const world = new World({ seed: 403, nodes: 4 });
+  const world = new SimCluster({ seed: 403, nodes: 4 });
   await world.start();
   world.crash(3);
   await world.run(6_000);
@@ -77,13 +77,13 @@ test("deletes win races with hints of the deleted values", async () => {
   await world.restart(3);
   for (const key of keys) await remove(world, 1, key);
   await world.run(60_000);
-  const values = await agreedOn(world, keys);
+  const values = await convergedValues(world, keys);
   for (const key of keys) expect(values[key], key).toEqual([]);
   expect(world.watch.wrongs).toEqual([]);
 });
 
 test("deletes during a move reach the new owners", async () => {
-  const world = new World({ seed: 404, nodes: 3, partitions: 8 });
+  const world = new SimCluster({ seed: 404, nodes: 3, partitions: 8 });
   await world.start();
   for (const key of keys) await put(world, 1, key, "old");
   const { client } = startClient(world, { keys: ["other"], seed: 4, ms: 5_000 });
@@ -95,24 +95,24 @@ test("deletes during a move reach the new owners", async () => {
   expect(await world.runUntil(() => world.isAtRest, 300_000)).toBe(true);
   await world.run(20_000);
   expect(keys.some((key) => ownersOf(world, key).includes(newcomer))).toBe(true);
-  const values = await agreedOn(world, keys);
+  const values = await convergedValues(world, keys);
   for (const key of keys) expect(values[key], key).toEqual([]);
   expect(client.wrongs).toEqual([]);
 });
 
 test("a context older than a collected tombstone resurrects no value", async () => {
-  const world = new World({ seed: 405, nodes: 3, cleanup: quick });
+  const world = new SimCluster({ seed: 405, nodes: 3, cleanup: quick });
   await world.start();
   for (const key of ["a", "b"]) await put(world, 1, key, "old");
   const [a, b] = [await get(world, 2, "a"), await get(world, 2, "b")];
   for (const key of ["a", "b"]) await remove(world, 1, key);
   await world.run(30_000);
-  expect(await tombstonesIn(world)).toBe(0);
+  expect(await countTombstones(world)).toBe(0);
   await put(world, 3, "b", "anew");
   // Write with the contexts that were read before the deletes.
   await put(world, 2, "a", "mine", { context: a.context });
   await put(world, 2, "b", "mine", { context: b.context });
   await world.run(30_000);
-  expect(await agreedOn(world, ["a", "b"])).toEqual({ a: ["mine"], b: ["anew", "mine"] });
+  expect(await convergedValues(world, ["a", "b"])).toEqual({ a: ["mine"], b: ["anew", "mine"] });
   expect(world.watch.wrongs).toEqual([]);
 });

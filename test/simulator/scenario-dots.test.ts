@@ -3,11 +3,11 @@
  * one, and lose an acknowledged write.
  */
 import { expect, test } from "vitest";
-import { agreedOn, get, put } from "./story.ts";
-import { World } from "./world.ts";
+import { convergedValues, get, put } from "./story.ts";
+import { SimCluster } from "./world.ts";
 
 test("a node restored from a backup reuses no dot", async () => {
-  const world = new World({ seed: 441, nodes: 3 });
+  const world = new SimCluster({ seed: 441, nodes: 3 });
   await world.start();
   expect(await put(world, 3, "a", "first")).toMatchObject({ kind: "stored" });
   const seen = await get(world, 3, "a");
@@ -24,12 +24,12 @@ test("a node restored from a backup reuses no dot", async () => {
   const third = await put(world, 3, "a", "third", { context: seen.context });
   expect(third).toMatchObject({ kind: "stored" });
   await world.run(60_000);
-  expect(await agreedOn(world, ["a"])).toEqual({ a: ["second", "third"] });
+  expect(await convergedValues(world, ["a"])).toEqual({ a: ["second", "third"] });
   expect(world.watch.wrongs).toEqual([]);
 });
 
 test("a coordinator with read errors overwrites no existing value", async () => {
-  const world = new World({ seed: 442, nodes: 3 });
+  const world = new SimCluster({ seed: 442, nodes: 3 });
   await world.start();
   const keys = Array.from({ length: 12 }, (_, i) => `key ${i}`);
   for (const key of keys)
@@ -46,9 +46,9 @@ test("a coordinator with read errors overwrites no existing value", async () => 
     if (result?.kind === "stored") stored += 1;
   }
   disk.heal();
-  for (const id of world.startable) await world.restart(id);
+  for (const id of world.stopped) await world.restart(id);
   await world.run(60_000);
-  const values = await agreedOn(world, keys);
+  const values = await convergedValues(world, keys);
   for (const key of keys) expect(values[key], key).toContain("first");
   const seconds = keys.filter((key) => values[key]?.includes("second"));
   expect(seconds.length).toBeGreaterThanOrEqual(stored);
@@ -56,11 +56,11 @@ test("a coordinator with read errors overwrites no existing value", async () => 
 });
 
 test("a wiped node rejoins with a new ID and reuses no dot", async () => {
-  const world = new World({ seed: 443, nodes: 4 });
+  const world = new SimCluster({ seed: 443, nodes: 4 });
   await world.start();
   for (let i = 0; i < 10; i++) await put(world, 3, `key ${i}`, "before");
   await world.run(5_000);
-  world.forget(3);
+  world.destroy(3);
   await world.run(6_000);
   const id = await world.join(1, { address: "n3:7400" });
   expect(id).toBeGreaterThan(4);
@@ -70,7 +70,9 @@ test("a wiped node rejoins with a new ID and reuses no dot", async () => {
   expect(await world.runUntil(() => world.isAtRest, 300_000)).toBe(true);
   await world.run(60_000);
   for (let i = 0; i < 10; i++) {
-    expect(await agreedOn(world, [`key ${i}`])).toEqual({ [`key ${i}`]: ["after", "before"] });
+    expect(await convergedValues(world, [`key ${i}`])).toEqual({
+      [`key ${i}`]: ["after", "before"],
+    });
   }
   expect(world.watch.wrongs).toEqual([]);
 });

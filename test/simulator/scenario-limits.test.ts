@@ -1,45 +1,45 @@
 /** The sibling limit applies to client writes, but never to replication. */
 import { expect, test } from "vitest";
 import { siblingsMax } from "../../src/core/base/limits.ts";
-import { agreedOn, get, put } from "./story.ts";
-import { World } from "./world.ts";
+import { convergedValues, get, put } from "./story.ts";
+import { SimCluster } from "./world.ts";
 
 test("replicas merge more siblings than the limit after a network partition", async () => {
-  const world = new World({ seed: 421, nodes: 5 });
+  const world = new SimCluster({ seed: 421, nodes: 5 });
   await world.start();
   world.network.partition([1, 2], [3, 4, 5]);
   await world.run(8_000);
-  const each = siblingsMax - 10;
-  for (let i = 0; i < each; i++) {
+  const writesPerSide = siblingsMax - 10;
+  for (let i = 0; i < writesPerSide; i++) {
     expect(await put(world, 1, "a", `left ${i}`)).toMatchObject({ kind: "stored" });
     expect(await put(world, 4, "a", `right ${i}`)).toMatchObject({ kind: "stored" });
   }
   world.network.heal();
   await world.run(60_000);
-  expect((await agreedOn(world, ["a"]))["a"]).toHaveLength(2 * each);
+  expect((await convergedValues(world, ["a"]))["a"]).toHaveLength(2 * writesPerSide);
   const { values, context } = await get(world, 2, "a");
-  expect(values).toHaveLength(2 * each);
+  expect(values).toHaveLength(2 * writesPerSide);
   // A blind write is rejected, but a write with the full context replaces all siblings.
   const refused = await put(world, 5, "a", "blind");
   expect(refused).toMatchObject({ kind: "failed", code: "TOO_MANY_SIBLINGS", applied: "no" });
   expect(await put(world, 5, "a", "resolved", { context })).toMatchObject({ kind: "stored" });
   await world.run(20_000);
-  expect(await agreedOn(world, ["a"])).toEqual({ a: ["resolved"] });
+  expect(await convergedValues(world, ["a"])).toEqual({ a: ["resolved"] });
 });
 
 test("10,000 blind puts converge to a bounded number of siblings", async () => {
-  const world = new World({ seed: 422, nodes: 3 });
+  const world = new SimCluster({ seed: 422, nodes: 3 });
   await world.start();
   const codes = new Map<string, number>();
   for (let i = 0; i < 10_000; i++) {
     const result = await put(world, 1 + (i % 3), "a", `${i}`);
-    const said = result?.kind === "failed" ? result.code : String(result?.kind);
-    codes.set(said, (codes.get(said) ?? 0) + 1);
+    const code = result?.kind === "failed" ? result.code : String(result?.kind);
+    codes.set(code, (codes.get(code) ?? 0) + 1);
   }
   expect([...codes.keys()].sort()).toEqual(["TOO_MANY_SIBLINGS", "stored"]);
   expect(codes.get("stored")).toBeLessThanOrEqual(siblingsMax + 2);
   await world.run(20_000);
-  expect((await agreedOn(world, ["a"]))["a"]).toHaveLength(codes.get("stored") ?? 0);
+  expect((await convergedValues(world, ["a"]))["a"]).toHaveLength(codes.get("stored") ?? 0);
   // Other keys are unaffected.
   expect(await put(world, 2, "b", "fine")).toMatchObject({ kind: "stored" });
 });

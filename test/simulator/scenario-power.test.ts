@@ -1,17 +1,17 @@
 /** Acknowledged writes survive power cuts and disk errors. */
 import { expect, test } from "vitest";
-import { agreedOn, get, ownersOf, put } from "./story.ts";
-import { World } from "./world.ts";
+import { convergedValues, get, ownersOf, put } from "./story.ts";
+import { SimCluster } from "./world.ts";
 
 const slowDisks = { diskMsMax: 5 };
 
-async function restartAll(world: World): Promise<void> {
-  for (const id of world.startable) await world.restart(id);
+async function restartAll(world: SimCluster): Promise<void> {
+  for (const id of world.stopped) await world.restart(id);
   await world.run(3_000);
 }
 
 test("a write survives a cluster-wide power cut right after its acknowledgement", async () => {
-  const world = new World({ seed: 431, nodes: 3, ...slowDisks });
+  const world = new SimCluster({ seed: 431, nodes: 3, ...slowDisks });
   await world.start();
   for (let i = 0; i < 20; i++) {
     expect(await put(world, 1 + (i % 3), `key ${i}`, `of ${i}`)).toMatchObject({ kind: "stored" });
@@ -22,12 +22,12 @@ test("a write survives a cluster-wide power cut right after its acknowledgement"
 });
 
 test("a cluster-wide power cut at any step of a put loses no acknowledged write", async () => {
-  const world = new World({ seed: 432, nodes: 3, ...slowDisks });
+  const world = new SimCluster({ seed: 432, nodes: 3, ...slowDisks });
   await world.start();
-  let isOver = false;
+  let isDone = false;
   let acked = 0;
   let step = 0;
-  while (!isOver) {
+  while (!isDone) {
     step += 1;
     let left = step;
     world.beforeEffect = () => {
@@ -36,7 +36,7 @@ test("a cluster-wide power cut at any step of a put loses no acknowledged write"
     };
     const key = `key ${step}`;
     const result = await put(world, 1, key, "here");
-    isOver = left > 0;
+    isDone = left > 0;
     world.beforeEffect = () => {};
     for (const id of world.live) world.crash(id, 0);
     await restartAll(world);
@@ -48,7 +48,7 @@ test("a cluster-wide power cut at any step of a put loses no acknowledged write"
   expect(step).toBeGreaterThan(5);
   expect(acked).toBeGreaterThan(0);
   await world.run(20_000);
-  await agreedOn(
+  await convergedValues(
     world,
     Array.from({ length: step }, (_, i) => `key ${i + 1}`),
   );
@@ -56,7 +56,7 @@ test("a cluster-wide power cut at any step of a put loses no acknowledged write"
 });
 
 test("a disk write error stops the node before it acknowledges", async () => {
-  const world = new World({ seed: 433, nodes: 3, ...slowDisks });
+  const world = new SimCluster({ seed: 433, nodes: 3, ...slowDisks });
   await world.start();
   await put(world, 1, "a", "before");
   for (const operation of [1, 2, 3, 4]) {
@@ -64,11 +64,11 @@ test("a disk write error stops the node before it acknowledges", async () => {
     const disk = world.diskOf(2);
     disk.failAt(disk.operations + operation, "EIO");
     // With w = 3, the write needs an acknowledgement from node 2.
-    const refused = await put(world, 1, key, "all", { w: 3 });
-    const answered = refused?.kind === "stored";
+    const result = await put(world, 1, key, "all", { w: 3 });
+    const isStored = result?.kind === "stored";
     await world.run(1_000);
-    if (answered) continue;
-    expect(refused).toMatchObject({ kind: "failed" });
+    if (isStored) continue;
+    expect(result).toMatchObject({ kind: "failed" });
     expect(world.live, `operation ${operation}`).toEqual([1, 3]);
     expect((await get(world, 3, "a")).values).toEqual(["before"]);
     await world.restart(2);
@@ -76,7 +76,7 @@ test("a disk write error stops the node before it acknowledges", async () => {
     expect((await get(world, 2, "a")).values).toEqual(["before"]);
   }
   await world.run(30_000);
-  const values = await agreedOn(world, ["key 1", "key 2", "key 3", "key 4", "a"]);
+  const values = await convergedValues(world, ["key 1", "key 2", "key 3", "key 4", "a"]);
   expect(values["a"]).toEqual(["before"]);
   expect(ownersOf(world, "a")).toHaveLength(3);
 });

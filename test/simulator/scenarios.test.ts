@@ -2,14 +2,14 @@
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
-import { agreedOn, attempt, dropHints, get, ownersOf, put } from "./story.ts";
-import { World } from "./world.ts";
+import { convergedValues, dropHints, get, ownersOf, put, putAttempt } from "./story.ts";
+import { SimCluster } from "./world.ts";
 
 const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`);
 
 describe("write availability", () => {
   test("one node of three accepts w = 1 writes, and replicas converge without reads", async () => {
-    const world = new World({ seed: 1, nodes: 3 });
+    const world = new SimCluster({ seed: 1, nodes: 3 });
     await world.start();
     world.crash(2);
     world.crash(3);
@@ -20,12 +20,12 @@ describe("write availability", () => {
     await world.restart(2);
     await world.restart(3);
     await world.run(60_000);
-    const values = await agreedOn(world, keys);
+    const values = await convergedValues(world, keys);
     for (const key of keys) expect(values[key]).toEqual([`of ${key}`]);
   });
 
   test("anti-entropy repairs a replica when all hints are lost", async () => {
-    const world = new World({ seed: 2, nodes: 3 });
+    const world = new SimCluster({ seed: 2, nodes: 3 });
     await world.start();
     world.crash(2);
     await world.run(6_000);
@@ -33,12 +33,12 @@ describe("write availability", () => {
     for (const holder of [1, 3]) await dropHints(world, holder, 2);
     await world.restart(2);
     await world.run(90_000);
-    const values = await agreedOn(world, keys);
+    const values = await convergedValues(world, keys);
     for (const key of keys) expect(values[key]).toEqual([`of ${key}`]);
   });
 
   test("hints survive the restart of the node that keeps them", async () => {
-    const world = new World({ seed: 3, nodes: 4 });
+    const world = new SimCluster({ seed: 3, nodes: 4 });
     await world.start();
     const [first, second] = ownersOf(world, "a") as [NodeId, NodeId];
     world.crash(second);
@@ -51,11 +51,11 @@ describe("write availability", () => {
     }
     await world.restart(second);
     await world.run(60_000);
-    expect(await agreedOn(world, ["a"])).toEqual({ a: ["kept"] });
+    expect(await convergedValues(world, ["a"])).toEqual({ a: ["kept"] });
   });
 
   test("a write is rejected and not applied when fewer than w nodes are up", async () => {
-    const world = new World({ seed: 4, nodes: 3 });
+    const world = new SimCluster({ seed: 4, nodes: 3 });
     await world.start();
     world.crash(2);
     world.crash(3);
@@ -65,13 +65,13 @@ describe("write availability", () => {
     await world.restart(2);
     await world.restart(3);
     await world.run(60_000);
-    expect(await agreedOn(world, ["a"])).toEqual({ a: [] });
+    expect(await convergedValues(world, ["a"])).toEqual({ a: [] });
   });
 });
 
 describe("concurrent writes and deletes", () => {
   test("writes on both sides of a partition become siblings until a write merges them", async () => {
-    const world = new World({ seed: 5, nodes: 5 });
+    const world = new SimCluster({ seed: 5, nodes: 5 });
     await world.start();
     for (const key of keys) await put(world, 1, key, "before");
     const context = (await get(world, 1, "key 0")).context;
@@ -93,12 +93,12 @@ describe("concurrent writes and deletes", () => {
       await put(world, 2, key, "merged", { context: found.context });
     }
     await world.run(30_000);
-    const values = await agreedOn(world, keys);
+    const values = await convergedValues(world, keys);
     for (const key of keys) expect(values[key]).toEqual(["merged"]);
   });
 
   test("a stale replica does not resurrect a deleted value", async () => {
-    const world = new World({ seed: 6, nodes: 3 });
+    const world = new SimCluster({ seed: 6, nodes: 3 });
     await world.start();
     await put(world, 1, "a", "old");
     world.crash(3);
@@ -106,25 +106,25 @@ describe("concurrent writes and deletes", () => {
     await put(world, 1, "a", undefined, { context: (await get(world, 1, "a")).context });
     await world.restart(3);
     await world.run(60_000);
-    expect(await agreedOn(world, ["a"])).toEqual({ a: [] });
+    expect(await convergedValues(world, ["a"])).toEqual({ a: [] });
     expect((await get(world, 3, "a")).values).toEqual([]);
   });
 
   test("a delete keeps a concurrent value", async () => {
-    const world = new World({ seed: 7, nodes: 3 });
+    const world = new SimCluster({ seed: 7, nodes: 3 });
     await world.start();
     await put(world, 1, "a", "seen");
     const { context } = await get(world, 1, "a");
     await put(world, 2, "a", "unseen");
     await put(world, 1, "a", undefined, { context });
     await world.run(10_000);
-    expect(await agreedOn(world, ["a"])).toEqual({ a: ["unseen"] });
+    expect(await convergedValues(world, ["a"])).toEqual({ a: ["unseen"] });
   });
 });
 
 describe("restarts and retries", () => {
   test("a restarted cluster serves existing keys and reports missing ones", async () => {
-    const world = new World({ seed: 8, nodes: 3 });
+    const world = new SimCluster({ seed: 8, nodes: 3 });
     await world.start();
     for (const key of keys) await put(world, 1, key, `of ${key}`);
     for (const id of world.ids) world.crash(id, 0);
@@ -135,7 +135,7 @@ describe("restarts and retries", () => {
   });
 
   test("an acknowledgement for a previous incarnation is ignored", async () => {
-    const world = new World({ seed: 12, nodes: 3 });
+    const world = new SimCluster({ seed: 12, nodes: 3 });
     await world.start();
     world.crash(3);
     await world.run(6_000);
@@ -154,20 +154,23 @@ describe("restarts and retries", () => {
   });
 
   test("a write retried through other coordinators is stored once", async () => {
-    const world = new World({ seed: 9, nodes: 3 });
+    const world = new SimCluster({ seed: 9, nodes: 3 });
     await world.start();
-    const write = (at: NodeId, retried: boolean) => world.ask(at, attempt("once", retried));
+    const write = (at: NodeId, retried: boolean) =>
+      world.runRequest(at, putAttempt("once", retried));
     await Promise.all([write(1, false), write(2, true), write(3, true)]);
     await world.run(10_000);
-    expect(await agreedOn(world, ["a"])).toEqual({ a: ["once"] });
+    expect(await convergedValues(world, ["a"])).toEqual({ a: ["once"] });
   });
 
   test("a retry at an isolated node is deduplicated after 200 later writes", async () => {
-    const world = new World({ seed: 12, nodes: 3 });
+    const world = new SimCluster({ seed: 12, nodes: 3 });
     await world.start();
     world.network.partition([1, 2], [3]);
-    expect(await world.ask(1, attempt("first", false))).toMatchObject({ kind: "stored" });
-    expect(await world.ask(3, attempt("first", true))).toMatchObject({ applied: "maybe" });
+    expect(await world.runRequest(1, putAttempt("first", false))).toMatchObject({ kind: "stored" });
+    expect(await world.runRequest(3, putAttempt("first", true))).toMatchObject({
+      applied: "maybe",
+    });
     for (let i = 1; i <= 200; i++) {
       const { context } = await get(world, 1, "a");
       expect(await put(world, 1 + (i % 2), "a", `${i}`, { context })).toMatchObject({
@@ -177,11 +180,11 @@ describe("restarts and retries", () => {
     }
     world.network.heal();
     await world.run(60_000);
-    expect(await agreedOn(world, ["a"])).toEqual({ a: ["200"] });
+    expect(await convergedValues(world, ["a"])).toEqual({ a: ["200"] });
   });
 
   test("101 alternating writes from two clients leave two siblings", async () => {
-    const world = new World({ seed: 10, nodes: 3 });
+    const world = new SimCluster({ seed: 10, nodes: 3 });
     await world.start();
     let mine: CausalContext | undefined;
     let theirs: CausalContext | undefined;
@@ -194,11 +197,11 @@ describe("restarts and retries", () => {
       else theirs = result.context;
     }
     await world.run(10_000);
-    expect((await agreedOn(world, ["a"]))["a"]).toEqual(["100", "99"]);
+    expect((await convergedValues(world, ["a"]))["a"]).toEqual(["100", "99"]);
   });
 
   test("no replica returns an expired value", async () => {
-    const world = new World({ seed: 11, nodes: 3 });
+    const world = new SimCluster({ seed: 11, nodes: 3 });
     await world.start();
     await put(world, 1, "a", "short", { ttlMs: 1_000 });
     expect((await get(world, 2, "a")).values).toEqual(["short"]);

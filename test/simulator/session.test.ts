@@ -12,14 +12,14 @@ import type { Command, Result } from "../../src/core/commands.ts";
 import { decodeUnverifiedContext, signContext } from "../../src/core/protocol/context-token.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
 import { ClusterError, isClusterError } from "../../src/errors.ts";
-import { cuts } from "./faults/network.ts";
+import { networkPartitions } from "./faults/network.ts";
 import { blackouts, crashes, freezes } from "./faults/process.ts";
-import { rough } from "./network.ts";
+import { lossyNetwork } from "./network.ts";
 import { Operator } from "./operator.ts";
-import { contains } from "./reach.ts";
-import { makeTrouble } from "./trouble.ts";
+import { includesContext } from "./reach.ts";
+import { runWithFaults } from "./trouble.ts";
 import { keyFrom, textOf } from "./workload.ts";
-import { World } from "./world.ts";
+import { SimCluster } from "./world.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 const keys = ["a", "b", "c"];
@@ -28,14 +28,14 @@ const macKeys = [{ number: 1, bytes: new Uint8Array(16) }] as const;
 const about = { strict: false, deadlineMs: 600, trace: false };
 
 /** Sends each request to a random node, because reads from one node are trivially monotonic. */
-function bucketOf(world: World, random: Random): Bucket {
-  const ask = async (command: Command): Promise<Result & { context: CausalContext }> => {
+function createSimBucket(world: SimCluster, random: Random): Bucket {
+  const send = async (command: Command): Promise<Result & { context: CausalContext }> => {
     const node = world.serving[random.below(Math.max(1, world.serving.length))] ?? 1;
     const result = await world.request(node, command);
     if (result?.kind === "found" || result?.kind === "stored") return result;
     throw new ClusterError("READ_TIMEOUT", result === undefined ? "no answer" : result.kind);
   };
-  const sealed = (key: Key, context: CausalContext): Context =>
+  const sign = (key: Key, context: CausalContext): Context =>
     new Context(signContext({ context, fastest: 0 }, { clusterId, key }, macKeys));
   const write = async (name: string, value: Uint8Array | undefined, context?: Context) => {
     const key = keyFrom(name);
@@ -46,38 +46,38 @@ function bucketOf(world: World, random: Random): Bucket {
       retried: false,
     };
     const more = { value, context: seen, operation, ttlMs: 0, w: 2, ...about };
-    const stored = await ask({ kind: "put", key, ...more });
-    return { context: sealed(key, stored.context), acks: 2 };
+    const stored = await send({ kind: "put", key, ...more });
+    return { context: sign(key, stored.context), acks: 2 };
   };
-  const refuse = (): never => expect.unreachable("not used in this test");
+  const unsupported = (): never => expect.unreachable("not used in this test");
   return {
     get: async (name, options) => {
       const key = keyFrom(textOf(name as Uint8Array));
-      const found = await ask({ kind: "get", key, r: options?.r ?? 1, ...about });
+      const found = await send({ kind: "get", key, r: options?.r ?? 1, ...about });
       const values = found.kind === "found" ? [...found.values] : [];
-      return { values, context: sealed(key, found.context) } as unknown as Found;
+      return { values, context: sign(key, found.context) } as unknown as Found;
     },
     put: (name, value, options) =>
       write(textOf(name as Uint8Array), Buffer.from(value as string), options?.context),
     delete: (name, options) => write(textOf(name as Uint8Array), undefined, options?.context),
-    update: refuse,
-    getMany: refuse,
-    scan: refuse,
+    update: unsupported,
+    getMany: unsupported,
+    scan: unsupported,
   };
 }
 
 /** Runs one session and checks each result against the earlier ones. */
-class Program {
+class SessionClient {
   readonly counts = { read: 0, wrote: 0, refused: 0, failed: 0 };
   readonly wrongs: string[] = [];
   readonly #session: ClusterSession;
   readonly #random: Random;
   readonly #name: string;
   readonly #last = new Map<string, { context: CausalContext; values: readonly string[] }>();
-  readonly #gone = new Set<string>();
+  readonly #superseded = new Set<string>();
 
-  constructor(world: World, name: string, random: Random) {
-    const bucket = bucketOf(world, random);
+  constructor(world: SimCluster, name: string, random: Random) {
+    const bucket = createSimBucket(world, random);
     this.#session = new ClusterSession({ bucket, timeoutMs: 5_000, n: () => 3 });
     this.#random = random;
     this.#name = name;
@@ -88,62 +88,67 @@ class Program {
     try {
       const { values, context } = await this.#session.get(key);
       this.counts.read += 1;
-      this.#judge(key, decodeUnverifiedContext(context.bytes), values.map(textOf));
+      this.#checkMonotonic(key, decodeUnverifiedContext(context.bytes), values.map(textOf));
       if (this.#random.below(3) === 0) return;
       const value = `${this.#name}.${this.counts.read}`;
       const stored = await this.#session.put(key, value, { context });
       this.counts.wrote += 1;
-      this.#judge(key, decodeUnverifiedContext(stored.context.bytes), undefined);
+      this.#checkMonotonic(key, decodeUnverifiedContext(stored.context.bytes), undefined);
     } catch (error) {
-      const isToldSo = isClusterError(error, "SESSION_NOT_SATISFIED");
-      this.counts[isToldSo ? "refused" : "failed"] += 1;
+      const isUnsatisfied = isClusterError(error, "SESSION_NOT_SATISFIED");
+      this.counts[isUnsatisfied ? "refused" : "failed"] += 1;
     }
   }
 
-  #judge(key: string, context: CausalContext, values: readonly string[] | undefined): void {
+  #checkMonotonic(
+    key: string,
+    context: CausalContext,
+    values: readonly string[] | undefined,
+  ): void {
     const last = this.#last.get(key);
-    if (last !== undefined && !contains(context, last.context)) {
+    if (last !== undefined && !includesContext(context, last.context)) {
       this.wrongs.push(`${this.#name} received an older context for ${key}`);
     }
     this.#last.set(key, { context, values: values ?? last?.values ?? [] });
     if (values === undefined) return;
     for (const value of values) {
-      if (this.#gone.has(value)) this.wrongs.push(`${this.#name} sees ${value} again`);
+      if (this.#superseded.has(value)) this.wrongs.push(`${this.#name} sees ${value} again`);
     }
-    for (const value of last?.values ?? []) if (!values.includes(value)) this.#gone.add(value);
+    for (const value of last?.values ?? [])
+      if (!values.includes(value)) this.#superseded.add(value);
   }
 }
 
-test.each([seed, seed + 1])("session reads are monotonic, seed %i", async (own) => {
+test.each([seed, seed + 1])("session reads are monotonic, seed %i", async (runSeed) => {
   const cleanup = { intervalMs: 1e9 };
-  const world = new World({ seed: own, nodes: 5, w: 2, r: 1, diskMsMax: 3, cleanup });
+  const world = new SimCluster({ seed: runSeed, nodes: 5, w: 2, r: 1, diskMsMax: 3, cleanup });
   await world.start();
-  world.network.weather = rough;
+  world.network.weather = lossyNetwork;
   const until = world.timeline.now + 12_000;
-  const programs = ["u", "v", "w", "x"].map((name, i) => {
-    const random = seededRandom(own * 17 + i);
-    const program = new Program(world, name, random);
+  const clients = ["u", "v", "w", "x"].map((name, i) => {
+    const random = seededRandom(runSeed * 17 + i);
+    const client = new SessionClient(world, name, random);
     const loop = async (): Promise<void> => {
       while (world.timeline.now < until) {
-        await program.step();
+        await client.step();
         await world.pause(5 + random.below(30));
       }
     };
     void loop();
-    return program;
+    return client;
   });
   const operator = new Operator();
-  const kinds = [crashes(operator, 3), blackouts(operator), cuts, freezes];
-  const done = await makeTrouble(world, { seed: own, ms: 12_000, kinds });
-  const told = programs.map(({ counts }) => counts);
-  const story = [`SEED=${own}`, ...done, JSON.stringify(told)].join("\n");
-  expect([...world.watch.wrongs, ...programs.flatMap(({ wrongs }) => wrongs)], story).toEqual([]);
+  const kinds = [crashes(operator, 3), blackouts(operator), networkPartitions, freezes];
+  const done = await runWithFaults(world, { seed: runSeed, ms: 12_000, kinds });
+  const allCounts = clients.map(({ counts }) => counts);
+  const story = [`SEED=${runSeed}`, ...done, JSON.stringify(allCounts)].join("\n");
+  expect([...world.watch.wrongs, ...clients.flatMap(({ wrongs }) => wrongs)], story).toEqual([]);
   expect(
-    told.reduce((sum, { read }) => sum + read, 0),
+    allCounts.reduce((sum, { read }) => sum + read, 0),
     story,
   ).toBeGreaterThan(50);
   expect(
-    told.reduce((sum, { wrote }) => sum + wrote, 0),
+    allCounts.reduce((sum, { wrote }) => sum + wrote, 0),
     story,
   ).toBeGreaterThan(20);
 });

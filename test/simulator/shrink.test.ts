@@ -1,13 +1,13 @@
 /** Minimization of failing runs. */
 import { expect, test } from "vitest";
-import { commandOf, parseKept } from "./command.ts";
+import { parseCorpusEntry, reproCommand } from "./command.ts";
 import type { RunOptions } from "./run.ts";
 import { shrink, type Trial } from "./shrink.ts";
 
 const all = Array.from({ length: 40 }, (_, i) => `${i % 2 === 0 ? "crash" : "cut"} ${i}`);
 
 /** A fake run that fails if it has all `needed` faults and at least `nodesMin` nodes. */
-function breaksBy(needed: readonly string[], nodesMin: number) {
+function failsWith(needed: readonly string[], nodesMin: number) {
   return async (options: RunOptions): Promise<Trial> => {
     const { script = all, without = [], nodes = 5 } = options;
     const struck = script.filter((name) => !without.includes(name.replace(/ \d+$/, "")));
@@ -20,7 +20,7 @@ function breaksBy(needed: readonly string[], nodesMin: number) {
 }
 
 test("shrinking removes unneeded fault kinds, nodes, clients, time and faults", async () => {
-  const run = breaksBy(["crash 4", "crash 30"], 4);
+  const run = failsWith(["crash 4", "crash 30"], 4);
   const shrunk = await shrink({ seed: 7, seconds: 20 }, { run, runsMax: 200 });
   expect(shrunk?.options).toEqual({
     seed: 7,
@@ -35,7 +35,7 @@ test("shrinking removes unneeded fault kinds, nodes, clients, time and faults", 
 
 test("shrinking keeps faults that fail only in combination", async () => {
   const needed = ["cut 1", "crash 16", "cut 39"];
-  const shrunk = await shrink({ seed: 7 }, { run: breaksBy(needed, 1), runsMax: 500 });
+  const shrunk = await shrink({ seed: 7 }, { run: failsWith(needed, 1), runsMax: 500 });
   expect(shrunk?.options.script).toEqual(needed);
 });
 
@@ -46,20 +46,23 @@ test("shrinking ignores different failures and passing runs", async () => {
   });
   const shrunk = await shrink({ seed: 1 }, { run, runsMax: 50 });
   expect(shrunk?.options.nodes).toBeUndefined();
-  const fine = async (): Promise<Trial> => ({ struck: [], wrongs: [] });
-  expect(await shrink({ seed: 1 }, { run: fine, runsMax: 50 })).toBeUndefined();
+  const passing = async (): Promise<Trial> => ({ struck: [], wrongs: [] });
+  expect(await shrink({ seed: 1 }, { run: passing, runsMax: 50 })).toBeUndefined();
 });
 
 test("shrinking stops after runsMax runs", async () => {
-  const shrunk = await shrink({ seed: 7 }, { run: breaksBy(["cut 1"], 1), runsMax: 9 });
+  const shrunk = await shrink({ seed: 7 }, { run: failsWith(["cut 1"], 1), runsMax: 9 });
   expect(shrunk?.runs).toBe(9);
 });
 
 test("a run formats as a command and parses from a corpus entry", () => {
   const run = { seed: 7, seconds: 5, nodes: 4, without: ["cut"], script: ["crash 3", "join 1"] };
-  expect(commandOf(run)).toBe(
+  expect(reproCommand(run)).toBe(
     'npm run sim -- --seed 7 --seconds 5 --nodes 4 --without cut --script "crash 3,join 1"',
   );
-  expect(parseKept(JSON.stringify({ why: "found once", run }))).toEqual({ why: "found once", run });
-  expect(() => parseKept('{"why":"no seed","run":{}}')).toThrow("seed");
+  expect(parseCorpusEntry(JSON.stringify({ why: "found once", run }))).toEqual({
+    why: "found once",
+    run,
+  });
+  expect(() => parseCorpusEntry('{"why":"no seed","run":{}}')).toThrow("seed");
 });

@@ -9,13 +9,13 @@ export interface Trial {
   readonly struck: readonly string[];
 }
 
-export interface ShrinkParts {
+export interface ShrinkDeps {
   readonly run: (options: RunOptions) => Promise<Trial>;
   readonly runsMax: number;
-  readonly said?: (line: string) => void;
+  readonly log?: (line: string) => void;
 }
 
-export interface Shrunk {
+export interface ShrinkResult {
   readonly options: RunOptions;
   readonly wrongs: readonly string[];
   readonly runs: number;
@@ -23,39 +23,42 @@ export interface Shrunk {
 
 const nodesMin = 3;
 
-export async function shrink(start: RunOptions, parts: ShrinkParts): Promise<Shrunk | undefined> {
-  const first = await parts.run(start);
+export async function shrink(
+  start: RunOptions,
+  deps: ShrinkDeps,
+): Promise<ShrinkResult | undefined> {
+  const first = await deps.run(start);
   if (first.wrongs.length === 0) return undefined;
-  const shrinker = new Shrinker(start, first, parts);
-  await shrinker.configuration();
+  const shrinker = new Shrinker(start, first, deps);
+  await shrinker.shrinkConfiguration();
   await shrinker.script();
   return shrinker.result;
 }
 
 class Shrinker {
-  readonly #parts: ShrinkParts;
-  readonly #shapes: ReadonlySet<string>;
+  readonly #parts: ShrinkDeps;
+  readonly #signatures: ReadonlySet<string>;
   #best: RunOptions;
   #trial: Trial;
   #runs = 1;
 
-  constructor(start: RunOptions, first: Trial, parts: ShrinkParts) {
-    this.#parts = parts;
+  constructor(start: RunOptions, first: Trial, deps: ShrinkDeps) {
+    this.#parts = deps;
     this.#best = start;
     this.#trial = first;
-    this.#shapes = new Set(first.wrongs.map(shapeOf));
+    this.#signatures = new Set(first.wrongs.map(failureSignature));
   }
 
-  get result(): Shrunk {
+  get result(): ShrinkResult {
     return { options: this.#best, wrongs: this.#trial.wrongs, runs: this.#runs };
   }
 
-  async configuration(): Promise<void> {
+  async shrinkConfiguration(): Promise<void> {
     for (const kind of new Set(this.#trial.struck.map(kindOf))) {
       await this.#try({ without: [...(this.#best.without ?? []), kind] });
     }
-    for (const exposure of ["echo", "repeat", "loss", "latency"]) {
-      await this.#try({ without: [...(this.#best.without ?? []), exposure] });
+    for (const frameFault of ["echo", "repeat", "loss", "latency"]) {
+      await this.#try({ without: [...(this.#best.without ?? []), frameFault] });
     }
     for (const nodes of [4, nodesMin]) await this.#try({ nodes });
     for (const clients of [3, 1]) await this.#try({ clients });
@@ -68,19 +71,19 @@ class Shrinker {
   /** Removes halves of the script, then quarters and so on, until no fault can be removed. */
   async script(): Promise<void> {
     if (!(await this.#try({ script: this.#trial.struck }))) return;
-    for (let parts = 2; ; ) {
+    for (let chunks = 2; ; ) {
       const script = this.#best.script ?? [];
       if (script.length === 0) return;
-      const size = Math.ceil(script.length / parts);
+      const size = Math.ceil(script.length / chunks);
       let isSmaller = false;
       for (let at = 0; at < script.length && !isSmaller; at += size) {
         isSmaller = await this.#try({
           script: [...script.slice(0, at), ...script.slice(at + size)],
         });
       }
-      if (isSmaller) parts = Math.max(2, parts - 1);
+      if (isSmaller) chunks = Math.max(2, chunks - 1);
       else if (size === 1) return;
-      else parts = Math.min(script.length, 2 * parts);
+      else chunks = Math.min(script.length, 2 * chunks);
     }
   }
 
@@ -89,8 +92,8 @@ class Shrinker {
     const options = { ...this.#best, ...change };
     this.#runs += 1;
     const trial = await this.#parts.run(options);
-    const fails = trial.wrongs.some((wrong) => this.#shapes.has(shapeOf(wrong)));
-    this.#parts.said?.(`${fails ? "fails" : "passes"} with ${JSON.stringify(change)}`);
+    const fails = trial.wrongs.some((wrong) => this.#signatures.has(failureSignature(wrong)));
+    this.#parts.log?.(`${fails ? "fails" : "passes"} with ${JSON.stringify(change)}`);
     if (!fails) return false;
     this.#best = options;
     this.#trial = trial;
@@ -98,12 +101,12 @@ class Shrinker {
   }
 }
 
-function kindOf(strike: string): string {
-  return strike.replace(/ \d+$/, "");
+function kindOf(fault: string): string {
+  return fault.replace(/ \d+$/, "");
 }
 
 /** Strips keys, values and numbers from a violation, so that failures compare across runs. */
-function shapeOf(wrong: string): string {
+function failureSignature(wrong: string): string {
   const [line = ""] = wrong.split("\n");
   return line
     .replace(/\b[a-z]\.\d+\b|\d+/g, "#")

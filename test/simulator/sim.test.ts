@@ -1,19 +1,19 @@
 /** Random simulator runs. Every tenth seed runs twice. SEED and SEEDS select other seeds. */
 import { describe, expect, test } from "vitest";
 import { sized } from "../support/test-size.ts";
-import { commandOf } from "./command.ts";
+import { reproCommand } from "./command.ts";
 import { runSeed } from "./run.ts";
 
 const first = Number(process.env["SEED"] ?? 1);
 const count = Number(process.env["SEEDS"] ?? sized({ short: 5, long: 60 }));
 
 describe("invariants hold under random network, process, disk and membership faults", () => {
-  for (let seed = first; seed < first + count; seed++) test(`seed ${seed}`, () => play(seed));
+  for (let seed = first; seed < first + count; seed++) test(`seed ${seed}`, () => checkSeed(seed));
 });
 
-async function play(seed: number): Promise<void> {
+async function checkSeed(seed: number): Promise<void> {
   const { wrongs, story, history, world } = await runSeed({ seed });
-  const why = `${commandOf({ seed })}\n${story}`;
+  const why = `${reproCommand({ seed })}\n${story}`;
   expect(wrongs, why).toEqual([]);
   expect(history.filter(({ outcome }) => outcome === "acked").length, why).toBeGreaterThan(20);
   if (seed % 10 !== 0) return;

@@ -1,17 +1,17 @@
 /** Staged, conflicting and aborted ring changes. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
-import { roundsAt } from "./rounds.ts";
-import { agreedOn, get, put } from "./story.ts";
-import { World } from "./world.ts";
+import { readGcStates } from "./rounds.ts";
+import { convergedValues, get, put } from "./story.ts";
+import { SimCluster } from "./world.ts";
 
 const quick = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
-const comer = { address: "somewhere:1", dc: "dc1", rack: "rack1", weight: 1, stage: true };
+const candidate = { address: "somewhere:1", dc: "dc1", rack: "rack1", weight: 1, stage: true };
 
 test("a staged node that is down does not block tombstone GC", async () => {
-  const world = new World({ seed: 41, nodes: 3, cleanup: quick });
+  const world = new SimCluster({ seed: 41, nodes: 3, cleanup: quick });
   await world.start();
-  await world.admin(1, "join", { ...comer, protocol: 2 });
+  await world.admin(1, "join", { ...candidate, protocol: 2 });
   expect(world.ringOf(1).staged).toHaveLength(1);
   for (const key of ["a", "b", "c"]) {
     await put(world, 1, key, "old");
@@ -20,14 +20,14 @@ test("a staged node that is down does not block tombstone GC", async () => {
   }
   await world.run(20_000);
   for (const id of world.live) {
-    const rounds = await roundsAt(world, id);
+    const rounds = await readGcStates(world, id);
     expect(rounds.reduce((sum, { reapable }) => sum + reapable, 0)).toBe(0);
   }
   expect(world.watch.wrongs).toEqual([]);
 });
 
 test("both sides of a network partition adopt the majority's ring change", async () => {
-  const world = new World({ seed: 42, nodes: 5 });
+  const world = new SimCluster({ seed: 42, nodes: 5 });
   await world.start();
   world.network.partition([1, 2], [3, 4, 5]);
   const leave = (via: NodeId, node: NodeId) => {
@@ -39,14 +39,14 @@ test("both sides of a network partition adopt the majority's ring change", async
       deadlineMs: 4_000,
     });
   };
-  const [few, many] = [leave(1, 3), leave(5, 1)];
+  const [minority, majority] = [leave(1, 3), leave(5, 1)];
   await world.run(6_000);
-  expect(await few).toMatchObject({ kind: "failed", code: "QUORUM_UNAVAILABLE" });
-  expect(await many).toMatchObject({ kind: "answer" });
+  expect(await minority).toMatchObject({ kind: "failed", code: "QUORUM_UNAVAILABLE" });
+  expect(await majority).toMatchObject({ kind: "answer" });
   world.network.heal();
-  const isOver = (): boolean =>
+  const isDone = (): boolean =>
     world.live.every((id) => world.ringOf(id).members[0]?.state === "left");
-  expect(await world.runUntil(isOver)).toBe(true);
+  expect(await world.runUntil(isDone)).toBe(true);
   for (const id of [2, 3, 4, 5]) {
     const { members, moves } = world.ringOf(id);
     expect(members.map(({ state }) => state)).toEqual(["left", ...Array(4).fill("member")]);
@@ -56,7 +56,7 @@ test("both sides of a network partition adopt the majority's ring change", async
 });
 
 test("aborting a join restores the owners and removes the new node", async () => {
-  const world = new World({ seed: 43, nodes: 4 });
+  const world = new SimCluster({ seed: 43, nodes: 4 });
   await world.start();
   const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`);
   for (const key of keys) await put(world, 1, key, `of ${key}`);
@@ -65,17 +65,17 @@ test("aborting a join restores the owners and removes the new node", async () =>
   expect(world.ringOf(1).moves.length).toBeGreaterThan(0);
   await world.admin(1, "abort", {});
   for (const key of keys) await put(world, 2, `${key} later`, "late");
-  const isGone = (): boolean =>
+  const hasLeft = (): boolean =>
     world.ringOf(1).members.find(({ id }) => id === newcomer)?.state === "left";
-  expect(await world.runUntil(isGone)).toBe(true);
+  expect(await world.runUntil(hasLeft)).toBe(true);
   const { moves, owners } = world.ringOf(1);
   expect([moves, owners.map((row) => [...row].sort())]).toEqual([
     [],
     before.map((row) => [...row].sort()),
   ]);
-  world.forget(newcomer);
+  world.destroy(newcomer);
   await world.run(5_000);
-  const values = await agreedOn(world, keys);
+  const values = await convergedValues(world, keys);
   for (const key of keys) expect(values[key]).toEqual([`of ${key}`]);
   expect(world.watch.wrongs).toEqual([]);
 });

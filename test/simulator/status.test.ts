@@ -3,16 +3,16 @@ import { expect, test } from "vitest";
 import { nextPollArgs } from "../../bin/lib/cluster-health.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Status } from "../../src/index.ts";
-import { World } from "./world.ts";
+import { SimCluster } from "./world.ts";
 
 test("status reports rootsAgree once each partition has matched in some poll", async () => {
-  const world = new World({ seed: 7, nodes: 3 });
+  const world = new SimCluster({ seed: 7, nodes: 3 });
   await world.start();
   let operations = 0;
   /** Starts a write without waiting for it, so that replicas differ during each poll. */
   const write = (): void => {
     operations += 1;
-    void world.ask(1, {
+    void world.runRequest(1, {
       kind: "put",
       key: keyOf("", Buffer.from(`key ${operations}`)),
       context: undefined,
@@ -25,20 +25,20 @@ test("status reports rootsAgree once each partition has matched in some poll", a
       trace: false,
     });
   };
-  const look = async (earlier: object): Promise<Status> => {
+  const poll = async (earlier: object): Promise<Status> => {
     for (let i = 0; i < 8; i++) write();
     return (await world.admin(1, "status", earlier)) as Status;
   };
-  let looks = 0;
-  let found = await look({});
-  while (!found.rootsAgree && looks < 20) {
-    expect(await look({})).toMatchObject({ rootsAgree: false });
-    looks += 1;
-    found = await look(nextPollArgs(found));
+  let polls = 0;
+  let found = await poll({});
+  while (!found.rootsAgree && polls < 20) {
+    expect(await poll({})).toMatchObject({ rootsAgree: false });
+    polls += 1;
+    found = await poll(nextPollArgs(found));
   }
   expect(found).toMatchObject({ rootsAgree: true, differing: [] });
-  expect(looks).toBeGreaterThan(0);
+  expect(polls).toBeGreaterThan(0);
   // Poll results from an older epoch are discarded.
   const stale = { epoch: found.epoch - 1, differing: [] };
-  expect(await look(stale)).toMatchObject({ rootsAgree: false });
+  expect(await poll(stale)).toMatchObject({ rootsAgree: false });
 });

@@ -5,9 +5,9 @@ import type { Command, Result } from "../../src/core/commands.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
-import { heldIn } from "./inspect.ts";
+import { readReplicas } from "./inspect.ts";
 import { keyFrom, textOf } from "./workload.ts";
-import type { World } from "./world.ts";
+import type { SimCluster } from "./world.ts";
 
 let operations = 0;
 
@@ -19,14 +19,14 @@ export interface PutOptions {
 }
 
 export async function put(
-  world: World,
+  world: SimCluster,
   at: NodeId,
   key: string,
   value: string | undefined,
   { context, w, ttlMs = 0, strict = false }: PutOptions = {},
 ): Promise<Result | undefined> {
   operations += 1;
-  return world.ask(at, {
+  return world.runRequest(at, {
     kind: "put",
     key: keyFrom(key),
     context,
@@ -41,7 +41,7 @@ export async function put(
 }
 
 /** Builds a put to key "a" with a fixed operation ID, to simulate retries. */
-export function attempt(value: string, retried: boolean): Command {
+export function putAttempt(value: string, retried: boolean): Command {
   return {
     kind: "put",
     key: keyFrom("a"),
@@ -56,8 +56,8 @@ export function attempt(value: string, retried: boolean): Command {
   };
 }
 
-export async function get(world: World, at: NodeId, key: string, r?: number) {
-  const result = await world.ask(at, {
+export async function get(world: SimCluster, at: NodeId, key: string, r?: number) {
+  const result = await world.runRequest(at, {
     kind: "get",
     key: keyFrom(key),
     r,
@@ -71,24 +71,24 @@ export async function get(world: World, at: NodeId, key: string, r?: number) {
 }
 
 /** Asserts that all owners agree on each key, and returns the values. */
-export async function agreedOn(
-  world: World,
+export async function convergedValues(
+  world: SimCluster,
   keys: readonly string[],
 ): Promise<Record<string, string[]>> {
   const values: Record<string, string[]> = {};
-  for (const [key, copies] of await heldIn(world, keys)) {
+  for (const [key, copies] of await readReplicas(world, keys)) {
     expect(new Set(copies.map(({ versions }) => versions)).size, `${key} differs`).toBe(1);
     values[key] = [...(copies[0]?.values ?? [])].sort();
   }
   return values;
 }
 
-export function ownersOf(world: World, key: string): readonly NodeId[] {
+export function ownersOf(world: SimCluster, key: string): readonly NodeId[] {
   const ring = new Ring(world.ring, 0);
   return ring.owners(ring.partitionOf(keyFrom(key)));
 }
 
-export async function dropHints(world: World, holder: NodeId, target: NodeId): Promise<void> {
+export async function dropHints(world: SimCluster, holder: NodeId, target: NodeId): Promise<void> {
   const store = world.storeOf(holder);
   for (;;) {
     let isLast: boolean | undefined;

@@ -3,24 +3,27 @@ import { assert, describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { decodeFrame } from "../../src/core/protocol/codec.ts";
-import { isolateGroup, keyIn, type Switch, switchesIn } from "./faults/moves.ts";
+import { isolateGroup, keyIn, type OwnerSwitch, switchesIn } from "./faults/moves.ts";
 import { get, ownersOf, put } from "./story.ts";
 import { keyFrom, textOf } from "./workload.ts";
-import { World } from "./world.ts";
+import { SimCluster } from "./world.ts";
 
 const partitions = 16;
 const strict = { strict: true, w: 2 };
 
 /** Returns the values, or the error code. */
-async function strictGet(world: World, node: NodeId, key: string) {
+async function strictGet(world: SimCluster, node: NodeId, key: string) {
   const options = { r: 2, strict: true, deadlineMs: 2_000, trace: false };
-  const result = await world.ask(node, { kind: "get", key: keyFrom(key), ...options });
+  const result = await world.runRequest(node, { kind: "get", key: keyFrom(key), ...options });
   if (result?.kind === "found") return result.values.map(textOf).sort();
   return result?.kind === "failed" ? result.code : undefined;
 }
 
 /** Drops the messages that match. Returns a function that removes the filter. */
-function dropMessages(world: World, matches: (kind: string, to: NodeId) => boolean): () => void {
+function dropMessages(
+  world: SimCluster,
+  matches: (kind: string, to: NodeId) => boolean,
+): () => void {
   const { network } = world;
   const send = network.send.bind(network);
   network.send = (from, to, bytes, deliver) => {
@@ -34,13 +37,18 @@ function dropMessages(world: World, matches: (kind: string, to: NodeId) => boole
 }
 
 test.each([
-  ["a join", 6, (world: World) => world.join(1)],
-  ["a leave", 6, (world: World) => world.admin(1, "leave", { node: 4 })],
-  ["a join in one of two data centres", 9, (world: World) => world.join(1, { dc: "dc2" })],
+  ["a join", 6, (world: SimCluster) => world.join(1)],
+  ["a leave", 6, (world: SimCluster) => world.admin(1, "leave", { node: 4 })],
+  ["a join in one of two data centres", 9, (world: SimCluster) => world.join(1, { dc: "dc2" })],
 ])("old owners isolated at the end of %s fail strict reads", async (_, nodes, change) => {
-  const world = new World({ seed: 1, nodes, partitions, dcOf: (id) => (id > 6 ? "dc2" : "dc1") });
+  const world = new SimCluster({
+    seed: 1,
+    nodes,
+    partitions,
+    dcOf: (id) => (id > 6 ? "dc2" : "dc1"),
+  });
   await world.start();
-  let move: Switch | undefined;
+  let move: OwnerSwitch | undefined;
   world.beforeEffect = (node, effect) => {
     if (move !== undefined) return;
     [move] = switchesIn(world, node, effect);
@@ -59,20 +67,20 @@ test.each([
   world.network.heal();
   await world.run(10_000);
   expect(await strictGet(world, move.staying, key)).toEqual(["new"]);
-  expect(world.watch.answers.checksStrictReads).toBe(true);
+  expect(world.watch.replies.checksStrictReads).toBe(true);
   expect(world.watch.wrongs).toEqual([]);
 });
 
 describe("a coordinator that missed the whole move", () => {
   /** Moves a partition away from node 2, then connects node 2 to one remaining owner only. */
   async function missMove() {
-    const world = new World({ seed: 2, nodes: 6, partitions });
+    const world = new SimCluster({ seed: 2, nodes: 6, partitions });
     await world.start();
     const before = world.ring;
     const allowRing = dropMessages(world, (kind, to) => kind === "ring" && to === 2);
     world.network.partition([2], [1, 3, 4, 5, 6, 7]);
     await world.join(1);
-    expect(await world.runUntilCalm(() => world.ring.moves.length === 0, 120_000)).toBe(true);
+    expect(await world.pollUntil(() => world.ring.moves.length === 0, 120_000)).toBe(true);
     const partition = before.owners.findIndex(
       (row, i) => row.includes(2) && !world.ring.owners[i]?.includes(2),
     );
@@ -129,14 +137,14 @@ describe("a coordinator that missed the whole move", () => {
 });
 
 test("a rebuilding owner with an old version does not complete a strict read quorum", async () => {
-  const world = new World({ seed: 3, nodes: 7, partitions });
+  const world = new SimCluster({ seed: 3, nodes: 7, partitions });
   await world.start();
   const [lost, fresh, stale] = ownersOf(world, "a");
   assert(lost !== undefined && fresh !== undefined && stale !== undefined);
   await put(world, lost, "a", "old", { w: 3 });
   isolateGroup(world, [lost, fresh]);
   expect(await put(world, lost, "a", "new", strict)).toMatchObject({ kind: "stored" });
-  world.forget(lost);
+  world.destroy(lost);
   await world.admin(stale, "remove", { node: lost });
   await world.run(20_000);
   expect(await strictGet(world, stale, "a")).toBe("QUORUM_UNAVAILABLE");
@@ -146,7 +154,7 @@ test("a rebuilding owner with an old version does not complete a strict read quo
 });
 
 test("no strict request fails during a join and a leave on a healthy network", async () => {
-  const world = new World({ seed: 4, nodes: 5, partitions });
+  const world = new SimCluster({ seed: 4, nodes: 5, partitions });
   await world.start();
   let count = 0;
   for (const change of [() => world.join(1), () => world.admin(1, "leave", { node: 5 })]) {

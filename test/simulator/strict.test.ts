@@ -7,20 +7,24 @@ import { expect, test } from "vitest";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import { sized } from "../support/test-size.ts";
 import { moveCuts } from "./faults/moves.ts";
-import { cuts } from "./faults/network.ts";
+import { networkPartitions } from "./faults/network.ts";
 import { blackouts, crashes, freezes } from "./faults/process.ts";
-import { rough } from "./network.ts";
+import { lossyNetwork } from "./network.ts";
 import { Operator } from "./operator.ts";
-import { makeTrouble, settle } from "./trouble.ts";
-import { findUnrest } from "./unrest.ts";
-import { Upheaval } from "./upheaval.ts";
+import { healAndSettle, runWithFaults } from "./trouble.ts";
+import { checkQuiescence } from "./unrest.ts";
+import { MembershipFaults } from "./upheaval.ts";
 import { keyFrom } from "./workload.ts";
-import { World } from "./world.ts";
+import { SimCluster } from "./world.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 const about = { strict: true, deadlineMs: 600, trace: false };
 
-async function ask(world: World, random: Random, name: string): Promise<"read" | "wrote" | "no"> {
+async function readAndMaybeWrite(
+  world: SimCluster,
+  random: Random,
+  name: string,
+): Promise<"read" | "wrote" | "no"> {
   const node = world.serving[random.below(Math.max(1, world.serving.length))] ?? 1;
   const key = keyFrom(`key ${random.below(4)}`);
   const found = await world.request(node, { kind: "get", key, r: 2, ...about });
@@ -36,19 +40,19 @@ async function ask(world: World, random: Random, name: string): Promise<"read" |
 }
 
 /** Starts five nodes and four clients that send strict requests for 20 s. */
-async function startWorkload(own: number) {
+async function startWorkload(runSeed: number) {
   // Disable tombstone GC. It strips dots from contexts, which would look like missed writes.
   const cleanup = { intervalMs: 1e9 };
-  const world = new World({ seed: own, nodes: 5, diskMsMax: 3, cleanup });
+  const world = new SimCluster({ seed: runSeed, nodes: 5, diskMsMax: 3, cleanup });
   await world.start();
-  world.network.weather = rough;
+  world.network.weather = lossyNetwork;
   const counts = { read: 0, wrote: 0, no: 0 };
   const until = world.timeline.now + 20_000;
   for (const name of ["u", "v", "w", "x"]) {
-    const random = seededRandom(own * 31 + name.charCodeAt(0));
+    const random = seededRandom(runSeed * 31 + name.charCodeAt(0));
     const loop = async (): Promise<void> => {
       for (let i = 0; world.timeline.now < until; i++) {
-        counts[await ask(world, random, `${name}.${i}`)] += 1;
+        counts[await readAndMaybeWrite(world, random, `${name}.${i}`)] += 1;
         await world.pause(5 + random.below(30));
       }
     };
@@ -57,15 +61,15 @@ async function startWorkload(own: number) {
   return { world, counts };
 }
 
-test.each([seed, seed + 1])("strict reads see strict writes, seed %i", async (own) => {
-  const { world, counts } = await startWorkload(own);
+test.each([seed, seed + 1])("strict reads see strict writes, seed %i", async (runSeed) => {
+  const { world, counts } = await startWorkload(runSeed);
   const operator = new Operator();
-  const kinds = [crashes(operator, 3), blackouts(operator), cuts, freezes];
-  const done = await makeTrouble(world, { seed: own, ms: 20_000, kinds });
-  await settle(world, 60_000);
-  expect(world.watch.wrongs, [`SEED=${own}`, ...done].join("\n")).toEqual([]);
-  expect(world.watch.answers.checksStrictReads).toBe(true);
-  expect(await findUnrest(world)).toEqual([]);
+  const kinds = [crashes(operator, 3), blackouts(operator), networkPartitions, freezes];
+  const done = await runWithFaults(world, { seed: runSeed, ms: 20_000, kinds });
+  await healAndSettle(world, 60_000);
+  expect(world.watch.wrongs, [`SEED=${runSeed}`, ...done].join("\n")).toEqual([]);
+  expect(world.watch.replies.checksStrictReads).toBe(true);
+  expect(await checkQuiescence(world)).toEqual([]);
   expect(counts.read, JSON.stringify(counts)).toBeGreaterThan(50);
   expect(counts.wrote).toBeGreaterThan(50);
 });
@@ -75,15 +79,18 @@ const seeds = Array.from(
   (_, i) => seed + i,
 );
 
-test.each(seeds)("strict reads see strict writes while partitions move, seed %i", async (own) => {
-  const { world, counts } = await startWorkload(own);
-  const operator = new Operator();
-  const changes = new Upheaval(operator).kinds.filter(({ name }) => name !== "lose");
-  // Other faults delay moves, so only half of the seeds have them.
-  const others = own % 2 === 0 ? [crashes(operator, 3), cuts] : [];
-  const kinds = [...changes, moveCuts(), ...others];
-  const done = await makeTrouble(world, { seed: own, ms: 30_000, kinds });
-  expect(world.watch.wrongs, [`SEED=${own}`, ...done].join("\n")).toEqual([]);
-  expect(world.watch.answers.checksStrictReads).toBe(true);
-  expect(counts.wrote).toBeGreaterThan(10);
-});
+test.each(seeds)(
+  "strict reads see strict writes while partitions move, seed %i",
+  async (runSeed) => {
+    const { world, counts } = await startWorkload(runSeed);
+    const operator = new Operator();
+    const changes = new MembershipFaults(operator).kinds.filter(({ name }) => name !== "lose");
+    // Other faults delay moves, so only half of the seeds have them.
+    const others = runSeed % 2 === 0 ? [crashes(operator, 3), networkPartitions] : [];
+    const kinds = [...changes, moveCuts(), ...others];
+    const done = await runWithFaults(world, { seed: runSeed, ms: 30_000, kinds });
+    expect(world.watch.wrongs, [`SEED=${runSeed}`, ...done].join("\n")).toEqual([]);
+    expect(world.watch.replies.checksStrictReads).toBe(true);
+    expect(counts.wrote).toBeGreaterThan(10);
+  },
+);

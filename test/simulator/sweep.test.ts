@@ -1,14 +1,14 @@
 /** Corrupts a sample of one node's disk blocks. `npm run sweep` covers every block. */
 import { expect, test } from "vitest";
 import { sized } from "../support/test-size.ts";
-import { type BlockFault, blockBytes, Sweep } from "./sweep.ts";
+import { type BlockFault, blockBytes, CorruptionSweep } from "./sweep.ts";
 
-const isWhole = process.env["SWEEP"] === "all";
+const isFullSweep = process.env["SWEEP"] === "all";
 const seed = Number(process.env["SEED"] ?? 1);
 /** Approximate number of evenly spaced blocks to sample per file. */
-const blocksMax = isWhole ? Number.POSITIVE_INFINITY : sized({ short: 2, long: 4 });
+const blocksMax = isFullSweep ? Number.POSITIVE_INFINITY : sized({ short: 2, long: 4 });
 
-function sampled(faults: readonly BlockFault[]): readonly BlockFault[] {
+function sampleFaults(faults: readonly BlockFault[]): readonly BlockFault[] {
   const blocks = new Map<string, number>();
   for (const { path, block } of faults) {
     blocks.set(path, Math.max(blocks.get(path) ?? 0, block + 1));
@@ -20,17 +20,17 @@ function sampled(faults: readonly BlockFault[]): readonly BlockFault[] {
 }
 
 test("a corrupt block is repaired or reported, and never replicated or returned", async () => {
-  const sweep = await Sweep.prepare(seed);
-  const faults = sampled(sweep.faults);
+  const sweep = await CorruptionSweep.prepare(seed);
+  const faults = sampleFaults(sweep.faults);
   const kinds = new Set(sweep.faults.map(({ path }) => path.replace(/^.*[/.-]|\d+/g, "")));
   expect([...kinds].sort()).toEqual(["CURRENT", "", "log", "sst"].sort());
   const wrongs: string[] = [];
   let [refused, reported] = [0, 0];
   for (const fault of faults) {
-    const verdict = await sweep.judge(fault);
-    wrongs.push(...verdict.wrongs);
-    if (verdict.isRefused) refused += 1;
-    else if (verdict.isReported) reported += 1;
+    const result = await sweep.checkFault(fault);
+    wrongs.push(...result.wrongs);
+    if (result.isRefused) refused += 1;
+    else if (result.isReported) reported += 1;
   }
   const counts = `${faults.length} faults in blocks of ${blockBytes} bytes`;
   process.stdout.write(`${counts}: ${refused} refused, ${reported} served and reported\n`);

@@ -11,27 +11,27 @@ import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import { distrust } from "../../src/store/mark-incomplete.ts";
 import type { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { EngineClock } from "./clocks.ts";
-import { databaseDirectory, type Image, newIdentity, openDatabase } from "./host.ts";
+import { databaseDirectory, type HostImage, newIdentity, openDatabase } from "./host.ts";
 import { versionsAt } from "./inspect.ts";
 import { get, put } from "./story.ts";
 import { textOf } from "./workload.ts";
-import { World } from "./world.ts";
+import { SimCluster } from "./world.ts";
 
 export const blockBytes = 512;
 /** The node to corrupt. It also holds hints for `staleNode`, which missed the last writes. */
 export const victim: NodeId = 3;
-const absent: NodeId = 2;
+const staleNode: NodeId = 2;
 const keys = Array.from({ length: 48 }, (_, i) => `key ${i}`);
 
-export type FaultKind = "flip" | "zero" | "misdirected";
+export type CorruptionKind = "flip" | "zero" | "misdirected";
 
 export interface BlockFault {
   readonly path: string;
   readonly block: number;
-  readonly kind: FaultKind;
+  readonly kind: CorruptionKind;
 }
 
-export interface Verdict {
+export interface SweepResult {
   /** The node refused to start. */
   readonly isRefused: boolean;
   /** The node started and marked a replica as rebuilding. */
@@ -39,21 +39,21 @@ export interface Verdict {
   readonly wrongs: readonly string[];
 }
 
-export class Sweep {
-  readonly #world: World;
-  readonly #images = new Map<NodeId, Image>();
+export class CorruptionSweep {
+  readonly #world: SimCluster;
+  readonly #images = new Map<NodeId, HostImage>();
   /** The latest value of each key, or "" if it is deleted. */
   readonly #expected = new Map<string, string>();
-  readonly #past = new Map<string, readonly string[]>();
+  readonly #allValues = new Map<string, readonly string[]>();
 
-  static async prepare(seed: number): Promise<Sweep> {
-    const world = new World({ seed, nodes: 3, partitions: 8 });
-    const sweep = new Sweep(world);
-    await sweep.#fill();
+  static async prepare(seed: number): Promise<CorruptionSweep> {
+    const world = new SimCluster({ seed, nodes: 3, partitions: 8 });
+    const sweep = new CorruptionSweep(world);
+    await sweep.#populate();
     return sweep;
   }
 
-  private constructor(world: World) {
+  private constructor(world: SimCluster) {
     this.#world = world;
   }
 
@@ -70,42 +70,42 @@ export class Sweep {
   }
 
   /** Applies the fault, starts all nodes and checks their replies and stored data. */
-  async judge(fault: BlockFault): Promise<Verdict> {
+  async checkFault(fault: BlockFault): Promise<SweepResult> {
     const world = this.#world;
     const name = `${fault.kind} of block ${fault.block} of ${fault.path}`;
-    const disk = damaged(this.#imageOf(victim).disk, fault, seededRandom(fault.block + 1));
+    const disk = corruptBlock(this.#imageOf(victim).disk, fault, seededRandom(fault.block + 1));
     if (disk === undefined) return { isRefused: false, isReported: true, wrongs: [] };
     const since = world.notices.length;
     const before = world.watch.wrongs.length;
-    this.#putBack(disk);
-    for (const id of [1, absent]) await world.restart(id);
-    const refusal = await this.#start();
-    const wrongs = refusal === undefined ? await this.#look() : [];
-    if (refusal !== undefined && !isEngineError(refusal, "CORRUPTION")) {
-      wrongs.push(`the start fails with ${String(refusal)}`);
-    } else if (refusal !== undefined) {
+    this.#restoreDisks(disk);
+    for (const id of [1, staleNode]) await world.restart(id);
+    const startError = await this.#startVictim();
+    const wrongs = startError === undefined ? await this.#checkIsolatedReads() : [];
+    if (startError !== undefined && !isEngineError(startError, "CORRUPTION")) {
+      wrongs.push(`the start fails with ${String(startError)}`);
+    } else if (startError !== undefined) {
       await this.#salvage();
-      const second = await this.#start();
+      const second = await this.#startVictim();
       // If the block held the data directory's marker, the node cannot start and must be replaced.
-      if (second === undefined) wrongs.push(...(await this.#look()));
+      if (second === undefined) wrongs.push(...(await this.#checkIsolatedReads()));
       else if (!/DATA_DIR_INVALID/.test(String((second as { code?: unknown }).code))) {
         wrongs.push(`after a salvage the start fails with ${String(second)}`);
       }
     }
     world.network.heal();
     await world.run(30_000);
-    wrongs.push(...(await this.#lookLater()), ...world.watch.wrongs.slice(before));
-    const said = world.notices.slice(since);
-    const isReported = said.some(
+    wrongs.push(...(await this.#checkHealthyNodes()), ...world.watch.wrongs.slice(before));
+    const notices = world.notices.slice(since);
+    const isReported = notices.some(
       ({ node, notice }) =>
         node === victim && notice.kind === "standing" && notice.standing === "rebuilding",
     );
-    wrongs.push(...(await this.#hidden(isReported)));
-    const told = wrongs.map((wrong) => `${name}: ${wrong}`);
-    return { isRefused: refusal !== undefined, isReported, wrongs: told };
+    wrongs.push(...(await this.#checkVictim(isReported)));
+    const labelled = wrongs.map((wrong) => `${name}: ${wrong}`);
+    return { isRefused: startError !== undefined, isReported, wrongs: labelled };
   }
 
-  async #fill(): Promise<void> {
+  async #populate(): Promise<void> {
     const world = this.#world;
     await world.start();
     // Give each node two SSTables with different versions, then a WAL that includes hints.
@@ -114,12 +114,12 @@ export class Sweep {
       await world.run(2_000);
       for (const id of world.ids) {
         world.crash(id, 1);
-        await this.#offline(id, (engine) => engine.flush());
+        await this.#withOfflineEngine(id, (engine) => engine.flush());
         await world.restart(id);
         await world.run(8_000);
       }
     }
-    world.crash(absent, 1);
+    world.crash(staleNode, 1);
     await world.run(6_000);
     await this.#write(8, keys.length, "last");
     await world.run(2_000);
@@ -136,11 +136,11 @@ export class Sweep {
       const result = await put(this.#world, 1, key, value, { context });
       if (result?.kind !== "stored") throw new Error(`${key} is not stored`);
       this.#expected.set(key, value ?? "");
-      this.#past.set(key, [...(this.#past.get(key) ?? []), value ?? ""]);
+      this.#allValues.set(key, [...(this.#allValues.get(key) ?? []), value ?? ""]);
     }
   }
 
-  #putBack(disk: MemoryDisk): void {
+  #restoreDisks(disk: MemoryDisk): void {
     const world = this.#world;
     for (const id of world.ids) {
       world.crash(id, 1);
@@ -150,8 +150,8 @@ export class Sweep {
   }
 
   /** Starts the victim and returns the error, if any. A second attempt must fail the same way. */
-  async #start(): Promise<unknown> {
-    const why = async (): Promise<unknown> => {
+  async #startVictim(): Promise<unknown> {
+    const tryStart = async (): Promise<unknown> => {
       try {
         await this.#world.restart(victim);
         return undefined;
@@ -159,9 +159,9 @@ export class Sweep {
         return (error as Error).cause ?? error;
       }
     };
-    const first = await why();
+    const first = await tryStart();
     if (first === undefined) return undefined;
-    const second = await why();
+    const second = await tryStart();
     const isSame = String(second) === String(first);
     return isSame ? first : new Error(`${String(first)}, and then ${String(second)}`);
   }
@@ -175,18 +175,18 @@ export class Sweep {
       databaseDirectory,
       newIdentity,
     );
-    await this.#ended(salvaging);
-    await this.#offline(victim, distrust);
+    await this.#runToCompletion(salvaging);
+    await this.#withOfflineEngine(victim, distrust);
   }
 
   /** Opens the database of a node that is down. */
-  async #offline(id: NodeId, use: (engine: Engine) => Promise<void>): Promise<void> {
+  async #withOfflineEngine(id: NodeId, use: (engine: Engine) => Promise<void>): Promise<void> {
     const work = async (): Promise<void> => {
       const engine = await openDatabase(this.#world.diskOf(id), this.#clockOf(id));
       await use(engine);
       await engine.close();
     };
-    await this.#ended(work());
+    await this.#runToCompletion(work());
   }
 
   #clockOf(id: NodeId): EngineClock {
@@ -194,14 +194,14 @@ export class Sweep {
   }
 
   /** Advances virtual time until `work` settles, because the engine sleeps on the timeline. */
-  async #ended(work: Promise<unknown>): Promise<void> {
-    let isOver = false;
+  async #runToCompletion(work: Promise<unknown>): Promise<void> {
+    let isDone = false;
     const end = (): void => {
-      isOver = true;
+      isDone = true;
     };
     void work.then(end, end);
-    await this.#world.runUntil(() => isOver, 60_000);
-    if (!isOver) throw new Error("the engine operation did not finish within 60 s");
+    await this.#world.runUntil(() => isDone, 60_000);
+    if (!isDone) throw new Error("the engine operation did not finish within 60 s");
     await work;
   }
 
@@ -209,41 +209,41 @@ export class Sweep {
    * Reads from the victim, first with the stale node and then alone. Values may be stale but must
    * have been written to the key. A lost key must be reported as degraded.
    */
-  async #look(): Promise<string[]> {
+  async #checkIsolatedReads(): Promise<string[]> {
     const wrongs: string[] = [];
-    for (const others of [[absent], []]) {
+    for (const others of [[staleNode], []]) {
       this.#world.network.heal();
-      const cut = [1, absent].filter((id) => !others.includes(id));
+      const cut = [1, staleNode].filter((id) => !others.includes(id));
       this.#world.network.partition([victim, ...others], cut);
-      wrongs.push(...(await this.#lookAt([victim, ...others])));
+      wrongs.push(...(await this.#checkReadsAt([victim, ...others])));
     }
     return wrongs;
   }
 
-  async #lookAt(side: readonly NodeId[]): Promise<string[]> {
+  async #checkReadsAt(side: readonly NodeId[]): Promise<string[]> {
     const world = this.#world;
     const wrongs: string[] = [];
-    for (const [key, past] of this.#past) {
+    for (const [key, past] of this.#allValues) {
       for (const at of side.filter((id) => world.live.includes(id))) {
         const found = await get(world, at, key, side.length).catch(() => undefined);
         if (found === undefined || (found.degraded && found.values.length === 0)) continue;
-        const shown = found.values.join();
-        if (!past.includes(shown))
-          wrongs.push(`${key} reads as "${shown}" at ${side.join(" and ")}`);
+        const actual = found.values.join();
+        if (!past.includes(actual))
+          wrongs.push(`${key} reads as "${actual}" at ${side.join(" and ")}`);
       }
     }
     return wrongs;
   }
 
   /** Checks that the two healthy nodes store and return the latest value of every key. */
-  async #lookLater(): Promise<string[]> {
+  async #checkHealthyNodes(): Promise<string[]> {
     const world = this.#world;
     const wrongs: string[] = [];
     for (const [key, value] of this.#expected) {
-      for (const at of [1, absent]) {
+      for (const at of [1, staleNode]) {
         const found = await get(world, at, key, 2).catch((error: unknown) => String(error));
-        const shown = typeof found === "string" ? found : found.values.join();
-        if (shown !== value) wrongs.push(`${key} is "${shown}" at node ${at}`);
+        const actual = typeof found === "string" ? found : found.values.join();
+        if (actual !== value) wrongs.push(`${key} is "${actual}" at node ${at}`);
         const { siblings } = await versionsAt(world, at, key);
         const held = siblings.map((each) => textOf(each.value));
         if (held.join() !== value) wrongs.push(`${key} is stored as "${held.join()}" on ${at}`);
@@ -253,21 +253,21 @@ export class Sweep {
   }
 
   /** Finds wrong values and unreported data loss on the victim. */
-  async #hidden(isReported: boolean): Promise<string[]> {
+  async #checkVictim(isReported: boolean): Promise<string[]> {
     const wrongs: string[] = [];
     if (!this.#world.live.includes(victim)) return wrongs;
     for (const [key, value] of this.#expected) {
       const held = await versionsAt(this.#world, victim, key).catch(() => undefined);
       if (held === undefined) continue;
-      const shown = held.siblings.map((each) => textOf(each.value)).join();
-      if (shown === value) continue;
-      if (shown !== "") wrongs.push(`${key} is stored as "${shown}" on the victim`);
+      const actual = held.siblings.map((each) => textOf(each.value)).join();
+      if (actual === value) continue;
+      if (actual !== "") wrongs.push(`${key} is stored as "${actual}" on the victim`);
       else if (!isReported) wrongs.push(`the victim lost ${key} without reporting it`);
     }
     return wrongs;
   }
 
-  #imageOf(id: NodeId): Image {
+  #imageOf(id: NodeId): HostImage {
     const image = this.#images.get(id);
     if (image === undefined) throw new Error(`there is no image of node ${id}`);
     return image;
@@ -283,26 +283,26 @@ function usedBlocks(disk: MemoryDisk, path: string): readonly number[] {
 }
 
 /** Returns a corrupted copy of the disk, or undefined if the fault changes no byte. */
-function damaged(
+function corruptBlock(
   disk: MemoryDisk,
   { path, block, kind }: BlockFault,
   random: Random,
 ): MemoryDisk | undefined {
-  const hurt = disk.clone();
-  const bytes = hurt.bytesOf(path);
+  const copy = disk.clone();
+  const bytes = copy.bytesOf(path);
   const from = block * blockBytes;
   const part = bytes.subarray(from, from + blockBytes);
   const before = part.slice();
   if (kind === "flip") part[random.below(part.length)]! ^= 1 << random.below(8);
   else if (kind === "zero") part.fill(0);
-  else part.set(elsewhere(disk, { path, block, length: part.length }, random));
+  else part.set(randomOtherBlock(disk, { path, block, length: part.length }, random));
   if (Buffer.compare(before, part) === 0) return undefined;
-  hurt.replace(path, bytes);
-  return hurt;
+  copy.replace(path, bytes);
+  return copy;
 }
 
 /** Returns the contents of another block, to simulate a misdirected write. */
-function elsewhere(
+function randomOtherBlock(
   disk: MemoryDisk,
   here: { readonly path: string; readonly block: number; readonly length: number },
   random: Random,

@@ -2,12 +2,12 @@
 import { describe, expect, test } from "vitest";
 import { Timeline } from "./timeline.ts";
 
-const ways = [
+const modes = [
   { name: "with microtasks drained inline", timeline: () => new Timeline() },
   { name: "with real event-loop turns", timeline: () => new Timeline(0, "turns") },
 ];
 
-describe.each(ways)("virtual time $name", ({ timeline }) => {
+describe.each(modes)("virtual time $name", ({ timeline }) => {
   test("a promise chain completes before the next event", async () => {
     const [time, seen] = [timeline(), [] as string[]];
     time.after(1, () => {
@@ -22,25 +22,25 @@ describe.each(ways)("virtual time $name", ({ timeline }) => {
 
   test("markAsyncWork drains microtasks after a synchronous event", async () => {
     const [time, seen] = [timeline(), [] as string[]];
-    time.afterQuietly(1, () => {
-      time.stir();
+    time.afterSync(1, () => {
+      time.markAsyncWork();
       void chain(3).then(() => seen.push("chain"));
     });
-    time.afterQuietly(1, () => void seen.push("next"));
+    time.afterSync(1, () => void seen.push("next"));
     await time.runUntil(2);
     expect(seen).toEqual(["chain", "next"]);
   });
 
   test("afterTurn runs after microtasks and before the next event", async () => {
     const [time, seen] = [timeline(), [] as string[]];
-    time.afterQuietly(1, () => {
+    time.afterSync(1, () => {
       void chain(9).then(() => seen.push("chain"));
       time.afterTurn(() => {
         seen.push("end");
         void chain(9).then(() => time.afterTurn(() => seen.push("end of another")));
       });
     });
-    time.afterQuietly(1, () => void seen.push("next"));
+    time.afterSync(1, () => void seen.push("next"));
     await time.runUntil(2);
     expect(seen).toEqual(["chain", "end", "end of another", "next"]);
   });

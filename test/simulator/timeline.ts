@@ -6,7 +6,7 @@
  * which is many times slower. timeline.test.ts covers both modes.
  */
 
-type RunPromises = () => void;
+type DrainMicrotasks = () => void;
 
 interface Run {
   readonly end: number;
@@ -15,11 +15,11 @@ interface Run {
   readonly reject: (error: unknown) => void;
 }
 
-interface Happening {
+interface ScheduledEvent {
   readonly at: number;
-  readonly number: number;
+  readonly sequence: number;
   readonly run: () => void;
-  readonly isQuiet: boolean;
+  readonly isSync: boolean;
 }
 
 /** Thrown when a run reaches `eventsMax`. */
@@ -30,18 +30,18 @@ export class EventLimit extends Error {
 export class Timeline {
   readonly start: number;
   now: number;
-  happened = 0;
-  happenedMax = Number.POSITIVE_INFINITY;
-  #number = 0;
-  #isStirred = false;
+  eventCount = 0;
+  eventsMax = Number.POSITIVE_INFINITY;
+  #sequence = 0;
+  #hasAsyncWork = false;
   /** A binary heap. */
-  readonly #heap: Happening[] = [];
-  #turnEnds: (() => void)[] = [];
-  readonly #runPromises: RunPromises | undefined;
+  readonly #heap: ScheduledEvent[] = [];
+  #afterTurnCallbacks: (() => void)[] = [];
+  readonly #drainMicrotasks: DrainMicrotasks | undefined;
 
   constructor(start = 0, promises: "in place" | "turns" = "in place") {
     this.start = start;
-    this.#runPromises = promises === "in place" ? promisesInPlace() : undefined;
+    this.#drainMicrotasks = promises === "in place" ? findTickCallback() : undefined;
     this.now = start;
   }
 
@@ -50,35 +50,35 @@ export class Timeline {
   }
 
   /** Like `after`, but drains microtasks only if `run` calls `markAsyncWork`. */
-  afterQuietly(ms: number, run: () => void): void {
+  afterSync(ms: number, run: () => void): void {
     this.#add(ms, run, true);
   }
 
   /** Calls `run` after the current event's microtasks and before the next event. */
   afterTurn(run: () => void): void {
-    this.#isStirred = true;
-    this.#turnEnds.push(run);
+    this.#hasAsyncWork = true;
+    this.#afterTurnCallbacks.push(run);
   }
 
   /** Requests that microtasks be drained before the next event. */
-  stir(): void {
-    this.#isStirred = true;
+  markAsyncWork(): void {
+    this.#hasAsyncWork = true;
   }
 
   /** Runs events until time `end`, or until `isDone` returns true. */
   runUntil(end: number, isDone: () => boolean = () => false): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#goOn({ end, isDone, resolve, reject });
+      this.#resume({ end, isDone, resolve, reject });
     });
   }
 
   /** Continues in a new macrotask, because a microtask cannot drain the microtask queue. */
-  #goOn(run: Run): void {
-    nextTurn(() => {
+  #resume(run: Run): void {
+    realSetImmediate(() => {
       try {
-        this.#turned();
+        this.#endTurn();
         if (this.#advance(run)) run.resolve();
-        else this.#goOn(run);
+        else this.#resume(run);
       } catch (error) {
         run.reject(error);
       }
@@ -87,11 +87,11 @@ export class Timeline {
 
   /** Returns true if the run is done, or false to yield to the real event loop. */
   #advance({ end, isDone }: Run): boolean {
-    for (let left = happeningsPerTurn; left > 0; left--) {
-      while (this.#isStirred) {
-        if (this.#runPromises === undefined) return false;
-        this.#runPromises();
-        this.#turned();
+    for (let left = eventsPerTurn; left > 0; left--) {
+      while (this.#hasAsyncWork) {
+        if (this.#drainMicrotasks === undefined) return false;
+        this.#drainMicrotasks();
+        this.#endTurn();
       }
       if (isDone()) return true;
       const next = this.#heap[0];
@@ -99,39 +99,39 @@ export class Timeline {
         this.now = Math.max(this.now, end);
         return true;
       }
-      if (this.happened >= this.happenedMax) throw new EventLimit(`event ${this.happened}`);
+      if (this.eventCount >= this.eventsMax) throw new EventLimit(`event ${this.eventCount}`);
       this.#pop();
       this.now = Math.max(this.now, next.at);
-      this.happened += 1;
+      this.eventCount += 1;
       next.run();
-      if (!next.isQuiet) this.#isStirred = true;
+      if (!next.isSync) this.#hasAsyncWork = true;
     }
     return false;
   }
 
   /** Runs the `afterTurn` callbacks, which may queue more microtasks. */
-  #turned(): void {
-    const ends = this.#turnEnds;
-    this.#isStirred = ends.length > 0;
-    if (!this.#isStirred) return;
-    this.#turnEnds = [];
-    for (const run of ends) run();
+  #endTurn(): void {
+    const callbacks = this.#afterTurnCallbacks;
+    this.#hasAsyncWork = callbacks.length > 0;
+    if (!this.#hasAsyncWork) return;
+    this.#afterTurnCallbacks = [];
+    for (const run of callbacks) run();
   }
 
-  #add(ms: number, run: () => void, isQuiet: boolean): void {
-    this.#push({ at: this.now + Math.max(0, ms), number: ++this.#number, run, isQuiet });
+  #add(ms: number, run: () => void, isSync: boolean): void {
+    this.#push({ at: this.now + Math.max(0, ms), sequence: ++this.#sequence, run, isSync });
   }
 
-  #push(happening: Happening): void {
+  #push(event: ScheduledEvent): void {
     const heap = this.#heap;
-    let at = heap.push(happening) - 1;
+    let at = heap.push(event) - 1;
     while (at > 0) {
       const parent = (at - 1) >> 1;
-      if (!isBefore(happening, heap[parent]!)) break;
+      if (!isBefore(event, heap[parent]!)) break;
       heap[at] = heap[parent]!;
       at = parent;
     }
-    heap[at] = happening;
+    heap[at] = event;
   }
 
   #pop(): void {
@@ -151,18 +151,18 @@ export class Timeline {
   }
 }
 
-function isBefore(a: Happening, b: Happening): boolean {
-  return a.at !== b.at ? a.at < b.at : a.number < b.number;
+function isBefore(a: ScheduledEvent, b: ScheduledEvent): boolean {
+  return a.at !== b.at ? a.at < b.at : a.sequence < b.sequence;
 }
 
 /** Captured before the determinism guard replaces it. */
-const nextTurn = setImmediate;
+const realSetImmediate = setImmediate;
 
 /** Bounds how long the simulator blocks the real event loop, which the test runner needs. */
-const happeningsPerTurn = 4_096;
+const eventsPerTurn = 4_096;
 
 /** Returns Node's undocumented function that drains microtasks, if it exists. */
-function promisesInPlace(): RunPromises | undefined {
-  const { _tickCallback: run } = process as { _tickCallback?: RunPromises };
+function findTickCallback(): DrainMicrotasks | undefined {
+  const { _tickCallback: run } = process as { _tickCallback?: DrainMicrotasks };
   return typeof run === "function" ? run : undefined;
 }

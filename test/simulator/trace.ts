@@ -8,7 +8,7 @@ import type { NodeId } from "../../src/core/base/ids.ts";
 const linesMax = 60;
 /** Input is buffered, because one hash call per frame would cost more than the hashing. */
 const pageBytes = 64 << 10;
-const headBytes = 24;
+const headerBytes = 24;
 
 export class Trace {
   readonly #hash = createHash("sha256");
@@ -18,8 +18,8 @@ export class Trace {
   /** Off by default, because formatting lines costs more than the rest of tracing. */
   keepsLines = false;
 
-  frame(at: number, { from, to }: { from: NodeId; to: NodeId }, bytes: Uint8Array): void {
-    this.#makeRoom(headBytes + bytes.length);
+  recordFrame(at: number, { from, to }: { from: NodeId; to: NodeId }, bytes: Uint8Array): void {
+    this.#reserve(headerBytes + bytes.length);
     this.#filled = this.#page.writeDoubleLE(at, this.#filled);
     this.#filled = this.#page.writeDoubleLE(from, this.#filled);
     this.#filled = this.#page.writeDoubleLE(to, this.#filled);
@@ -27,16 +27,16 @@ export class Trace {
   }
 
   /** Calls `text` only if `keepsLines` is set. */
-  say(at: number, node: NodeId, text: () => string): void {
+  log(at: number, node: NodeId, text: () => string): void {
     if (!this.keepsLines) return;
     this.#lines.push(`${at.toFixed(3)} node ${node} ${text()}`);
     if (this.#lines.length > linesMax) this.#lines.shift();
   }
 
-  note(at: number, node: NodeId, what: unknown): void {
-    const text = JSON.stringify(what);
+  recordNotice(at: number, node: NodeId, notice: unknown): void {
+    const text = JSON.stringify(notice);
     this.#add(Buffer.from(`${at} ${node} ${text}\n`));
-    this.say(at, node, () => `reports ${text}`);
+    this.log(at, node, () => `reports ${text}`);
   }
 
   get lines(): readonly string[] {
@@ -49,7 +49,7 @@ export class Trace {
   }
 
   #add(bytes: Uint8Array): void {
-    this.#makeRoom(bytes.length);
+    this.#reserve(bytes.length);
     if (bytes.length > pageBytes) this.#hash.update(bytes);
     else {
       this.#page.set(bytes, this.#filled);
@@ -57,7 +57,7 @@ export class Trace {
     }
   }
 
-  #makeRoom(bytes: number): void {
+  #reserve(bytes: number): void {
     if (this.#filled + bytes > pageBytes) this.#flush();
   }
 

@@ -5,23 +5,27 @@ import type { NodeId, Partition } from "../../src/core/base/ids.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
-import { agreedOn, put } from "./story.ts";
-import { World } from "./world.ts";
+import { convergedValues, put } from "./story.ts";
+import { SimCluster } from "./world.ts";
 
 const partitions = 16;
 const keys = Array.from({ length: 300 }, (_, i) => `key ${i}`);
 
-async function filled(nodes: number, seed: number): Promise<World> {
-  const world = new World({ seed, nodes, partitions });
+async function startWithData(nodes: number, seed: number): Promise<SimCluster> {
+  const world = new SimCluster({ seed, nodes, partitions });
   await world.start();
   for (const [i, key] of keys.entries()) await put(world, (i % nodes) + 1, key, `value ${i}`);
   await world.run(20_000);
   return world;
 }
 
-async function work(world: World, node: NodeId, what: StoreWork): Promise<StoreOutcome> {
+async function runStoreWork(
+  world: SimCluster,
+  node: NodeId,
+  request: StoreWork,
+): Promise<StoreOutcome> {
   let found: StoreOutcome | undefined;
-  world.storeOf(node).run(what, (outcome) => {
+  world.storeOf(node).run(request, (outcome) => {
     found = outcome;
   });
   await world.runUntil(() => found !== undefined);
@@ -29,16 +33,21 @@ async function work(world: World, node: NodeId, what: StoreWork): Promise<StoreO
   return found;
 }
 
-async function rootOf(world: World, node: NodeId, partition: Partition) {
-  const outcome = await work(world, node, { kind: "tree", partition, level: "root", parents: [] });
+async function rootOf(world: SimCluster, node: NodeId, partition: Partition) {
+  const outcome = await runStoreWork(world, node, {
+    kind: "tree",
+    partition,
+    level: "root",
+    parents: [],
+  });
   if (outcome.kind !== "tree") throw new Error(outcome.kind);
   return outcome;
 }
 
 /** Computes the Merkle root from the stored entries. */
-async function rootAnew(world: World, node: NodeId, partition: Partition) {
+async function recomputeRoot(world: SimCluster, node: NodeId, partition: Partition) {
   const bounds = { after: undefined, limit: 10_000, bytes: 1 << 30 };
-  const outcome = await work(world, node, { kind: "list", partition, ...bounds });
+  const outcome = await runStoreWork(world, node, { kind: "list", partition, ...bounds });
   if (outcome.kind !== "entries") throw new Error(outcome.kind);
   const tree = new MerkleTree({ partition, partitions });
   for (const { key, versions } of outcome.entries) {
@@ -48,10 +57,10 @@ async function rootAnew(world: World, node: NodeId, partition: Partition) {
 }
 
 test("Merkle trees stay ready during a join and are correct afterwards", async () => {
-  const world = await filled(4, 61);
+  const world = await startWithData(4, 61);
   await world.join(1);
   const all = Array.from({ length: partitions }, (_, partition) => partition);
-  for (let look = 0; look < 20; look++) {
+  for (let poll = 0; poll < 20; poll++) {
     await world.run(300);
     for (const partition of all) {
       for (const node of [1, 2, 3, 4]) {
@@ -66,22 +75,22 @@ test("Merkle trees stay ready during a join and are correct afterwards", async (
       const { ready, hashes } = await rootOf(world, node, partition);
       expect(ready).toBe(true);
       expect(hashes[0], `partition ${partition} of node ${node}`).toEqual(
-        await rootAnew(world, node, partition),
+        await recomputeRoot(world, node, partition),
       );
     }
   }
-  await agreedOn(world, keys);
+  await convergedValues(world, keys);
 });
 
 test("a leave transfers nothing if the other nodes already hold all partitions", async () => {
-  const world = await filled(3, 62);
-  const before = world.watch.entries;
+  const world = await startWithData(3, 62);
+  const before = world.watch.entriesSent;
   await world.admin(1, "leave", { node: 3 });
   expect(await world.runUntil(() => world.ring.members[2]?.state === "left")).toBe(true);
   world.crash(3);
   await world.run(5_000);
   expect(world.ring.moves).toEqual([]);
-  expect(world.watch.entries - before).toBe(0);
-  expect(world.watch.counts.get("transfer-chunk")).toBe(undefined);
-  await agreedOn(world, keys);
+  expect(world.watch.entriesSent - before).toBe(0);
+  expect(world.watch.messageCounts.get("transfer-chunk")).toBe(undefined);
+  await convergedValues(world, keys);
 });

@@ -3,24 +3,28 @@ import { expect, test } from "vitest";
 import { systemClock } from "../../native-free-engine/env/system-clock.ts";
 import { newActor } from "../../src/server/clock.ts";
 import * as temptations from "./temptations.ts";
-import { guarded, TripwireError } from "./tripwire.ts";
+import { TripwireError, withDeterminismGuard } from "./tripwire.ts";
 
-for (const [name, give] of Object.entries(temptations)) {
+for (const [name, call] of Object.entries(temptations)) {
   test(`the guard rejects ${name}`, async () => {
-    await expect(guarded(async () => give())).rejects.toThrow(TripwireError);
-    expect(give).not.toThrow();
+    await expect(withDeterminismGuard(async () => call())).rejects.toThrow(TripwireError);
+    expect(call).not.toThrow();
   });
 }
 
 test("the guard rejects the system clock and random actor IDs", async () => {
-  await expect(guarded(async () => systemClock.now())).rejects.toThrow(/Date\.now|now is called/);
-  await expect(guarded(async () => systemClock.sleep(1))).rejects.toThrow(TripwireError);
-  await expect(guarded(async () => newActor())).rejects.toThrow(TripwireError);
+  await expect(withDeterminismGuard(async () => systemClock.now())).rejects.toThrow(
+    /Date\.now|now is called/,
+  );
+  await expect(withDeterminismGuard(async () => systemClock.sleep(1))).rejects.toThrow(
+    TripwireError,
+  );
+  await expect(withDeterminismGuard(async () => newActor())).rejects.toThrow(TripwireError);
 });
 
 test("the guard allows calls from tests and restores the globals afterwards", async () => {
   const before = { Date, now: Date.now, setTimeout, random: Math.random };
-  await guarded(async () => {
+  await withDeterminismGuard(async () => {
     expect(Date.now()).toBeGreaterThan(0);
     expect(new Date(0).getTime()).toBe(0);
   });

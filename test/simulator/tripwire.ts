@@ -15,15 +15,15 @@ export class TripwireError extends Error {
 
 type Holder = Record<string, unknown>;
 
-const chance = ["randomBytes", "randomInt", "randomUUID", "randomFillSync", "randomFill"];
+const randomFunctions = ["randomBytes", "randomInt", "randomUUID", "randomFillSync", "randomFill"];
 const timerNames = ["setTimeout", "setInterval", "setImmediate"];
 /** Matches a stack frame in the product or the simulator. */
-const ourFrame = /[/\\](?:src|native-free-engine|test[/\\]sim)[/\\][\w./\\-]+\.[jt]s:/;
+const projectFrame = /[/\\](?:src|native-free-engine|test[/\\]sim)[/\\][\w./\\-]+\.[jt]s:/;
 const frameMax = 24;
-const ours = /everwrite-programs/;
+const compiledDirectory = /everwrite-programs/;
 
 /** Calls `run` with the guard installed. Calls must not overlap. */
-export async function guarded<T>(run: () => Promise<T>): Promise<T> {
+export async function withDeterminismGuard<T>(run: () => Promise<T>): Promise<T> {
   const restore: (() => void)[] = [];
   const trap = (holder: object, name: string): void => {
     const original = (holder as Holder)[name];
@@ -46,7 +46,7 @@ export async function guarded<T>(run: () => Promise<T>): Promise<T> {
     trap(promisedTimers, name);
   }
   trap(AbortSignal, "timeout");
-  for (const name of chance) trap(crypto, name);
+  for (const name of randomFunctions) trap(crypto, name);
   trap(crypto.webcrypto, "getRandomValues");
   for (const name of Object.keys(fs)) if (/^[a-z]/.test(name)) trap(fs, name);
   for (const name of Object.keys(fs.promises)) trap(fs.promises, name);
@@ -62,7 +62,7 @@ export async function guarded<T>(run: () => Promise<T>): Promise<T> {
 
 function trapFor(name: string, original: (...given: never[]) => unknown): unknown {
   function trapped(this: unknown, ...given: never[]): unknown {
-    check(name);
+    checkCaller(name);
     return new.target === undefined
       ? original.apply(this, given)
       : Reflect.construct(original, given);
@@ -76,11 +76,11 @@ function trapDate(): () => void {
   const original = Date;
   globalThis.Date = new Proxy(original, {
     construct(target, given, newTarget) {
-      if (given.length === 0) check("new Date()");
+      if (given.length === 0) checkCaller("new Date()");
       return Reflect.construct(target, given, newTarget) as object;
     },
     apply() {
-      check("Date()");
+      checkCaller("Date()");
       return original();
     },
   });
@@ -89,16 +89,18 @@ function trapDate(): () => void {
   };
 }
 
-function check(name: string): void {
+function checkCaller(name: string): void {
   const before = Error.stackTraceLimit;
   Error.stackTraceLimit = frameMax;
   const { stack = "" } = new Error("trap");
   Error.stackTraceLimit = before;
-  const guilty = stack.split("\n").find(isOurs);
-  if (guilty !== undefined) throw new TripwireError(`${name} is called ${guilty.trim()}`);
+  const caller = stack.split("\n").find(isProjectFrame);
+  if (caller !== undefined) throw new TripwireError(`${name} is called ${caller.trim()}`);
 }
 
-function isOurs(frame: string): boolean {
+function isProjectFrame(frame: string): boolean {
   if (/^\s*at async /.test(frame) || /tripwire\.[jt]s|\.test\.ts/.test(frame)) return false;
-  return ourFrame.test(frame) && (!frame.includes("node_modules") || ours.test(frame));
+  return (
+    projectFrame.test(frame) && (!frame.includes("node_modules") || compiledDirectory.test(frame))
+  );
 }

@@ -5,23 +5,23 @@
  */
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
-import { calm } from "./network.ts";
-import type { World } from "./world.ts";
+import { healthyNetwork } from "./network.ts";
+import type { SimCluster } from "./world.ts";
 
 /** Injects one fault and returns its description, or "" if the fault does not apply now. */
-export type Fault = (world: World, random: Random) => Promise<string> | string;
+export type InjectFault = (world: SimCluster, random: Random) => Promise<string> | string;
 
-export interface Kind {
+export interface SimFaultKind {
   readonly name: string;
   /** Mean interval between faults. */
   readonly everyMs: number;
-  readonly strike: Fault;
+  readonly strike: InjectFault;
 }
 
-export interface Trouble {
+export interface FaultPlan {
   readonly seed: number;
   readonly ms: number;
-  readonly kinds: readonly Kind[];
+  readonly kinds: readonly SimFaultKind[];
   /** Receives the time and description of each injected fault. */
   readonly done?: string[];
   /** Receives the names of the faults that took effect. */
@@ -30,23 +30,23 @@ export interface Trouble {
   readonly script?: readonly string[] | undefined;
 }
 
-interface Strike {
+interface ScheduledFault {
   /** The kind and a sequence number, such as `crash 3`. */
   readonly name: string;
-  readonly kind: Kind;
+  readonly kind: SimFaultKind;
   readonly at: number;
 }
 
 /** Runs the cluster with faults for `ms` and returns the fault log. */
-export async function makeTrouble(world: World, trouble: Trouble): Promise<string[]> {
-  const { seed, ms, script, done = [], struck = [] } = trouble;
+export async function runWithFaults(world: SimCluster, plan: FaultPlan): Promise<string[]> {
+  const { seed, ms, script, done = [], struck = [] } = plan;
   const start = world.timeline.now;
   const chosen = script === undefined ? undefined : new Set(script);
-  for (const { name, kind, at } of strikesOf(trouble)) {
+  for (const { name, kind, at } of scheduleFaults(plan)) {
     if (chosen !== undefined && !chosen.has(name)) continue;
     await world.timeline.runUntil(Math.max(world.timeline.now, start + at));
     if (world.timeline.now >= start + ms) break;
-    const what = await kind.strike(world, streamOf(seed, name));
+    const what = await kind.strike(world, randomStream(seed, name));
     if (what === "") continue;
     struck.push(name);
     done.push(`${Math.round(world.timeline.now - start)} ms: ${what} (${name})`);
@@ -56,56 +56,60 @@ export async function makeTrouble(world: World, trouble: Trouble): Promise<strin
 }
 
 /** Returns the faults in time order. */
-export function strikesOf({ seed, ms, kinds }: Pick<Trouble, "seed" | "ms" | "kinds">): Strike[] {
-  const strikes: Strike[] = [];
+export function scheduleFaults({
+  seed,
+  ms,
+  kinds,
+}: Pick<FaultPlan, "seed" | "ms" | "kinds">): ScheduledFault[] {
+  const faults: ScheduledFault[] = [];
   for (const kind of kinds) {
-    const random = streamOf(seed, kind.name);
+    const random = randomStream(seed, kind.name);
     let at = random.below(2 * kind.everyMs);
     for (let number = 1; at < ms; number++) {
-      strikes.push({ name: `${kind.name} ${number}`, kind, at });
+      faults.push({ name: `${kind.name} ${number}`, kind, at });
       at += 1 + random.below(2 * kind.everyMs);
     }
   }
-  return strikes.sort((a, b) => a.at - b.at);
+  return faults.sort((a, b) => a.at - b.at);
 }
 
 /** Heals all faults, restarts crashed nodes and runs for `ms`. */
-export async function settle(
-  world: World,
+export async function healAndSettle(
+  world: SimCluster,
   ms = 90_000,
   start: (id: NodeId) => Promise<unknown> = (id) => world.restart(id),
 ): Promise<void> {
   world.network.heal();
-  world.network.weather = calm;
+  world.network.weather = healthyNetwork;
   world.network.farWeather = undefined;
   for (const id of world.ids) {
-    world.network.slow(id);
+    world.network.throttle(id);
     world.setCapacity(id, Number.POSITIVE_INFINITY);
-    world.setDiskPace(id, 1);
+    world.setDiskSlowdown(id, 1);
     world.diskOf(id).heal();
     world.clockOf(id).drift(0);
     world.thaw(id);
   }
   // A node that hit a disk error may still be about to crash.
   await world.run(1_000);
-  for (const id of world.startable) await start(id);
+  for (const id of world.stopped) await start(id);
   await world.run(ms);
 }
 
 /** Picks a node by rendezvous hashing, so removing other candidates does not change the choice. */
-export function pick(from: readonly NodeId[], random: Random): NodeId | undefined {
+export function pickNode(from: readonly NodeId[], random: Random): NodeId | undefined {
   // Draw even if there are no candidates, so that later draws stay the same.
   const salt = random.below(2 ** 32);
-  let best: { readonly id: NodeId; readonly lot: number } | undefined;
+  let best: { readonly id: NodeId; readonly score: number } | undefined;
   for (const id of from) {
-    const lot = seededRandom(salt + id).below(2 ** 32);
-    if (best === undefined || lot > best.lot) best = { id, lot };
+    const score = seededRandom(salt + id).below(2 ** 32);
+    if (best === undefined || score > best.score) best = { id, score };
   }
   return best?.id;
 }
 
 /** Derives an independent random stream from a seed and a name. */
-export function streamOf(seed: number, name: string): Random {
+export function randomStream(seed: number, name: string): Random {
   let hash = 0x811c9dc5;
   for (const letter of `${seed} ${name}`) {
     hash = Math.imul(hash ^ letter.charCodeAt(0), 0x01000193);

@@ -8,7 +8,7 @@ import type { Hash, NodeId, Partition } from "../../src/core/base/ids.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
-import type { World } from "./world.ts";
+import type { SimCluster } from "./world.ts";
 
 type OutcomeOf<K extends StoreOutcome["kind"]> = Extract<StoreOutcome, { readonly kind: K }>;
 
@@ -16,9 +16,9 @@ const parents = Array.from({ length: fanOut }, (_, i) => i);
 const leaves = Array.from({ length: leavesPerTree }, (_, i) => i);
 
 /** Returns the reasons why the cluster is not quiescent, if any. */
-export async function findUnrest(world: World): Promise<string[]> {
+export async function checkQuiescence(world: SimCluster): Promise<string[]> {
   const { ring } = world;
-  const unrest = [...ringWrongs(ring)];
+  const unrest = [...findRingViolations(ring)];
   const present = world.live.filter((id) =>
     ring.members.some((member) => member.id === id && member.state !== "left"),
   );
@@ -28,12 +28,13 @@ export async function findUnrest(world: World): Promise<string[]> {
     if (epoch !== ring.epoch || generation !== ring.generation) {
       unrest.push(`node ${id} is in epoch ${generation}/${epoch}`);
     }
-    const waiting = world.watch.answers.unansweredAt(id);
+    const waiting = world.watch.replies.pendingRequestsAt(id);
     if (waiting > 0) unrest.push(`${waiting} requests at node ${id} are not answered`);
-    const fills = world.watch.fillingOf(id);
-    if (fills.length > 0) unrest.push(`node ${id} is still rebuilding ${fills.join(" ")}`);
-    unrest.push(...(await hintsLeft(world, id)));
-    unrest.push(...(await partitionsOf(world, id, roots)));
+    const rebuilding = world.watch.rebuildingAt(id);
+    if (rebuilding.length > 0)
+      unrest.push(`node ${id} is still rebuilding ${rebuilding.join(" ")}`);
+    unrest.push(...(await checkHints(world, id)));
+    unrest.push(...(await checkPartitions(world, id, roots)));
   }
   for (const [partition, found] of roots) {
     if (found.size < 2) continue;
@@ -44,7 +45,7 @@ export async function findUnrest(world: World): Promise<string[]> {
 }
 
 /** Reports unfinished moves and missing, duplicate or departed owners. */
-export function ringWrongs({ owners, members, moves, n }: RingState): string[] {
+export function findRingViolations({ owners, members, moves, n }: RingState): string[] {
   const wrongs: string[] = [];
   if (moves.length > 0) wrongs.push(`${moves.length} partitions have yet to move`);
   const staying = members.filter(({ state }) => state === "member");
@@ -67,16 +68,16 @@ export function ringWrongs({ owners, members, moves, n }: RingState): string[] {
   return wrongs;
 }
 
-async function hintsLeft(world: World, id: NodeId): Promise<string[]> {
-  const { hints } = await ask(world, id, { kind: "count-hints" }, "counts");
+async function checkHints(world: SimCluster, id: NodeId): Promise<string[]> {
+  const { hints } = await queryStore(world, id, { kind: "count-hints" }, "counts");
   return hints
     .filter(({ keys }) => keys > 0)
     .map(({ target, keys }) => `node ${id} keeps ${keys} hints for ${target}`);
 }
 
 /** Checks the Merkle trees of the node's replicas, and that it stores no other partitions. */
-async function partitionsOf(
-  world: World,
+async function checkPartitions(
+  world: SimCluster,
   id: NodeId,
   roots: Map<Partition, Map<string, NodeId[]>>,
 ): Promise<string[]> {
@@ -85,7 +86,7 @@ async function partitionsOf(
   for (let partition = 0; partition < ring.partitions; partition++) {
     if (!ring.replicas(partition).includes(id)) {
       const work = { kind: "loose", partition, isHolder: false } as const;
-      const { isFree } = await ask(world, id, work, "loose");
+      const { isFree } = await queryStore(world, id, work, "loose");
       if (!isFree) unrest.push(`node ${id} has data of partition ${partition} left over`);
       continue;
     }
@@ -94,41 +95,45 @@ async function partitionsOf(
       unrest.push(`node ${id} has no tree of partition ${partition}`);
       continue;
     }
-    const said = text(tree);
-    if (said !== text(await treeAnew(world, id, partition))) {
+    const reported = formatHashes(tree);
+    if (reported !== formatHashes(await recomputeTree(world, id, partition))) {
       unrest.push(`the tree of partition ${partition} at node ${id} does not match its store`);
     }
     const same = roots.get(partition) ?? new Map<string, NodeId[]>();
-    same.set(said, [...(same.get(said) ?? []), id]);
+    same.set(reported, [...(same.get(reported) ?? []), id]);
     roots.set(partition, same);
   }
   return unrest;
 }
 
 async function treeOf(
-  world: World,
+  world: SimCluster,
   id: NodeId,
   partition: Partition,
 ): Promise<readonly Hash[] | undefined> {
   const work = { kind: "tree", partition, level: "leaves", parents } as const;
-  const { ready, hashes } = await ask(world, id, work, "tree");
+  const { ready, hashes } = await queryStore(world, id, work, "tree");
   return ready ? hashes : undefined;
 }
 
 /** Computes the leaf hashes from the stored keys. */
-async function treeAnew(world: World, id: NodeId, partition: Partition): Promise<readonly Hash[]> {
-  const { digests } = await ask(world, id, { kind: "leaf", partition, leaves }, "leaf");
+async function recomputeTree(
+  world: SimCluster,
+  id: NodeId,
+  partition: Partition,
+): Promise<readonly Hash[]> {
+  const { digests } = await queryStore(world, id, { kind: "leaf", partition, leaves }, "leaf");
   const tree = new MerkleTree({ partition, partitions: world.ring.owners.length });
   for (const { token, digest } of digests) tree.replace(token, undefined, digest);
   return tree.leaves(parents);
 }
 
-function text(hashes: readonly Hash[]): string {
+function formatHashes(hashes: readonly Hash[]): string {
   return hashes.map(({ high, low }) => `${high}.${low}`).join(" ");
 }
 
-async function ask<K extends StoreOutcome["kind"]>(
-  world: World,
+async function queryStore<K extends StoreOutcome["kind"]>(
+  world: SimCluster,
   id: NodeId,
   work: StoreWork,
   kind: K,

@@ -11,130 +11,135 @@ import type { Notice, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";
-import { Answers } from "./answers.ts";
-import { Durability } from "./durability.ts";
+import { ReplyChecker } from "./answers.ts";
+import { DurabilityChecker } from "./durability.ts";
 
-export interface WatchParts {
+export interface MonitorOptions {
   readonly partitions: number;
   isFar(from: NodeId, to: NodeId): boolean;
 }
 
-export class Watch {
-  readonly durability: Durability;
-  readonly answers: Answers;
+export class InvariantMonitor {
+  readonly durability: DurabilityChecker;
+  readonly replies: ReplyChecker;
   readonly #wrongs: string[] = [];
-  readonly counts = new Map<Message["kind"], number>();
-  readonly farCounts = new Map<Message["kind"], number>();
+  readonly messageCounts = new Map<Message["kind"], number>();
+  readonly crossDcMessageCounts = new Map<Message["kind"], number>();
   /** Entries sent in replication batches. An entry counts each time it is sent. */
-  entries = 0;
+  entriesSent = 0;
   /** Entries sent between data centres, in any kind of message. */
-  farEntries = 0;
+  crossDcEntries = 0;
   /** The key and value that each dot identifies. */
   readonly #dots = new Map<string, string>();
   readonly #seen = new WeakSet<object>();
   readonly #epochs = new Map<string, string>();
   /** The partitions that each node last reported as rebuilding. */
-  readonly #filling = new Map<NodeId, Set<Partition>>();
+  readonly #rebuilding = new Map<NodeId, Set<Partition>>();
   /** The current ring of each node. */
   readonly #rings = new Map<NodeId, RingState>();
-  readonly #parts: WatchParts;
+  readonly #options: MonitorOptions;
 
-  constructor(parts: WatchParts) {
-    this.#parts = parts;
-    this.durability = new Durability(parts.partitions, (partition) => {
+  constructor(options: MonitorOptions) {
+    this.#options = options;
+    this.durability = new DurabilityChecker(options.partitions, (partition) => {
       const rows = [...this.#rings.values()].map(({ owners }) => owners[partition]?.length ?? 0);
       return rows.length === 0 ? Number.POSITIVE_INFINITY : Math.max(...rows);
     });
-    this.answers = new Answers(this.durability, parts.isFar);
+    this.replies = new ReplyChecker(this.durability, options.isFar);
   }
 
   get wrongs(): readonly string[] {
-    const { answers, durability } = this;
-    const told = [...this.#wrongs, ...durability.wrongs, ...answers.wrongs];
-    return [...told, ...answers.liesAboutRefusals];
+    const { replies, durability } = this;
+    const recorded = [...this.#wrongs, ...durability.wrongs, ...replies.wrongs];
+    return [...recorded, ...replies.falseRejections];
   }
 
   /**
    * Records a client request. Returns a callback that checks the reply and passes it to `onReply`.
    */
-  asked(node: NodeId, command: Command, tell: (result: Result) => void): (result: Result) => void {
-    const judge = this.answers.asked(node, command);
+  onRequest(
+    node: NodeId,
+    command: Command,
+    onReply: (result: Result) => void,
+  ): (result: Result) => void {
+    const checkReply = this.replies.onRequest(node, command);
     return (result) => {
-      judge(result);
-      tell(result);
+      checkReply(result);
+      onReply(result);
     };
   }
 
   /** Call this when a disk is lost, rolled back or damaged. */
-  lost(node: NodeId): void {
-    this.durability.destroyed(node);
-    this.answers.checksStrictReads = false;
+  onDiskLost(node: NodeId): void {
+    this.durability.onDiskLost(node);
+    this.replies.checksStrictReads = false;
   }
 
-  stored(node: NodeId, work: StoreWork, outcome: StoreOutcome): void {
+  onStoreResult(node: NodeId, work: StoreWork, outcome: StoreOutcome): void {
     if (work.kind === "write" && outcome.kind === "written") {
-      this.#look(work.key, outcome.versions, `node ${node} writes`);
+      this.#checkDots(work.key, outcome.versions, `node ${node} writes`);
     }
-    this.answers.stored(node, work, outcome);
-    this.durability.stored(node, work, outcome);
+    this.replies.onStoreResult(node, work, outcome);
+    this.durability.onStoreResult(node, work, outcome);
     if (work.kind !== "drop-partition" || outcome.kind !== "durable") return;
     // The node keeps the data if the partition was assigned to it again during the drop.
     const { owners = [], moves = [] } = this.#rings.get(node) ?? {};
-    const isBack = moves.some(({ partition, to }) => {
+    const isPendingOwner = moves.some(({ partition, to }) => {
       return partition === work.partition && to.includes(node);
     });
-    if (isBack || owners[work.partition]?.includes(node) === true) return;
-    this.durability.removed(node, work.partition);
+    if (isPendingOwner || owners[work.partition]?.includes(node) === true) return;
+    this.durability.onPartitionDropped(node, work.partition);
   }
 
-  sent(from: NodeId, to: NodeId, message: Message): void {
-    count(this.counts, message.kind);
-    if (this.#parts.isFar(from, to)) {
-      count(this.farCounts, message.kind);
-      this.farEntries += entriesIn(message);
+  onSend(from: NodeId, to: NodeId, message: Message): void {
+    count(this.messageCounts, message.kind);
+    if (this.#options.isFar(from, to)) {
+      count(this.crossDcMessageCounts, message.kind);
+      this.crossDcEntries += entriesIn(message);
     }
-    if (message.kind === "write") this.#look(message.key, message.versions, `node ${from} sends`);
+    if (message.kind === "write")
+      this.#checkDots(message.key, message.versions, `node ${from} sends`);
     if (!("entries" in message) || message.kind === "list-reply") return;
-    this.entries += message.entries.length;
+    this.entriesSent += message.entries.length;
     for (const { key, versions } of message.entries) {
-      this.#look(key, versions, `node ${from} sends`);
+      this.#checkDots(key, versions, `node ${from} sends`);
     }
   }
 
   noticed(node: NodeId, notice: Notice): void {
     if (notice.kind !== "standing") return;
-    const filling = this.#filling.get(node) ?? new Set();
-    if (notice.standing === "rebuilding") filling.add(notice.partition);
-    else filling.delete(notice.partition);
-    this.#filling.set(node, filling);
+    const rebuilding = this.#rebuilding.get(node) ?? new Set();
+    if (notice.standing === "rebuilding") rebuilding.add(notice.partition);
+    else rebuilding.delete(notice.partition);
+    this.#rebuilding.set(node, rebuilding);
   }
 
-  ended(node: NodeId): void {
-    this.#filling.delete(node);
-    this.answers.ended(node);
+  onCrash(node: NodeId): void {
+    this.#rebuilding.delete(node);
+    this.replies.onCrash(node);
   }
 
   /** Whether none of the nodes is rebuilding a replica. */
-  areFilled(nodes: readonly NodeId[]): boolean {
-    return nodes.every((node) => this.fillingOf(node).length === 0);
+  areRebuilt(nodes: readonly NodeId[]): boolean {
+    return nodes.every((node) => this.rebuildingAt(node).length === 0);
   }
 
-  fillingOf(node: NodeId): readonly Partition[] {
-    return [...(this.#filling.get(node) ?? [])];
+  rebuildingAt(node: NodeId): readonly Partition[] {
+    return [...(this.#rebuilding.get(node) ?? [])];
   }
 
-  installed(node: NodeId, state: RingState): void {
+  onRingInstalled(node: NodeId, state: RingState): void {
     // A node sends no state notice for a partition that it no longer holds.
     const isHeld = (partition: Partition): boolean =>
       state.owners[partition]?.includes(node) === true ||
       state.moves.some((move) => move.partition === partition && move.to.includes(node));
-    this.#filling.set(node, new Set(this.fillingOf(node).filter(isHeld)));
+    this.#rebuilding.set(node, new Set(this.rebuildingAt(node).filter(isHeld)));
     this.#rings.set(node, state);
     const name = `${state.generation}/${state.epoch}`;
     const text = JSON.stringify(state);
     const known = this.#epochs.get(name);
     this.#epochs.set(name, known ?? text);
-    if (known === undefined && hasSmallDataCentre(state)) this.answers.checksStrictReads = false;
+    if (known === undefined && hasSmallDataCentre(state)) this.replies.checksStrictReads = false;
     if (known !== undefined && known !== text) {
       this.#wrongs.push(
         `epoch ${name} has a conflicting state at node ${node}: ${known} and ${text}`,
@@ -142,20 +147,20 @@ export class Watch {
     }
   }
 
-  #look(key: Key, { siblings }: Versions, who: string): void {
+  #checkDots(key: Key, { siblings }: Versions, action: string): void {
     for (const sibling of siblings) {
       // The same sibling object is sent to several nodes. Check it once.
       if (this.#seen.has(sibling)) continue;
       this.#seen.add(sibling);
       const { dot, value, time } = sibling;
       // Counters run per actor and partition.
-      const partition = partitionOf(key, this.#parts.partitions);
+      const partition = partitionOf(key, this.#options.partitions);
       const name = `${partition}/${dot.actor}/${dot.counter}`;
       const text = `${toMapKey(key)}=${Buffer.from(value).toString()} at ${time}`;
       const known = this.#dots.get(name);
       if (known === undefined) this.#dots.set(name, text);
       else if (known !== text) {
-        this.#wrongs.push(`${who} dot ${name} for ${text}, already used for ${known}`);
+        this.#wrongs.push(`${action} dot ${name} for ${text}, already used for ${known}`);
       }
     }
   }

@@ -8,14 +8,14 @@ import type { Network } from "./network.ts";
 import type { Timeline } from "./timeline.ts";
 import type { Trace } from "./trace.ts";
 
-export interface WireParts {
+export interface WireDeps {
   readonly timeline: Timeline;
   readonly network: Network;
   readonly trace: Trace;
 }
 
 export class Wire {
-  readonly #parts: WireParts;
+  readonly #parts: WireDeps;
   /** The epoch of the node that is sending. */
   #epoch = 0;
   readonly #writer = new FrameWriter(protocolVersionMax, () => ({
@@ -23,23 +23,23 @@ export class Wire {
     epoch: this.#epoch,
   }));
 
-  constructor(parts: WireParts) {
-    this.#parts = parts;
+  constructor(deps: WireDeps) {
+    this.#parts = deps;
   }
 
   /** `deliver` is called for each copy that arrives, and there may be none. */
   send(
-    way: { readonly from: NodeId; readonly to: NodeId; readonly epoch: number },
+    route: { readonly from: NodeId; readonly to: NodeId; readonly epoch: number },
     message: Message,
     deliver: (message: Message, epoch: number) => void,
   ): void {
     const { timeline, network, trace } = this.#parts;
-    const { from, to } = way;
-    trace.say(timeline.now, from, () => `sends ${to} ${JSON.stringify(message).slice(0, 200)}`);
-    this.#epoch = way.epoch;
+    const { from, to } = route;
+    trace.log(timeline.now, from, () => `sends ${to} ${JSON.stringify(message).slice(0, 200)}`);
+    this.#epoch = route.epoch;
     this.#writer.add(message);
     for (const bytes of this.#writer.take()) {
-      trace.frame(timeline.now, way, bytes);
+      trace.recordFrame(timeline.now, route, bytes);
       network.send(from, to, bytes, (arrived) => {
         const frame = decodeFrame(arrived, protocolVersionMax);
         if (frame.kind === "invalid") throw new Error(`a node sent an invalid frame: ${frame.why}`);

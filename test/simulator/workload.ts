@@ -8,16 +8,16 @@ import { keyOf } from "../../src/core/base/key.ts";
 import type { Random } from "../../src/core/base/random.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
-import { nameOfOperation } from "./answers.ts";
-import { standsOnW } from "./atlas.ts";
-import type { WriteSeen } from "./checks.ts";
-import type { World } from "./world.ts";
+import { formatOperationId } from "./answers.ts";
+import { guaranteesWCopies } from "./atlas.ts";
+import type { ObservedWrite } from "./checks.ts";
+import type { SimCluster } from "./world.ts";
 
-export interface ClientOptions {
-  readonly world: World;
+export interface SimClientOptions {
+  readonly world: SimCluster;
   readonly random: Random;
   readonly keys: readonly string[];
-  readonly history: WriteSeen[];
+  readonly history: ObservedWrite[];
   readonly name: string;
   readonly deadlineMs: number;
   readonly w?: number;
@@ -28,7 +28,7 @@ export interface ClientOptions {
   readonly ttlMsOf?: (random: Random) => number;
 }
 
-interface Seen {
+interface ReadResult {
   readonly context: CausalContext;
   readonly values: readonly string[];
 }
@@ -36,24 +36,24 @@ interface Seen {
 const avoidMs = 2_000;
 
 export class SimClient {
-  readonly #options: ClientOptions;
+  readonly #options: SimClientOptions;
   readonly #avoidUntil = new Map<NodeId, number>();
   /** An index of `history` by value, extended on each read. */
-  readonly #known = new Map<string, WriteSeen[]>();
-  #looked = 0;
+  readonly #writesByValue = new Map<string, ObservedWrite[]>();
+  #indexedCount = 0;
   #writes = 0;
   answered = 0;
-  refused = 0;
+  failedAttempts = 0;
   /** One message per failed attempt. */
-  readonly refusals: string[] = [];
+  readonly failures: string[] = [];
   readonly wrongs: string[] = [];
 
-  constructor(options: ClientOptions) {
+  constructor(options: SimClientOptions) {
     this.#options = options;
   }
 
   /** Performs one random operation. */
-  async act(): Promise<void> {
+  async step(): Promise<void> {
     const { random, keys } = this.#options;
     const key = keys[random.below(keys.length)]!;
     const choice = random.below(10);
@@ -65,10 +65,10 @@ export class SimClient {
     }
   }
 
-  async read(key: string): Promise<Seen | undefined> {
+  async read(key: string): Promise<ReadResult | undefined> {
     const { r, deadlineMs } = this.#options;
     const began = this.#options.world.timeline.now;
-    const result = await this.#ask(() => ({
+    const result = await this.#sendWithRetries(() => ({
       kind: "get",
       key: keyFrom(key),
       r,
@@ -79,7 +79,7 @@ export class SimClient {
     if (result?.kind !== "found") return undefined;
     const values = result.values.map(textOf);
     const repeated = result.context.operations.filter(({ retried }) => retried);
-    this.#judge(key, values, { began, repeated: new Set(repeated.map(nameOfOperation)) });
+    this.#checkRead(key, values, { began, repeated: new Set(repeated.map(formatOperationId)) });
     return { context: result.context, values };
   }
 
@@ -87,51 +87,55 @@ export class SimClient {
    * Checks that each value was written to the key, was not rejected and has not expired. Retried
    * writes are exempt from the expiry check, because each attempt restarts the TTL.
    */
-  #judge(
+  #checkRead(
     key: string,
     values: readonly string[],
     { began, repeated }: { readonly began: number; readonly repeated: ReadonlySet<string> },
   ): void {
     const { history } = this.#options;
-    for (; this.#looked < history.length; this.#looked++) {
-      const write = history[this.#looked];
+    for (; this.#indexedCount < history.length; this.#indexedCount++) {
+      const write = history[this.#indexedCount];
       if (write?.value === undefined) continue;
-      const others = this.#known.get(write.value) ?? [];
-      this.#known.set(write.value, [...others, write]);
+      const others = this.#writesByValue.get(write.value) ?? [];
+      this.#writesByValue.set(write.value, [...others, write]);
     }
     for (const value of values) {
-      const writes = this.#known.get(value) ?? [];
+      const writes = this.#writesByValue.get(value) ?? [];
       const isKnown = writes.some((write) => write.key === key && write.outcome !== "failed");
       if (!isKnown) this.wrongs.push(`${key}: ${value} was read and never written`);
-      const isOver = writes.some(
+      const isExpired = writes.some(
         ({ expiresAt = began, operation = "" }) => expiresAt < began && !repeated.has(operation),
       );
-      if (isOver) this.wrongs.push(`${key}: ${value} was read after it had expired`);
+      if (isExpired) this.wrongs.push(`${key}: ${value} was read after it had expired`);
     }
   }
 
   /** Overwrites the values in `seen`, or writes blindly if it is undefined. */
-  async write(key: string, seen: Seen | undefined): Promise<WriteSeen> {
+  async write(key: string, seen: ReadResult | undefined): Promise<ObservedWrite> {
     const value = `${this.#options.name}.${++this.#writes}`;
     return this.#put(key, value, seen);
   }
 
-  async delete(key: string, seen: Seen): Promise<WriteSeen> {
+  async delete(key: string, seen: ReadResult): Promise<ObservedWrite> {
     return this.#put(key, undefined, seen);
   }
 
-  async #put(key: string, value: string | undefined, seen: Seen | undefined): Promise<WriteSeen> {
+  async #put(
+    key: string,
+    value: string | undefined,
+    seen: ReadResult | undefined,
+  ): Promise<ObservedWrite> {
     const { history, world, random, deadlineMs, w } = this.#options;
-    const write: WriteSeen = { key, value, knew: seen?.values ?? [], outcome: "maybe" };
+    const write: ObservedWrite = { key, value, knew: seen?.values ?? [], outcome: "maybe" };
     history.push(write);
     const at = Math.floor(world.timeline.now);
     const nonce = random.below(2 ** 32);
-    write.operation = nameOfOperation({ at, nonce });
+    write.operation = formatOperationId({ at, nonce });
     const ttlMs = value === undefined ? 0 : (this.#options.ttlMsOf?.(random) ?? 0);
     // The expiry time is unknown until the write is acknowledged.
     if (ttlMs > 0) write.expiresAt = Number.POSITIVE_INFINITY;
     let attempts = 0;
-    const result = await this.#ask(() => ({
+    const result = await this.#sendWithRetries(() => ({
       kind: "put",
       key: keyFrom(key),
       context: seen?.context,
@@ -147,7 +151,7 @@ export class SimClient {
       write.outcome = "acked";
       // After a retry, a frozen node may still apply the first attempt and restart the TTL.
       if (ttlMs > 0 && attempts === 1) write.expiresAt = Math.ceil(world.timeline.now + ttlMs);
-      if (result.acks < (w ?? world.w) && standsOnW(world)) {
+      if (result.acks < (w ?? world.w) && guaranteesWCopies(world)) {
         this.wrongs.push(`${key}: ${value} was acknowledged with ${result.acks} copies`);
       }
     }
@@ -159,15 +163,15 @@ export class SimClient {
   }
 
   /** Makes up to three attempts, each at a random node. */
-  async #ask(command: () => Command): Promise<Result | undefined> {
+  async #sendWithRetries(command: () => Command): Promise<Result | undefined> {
     const { world, random } = this.#options;
     let last: Result | undefined;
     for (let attempt = 0; attempt < 3; attempt++) {
       const live = world.serving.filter((id) => (this.#options.nodes ?? world.ids).includes(id));
       // Like the real client, avoid nodes that recently timed out.
       const now = world.timeline.now;
-      const prompt = live.filter((id) => (this.#avoidUntil.get(id) ?? 0) <= now);
-      const choice = prompt.length > 0 ? prompt : live;
+      const responsive = live.filter((id) => (this.#avoidUntil.get(id) ?? 0) <= now);
+      const choice = responsive.length > 0 ? responsive : live;
       if (choice.length === 0) return last;
       const node = choice[random.below(choice.length)]!;
       last = await world.request(node, command());
@@ -176,9 +180,9 @@ export class SimClient {
         this.answered += 1;
         return last;
       }
-      this.refused += 1;
+      this.failedAttempts += 1;
       const why = last === undefined ? "no answer" : `${last.code}: ${last.message}`;
-      this.refusals.push(`${Math.round(world.timeline.now)} node ${node}: ${why}`);
+      this.failures.push(`${Math.round(world.timeline.now)} node ${node}: ${why}`);
     }
     return last;
   }

@@ -13,60 +13,63 @@ import type { JoinCandidate, RingState } from "../../src/core/ring/ring-state.ts
 import type { Store } from "../../src/store/store.ts";
 import type { MemoryDisk } from "../support/memory-disk/disk.ts";
 import type { MachineClock } from "./clocks.ts";
-import { Driver } from "./driver.ts";
-import { filledOptions, foundedRing, type WorldOptions } from "./founding.ts";
+import { SimDriver } from "./driver.ts";
+import { buildInitialRing, resolveSimOptions, type SimClusterOptions } from "./founding.ts";
 import {
-  disksOn,
+  createDiskFactory,
+  type DiskFactory,
   type Host,
-  type Image,
-  type Life,
-  type NewDisk,
+  type HostImage,
   newHost,
-  openLife,
+  openIncarnation,
+  type SimIncarnation,
 } from "./host.ts";
 import { Network } from "./network.ts";
 import { Timeline } from "./timeline.ts";
 import { Trace } from "./trace.ts";
-import { Watch } from "./watch.ts";
+import { InvariantMonitor } from "./watch.ts";
 import { Wire } from "./wire.ts";
 
-export class World {
+export class SimCluster {
   readonly timeline = new Timeline(1_700_000_000_000);
   readonly trace = new Trace();
   readonly network: Network;
   readonly notices: { readonly at: number; readonly node: NodeId; readonly notice: Notice }[] = [];
-  readonly watch: Watch;
+  readonly watch: InvariantMonitor;
   /** Called before each effect. May crash the node, which discards its remaining effects. */
   beforeEffect: (node: NodeId, effect: Effect) => void = () => {};
-  readonly #options: Required<WorldOptions>;
+  readonly #options: Required<SimClusterOptions>;
   readonly #wire: Wire;
-  readonly #driver: Driver;
-  readonly #newDisk: NewDisk;
+  readonly #driver: SimDriver;
+  readonly #newDisk: DiskFactory;
   readonly #hosts = new Map<NodeId, Host>();
-  readonly #founded: RingState;
+  readonly #initialRing: RingState;
   /** The ring that each new node received in its join reply. */
-  readonly #rings = new Map<NodeId, RingState>();
+  readonly #joinRings = new Map<NodeId, RingState>();
   /** Caches each node's data centre, which never changes and is needed for every message. */
   readonly #dcs = new Map<NodeId, string>();
   #requests = 0;
   #joined = 0;
-  #lives = 0;
+  #incarnationCounter = 0;
 
-  constructor(options: WorldOptions) {
-    const filled = filledOptions(options);
-    this.#options = filled;
-    this.#newDisk = disksOn(this.timeline, filled);
-    this.network = new Network(this.timeline, filled.seed, filled.weather);
-    this.#founded = foundedRing(filled);
-    for (const { id } of this.#founded.members) this.#addHost(id);
+  constructor(options: SimClusterOptions) {
+    const resolved = resolveSimOptions(options);
+    this.#options = resolved;
+    this.#newDisk = createDiskFactory(this.timeline, resolved);
+    this.network = new Network(this.timeline, resolved.seed, resolved.weather);
+    this.#initialRing = buildInitialRing(resolved);
+    for (const { id } of this.#initialRing.members) this.#addHost(id);
     this.network.isFar = (from, to) => this.#dcOf(from) !== this.#dcOf(to);
-    this.watch = new Watch({ partitions: filled.partitions, isFar: this.network.isFar });
+    this.watch = new InvariantMonitor({
+      partitions: resolved.partitions,
+      isFar: this.network.isFar,
+    });
     this.#wire = new Wire(this);
-    this.#driver = new Driver({
+    this.#driver = new SimDriver({
       timeline: this.timeline,
       trace: this.trace,
       watch: this.watch,
-      tickMs: filled.tickMs,
+      tickMs: resolved.tickMs,
       beforeEffect: (node, effect) => this.beforeEffect(node, effect),
       noticed: (node, { notice }) => this.notices.push({ at: this.timeline.now, node, notice }),
       post: (from, to, message) => this.#post(from, to, message),
@@ -94,7 +97,7 @@ export class World {
     });
   }
 
-  get startable(): readonly NodeId[] {
+  get stopped(): readonly NodeId[] {
     return this.ids.filter((id) => this.#host(id).life === undefined);
   }
 
@@ -108,7 +111,7 @@ export class World {
     await this.prepare();
     for (const id of this.ids) await this.restart(id);
     await this.run(3_000);
-    await this.runUntilCalm(() => this.isFilled, 60_000);
+    await this.pollUntil(() => this.isRebuilt, 60_000);
   }
 
   run(ms: number): Promise<void> {
@@ -122,7 +125,7 @@ export class World {
   }
 
   /** Like `runUntil`, but for expensive conditions: checks every 100 ms instead of every event. */
-  async runUntilCalm(isDone: () => boolean, ms: number): Promise<boolean> {
+  async pollUntil(isDone: () => boolean, ms: number): Promise<boolean> {
     const end = this.timeline.now + ms;
     while (!isDone()) {
       if (this.timeline.now >= end) return false;
@@ -145,10 +148,10 @@ export class World {
     host.life.engineClock.isStopped = true;
     host.life = undefined;
     host.backlog = undefined;
-    this.watch.ended(id);
-    this.network.ended(id);
-    host.image = this.#copy(host, survival);
-    this.#linkAll(id, false);
+    this.watch.onCrash(id);
+    this.network.onCrash(id);
+    host.image = this.#copyImage(host, survival);
+    this.#setLinks(id, false);
   }
 
   /** Pauses the process until `thaw`. Its connections stay open. */
@@ -160,7 +163,7 @@ export class World {
     const host = this.#host(id);
     const waiting = host.backlog ?? [];
     host.backlog = undefined;
-    for (const happen of waiting) this.timeline.after(0, happen);
+    for (const callback of waiting) this.timeline.after(0, callback);
   }
 
   /** Limits the size of the node's disk until its next crash. */
@@ -169,20 +172,20 @@ export class World {
   }
 
   /** Copies the node's disk, including unsynced data. */
-  imageOf(id: NodeId): Image {
-    return this.#copy(this.#host(id), 1);
+  imageOf(id: NodeId): HostImage {
+    return this.#copyImage(this.#host(id), 1);
   }
 
   /** Replaces the disk of a stopped node with a copy of `image`. */
-  restore(id: NodeId, image: Image): void {
+  restore(id: NodeId, image: HostImage): void {
     const host = this.#host(id);
     if (host.life !== undefined) throw new Error(`node ${id} is running`);
-    this.watch.lost(id);
+    this.watch.onDiskLost(id);
     host.image = { ...image, disk: image.disk.crash({ survival: 1 }) };
   }
 
   /** Tries to start the node on `image`. On failure, restores its own disk and returns false. */
-  async startsWith(id: NodeId, image: Image): Promise<boolean> {
+  async tryStartOn(id: NodeId, image: HostImage): Promise<boolean> {
     const host = this.#host(id);
     const own = host.image;
     host.image = { ...image, disk: image.disk.crash({ survival: 1 }) };
@@ -195,8 +198,8 @@ export class World {
     }
   }
 
-  setDiskPace(id: NodeId, factor: number): void {
-    this.#host(id).pace.factor = factor;
+  setDiskSlowdown(id: NodeId, factor: number): void {
+    this.#host(id).slowdown.factor = factor;
   }
 
   clockOf(id: NodeId): MachineClock {
@@ -206,19 +209,19 @@ export class World {
   async restart(id: NodeId): Promise<void> {
     const host = this.#host(id);
     if (host.life !== undefined) return;
-    let opened: Life | Error | undefined;
-    const settle = (outcome: Life | Error): void => {
+    let opened: SimIncarnation | Error | undefined;
+    const settle = (outcome: SimIncarnation | Error): void => {
       opened = outcome;
     };
     void this.#open(host).then(settle, settle);
     await this.runUntil(() => opened !== undefined, 60_000);
-    const life = opened as Life | Error | undefined;
+    const life = opened as SimIncarnation | Error | undefined;
     if (life === undefined || life instanceof Error) {
       throw new Error(`node ${id} failed to start`, { cause: life });
     }
     host.life = life;
     this.#driver.start(host, life);
-    this.#linkAll(id, true);
+    this.#setLinks(id, true);
   }
 
   /** Adds a node through member `via`, starts it and returns its ID. */
@@ -229,26 +232,26 @@ export class World {
   ): Promise<NodeId> {
     const address = `newcomer-${++this.#joined}:7400`;
     const candidate = { address, dc: "dc1", rack: "r1", weight: 1, protocol: 2, ...more };
-    const told = await this.admin(via, "join", candidate, deadlineMs);
-    const { id, ring } = told as { id: NodeId; ring: RingState };
+    const reply = await this.admin(via, "join", candidate, deadlineMs);
+    const { id, ring } = reply as { id: NodeId; ring: RingState };
     if (this.#hosts.has(id)) throw new Error(`node ${id} already exists`);
     this.#addHost(id);
-    this.#rings.set(id, ring);
+    this.#joinRings.set(id, ring);
     await this.restart(id);
     return id;
   }
 
   /** Permanently removes the machine and its disk, without changing the ring. */
-  forget(id: NodeId): void {
+  destroy(id: NodeId): void {
     this.crash(id);
-    this.watch.lost(id);
+    this.watch.onDiskLost(id);
     this.#hosts.delete(id);
   }
 
   /** Runs an admin command. On failure, throws an error with the code in its message. */
   async admin(via: NodeId, name: string, given: object, deadlineMs = 10_000): Promise<unknown> {
     const text = JSON.stringify(given);
-    const result = await this.ask(via, { kind: "admin", name, arguments: text, deadlineMs });
+    const result = await this.runRequest(via, { kind: "admin", name, arguments: text, deadlineMs });
     if (result?.kind === "answer") return JSON.parse(result.json);
     const why = result?.kind === "failed" ? `${result.code}: ${result.message}` : "no answer";
     throw new Error(`${name} at node ${via}: ${why}`);
@@ -262,12 +265,12 @@ export class World {
     if (life === undefined) return Promise.resolve(undefined);
     const request = ++this.#requests;
     return new Promise((resolve) => {
-      life.answers.set(request, this.watch.asked(id, command, resolve));
+      life.pendingReplies.set(request, this.watch.onRequest(id, command, resolve));
       // A crashed node never replies, so the client times out. The monitor still checks late
       // replies.
-      this.timeline.afterQuietly(command.deadlineMs + 500, () => {
-        if (!life.answers.has(request)) return;
-        this.timeline.stir();
+      this.timeline.afterSync(command.deadlineMs + 500, () => {
+        if (!life.pendingReplies.has(request)) return;
+        this.timeline.markAsyncWork();
         resolve(undefined);
       });
       this.#driver.step(this.#host(id), life, { kind: "request", id: request, command });
@@ -275,7 +278,7 @@ export class World {
   }
 
   /** Like `request`, but advances virtual time until the request completes. */
-  async ask(id: NodeId, command: Command): Promise<Result | undefined> {
+  async runRequest(id: NodeId, command: Command): Promise<Result | undefined> {
     let answer: { readonly result: Result | undefined } | undefined;
     void this.request(id, command).then((result) => {
       answer = { result };
@@ -296,7 +299,7 @@ export class World {
   }
 
   ringOf(id: NodeId): RingState {
-    return this.#host(id).life?.node.ring.state ?? this.#founded;
+    return this.#host(id).life?.node.ring.state ?? this.#initialRing;
   }
 
   /** The newest ring that any live node has installed. */
@@ -304,57 +307,57 @@ export class World {
     const states = this.live.map((id) => this.ringOf(id));
     const isNewer = (a: RingState, b: RingState): boolean =>
       a.generation > b.generation || (a.generation === b.generation && a.epoch > b.epoch);
-    return states.reduce((best, each) => (isNewer(each, best) ? each : best), this.#founded);
+    return states.reduce((best, each) => (isNewer(each, best) ? each : best), this.#initialRing);
   }
 
   /** Whether no live member is rebuilding a replica. */
-  get isFilled(): boolean {
-    return this.watch.areFilled(this.#present);
+  get isRebuilt(): boolean {
+    return this.watch.areRebuilt(this.#liveMembers);
   }
 
   /** Whether all live members have the newest ring and no move, leave or rebuild is in progress. */
   get isAtRest(): boolean {
     const { epoch, generation, moves, members } = this.ring;
     if (members.some(({ state }) => state === "leaving")) return false;
-    const isTold = (id: NodeId): boolean => {
+    const hasNewestRing = (id: NodeId): boolean => {
       const state = this.ringOf(id);
       return state.epoch === epoch && state.generation === generation;
     };
-    return moves.length === 0 && this.#present.every(isTold) && this.isFilled;
+    return moves.length === 0 && this.#liveMembers.every(hasNewestRing) && this.isRebuilt;
   }
 
   /** Live nodes that have not left. */
-  get #present(): readonly NodeId[] {
+  get #liveMembers(): readonly NodeId[] {
     const { members } = this.ring;
     const left = new Set(members.filter(({ state }) => state === "left").map(({ id }) => id));
     return this.live.filter((id) => !left.has(id));
   }
 
-  #copy({ image }: Host, survival: number): Image {
-    const random = seededRandom(this.#options.seed * 31 + ++this.#lives);
+  #copyImage({ image }: Host, survival: number): HostImage {
+    const random = seededRandom(this.#options.seed * 31 + ++this.#incarnationCounter);
     const disk = image.disk.crash({ survival, random: () => random.below(1e9) / 1e9 });
     disk.capacityBytes = Number.POSITIVE_INFINITY;
     return { ...image, disk };
   }
 
-  async #open(host: Host): Promise<Life> {
-    let opened: Life | undefined;
+  async #open(host: Host): Promise<SimIncarnation> {
+    let opened: SimIncarnation | undefined;
     // Defer store callbacks until the node has finished starting.
-    const tell = (happen: (life: Life) => void): void =>
+    const whenStarted = (callback: (life: SimIncarnation) => void): void =>
       this.timeline.after(opened === undefined ? 1 : 0, () => {
-        if (opened === undefined) tell(happen);
-        else if (host.life === opened) happen(opened);
+        if (opened === undefined) whenStarted(callback);
+        else if (host.life === opened) callback(opened);
       });
-    opened = await openLife(host, {
+    opened = await openIncarnation(host, {
       ...this.#options,
       timeline: this.timeline,
-      life: ++this.#lives,
-      ring: this.#rings.get(host.id) ?? this.#founded,
+      life: ++this.#incarnationCounter,
+      ring: this.#joinRings.get(host.id) ?? this.#initialRing,
       onDamage: (partition) => {
         if (partition === undefined) return;
-        tell((life) => this.#driver.step(host, life, { kind: "damage", partition }));
+        whenStarted((life) => this.#driver.step(host, life, { kind: "damage", partition }));
       },
-      onFatal: () => tell(() => this.crash(host.id)),
+      onFatal: () => whenStarted(() => this.crash(host.id)),
     });
     return opened;
   }
@@ -373,7 +376,7 @@ export class World {
   }
 
   /** Reports link changes immediately when a node crashes or starts. */
-  #linkAll(id: NodeId, up: boolean): void {
+  #setLinks(id: NodeId, up: boolean): void {
     for (const other of this.ids) {
       const host = this.#host(other);
       const mine = this.#host(id).life;
@@ -388,8 +391,8 @@ export class World {
   #dcOf(id: NodeId): string | undefined {
     const known = this.#dcs.get(id);
     if (known !== undefined) return known;
-    const joined = this.#rings.get(id)?.members.find((member) => member.id === id);
-    const dc = (joined ?? this.#founded.members.find((member) => member.id === id))?.dc;
+    const joined = this.#joinRings.get(id)?.members.find((member) => member.id === id);
+    const dc = (joined ?? this.#initialRing.members.find((member) => member.id === id))?.dc;
     if (dc !== undefined) this.#dcs.set(id, dc);
     return dc;
   }

@@ -3,24 +3,24 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import type { MemoryDisk } from "../../support/memory-disk/disk.ts";
-import type { Image } from "../host.ts";
+import type { HostImage } from "../host.ts";
 import type { Operator } from "../operator.ts";
-import { type Kind, pick } from "../trouble.ts";
-import type { World } from "../world.ts";
+import { pickNode, type SimFaultKind } from "../trouble.ts";
+import type { SimCluster } from "../world.ts";
 
 const blockBytes = 4096;
 /** Maximum number of disk operations between injecting an error and its occurrence. */
 const stepsMax = 30;
-const slownessMax = 100;
+const slowdownMax = 100;
 const bitsMax = 8;
 
 /** Fills a disk, so that its writes fail. */
-export function fullDisks(liveMin: number): Kind {
+export function fullDisks(liveMin: number): SimFaultKind {
   return {
     name: "disk-full",
     everyMs: 6_000,
     strike: (world, random) => {
-      const node = pick(world.live, random);
+      const node = pickNode(world.live, random);
       if (node === undefined || world.live.length <= liveMin) return "";
       world.setCapacity(node, 1);
       return `the disk of node ${node} is full`;
@@ -29,12 +29,12 @@ export function fullDisks(liveMin: number): Kind {
 }
 
 /** Fails a write, sync or read, once or permanently. */
-export function failingDisks(liveMin: number): Kind {
+export function failingDisks(liveMin: number): SimFaultKind {
   return {
     name: "disk-error",
     everyMs: 6_000,
     strike: (world, random) => {
-      const node = pick(world.live, random);
+      const node = pickNode(world.live, random);
       const fault = random.below(2) === 0 ? "EIO" : "EIO-sticky";
       const [isRead, steps] = [random.below(3) === 0, 1 + random.below(stepsMax)];
       if (node === undefined || world.live.length <= liveMin) return "";
@@ -49,36 +49,36 @@ export function failingDisks(liveMin: number): Kind {
   };
 }
 
-export const slowDisks: Kind = {
+export const slowDisks: SimFaultKind = {
   name: "disk-slow",
   everyMs: 5_000,
   strike: (world, random) => {
-    const [node, isSlow] = [pick(world.live, random), random.below(2) === 0];
-    const factor = 2 + random.below(slownessMax);
-    for (const id of world.ids) world.setDiskPace(id, 1);
+    const [node, isSlow] = [pickNode(world.live, random), random.below(2) === 0];
+    const factor = 2 + random.below(slowdownMax);
+    for (const id of world.ids) world.setDiskSlowdown(id, 1);
     if (node === undefined || !isSlow) return "";
-    world.setDiskPace(node, factor);
+    world.setDiskSlowdown(node, factor);
     return `the disk of node ${node} is ${factor} times as slow`;
   },
 };
 
 /** Restores a data directory from a copy that is a few seconds old. */
-export function oldDisks(operator: Operator): Kind {
-  let copy: { readonly node: NodeId; readonly image: Image } | undefined;
+export function diskRollbacks(operator: Operator): SimFaultKind {
+  let copy: { readonly node: NodeId; readonly image: HostImage } | undefined;
   return {
     name: "disk-old",
     everyMs: 4_000,
     strike: async (world, random) => {
-      const node = pick(world.startable, random);
+      const node = pickNode(world.stopped, random);
       if (copy === undefined) {
         if (node !== undefined) copy = { node, image: world.imageOf(node) };
         return "";
       }
       const { image, node: old } = copy;
       // Rollback detection compares incarnations, so the copy must predate the latest start.
-      const isOlder = world.startable.includes(old) && world.imageOf(old).started > image.started;
+      const isOlder = world.stopped.includes(old) && world.imageOf(old).started > image.started;
       if (!isOlder || !operator.atlas.mayDestroy(world, old)) return "";
-      operator.atlas.destroyed();
+      operator.atlas.recordLoss();
       copy = undefined;
       world.restore(old, image);
       return `node ${old} is rolled back: ${await operator.start(world, old)}`;
@@ -87,14 +87,14 @@ export function oldDisks(operator: Operator): Kind {
 }
 
 /** Checks that a node refuses to start on another node's disk, then restarts it on its own. */
-export function foreignDisks(operator: Operator): Kind {
+export function foreignDisks(operator: Operator): SimFaultKind {
   return {
     name: "disk-foreign",
     everyMs: 8_000,
     strike: async (world, random) => {
-      const [node, other] = [pick(world.startable, random), pick(world.ids, random)];
+      const [node, other] = [pickNode(world.stopped, random), pickNode(world.ids, random)];
       if (node === undefined || other === undefined || node === other) return "";
-      if (await world.startsWith(node, world.imageOf(other))) {
+      if (await world.tryStartOn(node, world.imageOf(other))) {
         throw new Error(`node ${node} starts with the disk of node ${other}`);
       }
       return `node ${node} refuses the disk of ${other}: ${await operator.start(world, node)}`;
@@ -103,34 +103,39 @@ export function foreignDisks(operator: Operator): Kind {
 }
 
 /** Flips bits, or overwrites a block with another block of the disk. */
-export function rot(operator: Operator, how: "rot" | "misdirected"): Kind {
+export function diskCorruption(operator: Operator, mode: "rot" | "misdirected"): SimFaultKind {
   return {
-    name: how === "rot" ? "disk-rot" : "disk-misdirected",
+    name: mode === "rot" ? "disk-rot" : "disk-misdirected",
     everyMs: 8_000,
     strike: (world, random) => {
-      const node = pick(world.ids, random);
+      const node = pickNode(world.ids, random);
       if (node === undefined || !operator.atlas.mayDestroy(world, node)) return "";
-      const what = spoil(world, node, random, how);
+      const what = corruptFile(world, node, random, mode);
       if (what === "") return "";
-      operator.atlas.destroyed();
+      operator.atlas.recordLoss();
       operator.atlas.damaged.add(node);
-      world.watch.lost(node);
+      world.watch.onDiskLost(node);
       return `${what} on the disk of node ${node}`;
     },
   };
 }
 
-function spoil(world: World, node: NodeId, random: Random, how: "rot" | "misdirected"): string {
+function corruptFile(
+  world: SimCluster,
+  node: NodeId,
+  random: Random,
+  mode: "rot" | "misdirected",
+): string {
   const disk = world.diskOf(node);
   const files = disk.files().filter((path) => disk.bytesOf(path).length > 0);
   const path = files[random.below(1 << 20) % files.length];
   if (path === undefined) return "";
-  if (how === "rot") return turnBits(disk, path, random);
+  if (mode === "rot") return flipBits(disk, path, random);
   const source = files[random.below(1 << 20) % files.length] ?? path;
-  return misdirect(disk, { path, source }, random);
+  return misdirectWrite(disk, { path, source }, random);
 }
 
-function turnBits(disk: MemoryDisk, path: string, random: Random): string {
+function flipBits(disk: MemoryDisk, path: string, random: Random): string {
   const bytes = disk.bytesOf(path);
   const bits = 1 + random.below(bitsMax);
   for (let bit = 0; bit < bits; bit++) {
@@ -141,7 +146,7 @@ function turnBits(disk: MemoryDisk, path: string, random: Random): string {
   return `${bits} bits of ${path} are flipped`;
 }
 
-function misdirect(
+function misdirectWrite(
   disk: MemoryDisk,
   { path, source }: { readonly path: string; readonly source: string },
   random: Random,

@@ -5,12 +5,12 @@ import { partitionOf } from "../../../src/core/base/key.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import type { Effect } from "../../../src/core/events.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
-import { calm } from "../network.ts";
-import type { Kind } from "../trouble.ts";
+import { healthyNetwork } from "../network.ts";
+import type { SimFaultKind } from "../trouble.ts";
 import { keyFrom } from "../workload.ts";
-import type { World } from "../world.ts";
+import type { SimCluster } from "../world.ts";
 
-export interface Switch {
+export interface OwnerSwitch {
   /** A key in the moving partition. */
   readonly key: string;
   readonly outgoing: NodeId;
@@ -23,7 +23,11 @@ const name = "move-cut";
 const probeRounds = 4;
 
 /** The owner changes that `effect` proposes, except those that would isolate the proposer. */
-export function switchesIn(world: World, proposer: NodeId, effect: Effect): readonly Switch[] {
+export function switchesIn(
+  world: SimCluster,
+  proposer: NodeId,
+  effect: Effect,
+): readonly OwnerSwitch[] {
   if (effect.kind !== "send" || effect.message.kind !== "accept") return [];
   const { owners } = effect.message.state;
   const ring = new Ring(world.ringOf(proposer), proposer);
@@ -46,7 +50,7 @@ export function keyIn(partition: Partition, partitions: number): string {
 }
 
 /** Cuts all links between `group` and the other nodes. */
-export function isolateGroup(world: World, group: readonly NodeId[]): void {
+export function isolateGroup(world: SimCluster, group: readonly NodeId[]): void {
   for (const other of world.ids.filter((id) => !group.includes(id))) {
     for (const id of group) {
       world.network.cut(id, other, name);
@@ -56,7 +60,7 @@ export function isolateGroup(world: World, group: readonly NodeId[]): void {
 }
 
 /** Isolates a quorum of the old owners when the next switch of owners is proposed. */
-export function moveCuts(): Kind {
+export function moveCuts(): SimFaultKind {
   let isActive = false;
   return {
     name,
@@ -68,7 +72,7 @@ export function moveCuts(): Kind {
       world.beforeEffect = (node, effect) => {
         previous(node, effect);
         // A healthy network means that the fault phase has ended.
-        if (world.network.weather === calm) return;
+        if (world.network.weather === healthyNetwork) return;
         const [move] = switchesIn(world, node, effect);
         if (move === undefined) return;
         world.beforeEffect = previous;
@@ -84,11 +88,11 @@ export function moveCuts(): Kind {
 }
 
 /** Writes at the new owner and reads at the old one. `ReplyChecker` checks the results. */
-async function probe(world: World, move: Switch, random: Random): Promise<void> {
+async function probe(world: SimCluster, move: OwnerSwitch, random: Random): Promise<void> {
   const common = { key: keyFrom(move.key), strict: true, deadlineMs: 600, trace: false };
   for (let round = 0; round < probeRounds; round++) {
     await world.pause(300);
-    if (world.network.weather === calm) return;
+    if (world.network.weather === healthyNetwork) return;
     const nonce = random.below(2 ** 32);
     const operation = { at: Math.floor(world.timeline.now), nonce, retried: false };
     const write = { context: undefined, value: Buffer.from(`probe.${nonce}`), ttlMs: 0, operation };

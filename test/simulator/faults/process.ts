@@ -1,22 +1,22 @@
 /** Process faults: power cuts, pauses and clock errors. */
 import type { Operator } from "../operator.ts";
-import { type Kind, pick } from "../trouble.ts";
+import { pickNode, type SimFaultKind } from "../trouble.ts";
 
 /** Fractions of unsynced data that may survive a power cut. */
-const survivals = [0, 0.5, 0.9, 1] as const;
-const aheadMsMax = 20_000;
-const leapMsMax = 600_000;
-const driftMax = 500;
+const survivalRates = [0, 0.5, 0.9, 1] as const;
+const offsetMsMax = 20_000;
+const jumpMsMax = 600_000;
+const driftPpmMax = 500;
 
 /** Cuts the power of a live node or restarts a crashed one, with equal probability. */
-export function crashes(operator: Operator, liveMin: number): Kind {
+export function crashes(operator: Operator, liveMin: number): SimFaultKind {
   return {
     name: "crash",
     everyMs: 2_000,
     strike: async (world, random) => {
       const isStart = random.below(2) === 0;
-      const [down, live] = [pick(world.startable, random), pick(world.live, random)];
-      const survival = survivals[random.below(survivals.length)] ?? 0;
+      const [down, live] = [pickNode(world.stopped, random), pickNode(world.live, random)];
+      const survival = survivalRates[random.below(survivalRates.length)] ?? 0;
       if (isStart && down !== undefined) return operator.start(world, down);
       if (isStart || live === undefined || world.live.length <= liveMin) return "";
       world.crash(live, survival);
@@ -26,64 +26,64 @@ export function crashes(operator: Operator, liveMin: number): Kind {
 }
 
 /** Cuts the power of all nodes at once and discards all unsynced data. */
-export function blackouts(operator: Operator): Kind {
+export function blackouts(operator: Operator): SimFaultKind {
   return {
     name: "blackout",
     everyMs: 5_000,
     strike: async (world) => {
       for (const id of world.live) world.crash(id, 0);
       await world.run(100);
-      for (const id of world.startable) await operator.start(world, id);
+      for (const id of world.stopped) await operator.start(world, id);
       return "all nodes lose power";
     },
   };
 }
 
 /** Pauses a process as SIGSTOP does, typically for longer than any timeout. */
-export const freezes: Kind = {
+export const freezes: SimFaultKind = {
   name: "freeze",
   everyMs: 5_000,
   strike: (world, random) => {
-    const [node, stands] = [pick(world.live, random), random.below(2) === 0];
+    const [node, shouldFreeze] = [pickNode(world.live, random), random.below(2) === 0];
     for (const id of world.ids) world.thaw(id);
-    if (node === undefined || !stands) return "";
+    if (node === undefined || !shouldFreeze) return "";
     world.freeze(node);
     return `node ${node} freezes`;
   },
 };
 
 /** Offsets the clock of a node that is down. */
-export const clockOffsets: Kind = {
+export const clockOffsets: SimFaultKind = {
   name: "clock-offset",
   everyMs: 6_000,
   strike: (world, random) => {
-    const node = pick(world.startable, random);
-    const aheadMs = random.below(2 * aheadMsMax) - aheadMsMax;
+    const node = pickNode(world.stopped, random);
+    const aheadMs = random.below(2 * offsetMsMax) - offsetMsMax;
     if (node === undefined) return "";
-    world.clockOf(node).set(aheadMs);
+    world.clockOf(node).setOffset(aheadMs);
     return `the clock of stopped node ${node} is set ${aheadMs} ms ahead`;
   },
 };
 
 /** Steps the wall clock of a running node forward or backward. */
-export const clockLeaps: Kind = {
+export const clockJumps: SimFaultKind = {
   name: "clock-leap",
   everyMs: 8_000,
   strike: (world, random) => {
-    const node = pick(world.live, random);
-    const byMs = random.below(2 * leapMsMax) - leapMsMax;
+    const node = pickNode(world.live, random);
+    const byMs = random.below(2 * jumpMsMax) - jumpMsMax;
     if (node === undefined) return "";
-    world.clockOf(node).leap(byMs);
+    world.clockOf(node).jump(byMs);
     return `the clock of node ${node} jumps by ${byMs} ms`;
   },
 };
 
-export const clockDrifts: Kind = {
+export const clockDrifts: SimFaultKind = {
   name: "clock-drift",
   everyMs: 6_000,
   strike: (world, random) => {
-    const node = pick(world.live, random);
-    const partsPerMillion = random.below(2 * driftMax) - driftMax;
+    const node = pickNode(world.live, random);
+    const partsPerMillion = random.below(2 * driftPpmMax) - driftPpmMax;
     if (node === undefined) return "";
     world.clockOf(node).drift(partsPerMillion);
     return `the clock of node ${node} drifts by ${partsPerMillion} ppm`;

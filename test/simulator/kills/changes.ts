@@ -1,52 +1,57 @@
 /** The changes to a four-node ring that the kill campaign interrupts. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
-import type { World } from "../world.ts";
+import type { SimCluster } from "../world.ts";
 
 export interface RingChange {
   readonly name: string;
-  prepare(world: World): Promise<void>;
-  ask(world: World, via: NodeId): Promise<unknown>;
+  prepare(world: SimCluster): Promise<void>;
+  request(world: SimCluster, via: NodeId): Promise<unknown>;
   /** Whether the cluster accepted the request, so that no retry is needed. */
-  isBegun(world: World): boolean;
-  isMade(after: RingState, before: RingState): boolean;
+  hasStarted(world: SimCluster): boolean;
+  isComplete(after: RingState, before: RingState): boolean;
 }
 
-export const founders = 4;
-const askMs = 2_000;
+export const initialNodes = 4;
+const requestTimeoutMs = 2_000;
 const newcomer = "newcomer:7400";
-const gone = 3;
-const address = `n${gone}:7400`;
+const lostNode = 3;
+const address = `n${lostNode}:7400`;
 
 export const ringChanges: readonly RingChange[] = [
   {
     name: "join",
     prepare: async () => {},
-    ask: (world, via) => world.join(via, { address: newcomer }, askMs),
-    isBegun: (world) => world.ids.length > founders,
-    isMade: ({ owners, members }) =>
-      members.filter(isMember).length === founders + 1 && spreadOf(owners, members) <= 1,
+    request: (world, via) => world.join(via, { address: newcomer }, requestTimeoutMs),
+    hasStarted: (world) => world.ids.length > initialNodes,
+    isComplete: ({ owners, members }) =>
+      members.filter(isMember).length === initialNodes + 1 && spreadOf(owners, members) <= 1,
   },
   {
     name: "leave",
     prepare: async () => {},
-    ask: (world, via) => world.admin(via, "leave", { node: founders }, askMs),
-    isBegun: (world) => !world.ring.members.filter(isMember).some(({ id }) => id === founders),
-    isMade: ({ owners, members }) =>
-      members.filter(isMember).length === founders - 1 && spreadOf(owners, members) <= 1,
+    request: (world, via) => world.admin(via, "leave", { node: initialNodes }, requestTimeoutMs),
+    hasStarted: (world) =>
+      !world.ring.members.filter(isMember).some(({ id }) => id === initialNodes),
+    isComplete: ({ owners, members }) =>
+      members.filter(isMember).length === initialNodes - 1 && spreadOf(owners, members) <= 1,
   },
   {
     // A node with an empty directory joins at a member's address and takes over its partitions.
     name: "replacement",
     prepare: async (world) => {
-      world.forget(gone);
+      world.destroy(lostNode);
       await world.run(6_000);
     },
-    ask: (world, via) => world.join(via, { address }, askMs),
-    isBegun: (world) => world.ids.length === founders,
-    isMade: ({ owners, members }, before) => {
-      const heir = members.findLast((member) => member.address === address && isMember(member));
-      const inherited = before.owners.map((row) => row.map((id) => (id === gone ? heir?.id : id)));
+    request: (world, via) => world.join(via, { address }, requestTimeoutMs),
+    hasStarted: (world) => world.ids.length === initialNodes,
+    isComplete: ({ owners, members }, before) => {
+      const replacement = members.findLast(
+        (member) => member.address === address && isMember(member),
+      );
+      const inherited = before.owners.map((row) =>
+        row.map((id) => (id === lostNode ? replacement?.id : id)),
+      );
       return JSON.stringify(owners) === JSON.stringify(inherited);
     },
   },

@@ -2,7 +2,7 @@
 import { parseArgs } from "node:util";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import { type RingChange, ringChanges } from "./changes.ts";
-import { type Death, play } from "./play.ts";
+import { type Kill, runRingChange } from "./play.ts";
 
 const { values } = parseArgs({
   options: {
@@ -18,7 +18,7 @@ const { values } = parseArgs({
 });
 
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
-const wrongsMax = 10;
+const violationsMax = 10;
 const columnsMax = 300;
 
 const first = Number(values.seed);
@@ -29,41 +29,42 @@ for (let seed = first; seed < first + Number(values.seeds); seed++) {
 }
 
 async function killAll(change: RingChange, seed: number): Promise<void> {
-  const { moments, wrongs } = await play(change, seed);
-  tell(change, seed, undefined, wrongs);
-  const all = moments.flatMap(({ parties, ...moment }) =>
-    parties.map((victim): Death => ({ ...moment, victim })),
+  const { moments, wrongs } = await runRingChange(change, seed);
+  reportFailure(change, seed, undefined, wrongs);
+  const all = moments.flatMap(({ participants, ...moment }) =>
+    participants.map((victim): Kill => ({ ...moment, victim })),
   );
   const random = seededRandom(seed);
-  const isWanted = (death: Death): boolean =>
+  const isWanted = (kill: Kill): boolean =>
     values.death === undefined
       ? random.below(all.length) < Number(values.deaths)
-      : textOf(death) === values.death;
-  const deaths = all.filter(isWanted);
-  for (const death of deaths) {
-    const played = await play(change, seed, death).catch((error: unknown) => ({
+      : formatKill(kill) === values.death;
+  const kills = all.filter(isWanted);
+  for (const kill of kills) {
+    const result = await runRingChange(change, seed, kill).catch((error: unknown) => ({
       hasDied: true,
       wrongs: [error instanceof Error ? (error.stack ?? error.message) : String(error)],
     }));
-    const missed = played.hasDied ? [] : ["the kill point was not reached"];
-    tell(change, seed, death, [...missed, ...played.wrongs]);
+    const missed = result.hasDied ? [] : ["the kill point was not reached"];
+    reportFailure(change, seed, kill, [...missed, ...result.wrongs]);
   }
-  print(`seed ${seed}, ${change.name}: ${deaths.length} deaths of ${all.length}`);
+  print(`seed ${seed}, ${change.name}: ${kills.length} deaths of ${all.length}`);
 }
 
-function tell(
+function reportFailure(
   { name }: RingChange,
   seed: number,
-  death: Death | undefined,
+  kill: Kill | undefined,
   wrongs: readonly string[],
 ): void {
   if (wrongs.length === 0) return;
-  const which = death === undefined ? "--deaths 0" : `--death "${textOf(death)}"`;
+  const which = kill === undefined ? "--deaths 0" : `--death "${formatKill(kill)}"`;
   print(`FAILED npm run kills -- --seed ${seed} --only ${name} ${which}`);
-  for (const wrong of wrongs.slice(0, wrongsMax)) print(`VIOLATION ${wrong.slice(0, columnsMax)}`);
+  for (const wrong of wrongs.slice(0, violationsMax))
+    print(`VIOLATION ${wrong.slice(0, columnsMax)}`);
   process.exitCode = 1;
 }
 
-function textOf({ step, nth, victim }: Death): string {
+function formatKill({ step, nth, victim }: Kill): string {
   return `${step},${nth},${victim}`;
 }

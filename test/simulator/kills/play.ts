@@ -5,28 +5,28 @@
 
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Effect } from "../../../src/core/events.ts";
-import { findWrongs, type WriteSeen } from "../checks.ts";
+import { checkHistory, type ObservedWrite } from "../checks.ts";
 import { converge } from "../convergence.ts";
 import { describeRing } from "../inspect.ts";
 import { startClient } from "../load.ts";
 import { put } from "../story.ts";
-import { World } from "../world.ts";
-import { founders, type RingChange } from "./changes.ts";
+import { SimCluster } from "../world.ts";
+import { initialNodes, type RingChange } from "./changes.ts";
 
 /** The nth occurrence of a step. */
-export interface Moment {
+export interface KillPoint {
   readonly step: string;
   readonly nth: number;
   /** The live nodes among the acting node, the receiver and the last proposer. */
-  readonly parties: readonly NodeId[];
+  readonly participants: readonly NodeId[];
 }
 
-export interface Death extends Pick<Moment, "step" | "nth"> {
+export interface Kill extends Pick<KillPoint, "step" | "nth"> {
   readonly victim: NodeId;
 }
 
-export interface Played {
-  readonly moments: readonly Moment[];
+export interface KillResult {
+  readonly moments: readonly KillPoint[];
   readonly hasDied: boolean;
   readonly wrongs: readonly string[];
 }
@@ -37,42 +37,46 @@ const large = Array.from({ length: 12 }, (_, i) => `large ${i}`);
 const largeBytes = 33 << 10;
 const load = { ms: 6_000, pauseMs: 60, deadlineMs: 500 };
 /** Time for the client to finish its last operation, with up to three attempts. */
-const lateMs = 4_000;
-const awayMs = 2_500;
+const drainMs = 4_000;
+const downtimeMs = 2_500;
 const changeMsMax = 240_000;
 
-export async function play(change: RingChange, seed: number, death?: Death): Promise<Played> {
+export async function runRingChange(
+  change: RingChange,
+  seed: number,
+  kill?: Kill,
+): Promise<KillResult> {
   const disk = { diskMsMax: 5, memtableBytes: 4 << 20 };
-  const world = new World({ seed, nodes: founders, partitions: 8, ...disk });
+  const world = new SimCluster({ seed, nodes: initialNodes, partitions: 8, ...disk });
   await world.start();
-  const history = await fill(world);
+  const history = await writeInitialKeys(world);
   const before = world.ring;
   await change.prepare(world);
   const { client } = startClient(world, { keys, seed, history, ...load });
-  const quietAt = world.timeline.now + load.ms + lateMs;
-  const watched = watch(world, death, seed);
-  const isOver = (): boolean =>
-    world.isAtRest && change.isBegun(world) && change.isMade(world.ring, before);
+  const loadEndsAt = world.timeline.now + load.ms + drainMs;
+  const recorded = interceptSteps(world, kill, seed);
+  const isDone = (): boolean =>
+    world.isAtRest && change.hasStarted(world) && change.isComplete(world.ring, before);
   const until = world.timeline.now + changeMsMax;
-  for (let i = seed; !isOver() && world.timeline.now < until; i++) {
+  for (let i = seed; !isDone() && world.timeline.now < until; i++) {
     const via = world.serving[i % world.serving.length];
     // Retry through another node until the change has started.
-    if (via !== undefined && !change.isBegun(world)) {
-      await change.ask(world, via).catch(() => undefined);
+    if (via !== undefined && !change.hasStarted(world)) {
+      await change.request(world, via).catch(() => undefined);
     }
-    await world.run(awayMs);
-    for (const id of world.startable) await world.restart(id);
+    await world.run(downtimeMs);
+    for (const id of world.stopped) await world.restart(id);
   }
   world.beforeEffect = () => {};
-  await world.run(Math.max(0, quietAt - world.timeline.now));
+  await world.run(Math.max(0, loadEndsAt - world.timeline.now));
   const { held, wrongs } = await converge(world, [...keys, ...large]);
-  const all = [...wrongs, ...findWrongs(history, held), ...world.watch.wrongs, ...client.wrongs];
-  if (!isOver()) all.push(`the ring change did not complete: ${describeRing(world)}`);
-  return { ...watched, wrongs: all };
+  const all = [...wrongs, ...checkHistory(history, held), ...world.watch.wrongs, ...client.wrongs];
+  if (!isDone()) all.push(`the ring change did not complete: ${describeRing(world)}`);
+  return { ...recorded, wrongs: all };
 }
 
-async function fill(world: World): Promise<WriteSeen[]> {
-  const history: WriteSeen[] = [];
+async function writeInitialKeys(world: SimCluster): Promise<ObservedWrite[]> {
+  const history: ObservedWrite[] = [];
   for (const key of [...keys, ...large]) {
     const value = `first of ${key}`.padEnd(key.startsWith("large") ? largeBytes : 0, ".");
     const result = await put(world, 1, key, value);
@@ -83,8 +87,8 @@ async function fill(world: World): Promise<WriteSeen[]> {
 }
 
 /** Records each step, and kills the victim just before the selected one. */
-function watch(world: World, death: Death | undefined, seed: number) {
-  const watched: { moments: Moment[]; hasDied: boolean } = { moments: [], hasDied: false };
+function interceptSteps(world: SimCluster, kill: Kill | undefined, seed: number) {
+  const recorded: { moments: KillPoint[]; hasDied: boolean } = { moments: [], hasDied: false };
   const counts = new Map<string, number>();
   let proposer: NodeId | undefined;
   world.beforeEffect = (node, effect) => {
@@ -94,14 +98,14 @@ function watch(world: World, death: Death | undefined, seed: number) {
     const nth = (counts.get(step) ?? 0) + 1;
     counts.set(step, nth);
     const receiver = effect.kind === "send" ? effect.to : undefined;
-    const parties = world.live.filter((id) => [node, receiver, proposer].includes(id));
-    watched.moments.push({ step, nth, parties });
-    if (step !== death?.step || nth !== death.nth || !parties.includes(death.victim)) return;
-    watched.hasDied = true;
+    const participants = world.live.filter((id) => [node, receiver, proposer].includes(id));
+    recorded.moments.push({ step, nth, participants });
+    if (step !== kill?.step || nth !== kill.nth || !participants.includes(kill.victim)) return;
+    recorded.hasDied = true;
     // Odd seeds simulate a process crash. Even seeds simulate a power cut, losing unsynced data.
-    world.crash(death.victim, seed % 2);
+    world.crash(kill.victim, seed % 2);
   };
-  return watched;
+  return recorded;
 }
 
 /** Names the ring-change step that the effect performs. Undefined for unrelated effects. */

@@ -4,9 +4,9 @@
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";
-import { chartOf } from "./chart.ts";
-import { Scale, type ScaleFigures } from "./measure.ts";
-import { tableOf } from "./report.ts";
+import { renderScaleChart } from "./chart.ts";
+import { ScaleBenchmark, type ScaleResult } from "./measure.ts";
+import { renderScaleTable } from "./report.ts";
 
 const { values } = parseArgs({
   options: {
@@ -25,16 +25,16 @@ const { values } = parseArgs({
 });
 
 const measured = values.from === undefined ? await measureAll() : readAll(values.from);
-if (values.svg !== undefined) writeFileSync(values.svg, chartOf(measured));
-const shown = values.json ? JSON.stringify(measured, undefined, 2) : tableOf(measured);
+if (values.svg !== undefined) writeFileSync(values.svg, renderScaleChart(measured));
+const shown = values.json ? JSON.stringify(measured, undefined, 2) : renderScaleTable(measured);
 process.stdout.write(`${shown}\n`);
 
-async function measureAll(): Promise<readonly ScaleFigures[]> {
+async function measureAll(): Promise<readonly ScaleResult[]> {
   const { partitions, tick, seed, requests } = values;
-  const figures: ScaleFigures[] = [];
+  const figures: ScaleResult[] = [];
   for (const nodes of values.nodes.split(",").map(Number)) {
     const began = performance.now();
-    const scale = new Scale({
+    const scale = new ScaleBenchmark({
       nodes,
       seed: Number(seed),
       requests: Number(requests),
@@ -48,9 +48,9 @@ async function measureAll(): Promise<readonly ScaleFigures[]> {
   return figures;
 }
 
-function readAll(files: string): readonly ScaleFigures[] {
+function readAll(files: string): readonly ScaleResult[] {
   return files.split(",").flatMap((file) => {
     const read: unknown = JSON.parse(readFileSync(file, "utf8"));
-    return read as readonly ScaleFigures[];
+    return read as readonly ScaleResult[];
   });
 }

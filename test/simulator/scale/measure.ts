@@ -7,7 +7,7 @@ import { partitionOf } from "../../../src/core/base/key.ts";
 import { partitionsDefault } from "../../../src/core/base/limits.ts";
 import { gossipDefaults } from "../../../src/core/failure-detector/gossip.ts";
 import { keyFrom } from "../workload.ts";
-import { World } from "../world.ts";
+import { SimCluster } from "../world.ts";
 import { Observer } from "./observer.ts";
 import { gossipKinds, requestKinds } from "./traffic.ts";
 
@@ -28,7 +28,7 @@ export interface Cost {
   readonly bytes: number;
 }
 
-export interface ScaleFigures {
+export interface ScaleResult {
   readonly nodes: number;
   readonly partitions: number;
   /** Ratio of the maximum to the mean number of replicas per node. */
@@ -50,33 +50,33 @@ export interface ScaleFigures {
 }
 
 /** The tick interval of a real node. */
-const tickMsUsual = 10;
-const restMs = 10_000;
+const tickMsDefault = 10;
+const idleMs = 10_000;
 /** A measurement that takes longer is reported as NaN. */
-const patienceMs = 120_000;
+const timeoutMs = 120_000;
 const clientMessages = 2;
 
-export class Scale {
-  readonly world: World;
+export class ScaleBenchmark {
+  readonly world: SimCluster;
   readonly observer: Observer;
   readonly #options: Required<ScaleOptions>;
   #operations = 0;
   #live: ReadonlySet<NodeId> = new Set();
 
   constructor(options: ScaleOptions) {
-    this.#options = { partitions: partitionsDefault, tickMs: tickMsUsual, ...options };
+    this.#options = { partitions: partitionsDefault, tickMs: tickMsDefault, ...options };
     const { nodes, seed, partitions, tickMs } = this.#options;
-    this.world = new World({ nodes, seed, partitions, tickMs });
+    this.world = new SimCluster({ nodes, seed, partitions, tickMs });
     this.observer = new Observer(this.world);
   }
 
   /** Starts the cluster and waits until all nodes consider each other up. */
   async start(): Promise<void> {
     await this.world.start();
-    await this.#untilAllAreThere();
+    await this.#waitUntilAllUp();
   }
 
-  async measure(): Promise<ScaleFigures> {
+  async measure(): Promise<ScaleResult> {
     const { nodes, partitions } = this.#options;
     await this.start();
     return {
@@ -85,10 +85,10 @@ export class Scale {
       ownership: this.ownership(),
       put: await this.costOf("put"),
       get: await this.costOf("get"),
-      ...(await this.rest()),
-      newsRounds: await this.newsRounds(),
-      absentMs: await this.absentMs(),
-      ...(await this.join()),
+      ...(await this.measureIdle()),
+      newsRounds: await this.measureGossipRounds(),
+      absentMs: await this.measureDetectionMs(),
+      ...(await this.measureJoin()),
     };
   }
 
@@ -104,82 +104,86 @@ export class Scale {
   async costOf(kind: "put" | "get"): Promise<Cost> {
     const { requests } = this.#options;
     const { traffic } = this.observer;
-    traffic.forget();
-    await this.askAll(kind);
+    traffic.reset();
+    await this.sendRequests(kind);
     await this.world.run(1_000);
     const { messages, bytes } = traffic.sumOf(requestKinds);
     return { messages: clientMessages + messages / requests, bytes: bytes / requests };
   }
 
-  async askAll(kind: "put" | "get"): Promise<void> {
+  async sendRequests(kind: "put" | "get"): Promise<void> {
     this.#live = new Set(this.world.live);
-    for (let i = 0; i < this.#options.requests; i++) await this.#ask(kind, `key ${i}`);
+    for (let i = 0; i < this.#options.requests; i++) await this.#sendRequest(kind, `key ${i}`);
   }
 
-  async rest(ms = restMs): Promise<Pick<ScaleFigures, "gossipBytes" | "idleBytes" | "suspicions">> {
+  async measureIdle(
+    ms = idleMs,
+  ): Promise<Pick<ScaleResult, "gossipBytes" | "idleBytes" | "suspicions">> {
     const { observer, world } = this;
     const before = observer.suspicions;
-    observer.traffic.forget();
+    observer.traffic.reset();
     await world.run(ms);
-    const share = (ms / 1_000) * world.ids.length;
+    const nodeSeconds = (ms / 1_000) * world.ids.length;
     return {
-      gossipBytes: observer.traffic.sumOf(gossipKinds).bytes / share,
-      idleBytes: observer.traffic.sumOf().bytes / share,
+      gossipBytes: observer.traffic.sumOf(gossipKinds).bytes / nodeSeconds,
+      idleBytes: observer.traffic.sumOf().bytes / nodeSeconds,
       suspicions: observer.suspicions - before,
     };
   }
 
   /** Cuts the link between two nodes that probe each other, and times the resulting gossip. */
-  async newsRounds(): Promise<number> {
+  async measureGossipRounds(): Promise<number> {
     const { world, observer } = this;
     const [one = 1, other = 2] = world.ids;
     world.network.cut(one, other);
     world.network.cut(other, one);
-    const heard = observer.follow(one, other);
+    const informed = observer.trackSuspicion(one, other);
     const isSuspect = (): boolean => observer.down.get(one)?.has(other) === true;
-    const suspected = await world.runUntil(isSuspect, patienceMs);
+    const suspected = await world.runUntil(isSuspect, timeoutMs);
     const since = world.timeline.now;
-    const all = await world.runUntil(() => heard.size >= world.ids.length, patienceMs);
+    const all = await world.runUntil(() => informed.size >= world.ids.length, timeoutMs);
     const tookMs = world.timeline.now - since;
     world.network.heal();
-    await this.#untilAllAreThere();
+    await this.#waitUntilAllUp();
     return suspected && all ? tookMs / gossipDefaults.gossipMs : Number.NaN;
   }
 
-  async absentMs(): Promise<number> {
+  async measureDetectionMs(): Promise<number> {
     const { world, observer } = this;
-    const still = world.ids[world.ids.length >> 1] ?? 1;
-    const others = world.ids.filter((id) => id !== still);
+    const frozen = world.ids[world.ids.length >> 1] ?? 1;
+    const others = world.ids.filter((id) => id !== frozen);
     const since = world.timeline.now;
-    world.freeze(still);
-    const isKnown = (): boolean => others.every((id) => observer.down.get(id)?.has(still));
-    const known = await world.runUntil(isKnown, patienceMs);
+    world.freeze(frozen);
+    const isKnown = (): boolean => others.every((id) => observer.down.get(id)?.has(frozen));
+    const known = await world.runUntil(isKnown, timeoutMs);
     const tookMs = world.timeline.now - since;
-    world.thaw(still);
-    await this.#untilAllAreThere();
+    world.thaw(frozen);
+    await this.#waitUntilAllUp();
     return known ? tookMs : Number.NaN;
   }
 
-  async join(): Promise<Pick<ScaleFigures, "joinMs" | "joinedMs">> {
+  async measureJoin(): Promise<Pick<ScaleResult, "joinMs" | "joinedMs">> {
     const { world, observer } = this;
     const members = world.ids;
     const before = world.ring.epoch;
     const since = world.timeline.now;
     await world.join(1);
     const isEverywhere = (): boolean => members.every((id) => world.ringOf(id).epoch > before);
-    const isDone = await world.runUntil(isEverywhere, patienceMs);
+    const isDone = await world.runUntil(isEverywhere, timeoutMs);
     if (!isDone) return { joinMs: Number.NaN, joinedMs: Number.NaN };
-    const news = observer.installs.filter(({ at, epoch }) => at >= since && epoch > before);
-    const times = members.map((id) => (news.find(({ node }) => node === id)?.at ?? 0) - since);
+    const installs = observer.epochInstalls.filter(
+      ({ at, epoch }) => at >= since && epoch > before,
+    );
+    const times = members.map((id) => (installs.find(({ node }) => node === id)?.at ?? 0) - since);
     return { joinMs: Math.min(...times), joinedMs: Math.max(...times) };
   }
 
-  async #untilAllAreThere(): Promise<void> {
-    await this.world.runUntil(() => this.observer.absences === 0, patienceMs);
+  async #waitUntilAllUp(): Promise<void> {
+    await this.world.runUntil(() => this.observer.downCount === 0, timeoutMs);
     await this.world.run(2_000);
   }
 
-  async #ask(kind: "put" | "get", text: string): Promise<void> {
+  async #sendRequest(kind: "put" | "get", text: string): Promise<void> {
     const { world } = this;
     const key = keyFrom(text);
     const { owners } = world.ring;
@@ -190,7 +194,7 @@ export class Scale {
     const at = Math.floor(world.timeline.now);
     const operation = { at, nonce: this.#operations, retried: false };
     const value = new Uint8Array(100);
-    const result = await world.ask(
+    const result = await world.runRequest(
       owner,
       kind === "get"
         ? { ...common, kind, r: undefined }

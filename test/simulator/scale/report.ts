@@ -1,13 +1,13 @@
 /** Defines the scale metrics and formats them as a table. */
-import type { ScaleFigures } from "./measure.ts";
+import type { ScaleResult } from "./measure.ts";
 
-export interface Figure {
+export interface ScaleMetric {
   readonly name: string;
   readonly unit: string;
-  of(figures: ScaleFigures): number;
+  of(metrics: ScaleResult): number;
 }
 
-export const figures: readonly Figure[] = [
+export const metrics: readonly ScaleMetric[] = [
   { name: "replicas on the fullest node", unit: "x the average", of: ({ ownership }) => ownership },
   { name: "messages per put", unit: "", of: ({ put }) => put.messages },
   { name: "messages per get", unit: "", of: ({ get }) => get.messages },
@@ -22,10 +22,10 @@ export const figures: readonly Figure[] = [
   { name: "a join reaches all nodes", unit: "ms", of: ({ joinedMs }) => joinedMs },
 ];
 
-export function tableOf(measured: readonly ScaleFigures[]): string {
+export function renderScaleTable(measured: readonly ScaleResult[]): string {
   const head = ["", ...measured.map(({ nodes }) => `${nodes} nodes`), ""];
-  const rows = figures.map(({ name, unit, of }) => {
-    return [name, ...measured.map((each) => digits(of(each))), unit];
+  const rows = metrics.map(({ name, unit, of }) => {
+    return [name, ...measured.map((each) => formatMetric(of(each))), unit];
   });
   const widths = head.map((_, i) => Math.max(...[head, ...rows].map((row) => row[i]?.length ?? 0)));
   const lines = [head, ...rows].map((row) =>
@@ -41,11 +41,11 @@ export function tableOf(measured: readonly ScaleFigures[]): string {
 }
 
 /** A measurement that timed out is NaN, or null if read from JSON. */
-export function isFigure(value: number): boolean {
+export function isMeasured(value: number): boolean {
   return Number.isFinite(value);
 }
 
-export function digits(value: number): string {
-  if (!isFigure(value)) return "—";
+export function formatMetric(value: number): string {
+  if (!isMeasured(value)) return "—";
   return value >= 100 ? String(Math.round(value)) : String(Math.round(100 * value) / 100);
 }

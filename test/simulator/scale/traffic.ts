@@ -3,7 +3,7 @@ import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { FrameWriter } from "../../../src/core/protocol/codec.ts";
 
-export interface Sum {
+export interface TrafficTotals {
   readonly messages: number;
   readonly bytes: number;
 }
@@ -22,12 +22,12 @@ export const gossipKinds: readonly Kind[] = [
 ];
 
 /** The frame header is not counted, because a busy node sends many messages per frame. */
-const headBytes = 10;
+const frameHeaderBytes = 10;
 
 export class Traffic {
   #sums = new Map<Kind, { messages: number; bytes: number }>();
 
-  sent(from: NodeId, to: NodeId, message: Message): void {
+  record(from: NodeId, to: NodeId, message: Message): void {
     if (from === to) return;
     const writer = new FrameWriter();
     writer.add(message);
@@ -37,11 +37,11 @@ export class Traffic {
       this.#sums.set(message.kind, sum);
     }
     sum.messages += 1;
-    for (const frame of writer.take()) sum.bytes += frame.length - headBytes;
+    for (const frame of writer.take()) sum.bytes += frame.length - frameHeaderBytes;
   }
 
   /** Totals since the last `reset`, for the given kinds or for all. */
-  sumOf(kinds?: readonly Kind[]): Sum {
+  sumOf(kinds?: readonly Kind[]): TrafficTotals {
     const sum = { messages: 0, bytes: 0 };
     for (const [kind, { messages, bytes }] of this.#sums) {
       if (kinds !== undefined && !kinds.includes(kind)) continue;
@@ -51,7 +51,7 @@ export class Traffic {
     return sum;
   }
 
-  forget(): void {
+  reset(): void {
     this.#sums = new Map();
   }
 }
