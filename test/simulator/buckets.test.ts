@@ -5,8 +5,8 @@ import { keyOf } from "../../src/core/base/key.ts";
 import { siblingsMax } from "../../src/core/base/limits.ts";
 import type { Command } from "../../src/core/commands.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
+import { SimCluster } from "./cluster.ts";
 import { textOf } from "./workload.ts";
-import { SimCluster } from "./world.ts";
 
 let operations = 0;
 

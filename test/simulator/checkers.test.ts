@@ -11,14 +11,14 @@ import {
   noVersions,
   type Versions,
 } from "../../src/core/versions/versions.ts";
-import { checkHistory, type ObservedWrite } from "./checks.ts";
-import { buildInitialRing, resolveSimOptions } from "./founding.ts";
+import { SimCluster } from "./cluster.ts";
+import { buildInitialRing, resolveSimOptions } from "./cluster-options.ts";
+import { checkHistory, type ObservedWrite } from "./history-checker.ts";
 import { readReplicas } from "./inspect.ts";
-import { put } from "./story.ts";
-import { checkQuiescence, findRingViolations } from "./unrest.ts";
-import { InvariantMonitor } from "./watch.ts";
+import { InvariantMonitor } from "./invariant-monitor.ts";
+import { checkQuiescence, findRingViolations } from "./quiescence.ts";
+import { put } from "./scenario-steps.ts";
 import { keyFrom } from "./workload.ts";
-import { SimCluster } from "./world.ts";
 
 const cart = keyFrom("cart");
 const actor = "0".repeat(15);

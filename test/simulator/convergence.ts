@@ -2,10 +2,11 @@
  * The convergence phase of a run. After faults and writes stop, the replicas of every key must
  * agree and background work must finish within a time limit.
  */
-import type { StoredKey } from "./checks.ts";
+
+import type { SimCluster } from "./cluster.ts";
+import type { StoredKey } from "./history-checker.ts";
 import { readReplicas } from "./inspect.ts";
-import { checkQuiescence } from "./unrest.ts";
-import type { SimCluster } from "./world.ts";
+import { checkQuiescence } from "./quiescence.ts";
 
 /** Time limit, counted from when all faults are healed and the ring is stable. */
 export const convergenceMs = 120_000;

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
-import { parseCorpusEntry, reproCommand } from "./command.ts";
+import { parseCorpusEntry, reproCommand } from "./reproduce.ts";
 import { runSeed } from "./run.ts";
 
 const corpus = fileURLToPath(new URL("corpus", import.meta.url));

@@ -1,9 +1,9 @@
 /** Replication between two data centres of three nodes each. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
+import { SimCluster } from "./cluster.ts";
 import { healthyNetwork } from "./network.ts";
-import { convergedValues, get, put, putAttempt } from "./story.ts";
-import { SimCluster } from "./world.ts";
+import { convergedValues, get, put, putAttempt } from "./scenario-steps.ts";
 
 const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`);
 const west: readonly NodeId[] = [1, 2, 3];

@@ -7,9 +7,9 @@ import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Effect, Event } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
 import type { Host, SimIncarnation, UntimedEvent } from "./host.ts";
+import type { InvariantMonitor } from "./invariant-monitor.ts";
 import type { Timeline } from "./timeline.ts";
 import type { Trace } from "./trace.ts";
-import type { InvariantMonitor } from "./watch.ts";
 
 export interface SimDriverDeps {
   readonly tickMs: number;

@@ -1,9 +1,9 @@
 /** Read latency while one replica is frozen with its connections open. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
+import { SimCluster } from "./cluster.ts";
 import { healthyNetwork } from "./network.ts";
-import { get, put } from "./story.ts";
-import { SimCluster } from "./world.ts";
+import { get, put } from "./scenario-steps.ts";
 
 const keys = Array.from({ length: 50 }, (_, i) => `key ${i}`);
 

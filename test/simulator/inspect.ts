@@ -5,9 +5,9 @@ import type { StoreOutcome } from "../../src/core/events.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import { isLaterSibling } from "../../src/core/versions/last-write-wins.ts";
 import type { Sibling, Versions } from "../../src/core/versions/versions.ts";
-import type { StoredKey } from "./checks.ts";
+import type { SimCluster } from "./cluster.ts";
+import type { StoredKey } from "./history-checker.ts";
 import { keyFrom, textOf } from "./workload.ts";
-import type { SimCluster } from "./world.ts";
 
 /** Reads each key at its owners in the newest ring. A node that has left may have a stale ring. */
 export async function readReplicas(

@@ -5,7 +5,7 @@
 import { expect, test } from "vitest";
 import { sized } from "../support/test-size.ts";
 import { ringChanges } from "./kills/changes.ts";
-import { type Kill, type KillPoint, runRingChange } from "./kills/play.ts";
+import { type Kill, type KillPoint, runRingChange } from "./kills/run.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 

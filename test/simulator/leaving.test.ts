@@ -2,9 +2,9 @@
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Command } from "../../src/core/commands.ts";
-import { convergedValues, get, put } from "./story.ts";
+import { SimCluster } from "./cluster.ts";
+import { convergedValues, get, put } from "./scenario-steps.ts";
 import { keyFrom } from "./workload.ts";
-import { SimCluster } from "./world.ts";
 
 interface Hints {
   readonly hints: readonly { readonly holder: number; readonly target: number }[];

@@ -1,8 +1,8 @@
 /** Runs a closed-loop client against a simulated cluster for a fixed time. */
 import { seededRandom } from "../../src/core/base/random.ts";
-import type { ObservedWrite } from "./checks.ts";
+import type { SimCluster } from "./cluster.ts";
+import type { ObservedWrite } from "./history-checker.ts";
 import { SimClient, type SimClientOptions } from "./workload.ts";
-import type { SimCluster } from "./world.ts";
 
 export interface LoadOptions extends Partial<Omit<SimClientOptions, "world" | "random">> {
   readonly keys: readonly string[];

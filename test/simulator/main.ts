@@ -2,9 +2,9 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { reproCommand } from "./command.ts";
-import { faultKindNames } from "./kinds.ts";
+import { faultKindNames } from "./faults/catalog.ts";
 import { Operator } from "./operator.ts";
+import { reproCommand } from "./reproduce.ts";
 import { type RunOptions, runSeed, type SimResult } from "./run.ts";
 import { shrink } from "./shrink.ts";
 

@@ -1,9 +1,9 @@
 /** Adding and decommissioning a data centre while the cluster serves requests. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
+import { SimCluster } from "./cluster.ts";
 import { healthyNetwork } from "./network.ts";
-import { convergedValues, get, put } from "./story.ts";
-import { SimCluster } from "./world.ts";
+import { convergedValues, get, put } from "./scenario-steps.ts";
 
 const keys = Array.from({ length: 60 }, (_, i) => `key ${i}`);
 

@@ -2,8 +2,8 @@
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { votersOf } from "../../src/core/consensus/proposer.ts";
 import type { Member } from "../../src/core/ring/ring-state.ts";
-import { DiskLossBudget } from "./atlas.ts";
-import type { SimCluster } from "./world.ts";
+import type { SimCluster } from "./cluster.ts";
+import { DiskLossBudget } from "./disk-loss-budget.ts";
 
 type NodeLocation = Pick<Member, "address" | "dc">;
 

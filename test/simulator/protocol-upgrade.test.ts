@@ -1,7 +1,7 @@
 /** The switch to protocol 2, and the writes that it enables, in a simulated cluster. */
 import { expect, test } from "vitest";
 import { keyOf } from "../../src/core/base/key.ts";
-import { SimCluster } from "./world.ts";
+import { SimCluster } from "./cluster.ts";
 
 const request = { key: keyOf("", Buffer.from("k")), strict: false, deadlineMs: 2_000 };
 

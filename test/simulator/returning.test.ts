@@ -3,12 +3,12 @@ import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Effect } from "../../src/core/events.ts";
 import { emptyDigest } from "../../src/core/requests/read-replies.ts";
-import { checkHistory } from "./checks.ts";
+import { SimCluster } from "./cluster.ts";
+import { checkHistory } from "./history-checker.ts";
 import { readReplicas } from "./inspect.ts";
 import { startClient } from "./load.ts";
-import { convergedValues, get, put } from "./story.ts";
+import { convergedValues, get, put } from "./scenario-steps.ts";
 import { keyFrom, textOf } from "./workload.ts";
-import { SimCluster } from "./world.ts";
 
 const keys = Array.from({ length: 80 }, (_, i) => `key ${i}`);
 

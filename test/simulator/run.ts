@@ -3,17 +3,17 @@
  * invariants. The same options reproduce the run byte for byte.
  */
 import { seededRandom } from "../../src/core/base/random.ts";
-import { DiskLossBudget } from "./atlas.ts";
-import { checkHistory, type ObservedWrite } from "./checks.ts";
+import { SimCluster } from "./cluster.ts";
 import { converge } from "./convergence.ts";
+import { withDeterminismGuard } from "./determinism-guard.ts";
+import { DiskLossBudget } from "./disk-loss-budget.ts";
+import { selectFaultKinds, selectNetworkConditions } from "./faults/catalog.ts";
+import { healAndSettle, runWithFaults } from "./faults/schedule.ts";
+import { checkHistory, type ObservedWrite } from "./history-checker.ts";
 import { describeRing } from "./inspect.ts";
-import { selectFaultKinds, selectNetworkConditions } from "./kinds.ts";
 import { Operator } from "./operator.ts";
 import { EventLimit } from "./timeline.ts";
-import { withDeterminismGuard } from "./tripwire.ts";
-import { healAndSettle, runWithFaults } from "./trouble.ts";
 import { SimClient } from "./workload.ts";
-import { SimCluster } from "./world.ts";
 
 export interface RunOptions {
   readonly seed: number;

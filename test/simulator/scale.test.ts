@@ -6,10 +6,10 @@ import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
 import { sized } from "../support/test-size.ts";
+import { SimCluster } from "./cluster.ts";
 import { healthyNetwork } from "./network.ts";
 import { ScaleBenchmark } from "./scale/measure.ts";
-import { get, ownersOf, put } from "./story.ts";
-import { SimCluster } from "./world.ts";
+import { get, ownersOf, put } from "./scenario-steps.ts";
 
 const keys = Array.from({ length: 240 }, (_, i) => `key ${i}`);
 

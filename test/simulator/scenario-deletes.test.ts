@@ -1,10 +1,10 @@
 /** Late messages neither resurrect a deleted value nor delete a recreated key. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
+import { SimCluster } from "./cluster.ts";
+import { readGcStates } from "./gc-state.ts";
 import { startClient } from "./load.ts";
-import { readGcStates } from "./rounds.ts";
-import { convergedValues, dropHints, get, ownersOf, put } from "./story.ts";
-import { SimCluster } from "./world.ts";
+import { convergedValues, dropHints, get, ownersOf, put } from "./scenario-steps.ts";
 
 const quick = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
 const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`);

@@ -3,8 +3,8 @@
  * one, and lose an acknowledged write.
  */
 import { expect, test } from "vitest";
-import { convergedValues, get, put } from "./story.ts";
-import { SimCluster } from "./world.ts";
+import { SimCluster } from "./cluster.ts";
+import { convergedValues, get, put } from "./scenario-steps.ts";
 
 test("a node restored from a backup reuses no dot", async () => {
   const world = new SimCluster({ seed: 441, nodes: 3 });

@@ -1,8 +1,8 @@
 /** Hints are delivered even if their holder or target crashes or freezes. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
-import { convergedValues, get, ownersOf, put } from "./story.ts";
-import { SimCluster } from "./world.ts";
+import { SimCluster } from "./cluster.ts";
+import { convergedValues, get, ownersOf, put } from "./scenario-steps.ts";
 
 const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`);
 

@@ -1,8 +1,8 @@
 /** The sibling limit applies to client writes, but never to replication. */
 import { expect, test } from "vitest";
 import { siblingsMax } from "../../src/core/base/limits.ts";
-import { convergedValues, get, put } from "./story.ts";
-import { SimCluster } from "./world.ts";
+import { SimCluster } from "./cluster.ts";
+import { convergedValues, get, put } from "./scenario-steps.ts";
 
 test("replicas merge more siblings than the limit after a network partition", async () => {
   const world = new SimCluster({ seed: 421, nodes: 5 });

@@ -2,11 +2,11 @@
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { seededRandom } from "../../src/core/base/random.ts";
-import { checkHistory, type ObservedWrite } from "./checks.ts";
+import { SimCluster } from "./cluster.ts";
+import { checkHistory, type ObservedWrite } from "./history-checker.ts";
 import { readReplicas } from "./inspect.ts";
 import { startClient } from "./load.ts";
-import { convergedValues, get, put } from "./story.ts";
-import { SimCluster } from "./world.ts";
+import { convergedValues, get, put } from "./scenario-steps.ts";
 
 const keys = Array.from({ length: 20 }, (_, i) => `key ${i}`);
 

@@ -1,7 +1,7 @@
 /** Acknowledged writes survive power cuts and disk errors. */
 import { expect, test } from "vitest";
-import { convergedValues, get, ownersOf, put } from "./story.ts";
-import { SimCluster } from "./world.ts";
+import { SimCluster } from "./cluster.ts";
+import { convergedValues, get, ownersOf, put } from "./scenario-steps.ts";
 
 const slowDisks = { diskMsMax: 5 };
 

@@ -2,8 +2,8 @@
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
-import { convergedValues, dropHints, get, ownersOf, put, putAttempt } from "./story.ts";
-import { SimCluster } from "./world.ts";
+import { SimCluster } from "./cluster.ts";
+import { convergedValues, dropHints, get, ownersOf, put, putAttempt } from "./scenario-steps.ts";
 
 const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`);
 

@@ -12,14 +12,14 @@ import type { Command, Result } from "../../src/core/commands.ts";
 import { decodeUnverifiedContext, signContext } from "../../src/core/protocol/context-token.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
 import { ClusterError, isClusterError } from "../../src/errors.ts";
+import { includesContext } from "./causality.ts";
+import { SimCluster } from "./cluster.ts";
 import { networkPartitions } from "./faults/network.ts";
 import { blackouts, crashes, freezes } from "./faults/process.ts";
+import { runWithFaults } from "./faults/schedule.ts";
 import { lossyNetwork } from "./network.ts";
 import { Operator } from "./operator.ts";
-import { includesContext } from "./reach.ts";
-import { runWithFaults } from "./trouble.ts";
 import { keyFrom, textOf } from "./workload.ts";
-import { SimCluster } from "./world.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 const keys = ["a", "b", "c"];

@@ -1,6 +1,6 @@
 /** Minimization of failing runs. */
 import { expect, test } from "vitest";
-import { parseCorpusEntry, reproCommand } from "./command.ts";
+import { parseCorpusEntry, reproCommand } from "./reproduce.ts";
 import type { RunOptions } from "./run.ts";
 import { shrink, type Trial } from "./shrink.ts";
 

@@ -1,7 +1,7 @@
 /** Random simulator runs. Every tenth seed runs twice. SEED and SEEDS select other seeds. */
 import { describe, expect, test } from "vitest";
 import { sized } from "../support/test-size.ts";
-import { reproCommand } from "./command.ts";
+import { reproCommand } from "./reproduce.ts";
 import { runSeed } from "./run.ts";
 
 const first = Number(process.env["SEED"] ?? 1);

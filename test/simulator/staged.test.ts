@@ -1,9 +1,9 @@
 /** Staged, conflicting and aborted ring changes. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
-import { readGcStates } from "./rounds.ts";
-import { convergedValues, get, put } from "./story.ts";
-import { SimCluster } from "./world.ts";
+import { SimCluster } from "./cluster.ts";
+import { readGcStates } from "./gc-state.ts";
+import { convergedValues, get, put } from "./scenario-steps.ts";
 
 const quick = { intervalMs: 2_000, retryMs: 500, restMs: 200 };
 const candidate = { address: "somewhere:1", dc: "dc1", rack: "rack1", weight: 1, stage: true };

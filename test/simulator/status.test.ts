@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { nextPollArgs } from "../../bin/lib/cluster-health.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Status } from "../../src/index.ts";
-import { SimCluster } from "./world.ts";
+import { SimCluster } from "./cluster.ts";
 
 test("status reports rootsAgree once each partition has matched in some poll", async () => {
   const world = new SimCluster({ seed: 7, nodes: 3 });

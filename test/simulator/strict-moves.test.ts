@@ -3,10 +3,10 @@ import { assert, describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { protocolVersionMax } from "../../src/core/base/protocol-version.ts";
 import { decodeFrame } from "../../src/core/protocol/codec.ts";
+import { SimCluster } from "./cluster.ts";
 import { isolateGroup, keyIn, type OwnerSwitch, switchesIn } from "./faults/moves.ts";
-import { get, ownersOf, put } from "./story.ts";
+import { get, ownersOf, put } from "./scenario-steps.ts";
 import { keyFrom, textOf } from "./workload.ts";
-import { SimCluster } from "./world.ts";
 
 const partitions = 16;
 const strict = { strict: true, w: 2 };

@@ -6,16 +6,16 @@
 import { expect, test } from "vitest";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import { sized } from "../support/test-size.ts";
+import { SimCluster } from "./cluster.ts";
+import { MembershipFaults } from "./faults/membership.ts";
 import { moveCuts } from "./faults/moves.ts";
 import { networkPartitions } from "./faults/network.ts";
 import { blackouts, crashes, freezes } from "./faults/process.ts";
+import { healAndSettle, runWithFaults } from "./faults/schedule.ts";
 import { lossyNetwork } from "./network.ts";
 import { Operator } from "./operator.ts";
-import { healAndSettle, runWithFaults } from "./trouble.ts";
-import { checkQuiescence } from "./unrest.ts";
-import { MembershipFaults } from "./upheaval.ts";
+import { checkQuiescence } from "./quiescence.ts";
 import { keyFrom } from "./workload.ts";
-import { SimCluster } from "./world.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 const about = { strict: true, deadlineMs: 600, trace: false };

@@ -11,11 +11,11 @@ import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import { distrust } from "../../src/store/mark-incomplete.ts";
 import type { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { EngineClock } from "./clocks.ts";
+import { SimCluster } from "./cluster.ts";
 import { databaseDirectory, type HostImage, newIdentity, openDatabase } from "./host.ts";
 import { versionsAt } from "./inspect.ts";
-import { get, put } from "./story.ts";
+import { get, put } from "./scenario-steps.ts";
 import { textOf } from "./workload.ts";
-import { SimCluster } from "./world.ts";
 
 export const blockBytes = 512;
 /** The node to corrupt. It also holds hints for `staleNode`, which missed the last writes. */

@@ -5,8 +5,8 @@ import type { NodeId, Partition } from "../../src/core/base/ids.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
-import { convergedValues, put } from "./story.ts";
-import { SimCluster } from "./world.ts";
+import { SimCluster } from "./cluster.ts";
+import { convergedValues, put } from "./scenario-steps.ts";
 
 const partitions = 16;
 const keys = Array.from({ length: 300 }, (_, i) => `key ${i}`);

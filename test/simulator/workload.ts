@@ -8,10 +8,10 @@ import { keyOf } from "../../src/core/base/key.ts";
 import type { Random } from "../../src/core/base/random.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
-import { formatOperationId } from "./answers.ts";
-import { guaranteesWCopies } from "./atlas.ts";
-import type { ObservedWrite } from "./checks.ts";
-import type { SimCluster } from "./world.ts";
+import type { SimCluster } from "./cluster.ts";
+import { guaranteesWCopies } from "./disk-loss-budget.ts";
+import type { ObservedWrite } from "./history-checker.ts";
+import { formatOperationId } from "./reply-checker.ts";
 
 export interface SimClientOptions {
   readonly world: SimCluster;

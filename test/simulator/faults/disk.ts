@@ -3,10 +3,10 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import type { MemoryDisk } from "../../support/memory-disk/disk.ts";
+import type { SimCluster } from "../cluster.ts";
 import type { HostImage } from "../host.ts";
 import type { Operator } from "../operator.ts";
-import { pickNode, type SimFaultKind } from "../trouble.ts";
-import type { SimCluster } from "../world.ts";
+import { pickNode, type SimFaultKind } from "./schedule.ts";
 
 const blockBytes = 4096;
 /** Maximum number of disk operations between injecting an error and its occurrence. */

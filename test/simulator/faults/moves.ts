@@ -5,10 +5,10 @@ import { partitionOf } from "../../../src/core/base/key.ts";
 import type { Random } from "../../../src/core/base/random.ts";
 import type { Effect } from "../../../src/core/events.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
+import type { SimCluster } from "../cluster.ts";
 import { healthyNetwork } from "../network.ts";
-import type { SimFaultKind } from "../trouble.ts";
 import { keyFrom } from "../workload.ts";
-import type { SimCluster } from "../world.ts";
+import type { SimFaultKind } from "./schedule.ts";
 
 export interface OwnerSwitch {
   /** A key in the moving partition. */

@@ -1,9 +1,9 @@
 /** Network faults: partitions, flapping links, loss bursts, slow receivers and replayed frames. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Random } from "../../../src/core/base/random.ts";
+import type { SimCluster } from "../cluster.ts";
 import { lossyNetwork } from "../network.ts";
-import { pickNode, type SimFaultKind } from "../trouble.ts";
-import type { SimCluster } from "../world.ts";
+import { pickNode, type SimFaultKind } from "./schedule.ts";
 
 const flapMsMin = 50;
 const flapMsMax = 500;

@@ -1,6 +1,6 @@
 /** Process faults: power cuts, pauses and clock errors. */
 import type { Operator } from "../operator.ts";
-import { pickNode, type SimFaultKind } from "../trouble.ts";
+import { pickNode, type SimFaultKind } from "./schedule.ts";
 
 /** Fractions of unsynced data that may survive a power cut. */
 const survivalRates = [0, 0.5, 0.9, 1] as const;

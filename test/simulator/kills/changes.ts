@@ -1,7 +1,7 @@
 /** The changes to a four-node ring that the kill campaign interrupts. */
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
-import type { SimCluster } from "../world.ts";
+import type { SimCluster } from "../cluster.ts";
 
 export interface RingChange {
   readonly name: string;

@@ -2,7 +2,7 @@
 import { parseArgs } from "node:util";
 import { seededRandom } from "../../../src/core/base/random.ts";
 import { type RingChange, ringChanges } from "./changes.ts";
-import { type Kill, runRingChange } from "./play.ts";
+import { type Kill, runRingChange } from "./run.ts";
 
 const { values } = parseArgs({
   options: {

@@ -3,7 +3,7 @@
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Effect } from "../../../src/core/events.ts";
 import type { Message } from "../../../src/core/messages.ts";
-import type { SimCluster } from "../world.ts";
+import type { SimCluster } from "../cluster.ts";
 import { Traffic } from "./traffic.ts";
 
 /** Store operations that client requests cause on owners and fallback nodes. */

@@ -3,6 +3,8 @@
  * kind of fault can hide the bugs that another would expose.
  */
 
+import { lossyNetwork, type NetworkConditions } from "../network.ts";
+import type { Operator } from "../operator.ts";
 import {
   diskCorruption,
   diskRollbacks,
@@ -10,8 +12,9 @@ import {
   foreignDisks,
   fullDisks,
   slowDisks,
-} from "./faults/disk.ts";
-import { moveCuts } from "./faults/moves.ts";
+} from "./disk.ts";
+import { MembershipFaults } from "./membership.ts";
+import { moveCuts } from "./moves.ts";
 import {
   bridgedPartitions,
   flappingLinks,
@@ -20,19 +23,9 @@ import {
   networkPartitions,
   slowReceivers,
   staggeredIsolations,
-} from "./faults/network.ts";
-import {
-  blackouts,
-  clockDrifts,
-  clockJumps,
-  clockOffsets,
-  crashes,
-  freezes,
-} from "./faults/process.ts";
-import { lossyNetwork, type NetworkConditions } from "./network.ts";
-import type { Operator } from "./operator.ts";
-import { randomStream, type SimFaultKind } from "./trouble.ts";
-import { MembershipFaults } from "./upheaval.ts";
+} from "./network.ts";
+import { blackouts, clockDrifts, clockJumps, clockOffsets, crashes, freezes } from "./process.ts";
+import { randomStream, type SimFaultKind } from "./schedule.ts";
 
 /** Faults that apply to every frame, with the network conditions that disable each. */
 const frameFaults = {

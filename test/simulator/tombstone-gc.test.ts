@@ -1,10 +1,10 @@
 /** Tombstone GC in a simulated cluster. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
+import { SimCluster } from "./cluster.ts";
+import { readGcStates } from "./gc-state.ts";
 import { versionsAt } from "./inspect.ts";
-import { readGcStates } from "./rounds.ts";
-import { convergedValues, get, ownersOf, put } from "./story.ts";
-import { SimCluster } from "./world.ts";
+import { convergedValues, get, ownersOf, put } from "./scenario-steps.ts";
 
 /** The short grace period is safe because these tests do not retry requests. */
 const quick = { intervalMs: 2_000, retryMs: 500, restMs: 200 };

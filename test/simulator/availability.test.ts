@@ -1,8 +1,8 @@
 /** A cluster serves requests as long as enough nodes are up to form a quorum. */
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
-import { get, put } from "./story.ts";
-import { SimCluster } from "./world.ts";
+import { SimCluster } from "./cluster.ts";
+import { get, put } from "./scenario-steps.ts";
 
 const quorums = [
   { r: 1, w: 1 },

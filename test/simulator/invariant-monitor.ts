@@ -11,8 +11,8 @@ import type { Notice, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import type { Message } from "../../src/core/messages.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";
-import { ReplyChecker } from "./answers.ts";
-import { DurabilityChecker } from "./durability.ts";
+import { DurabilityChecker } from "./durability-checker.ts";
+import { ReplyChecker } from "./reply-checker.ts";
 
 export interface MonitorOptions {
   readonly partitions: number;

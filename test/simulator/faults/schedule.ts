@@ -3,10 +3,10 @@
  * stream, so removing one does not change the others. A later fault of the same kind, or
  * `healAndSettle`, undoes the damage.
  */
-import type { NodeId } from "../../src/core/base/ids.ts";
-import { type Random, seededRandom } from "../../src/core/base/random.ts";
-import { healthyNetwork } from "./network.ts";
-import type { SimCluster } from "./world.ts";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import { type Random, seededRandom } from "../../../src/core/base/random.ts";
+import type { SimCluster } from "../cluster.ts";
+import { healthyNetwork } from "../network.ts";
 
 /** Injects one fault and returns its description, or "" if the fault does not apply now. */
 export type InjectFault = (world: SimCluster, random: Random) => Promise<string> | string;

@@ -2,11 +2,11 @@
  * Membership faults: joins, leaves, disk losses, removals, weight changes and aborts. They are
  * attempted whether or not the voters can reach each other.
  */
-import type { NodeId } from "../../src/core/base/ids.ts";
-import type { Random } from "../../src/core/base/random.ts";
-import type { Operator } from "./operator.ts";
-import { pickNode, type SimFaultKind } from "./trouble.ts";
-import type { SimCluster } from "./world.ts";
+import type { NodeId } from "../../../src/core/base/ids.ts";
+import type { Random } from "../../../src/core/base/random.ts";
+import type { SimCluster } from "../cluster.ts";
+import type { Operator } from "../operator.ts";
+import { pickNode, type SimFaultKind } from "./schedule.ts";
 
 const membersMax = 8;
 const membersMin = 4;

@@ -4,7 +4,7 @@
  * loss destroys more, but must still never return a value that was not written.
  */
 import type { NodeId } from "../../src/core/base/ids.ts";
-import type { SimCluster } from "./world.ts";
+import type { SimCluster } from "./cluster.ts";
 
 export class DiskLossBudget {
   readonly isBeyond: boolean;

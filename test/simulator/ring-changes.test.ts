@@ -3,12 +3,12 @@ import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
-import { checkHistory } from "./checks.ts";
+import { SimCluster } from "./cluster.ts";
+import { checkHistory } from "./history-checker.ts";
 import { readReplicas } from "./inspect.ts";
 import { startClient } from "./load.ts";
-import { convergedValues, get, put } from "./story.ts";
+import { convergedValues, get, put } from "./scenario-steps.ts";
 import { keyFrom } from "./workload.ts";
-import { SimCluster } from "./world.ts";
 
 const keys = Array.from({ length: 60 }, (_, i) => `key ${i}`);
 

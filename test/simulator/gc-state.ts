@@ -3,7 +3,7 @@
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { PartitionGcState } from "../../src/core/events.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
-import type { SimCluster } from "./world.ts";
+import type { SimCluster } from "./cluster.ts";
 
 export async function readGcStates(
   world: SimCluster,

@@ -1,11 +1,11 @@
 /** Fault kinds have independent schedules and random streams. */
 import { expect, test } from "vitest";
-import { DiskLossBudget } from "./atlas.ts";
-import { faultKindNames, selectFaultKinds, selectNetworkConditions } from "./kinds.ts";
-import { lossyNetwork } from "./network.ts";
-import { Operator } from "./operator.ts";
-import { randomStream, runWithFaults, scheduleFaults } from "./trouble.ts";
-import { SimCluster } from "./world.ts";
+import { SimCluster } from "../cluster.ts";
+import { DiskLossBudget } from "../disk-loss-budget.ts";
+import { lossyNetwork } from "../network.ts";
+import { Operator } from "../operator.ts";
+import { faultKindNames, selectFaultKinds, selectNetworkConditions } from "./catalog.ts";
+import { randomStream, runWithFaults, scheduleFaults } from "./schedule.ts";
 
 const seeds = [1, 2, 3, 4, 5, 6, 7, 8];
 const ms = 60_000;

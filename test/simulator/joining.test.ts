@@ -2,11 +2,11 @@
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
-import { checkHistory } from "./checks.ts";
+import { SimCluster } from "./cluster.ts";
+import { checkHistory } from "./history-checker.ts";
 import { readReplicas } from "./inspect.ts";
 import { startClient } from "./load.ts";
 import { keyFrom } from "./workload.ts";
-import { SimCluster } from "./world.ts";
 
 const keys = Array.from({ length: 40 }, (_, i) => `key ${i}`);
 

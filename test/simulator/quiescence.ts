@@ -8,7 +8,7 @@ import type { Hash, NodeId, Partition } from "../../src/core/base/ids.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
-import type { SimCluster } from "./world.ts";
+import type { SimCluster } from "./cluster.ts";
 
 type OutcomeOf<K extends StoreOutcome["kind"]> = Extract<StoreOutcome, { readonly kind: K }>;
 

@@ -11,8 +11,8 @@ import { requestsMax } from "../../src/core/base/limits.ts";
 import type { Command, Result } from "../../src/core/commands.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { emptyContext } from "../../src/core/versions/versions.ts";
-import type { DurabilityChecker, TrackedWrite } from "./durability.ts";
-import { includesContext, includesDot } from "./reach.ts";
+import { includesContext, includesDot } from "./causality.ts";
+import type { DurabilityChecker, TrackedWrite } from "./durability-checker.ts";
 
 interface Attempts {
   sent: number;

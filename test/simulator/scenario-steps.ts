@@ -5,9 +5,9 @@ import type { Command, Result } from "../../src/core/commands.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import type { CausalContext } from "../../src/core/versions/versions.ts";
+import type { SimCluster } from "./cluster.ts";
 import { readReplicas } from "./inspect.ts";
 import { keyFrom, textOf } from "./workload.ts";
-import type { SimCluster } from "./world.ts";
 
 let operations = 0;
 

@@ -9,7 +9,7 @@ import { type Key, partitionOf, toMapKey } from "../../src/core/base/key.ts";
 import type { StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import type { Dot, Versions } from "../../src/core/versions/versions.ts";
-import { includesDot } from "./reach.ts";
+import { includesDot } from "./causality.ts";
 
 /** A node's own replica, or its hints for the given target. */
 type Slot = "own" | NodeId;

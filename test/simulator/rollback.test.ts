@@ -1,8 +1,8 @@
 /** A node restarts from an old copy of its data directory and detects that through its peers. */
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
+import { SimCluster } from "./cluster.ts";
 import { keyFrom, textOf } from "./workload.ts";
-import { SimCluster } from "./world.ts";
 
 let operations = 0;
 

@@ -13,8 +13,8 @@ import type { JoinCandidate, RingState } from "../../src/core/ring/ring-state.ts
 import type { Store } from "../../src/store/store.ts";
 import type { MemoryDisk } from "../support/memory-disk/disk.ts";
 import type { MachineClock } from "./clocks.ts";
+import { buildInitialRing, resolveSimOptions, type SimClusterOptions } from "./cluster-options.ts";
 import { SimDriver } from "./driver.ts";
-import { buildInitialRing, resolveSimOptions, type SimClusterOptions } from "./founding.ts";
 import {
   createDiskFactory,
   type DiskFactory,
@@ -24,10 +24,10 @@ import {
   openIncarnation,
   type SimIncarnation,
 } from "./host.ts";
+import { InvariantMonitor } from "./invariant-monitor.ts";
 import { Network } from "./network.ts";
 import { Timeline } from "./timeline.ts";
 import { Trace } from "./trace.ts";
-import { InvariantMonitor } from "./watch.ts";
 import { Wire } from "./wire.ts";
 
 export class SimCluster {

@@ -1,8 +1,8 @@
 /** Limits on the disks that a run may destroy. */
 import { expect, test } from "vitest";
 import type { Member } from "../../src/core/ring/ring-state.ts";
-import { DiskLossBudget, guaranteesWCopies } from "./atlas.ts";
-import { buildInitialRing, resolveSimOptions } from "./founding.ts";
+import { buildInitialRing, resolveSimOptions } from "./cluster-options.ts";
+import { DiskLossBudget, guaranteesWCopies } from "./disk-loss-budget.ts";
 
 const dcOf = (id: number): string => (id <= 3 ? "west" : "east");
 

@@ -6,18 +6,18 @@ import { expect, test } from "vitest";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
 import { sized } from "../support/test-size.ts";
-import { checkHistory, type ObservedWrite } from "./checks.ts";
+import { SimCluster } from "./cluster.ts";
+import { MembershipFaults } from "./faults/membership.ts";
 import { networkPartitions } from "./faults/network.ts";
 import { crashes, freezes } from "./faults/process.ts";
+import { healAndSettle, runWithFaults, type SimFaultKind } from "./faults/schedule.ts";
+import { readGcStates } from "./gc-state.ts";
+import { checkHistory, type ObservedWrite } from "./history-checker.ts";
 import type { HostImage } from "./host.ts";
 import { readReplicas } from "./inspect.ts";
 import { lossyNetwork } from "./network.ts";
 import { Operator } from "./operator.ts";
-import { readGcStates } from "./rounds.ts";
-import { healAndSettle, runWithFaults, type SimFaultKind } from "./trouble.ts";
-import { MembershipFaults } from "./upheaval.ts";
 import { SimClient } from "./workload.ts";
-import { SimCluster } from "./world.ts";
 
 const first = Number(process.env["SEED"] ?? 1);
 const seeds = Array.from(

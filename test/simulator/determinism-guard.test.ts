@@ -2,8 +2,8 @@
 import { expect, test } from "vitest";
 import { systemClock } from "../../native-free-engine/env/system-clock.ts";
 import { newActor } from "../../src/server/clock.ts";
-import * as temptations from "./temptations.ts";
-import { TripwireError, withDeterminismGuard } from "./tripwire.ts";
+import { TripwireError, withDeterminismGuard } from "./determinism-guard.ts";
+import * as temptations from "./forbidden-calls.ts";
 
 for (const [name, call] of Object.entries(temptations)) {
   test(`the guard rejects ${name}`, async () => {

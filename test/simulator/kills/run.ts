@@ -5,12 +5,12 @@
 
 import type { NodeId } from "../../../src/core/base/ids.ts";
 import type { Effect } from "../../../src/core/events.ts";
-import { checkHistory, type ObservedWrite } from "../checks.ts";
+import { SimCluster } from "../cluster.ts";
 import { converge } from "../convergence.ts";
+import { checkHistory, type ObservedWrite } from "../history-checker.ts";
 import { describeRing } from "../inspect.ts";
 import { startClient } from "../load.ts";
-import { put } from "../story.ts";
-import { SimCluster } from "../world.ts";
+import { put } from "../scenario-steps.ts";
 import { initialNodes, type RingChange } from "./changes.ts";
 
 /** The nth occurrence of a step. */
