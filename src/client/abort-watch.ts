@@ -1,6 +1,6 @@
 /**
- * Calls that end when their signal is aborted. Those of one signal share one listener: Node warns
- * of a leak from the eleventh listener on, and a getMany may have hundreds.
+ * Shares one abort listener among all items that use the same signal. Node warns of a leak above 10
+ * listeners, and one `getMany` can start hundreds of calls.
  */
 export class AbortWatch<T> {
   readonly #onAbort: (item: T) => void;

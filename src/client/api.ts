@@ -1,50 +1,54 @@
 /**
- * The public shapes of the cluster's client. Names are fixed: other programs are written against
- * them. Keys and values are bytes; a string stands for its UTF-8 bytes. An absent key is no error.
- * Everything that goes wrong rejects with a `ClusterError` (src/errors.ts), whose `applied` says
- * whether a write may have taken effect.
+ * Public types of the cluster client.
+ *
+ * Keys and values are bytes, and strings are encoded as UTF-8. A key has 1 to 1,024 bytes and a
+ * value at most 1 MiB. A failed call rejects with a `ClusterError`. Its `applied` field says
+ * whether a write took effect. A key or value of the wrong type causes a `TypeError`.
  */
 import type { BucketRecord } from "../core/ring/ring-state.ts";
 import type { Context } from "./context.ts";
 
-/** Bytes going in: copied before the call returns, so the caller may reuse them. */
+/** A UTF-8 string or bytes. Bytes are copied before the call returns, so buffers can be reused. */
 export type BytesInput = string | Uint8Array;
 
 export interface ConnectOptions {
-  /** `aware` (default): straight to an owner of the key. `any`: to any node, which passes it on. */
+  /**
+   * `aware` (default) sends each request directly to an owner of the key. `any` sends it to any
+   * node, which forwards it.
+   */
   readonly routing?: "aware" | "any" | undefined;
   /**
-   * The data centre whose nodes are asked while one of them is there. Default: the one that answers
-   * soonest. What one has stored reaches the others a little later.
+   * The data centre to use while one of its nodes is reachable. Default: the one with the lowest
+   * latency. Writes replicate to other data centres asynchronously.
    */
   readonly dc?: string | undefined;
-  /** The deadline of a call that names none; covers retries. Default 5000. */
+  /** Timeout of `connect` and default timeout of each call: 10 to 60,000 ms. Default: 5,000. */
   readonly timeoutMs?: number | undefined;
-  /** Calls that may wait at a time, for nodes or answers; more are OVERLOADED. Default 32,768. */
+  /** Maximum number of pending calls. Further calls fail with OVERLOADED. Default: 32,768. */
   readonly requestsMax?: number | undefined;
-  /** Sent to the nodes in the handshake; they may demand one. In the clear without `tls`. */
+  /** Access token for nodes that require authentication. Sent unencrypted unless `tls` is set. */
   readonly token?: string | undefined;
-  /** `true`: nodes prove themselves with certificates that the system's authorities signed. */
+  /** Enables TLS. `true` verifies nodes against the system's CAs. Default: no TLS. */
   readonly tls?: true | TlsOptions | undefined;
-  /** Also ask a second node when the first takes longer than usual. Default true. */
+  /** Also sends an unusually slow request to a second node. Default: true. */
   readonly hedge?: boolean | undefined;
 }
 
-/** All of it PEM: the text of files such as `kvctl cert` makes. */
+/** Certificates and keys are the contents of PEM files, such as those that `kvctl cert` creates. */
 export interface TlsOptions {
-  /** The authorities whose nodes are believed. Default: those that the system knows. */
+  /** CA certificates for verifying nodes. Default: the system's CAs. */
   readonly ca?: BytesInput | undefined;
-  /** What this client proves itself with, and the key that belongs to it. */
+  /** Client certificate for mutual TLS. Requires its private key in `key`. */
   readonly cert?: BytesInput | undefined;
   readonly key?: BytesInput | undefined;
-  /** The host that certificates must name, where it is not the one that is dialled. */
+  /** Host name to verify node certificates against. Default: the host in the node's address. */
   readonly servername?: string | undefined;
 }
 
 export interface CallOptions {
-  /** Milliseconds for everything, retries included: 10 to 60,000. */
+  /** Timeout of the whole call, including retries: 10 to 60,000 ms. Default: the client's. */
   readonly timeoutMs?: number | undefined;
-  /** Cancels the wait. A write may take effect nevertheless, as the error's `applied` says. */
+  /** Rejects the call with ABORTED. A write may still take effect; check the error's `applied`. */
   readonly signal?: AbortSignal | undefined;
   /**
    * Count only owners towards the quorum, not fallback nodes. With r + w > n, a strict read sees
@@ -52,38 +56,38 @@ export interface CallOptions {
    * changes, see "Strict quorums" in docs/guarantees.md.
    */
   readonly strict?: boolean | undefined;
-  /** Ask for the time line of the request; see `Found.trace`. */
+  /** Returns a timeline of the request in the result's `trace`. Default: false. */
   readonly trace?: boolean | undefined;
 }
 
 export interface GetOptions extends CallOptions {
   /**
-   * How many replicas must answer: 1 to n, and all of them where the cluster has fewer nodes.
-   * Default: the bucket's, else the cluster's.
+   * Read quorum: 1 to n, capped at the number of nodes. Default: the bucket's setting, or else the
+   * cluster's.
    */
   readonly r?: number | undefined;
   /**
-   * Makes one value of siblings, in place of the bucket's resolver: with it `found.value` is the
-   * merged one, where it would throw CONFLICT. Called only when there are several, with all of
-   * them; `found.values` still has them. Nothing is written back: `update` does that.
+   * Merges siblings into `found.value`, overriding the bucket's resolver. Called only if the key
+   * has several values. `found.values` still lists all of them. `get` does not store the merged
+   * value; use `update` for that.
    */
   readonly resolve?: ((values: Uint8Array[]) => BytesInput) | undefined;
 }
 
 export interface PutOptions extends CallOptions {
   /**
-   * What the write supersedes: the context of the read it is based on. Without one the write is
-   * blind: it supersedes nothing and stays beside whatever is there, as a sibling.
+   * The causal context of an earlier read or write. The new value replaces the values that the
+   * context covers. Without a context, existing values remain as siblings.
    */
   readonly context?: Context | undefined;
   /**
-   * How many replicas must have it: 1 to n, and all of them where the cluster has fewer nodes.
-   * Default: the bucket's, else the cluster's.
+   * Write quorum: 1 to n, capped at the number of nodes. Default: the bucket's setting, or else the
+   * cluster's.
    */
   readonly w?: number | undefined;
   /**
-   * The value disappears so many milliseconds from now: above 0, at most ten years, or Infinity
-   * for never. Default: as its bucket says, and never where that says nothing.
+   * Time to live in milliseconds: above 0 and at most ten years, or Infinity for no expiry.
+   * Default: the bucket's TTL, or else no expiry.
    */
   readonly ttlMs?: number | undefined;
   /**
@@ -102,37 +106,37 @@ export interface SiblingInput {
 export type PutSiblingsOptions = Omit<PutOptions, "ttlMs" | "expiresAt">;
 
 export interface DeleteOptions extends CallOptions {
-  /** Without one, the delete reads first and deletes what it saw. */
+  /** The causal context of the values to delete. Default: read the key and delete all values. */
   readonly context?: Context | undefined;
   readonly w?: number | undefined;
 }
 
-/** What `get` finds: every value that no known write supersedes, and the context of them all. */
+/** The result of a read: the key's current values and their causal context. */
 export interface Found {
-  /** None: absent or deleted. Several: siblings, written without knowledge of each other. */
+  /** Empty if the key is absent or deleted. Several values are siblings from concurrent writes. */
   readonly values: readonly Uint8Array[];
-  /** Pass it to the next put or delete of this key; also there when nothing was found. */
+  /** The causal context to pass to the next write of this key. Set even if the key is absent. */
   readonly context: Context;
   /**
-   * The only value; undefined when there is none; throws CONFLICT when there are several, unless
-   * the read or the bucket has a way to resolve them.
+   * The single or resolved value, or undefined if the key is absent. Accessing it throws CONFLICT
+   * if there are siblings that no resolver merged.
    */
   readonly value: Uint8Array | undefined;
-  /** True when too few informed replicas answered, so that "absent" may be wrong. */
+  /** True if too few complete replicas replied, so a key that appears absent may exist. */
   readonly degraded?: boolean | undefined;
-  /** For each value, when it was written by its coordinator's clock, and by which actor. */
+  /** For each value, its write time by the coordinator's clock and the actor that wrote it. */
   readonly written: readonly { readonly time: number; readonly actor: string }[];
   /**
    * The expiry time of each value in milliseconds since 1970, Infinity for never. Undefined if a
    * node of release 0.1.0 answered a `get`.
    */
   readonly expiries?: readonly number[] | undefined;
-  /** Where the request went and when, as JSON, if asked for. */
+  /** The request's timeline as JSON, if the `trace` option was set. */
   readonly trace?: string | undefined;
 }
 
 export interface Stored {
-  /** What the writer knows now: the context given, and this write. */
+  /** Covers this write and the context it was given. Pass it to the next write of the key. */
   readonly context: Context;
   readonly acks: number;
   readonly trace?: string | undefined;
@@ -140,9 +144,9 @@ export interface Stored {
 
 export interface ScanOptions {
   readonly prefix?: BytesInput | undefined;
-  /** At most so many keys; absent means all. */
+  /** Maximum number of keys to return. Default: no limit. */
   readonly limit?: number | undefined;
-  /** For each page, of which a scan has one or more a partition. */
+  /** Timeout per page. A scan reads at least one page per partition. Default: the client's. */
   readonly timeoutMs?: number | undefined;
   readonly signal?: AbortSignal | undefined;
 }
@@ -171,7 +175,7 @@ export interface ExportedSibling {
   readonly actor: string;
 }
 
-/** The verbs, on the keys of one bucket. */
+/** Operations on the keys of one bucket. */
 export interface Bucket {
   get(key: BytesInput, options?: GetOptions): Promise<Found>;
   put(key: BytesInput, object: BytesInput, options?: PutOptions): Promise<Stored>;
@@ -209,37 +213,48 @@ export interface Bucket {
     siblings: readonly SiblingInput[],
     options?: PutSiblingsOptions,
   ): Promise<Stored>;
-  /** In the order of the keys, under one deadline. */
+  /**
+   * Reads several keys under one timeout. Returns the results in the order of `keys`, or rejects
+   * with the first error.
+   */
   getMany(keys: readonly BytesInput[], options?: GetOptions): Promise<Found[]>;
   /**
-   * Every key once, in the order of the ring, not of the keys. Not a snapshot. To write a key that
-   * a scan has shown, read it: the context of what a scan shows is empty.
+   * Yields every key once, in token order rather than key order. A scan is not a snapshot. Its
+   * results have empty contexts, so `get` a key before overwriting it.
    */
   scan(options?: ScanOptions): AsyncIterable<[key: Uint8Array, found: Found]>;
 }
 
-/** How a named key space behaves where a call does not say. */
+/** Defaults for calls on a named bucket. The options of a call override them. */
 export interface BucketProperties {
-  /** Quorums, from 1 to n; 0: those of the cluster. */
+  /** Read quorum: 1 to n, or 0 (default) for the cluster's setting. */
   readonly r?: number | undefined;
   readonly w?: number | undefined;
-  /** What makes one value of siblings. `siblings` makes none: the caller has to. */
+  /** How reads merge siblings. `siblings` (default) leaves merging to the caller. */
   readonly resolver?: BucketRecord["resolver"] | undefined;
-  /** How long values live; 0 or Infinity: for ever. What was written before keeps its own time. */
+  /**
+   * Time to live of new values in milliseconds; 0 (default) or Infinity for no expiry. A change
+   * does not affect existing values.
+   */
   readonly ttlMs?: number | undefined;
 }
 
 export interface Client extends Bucket, AsyncDisposable {
-  /** The same verbs on a named key space, which need not have been created. */
+  /**
+   * Returns a handle to a named bucket. Calling `createBucket` first is optional. Throws
+   * INVALID_ARGUMENT unless `name` has 1 to 64 bytes and is a valid bucket name.
+   */
   bucket(name: string): NamedBucket;
   /**
-   * Gives a named key space properties; BUCKET_EXISTS when it has others. Every live node that can
-   * be reached follows them by the time this resolves. A bucket's record cannot be taken back.
+   * Creates a bucket, and resolves once every reachable live node uses its properties. Rejects with
+   * BUCKET_EXISTS if the bucket exists with different properties. A bucket cannot be removed.
    */
   createBucket(name: string, properties?: BucketProperties, options?: CallOptions): Promise<void>;
-  /** Changes the properties that are named; BUCKET_UNKNOWN when it was not created. */
+  /**
+   * Changes only the given properties. Rejects with BUCKET_UNKNOWN if the bucket was not created.
+   */
   setBucket(name: string, properties: BucketProperties, options?: CallOptions): Promise<void>;
-  /** Every bucket that was created, by name. */
+  /** Lists the created buckets and their properties, sorted by name. */
   buckets(options?: CallOptions): Promise<readonly BucketRecord[]>;
   /**
    * Like `scan`, but yields every sibling with its expiry time. `allBuckets` fails with FORBIDDEN
@@ -252,23 +267,24 @@ export interface Client extends Bucket, AsyncDisposable {
    */
   bucketsWithData(options?: Omit<ScanOptions, "limit">): Promise<string[]>;
   /**
-   * The same verbs, where each read shows at least what this session has read and written of the
-   * key before, or fails with SESSION_NOT_SATISFIED. A token continues a session elsewhere. It
-   * remembers the 10,000 keys used last.
+   * Starts a session with read-your-writes and monotonic reads for its 10,000 most recently used
+   * keys. A read that cannot meet these guarantees rejects with SESSION_NOT_SATISFIED. Pass
+   * `Session.token` to resume a session in another client. A malformed token throws
+   * CONTEXT_INVALID.
    */
   session(token?: string): Session;
-  /** Commands for operators (status, ring, locate, …); the answer is what the node says. */
+  /** Runs an admin command, such as `status`, `ring` or `locate`, and returns its parsed reply. */
   admin(name: string, args?: object, options?: CallOptions): Promise<unknown>;
-  /** Lets no new call in, and fails those under way with CLOSED. Idempotent. */
+  /** Closes all connections. Pending and later calls reject with CLOSED. Idempotent. */
   close(): Promise<void>;
 }
 
 export interface NamedBucket extends Bucket {
-  /** As `Client.session`, on the keys of this bucket; its tokens are for this bucket alone. */
+  /** Like `Client.session`, for this bucket. Use the session's token with this bucket only. */
   session(token?: string): Session;
 }
 
 export interface Session extends Bucket {
-  /** All that the session knows, as printable text. */
+  /** The session's state as base64url. Pass it to `session` to resume the session. */
   readonly token: string;
 }

@@ -1,4 +1,4 @@
-/** The verbs of a client, on the keys of one bucket. */
+/** Implements `Bucket`: validates arguments, builds requests and converts replies. */
 
 import type { Key } from "../core/base/key.ts";
 import type { ExpiringValue } from "../core/commands.ts";

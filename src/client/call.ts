@@ -1,6 +1,6 @@
 /**
- * One call under way, and how it may end when it has no answer: pure functions from what happened
- * so far to the error that its caller gets, which never says "not applied" of what may be applied.
+ * The state of one pending call, and the errors that can end it. An error never reports `applied:
+ * "no"` if any attempt may have been applied.
  */
 
 import type { Failed } from "../core/base/failure.ts";
@@ -14,44 +14,42 @@ import type { Tried, TriedFew } from "./routing.ts";
 
 export interface Request {
   readonly command: Command;
-  /** Where on the ring it belongs. Absent when any node can answer. */
+  /** The ring position that selects the owners. Undefined if any node can serve the request. */
   readonly place: Pick<Key, "high"> | undefined;
   readonly token: Uint8Array | undefined;
-  /** The node that should coordinate; 0 when none in particular. */
+  /** The preferred coordinator, or 0 for none. */
   readonly preferred: NodeId;
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
 }
 
-/** What calls use of a connection. */
+/** The part of `Connection` that calls use. */
 export interface Line {
-  /** How long answers usually take. */
+  /** Moving average of the reply latency. */
   readonly latencyMs: number;
-  /** When the node last said anything. */
   readonly heardAt: number;
-  /** Later others are asked first, because this one let a request wait. */
+  /** Routing prefers other nodes until this time, because a request to this node was slow. */
   avoidUntil: number;
   send(command: Command, token: Uint8Array | undefined, waiter: Waiter): number;
   forget(request: number): void;
   took(ms: number): void;
-  /** A request is answered or given up after `ms` of the time that its call has. */
+  /** Adjusts the request window after a request succeeded or timed out. */
   waited(now: number, ms: number, timeoutMs: number): void;
 }
 
-/** Where calls may go. */
 export interface Lines {
-  /** The best node that has not been tried, else the best there is; undefined: none for now. */
+  /** Picks the best usable connection, preferring untried ones. Undefined if none is usable. */
   choose(request: Request, tried: Tried): Line | undefined;
-  /** Undefined while one can be reached. */
+  /** Undefined if any node is reachable. */
   describeFailures(): Unreachable | undefined;
 }
 
-/** Why no node can be reached. */
+/** Describes why no node is reachable. */
 export interface Unreachable {
   readonly code: ClusterCode;
-  /** Each node with its reason. */
+  /** The address and last error of each node. */
   readonly why: string;
-  /** Nodes were reached, but let this client not in: to wait for them is no use. */
+  /** Retrying cannot help, for example because authentication failed. */
   readonly isFinal: boolean;
 }
 
@@ -66,25 +64,25 @@ export interface Call {
   readonly until: number;
   readonly resolve: (answer: Answer) => void;
   readonly reject: (error: unknown) => void;
-  /** Sent and not answered yet, the latest last. */
+  /** Attempts that await a reply, oldest first. */
   readonly attempts: Attempt[];
   readonly tried: TriedFew;
-  /** Where it stands among all calls. */
+  /** Position in the dispatcher's array of pending calls. */
   place: number;
   tries: number;
-  /** Attempts that were made because a node could not do it itself. */
+  /** Number of retries on another node after a node-local error. */
   elsewhere: number;
   notBefore: number;
-  /** An attempt is over of which nobody knows whether the node acted. */
+  /** True if a finished attempt may have been applied. */
   isInDoubt: boolean;
   lastFailure: Failed | undefined;
 }
 
-/** `later`: this node cannot now. `elsewhere`: it cannot, but others may. */
+/** `later`: retry with backoff. `elsewhere`: retry on another node. `none`: fail the call. */
 export type Remedy = "later" | "elsewhere" | "none";
 
 const later: ReadonlySet<string> = new Set(["OVERLOADED", "NOT_READY", "CLOSED"]);
-/** The node's own trouble, or its own view of who can be reached. */
+/** Errors that depend on one node's health or on its view of the cluster. */
 const elsewhere: ReadonlySet<string> = new Set([
   "QUORUM_UNAVAILABLE",
   "DISK_FULL",
@@ -100,12 +98,12 @@ export function remedyOf({ code }: Failed): Remedy {
   return elsewhere.has(code) ? "elsewhere" : "none";
 }
 
-/** So much earlier the node gives up, so that what it then says arrives in time. */
+/** The node's deadline is up to this much earlier, so that its error arrives in time. */
 const returnMsMax = 50;
 
 /**
- * A later attempt says so: its operation must be recognised wherever it was applied. Made field by
- * field: a copy that begins with a spread gets a hidden class of its own, at each request.
+ * Sets the remaining deadline, and marks a retried write so that replicas deduplicate it. Fields
+ * are listed explicitly because a leading spread creates a new V8 hidden class per request.
  */
 export function commandOf({ request: { command }, tries }: Call, leftMs: number): Command {
   const nodeMs = Math.floor(leftMs - Math.min(returnMsMax, leftMs / 10));
@@ -149,7 +147,7 @@ export function lostOf(call: Call, message: string): Failed {
   return { kind: "failed", code: "CONNECTION_LOST", message, applied, retryAfterMs: 0 };
 }
 
-/** What a node said, unless an earlier attempt may have done what this one could not. */
+/** Converts a node's failure. "Not applied" becomes "maybe" if an earlier attempt is in doubt. */
 export function failureOf(call: Call, { code, message, applied }: Failed): ClusterError {
   const known = isClusterCode(code) ? code : "INTERNAL";
   const text = known === code ? message : `${code}: ${message}`;
@@ -168,13 +166,13 @@ export function closeOf(call: Call): ClusterError {
   return new ClusterError("CLOSED", "the client was closed", { applied: appliedOf(call) });
 }
 
-/** `why` nobody is being asked; undefined when there are connections, but all are full. */
+/** `unreachable` is undefined if at least one node is connected. */
 export function timeoutOf(call: Call, unreachable: Unreachable | undefined): ClusterError {
   const { command, timeoutMs } = call.request;
   const applied = appliedOf(call);
   const isWrite = command.kind === "put";
   if (call.attempts.length > 0) {
-    const message = `no answer within ${timeoutMs} ms`;
+    const message = `no reply within ${timeoutMs} ms`;
     return isWrite
       ? new ClusterError("WRITE_TIMEOUT", `${message}; the write may still be applied`)
       : new ClusterError("READ_TIMEOUT", message, { applied });
@@ -182,13 +180,13 @@ export function timeoutOf(call: Call, unreachable: Unreachable | undefined): Clu
   if (call.notBefore > 0 && call.lastFailure !== undefined)
     return failureOf(call, call.lastFailure);
   if (unreachable === undefined) {
-    const message = `every connection was full of requests for ${timeoutMs} ms`;
+    const message = `all connections are too busy to serve the call within ${timeoutMs} ms`;
     return new ClusterError("OVERLOADED", message, { applied });
   }
   const { code, why, isFinal } = unreachable;
   const message = isFinal
-    ? `not let in: ${why}`
-    : `no node was reached within ${timeoutMs} ms: ${why}`;
+    ? `connection rejected: ${why}`
+    : `no node was reachable within ${timeoutMs} ms: ${why}`;
   if (applied === "no") return new ClusterError(code, message);
   const lost = call.lastFailure?.message ?? "the connection was lost";
   return new ClusterError("CONNECTION_LOST", `${lost}; then ${message}`, { applied });

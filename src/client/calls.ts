@@ -1,7 +1,6 @@
 /**
- * Calls under way: each has one deadline for everything, tries another node when one is lost or
- * says that it cannot, and asks a second one when the first takes unusually long (hedging.ts). A
- * write keeps its operation id through all attempts, so that it is applied once.
+ * Dispatches calls to connections and handles timeouts, retries and hedging. One deadline covers
+ * all attempts of a call. All attempts of a write share an operation ID, so it applies once.
  */
 import type { Failed } from "../core/base/failure.ts";
 import { ClusterError } from "../errors.ts";
@@ -27,13 +26,12 @@ import { Hedging } from "./hedging.ts";
 import { isLate } from "./request-window.ts";
 import { TriedFew } from "./routing.ts";
 
-/** Deadlines and hedges are looked at so often: one timer for all calls. */
+/** Interval of the single timer that checks all calls for timeouts and hedging. */
 const sweepMs = 5;
-/** A sweep that comes so late says that this process stood still: answers may lie unread. */
+/** A longer gap between ticks means that the event loop stalled and replies may be unread. */
 const stallMs = 2 * sweepMs;
-/** A node that cannot is not asked for ever … */
 const attemptsMax = 12;
-/** … and of those that should be able to, not all. */
+/** Maximum number of other nodes to try after node-local errors. */
 const elsewhereMax = 2;
 const pauseMsMin = 20;
 const pauseMsMax = 500;
@@ -42,11 +40,10 @@ export class Calls {
   readonly #lines: Lines;
   readonly #callsMax: number;
   readonly #hedging: Hedging;
-  /** In no order. A Set would cost each call more than its place in here. */
+  /** Unordered. An array with swap removal costs less per call than a Set. */
   readonly #calls: Call[] = [];
-  /** Those that no node can take for now, the longest waiting first. */
+  /** Calls that wait for a usable connection, oldest first. */
   readonly #waiting = new Set<Call>();
-  /** Those that were told to come back later. */
   readonly #resting = new Set<Call>();
   readonly #aborts = new AbortWatch<Call>((call) => this.#fail(call, abortOf(call)));
   #timer: NodeJS.Timeout | undefined;
@@ -60,7 +57,7 @@ export class Calls {
     this.#hedging = new Hedging(parts.lines, parts.hedge);
   }
 
-  /** Whether another call leaves half of the room to others, as one that can wait should. */
+  /** True if one more call would leave half of `callsMax` free. Limits scan prefetching. */
   get hasRoomToSpare(): boolean {
     return 2 * (this.#calls.length + 1) <= this.#callsMax;
   }
@@ -70,7 +67,7 @@ export class Calls {
     if (this.#isClosed) return Promise.reject(new ClusterError("CLOSED", "the client was closed"));
     if (signal?.aborted) return Promise.reject(abortedBy(signal, "no"));
     if (this.#calls.length >= this.#callsMax) {
-      const message = `${this.#callsMax} calls wait already; let some finish first`;
+      const message = `${this.#callsMax} calls are pending; wait for some, or raise requestsMax`;
       return Promise.reject(new ClusterError("OVERLOADED", message));
     }
     return new Promise((resolve, reject) => {
@@ -93,26 +90,24 @@ export class Calls {
       if (signal !== undefined) this.#aborts.add(signal, call);
       this.#watch(now);
       this.#hedging.budget.recordRead();
-      // Whoever waits already goes first.
+      // A new call must not overtake waiting calls.
       if (this.#waiting.size > 0) this.#waiting.add(call);
       else this.#start(call, now);
     });
   }
 
-  /** Something changed: calls without a node may find one now. */
+  /** Sends waiting calls in order until no connection is usable. */
   retry(): void {
     const now = performance.now();
-    // Where the first finds none, the others would not either.
     for (const call of this.#waiting) if (!this.#start(call, now)) break;
   }
 
-  /** Fails every call, also those to come. */
   close(): void {
     this.#isClosed = true;
     for (const call of [...this.#calls]) this.#fail(call, closeOf(call));
   }
 
-  /** False when it has to wait for a node. */
+  /** Returns false if the call must wait for a connection. */
   #start(call: Call, now: number): boolean {
     const line = this.#lines.choose(call.request, call.tried);
     if (line === undefined) {
@@ -193,7 +188,7 @@ export class Calls {
     if (this.#end(call)) call.reject(error);
   }
 
-  /** False when it has ended before. */
+  /** Returns false if the call had already finished. */
   #end(call: Call): boolean {
     if (this.#calls[call.place] !== call) return false;
     const last = this.#calls.pop();
@@ -221,7 +216,7 @@ export class Calls {
 
   #sweep(): void {
     const now = performance.now();
-    // Never twice in a row: a process may always be slow.
+    // Never skip two ticks in a row, or calls in a constantly slow process would never time out.
     this.#isForgiven = !this.#isForgiven && now - this.#sweptAt > stallMs;
     this.#hedging.budget.recordRead();
     this.#sweptAt = now;
@@ -247,7 +242,7 @@ export class Calls {
   #late(call: Call, now: number): void {
     const { timeoutMs } = call.request;
     for (const { line, since } of call.attempts) {
-      // One that was asked only just now may be quick.
+      // An attempt sent just before the deadline does not show that its node is slow.
       if (isLate(now - since, timeoutMs)) line.waited(now, now - since, timeoutMs);
     }
     this.#fail(call, this.#timeoutOf(call));
@@ -258,12 +253,12 @@ export class Calls {
   }
 }
 
-/** Grows, and differs, so that those who were turned away together do not come back together. */
+/** Exponential backoff. Jitter keeps calls that failed together from retrying together. */
 function pauseAfter(tries: number): number {
   return Math.min(pauseMsMax, pauseMsMin * 2 ** (tries - 1)) * (0.5 + Math.random() / 2);
 }
 
-/** It was never sent, and would not be answered in time by nodes that are full of requests. */
+/** True if an unsent call has too little time left to get a reply from an overloaded node. */
 function isTooLate({ tries, until, request }: Call, now: number): boolean {
   return tries === 0 && !isLate(until - now, request.timeoutMs);
 }

@@ -1,6 +1,6 @@
 /**
- * The client of a cluster: connects, learns the ring, and speaks to the nodes that own each key.
- * One deadline covers a whole call; nothing is ever thrown outside a call.
+ * The cluster client. It fetches the ring and sends each request to an owner of the key. Errors
+ * surface only through calls, never as events or uncaught exceptions.
  */
 
 import { deadlineMsDefault, valueBytesMax } from "../core/base/limits.ts";
@@ -35,9 +35,9 @@ import { bucketsWithData, exportEntries } from "./scan.ts";
 import { Turns } from "./update-queue.ts";
 
 /**
- * Connects to a cluster through any of its nodes, `HOST:PORT` each. Resolves once one has told the
- * ring; rejects with NO_ENDPOINT, naming what was tried, once all of them have failed, or when none
- * can be reached in time. A node that is starting is waited for.
+ * Connects through any of the `HOST:PORT` endpoints and resolves once a node has sent the ring.
+ * Waits for nodes that are starting. If all endpoints fail or the timeout passes, rejects with
+ * NO_ENDPOINT or a handshake error such as AUTH_FAILED.
  */
 export async function connect(
   endpoints: string | readonly string[],
@@ -53,7 +53,7 @@ export async function connect(
   return client;
 }
 
-/** A data centre that says nothing for so long is taken for gone. */
+/** How long `connect` waits for the requested data centre before accepting another. */
 const placedMs = 1_000;
 
 /** A client is the default bucket plus the cluster-wide operations. */
@@ -90,7 +90,7 @@ class ClusterClient extends ClusterBucket implements Client {
     this.#parts = parts;
   }
 
-  /** Resolves when a node has told the ring, and one of the data centre wished for is there. */
+  /** Resolves once the ring is known and the wait for the requested data centre has ended. */
   ready(): Promise<void> {
     return new Promise((resolve, reject) => {
       const settle = (error?: ClusterError): void => {
@@ -158,7 +158,10 @@ class ClusterClient extends ClusterBucket implements Client {
     checkOptions("admin", options);
     const text = JSON.stringify(args);
     if (text.length > valueBytesMax / 4) {
-      throw new ClusterError("INVALID_ARGUMENT", `the arguments of ${name} are too long`);
+      throw new ClusterError(
+        "INVALID_ARGUMENT",
+        `arguments of ${name} have ${text.length} characters; the limit is ${valueBytesMax / 4}`,
+      );
     }
     const command = { kind: "admin", name, arguments: text, deadlineMs: 0 } as const;
     const { result } = await this.#parts.calls.run({
@@ -173,7 +176,7 @@ class ClusterClient extends ClusterBucket implements Client {
     try {
       return JSON.parse(result.json);
     } catch (cause) {
-      throw new ClusterError("INTERNAL", `the node's answer to ${name} is not JSON`, { cause });
+      throw new ClusterError("INTERNAL", `the node's reply to ${name} is not JSON`, { cause });
     }
   }
 
@@ -188,14 +191,14 @@ class ClusterClient extends ClusterBucket implements Client {
 
   #unreachable(): ClusterError {
     const { code, why } = this.#pool.describeFailures() ?? {
-      ...({ code: "NO_ENDPOINT", why: "none tells the ring" } as const),
+      ...({ code: "NO_ENDPOINT", why: "no node sent the ring" } as const),
     };
-    const what = code === "NO_ENDPOINT" ? "no node can be reached" : "not let in";
+    const what = code === "NO_ENDPOINT" ? "no node is reachable" : "connection rejected";
     return new ClusterError(code, `${what}: ${why}`);
   }
 }
 
-/** Identifies one write through all its attempts. */
+/** Creates the operation ID that identifies a write across retries. */
 function newOperation(): Operation {
   return { at: Date.now(), nonce: Math.floor(Math.random() * 0x100000000), retried: false };
 }

@@ -1,8 +1,8 @@
-/** Many calls of one verb, a bounded number of them at a time, so that others have room beside. */
+/** Bounds the concurrency of `getMany`, which leaves capacity for other calls. */
 
 const lanesMax = 256;
 
-/** The answers in the order of the items; rejects with the first failure, and asks no more then. */
+/** Returns results in input order. Rejects on the first failure and starts no further items. */
 export async function inLanes<T, R>(
   items: readonly T[],
   ask: (item: T) => Promise<R>,

@@ -1,8 +1,7 @@
 /**
- * One connection to one node: requests out, answers in, many of them in one frame. What is sent
- * within one turn of the event loop leaves together. Late answers to forgotten requests are
- * dropped; when the connection ends, whoever waits on it is told. It is used from when the node
- * has told the ring, so that nothing is ever sent into another cluster.
+ * A multiplexed connection to one node. Requests made in one event-loop turn are sent together, and
+ * replies to cancelled requests are dropped. The connection becomes usable only after the node has
+ * sent its ring, so no request can reach the wrong cluster.
  */
 
 import { assert } from "../../native-free-engine/base/assert.ts";
@@ -23,10 +22,10 @@ export interface Answer {
   readonly token: Uint8Array | undefined;
 }
 
-/** Who waits for an answer. Exactly one of the two is called, at most once. */
+/** Callbacks of one request. At most one of them is called, once. */
 export interface Waiter {
   answered(answer: Answer): void;
-  /** The connection ended first: nobody knows whether the node acted. */
+  /** The connection closed before the reply. The node may have executed the request. */
   lost(why: string): void;
 }
 
@@ -34,14 +33,14 @@ export interface ConnectionParts {
   readonly headers: Readonly<Record<string, string>>;
   readonly tls: DialTls | undefined;
   readonly keepAlive: KeepAlive;
-  /** `code` is the node's, or TLS_FAILED; undefined where only the connection broke. */
+  /** `code` is the node's error code or TLS_FAILED, and undefined for a network failure. */
   closed(why: string, code: string | undefined): void;
   ringNews(connection: Connection, state: RingState, down: readonly number[]): void;
 }
 
-/** Bytes waiting in the socket beyond which a connection takes no more for now. */
+/** The connection accepts no requests while more bytes than this are unsent. */
 const bufferedBytesMax = 8 << 20;
-/** A node that is not asked is thought twice as fast after so long, and so is asked again. */
+/** The latency estimate of an unused node decays, so that routing eventually tries it again. */
 const forgetMs = 1_000;
 
 export class Connection {
@@ -56,9 +55,8 @@ export class Connection {
   #isFlushDue = false;
   #isOpen = false;
   #isClosed = false;
-  /** It has told the ring. */
   #isWelcome = false;
-  /** The node said that it is about to stop, or is no member any more. */
+  /** The node announced its shutdown or is no longer a member. */
   #isLeaving = false;
   #isRetired = false;
   #latencyMs = 1;
@@ -88,7 +86,7 @@ export class Connection {
     });
   }
 
-  /** Whether the node serves, whatever it has to do now. */
+  /** Whether the node is serving requests, regardless of load. */
   get isUp(): boolean {
     return this.#isWelcome && !this.#isClosed && !this.#isLeaving;
   }
@@ -98,25 +96,25 @@ export class Connection {
     return this.#socket.bufferedBytes + this.#frame.bufferedBytes <= bufferedBytesMax;
   }
 
-  /** A running mean of how long answers take; until there are some, no less than the way there. */
+  /** Moving average of the reply latency, but at least `minRoundTripMs`. */
   get latencyMs(): number {
     const isFar = this.#distanceMs > this.#latencyMs && Number.isFinite(this.#distanceMs);
     return isFar ? this.#distanceMs : this.#latencyMs;
   }
 
-  /** How far away the node is: the soonest that it has answered anything. */
+  /** The fastest reply seen, as an estimate of network distance. */
   get distanceMs(): number {
     return this.#distanceMs;
   }
 
-  /** What one more request is likely to take; what was learnt long ago counts little. */
+  /** Estimates the latency of one more request, for routing. */
   costAt(now: number): number {
     const age = Math.max(0, now - this.#tookAt) / forgetMs;
     const latencyMs = age < 1 ? this.#latencyMs : this.#latencyMs * 2 ** -age;
     return latencyMs * (1 + this.#waiters.size);
   }
 
-  /** The number by which `forget` knows it. */
+  /** Returns the request ID, which `cancel` takes. */
   send(command: Command, token: Uint8Array | undefined, waiter: Waiter): number {
     this.#last = (this.#last % 0xffffffff) + 1;
     const request = this.#last;
@@ -136,7 +134,6 @@ export class Connection {
     this.#closeWhenIdle();
   }
 
-  /** A request is answered or given up after `ms` of the time that its call has. */
   waited(now: number, ms: number, timeoutMs: number): void {
     this.#window.waited(now, ms, timeoutMs);
   }
@@ -147,7 +144,7 @@ export class Connection {
     this.#tookAt = performance.now();
   }
 
-  /** Takes no more requests, and closes once those under way are answered. */
+  /** Stops accepting requests and closes after the pending ones finish. */
   retire(): void {
     this.#isLeaving = true;
     this.#isRetired = true;
@@ -159,9 +156,9 @@ export class Connection {
     this.#socket.close(1000, "the client closed");
   }
 
-  /** Ends it at once: the other side is not what it should be. */
+  /** Closes immediately after a protocol violation or a cluster ID mismatch. */
   refuse(why: string): void {
-    this.#socket.close(1002, "this is not what the client expects");
+    this.#socket.close(1002, "protocol error or wrong cluster");
     this.#closed(why);
   }
 
@@ -171,7 +168,7 @@ export class Connection {
 
   #queue(message: ClientMessage): void {
     const isAdded = this.#frame.add(message);
-    assert(isAdded, "a request that was checked fits in a frame");
+    assert(isAdded, "a validated request must fit in a frame");
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
     setImmediate(() => this.#flush());
@@ -187,7 +184,7 @@ export class Connection {
     this.heardAt = performance.now();
     const frame = decodeFrame(bytes, this.#socket.version);
     if (frame.kind === "invalid") {
-      this.refuse(`${this.address} sent a frame that cannot be read: ${frame.why}`);
+      this.refuse(`${this.address} sent a malformed frame: ${frame.why}`);
       return;
     }
     for (const message of frame.messages) {
@@ -212,7 +209,7 @@ export class Connection {
         this.#isLeaving = true;
         break;
       default:
-        this.refuse(`${this.address} sent ${message.kind}, which is nothing for a client`);
+        this.refuse(`${this.address} sent an unexpected ${message.kind} message`);
     }
   }
 

@@ -1,13 +1,13 @@
 /**
- * A context as clients hold it: sealed bytes that say what was seen of one key, to be given back
- * with the next write of that key. Printed as base64url.
+ * A signed causal context. It records which writes of a key the client has seen, so that the next
+ * write can replace them. Its text form is base64url.
  */
 import { ClusterError } from "../errors.ts";
 
 export class Context {
-  /** The sealed token; empty when nothing was ever written under the key. */
+  /** The signed bytes. Empty if the key was never written. */
   readonly bytes: Uint8Array;
-  /** The node that answered fastest, where the next write should go; 0 when not known. */
+  /** ID of the node that replied fastest, which should coordinate the next write; 0 if unknown. */
   readonly fastest: number;
 
   constructor(bytes: Uint8Array, fastest = 0) {
@@ -15,13 +15,13 @@ export class Context {
     this.fastest = fastest;
   }
 
-  /** From what `toString` printed, in this program or another. */
+  /** Parses the output of `toString`. Throws CONTEXT_INVALID if `text` is not base64url. */
   static parse(text: string): Context {
     if (!/^[A-Za-z0-9_-]*$/.test(text) || text.length % 4 === 1) {
       throw new ClusterError(
         "CONTEXT_INVALID",
-        `a context is base64url, but this is not: ${JSON.stringify(text.slice(0, 64))}; ` +
-          "use one that get or put returned, whole",
+        `context ${JSON.stringify(text.slice(0, 64))} is not valid base64url; ` +
+          "pass the complete context that get or put returned",
       );
     }
     return new Context(new Uint8Array(Buffer.from(text, "base64url")));

@@ -1,4 +1,4 @@
-/** Addresses as people write them: `HOST:PORT`, several with commas or as a list. */
+/** Parses `HOST:PORT` endpoints from an array or a comma-separated string. */
 import { ClusterError } from "../errors.ts";
 import { hasPortAsHost } from "../transport/address.ts";
 
@@ -6,15 +6,15 @@ export const portDefault = 7400;
 
 export function parseEndpoints(given: string | readonly string[]): readonly string[] {
   if (typeof given !== "string" && !isTexts(given)) {
-    throw new TypeError("endpoints are a string, or a list of strings: HOST:PORT");
+    throw new TypeError("endpoints must be a HOST:PORT string or an array of such strings");
   }
   const parts = (typeof given === "string" ? given.split(",") : given).map((part) => part.trim());
   const addresses = parts.filter((part) => part !== "").map(parseEndpoint);
   if (addresses.length > 0) return [...new Set(addresses)];
-  throw new ClusterError("INVALID_ARGUMENT", "name at least one node, as HOST:PORT");
+  throw new ClusterError("INVALID_ARGUMENT", "no endpoint given; pass at least one HOST:PORT");
 }
 
-/** `HOST`, `HOST:PORT` or `[IPv6]:PORT`, with the port filled in. */
+/** Accepts `HOST`, `HOST:PORT` or `[IPv6]:PORT`, and adds the default port if it is missing. */
 export function parseEndpoint(text: string): string {
   if (hasPortAsHost(text)) {
     throw new ClusterError(
@@ -27,7 +27,7 @@ export function parseEndpoint(text: string): string {
   if (match === null || port < 1 || port > 65_535 || !URL.canParse(`ws://${match[1]}:${port}/`)) {
     throw new ClusterError(
       "INVALID_ARGUMENT",
-      `an endpoint is HOST:PORT with a port from 1 to 65535, not ${JSON.stringify(text)}`,
+      `endpoint must be HOST:PORT with a port from 1 to 65535, got ${JSON.stringify(text)}`,
     );
   }
   return `${match[1]}:${port}`;

@@ -12,7 +12,7 @@ import type { Update } from "./update.ts";
 const countersMax = 100_000;
 
 export class Increments {
-  /** By bucket and key, least recently used first. */
+  /** The totals that this client last wrote, by bucket and key, least recently used first. */
   readonly #written = new Map<string, { readonly writer: string; readonly totals: string }>();
 
   async add(update: Update, by: number): Promise<number> {

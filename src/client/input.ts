@@ -1,4 +1,4 @@
-/** What callers pass in, checked before anything is sent; a wrong type is a `TypeError`. */
+/** Validates and converts the arguments of client calls before anything is sent. */
 
 import { types } from "node:util";
 import { describeType, findLoneSurrogate } from "../../native-free-engine/base/text.ts";
@@ -35,7 +35,7 @@ import type {
 import { Context } from "./context.ts";
 import { tlsFrom } from "./tls.ts";
 
-/** Programs start a call for each item of a long list at once, and hold its values anyway. */
+/** High because applications often start one call per item of a list that is already in memory. */
 const callsMaxDefault = 32_768;
 
 type NamesOf<T> = Readonly<Record<keyof T, true>>;
@@ -74,19 +74,19 @@ const optionsOf = {
 
 const encoder = new TextEncoder();
 
-/** A copy, so that the caller may reuse the buffer: `slice` of a Buffer would be a view of it. */
+/** Always copies, so that the caller can reuse its buffer. `Buffer.slice` would return a view. */
 export function bytesOf(input: BytesInput, what: string): Uint8Array {
-  // Another realm, as that of a test runner, has a class of its own.
+  // `instanceof` fails for arrays from another realm, such as a test runner's VM context.
   if (input instanceof Uint8Array || types.isUint8Array(input)) return copyToSlab(input);
   if (typeof input !== "string") {
-    throw new TypeError(`a ${what} is a string or a Uint8Array, not ${describeType(input)}`);
+    throw new TypeError(`${what} must be a string or a Uint8Array, got ${describeType(input)}`);
   }
   const ascii = tryEncodeAscii(input);
   if (ascii !== undefined) return ascii;
   if (findLoneSurrogate(input) >= 0) {
     throw new ClusterError(
       "KEY_ENCODING",
-      `the ${what} is a string with half of a surrogate pair, which UTF-8 cannot hold; pass bytes`,
+      `${what} contains a lone surrogate, which UTF-8 cannot encode; pass a Uint8Array`,
     );
   }
   return encoder.encode(input);
@@ -95,85 +95,88 @@ export function bytesOf(input: BytesInput, what: string): Uint8Array {
 export function keyFrom(bucket: string, input: BytesInput): Key {
   const bytes = bytesOf(input, "key");
   if (bytes.length === 0) {
-    throw new ClusterError("KEY_EMPTY", `a key has 1 to ${keyBytesMax} bytes, this one has none`);
+    throw new ClusterError("KEY_EMPTY", `key is empty; it must have 1 to ${keyBytesMax} bytes`);
   }
   if (bytes.length > keyBytesMax) {
-    const message = `a key has at most ${keyBytesMax} bytes, this one has ${bytes.length}`;
+    const message = `key is ${bytes.length} bytes, over the limit of ${keyBytesMax}`;
     throw new ClusterError("KEY_TOO_LARGE", message);
   }
   return keyOf(bucket, bytes);
 }
 
-/** A string is no list of its letters. */
 export function listFrom(keys: readonly BytesInput[]): readonly BytesInput[] {
   if (Array.isArray(keys)) return keys;
-  throw new TypeError(`keys are an array of strings or Uint8Arrays, not ${describeType(keys)}`);
+  throw new TypeError(`keys must be an array of strings or Uint8Arrays, got ${describeType(keys)}`);
 }
 
 export function valueFrom(input: BytesInput): Uint8Array {
   const value = bytesOf(input, "value");
   if (value.length <= valueBytesMax) return value;
-  const message = `a value has at most ${valueBytesMax} bytes, this one has ${value.length}`;
+  const message =
+    `value is ${value.length} bytes, over the limit of ${valueBytesMax}; ` +
+    "split it across several keys";
   throw new ClusterError("VALUE_TOO_LARGE", message);
 }
 
 export function prefixFrom(input: BytesInput | undefined): Uint8Array {
   const bytes = input === undefined ? new Uint8Array(0) : bytesOf(input, "prefix");
   if (bytes.length <= keyBytesMax) return bytes;
-  const message = `a prefix has at most ${keyBytesMax} bytes, as a key, not ${bytes.length}`;
+  const message = `prefix is ${bytes.length} bytes, over the limit of ${keyBytesMax}`;
   throw new ClusterError("KEY_TOO_LARGE", message);
 }
 
-/** A longer one would end the connection, and with it the calls of others. */
+/** A node closes the connection on an oversized context, which would disrupt unrelated calls. */
 export function contextFrom(given: Context | undefined): Context | undefined {
   if (given === undefined) return undefined;
   if (!(given instanceof Context)) {
-    throw new TypeError(`a context is what get or put returned, or Context.parse made of its text`);
+    throw new TypeError("context must be a Context returned by get, put or Context.parse");
   }
   if (given.bytes.length <= contextBytesMax) return given;
-  const message = `a context has at most ${contextBytesMax} bytes, this one ${given.bytes.length}`;
-  throw new ClusterError("CONTEXT_TOO_LARGE", `${message}; use the one of a new read`);
+  const message = `context is ${given.bytes.length} bytes, over the limit of ${contextBytesMax}`;
+  throw new ClusterError("CONTEXT_TOO_LARGE", `${message}; read the key again for a new context`);
 }
 
 export function signalFrom(given: AbortSignal | undefined): AbortSignal | undefined {
   if (given === undefined || given instanceof AbortSignal) return given;
-  throw new TypeError(`a signal is an AbortSignal, not ${describeType(given)}`);
+  throw new TypeError(`signal must be an AbortSignal, got ${describeType(given)}`);
 }
 
 export function limitFrom(given: number | undefined): number {
   if (given === undefined) return Number.POSITIVE_INFINITY;
   if (Number.isInteger(given) && given >= 0) return given;
-  throw new ClusterError("RANGE_INVALID", `limit is a whole number from 0, not ${String(given)}`);
+  throw new ClusterError(
+    "RANGE_INVALID",
+    `limit must be a non-negative integer, got ${String(given)}`,
+  );
 }
 
-/** Only what is known: a scan whose prefix is misspelt would go through everything. */
+/** Rejects unknown options. Otherwise a misspelt `prefix`, for example, would scan all keys. */
 export function checkOptions(call: keyof typeof optionsOf, options: object): void {
   const names: Readonly<Record<string, true>> = optionsOf[call];
   for (const name in options) {
     if (names[name] === true) continue;
-    const message = `${call} has no option ${name}; there are ${Object.keys(names).join(", ")}`;
+    const message = `${call} has no option ${name}; valid options: ${Object.keys(names).join(", ")}`;
     throw new ClusterError("INVALID_ARGUMENT", message);
   }
 }
 
-/** What `connect` was given, with the defaults filled in. */
 export function settingsFrom(options: ConnectOptions) {
   checkOptions("connect", options);
   const { routing, requestsMax: most, token, hedge, dc } = options;
   if (routing !== undefined && routing !== "aware" && routing !== "any") {
-    const message = `routing is "aware" or "any", not ${JSON.stringify(routing)}`;
+    const message = `routing must be "aware" or "any", got ${JSON.stringify(routing)}`;
     throw new ClusterError("INVALID_ARGUMENT", message);
   }
   if (most !== undefined && !(Number.isInteger(most) && most >= 1)) {
-    const message = `requestsMax is a whole number from 1, not ${String(most)}`;
+    const message = `requestsMax must be a positive integer, got ${String(most)}`;
     throw new ClusterError("INVALID_ARGUMENT", message);
   }
   if (dc !== undefined && typeof dc !== "string") {
-    throw new TypeError(`dc is the name of a data centre, not ${describeType(dc)}`);
+    throw new TypeError(`dc must be a string, got ${describeType(dc)}`);
   }
-  // Others would end the header, or could not be sent in one.
+  // The token is sent in an HTTP header, where other characters are invalid or end the line.
   if (token !== undefined && !/^[\x21-\x7e]+$/.test(token)) {
-    const message = "a token is made of printable ASCII characters without spaces";
+    const message = "token must consist of printable ASCII characters without spaces";
     throw new ClusterError("INVALID_ARGUMENT", message);
   }
   return {
@@ -187,20 +190,21 @@ export function settingsFrom(options: ConnectOptions) {
 }
 
 export function checkBucket(name: string): void {
-  if (typeof name !== "string") throw new TypeError(`a bucket's name is a string`);
+  if (typeof name !== "string")
+    throw new TypeError(`bucket name must be a string, got ${describeType(name)}`);
   const fault = validateBucketName(name);
   if (fault === undefined) return;
   const shown = JSON.stringify(name.slice(0, bucketBytesMax));
   throw new ClusterError("INVALID_ARGUMENT", `${fault}: ${shown}`);
 }
 
-/** Only what is known, so that a misspelt property is not silently dropped. */
+/** Rejects unknown properties, so that a misspelt one is not silently ignored. */
 export function propertiesFrom(given: BucketProperties): BucketProperties {
   const { r, w, resolver, ttlMs, ...unknown } = given;
   const [other] = Object.keys(unknown);
   const lifeMs = ttlMs === Number.POSITIVE_INFINITY ? 0 : ttlMs;
   if (other === undefined) return { r, w, resolver, ttlMs: lifeMs };
-  const message = `a bucket has r, w, resolver and ttlMs, but no ${JSON.stringify(other)}`;
+  const message = `unknown bucket property ${JSON.stringify(other)}; use r, w, resolver or ttlMs`;
   throw new ClusterError("INVALID_ARGUMENT", message);
 }
 
@@ -209,25 +213,27 @@ export function timeoutFrom(given: number | undefined, fallback = deadlineMsDefa
   const isNumber = typeof timeoutMs === "number";
   if (!isNumber || !(timeoutMs >= deadlineMsMin && timeoutMs <= deadlineMsMax)) {
     const bounds = `${deadlineMsMin} to ${deadlineMsMax} milliseconds`;
-    throw new ClusterError("DEADLINE_INVALID", `timeoutMs is ${bounds}, not ${String(timeoutMs)}`);
+    throw new ClusterError(
+      "DEADLINE_INVALID",
+      `timeoutMs must be ${bounds}, got ${String(timeoutMs)}`,
+    );
   }
   return timeoutMs;
 }
 
 export function quorumFrom(name: "r" | "w", given: number | undefined): number | undefined {
   if (given === undefined || (Number.isInteger(given) && given >= 1 && given <= nMax)) return given;
-  const message = `${name} is a whole number from 1 to n (at most ${nMax}), not ${String(given)}`;
+  const message = `${name} must be an integer from 1 to n (at most ${nMax}), got ${String(given)}`;
   throw new ClusterError("QUORUM_INVALID", message);
 }
 
-/** As a command says it: 0 is never. A caller's 0 is none: a time that has run out is no time. */
+/** On the wire, 0 means no expiry. A caller's 0 is rejected because it may be an elapsed TTL. */
 export function ttlFrom(given: number | undefined): number | undefined {
   if (given === undefined) return undefined;
   if (given === Number.POSITIVE_INFINITY) return 0;
   if (Number.isFinite(given) && given > 0 && given <= ttlMsMax) return Math.ceil(given);
   const message =
-    "ttlMs is above 0 and at most ten years in milliseconds, or Infinity for never, not " +
-    String(given);
+    "ttlMs must be above 0 and at most ten years, or Infinity for no expiry, got " + String(given);
   throw new ClusterError("TTL_INVALID", message);
 }
 

@@ -1,7 +1,7 @@
 /**
- * The connections of one client: to the endpoints it was given and, once a node has told it the
- * ring, to every member that it needs. A connection that breaks is made again, with a growing and
- * jittered pause. Nothing here throws or emits an event that somebody must handle.
+ * A client's connections to its configured endpoints and to the ring members it needs. Broken
+ * connections are reopened with exponential backoff and jitter. The pool never throws or emits
+ * errors.
  */
 import type { NodeId } from "../core/base/ids.ts";
 import { partitionOf } from "../core/base/key.ts";
@@ -13,14 +13,14 @@ import type { Lines, Request, Unreachable } from "./call.ts";
 import { Connection } from "./connection.ts";
 import { downIn, inOrder, Nearness, pickOf, pickUpFirst, type Tried } from "./routing.ts";
 
-/** Members that are dialled before they are needed; in larger clusters each at its first use. */
+/** Clusters up to this size are connected eagerly. In larger ones, members connect on first use. */
 const eagerMembersMax = 16;
-/** So often a connection must have said something, or it is asked to. */
+/** A connection that is silent for this long is pinged. */
 const probeMs = 2_000;
 const pauseMsMin = 50;
 const pauseMsMax = 2_000;
 
-/** What only whoever runs the client can mend, the most telling first. */
+/** Handshake errors that a retry cannot fix, most informative first. */
 const refusals: readonly ClusterCode[] = [
   ...(["AUTH_FAILED", "AUTH_REQUIRED", "FORBIDDEN", "TLS_FAILED", "PROTOCOL_UNSUPPORTED"] as const),
 ];
@@ -30,11 +30,11 @@ interface Slot {
   connection: Connection | undefined;
   pauseMs: number;
   timer: NodeJS.Timeout | undefined;
-  /** Why the last attempt failed. */
+  /** The connection status or last failure, for error messages. */
   why: string;
-  /** What the node itself said about it. */
+  /** The error code of the last failure, if it had one. */
   code: string | undefined;
-  /** Who is down, as this node says; undefined until it has said anything. */
+  /** The members that this node reports as down. Undefined until it sends the ring. */
   down: readonly NodeId[] | undefined;
 }
 
@@ -42,11 +42,11 @@ export interface PoolOptions {
   readonly endpoints: readonly string[];
   readonly isAware: boolean;
   readonly headers: Readonly<Record<string, string>>;
-  /** Without it connections are in the clear. */
+  /** Undefined disables TLS. */
   readonly tls: DialTls | undefined;
-  /** The data centre whose nodes are preferred; undefined: the nearest. */
+  /** The preferred data centre. Undefined selects the nearest. */
   readonly dc: string | undefined;
-  /** Something changed that may let waiting calls go on. */
+  /** Called when the ring or a connection changes, so that waiting calls can proceed. */
   onChange(): void;
 }
 
@@ -106,8 +106,8 @@ export class Pool implements Lines {
   }
 
   /**
-   * The owner that comes first where all of them can be asked, which is nearly always so: to put
-   * all in order would cost three times as much. Undefined where there is more to think about.
+   * Fast path of `choose`, at a third of the cost of ranking all owners. Returns undefined if any
+   * owner is down, busy or avoided.
    */
   #bestOf(owners: readonly NodeId[], preferred: NodeId, now: number): Connection | undefined {
     let best: Connection | undefined;
@@ -139,7 +139,7 @@ export class Pool implements Lines {
     };
   }
 
-  /** Someone of the data centre that the program named is there, or nobody of it will be soon. */
+  /** False while the requested data centre has a connection in progress and none established. */
   get isPlaced(): boolean {
     if (!this.#nearness.isNamedIn(this.#present)) return true;
     const slots = this.#present
@@ -149,7 +149,7 @@ export class Pool implements Lines {
     return !isUnderWay || slots.some((connection) => connection?.isUp);
   }
 
-  /** No attempt is under way any more, none has worked, and no node said that it is starting. */
+  /** True if every connection attempt has failed and no node reported that it is starting. */
   get hasFailed(): boolean {
     const slots = [...this.#slots.values()];
     return slots.every(({ connection, code }) => connection === undefined && code !== "NOT_READY");
@@ -165,8 +165,8 @@ export class Pool implements Lines {
   }
 
   /**
-   * All that can take a request, beginning with another one each time, so that load spreads. Who
-   * asks for any node means those it named, while one of them is there.
+   * Returns usable connections in round-robin order, local data centre first. Routing `any` without
+   * a requested data centre keeps to the configured endpoints while one of them is usable.
    */
   #anywhere(): readonly Connection[] {
     const { endpoints, isAware } = this.#options;
@@ -207,7 +207,7 @@ export class Pool implements Lines {
     return slot?.connection?.isUsable ? slot.connection : undefined;
   }
 
-  /** Not all of a large cluster at once: the next when some of these have failed. */
+  /** Connects to more members, local ones first, up to `eagerMembersMax` connections. */
   #dialMembers(): void {
     let room = eagerMembersMax;
     for (const { connection } of this.#slots.values()) if (connection !== undefined) room -= 1;
@@ -242,8 +242,10 @@ export class Pool implements Lines {
         ringNews: (connection, state, down) => this.#learn(slot, connection, state, down),
       });
     } catch (error) {
-      // The ring may hold an address that is none here; never thrown into whoever told the ring.
-      queueMicrotask(() => this.#lost(slot, error instanceof Error ? error.message : "no address"));
+      // The ring may contain an invalid address. Do not throw into the ring update handler.
+      queueMicrotask(() =>
+        this.#lost(slot, error instanceof Error ? error.message : "invalid address"),
+      );
     }
   }
 
@@ -257,7 +259,7 @@ export class Pool implements Lines {
       const pause = slot.pauseMs * (0.5 + Math.random() / 2);
       slot.pauseMs = Math.min(pauseMsMax, slot.pauseMs * 2);
       slot.timer = setTimeout(() => this.#dial(slot.address), pause);
-      // A program that only waits for a lost node may end.
+      // A reconnect timer must not keep the process alive.
       slot.timer.unref();
     } else this.#slots.delete(slot.address);
     this.#countDown();
@@ -271,12 +273,12 @@ export class Pool implements Lines {
   #learn(slot: Slot, connection: Connection, state: RingState, down: readonly NodeId[]): void {
     if (this.#ring !== undefined && state.clusterId !== this.#ring.clusterId) {
       connection.refuse(
-        `${slot.address} is of cluster ${state.clusterId.slice(0, 8)}…, ` +
-          `this client of ${this.#ring.clusterId.slice(0, 8)}…`,
+        `${slot.address} belongs to cluster ${state.clusterId.slice(0, 8)}…, ` +
+          `expected ${this.#ring.clusterId.slice(0, 8)}…`,
       );
       return;
     }
-    // Only now: who takes connections and drops them is not back.
+    // Reset the backoff here, not on open: a failing node may accept connections and drop them.
     slot.pauseMs = pauseMsMin;
     slot.why = "connected";
     slot.code = undefined;

@@ -1,18 +1,17 @@
 /**
- * How many requests a node may hold of one client: so many, mostly, that it never matters. But
- * where a node has more to do than it can, each request more makes all others wait longer, until
- * none is answered in time and all of its work is in vain, even long after the load has gone. Then
- * it gets fewer, and the rest wait here, where they cost nobody anything.
+ * An adaptive limit on the in-flight requests of one connection. Without it, an overloaded node's
+ * queue grows until every request times out, even after the load drops. Excess calls wait in the
+ * client instead.
  *
- * The sign is that even the quickest answer of a while took long (Nichols and Jacobson, Controlling
- * Queue Delay, ACM Queue 10/5, 2012): one alone may be slow for reasons of its own.
+ * As in CoDel (Nichols and Jacobson, Controlling Queue Delay, ACM Queue 10/5, 2012), the signal is
+ * the minimum latency of an interval, because one slow reply does not indicate a queue.
  */
 
-/** A node takes so many and some more on one connection (src/server/connections/client-connection.ts). */
+/** Slightly below the server's limit per connection, `clientLimits.inFlightMax`. */
 export const inFlightMax = 1_000;
 const inFlightMin = 64;
 const spanMs = 100;
-/** Of the time that a call has: an answer that takes more is late, and half of that is the aim. */
+/** A reply is late if it takes more than this fraction of the call's timeout. */
 const lateShare = 0.25;
 const aimedShare = lateShare / 2;
 const growth = 1.25;
@@ -30,9 +29,9 @@ export class Window {
     return this.#size;
   }
 
-  /** A request was answered, or given up, after `ms` of the `timeoutMs` that its call has. */
+  /** Records a request that succeeded or timed out after `ms`. */
   waited(now: number, ms: number, timeoutMs: number): void {
-    // What was sent before the last change tells nothing about it.
+    // Requests sent before the last resize do not show its effect.
     if (now - ms < this.#since) return;
     this.#leastShare = Math.min(this.#leastShare, ms / timeoutMs);
     if (now - this.#since < spanMs) return;

@@ -6,21 +6,21 @@ import { pnCounter } from "./crdt/pn-counter.ts";
 
 export interface WrittenValue {
   readonly value: Uint8Array;
-  /** When it was written, by the clock of its coordinator. */
+  /** The write time in Unix milliseconds, by the coordinator's clock. */
   readonly time: number;
   readonly actor: string;
 }
 
 /**
- * One value in the place of several. Undefined when one of them is not of the resolver's form: then
- * all of them stay, because dropping what is not understood would lose it.
+ * Merges siblings into one value. Returns undefined if any sibling is not in the resolver's format.
+ * All siblings are then kept, so no data is lost.
  */
 export type Resolver = (siblings: readonly WrittenValue[]) => Uint8Array | undefined;
 
 /**
- * Last write wins: the value with the newest time, and on a tie that of the greater actor, then the
- * greater bytes. It loses all the others without a word, and which is the last depends on clocks:
- * good for caches, metrics and the like, where the newest is all that matters.
+ * Last write wins. Ties go to the greater actor, then the greater bytes. The other values are
+ * silently discarded and the order depends on clocks, so use it for data such as caches and
+ * metrics.
  */
 export const lww: Resolver = (siblings) => {
   let last: WrittenValue | undefined;
@@ -29,15 +29,14 @@ export const lww: Resolver = (siblings) => {
   return last?.value;
 };
 
-/** Deeper ones are not looked into, so that nobody can exhaust the stack. */
+/** Limits JSON nesting to prevent a stack overflow. */
 const depthMax = 64;
 
 const encoder = new TextEncoder();
 
 /**
- * JSON arrays become one with every element of any of them, once, in the order of their JSON text.
- * Nothing that was added is lost; what one side took out comes back if another still had it. Where
- * that matters, an OR-Set (crdt/or-set.ts) is the better value.
+ * Merges JSON arrays into their distinct elements, sorted by JSON text. A removed element reappears
+ * if another sibling still has it. Use an OR-Set if removals must persist.
  */
 const union: Resolver = (siblings) => {
   const elements = new Set<string>();
@@ -54,7 +53,7 @@ const union: Resolver = (siblings) => {
   return encoder.encode(`[${[...elements].sort().join()}]`);
 };
 
-/** One text for one value: keys sorted. Undefined where JavaScript would change the value. */
+/** Serializes with sorted keys. Undefined if nesting is too deep or a number lost precision. */
 function canonical(value: unknown, depth: number): string | undefined {
   if (depth === 0) return undefined;
   if (typeof value === "number" && !isExact(value)) return undefined;
@@ -74,7 +73,7 @@ function isExact(number: number): boolean {
   return Number.isFinite(number) && (Number.isSafeInteger(number) || !Number.isInteger(number));
 }
 
-/** PN-Counters (crdt/pn-counter.ts) become their sum: nothing that anybody counted is lost. */
+/** Merges PN-Counters, keeping the counts of every writer. */
 const counter: Resolver = (siblings) => {
   const values = siblings.map(({ value }) => value);
   const merged = fromSiblings(pnCounter, values);

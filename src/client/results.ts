@@ -1,4 +1,4 @@
-/** What a read found, and the one place where several values are a conflict. */
+/** Converts node replies to the public `Found` and `Stored` results, and applies resolvers. */
 
 import { copyAllOut } from "../../native-free-engine/base/copy-out.ts";
 import type { Result } from "../core/commands.ts";
@@ -15,14 +15,13 @@ import { resolvers } from "./resolvers.ts";
 
 const noBytes = new Uint8Array(0);
 
-/** Throws INTERNAL when the node answered something else than was asked. */
 export function foundFrom({ result, token }: Answer): Found {
   if (result.kind !== "found") throw unexpected(result);
   const context = new Context(copyAllOut(token ?? noBytes), result.fastest);
   return new FoundValues(result, context);
 }
 
-/** A page carries no sealed contexts: to write, read the key. */
+/** The context is empty because scan pages carry no signed contexts. */
 export function foundIn({ siblings }: Versions): Found {
   const values = siblings.map(({ value }) => value);
   const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
@@ -31,7 +30,6 @@ export function foundIn({ siblings }: Versions): Found {
   return new FoundValues(parts, new Context(copyAllOut(noBytes)));
 }
 
-/** Where there are several values, `value` is what the caller makes of them. */
 export function resolvedBy(
   found: Found,
   resolve: ((values: Uint8Array[]) => BytesInput) | undefined,
@@ -45,14 +43,13 @@ export function resolvedBy(
   );
 }
 
-/** The same where a bucket's resolver makes one of them; as they are where it makes none. */
+/** Returns `found` unchanged if the resolver cannot merge its siblings. */
 export function resolvedAs(found: Found, resolver: Resolver | undefined): Found {
   if (resolver === undefined || found.values.length < 2) return found;
   const merged = resolver(writtenValues(found));
   return merged === undefined ? found : resolvedBy(found, () => merged);
 }
 
-/** What resolvers work on. */
 export function writtenValues({ values, written }: Found): readonly WrittenValue[] {
   return values.map((value, i) => {
     const { time, actor } = written[i] ?? { time: 0, actor: "" };
@@ -60,7 +57,7 @@ export function writtenValues({ values, written }: Found): readonly WrittenValue
   });
 }
 
-/** What there is to work on: the merged value in place of those that it was made of. */
+/** Returns the resolved value alone if there is one, and otherwise all siblings. */
 export function mergedValues(found: Found): readonly Uint8Array[] {
   const merged = found instanceof FoundValues ? found.merged : undefined;
   return merged === undefined ? found.values : [merged];
@@ -74,7 +71,7 @@ export function storedFrom({ result, token }: Answer): Stored {
 }
 
 export function unexpected(result: Result): ClusterError {
-  return new ClusterError("INTERNAL", `the node answered with ${result.kind}, which was not asked`);
+  return new ClusterError("INTERNAL", `the node sent an unexpected ${result.kind} reply`);
 }
 
 class FoundValues implements Found {
@@ -120,13 +117,12 @@ class FoundValues implements Found {
     if (this.values.length < 2) return this.values[0];
     throw new ClusterError(
       "CONFLICT",
-      `${this.values.length} values were written without knowledge of each other; ` +
-        "look at `values`, or merge them with update()",
+      `the key has ${this.values.length} values from concurrent writes; ` +
+        "read `values`, or merge them with update()",
     );
   }
 }
 
-/** Undefined where siblings stay siblings. */
 export function resolverOf(ring: RingState | undefined, bucket: string): Resolver | undefined {
   const name = ring === undefined ? undefined : findBucket(ring, bucket)?.resolver;
   return name === undefined || name === "siblings" ? undefined : resolvers[name];

@@ -1,31 +1,28 @@
-/**
- * Which node to ask: pure decisions from the ring, who is down, and how nodes answered lately. A
- * partition-aware client goes straight to an owner (zero hops); any other goes anywhere.
- */
+/** Chooses the node for a request by ownership, liveness, data centre and recent latency. */
 import type { NodeId } from "../core/base/ids.ts";
 import type { Member } from "../core/ring/ring-state.ts";
 
 export interface OwnersView {
-  /** Of the partition, as the preference list has them. */
+  /** The partition's owners, in preference list order. */
   readonly owners: readonly NodeId[];
-  /** The node that answered the read fastest on which this write is based; 0 when none. */
+  /** For a write, the node that replied fastest to the preceding read; 0 for none. */
   readonly preferred: NodeId;
   isDown(node: NodeId): boolean;
-  /** In the data centre that the client works with. */
+  /** Whether the node is in the client's selected data centre. */
   isNear(node: NodeId): boolean;
-  /** What a request is likely to take there; lower is better. */
+  /** The estimated latency of a request to the node. */
   costOf(node: NodeId): number;
 }
 
 export interface OwnersInOrder {
   readonly live: readonly NodeId[];
-  /** To be asked when nobody else is left: what is said of them may be wrong. */
+  /** Owners reported as down. They are still tried last, because the report may be wrong. */
   readonly down: readonly NodeId[];
 }
 
 /**
- * Near ones before far ones; of each the preferred owner first, then by cost; those that cost the
- * same stay in the ring's order.
+ * Ranks local owners before remote ones. In each group the preferred owner comes first, then the
+ * others by cost. Ties keep the preference list order.
  */
 export function inOrder(view: OwnersView): OwnersInOrder {
   const { owners, preferred, isDown, isNear, costOf } = view;
@@ -40,7 +37,7 @@ export function inOrder(view: OwnersView): OwnersInOrder {
     const distance = isNear(owner) ? 0 : farCost;
     const cost = distance + (owner === preferred ? -1 : costOf(owner));
     let at = live.length;
-    // There are few of them, mostly in order: inserting is cheaper than to sort.
+    // Insertion sort is cheaper than `sort` for a few, mostly ordered owners.
     while (at > 0 && (costs[at - 1] ?? 0) > cost) at -= 1;
     live.splice(at, 0, owner);
     costs.splice(at, 0, cost);
@@ -48,7 +45,7 @@ export function inOrder(view: OwnersView): OwnersInOrder {
   return { live, down };
 }
 
-/** More than any request can cost. */
+/** Exceeds any real cost, so remote owners always rank last. */
 const farCost = 1e12;
 
 interface Avoidable {
@@ -59,7 +56,7 @@ export interface Tried {
   has(candidate: Avoidable): boolean;
 }
 
-/** The few that a call was sent to. A Set for each call would cost more than to look through. */
+/** The connections that a call has used. For so few items, an array is cheaper than a Set. */
 export class TriedFew implements Tried {
   readonly #tried: Avoidable[] = [];
 
@@ -72,10 +69,7 @@ export class TriedFew implements Tried {
   }
 }
 
-/**
- * The first that has not been tried and is not avoided, else the first not tried, else, since there
- * is no other, one that was tried before.
- */
+/** Prefers untried candidates, then those that are not being avoided, then list order. */
 export function pickOf<T extends Avoidable>(
   candidates: Iterable<T>,
   { tried, now }: { readonly tried: Tried; readonly now: number },
@@ -91,8 +85,8 @@ export function pickOf<T extends Avoidable>(
 }
 
 /**
- * As `pickOf`, but who is said to be down comes when all others were tried: who let a request wait
- * answers late, who is down mostly not at all.
+ * Like `pickCandidate`, but picks a down node only after all others were tried. A slow node is more
+ * likely to reply than a down node.
  */
 export function pickUpFirst<T extends Avoidable>(
   up: readonly T[],
@@ -107,7 +101,7 @@ function better<T extends Avoidable>(known: T | undefined, other: T, now: number
   return known === undefined || (known.avoidUntil > now && other.avoidUntil <= now) ? other : known;
 }
 
-/** Down is what more than half of those say that tell: one that is cut off says it of all. */
+/** Returns the nodes that a majority reports as down. An isolated node reports all its peers. */
 export function downIn(views: readonly (readonly NodeId[])[]): ReadonlySet<NodeId> {
   const votes = new Map<NodeId, number>();
   for (const view of views) for (const node of view) votes.set(node, (votes.get(node) ?? 0) + 1);
@@ -115,21 +109,15 @@ export function downIn(views: readonly (readonly NodeId[])[]): ReadonlySet<NodeI
 }
 
 /**
- * Which data centre a client works with. A coordinator counts its quorum in its own data centre, so
- * a client that stays with one is fast and reads what it wrote. It is the one that the program
- * names, else the one that answers soonest; while nobody of it can be reached, another.
+ * The client switches to a data centre only if it is twice as fast and saves at least this much.
  */
-
-/** Another data centre has to be nearer by this, and by half, before the client changes over. */
 const marginMs = 2;
 
 export class Nearness {
   readonly #wanted: string | undefined;
   #dc: string | undefined;
-  /** Members elsewhere. */
   #far: ReadonlySet<NodeId> = new Set();
 
-  /** `wanted`: what the program names. */
   constructor(wanted: string | undefined) {
     this.#wanted = wanted;
   }
@@ -138,12 +126,13 @@ export class Nearness {
     return !this.#far.has(node);
   }
 
-  /** Whether the program named a data centre that the cluster has. */
   isNamedIn(members: readonly Member[]): boolean {
     return members.some(({ dc }) => dc === this.#wanted);
   }
 
-  /** `distanceOf`: how soon a member that can be reached has answered; undefined for others. */
+  /**
+   * `roundTripOf` returns a member's minimum round-trip time, or undefined if it is unreachable.
+   */
   judge(members: readonly Member[], distanceOf: (member: Member) => number | undefined): void {
     const distances = new Map<string, number>();
     for (const member of members) {

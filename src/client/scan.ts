@@ -1,4 +1,4 @@
-/** A scan of all data: partition after partition, in pages, each read from r replicas. */
+/** Scans the cluster partition by partition. Each page is read from r replicas. */
 
 import { copyAllOut } from "../../native-free-engine/base/copy-out.ts";
 import { type Key, partitionOf } from "../core/base/key.ts";
@@ -39,7 +39,7 @@ export interface ScanParts {
 interface Scan {
   /** Undefined: all buckets. */
   readonly bucket: string | undefined;
-  /** Of all buckets: return one entry per bucket and page, without values. */
+  /** When scanning all buckets, return one entry per bucket and page, without values. */
   readonly namesOnly?: true;
   /** How many times a page that timed out is requested again. Default 0. */
   readonly retries?: number;
@@ -49,7 +49,7 @@ interface Scan {
   readonly signal: AbortSignal | undefined;
 }
 
-/** Looks at what it was given at once, so that the caller may reuse its buffer. */
+/** Validates and copies the options before iteration starts, so the prefix buffer can be reused. */
 export function scanAll(
   parts: ScanParts,
   bucket: string,
@@ -130,9 +130,8 @@ function rethrowPageError(cause: unknown): never {
 }
 
 /**
- * The first pages of some partitions are asked for before their turn, as long as other calls have
- * room. Where partitions are short it is the way there that takes long: a whole scan of 600 keys
- * then takes a quarter of the time.
+ * Prefetches the first page of upcoming partitions while the client has spare capacity. Round trips
+ * dominate for small partitions: prefetching makes a scan of 600 keys four times as fast.
  */
 async function* pages<T>(
   { calls, ring }: ScanParts,
@@ -141,7 +140,7 @@ async function* pages<T>(
 ): AsyncGenerator<T> {
   const { limit, timeoutMs, signal } = scan;
   const partitions = ring()?.owners.length ?? partitionsDefault;
-  // One that is to end early asks for nothing that it may not need.
+  // A scan with a limit may end early, so it does not prefetch.
   const aheadMax = limit === Number.POSITIVE_INFINITY ? partitionsAhead : 1;
   const ahead: Promise<Page>[] = [];
   let left = limit;
@@ -182,7 +181,7 @@ async function* pages<T>(
     const end = Math.min(partitions, partition + aheadMax);
     for (; asked < end && (asked === partition || calls.hasRoomToSpare); asked++) {
       const first = ask(asked, undefined);
-      // Whoever comes to it is told; a scan that ends before has no use for the failure.
+      // Prevents an unhandled rejection if the scan ends before this page is awaited.
       first.catch(() => undefined);
       ahead.push(first);
     }

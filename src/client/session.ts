@@ -1,7 +1,7 @@
 /**
- * A session: reads never go back behind what this session has already read or written of a key.
- * The client remembers the contexts; a read that knows less is asked again of more replicas, and
- * fails with SESSION_NOT_SATISFIED when even they know less (too many of them are away).
+ * Read-your-writes and monotonic reads. A session remembers the causal contexts it has seen for
+ * each key, and repeats a stale read with a larger quorum. If all reachable replicas are stale, the
+ * read fails with SESSION_NOT_SATISFIED.
  */
 
 import { decodeUnverifiedContext } from "../core/protocol/context-token.ts";
@@ -27,13 +27,13 @@ import type { Increments } from "./increment.ts";
 import { bytesOf, checkOptions, deadlineAfter, listFrom, timeoutFrom } from "./input.ts";
 import { type ReadWriter, readOptions, type Update } from "./update.ts";
 
-/** Keys that a session remembers; beyond it the longest unused is forgotten. */
+/** Above this many keys, the session evicts the least recently used. */
 const keysMax = 10_000;
 
 export interface SessionParts {
   readonly bucket: Bucket;
   readonly timeoutMs: number;
-  /** Copies of each key: a read of all of them decides. */
+  /** The replication factor, which is the largest read quorum. */
   n(): number;
   readonly increments: Increments;
   /** An update that reads and writes through `session`, so it never builds on an older value. */
@@ -42,7 +42,7 @@ export interface SessionParts {
 
 export class ClusterSession implements Session {
   readonly #parts: SessionParts;
-  /** By key in hex: what was seen, none of it included in another. */
+  /** The contexts that later reads must include, by hex-encoded key. */
   readonly #seen = new Map<string, readonly Context[]>();
 
   constructor(parts: SessionParts, token?: string) {
@@ -60,7 +60,7 @@ export class ClusterSession implements Session {
     const name = nameOf(bytes);
     const left = deadlineAfter(this.#timeoutOf(options));
     let found = await this.#parts.bucket.get(bytes, options);
-    // More replicas each time: they may know together what one does not, also with one away.
+    // Raise r by one at a time, because a read with r = n fails if any replica is down.
     for (let r = (options.r ?? 1) + 1; !this.#satisfies(name, found); r++) {
       if (r > this.#parts.n()) throw notSatisfied();
       found = await this.#parts.bucket
@@ -135,7 +135,7 @@ export class ClusterSession implements Session {
     const others = (this.#seen.get(name) ?? []).filter(
       (known) => !includesContext(shown, openContext(known)),
     );
-    // Taken out and put in again, so that the first key is the longest unused.
+    // Reinsert the key to keep the map in LRU order.
     this.#seen.delete(name);
     this.#seen.set(name, [...others, context]);
     const [oldest] = this.#seen.keys();
@@ -147,20 +147,19 @@ export class ClusterSession implements Session {
     try {
       const seen = JSON.parse(Buffer.from(token, "base64url").toString()) as [unknown, string[]][];
       for (const [key, contexts] of seen) {
-        if (typeof key !== "string") throw new TypeError("a key is told in hex");
+        if (typeof key !== "string") throw new TypeError("session key must be a hex string");
         this.#seen.set(
           key,
           contexts.map((text) => Context.parse(text)),
         );
       }
     } catch (cause) {
-      const message = "this is not the token of a session; use one that `session.token` gave";
+      const message = "malformed session token; pass the value of `session.token`";
       throw new ClusterError("CONTEXT_INVALID", message, { cause });
     }
   }
 }
 
-/** Codes of a read that too few replicas answer. */
 function isUnanswered(error: unknown): boolean {
   return isClusterError(error, "QUORUM_UNAVAILABLE") || isClusterError(error, "READ_TIMEOUT");
 }
@@ -168,8 +167,8 @@ function isUnanswered(error: unknown): boolean {
 function notSatisfied(cause?: unknown): ClusterError {
   return new ClusterError(
     "SESSION_NOT_SATISFIED",
-    "the replicas that can be reached are older than what this session has seen; try again " +
-      "once more nodes are back, or read outside the session",
+    "the reachable replicas lack writes that this session has seen; retry when " +
+      "more nodes are up, or read outside the session",
     { cause },
   );
 }

@@ -48,7 +48,7 @@ export class Turns {
     throw new ClusterError("OVERLOADED", `${problem}; start fewer at once, or raise timeoutMs`);
   }
 
-  /** Until the time has passed, the signal is aborted, or `sooner` is fulfilled. */
+  /** Resolves after `ms`, or earlier if `signal` aborts or `wakeUp` resolves. */
   pause(ms: number, signal: AbortSignal | undefined, sooner?: Promise<void>): Promise<void> {
     if (signal?.aborted) return Promise.resolve();
     return new Promise((resolve) => {

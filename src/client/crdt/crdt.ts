@@ -1,7 +1,6 @@
 /**
- * Values that merge by themselves (conflict-free replicated data types, Shapiro et al. 2011):
- * siblings become one, whatever the order and however often. They are kept as JSON, readable by
- * people, each with its type; equal states have equal bytes.
+ * Conflict-free replicated data types (Shapiro et al. 2011). Their siblings merge to the same state
+ * in any order. States are stored as JSON with a type tag, and equal states have equal bytes.
  *
  *     await client.update("cart", (values) => {
  *       const cart = fromSiblings(orSet, values) ?? orSet.empty;
@@ -13,14 +12,17 @@
 
 export interface Crdt<State> {
   readonly empty: State;
-  /** A join: commutative, associative, idempotent. */
+  /** Merges two states. The operation is commutative, associative and idempotent. */
   merge(a: State, b: State): State;
   encode(state: State): Uint8Array;
-  /** Undefined when the bytes are not such a value: nothing is guessed and nothing repaired. */
+  /** Returns undefined if `bytes` is not a valid encoding of this type. */
   decode(bytes: Uint8Array): State | undefined;
 }
 
-/** The merge of all siblings of a key; undefined when one is not of the type. Empty for none. */
+/**
+ * Decodes and merges the siblings of a key. Returns `crdt.empty` if there are no values, and
+ * undefined if any value is not of this type.
+ */
 export function fromSiblings<State>(
   crdt: Crdt<State>,
   values: readonly Uint8Array[],
@@ -41,7 +43,7 @@ export function encodeJson(value: unknown): Uint8Array {
   return encoder.encode(JSON.stringify(value));
 }
 
-/** Undefined when the bytes are no JSON in UTF-8; no JSON text means undefined. */
+/** Returns undefined if `bytes` is not UTF-8 JSON. */
 export function decodeJson(bytes: Uint8Array): unknown {
   try {
     return JSON.parse(decoder.decode(bytes));
@@ -50,7 +52,9 @@ export function decodeJson(bytes: Uint8Array): unknown {
   }
 }
 
-/** The fields of an object of that type which has these fields and no other. */
+/**
+ * Returns undefined unless `bytes` is a JSON object with exactly this type tag and these fields.
+ */
 export function fieldsOf(
   bytes: Uint8Array,
   type: string,
@@ -66,14 +70,14 @@ export function fieldsOf(
   return isExact ? fields : undefined;
 }
 
-/** A list of different strings as a set. */
+/** Returns undefined unless `value` is an array of distinct strings. */
 export function stringSetOf(value: unknown): ReadonlySet<string> | undefined {
   if (!Array.isArray(value) || !value.every((item) => typeof item === "string")) return undefined;
   const set = new Set<string>(value);
   return set.size === value.length ? set : undefined;
 }
 
-/** In one order, so that equal states have equal bytes. */
+/** Encoders sort their output so that equal states have equal bytes. */
 export function sorted(items: Iterable<string>): string[] {
   return [...items].sort();
 }

@@ -1,5 +1,5 @@
 /**
- * A set of strings that only grows. Merge is union.
+ * A grow-only set of strings (G-Set). Merging takes the union.
  *
  *     {"type":"g-set","items":["x","y"]}
  */

@@ -1,7 +1,7 @@
 /**
- * A set of strings from which items can be taken (observed-remove set): the shopping cart. Each
- * adding has a tag of its own; removing an item removes the tags that were seen. So an item that
- * was removed stays removed, and one that somebody adds at the same time stays in.
+ * An observed-remove set of strings (OR-Set). Each add creates a unique tag, and a remove deletes
+ * only the tags it has seen. Removed items do not reappear, and an add wins over a concurrent
+ * remove.
  *
  *     {"type":"or-set","items":{"milk":["5f0c…"]},"removed":["91ab…"]}
  */
@@ -10,16 +10,16 @@ import { type Crdt, encodeJson, fieldsOf, sorted, stringSetOf } from "./crdt.ts"
 type Tags = ReadonlySet<string>;
 
 export interface OrSet {
-  /** What is in it, by the tags that put it there; never without a tag. */
+  /** Maps each item to its live tags. Every item has at least one. */
   readonly items: ReadonlyMap<string, Tags>;
   readonly removed: Tags;
 }
 
 interface OrSetType extends Crdt<OrSet> {
-  /** The tag must never have been used before; left out, it is drawn. */
+  /** Returns a set that includes `item`. `tag` must be unique. Default: 64 random bits. */
   add(set: OrSet, item: string, tag?: string): OrSet;
   remove(set: OrSet, item: string): OrSet;
-  /** In alphabetical order. */
+  /** Returns the items, sorted. */
   items(set: OrSet): readonly string[];
 }
 
@@ -78,7 +78,6 @@ function itemsOf(value: unknown): ReadonlyMap<string, Tags> | undefined {
   return items;
 }
 
-/** 64 bits of chance. */
 function newTag(): string {
   const bytes = crypto.getRandomValues(new Uint8Array(8));
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");

@@ -1,10 +1,10 @@
 /**
- * A counter that goes up and down: each writer keeps what it alone has added and taken away, and
- * the value is the sum over all writers. Merge takes the larger number of each writer.
+ * A PN-Counter. It stores each writer's total increments and decrements, and its value is the sum
+ * over all writers. Merging takes the maximum per writer.
  *
  *     {"type":"pn-counter","up":{"web-1":8},"down":{"web-1":2}}
  *
- * A writer is whoever does one update at a time: two that add at once under one name count as one.
+ * Each writer must make one update at a time. Concurrent updates under one name lose counts.
  */
 import { type Crdt, encodeJson, fieldsOf, sorted } from "./crdt.ts";
 
@@ -16,7 +16,7 @@ export interface PnCounter {
 }
 
 interface PnCounterType extends Crdt<PnCounter> {
-  /** By any whole number, also a negative one. Throws a RangeError for any other. */
+  /** Adds `by`, which may be negative. Throws a RangeError unless it is a safe integer. */
   add(counter: PnCounter, change: { readonly by: number; readonly writer: string }): PnCounter;
   value(counter: PnCounter): number;
 }
@@ -40,7 +40,7 @@ export const pnCounter: PnCounterType = {
 function raised(counts: Counts, writer: string, by: number): Counts {
   const count = (counts.get(writer) ?? 0) + by;
   if (!Number.isSafeInteger(by) || !Number.isSafeInteger(count)) {
-    throw new RangeError(`a counter counts in whole numbers up to 2^53, not by ${by}`);
+    throw new RangeError(`cannot add ${by}: increments and totals must be integers below 2^53`);
   }
   return by === 0 ? counts : new Map(counts).set(writer, count);
 }
