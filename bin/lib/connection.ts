@@ -69,11 +69,11 @@ export async function printAdminReply<T>(
 
 /** Validates the key locally, because the server's error would describe its hex encoding. */
 export async function keyArguments(invocation: Invocation): Promise<object> {
-  const { checkBucket, keyFrom } = await import("../../src/client/input.ts");
+  const { checkBucket, checkedKey } = await import("../../src/client/input.ts");
   const { bucket: name } = invocation.options;
   if (typeof name === "string") checkBucket(name);
   const bucket = typeof name === "string" ? name : "";
-  const { bytes } = keyFrom(bucket, parseKeyArgument(invocation));
+  const { bytes } = checkedKey(bucket, parseKeyArgument(invocation));
   return { key: Buffer.from(bytes).toString("hex"), bucket };
 }
 

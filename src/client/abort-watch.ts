@@ -4,31 +4,31 @@
  */
 export class AbortWatch<T> {
   readonly #onAbort: (item: T) => void;
-  readonly #watched = new Map<AbortSignal, { items: Set<T>; listener: () => void }>();
+  readonly #bySignal = new Map<AbortSignal, { items: Set<T>; listener: () => void }>();
 
   constructor(onAbort: (item: T) => void) {
     this.#onAbort = onAbort;
   }
 
   add(signal: AbortSignal, item: T): void {
-    const known = this.#watched.get(signal);
-    if (known !== undefined) {
-      known.items.add(item);
+    const entry = this.#bySignal.get(signal);
+    if (entry !== undefined) {
+      entry.items.add(item);
       return;
     }
     const items = new Set([item]);
     const listener = (): void => {
-      this.#watched.delete(signal);
+      this.#bySignal.delete(signal);
       for (const each of [...items]) this.#onAbort(each);
     };
-    this.#watched.set(signal, { items, listener });
+    this.#bySignal.set(signal, { items, listener });
     signal.addEventListener("abort", listener, { once: true });
   }
 
   delete(signal: AbortSignal, item: T): void {
-    const known = this.#watched.get(signal);
-    if (known === undefined || !known.items.delete(item) || known.items.size > 0) return;
-    this.#watched.delete(signal);
-    signal.removeEventListener("abort", known.listener);
+    const entry = this.#bySignal.get(signal);
+    if (entry === undefined || !entry.items.delete(item) || entry.items.size > 0) return;
+    this.#bySignal.delete(signal);
+    signal.removeEventListener("abort", entry.listener);
   }
 }

@@ -19,68 +19,76 @@ import type {
   SiblingInput,
   Stored,
 } from "./api.ts";
-import type { Request } from "./call.ts";
-import type { Calls } from "./calls.ts";
-import { inLanes } from "./concurrency.ts";
-import type { Answer } from "./connection.ts";
-import type { Increments } from "./increment.ts";
+import type { CallRequest } from "./call.ts";
+import type { CallDispatcher } from "./calls.ts";
+import { mapConcurrently } from "./concurrency.ts";
+import type { NodeReply } from "./connection.ts";
+import type { Incrementer } from "./increment.ts";
 import {
+  checkedContext,
+  checkedKey,
+  checkedKeyList,
+  checkedQuorum,
+  checkedSiblings,
+  checkedSignal,
+  checkedTimeout,
+  checkedValue,
   checkOptions,
-  contextFrom,
   deadlineAfter,
-  expiryFrom,
-  keyFrom,
-  listFrom,
-  quorumFrom,
-  siblingsFrom,
-  signalFrom,
-  timeoutFrom,
-  ttlFrom,
-  valueFrom,
+  toWireExpiry,
+  toWireTtl,
 } from "./input.ts";
-import { foundFrom, resolvedAs, resolvedBy, resolverOf, storedFrom } from "./results.ts";
-import { scanAll } from "./scan.ts";
+import {
+  applyBucketResolver,
+  applyCustomResolver,
+  findBucketResolver,
+  foundFromReply,
+  storedFromReply,
+} from "./results.ts";
+import { scanBucket } from "./scan.ts";
 import { ClusterSession } from "./session.ts";
-import { type ReadWriter, readOptions, Update, type UpdateParts } from "./update.ts";
+import { type ReadWriter, readOptions, Update, type UpdateDeps } from "./update.ts";
 
-export interface BucketParts extends UpdateParts {
-  readonly calls: Calls;
+export interface ClusterBucketDeps extends UpdateDeps {
+  readonly calls: CallDispatcher;
   readonly timeoutMs: number;
-  readonly increments: Increments;
+  readonly increments: Incrementer;
   newOperation(): Operation;
 }
 
 export class ClusterBucket implements NamedBucket {
-  readonly #parts: BucketParts;
+  readonly #deps: ClusterBucketDeps;
   readonly #name: string;
 
-  constructor(name: string, parts: BucketParts) {
+  constructor(name: string, deps: ClusterBucketDeps) {
     this.#name = name;
-    this.#parts = parts;
+    this.#deps = deps;
   }
 
   async get(key: BytesInput, options: GetOptions = {}): Promise<Found> {
     checkOptions("get", options);
-    const request = this.#reading(keyFrom(this.#name, key), options);
-    return this.#found(await this.#parts.calls.run(request), options);
+    const request = this.#readRequest(checkedKey(this.#name, key), options);
+    return this.#resolveSiblings(await this.#deps.calls.run(request), options);
   }
 
   async put(key: BytesInput, object: BytesInput, options: PutOptions = {}): Promise<Stored> {
     checkOptions("put", options);
-    const request = this.#writing(keyFrom(this.#name, key), valueFrom(object), options);
-    return storedFrom(await this.#parts.calls.run(request));
+    const request = this.#writeRequest(checkedKey(this.#name, key), checkedValue(object), options);
+    return storedFromReply(await this.#deps.calls.run(request));
   }
 
   async delete(key: BytesInput, options: DeleteOptions = {}): Promise<Stored> {
     checkOptions("delete", options);
-    const place = keyFrom(this.#name, key);
-    let known = options;
+    const parsedKey = checkedKey(this.#name, key);
+    let writeOptions = options;
     if (options.context === undefined) {
-      const left = deadlineAfter(this.#timeoutOf(options));
-      const { context } = await this.#get(place, readOptions(options));
-      known = { ...options, context, timeoutMs: left() };
+      const remainingMs = deadlineAfter(this.#timeoutOf(options));
+      const { context } = await this.#get(parsedKey, readOptions(options));
+      writeOptions = { ...options, context, timeoutMs: remainingMs() };
     }
-    return storedFrom(await this.#parts.calls.run(this.#writing(place, undefined, known)));
+    return storedFromReply(
+      await this.#deps.calls.run(this.#writeRequest(parsedKey, undefined, writeOptions)),
+    );
   }
 
   async update(
@@ -92,7 +100,7 @@ export class ClusterBucket implements NamedBucket {
   }
 
   async increment(key: BytesInput, by = 1, options: GetOptions & PutOptions = {}): Promise<number> {
-    return this.#parts.increments.add(this.#newUpdate(this, key, options), by);
+    return this.#deps.increments.add(this.#newUpdate(this, key, options), by);
   }
 
   async putSiblings(
@@ -101,90 +109,95 @@ export class ClusterBucket implements NamedBucket {
     options: PutSiblingsOptions = {},
   ): Promise<Stored> {
     checkOptions("putSiblings", options);
-    const older = siblingsFrom(siblings);
+    const older = checkedSiblings(siblings);
     const newest = older.pop()!;
     const expiring = { ...options, expiresAt: newest.expiresAt || Number.POSITIVE_INFINITY };
-    const request = this.#writing(keyFrom(this.#name, key), newest.value, expiring, older);
-    return storedFrom(await this.#parts.calls.run(request));
+    const request = this.#writeRequest(checkedKey(this.#name, key), newest.value, expiring, older);
+    return storedFromReply(await this.#deps.calls.run(request));
   }
 
   async getMany(keys: readonly BytesInput[], options: GetOptions = {}): Promise<Found[]> {
     checkOptions("getMany", options);
-    const places = listFrom(keys).map((key) => keyFrom(this.#name, key));
-    const left = deadlineAfter(this.#timeoutOf(options));
-    return inLanes(places, (place) => this.#get(place, { ...options, timeoutMs: left() }));
+    const parsedKeys = checkedKeyList(keys).map((key) => checkedKey(this.#name, key));
+    const remainingMs = deadlineAfter(this.#timeoutOf(options));
+    return mapConcurrently(parsedKeys, (parsedKey) =>
+      this.#get(parsedKey, { ...options, timeoutMs: remainingMs() }),
+    );
   }
 
   scan(options: ScanOptions = {}): AsyncIterable<[key: Uint8Array, found: Found]> {
-    return scanAll(this.#parts, this.#name, options);
+    return scanBucket(this.#deps, this.#name, options);
   }
 
   session(token?: string): Session {
-    const { timeoutMs, ring, increments } = this.#parts;
+    const { timeoutMs, ring, increments } = this.#deps;
     const newUpdate = this.#newUpdate.bind(this);
     const n = (): number => ring()?.n ?? 1;
     return new ClusterSession({ bucket: this, timeoutMs, n, increments, newUpdate }, token);
   }
 
   #newUpdate(target: ReadWriter, key: BytesInput, options: GetOptions & PutOptions): Update {
-    return new Update(this.#parts, target, keyFrom(this.#name, key), options);
+    return new Update(this.#deps, target, checkedKey(this.#name, key), options);
   }
 
   async #get(key: Key, options: GetOptions): Promise<Found> {
-    return this.#found(await this.#parts.calls.run(this.#reading(key, options)), options);
+    return this.#resolveSiblings(
+      await this.#deps.calls.run(this.#readRequest(key, options)),
+      options,
+    );
   }
 
-  #found(answer: Answer, options: GetOptions): Found {
-    const found = foundFrom(answer);
-    if (options.resolve !== undefined) return resolvedBy(found, options.resolve);
-    return resolvedAs(found, resolverOf(this.#parts.ring(), this.#name));
+  #resolveSiblings(reply: NodeReply, options: GetOptions): Found {
+    const found = foundFromReply(reply);
+    if (options.resolve !== undefined) return applyCustomResolver(found, options.resolve);
+    return applyBucketResolver(found, findBucketResolver(this.#deps.ring(), this.#name));
   }
 
-  #reading(key: Key, options: GetOptions): Request {
+  #readRequest(key: Key, options: GetOptions): CallRequest {
     return {
       command: {
         kind: "get",
         key,
-        r: quorumFrom("r", options.r),
+        r: checkedQuorum("r", options.r),
         strict: options.strict === true,
         deadlineMs: 0,
         trace: options.trace === true,
       },
-      place: key,
+      position: key,
       token: undefined,
       preferred: 0,
       timeoutMs: this.#timeoutOf(options),
-      signal: signalFrom(options.signal),
+      signal: checkedSignal(options.signal),
     };
   }
 
-  #writing(
+  #writeRequest(
     key: Key,
     value: Uint8Array | undefined,
     options: PutOptions,
     olderSiblings?: readonly ExpiringValue[],
-  ): Request {
-    const context = contextFrom(options.context);
+  ): CallRequest {
+    const context = checkedContext(options.context);
     return {
       command: {
         kind: "put",
         key,
         context: undefined,
         value,
-        ttlMs: ttlFrom(options.ttlMs),
+        ttlMs: toWireTtl(options.ttlMs),
         expiresAt: this.#expiryOf(options),
         olderSiblings,
-        operation: this.#parts.newOperation(),
-        w: quorumFrom("w", options.w),
+        operation: this.#deps.newOperation(),
+        w: checkedQuorum("w", options.w),
         strict: options.strict === true,
         deadlineMs: 0,
         trace: options.trace === true,
       },
-      place: key,
+      position: key,
       token: context?.bytes,
       preferred: context?.fastest ?? 0,
       timeoutMs: this.#timeoutOf(options),
-      signal: signalFrom(options.signal),
+      signal: checkedSignal(options.signal),
     };
   }
 
@@ -193,13 +206,13 @@ export class ClusterBucket implements NamedBucket {
     if (ttlMs !== undefined) {
       throw new ClusterError("INVALID_ARGUMENT", "pass either ttlMs or expiresAt, not both");
     }
-    const ring = this.#parts.ring();
-    if (ring !== undefined && clusterProtocolOf(ring) >= 2) return expiryFrom(expiresAt);
+    const ring = this.#deps.ring();
+    if (ring !== undefined && clusterProtocolOf(ring) >= 2) return toWireExpiry(expiresAt);
     const problem = "expiresAt and putSiblings need cluster protocol 2";
     throw new ClusterError("PROTOCOL_UNSUPPORTED", `${problem}; upgrade every node, or use ttlMs`);
   }
 
   #timeoutOf({ timeoutMs }: CallOptions): number {
-    return timeoutFrom(timeoutMs, this.#parts.timeoutMs);
+    return checkedTimeout(timeoutMs, this.#deps.timeoutMs);
   }
 }

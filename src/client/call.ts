@@ -9,13 +9,13 @@ import type { Key } from "../core/base/key.ts";
 import { deadlineMsMax, deadlineMsMin } from "../core/base/limits.ts";
 import type { Command } from "../core/commands.ts";
 import { type Applied, type ClusterCode, ClusterError, isClusterCode } from "../errors.ts";
-import type { Answer, Waiter } from "./connection.ts";
-import type { Tried, TriedFew } from "./routing.ts";
+import type { NodeReply, ReplyListener } from "./connection.ts";
+import type { TriedList, TriedSet } from "./routing.ts";
 
-export interface Request {
+export interface CallRequest {
   readonly command: Command;
   /** The ring position that selects the owners. Undefined if any node can serve the request. */
-  readonly place: Pick<Key, "high"> | undefined;
+  readonly position: Pick<Key, "high"> | undefined;
   readonly token: Uint8Array | undefined;
   /** The preferred coordinator, or 0 for none. */
   readonly preferred: NodeId;
@@ -24,54 +24,54 @@ export interface Request {
 }
 
 /** The part of `Connection` that calls use. */
-export interface Line {
+export interface NodeConnection {
   /** Moving average of the reply latency. */
   readonly latencyMs: number;
-  readonly heardAt: number;
+  readonly lastReceivedAt: number;
   /** Routing prefers other nodes until this time, because a request to this node was slow. */
   avoidUntil: number;
-  send(command: Command, token: Uint8Array | undefined, waiter: Waiter): number;
-  forget(request: number): void;
-  took(ms: number): void;
+  send(command: Command, token: Uint8Array | undefined, waiter: ReplyListener): number;
+  cancel(request: number): void;
+  recordLatency(ms: number): void;
   /** Adjusts the request window after a request succeeded or timed out. */
-  waited(now: number, ms: number, timeoutMs: number): void;
+  adjustWindow(now: number, ms: number, timeoutMs: number): void;
 }
 
-export interface Lines {
+export interface ConnectionSource {
   /** Picks the best usable connection, preferring untried ones. Undefined if none is usable. */
-  choose(request: Request, tried: Tried): Line | undefined;
+  choose(request: CallRequest, tried: TriedSet): NodeConnection | undefined;
   /** Undefined if any node is reachable. */
-  describeFailures(): Unreachable | undefined;
+  describeFailures(): ConnectFailure | undefined;
 }
 
 /** Describes why no node is reachable. */
-export interface Unreachable {
+export interface ConnectFailure {
   readonly code: ClusterCode;
   /** The address and last error of each node. */
-  readonly why: string;
+  readonly reason: string;
   /** Retrying cannot help, for example because authentication failed. */
-  readonly isFinal: boolean;
+  readonly isPermanent: boolean;
 }
 
-export interface Attempt {
-  readonly line: Line;
-  readonly request: number;
-  readonly since: number;
+export interface CallAttempt {
+  readonly connection: NodeConnection;
+  readonly requestId: number;
+  readonly sentAt: number;
 }
 
 export interface Call {
-  readonly request: Request;
-  readonly until: number;
-  readonly resolve: (answer: Answer) => void;
+  readonly request: CallRequest;
+  readonly deadline: number;
+  readonly resolve: (answer: NodeReply) => void;
   readonly reject: (error: unknown) => void;
   /** Attempts that await a reply, oldest first. */
-  readonly attempts: Attempt[];
-  readonly tried: TriedFew;
+  readonly attempts: CallAttempt[];
+  readonly tried: TriedList;
   /** Position in the dispatcher's array of pending calls. */
-  place: number;
-  tries: number;
+  index: number;
+  attemptCount: number;
   /** Number of retries on another node after a node-local error. */
-  elsewhere: number;
+  failovers: number;
   notBefore: number;
   /** True if a finished attempt may have been applied. */
   isInDoubt: boolean;
@@ -79,11 +79,11 @@ export interface Call {
 }
 
 /** `later`: retry with backoff. `elsewhere`: retry on another node. `none`: fail the call. */
-export type Remedy = "later" | "elsewhere" | "none";
+export type RetryPolicy = "later" | "elsewhere" | "none";
 
-const later: ReadonlySet<string> = new Set(["OVERLOADED", "NOT_READY", "CLOSED"]);
+const transientCodes: ReadonlySet<string> = new Set(["OVERLOADED", "NOT_READY", "CLOSED"]);
 /** Errors that depend on one node's health or on its view of the cluster. */
-const elsewhere: ReadonlySet<string> = new Set([
+const nodeLocalCodes: ReadonlySet<string> = new Set([
   "QUORUM_UNAVAILABLE",
   "DISK_FULL",
   "HINTS_FULL",
@@ -93,20 +93,23 @@ const elsewhere: ReadonlySet<string> = new Set([
   "INTERNAL",
 ]);
 
-export function remedyOf({ code }: Failed): Remedy {
-  if (later.has(code)) return "later";
-  return elsewhere.has(code) ? "elsewhere" : "none";
+export function retryPolicyOf({ code }: Failed): RetryPolicy {
+  if (transientCodes.has(code)) return "later";
+  return nodeLocalCodes.has(code) ? "elsewhere" : "none";
 }
 
 /** The node's deadline is up to this much earlier, so that its error arrives in time. */
-const returnMsMax = 50;
+const replyMarginMsMax = 50;
 
 /**
  * Sets the remaining deadline, and marks a retried write so that replicas deduplicate it. Fields
  * are listed explicitly because a leading spread creates a new V8 hidden class per request.
  */
-export function commandOf({ request: { command }, tries }: Call, leftMs: number): Command {
-  const nodeMs = Math.floor(leftMs - Math.min(returnMsMax, leftMs / 10));
+export function commandForAttempt(
+  { request: { command }, attemptCount }: Call,
+  remainingMs: number,
+): Command {
+  const nodeMs = Math.floor(remainingMs - Math.min(replyMarginMsMax, remainingMs / 10));
   const deadlineMs = Math.min(deadlineMsMax, Math.max(deadlineMsMin, nodeMs));
   switch (command.kind) {
     case "get": {
@@ -117,7 +120,7 @@ export function commandOf({ request: { command }, tries }: Call, leftMs: number)
       const { kind, key, context, value, ttlMs, expiresAt, olderSiblings, w, strict, trace } =
         command;
       const { at, nonce, retried } = command.operation;
-      const operation = { at, nonce, retried: retried || tries > 0 };
+      const operation = { at, nonce, retried: retried || attemptCount > 0 };
       return {
         kind,
         key,
@@ -138,36 +141,44 @@ export function commandOf({ request: { command }, tries }: Call, leftMs: number)
   }
 }
 
-export function mayChange({ request: { command } }: Call): boolean {
+export function hasSideEffects({ request: { command } }: Call): boolean {
   return command.kind === "put" || (command.kind === "admin" && command.name !== "scan-buckets");
 }
 
-export function lostOf(call: Call, message: string): Failed {
-  const applied = mayChange(call) ? "maybe" : "no";
+export function connectionLostFailure(call: Call, message: string): Failed {
+  const applied = hasSideEffects(call) ? "maybe" : "no";
   return { kind: "failed", code: "CONNECTION_LOST", message, applied, retryAfterMs: 0 };
 }
 
 /** Converts a node's failure. "Not applied" becomes "maybe" if an earlier attempt is in doubt. */
-export function failureOf(call: Call, { code, message, applied }: Failed): ClusterError {
-  const known = isClusterCode(code) ? code : "INTERNAL";
-  const text = known === code ? message : `${code}: ${message}`;
-  return new ClusterError(known, text, { applied: applied === "no" ? appliedOf(call) : applied });
+export function callFailedError(call: Call, { code, message, applied }: Failed): ClusterError {
+  const knownCode = isClusterCode(code) ? code : "INTERNAL";
+  const text = knownCode === code ? message : `${code}: ${message}`;
+  return new ClusterError(knownCode, text, {
+    applied: applied === "no" ? appliedOf(call) : applied,
+  });
 }
 
-export function abortOf(call: Call): ClusterError {
-  return abortedBy(call.request.signal, appliedOf(call));
+export function callAbortedError(call: Call): ClusterError {
+  return signalAbortedError(call.request.signal, appliedOf(call));
 }
 
-export function abortedBy(signal: AbortSignal | undefined, applied: Applied): ClusterError {
+export function signalAbortedError(
+  signal: AbortSignal | undefined,
+  applied: Applied,
+): ClusterError {
   return new ClusterError("ABORTED", "the call was aborted", { cause: signal?.reason, applied });
 }
 
-export function closeOf(call: Call): ClusterError {
+export function clientClosedError(call: Call): ClusterError {
   return new ClusterError("CLOSED", "the client was closed", { applied: appliedOf(call) });
 }
 
 /** `unreachable` is undefined if at least one node is connected. */
-export function timeoutOf(call: Call, unreachable: Unreachable | undefined): ClusterError {
+export function callTimeoutError(
+  call: Call,
+  unreachable: ConnectFailure | undefined,
+): ClusterError {
   const { command, timeoutMs } = call.request;
   const applied = appliedOf(call);
   const isWrite = command.kind === "put";
@@ -178,20 +189,20 @@ export function timeoutOf(call: Call, unreachable: Unreachable | undefined): Clu
       : new ClusterError("READ_TIMEOUT", message, { applied });
   }
   if (call.notBefore > 0 && call.lastFailure !== undefined)
-    return failureOf(call, call.lastFailure);
+    return callFailedError(call, call.lastFailure);
   if (unreachable === undefined) {
     const message = `all connections are too busy to serve the call within ${timeoutMs} ms`;
     return new ClusterError("OVERLOADED", message, { applied });
   }
-  const { code, why, isFinal } = unreachable;
-  const message = isFinal
-    ? `connection rejected: ${why}`
-    : `no node was reachable within ${timeoutMs} ms: ${why}`;
+  const { code, reason, isPermanent } = unreachable;
+  const message = isPermanent
+    ? `connection rejected: ${reason}`
+    : `no node was reachable within ${timeoutMs} ms: ${reason}`;
   if (applied === "no") return new ClusterError(code, message);
   const lost = call.lastFailure?.message ?? "the connection was lost";
   return new ClusterError("CONNECTION_LOST", `${lost}; then ${message}`, { applied });
 }
 
 function appliedOf(call: Call): Applied {
-  return mayChange(call) && (call.isInDoubt || call.attempts.length > 0) ? "maybe" : "no";
+  return hasSideEffects(call) && (call.isInDoubt || call.attempts.length > 0) ? "maybe" : "no";
 }

@@ -6,66 +6,66 @@ import type { Failed } from "../core/base/failure.ts";
 import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
 import {
-  type Attempt,
-  abortedBy,
-  abortOf,
   type Call,
-  closeOf,
-  commandOf,
-  failureOf,
-  type Line,
-  type Lines,
-  lostOf,
-  mayChange,
-  type Request,
-  remedyOf,
-  timeoutOf,
+  type CallAttempt,
+  type CallRequest,
+  type ConnectionSource,
+  callAbortedError,
+  callFailedError,
+  callTimeoutError,
+  clientClosedError,
+  commandForAttempt,
+  connectionLostFailure,
+  hasSideEffects,
+  type NodeConnection,
+  retryPolicyOf,
+  signalAbortedError,
 } from "./call.ts";
-import type { Answer } from "./connection.ts";
+import type { NodeReply } from "./connection.ts";
 import { Hedging } from "./hedging.ts";
 import { isLate } from "./request-window.ts";
-import { TriedFew } from "./routing.ts";
+import { TriedList } from "./routing.ts";
 
 /** Interval of the single timer that checks all calls for timeouts and hedging. */
-const sweepMs = 5;
+const tickIntervalMs = 5;
 /** A longer gap between ticks means that the event loop stalled and replies may be unread. */
-const stallMs = 2 * sweepMs;
+const stallMs = 2 * tickIntervalMs;
 const attemptsMax = 12;
 /** Maximum number of other nodes to try after node-local errors. */
-const elsewhereMax = 2;
-const pauseMsMin = 20;
-const pauseMsMax = 500;
+const failoversMax = 2;
+const backoffMsMin = 20;
+const backoffMsMax = 500;
 
-export class Calls {
-  readonly #lines: Lines;
+export class CallDispatcher {
+  readonly #connections: ConnectionSource;
   readonly #callsMax: number;
   readonly #hedging: Hedging;
   /** Unordered. An array with swap removal costs less per call than a Set. */
   readonly #calls: Call[] = [];
   /** Calls that wait for a usable connection, oldest first. */
   readonly #waiting = new Set<Call>();
-  readonly #resting = new Set<Call>();
-  readonly #aborts = new AbortWatch<Call>((call) => this.#fail(call, abortOf(call)));
+  readonly #backingOff = new Set<Call>();
+  readonly #aborts = new AbortWatch<Call>((call) => this.#fail(call, callAbortedError(call)));
   #timer: NodeJS.Timeout | undefined;
-  #sweptAt = 0;
-  #isForgiven = false;
+  #lastTickAt = 0;
+  #isTickSkipped = false;
   #isClosed = false;
 
-  constructor(parts: { lines: Lines; callsMax: number; hedge: boolean }) {
-    this.#lines = parts.lines;
-    this.#callsMax = parts.callsMax;
-    this.#hedging = new Hedging(parts.lines, parts.hedge);
+  constructor(options: { connections: ConnectionSource; callsMax: number; hedge: boolean }) {
+    this.#connections = options.connections;
+    this.#callsMax = options.callsMax;
+    this.#hedging = new Hedging(options.connections, options.hedge);
   }
 
   /** True if one more call would leave half of `callsMax` free. Limits scan prefetching. */
-  get hasRoomToSpare(): boolean {
+  get hasSpareCapacity(): boolean {
     return 2 * (this.#calls.length + 1) <= this.#callsMax;
   }
 
-  run(request: Request): Promise<Answer> {
+  run(request: CallRequest): Promise<NodeReply> {
     const { signal, timeoutMs } = request;
     if (this.#isClosed) return Promise.reject(new ClusterError("CLOSED", "the client was closed"));
-    if (signal?.aborted) return Promise.reject(abortedBy(signal, "no"));
+    if (signal?.aborted) return Promise.reject(signalAbortedError(signal, "no"));
     if (this.#calls.length >= this.#callsMax) {
       const message = `${this.#callsMax} calls are pending; wait for some, or raise requestsMax`;
       return Promise.reject(new ClusterError("OVERLOADED", message));
@@ -74,21 +74,21 @@ export class Calls {
       const now = performance.now();
       const call: Call = {
         request,
-        until: now + timeoutMs,
+        deadline: now + timeoutMs,
         resolve,
         reject,
         attempts: [],
-        tried: new TriedFew(),
-        place: this.#calls.length,
-        tries: 0,
-        elsewhere: 0,
+        tried: new TriedList(),
+        index: this.#calls.length,
+        attemptCount: 0,
+        failovers: 0,
         notBefore: 0,
         isInDoubt: false,
         lastFailure: undefined,
       };
       this.#calls.push(call);
       if (signal !== undefined) this.#aborts.add(signal, call);
-      this.#watch(now);
+      this.#startTimer(now);
       this.#hedging.budget.recordRead();
       // A new call must not overtake waiting calls.
       if (this.#waiting.size > 0) this.#waiting.add(call);
@@ -97,108 +97,112 @@ export class Calls {
   }
 
   /** Sends waiting calls in order until no connection is usable. */
-  retry(): void {
+  dispatchWaiting(): void {
     const now = performance.now();
     for (const call of this.#waiting) if (!this.#start(call, now)) break;
   }
 
   close(): void {
     this.#isClosed = true;
-    for (const call of [...this.#calls]) this.#fail(call, closeOf(call));
+    for (const call of [...this.#calls]) this.#fail(call, clientClosedError(call));
   }
 
   /** Returns false if the call must wait for a connection. */
   #start(call: Call, now: number): boolean {
-    const line = this.#lines.choose(call.request, call.tried);
-    if (line === undefined) {
+    const connection = this.#connections.choose(call.request, call.tried);
+    if (connection === undefined) {
       call.notBefore = 0;
-      if (this.#lines.describeFailures()?.isFinal !== true) {
+      if (this.#connections.describeFailures()?.isPermanent !== true) {
         this.#waiting.add(call);
         return false;
       }
-      this.#fail(call, this.#timeoutOf(call));
+      this.#fail(call, this.#timeoutError(call));
       return true;
     }
     this.#waiting.delete(call);
-    this.#send(call, line, now);
+    this.#send(call, connection, now);
     return true;
   }
 
-  #send(call: Call, line: Line, now: number): void {
-    const command = commandOf(call, call.until - now);
-    call.tried.add(line);
-    call.tries += 1;
-    const attempt: Attempt = {
-      line,
-      since: now,
-      request: line.send(command, call.request.token, {
-        answered: (answer) => this.#answered(call, attempt, answer),
-        lost: (why) => this.#lost(call, attempt, why),
+  #send(call: Call, connection: NodeConnection, now: number): void {
+    const command = commandForAttempt(call, call.deadline - now);
+    call.tried.add(connection);
+    call.attemptCount += 1;
+    const attempt: CallAttempt = {
+      connection,
+      sentAt: now,
+      requestId: connection.send(command, call.request.token, {
+        onReply: (reply) => this.#onReply(call, attempt, reply),
+        onDisconnect: (reason) => this.#onDisconnect(call, attempt, reason),
       }),
     };
     call.attempts.push(attempt);
   }
 
-  #answered(call: Call, attempt: Attempt, answer: Answer): void {
+  #onReply(call: Call, attempt: CallAttempt, reply: NodeReply): void {
     const now = performance.now();
-    const waitedMs = now - attempt.since;
-    attempt.line.took(waitedMs);
+    const waitedMs = now - attempt.sentAt;
+    attempt.connection.recordLatency(waitedMs);
     remove(call.attempts, attempt);
-    const { result } = answer;
-    if (result.kind === "failed") this.#refused(call, result, now);
+    const { result } = reply;
+    if (result.kind === "failed") this.#onFailure(call, result, now);
     else {
-      attempt.line.waited(now, waitedMs, call.request.timeoutMs);
-      if (this.#end(call)) call.resolve(answer);
+      attempt.connection.adjustWindow(now, waitedMs, call.request.timeoutMs);
+      if (this.#finish(call)) call.resolve(reply);
     }
-    if (this.#waiting.size > 0) this.retry();
+    if (this.#waiting.size > 0) this.dispatchWaiting();
   }
 
-  #refused(call: Call, failed: Failed, now: number): void {
+  #onFailure(call: Call, failed: Failed, now: number): void {
     call.lastFailure = failed;
     if (failed.applied !== "no") call.isInDoubt = true;
     if (call.attempts.length > 0) return;
-    const remedy = remedyOf(failed);
-    const line = remedy === "none" ? undefined : this.#lines.choose(call.request, call.tried);
-    const isNew = line !== undefined && !call.tried.has(line);
-    if (remedy === "elsewhere" && isNew && call.elsewhere < elsewhereMax) {
-      call.elsewhere += 1;
-      this.#send(call, line, now);
-    } else if (remedy === "later" && call.tries < attemptsMax) {
-      const pauseMs = Math.max(failed.retryAfterMs, isNew ? 0 : pauseAfter(call.tries));
-      if (now + pauseMs >= call.until) this.#fail(call, failureOf(call, failed));
-      else if (isNew && pauseMs === 0) this.#send(call, line, now);
+    const policy = retryPolicyOf(failed);
+    const connection =
+      policy === "none" ? undefined : this.#connections.choose(call.request, call.tried);
+    const isUntried = connection !== undefined && !call.tried.has(connection);
+    if (policy === "elsewhere" && isUntried && call.failovers < failoversMax) {
+      call.failovers += 1;
+      this.#send(call, connection, now);
+    } else if (policy === "later" && call.attemptCount < attemptsMax) {
+      const delayMs = Math.max(
+        failed.retryAfterMs,
+        isUntried ? 0 : backoffDelayMs(call.attemptCount),
+      );
+      if (now + delayMs >= call.deadline) this.#fail(call, callFailedError(call, failed));
+      else if (isUntried && delayMs === 0) this.#send(call, connection, now);
       else {
-        call.notBefore = now + pauseMs;
-        this.#resting.add(call);
+        call.notBefore = now + delayMs;
+        this.#backingOff.add(call);
       }
-    } else this.#fail(call, failureOf(call, failed));
+    } else this.#fail(call, callFailedError(call, failed));
   }
 
-  #lost(call: Call, attempt: Attempt, why: string): void {
+  #onDisconnect(call: Call, attempt: CallAttempt, reason: string): void {
     remove(call.attempts, attempt);
-    const failed = lostOf(call, why);
+    const failed = connectionLostFailure(call, reason);
     call.lastFailure = failed;
-    if (mayChange(call)) call.isInDoubt = true;
+    if (hasSideEffects(call)) call.isInDoubt = true;
     if (call.attempts.length > 0) return;
-    if (call.tries < attemptsMax) this.#start(call, performance.now());
-    else this.#fail(call, failureOf(call, failed));
+    if (call.attemptCount < attemptsMax) this.#start(call, performance.now());
+    else this.#fail(call, callFailedError(call, failed));
   }
 
   #fail(call: Call, error: ClusterError): void {
-    if (this.#end(call)) call.reject(error);
+    if (this.#finish(call)) call.reject(error);
   }
 
   /** Returns false if the call had already finished. */
-  #end(call: Call): boolean {
-    if (this.#calls[call.place] !== call) return false;
+  #finish(call: Call): boolean {
+    if (this.#calls[call.index] !== call) return false;
     const last = this.#calls.pop();
     if (last !== undefined && last !== call) {
-      this.#calls[call.place] = last;
-      last.place = call.place;
+      this.#calls[call.index] = last;
+      last.index = call.index;
     }
     this.#waiting.delete(call);
-    this.#resting.delete(call);
-    for (const { line, request } of call.attempts) line.forget(request);
+    this.#backingOff.delete(call);
+    for (const { connection, requestId } of call.attempts) connection.cancel(requestId);
     const { signal } = call.request;
     if (signal !== undefined) this.#aborts.delete(signal, call);
     if (this.#calls.length === 0) {
@@ -208,59 +212,59 @@ export class Calls {
     return true;
   }
 
-  #watch(now: number): void {
+  #startTimer(now: number): void {
     if (this.#timer !== undefined) return;
-    this.#sweptAt = now;
-    this.#timer = setInterval(() => this.#sweep(), sweepMs);
+    this.#lastTickAt = now;
+    this.#timer = setInterval(() => this.#onTick(), tickIntervalMs);
   }
 
-  #sweep(): void {
+  #onTick(): void {
     const now = performance.now();
     // Never skip two ticks in a row, or calls in a constantly slow process would never time out.
-    this.#isForgiven = !this.#isForgiven && now - this.#sweptAt > stallMs;
+    this.#isTickSkipped = !this.#isTickSkipped && now - this.#lastTickAt > stallMs;
     this.#hedging.budget.recordRead();
-    this.#sweptAt = now;
-    if (this.#isForgiven) return;
-    const isFull = this.#waiting.size > 0 && this.#lines.describeFailures() === undefined;
+    this.#lastTickAt = now;
+    if (this.#isTickSkipped) return;
+    const isFull = this.#waiting.size > 0 && this.#connections.describeFailures() === undefined;
     for (const call of [...this.#calls]) {
-      if (this.#calls[call.place] !== call) continue;
-      if (now >= call.until) this.#late(call, now);
-      else if (isFull && isTooLate(call, now)) this.#fail(call, this.#timeoutOf(call));
+      if (this.#calls[call.index] !== call) continue;
+      if (now >= call.deadline) this.#onTimeout(call, now);
+      else if (isFull && shouldShed(call, now)) this.#fail(call, this.#timeoutError(call));
       else {
         const target = this.#hedging.chooseTarget(call, now);
         if (target !== undefined) this.#send(call, target, now);
       }
     }
-    for (const call of this.#resting) {
+    for (const call of this.#backingOff) {
       if (now < call.notBefore) continue;
-      this.#resting.delete(call);
+      this.#backingOff.delete(call);
       this.#start(call, now);
     }
-    this.retry();
+    this.dispatchWaiting();
   }
 
-  #late(call: Call, now: number): void {
+  #onTimeout(call: Call, now: number): void {
     const { timeoutMs } = call.request;
-    for (const { line, since } of call.attempts) {
+    for (const { connection, sentAt } of call.attempts) {
       // An attempt sent just before the deadline does not show that its node is slow.
-      if (isLate(now - since, timeoutMs)) line.waited(now, now - since, timeoutMs);
+      if (isLate(now - sentAt, timeoutMs)) connection.adjustWindow(now, now - sentAt, timeoutMs);
     }
-    this.#fail(call, this.#timeoutOf(call));
+    this.#fail(call, this.#timeoutError(call));
   }
 
-  #timeoutOf(call: Call): ClusterError {
-    return timeoutOf(call, this.#lines.describeFailures());
+  #timeoutError(call: Call): ClusterError {
+    return callTimeoutError(call, this.#connections.describeFailures());
   }
 }
 
 /** Exponential backoff. Jitter keeps calls that failed together from retrying together. */
-function pauseAfter(tries: number): number {
-  return Math.min(pauseMsMax, pauseMsMin * 2 ** (tries - 1)) * (0.5 + Math.random() / 2);
+function backoffDelayMs(tries: number): number {
+  return Math.min(backoffMsMax, backoffMsMin * 2 ** (tries - 1)) * (0.5 + Math.random() / 2);
 }
 
 /** True if an unsent call has too little time left to get a reply from an overloaded node. */
-function isTooLate({ tries, until, request }: Call, now: number): boolean {
-  return tries === 0 && !isLate(until - now, request.timeoutMs);
+function shouldShed({ attemptCount, deadline, request }: Call, now: number): boolean {
+  return attemptCount === 0 && !isLate(deadline - now, request.timeoutMs);
 }
 
 function remove<T>(from: T[], item: T): void {

@@ -17,22 +17,22 @@ import type {
   NamedBucket,
   ScanOptions,
 } from "./api.ts";
-import { type BucketParts, ClusterBucket } from "./bucket.ts";
-import { Calls } from "./calls.ts";
+import { ClusterBucket, type ClusterBucketDeps } from "./bucket.ts";
+import { CallDispatcher } from "./calls.ts";
 import { parseEndpoints } from "./endpoints.ts";
-import { Increments } from "./increment.ts";
+import { Incrementer } from "./increment.ts";
 import {
   checkBucket,
+  checkedBucketProperties,
+  checkedSignal,
+  checkedTimeout,
   checkOptions,
-  propertiesFrom,
-  settingsFrom,
-  signalFrom,
-  timeoutFrom,
+  resolveConnectOptions,
 } from "./input.ts";
-import { Pool } from "./pool.ts";
-import { unexpected } from "./results.ts";
+import { ConnectionPool } from "./pool.ts";
+import { unexpectedReplyError } from "./results.ts";
 import { bucketsWithData, exportEntries } from "./scan.ts";
-import { Turns } from "./update-queue.ts";
+import { UpdateQueue } from "./update-queue.ts";
 
 /**
  * Connects through any of the `HOST:PORT` endpoints and resolves once a node has sent the ring.
@@ -54,40 +54,40 @@ export async function connect(
 }
 
 /** How long `connect` waits for the requested data centre before accepting another. */
-const placedMs = 1_000;
+const dcWaitMs = 1_000;
 
 /** A client is the default bucket plus the cluster-wide operations. */
 class ClusterClient extends ClusterBucket implements Client {
-  readonly #pool: Pool;
-  readonly #parts: BucketParts;
-  readonly #onChange = new Set<() => void>();
+  readonly #pool: ConnectionPool;
+  readonly #deps: ClusterBucketDeps;
+  readonly #changeListeners = new Set<() => void>();
 
   constructor(endpoints: readonly string[], options: ConnectOptions) {
-    const timeoutMs = timeoutFrom(options.timeoutMs, deadlineMsDefault);
-    const { isAware, headers, tls, dc, callsMax, hedge } = settingsFrom(options);
-    const pool = new Pool({
+    const timeoutMs = checkedTimeout(options.timeoutMs, deadlineMsDefault);
+    const { isAware, headers, tls, dc, callsMax, hedge } = resolveConnectOptions(options);
+    const pool = new ConnectionPool({
       endpoints,
       isAware,
       headers,
       tls,
       dc,
       onChange: () => {
-        calls.retry();
-        for (const listener of this.#onChange) listener();
+        calls.dispatchWaiting();
+        for (const listener of this.#changeListeners) listener();
       },
     });
-    const calls = new Calls({ lines: pool, callsMax, hedge });
-    const parts = {
+    const calls = new CallDispatcher({ connections: pool, callsMax, hedge });
+    const deps = {
       calls,
       timeoutMs,
       ring: () => pool.ring,
       newOperation,
-      turns: new Turns(),
-      increments: new Increments(),
+      turns: new UpdateQueue(),
+      increments: new Incrementer(),
     };
-    super("", parts);
+    super("", deps);
     this.#pool = pool;
-    this.#parts = parts;
+    this.#deps = deps;
   }
 
   /** Resolves once the ring is known and the wait for the requested data centre has ended. */
@@ -95,32 +95,32 @@ class ClusterClient extends ClusterBucket implements Client {
     return new Promise((resolve, reject) => {
       const settle = (error?: ClusterError): void => {
         clearTimeout(timer);
-        clearTimeout(patience);
-        this.#onChange.delete(look);
+        clearTimeout(dcTimer);
+        this.#changeListeners.delete(checkReady);
         if (error === undefined) resolve();
         else reject(error);
       };
-      let isPatient = true;
-      const look = (): void => {
-        const isPlaced = this.#pool.isPlaced || !isPatient;
-        if (this.#pool.ring !== undefined && isPlaced) settle();
-        else if (this.#pool.hasFailed) settle(this.#unreachable());
+      let isWaitingForDc = true;
+      const checkReady = (): void => {
+        const isDcReady = this.#pool.isDcReady || !isWaitingForDc;
+        if (this.#pool.ring !== undefined && isDcReady) settle();
+        else if (this.#pool.hasFailed) settle(this.#connectError());
       };
-      const timer = setTimeout(() => settle(this.#unreachable()), this.#parts.timeoutMs);
-      const patience = setTimeout(
+      const timer = setTimeout(() => settle(this.#connectError()), this.#deps.timeoutMs);
+      const dcTimer = setTimeout(
         () => {
-          isPatient = false;
-          look();
+          isWaitingForDc = false;
+          checkReady();
         },
-        Math.min(placedMs, this.#parts.timeoutMs / 2),
+        Math.min(dcWaitMs, this.#deps.timeoutMs / 2),
       );
-      this.#onChange.add(look);
+      this.#changeListeners.add(checkReady);
     });
   }
 
   bucket(name: string): NamedBucket {
     checkBucket(name);
-    return new ClusterBucket(name, this.#parts);
+    return new ClusterBucket(name, this.#deps);
   }
 
   async createBucket(
@@ -129,7 +129,7 @@ class ClusterClient extends ClusterBucket implements Client {
     options?: CallOptions,
   ): Promise<void> {
     checkBucket(name);
-    await this.admin("bucket-create", { ...propertiesFrom(properties), name }, options);
+    await this.admin("bucket-create", { ...checkedBucketProperties(properties), name }, options);
   }
 
   async setBucket(
@@ -138,7 +138,7 @@ class ClusterClient extends ClusterBucket implements Client {
     options?: CallOptions,
   ): Promise<void> {
     checkBucket(name);
-    await this.admin("bucket-set", { ...propertiesFrom(properties), name }, options);
+    await this.admin("bucket-set", { ...checkedBucketProperties(properties), name }, options);
   }
 
   async buckets(options?: CallOptions): Promise<readonly BucketRecord[]> {
@@ -147,11 +147,11 @@ class ClusterClient extends ClusterBucket implements Client {
   }
 
   exportEntries(options: ExportOptions = {}): AsyncIterable<ExportedEntry> {
-    return exportEntries(this.#parts, options);
+    return exportEntries(this.#deps, options);
   }
 
   bucketsWithData(options: Omit<ScanOptions, "limit"> = {}): Promise<string[]> {
-    return bucketsWithData(this.#parts, options);
+    return bucketsWithData(this.#deps, options);
   }
 
   async admin(name: string, args: object = {}, options: CallOptions = {}): Promise<unknown> {
@@ -164,15 +164,15 @@ class ClusterClient extends ClusterBucket implements Client {
       );
     }
     const command = { kind: "admin", name, arguments: text, deadlineMs: 0 } as const;
-    const { result } = await this.#parts.calls.run({
+    const { result } = await this.#deps.calls.run({
       command,
-      place: undefined,
+      position: undefined,
       token: undefined,
       preferred: 0,
-      timeoutMs: timeoutFrom(options.timeoutMs, this.#parts.timeoutMs),
-      signal: signalFrom(options.signal),
+      timeoutMs: checkedTimeout(options.timeoutMs, this.#deps.timeoutMs),
+      signal: checkedSignal(options.signal),
     });
-    if (result.kind !== "answer") throw unexpected(result);
+    if (result.kind !== "answer") throw unexpectedReplyError(result);
     try {
       return JSON.parse(result.json);
     } catch (cause) {
@@ -181,7 +181,7 @@ class ClusterClient extends ClusterBucket implements Client {
   }
 
   async close(): Promise<void> {
-    this.#parts.calls.close();
+    this.#deps.calls.close();
     this.#pool.close();
   }
 
@@ -189,12 +189,12 @@ class ClusterClient extends ClusterBucket implements Client {
     return this.close();
   }
 
-  #unreachable(): ClusterError {
-    const { code, why } = this.#pool.describeFailures() ?? {
-      ...({ code: "NO_ENDPOINT", why: "no node sent the ring" } as const),
+  #connectError(): ClusterError {
+    const { code, reason } = this.#pool.describeFailures() ?? {
+      ...({ code: "NO_ENDPOINT", reason: "no node sent the ring" } as const),
     };
-    const what = code === "NO_ENDPOINT" ? "no node is reachable" : "connection rejected";
-    return new ClusterError(code, `${what}: ${why}`);
+    const problem = code === "NO_ENDPOINT" ? "no node is reachable" : "connection rejected";
+    return new ClusterError(code, `${problem}: ${reason}`);
   }
 }
 

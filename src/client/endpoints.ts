@@ -4,11 +4,11 @@ import { hasPortAsHost } from "../transport/address.ts";
 
 export const portDefault = 7400;
 
-export function parseEndpoints(given: string | readonly string[]): readonly string[] {
-  if (typeof given !== "string" && !isTexts(given)) {
+export function parseEndpoints(input: string | readonly string[]): readonly string[] {
+  if (typeof input !== "string" && !isStringArray(input)) {
     throw new TypeError("endpoints must be a HOST:PORT string or an array of such strings");
   }
-  const parts = (typeof given === "string" ? given.split(",") : given).map((part) => part.trim());
+  const parts = (typeof input === "string" ? input.split(",") : input).map((part) => part.trim());
   const addresses = parts.filter((part) => part !== "").map(parseEndpoint);
   if (addresses.length > 0) return [...new Set(addresses)];
   throw new ClusterError("INVALID_ARGUMENT", "no endpoint given; pass at least one HOST:PORT");
@@ -33,6 +33,6 @@ export function parseEndpoint(text: string): string {
   return `${match[1]}:${port}`;
 }
 
-function isTexts(given: unknown): given is readonly string[] {
-  return Array.isArray(given) && given.every((part) => typeof part === "string");
+function isStringArray(input: unknown): input is readonly string[] {
+  return Array.isArray(input) && input.every((part) => typeof part === "string");
 }

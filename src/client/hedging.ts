@@ -7,7 +7,7 @@
  */
 import { HedgeBudget } from "../core/base/hedge-budget.ts";
 import { hedgeOneIn } from "../core/base/limits.ts";
-import type { Call, Line, Lines } from "./call.ts";
+import type { Call, ConnectionSource, NodeConnection } from "./call.ts";
 
 /** A request is overdue after this multiple of its connection's mean latency. */
 const latencyFactor = 4;
@@ -24,39 +24,39 @@ const concurrentAttemptsMax = 3;
 export class Hedging {
   /** Refilled by each call and each timer tick, so a client with no new calls can still hedge. */
   readonly budget = new HedgeBudget(hedgeOneIn);
-  readonly #lines: Lines;
+  readonly #connections: ConnectionSource;
   readonly #isEnabled: boolean;
 
-  constructor(lines: Lines, isEnabled: boolean) {
-    this.#lines = lines;
+  constructor(connections: ConnectionSource, isEnabled: boolean) {
+    this.#connections = connections;
     this.#isEnabled = isEnabled;
   }
 
   /** Returns the connection on which to send another attempt now, if the call needs one. */
-  chooseTarget(call: Call, now: number): Line | undefined {
+  chooseTarget(call: Call, now: number): NodeConnection | undefined {
     const { command, timeoutMs } = call.request;
     const last = call.attempts.at(-1);
     // Admin commands can run for long and are not idempotent.
     if (last === undefined || command.kind === "admin") return undefined;
     if (call.attempts.length >= concurrentAttemptsMax || now < call.notBefore) return undefined;
 
-    const { line, since } = last;
+    const { connection, sentAt } = last;
     const isEager = this.#isEnabled && command.kind !== "scan";
     const failoverMs = Math.min(failoverDelayMsMax, Math.max(failoverDelayMsMin, timeoutMs / 4));
-    const hedgeMs = Math.max(hedgeDelayMsMin, latencyFactor * line.latencyMs);
+    const hedgeMs = Math.max(hedgeDelayMsMin, latencyFactor * connection.latencyMs);
     const delayMs = isEager ? Math.min(hedgeMs, failoverMs) : failoverMs;
-    const isSilent = now - line.heardAt >= Math.max(delayMs, failoverDelayMsMin);
+    const isSilent = now - connection.lastReceivedAt >= Math.max(delayMs, failoverDelayMsMin);
     const mayHedge = isEager && call.attempts.length === 1;
-    if (now - since < delayMs || !(mayHedge || isSilent)) return undefined;
+    if (now - sentAt < delayMs || !(mayHedge || isSilent)) return undefined;
 
     call.notBefore = now + hedgeDelayMsMin;
-    const target = this.#lines.choose(call.request, call.tried);
+    const target = this.#connections.choose(call.request, call.tried);
     if (target === undefined || call.tried.has(target)) return undefined;
     // Failover from a silent node to a responsive one is free. Any other delay may be caused by
     // overload, which unlimited hedges would make worse.
-    const isFailover = isSilent && now - target.heardAt <= responsiveMs;
+    const isFailover = isSilent && now - target.lastReceivedAt <= responsiveMs;
     if (!isFailover && !this.budget.tryAcquire()) return undefined;
-    line.avoidUntil = now + Math.max(avoidMsMin, 2 * delayMs);
+    connection.avoidUntil = now + Math.max(avoidMsMin, 2 * delayMs);
     return target;
   }
 }

@@ -11,7 +11,7 @@ import type { Update } from "./update.ts";
 /** Counters remembered per client. Forgetting one only adds a writer entry to its value. */
 const countersMax = 100_000;
 
-export class Increments {
+export class Incrementer {
   /** The totals that this client last wrote, by bucket and key, least recently used first. */
   readonly #written = new Map<string, { readonly writer: string; readonly totals: string }>();
 
@@ -33,14 +33,14 @@ export class Increments {
           `the key's value is not a PN-Counter; ${remedy}`,
         );
       }
-      counter = this.#added(update.name, current, by);
+      counter = this.#applyIncrement(update.name, current, by);
       return pnCounter.encode(counter);
     };
     await update.run(change);
     return pnCounter.value(counter);
   }
 
-  #added(name: string, current: PnCounter, by: number): PnCounter {
+  #applyIncrement(name: string, current: PnCounter, by: number): PnCounter {
     const last = this.#written.get(name);
     const isCurrent = last !== undefined && last.totals === totalsOf(current, last.writer);
     const writer = isCurrent ? last.writer : newWriterName();

@@ -33,25 +33,35 @@ import type {
   SiblingInput,
 } from "./api.ts";
 import { Context } from "./context.ts";
-import { tlsFrom } from "./tls.ts";
+import { checkedTlsOptions } from "./tls.ts";
 
 /** High because applications often start one call per item of a list that is already in memory. */
 const callsMaxDefault = 32_768;
 
 type NamesOf<T> = Readonly<Record<keyof T, true>>;
 
-const ofCalls: NamesOf<CallOptions> = { timeoutMs: true, signal: true, strict: true, trace: true };
-const ofGets: NamesOf<GetOptions> = { ...ofCalls, r: true, resolve: true };
-const ofPuts: NamesOf<PutOptions> = {
-  ...ofCalls,
+const callOptionNames: NamesOf<CallOptions> = {
+  timeoutMs: true,
+  signal: true,
+  strict: true,
+  trace: true,
+};
+const getOptionNames: NamesOf<GetOptions> = { ...callOptionNames, r: true, resolve: true };
+const putOptionNames: NamesOf<PutOptions> = {
+  ...callOptionNames,
   context: true,
   w: true,
   ttlMs: true,
   expiresAt: true,
 };
-const ofDeletes: NamesOf<DeleteOptions> = { ...ofCalls, context: true, w: true };
-const ofScans: NamesOf<ScanOptions> = { prefix: true, limit: true, timeoutMs: true, signal: true };
-const ofConnect: NamesOf<ConnectOptions> = {
+const deleteOptionNames: NamesOf<DeleteOptions> = { ...callOptionNames, context: true, w: true };
+const scanOptionNames: NamesOf<ScanOptions> = {
+  prefix: true,
+  limit: true,
+  timeoutMs: true,
+  signal: true,
+};
+const connectOptionNames: NamesOf<ConnectOptions> = {
   routing: true,
   dc: true,
   timeoutMs: true,
@@ -60,40 +70,40 @@ const ofConnect: NamesOf<ConnectOptions> = {
   tls: true,
   hedge: true,
 };
-const optionsOf = {
-  connect: ofConnect,
-  get: ofGets,
-  getMany: ofGets,
-  put: ofPuts,
-  delete: ofDeletes,
-  putSiblings: ofDeletes,
-  update: { ...ofGets, ...ofPuts },
-  scan: ofScans,
-  admin: ofCalls,
+const optionNamesByMethod = {
+  connect: connectOptionNames,
+  get: getOptionNames,
+  getMany: getOptionNames,
+  put: putOptionNames,
+  delete: deleteOptionNames,
+  putSiblings: deleteOptionNames,
+  update: { ...getOptionNames, ...putOptionNames },
+  scan: scanOptionNames,
+  admin: callOptionNames,
 } as const;
 
 const encoder = new TextEncoder();
 
 /** Always copies, so that the caller can reuse its buffer. `Buffer.slice` would return a view. */
-export function bytesOf(input: BytesInput, what: string): Uint8Array {
+export function copyInputBytes(input: BytesInput, label: string): Uint8Array {
   // `instanceof` fails for arrays from another realm, such as a test runner's VM context.
   if (input instanceof Uint8Array || types.isUint8Array(input)) return copyToSlab(input);
   if (typeof input !== "string") {
-    throw new TypeError(`${what} must be a string or a Uint8Array, got ${describeType(input)}`);
+    throw new TypeError(`${label} must be a string or a Uint8Array, got ${describeType(input)}`);
   }
   const ascii = tryEncodeAscii(input);
   if (ascii !== undefined) return ascii;
   if (findLoneSurrogate(input) >= 0) {
     throw new ClusterError(
       "KEY_ENCODING",
-      `${what} contains a lone surrogate, which UTF-8 cannot encode; pass a Uint8Array`,
+      `${label} contains a lone surrogate, which UTF-8 cannot encode; pass a Uint8Array`,
     );
   }
   return encoder.encode(input);
 }
 
-export function keyFrom(bucket: string, input: BytesInput): Key {
-  const bytes = bytesOf(input, "key");
+export function checkedKey(bucket: string, input: BytesInput): Key {
+  const bytes = copyInputBytes(input, "key");
   if (bytes.length === 0) {
     throw new ClusterError("KEY_EMPTY", `key is empty; it must have 1 to ${keyBytesMax} bytes`);
   }
@@ -104,13 +114,13 @@ export function keyFrom(bucket: string, input: BytesInput): Key {
   return keyOf(bucket, bytes);
 }
 
-export function listFrom(keys: readonly BytesInput[]): readonly BytesInput[] {
+export function checkedKeyList(keys: readonly BytesInput[]): readonly BytesInput[] {
   if (Array.isArray(keys)) return keys;
   throw new TypeError(`keys must be an array of strings or Uint8Arrays, got ${describeType(keys)}`);
 }
 
-export function valueFrom(input: BytesInput): Uint8Array {
-  const value = bytesOf(input, "value");
+export function checkedValue(input: BytesInput): Uint8Array {
+  const value = copyInputBytes(input, "value");
   if (value.length <= valueBytesMax) return value;
   const message =
     `value is ${value.length} bytes, over the limit of ${valueBytesMax}; ` +
@@ -118,41 +128,41 @@ export function valueFrom(input: BytesInput): Uint8Array {
   throw new ClusterError("VALUE_TOO_LARGE", message);
 }
 
-export function prefixFrom(input: BytesInput | undefined): Uint8Array {
-  const bytes = input === undefined ? new Uint8Array(0) : bytesOf(input, "prefix");
+export function checkedPrefix(input: BytesInput | undefined): Uint8Array {
+  const bytes = input === undefined ? new Uint8Array(0) : copyInputBytes(input, "prefix");
   if (bytes.length <= keyBytesMax) return bytes;
   const message = `prefix is ${bytes.length} bytes, over the limit of ${keyBytesMax}`;
   throw new ClusterError("KEY_TOO_LARGE", message);
 }
 
 /** A node closes the connection on an oversized context, which would disrupt unrelated calls. */
-export function contextFrom(given: Context | undefined): Context | undefined {
-  if (given === undefined) return undefined;
-  if (!(given instanceof Context)) {
+export function checkedContext(input: Context | undefined): Context | undefined {
+  if (input === undefined) return undefined;
+  if (!(input instanceof Context)) {
     throw new TypeError("context must be a Context returned by get, put or Context.parse");
   }
-  if (given.bytes.length <= contextBytesMax) return given;
-  const message = `context is ${given.bytes.length} bytes, over the limit of ${contextBytesMax}`;
+  if (input.bytes.length <= contextBytesMax) return input;
+  const message = `context is ${input.bytes.length} bytes, over the limit of ${contextBytesMax}`;
   throw new ClusterError("CONTEXT_TOO_LARGE", `${message}; read the key again for a new context`);
 }
 
-export function signalFrom(given: AbortSignal | undefined): AbortSignal | undefined {
-  if (given === undefined || given instanceof AbortSignal) return given;
-  throw new TypeError(`signal must be an AbortSignal, got ${describeType(given)}`);
+export function checkedSignal(input: AbortSignal | undefined): AbortSignal | undefined {
+  if (input === undefined || input instanceof AbortSignal) return input;
+  throw new TypeError(`signal must be an AbortSignal, got ${describeType(input)}`);
 }
 
-export function limitFrom(given: number | undefined): number {
-  if (given === undefined) return Number.POSITIVE_INFINITY;
-  if (Number.isInteger(given) && given >= 0) return given;
+export function checkedLimit(input: number | undefined): number {
+  if (input === undefined) return Number.POSITIVE_INFINITY;
+  if (Number.isInteger(input) && input >= 0) return input;
   throw new ClusterError(
     "RANGE_INVALID",
-    `limit must be a non-negative integer, got ${String(given)}`,
+    `limit must be a non-negative integer, got ${String(input)}`,
   );
 }
 
 /** Rejects unknown options. Otherwise a misspelt `prefix`, for example, would scan all keys. */
-export function checkOptions(call: keyof typeof optionsOf, options: object): void {
-  const names: Readonly<Record<string, true>> = optionsOf[call];
+export function checkOptions(call: keyof typeof optionNamesByMethod, options: object): void {
+  const names: Readonly<Record<string, true>> = optionNamesByMethod[call];
   for (const name in options) {
     if (names[name] === true) continue;
     const message = `${call} has no option ${name}; valid options: ${Object.keys(names).join(", ")}`;
@@ -160,15 +170,15 @@ export function checkOptions(call: keyof typeof optionsOf, options: object): voi
   }
 }
 
-export function settingsFrom(options: ConnectOptions) {
+export function resolveConnectOptions(options: ConnectOptions) {
   checkOptions("connect", options);
-  const { routing, requestsMax: most, token, hedge, dc } = options;
+  const { routing, requestsMax, token, hedge, dc } = options;
   if (routing !== undefined && routing !== "aware" && routing !== "any") {
     const message = `routing must be "aware" or "any", got ${JSON.stringify(routing)}`;
     throw new ClusterError("INVALID_ARGUMENT", message);
   }
-  if (most !== undefined && !(Number.isInteger(most) && most >= 1)) {
-    const message = `requestsMax must be a positive integer, got ${String(most)}`;
+  if (requestsMax !== undefined && !(Number.isInteger(requestsMax) && requestsMax >= 1)) {
+    const message = `requestsMax must be a positive integer, got ${String(requestsMax)}`;
     throw new ClusterError("INVALID_ARGUMENT", message);
   }
   if (dc !== undefined && typeof dc !== "string") {
@@ -181,9 +191,9 @@ export function settingsFrom(options: ConnectOptions) {
   }
   return {
     isAware: routing !== "any",
-    callsMax: most ?? callsMaxDefault,
+    callsMax: requestsMax ?? callsMaxDefault,
     headers: token === undefined ? {} : { authorization: `Bearer ${token}` },
-    tls: tlsFrom(options.tls),
+    tls: checkedTlsOptions(options.tls),
     hedge: hedge !== false,
     dc,
   };
@@ -192,24 +202,24 @@ export function settingsFrom(options: ConnectOptions) {
 export function checkBucket(name: string): void {
   if (typeof name !== "string")
     throw new TypeError(`bucket name must be a string, got ${describeType(name)}`);
-  const fault = validateBucketName(name);
-  if (fault === undefined) return;
-  const shown = JSON.stringify(name.slice(0, bucketBytesMax));
-  throw new ClusterError("INVALID_ARGUMENT", `${fault}: ${shown}`);
+  const problem = validateBucketName(name);
+  if (problem === undefined) return;
+  const quoted = JSON.stringify(name.slice(0, bucketBytesMax));
+  throw new ClusterError("INVALID_ARGUMENT", `${problem}: ${quoted}`);
 }
 
 /** Rejects unknown properties, so that a misspelt one is not silently ignored. */
-export function propertiesFrom(given: BucketProperties): BucketProperties {
-  const { r, w, resolver, ttlMs, ...unknown } = given;
-  const [other] = Object.keys(unknown);
-  const lifeMs = ttlMs === Number.POSITIVE_INFINITY ? 0 : ttlMs;
-  if (other === undefined) return { r, w, resolver, ttlMs: lifeMs };
-  const message = `unknown bucket property ${JSON.stringify(other)}; use r, w, resolver or ttlMs`;
+export function checkedBucketProperties(input: BucketProperties): BucketProperties {
+  const { r, w, resolver, ttlMs, ...unknown } = input;
+  const [unknownName] = Object.keys(unknown);
+  const wireTtlMs = ttlMs === Number.POSITIVE_INFINITY ? 0 : ttlMs;
+  if (unknownName === undefined) return { r, w, resolver, ttlMs: wireTtlMs };
+  const message = `unknown bucket property ${JSON.stringify(unknownName)}; use r, w, resolver or ttlMs`;
   throw new ClusterError("INVALID_ARGUMENT", message);
 }
 
-export function timeoutFrom(given: number | undefined, fallback = deadlineMsDefault): number {
-  const timeoutMs = given ?? fallback;
+export function checkedTimeout(input: number | undefined, fallback = deadlineMsDefault): number {
+  const timeoutMs = input ?? fallback;
   const isNumber = typeof timeoutMs === "number";
   if (!isNumber || !(timeoutMs >= deadlineMsMin && timeoutMs <= deadlineMsMax)) {
     const bounds = `${deadlineMsMin} to ${deadlineMsMax} milliseconds`;
@@ -221,38 +231,38 @@ export function timeoutFrom(given: number | undefined, fallback = deadlineMsDefa
   return timeoutMs;
 }
 
-export function quorumFrom(name: "r" | "w", given: number | undefined): number | undefined {
-  if (given === undefined || (Number.isInteger(given) && given >= 1 && given <= nMax)) return given;
-  const message = `${name} must be an integer from 1 to n (at most ${nMax}), got ${String(given)}`;
+export function checkedQuorum(name: "r" | "w", input: number | undefined): number | undefined {
+  if (input === undefined || (Number.isInteger(input) && input >= 1 && input <= nMax)) return input;
+  const message = `${name} must be an integer from 1 to n (at most ${nMax}), got ${String(input)}`;
   throw new ClusterError("QUORUM_INVALID", message);
 }
 
 /** On the wire, 0 means no expiry. A caller's 0 is rejected because it may be an elapsed TTL. */
-export function ttlFrom(given: number | undefined): number | undefined {
-  if (given === undefined) return undefined;
-  if (given === Number.POSITIVE_INFINITY) return 0;
-  if (Number.isFinite(given) && given > 0 && given <= ttlMsMax) return Math.ceil(given);
+export function toWireTtl(input: number | undefined): number | undefined {
+  if (input === undefined) return undefined;
+  if (input === Number.POSITIVE_INFINITY) return 0;
+  if (Number.isFinite(input) && input > 0 && input <= ttlMsMax) return Math.ceil(input);
   const message =
-    "ttlMs must be above 0 and at most ten years, or Infinity for no expiry, got " + String(given);
+    "ttlMs must be above 0 and at most ten years, or Infinity for no expiry, got " + String(input);
   throw new ClusterError("TTL_INVALID", message);
 }
 
 /** Converts an expiry time to its wire form, in which 0 means never. */
-export function expiryFrom(given: number | undefined): number {
-  if (given === undefined || given === Number.POSITIVE_INFINITY) return 0;
-  if (Number.isFinite(given) && given > 0 && given <= expiresAtMax) return Math.ceil(given);
+export function toWireExpiry(input: number | undefined): number {
+  if (input === undefined || input === Number.POSITIVE_INFINITY) return 0;
+  if (Number.isFinite(input) && input > 0 && input <= expiresAtMax) return Math.ceil(input);
   const expected = "milliseconds since 1970, or Infinity for never";
-  throw new ClusterError("TTL_INVALID", `expiresAt must be ${expected}, got ${String(given)}`);
+  throw new ClusterError("TTL_INVALID", `expiresAt must be ${expected}, got ${String(input)}`);
 }
 
-export function siblingsFrom(given: readonly SiblingInput[]): ExpiringValue[] {
-  if (!Array.isArray(given) || given.length === 0) {
+export function checkedSiblings(input: readonly SiblingInput[]): ExpiringValue[] {
+  if (!Array.isArray(input) || input.length === 0) {
     const expected = "a non-empty array of { value, expiresAt }";
     throw new ClusterError("INVALID_ARGUMENT", `siblings must be ${expected}`);
   }
-  const siblings = given.map(({ value, expiresAt }) => ({
-    value: valueFrom(value),
-    expiresAt: expiryFrom(expiresAt),
+  const siblings = input.map(({ value, expiresAt }) => ({
+    value: checkedValue(value),
+    expiresAt: toWireExpiry(expiresAt),
   }));
   const bytes = siblings.reduce((sum, { value }) => sum + value.length, 0);
   if (siblings.length <= siblingSetMax && bytes < siblingSetBytesMax) return siblings;
@@ -263,6 +273,6 @@ export function siblingsFrom(given: readonly SiblingInput[]): ExpiringValue[] {
 
 /** Shares one timeout between calls. The function returns the ms left, at least `deadlineMsMin`. */
 export function deadlineAfter(timeoutMs: number): () => number {
-  const until = performance.now() + timeoutMs;
-  return () => Math.max(deadlineMsMin, until - performance.now());
+  const deadline = performance.now() + timeoutMs;
+  return () => Math.max(deadlineMsMin, deadline - performance.now());
 }

@@ -10,38 +10,41 @@
 /** Slightly below the server's limit per connection, `clientLimits.inFlightMax`. */
 export const inFlightMax = 1_000;
 const inFlightMin = 64;
-const spanMs = 100;
+const intervalMs = 100;
 /** A reply is late if it takes more than this fraction of the call's timeout. */
-const lateShare = 0.25;
-const aimedShare = lateShare / 2;
-const growth = 1.25;
+const lateFraction = 0.25;
+const targetFraction = lateFraction / 2;
+const growthFactor = 1.25;
 
 export function isLate(ms: number, timeoutMs: number): boolean {
-  return ms > lateShare * timeoutMs;
+  return ms > lateFraction * timeoutMs;
 }
 
-export class Window {
+export class RequestWindow {
   #size = inFlightMax;
-  #since = 0;
-  #leastShare = Number.POSITIVE_INFINITY;
+  #intervalStart = 0;
+  #minFraction = Number.POSITIVE_INFINITY;
 
   get size(): number {
     return this.#size;
   }
 
   /** Records a request that succeeded or timed out after `ms`. */
-  waited(now: number, ms: number, timeoutMs: number): void {
+  record(now: number, ms: number, timeoutMs: number): void {
     // Requests sent before the last resize do not show its effect.
-    if (now - ms < this.#since) return;
-    this.#leastShare = Math.min(this.#leastShare, ms / timeoutMs);
-    if (now - this.#since < spanMs) return;
-    this.#size = Math.max(inFlightMin, Math.min(inFlightMax, Math.ceil(this.#size * this.#factor)));
-    this.#since = now;
-    this.#leastShare = Number.POSITIVE_INFINITY;
+    if (now - ms < this.#intervalStart) return;
+    this.#minFraction = Math.min(this.#minFraction, ms / timeoutMs);
+    if (now - this.#intervalStart < intervalMs) return;
+    this.#size = Math.max(
+      inFlightMin,
+      Math.min(inFlightMax, Math.ceil(this.#size * this.#resizeFactor)),
+    );
+    this.#intervalStart = now;
+    this.#minFraction = Number.POSITIVE_INFINITY;
   }
 
-  get #factor(): number {
-    if (this.#leastShare > lateShare) return aimedShare / this.#leastShare;
-    return this.#leastShare < aimedShare ? growth : 1;
+  get #resizeFactor(): number {
+    if (this.#minFraction > lateFraction) return targetFraction / this.#minFraction;
+    return this.#minFraction < targetFraction ? growthFactor : 1;
   }
 }

@@ -44,7 +44,7 @@ const union: Resolver = (siblings) => {
     const array = decodeJson(value);
     if (!Array.isArray(array)) return undefined;
     for (const element of array) {
-      const text = canonical(element, depthMax);
+      const text = canonicalJson(element, depthMax);
       if (text === undefined) return undefined;
       elements.add(text);
     }
@@ -54,7 +54,7 @@ const union: Resolver = (siblings) => {
 };
 
 /** Serializes with sorted keys. Undefined if nesting is too deep or a number lost precision. */
-function canonical(value: unknown, depth: number): string | undefined {
+function canonicalJson(value: unknown, depth: number): string | undefined {
   if (depth === 0) return undefined;
   if (typeof value === "number" && !isExact(value)) return undefined;
   if (typeof value !== "object" || value === null) return JSON.stringify(value);
@@ -62,7 +62,7 @@ function canonical(value: unknown, depth: number): string | undefined {
   const entries = Object.entries(value);
   if (!Array.isArray(value)) entries.sort(([a], [b]) => (a < b ? -1 : 1));
   for (const [name, element] of entries) {
-    const text = canonical(element, depth - 1);
+    const text = canonicalJson(element, depth - 1);
     if (text === undefined) return undefined;
     parts.push(Array.isArray(value) ? text : `${JSON.stringify(name)}:${text}`);
   }

@@ -7,36 +7,36 @@ import type { RingState } from "../core/ring/ring-state.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import type { BytesInput, Found, Stored } from "./api.ts";
-import type { Answer } from "./connection.ts";
+import type { NodeReply } from "./connection.ts";
 import { Context } from "./context.ts";
-import { bytesOf } from "./input.ts";
+import { copyInputBytes } from "./input.ts";
 import type { Resolver, WrittenValue } from "./resolvers.ts";
 import { resolvers } from "./resolvers.ts";
 
 const noBytes = new Uint8Array(0);
 
-export function foundFrom({ result, token }: Answer): Found {
-  if (result.kind !== "found") throw unexpected(result);
+export function foundFromReply({ result, token }: NodeReply): Found {
+  if (result.kind !== "found") throw unexpectedReplyError(result);
   const context = new Context(copyAllOut(token ?? noBytes), result.fastest);
   return new FoundValues(result, context);
 }
 
 /** The context is empty because scan pages carry no signed contexts. */
-export function foundIn({ siblings }: Versions): Found {
+export function foundFromScan({ siblings }: Versions): Found {
   const values = siblings.map(({ value }) => value);
   const written = siblings.map(({ time, dot }) => ({ time, actor: dot.actor }));
   const expiries = siblings.map(({ expiresAt }) => expiresAt);
-  const parts = { values, written, expiries, degraded: false, trace: undefined };
-  return new FoundValues(parts, new Context(copyAllOut(noBytes)));
+  const fields = { values, written, expiries, degraded: false, trace: undefined };
+  return new FoundValues(fields, new Context(copyAllOut(noBytes)));
 }
 
-export function resolvedBy(
+export function applyCustomResolver(
   found: Found,
   resolve: ((values: Uint8Array[]) => BytesInput) | undefined,
 ): Found {
   const { values, written, expiries, context, degraded, trace } = found;
   if (resolve === undefined || values.length < 2) return found;
-  const merged = bytesOf(resolve([...values]), "resolved value");
+  const merged = copyInputBytes(resolve([...values]), "resolved value");
   return new FoundValues(
     { values, written, expiries, degraded: degraded === true, trace, merged },
     context,
@@ -44,10 +44,10 @@ export function resolvedBy(
 }
 
 /** Returns `found` unchanged if the resolver cannot merge its siblings. */
-export function resolvedAs(found: Found, resolver: Resolver | undefined): Found {
+export function applyBucketResolver(found: Found, resolver: Resolver | undefined): Found {
   if (resolver === undefined || found.values.length < 2) return found;
   const merged = resolver(writtenValues(found));
-  return merged === undefined ? found : resolvedBy(found, () => merged);
+  return merged === undefined ? found : applyCustomResolver(found, () => merged);
 }
 
 export function writtenValues({ values, written }: Found): readonly WrittenValue[] {
@@ -63,14 +63,14 @@ export function mergedValues(found: Found): readonly Uint8Array[] {
   return merged === undefined ? found.values : [merged];
 }
 
-export function storedFrom({ result, token }: Answer): Stored {
-  if (result.kind !== "stored") throw unexpected(result);
+export function storedFromReply({ result, token }: NodeReply): Stored {
+  if (result.kind !== "stored") throw unexpectedReplyError(result);
   const context = new Context(copyAllOut(token ?? noBytes), result.fastest);
   const { acks, trace } = result;
   return trace ? { context, acks, trace } : { context, acks };
 }
 
-export function unexpected(result: Result): ClusterError {
+export function unexpectedReplyError(result: Result): ClusterError {
   return new ClusterError("INTERNAL", `the node sent an unexpected ${result.kind} reply`);
 }
 
@@ -84,7 +84,7 @@ class FoundValues implements Found {
   readonly #merged: Uint8Array | undefined;
 
   constructor(
-    parts: {
+    fields: {
       readonly values: readonly Uint8Array[];
       readonly written: Found["written"];
       readonly degraded: boolean;
@@ -95,13 +95,13 @@ class FoundValues implements Found {
     context: Context,
   ) {
     // Decoded values are unaligned views of a buffer that other replies share.
-    this.values = parts.values.map(copyAllOut);
-    this.written = parts.written;
-    this.degraded = parts.degraded;
-    this.trace = parts.trace;
+    this.values = fields.values.map(copyAllOut);
+    this.written = fields.written;
+    this.degraded = fields.degraded;
+    this.trace = fields.trace;
     this.context = context;
-    this.#expiries = parts.expiries;
-    this.#merged = parts.merged && copyAllOut(parts.merged);
+    this.#expiries = fields.expiries;
+    this.#merged = fields.merged && copyAllOut(fields.merged);
   }
 
   get expiries(): Found["expiries"] {
@@ -123,7 +123,10 @@ class FoundValues implements Found {
   }
 }
 
-export function resolverOf(ring: RingState | undefined, bucket: string): Resolver | undefined {
+export function findBucketResolver(
+  ring: RingState | undefined,
+  bucket: string,
+): Resolver | undefined {
   const name = ring === undefined ? undefined : findBucket(ring, bucket)?.resolver;
   return name === undefined || name === "siblings" ? undefined : resolvers[name];
 }

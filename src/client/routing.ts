@@ -9,12 +9,12 @@ export interface OwnersView {
   readonly preferred: NodeId;
   isDown(node: NodeId): boolean;
   /** Whether the node is in the client's selected data centre. */
-  isNear(node: NodeId): boolean;
+  isLocal(node: NodeId): boolean;
   /** The estimated latency of a request to the node. */
   costOf(node: NodeId): number;
 }
 
-export interface OwnersInOrder {
+export interface RankedOwners {
   readonly live: readonly NodeId[];
   /** Owners reported as down. They are still tried last, because the report may be wrong. */
   readonly down: readonly NodeId[];
@@ -24,8 +24,8 @@ export interface OwnersInOrder {
  * Ranks local owners before remote ones. In each group the preferred owner comes first, then the
  * others by cost. Ties keep the preference list order.
  */
-export function inOrder(view: OwnersView): OwnersInOrder {
-  const { owners, preferred, isDown, isNear, costOf } = view;
+export function rankOwners(view: OwnersView): RankedOwners {
+  const { owners, preferred, isDown, isLocal, costOf } = view;
   const live: NodeId[] = [];
   const down: NodeId[] = [];
   const costs: number[] = [];
@@ -34,7 +34,7 @@ export function inOrder(view: OwnersView): OwnersInOrder {
       down.push(owner);
       continue;
     }
-    const distance = isNear(owner) ? 0 : farCost;
+    const distance = isLocal(owner) ? 0 : remotePenalty;
     const cost = distance + (owner === preferred ? -1 : costOf(owner));
     let at = live.length;
     // Insertion sort is cheaper than `sort` for a few, mostly ordered owners.
@@ -46,63 +46,65 @@ export function inOrder(view: OwnersView): OwnersInOrder {
 }
 
 /** Exceeds any real cost, so remote owners always rank last. */
-const farCost = 1e12;
+const remotePenalty = 1e12;
 
-interface Avoidable {
+interface Candidate {
   readonly avoidUntil: number;
 }
 
-export interface Tried {
-  has(candidate: Avoidable): boolean;
+export interface TriedSet {
+  has(candidate: Candidate): boolean;
 }
 
 /** The connections that a call has used. For so few items, an array is cheaper than a Set. */
-export class TriedFew implements Tried {
-  readonly #tried: Avoidable[] = [];
+export class TriedList implements TriedSet {
+  readonly #tried: Candidate[] = [];
 
-  has(candidate: Avoidable): boolean {
+  has(candidate: Candidate): boolean {
     return this.#tried.includes(candidate);
   }
 
-  add(candidate: Avoidable): void {
+  add(candidate: Candidate): void {
     this.#tried.push(candidate);
   }
 }
 
 /** Prefers untried candidates, then those that are not being avoided, then list order. */
-export function pickOf<T extends Avoidable>(
+export function pickCandidate<T extends Candidate>(
   candidates: Iterable<T>,
-  { tried, now }: { readonly tried: Tried; readonly now: number },
+  { tried, now }: { readonly tried: TriedSet; readonly now: number },
 ): T | undefined {
   let avoided: T | undefined;
-  let again: T | undefined;
+  let alreadyTried: T | undefined;
   for (const candidate of candidates) {
-    if (tried.has(candidate)) again = better(again, candidate, now);
+    if (tried.has(candidate)) alreadyTried = preferNotAvoided(alreadyTried, candidate, now);
     else if (candidate.avoidUntil <= now) return candidate;
     else avoided ??= candidate;
   }
-  return avoided ?? again;
+  return avoided ?? alreadyTried;
 }
 
 /**
  * Like `pickCandidate`, but picks a down node only after all others were tried. A slow node is more
  * likely to reply than a down node.
  */
-export function pickUpFirst<T extends Avoidable>(
+export function pickPreferringLive<T extends Candidate>(
   up: readonly T[],
   down: readonly T[],
-  view: { readonly tried: Tried; readonly now: number },
+  view: { readonly tried: TriedSet; readonly now: number },
 ): T | undefined {
-  const first = pickOf(up, view);
-  return first === undefined || view.tried.has(first) ? pickOf([...up, ...down], view) : first;
+  const first = pickCandidate(up, view);
+  return first === undefined || view.tried.has(first)
+    ? pickCandidate([...up, ...down], view)
+    : first;
 }
 
-function better<T extends Avoidable>(known: T | undefined, other: T, now: number): T {
+function preferNotAvoided<T extends Candidate>(known: T | undefined, other: T, now: number): T {
   return known === undefined || (known.avoidUntil > now && other.avoidUntil <= now) ? other : known;
 }
 
 /** Returns the nodes that a majority reports as down. An isolated node reports all its peers. */
-export function downIn(views: readonly (readonly NodeId[])[]): ReadonlySet<NodeId> {
+export function downByMajority(views: readonly (readonly NodeId[])[]): ReadonlySet<NodeId> {
   const votes = new Map<NodeId, number>();
   for (const view of views) for (const node of view) votes.set(node, (votes.get(node) ?? 0) + 1);
   return new Set([...votes].filter(([, count]) => 2 * count > views.length).map(([node]) => node));
@@ -111,52 +113,53 @@ export function downIn(views: readonly (readonly NodeId[])[]): ReadonlySet<NodeI
 /**
  * The client switches to a data centre only if it is twice as fast and saves at least this much.
  */
-const marginMs = 2;
+const switchMarginMs = 2;
 
-export class Nearness {
-  readonly #wanted: string | undefined;
+export class DataCentreSelector {
+  readonly #requested: string | undefined;
   #dc: string | undefined;
-  #far: ReadonlySet<NodeId> = new Set();
+  #remoteNodes: ReadonlySet<NodeId> = new Set();
 
-  constructor(wanted: string | undefined) {
-    this.#wanted = wanted;
+  constructor(requested: string | undefined) {
+    this.#requested = requested;
   }
 
-  isNear(node: NodeId): boolean {
-    return !this.#far.has(node);
+  isLocal(node: NodeId): boolean {
+    return !this.#remoteNodes.has(node);
   }
 
-  isNamedIn(members: readonly Member[]): boolean {
-    return members.some(({ dc }) => dc === this.#wanted);
+  hasRequestedDc(members: readonly Member[]): boolean {
+    return members.some(({ dc }) => dc === this.#requested);
   }
 
   /**
    * `roundTripOf` returns a member's minimum round-trip time, or undefined if it is unreachable.
    */
-  judge(members: readonly Member[], distanceOf: (member: Member) => number | undefined): void {
+  update(members: readonly Member[], roundTripOf: (member: Member) => number | undefined): void {
     const distances = new Map<string, number>();
     for (const member of members) {
-      const distance = distanceOf(member);
+      const distance = roundTripOf(member);
       const known = distances.get(member.dc) ?? Number.POSITIVE_INFINITY;
       if (distance !== undefined) distances.set(member.dc, Math.min(known, distance));
     }
-    this.#dc = nearestOf(distances, { wanted: this.#wanted, present: this.#dc });
-    const far = members.filter(({ dc }) => this.#dc !== undefined && dc !== this.#dc);
-    this.#far = new Set(far.map(({ id }) => id));
+    this.#dc = chooseDataCentre(distances, { requested: this.#requested, current: this.#dc });
+    const remote = members.filter(({ dc }) => this.#dc !== undefined && dc !== this.#dc);
+    this.#remoteNodes = new Set(remote.map(({ id }) => id));
   }
 }
 
-export function nearestOf(
+export function chooseDataCentre(
   distances: ReadonlyMap<string, number>,
   {
-    wanted,
-    present,
-  }: { readonly wanted: string | undefined; readonly present: string | undefined },
+    requested,
+    current,
+  }: { readonly requested: string | undefined; readonly current: string | undefined },
 ): string | undefined {
-  if (wanted !== undefined && distances.has(wanted)) return wanted;
+  if (requested !== undefined && distances.has(requested)) return requested;
   const [nearest] = [...distances].sort(([, a], [, b]) => a - b);
-  if (nearest === undefined) return present;
-  const here = distances.get(present ?? "");
-  const isStaying = here !== undefined && nearest[1] > Math.min(here / 2, here - marginMs);
-  return isStaying ? present : nearest[0];
+  if (nearest === undefined) return current;
+  const currentMs = distances.get(current ?? "");
+  const isStaying =
+    currentMs !== undefined && nearest[1] > Math.min(currentMs / 2, currentMs - switchMarginMs);
+  return isStaying ? current : nearest[0];
 }

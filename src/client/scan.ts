@@ -9,19 +9,24 @@ import { oldestFirst } from "../core/versions/last-write-wins.ts";
 import type { Entry } from "../core/versions/versions.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import type { ExportedEntry, ExportOptions, Found, ScanOptions } from "./api.ts";
-import type { Calls } from "./calls.ts";
+import type { CallDispatcher } from "./calls.ts";
 import {
   checkBucket,
+  checkedLimit,
+  checkedPrefix,
+  checkedSignal,
+  checkedTimeout,
   checkOptions,
-  limitFrom,
-  prefixFrom,
-  signalFrom,
-  timeoutFrom,
 } from "./input.ts";
-import { foundIn, resolvedAs, resolverOf, unexpected } from "./results.ts";
+import {
+  applyBucketResolver,
+  findBucketResolver,
+  foundFromScan,
+  unexpectedReplyError,
+} from "./results.ts";
 
-const pageKeys = 500;
-const partitionsAhead = 8;
+const keysPerPage = 500;
+const prefetchPartitions = 8;
 /**
  * A replica drops replies while its 8 MiB bulk queue is full, which one large sibling set can
  * cause. The pages requested alongside that set then time out, and must not fail a whole export.
@@ -30,13 +35,13 @@ const exportRetries = 2;
 
 type Page = Result & { readonly kind: "page" };
 
-export interface ScanParts {
-  readonly calls: Calls;
+export interface ClientScanDeps {
+  readonly calls: CallDispatcher;
   readonly timeoutMs: number;
   ring(): RingState | undefined;
 }
 
-interface Scan {
+interface ScanSpec {
   /** Undefined: all buckets. */
   readonly bucket: string | undefined;
   /** When scanning all buckets, return one entry per bucket and page, without values. */
@@ -50,19 +55,19 @@ interface Scan {
 }
 
 /** Validates and copies the options before iteration starts, so the prefix buffer can be reused. */
-export function scanAll(
-  parts: ScanParts,
+export function scanBucket(
+  deps: ClientScanDeps,
   bucket: string,
   options: ScanOptions,
 ): AsyncGenerator<[key: Uint8Array, found: Found]> {
-  return pages(parts, scanOf(parts, bucket, options), ({ key, versions }) => [
+  return scanEntries(deps, toScanSpec(deps, bucket, options), ({ key, versions }) => [
     copyAllOut(key.bytes),
-    resolvedAs(foundIn(versions), resolverOf(parts.ring(), bucket)),
+    applyBucketResolver(foundFromScan(versions), findBucketResolver(deps.ring(), bucket)),
   ]);
 }
 
 export function exportEntries(
-  parts: ScanParts,
+  deps: ClientScanDeps,
   { bucket, allBuckets, ...options }: ExportOptions,
 ): AsyncGenerator<ExportedEntry> {
   if (bucket !== undefined) {
@@ -70,8 +75,8 @@ export function exportEntries(
     if (allBuckets)
       throw new ClusterError("INVALID_ARGUMENT", "set bucket or allBuckets, not both");
   }
-  const scan = scanOf(parts, allBuckets ? undefined : (bucket ?? ""), options);
-  return pages(parts, { ...scan, retries: exportRetries }, ({ key, versions }) => ({
+  const scan = toScanSpec(deps, allBuckets ? undefined : (bucket ?? ""), options);
+  return scanEntries(deps, { ...scan, retries: exportRetries }, ({ key, versions }) => ({
     bucket: key.bucket,
     key: copyAllOut(key.bytes),
     siblings: oldestFirst(versions.siblings).map(({ value, expiresAt, time, dot }) => ({
@@ -83,29 +88,41 @@ export function exportEntries(
   }));
 }
 
-export async function bucketsWithData(parts: ScanParts, options: ScanOptions): Promise<string[]> {
-  const scan: Scan = {
-    ...scanOf(parts, undefined, options),
+export async function bucketsWithData(
+  deps: ClientScanDeps,
+  options: ScanOptions,
+): Promise<string[]> {
+  const scan: ScanSpec = {
+    ...toScanSpec(deps, undefined, options),
     namesOnly: true,
     retries: exportRetries,
   };
   const names = new Set<string>();
-  for await (const name of pages(parts, scan, ({ key }) => key.bucket)) names.add(name);
+  for await (const name of scanEntries(deps, scan, ({ key }) => key.bucket)) names.add(name);
   return [...names].sort();
 }
 
-function scanOf(parts: ScanParts, bucket: string | undefined, options: ScanOptions): Scan {
+function toScanSpec(
+  deps: ClientScanDeps,
+  bucket: string | undefined,
+  options: ScanOptions,
+): ScanSpec {
   checkOptions("scan", options);
   return {
     bucket,
-    prefix: prefixFrom(options.prefix),
-    limit: limitFrom(options.limit),
-    timeoutMs: timeoutFrom(options.timeoutMs, parts.timeoutMs),
-    signal: signalFrom(options.signal),
+    prefix: checkedPrefix(options.prefix),
+    limit: checkedLimit(options.limit),
+    timeoutMs: checkedTimeout(options.timeoutMs, deps.timeoutMs),
+    signal: checkedSignal(options.signal),
   };
 }
 
-function commandOf(scan: Scan, partition: number, after: Key | undefined, limit: number): Command {
+function pageCommand(
+  scan: ScanSpec,
+  partition: number,
+  after: Key | undefined,
+  limit: number,
+): Command {
   const { bucket, prefix, namesOnly } = scan;
   if (bucket !== undefined) {
     return { kind: "scan", partition, after, limit, bucket, prefix, deadlineMs: 0 };
@@ -133,31 +150,31 @@ function rethrowPageError(cause: unknown): never {
  * Prefetches the first page of upcoming partitions while the client has spare capacity. Round trips
  * dominate for small partitions: prefetching makes a scan of 600 keys four times as fast.
  */
-async function* pages<T>(
-  { calls, ring }: ScanParts,
-  scan: Scan,
+async function* scanEntries<T>(
+  { calls, ring }: ClientScanDeps,
+  scan: ScanSpec,
   convert: (entry: Entry) => T,
 ): AsyncGenerator<T> {
   const { limit, timeoutMs, signal } = scan;
   const partitions = ring()?.owners.length ?? partitionsDefault;
   // A scan with a limit may end early, so it does not prefetch.
-  const aheadMax = limit === Number.POSITIVE_INFINITY ? partitionsAhead : 1;
-  const ahead: Promise<Page>[] = [];
-  let left = limit;
-  let asked = 0;
-  const ask = async (partition: number, after: Key | undefined): Promise<Page> => {
-    const limit = Math.min(left, pageKeys);
+  const prefetchMax = limit === Number.POSITIVE_INFINITY ? prefetchPartitions : 1;
+  const prefetchQueue: Promise<Page>[] = [];
+  let remaining = limit;
+  let nextToFetch = 0;
+  const fetchPage = async (partition: number, after: Key | undefined): Promise<Page> => {
+    const limit = Math.min(remaining, keysPerPage);
     const { result } = await calls
       .run({
-        command: commandOf(scan, partition, after, limit),
-        place: { high: partition * (0x100000000 / partitions) },
+        command: pageCommand(scan, partition, after, limit),
+        position: { high: partition * (0x100000000 / partitions) },
         token: undefined,
         preferred: 0,
         timeoutMs,
         signal,
       })
       .catch(rethrowPageError);
-    if (result.kind !== "page") throw unexpected(result);
+    if (result.kind !== "page") throw unexpectedReplyError(result);
     return result;
   };
   // Retries run when the page is needed, one at a time, so they do not fill the queue again.
@@ -166,31 +183,35 @@ async function* pages<T>(
     after?: Key,
     prefetched?: Promise<Page>,
   ): Promise<Page> => {
-    let pending = prefetched ?? ask(partition, after);
+    let pending = prefetched ?? fetchPage(partition, after);
     for (let retries = scan.retries ?? 0; retries > 0; retries--) {
       try {
         return await pending;
       } catch (error) {
         if (!isClusterError(error, "READ_TIMEOUT")) throw error;
-        pending = ask(partition, after);
+        pending = fetchPage(partition, after);
       }
     }
     return pending;
   };
-  for (let partition = 0; partition < partitions && left > 0; partition++) {
-    const end = Math.min(partitions, partition + aheadMax);
-    for (; asked < end && (asked === partition || calls.hasRoomToSpare); asked++) {
-      const first = ask(asked, undefined);
+  for (let partition = 0; partition < partitions && remaining > 0; partition++) {
+    const end = Math.min(partitions, partition + prefetchMax);
+    for (
+      ;
+      nextToFetch < end && (nextToFetch === partition || calls.hasSpareCapacity);
+      nextToFetch++
+    ) {
+      const first = fetchPage(nextToFetch, undefined);
       // Prevents an unhandled rejection if the scan ends before this page is awaited.
       first.catch(() => undefined);
-      ahead.push(first);
+      prefetchQueue.push(first);
     }
-    let page: Page | undefined = await read(partition, undefined, ahead.shift());
+    let page: Page | undefined = await read(partition, undefined, prefetchQueue.shift());
     while (page !== undefined) {
       for (const entry of page.entries) {
         yield convert(entry);
-        left -= 1;
-        if (left === 0) return;
+        remaining -= 1;
+        if (remaining === 0) return;
       }
       page = page.next === undefined ? undefined : await read(partition, page.next);
     }
@@ -199,7 +220,7 @@ async function* pages<T>(
 
 /** Finds one key by scanning its partition, which is far slower than a `get`. */
 export async function scanForKey(
-  { calls, ring }: ScanParts,
+  { calls, ring }: ClientScanDeps,
   key: Key,
   { remainingMs, signal }: { remainingMs(): number; readonly signal: AbortSignal | undefined },
 ): Promise<Found | undefined> {
@@ -208,16 +229,24 @@ export async function scanForKey(
   let after: Key | undefined;
   do {
     const { result } = await calls.run({
-      command: { kind: "scan", partition, after, limit: pageKeys, bucket, prefix, deadlineMs: 0 },
-      place: key,
+      command: {
+        kind: "scan",
+        partition,
+        after,
+        limit: keysPerPage,
+        bucket,
+        prefix,
+        deadlineMs: 0,
+      },
+      position: key,
       token: undefined,
       preferred: 0,
       timeoutMs: remainingMs(),
       signal,
     });
-    if (result.kind !== "page") throw unexpected(result);
+    if (result.kind !== "page") throw unexpectedReplyError(result);
     const entry = result.entries.find((one) => one.key.bytes.length === prefix.length);
-    if (entry !== undefined) return foundIn(entry.versions);
+    if (entry !== undefined) return foundFromScan(entry.versions);
     after = result.next;
   } while (after !== undefined);
   return undefined;

@@ -21,32 +21,38 @@ import type {
   SiblingInput,
   Stored,
 } from "./api.ts";
-import { inLanes } from "./concurrency.ts";
+import { mapConcurrently } from "./concurrency.ts";
 import { Context } from "./context.ts";
-import type { Increments } from "./increment.ts";
-import { bytesOf, checkOptions, deadlineAfter, listFrom, timeoutFrom } from "./input.ts";
+import type { Incrementer } from "./increment.ts";
+import {
+  checkedKeyList,
+  checkedTimeout,
+  checkOptions,
+  copyInputBytes,
+  deadlineAfter,
+} from "./input.ts";
 import { type ReadWriter, readOptions, type Update } from "./update.ts";
 
 /** Above this many keys, the session evicts the least recently used. */
 const keysMax = 10_000;
 
-export interface SessionParts {
+export interface ClusterSessionDeps {
   readonly bucket: Bucket;
   readonly timeoutMs: number;
   /** The replication factor, which is the largest read quorum. */
   n(): number;
-  readonly increments: Increments;
+  readonly increments: Incrementer;
   /** An update that reads and writes through `session`, so it never builds on an older value. */
   newUpdate(session: ReadWriter, key: BytesInput, options: GetOptions & PutOptions): Update;
 }
 
 export class ClusterSession implements Session {
-  readonly #parts: SessionParts;
+  readonly #deps: ClusterSessionDeps;
   /** The contexts that later reads must include, by hex-encoded key. */
   readonly #seen = new Map<string, readonly Context[]>();
 
-  constructor(parts: SessionParts, token?: string) {
-    this.#parts = parts;
+  constructor(deps: ClusterSessionDeps, token?: string) {
+    this.#deps = deps;
     if (token !== undefined) this.#restore(token);
   }
 
@@ -56,34 +62,34 @@ export class ClusterSession implements Session {
   }
 
   async get(key: BytesInput, options: GetOptions = {}): Promise<Found> {
-    const bytes = bytesOf(key, "key");
-    const name = nameOf(bytes);
-    const left = deadlineAfter(this.#timeoutOf(options));
-    let found = await this.#parts.bucket.get(bytes, options);
+    const bytes = copyInputBytes(key, "key");
+    const hexKey = toHex(bytes);
+    const remainingMs = deadlineAfter(this.#timeoutOf(options));
+    let found = await this.#deps.bucket.get(bytes, options);
     // Raise r by one at a time, because a read with r = n fails if any replica is down.
-    for (let r = (options.r ?? 1) + 1; !this.#satisfies(name, found); r++) {
-      if (r > this.#parts.n()) throw notSatisfied();
-      found = await this.#parts.bucket
-        .get(bytes, { ...options, r, timeoutMs: left() })
+    for (let r = (options.r ?? 1) + 1; !this.#satisfies(hexKey, found); r++) {
+      if (r > this.#deps.n()) throw notSatisfiedError();
+      found = await this.#deps.bucket
+        .get(bytes, { ...options, r, timeoutMs: remainingMs() })
         .catch((cause: unknown) => {
-          throw isUnanswered(cause) ? notSatisfied(cause) : cause;
+          throw isQuorumFailure(cause) ? notSatisfiedError(cause) : cause;
         });
     }
-    return this.#remember(name, found);
+    return this.#remember(hexKey, found);
   }
 
   async put(key: BytesInput, object: BytesInput, options?: PutOptions): Promise<Stored> {
-    const bytes = bytesOf(key, "key");
-    return this.#remember(nameOf(bytes), await this.#parts.bucket.put(bytes, object, options));
+    const bytes = copyInputBytes(key, "key");
+    return this.#remember(toHex(bytes), await this.#deps.bucket.put(bytes, object, options));
   }
 
   async delete(key: BytesInput, options: DeleteOptions = {}): Promise<Stored> {
     checkOptions("delete", options);
-    const bytes = bytesOf(key, "key");
-    const left = deadlineAfter(this.#timeoutOf(options));
+    const bytes = copyInputBytes(key, "key");
+    const remainingMs = deadlineAfter(this.#timeoutOf(options));
     const context = options.context ?? (await this.get(bytes, readOptions(options))).context;
-    const more = { ...options, context, timeoutMs: left() };
-    return this.#remember(nameOf(bytes), await this.#parts.bucket.delete(bytes, more));
+    const deleteOptions = { ...options, context, timeoutMs: remainingMs() };
+    return this.#remember(toHex(bytes), await this.#deps.bucket.delete(bytes, deleteOptions));
   }
 
   async update(
@@ -91,11 +97,11 @@ export class ClusterSession implements Session {
     merge: (values: Uint8Array[]) => BytesInput,
     options: GetOptions & PutOptions = {},
   ): Promise<Stored> {
-    return this.#parts.newUpdate(this, key, options).run(merge);
+    return this.#deps.newUpdate(this, key, options).run(merge);
   }
 
   async increment(key: BytesInput, by = 1, options: GetOptions & PutOptions = {}): Promise<number> {
-    return this.#parts.increments.add(this.#parts.newUpdate(this, key, options), by);
+    return this.#deps.increments.add(this.#deps.newUpdate(this, key, options), by);
   }
 
   async putSiblings(
@@ -103,44 +109,46 @@ export class ClusterSession implements Session {
     siblings: readonly SiblingInput[],
     options?: PutSiblingsOptions,
   ): Promise<Stored> {
-    const bytes = bytesOf(key, "key");
-    const stored = await this.#parts.bucket.putSiblings(bytes, siblings, options);
-    return this.#remember(nameOf(bytes), stored);
+    const bytes = copyInputBytes(key, "key");
+    const stored = await this.#deps.bucket.putSiblings(bytes, siblings, options);
+    return this.#remember(toHex(bytes), stored);
   }
 
   async getMany(keys: readonly BytesInput[], options: GetOptions = {}): Promise<Found[]> {
     checkOptions("getMany", options);
-    const copies = listFrom(keys).map((key) => bytesOf(key, "key"));
-    const left = deadlineAfter(this.#timeoutOf(options));
-    return inLanes(copies, (key) => this.get(key, { ...options, timeoutMs: left() }));
+    const copies = checkedKeyList(keys).map((key) => copyInputBytes(key, "key"));
+    const remainingMs = deadlineAfter(this.#timeoutOf(options));
+    return mapConcurrently(copies, (key) =>
+      this.get(key, { ...options, timeoutMs: remainingMs() }),
+    );
   }
 
   scan(options?: ScanOptions): AsyncIterable<[key: Uint8Array, found: Found]> {
-    return this.#parts.bucket.scan(options);
+    return this.#deps.bucket.scan(options);
   }
 
   #timeoutOf({ timeoutMs }: CallOptions): number {
-    return timeoutFrom(timeoutMs, this.#parts.timeoutMs);
+    return checkedTimeout(timeoutMs, this.#deps.timeoutMs);
   }
 
-  #satisfies(name: string, found: Found): boolean {
-    const seen = this.#seen.get(name) ?? [];
-    const shown = openContext(found.context);
-    return seen.every((context) => includesContext(shown, openContext(context)));
+  #satisfies(hexKey: string, found: Found): boolean {
+    const seen = this.#seen.get(hexKey) ?? [];
+    const received = decodeContext(found.context);
+    return seen.every((context) => includesContext(received, decodeContext(context)));
   }
 
-  #remember<T extends { readonly context: Context }>(name: string, answer: T): T {
-    const { context } = answer;
-    const shown = openContext(context);
-    const others = (this.#seen.get(name) ?? []).filter(
-      (known) => !includesContext(shown, openContext(known)),
+  #remember<T extends { readonly context: Context }>(hexKey: string, result: T): T {
+    const { context } = result;
+    const received = decodeContext(context);
+    const others = (this.#seen.get(hexKey) ?? []).filter(
+      (known) => !includesContext(received, decodeContext(known)),
     );
     // Reinsert the key to keep the map in LRU order.
-    this.#seen.delete(name);
-    this.#seen.set(name, [...others, context]);
+    this.#seen.delete(hexKey);
+    this.#seen.set(hexKey, [...others, context]);
     const [oldest] = this.#seen.keys();
     if (this.#seen.size > keysMax && oldest !== undefined) this.#seen.delete(oldest);
-    return answer;
+    return result;
   }
 
   #restore(token: string): void {
@@ -160,11 +168,11 @@ export class ClusterSession implements Session {
   }
 }
 
-function isUnanswered(error: unknown): boolean {
+function isQuorumFailure(error: unknown): boolean {
   return isClusterError(error, "QUORUM_UNAVAILABLE") || isClusterError(error, "READ_TIMEOUT");
 }
 
-function notSatisfied(cause?: unknown): ClusterError {
+function notSatisfiedError(cause?: unknown): ClusterError {
   return new ClusterError(
     "SESSION_NOT_SATISFIED",
     "the reachable replicas lack writes that this session has seen; retry when " +
@@ -173,10 +181,10 @@ function notSatisfied(cause?: unknown): ClusterError {
   );
 }
 
-function openContext({ bytes }: Context): CausalContext {
+function decodeContext({ bytes }: Context): CausalContext {
   return decodeUnverifiedContext(bytes);
 }
 
-function nameOf(key: Uint8Array): string {
+function toHex(key: Uint8Array): string {
   return Buffer.from(key).toString("hex");
 }

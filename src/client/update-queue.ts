@@ -4,62 +4,62 @@
  */
 import { ClusterError } from "../errors.ts";
 import { AbortWatch } from "./abort-watch.ts";
-import { abortedBy } from "./call.ts";
+import { signalAbortedError } from "./call.ts";
 
-interface Turn {
+interface QueuedUpdate {
   readonly name: string;
   /** The longest wait for earlier updates of the key. */
   readonly waitMs: number;
   readonly signal: AbortSignal | undefined;
 }
 
-export class Turns {
+export class UpdateQueue {
   /** By key. `drained` settles when all updates queued so far have ended. */
   readonly #queues = new Map<string, { size: number; drained: Promise<void> }>();
-  readonly #aborts = new AbortWatch<() => void>((go) => go());
+  readonly #aborts = new AbortWatch<() => void>((wake) => wake());
 
   /** Whether an update of the key is running or waiting. */
   isBusy(name: string): boolean {
     return this.#queues.has(name);
   }
 
-  async take<T>(turn: Turn, act: () => Promise<T>): Promise<T> {
-    const queue = this.#queues.get(turn.name) ?? { size: 0, drained: Promise.resolve() };
-    this.#queues.set(turn.name, queue);
-    const result = queue.size++ === 0 ? act() : this.#wait(turn, queue.drained).then(act);
+  async run<T>(update: QueuedUpdate, action: () => Promise<T>): Promise<T> {
+    const queue = this.#queues.get(update.name) ?? { size: 0, drained: Promise.resolve() };
+    this.#queues.set(update.name, queue);
+    const result = queue.size++ === 0 ? action() : this.#wait(update, queue.drained).then(action);
     // An update that gives up waiting must not let its successor overtake earlier updates.
     queue.drained = Promise.allSettled([queue.drained, result]).then(() => undefined);
     try {
       return await result;
     } finally {
-      if (--queue.size === 0) this.#queues.delete(turn.name);
+      if (--queue.size === 0) this.#queues.delete(update.name);
     }
   }
 
-  async #wait({ waitMs, signal }: Turn, before: Promise<void>): Promise<void> {
+  async #wait({ waitMs, signal }: QueuedUpdate, predecessors: Promise<void>): Promise<void> {
     let isFree = false;
-    const freed = before.then(() => {
+    const freed = predecessors.then(() => {
       isFree = true;
     });
-    await this.pause(waitMs, signal, freed);
+    await this.sleep(waitMs, signal, freed);
     if (isFree) return;
-    if (signal?.aborted) throw abortedBy(signal, "no");
+    if (signal?.aborted) throw signalAbortedError(signal, "no");
     const problem = `earlier updates of this key took more than ${Math.round(waitMs)} ms`;
     throw new ClusterError("OVERLOADED", `${problem}; start fewer at once, or raise timeoutMs`);
   }
 
   /** Resolves after `ms`, or earlier if `signal` aborts or `wakeUp` resolves. */
-  pause(ms: number, signal: AbortSignal | undefined, sooner?: Promise<void>): Promise<void> {
+  sleep(ms: number, signal: AbortSignal | undefined, wakeUp?: Promise<void>): Promise<void> {
     if (signal?.aborted) return Promise.resolve();
     return new Promise((resolve) => {
-      const go = (): void => {
+      const wake = (): void => {
         clearTimeout(timer);
-        if (signal !== undefined) this.#aborts.delete(signal, go);
+        if (signal !== undefined) this.#aborts.delete(signal, wake);
         resolve();
       };
-      const timer = setTimeout(go, ms);
-      if (signal !== undefined) this.#aborts.add(signal, go);
-      void sooner?.then(go);
+      const timer = setTimeout(wake, ms);
+      if (signal !== undefined) this.#aborts.add(signal, wake);
+      void wakeUp?.then(wake);
     });
   }
 }

@@ -10,11 +10,17 @@ import { type Crdt, fromSiblings } from "./crdt/crdt.ts";
 import { gSet } from "./crdt/g-set.ts";
 import { orSet } from "./crdt/or-set.ts";
 import { pnCounter } from "./crdt/pn-counter.ts";
-import { checkOptions, deadlineAfter, signalFrom, timeoutFrom, valueFrom } from "./input.ts";
+import {
+  checkedSignal,
+  checkedTimeout,
+  checkedValue,
+  checkOptions,
+  deadlineAfter,
+} from "./input.ts";
 import { lww } from "./resolvers.ts";
-import { mergedValues, resolverOf, writtenValues } from "./results.ts";
-import { type ScanParts, scanForKey } from "./scan.ts";
-import type { Turns } from "./update-queue.ts";
+import { findBucketResolver, mergedValues, writtenValues } from "./results.ts";
+import { type ClientScanDeps, scanForKey } from "./scan.ts";
+import type { UpdateQueue } from "./update-queue.ts";
 
 /** Writes after which an update stops merging the siblings that other clients keep creating. */
 const roundsMax = 16;
@@ -23,8 +29,8 @@ const backoffRoundsMax = 32;
 
 const crdts: readonly Crdt<unknown>[] = [pnCounter, gSet, orSet];
 
-export interface UpdateParts extends ScanParts {
-  readonly turns: Turns;
+export interface UpdateDeps extends ClientScanDeps {
+  readonly updateQueue: UpdateQueue;
 }
 
 /** A bucket, or a session on it. */
@@ -38,21 +44,21 @@ type Expiry = Pick<PutOptions, "ttlMs" | "expiresAt">;
 export class Update {
   /** Identifies the bucket and the key within a client. */
   readonly name: string;
-  readonly #parts: UpdateParts;
+  readonly #deps: UpdateDeps;
   readonly #target: ReadWriter;
   readonly #key: Key;
   readonly #options: GetOptions & PutOptions;
   readonly #remainingMs: () => number;
   #round = 0;
 
-  constructor(parts: UpdateParts, target: ReadWriter, key: Key, options: GetOptions & PutOptions) {
+  constructor(deps: UpdateDeps, target: ReadWriter, key: Key, options: GetOptions & PutOptions) {
     checkOptions("update", options);
     this.name = `${key.bucket}\0${Buffer.from(key.bytes).toString("latin1")}`;
-    this.#parts = parts;
+    this.#deps = deps;
     this.#target = target;
     this.#key = key;
     this.#options = options;
-    this.#remainingMs = deadlineAfter(timeoutFrom(options.timeoutMs, parts.timeoutMs));
+    this.#remainingMs = deadlineAfter(checkedTimeout(options.timeoutMs, deps.timeoutMs));
   }
 
   /** Whether reads keep one sibling and discard the others. */
@@ -67,14 +73,17 @@ export class Update {
 
   async run(change: Change): Promise<Stored> {
     const { resolve, signal } = this.#options;
-    const turn = { name: this.name, waitMs: this.#remainingMs(), signal: signalFrom(signal) };
-    const { stored, value, merge } = await this.#parts.turns.take(turn, async () => {
+    const queued = { name: this.name, waitMs: this.#remainingMs(), signal: checkedSignal(signal) };
+    const { stored, value, merge } = await this.#deps.updateQueue.run(queued, async () => {
       const { stored, value } = await this.#apply(change);
       // A bucket's resolver applies only to values in its format, such as JSON arrays for `union`.
       if (this.#bucketResolver()?.([{ value, time: 0, actor: "" }])) return { stored, value };
       const merge = resolve === undefined ? crdtMergeFor(value) : (found: Found) => found.value;
       if (merge !== undefined) return { stored, value, merge };
-      return { stored: await this.#repeatUntilOne(stored, change).catch(throwAsApplied), value };
+      return {
+        stored: await this.#repeatUntilNoSiblings(stored, change).catch(throwAsApplied),
+        value,
+      };
     });
     // The change is stored, so a failure to merge siblings must not make the caller repeat it.
     return merge ? this.#mergeSiblings(stored, value, merge).catch(() => stored) : stored;
@@ -85,7 +94,7 @@ export class Update {
     for (;;) {
       const startedAt = performance.now();
       const found = await this.#read();
-      const value = valueFrom(change([...mergedValues(found)]));
+      const value = checkedValue(change([...mergedValues(found)]));
       try {
         return { stored: await this.#write(value, found), value };
       } catch (error) {
@@ -95,7 +104,7 @@ export class Update {
     }
   }
 
-  async #repeatUntilOne(first: Stored, change: Change): Promise<Stored> {
+  async #repeatUntilNoSiblings(first: Stored, change: Change): Promise<Stored> {
     let stored = first;
     let found = await this.#read();
     for (let writes = 1; found.values.length > 1; writes++) {
@@ -122,7 +131,7 @@ export class Update {
     let own = written;
     const isPending = ({ values }: Found): boolean =>
       values.length > 1 && values.some((value) => Buffer.compare(value, own) === 0);
-    for (let round = 1; round < roundsMax && !this.#parts.turns.isBusy(this.name); round++) {
+    for (let round = 1; round < roundsMax && !this.#deps.updateQueue.isBusy(this.name); round++) {
       const startedAt = performance.now();
       if (!isPending(await this.#read())) break;
       await this.#backOff(startedAt);
@@ -135,8 +144,10 @@ export class Update {
     return stored;
   }
 
-  #bucketResolver(): ReturnType<typeof resolverOf> {
-    return this.hasCustomResolver ? undefined : resolverOf(this.#parts.ring(), this.#key.bucket);
+  #bucketResolver(): ReturnType<typeof findBucketResolver> {
+    return this.hasCustomResolver
+      ? undefined
+      : findBucketResolver(this.#deps.ring(), this.#key.bucket);
   }
 
   #read(): Promise<Found> {
@@ -156,11 +167,11 @@ export class Update {
 
   async #keptExpiry(found: Found): Promise<Expiry> {
     const { signal } = this.#options;
-    const ring = this.#parts.ring();
+    const ring = this.#deps.ring();
     // In protocol 1, only scan pages carry expiry times.
     const source =
       found.expiries === undefined
-        ? await scanForKey(this.#parts, this.#key, {
+        ? await scanForKey(this.#deps, this.#key, {
             remainingMs: this.#remainingMs,
             signal,
           }).catch(throwAsExpiryLookup)
@@ -179,7 +190,7 @@ export class Update {
     const roundMs = performance.now() - roundStartedAt;
     this.#round += 1;
     const ms = Math.random() * roundMs * Math.min(backoffRoundsMax, 2 ** this.#round);
-    return this.#parts.turns.pause(Math.min(ms, this.#remainingMs()), this.#options.signal);
+    return this.#deps.updateQueue.sleep(Math.min(ms, this.#remainingMs()), this.#options.signal);
   }
 }
 
@@ -191,9 +202,9 @@ function isContended(error: unknown): boolean {
 /** The winner's expiry under last-write-wins; otherwise the latest, so no data expires early. */
 function expiryOf(found: Found, isLww: boolean): number {
   const values = writtenValues(found);
-  const counts = (i: number): boolean =>
+  const isRelevant = (i: number): boolean =>
     !isLww || !values.some((one) => isLaterWrite(one, values[i]!));
-  return Math.max(...(found.expiries ?? []).filter((_, i) => counts(i)));
+  return Math.max(...(found.expiries ?? []).filter((_, i) => isRelevant(i)));
 }
 
 function crdtMergeFor(value: Uint8Array): Merge | undefined {

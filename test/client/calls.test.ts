@@ -1,6 +1,6 @@
 /** Calls under way, against lines that a test holds in its hands, in a time that stands still. */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { Calls } from "../../src/client/calls.ts";
+import { CallDispatcher } from "../../src/client/calls.ts";
 import { asking, getting, noToken, pass, putting, turn, watch, world } from "./fake-lines.ts";
 import { found, refusal, stored } from "./fake-node.ts";
 
@@ -249,14 +249,14 @@ describe("waiting calls", () => {
     lines[0].isUsable = false;
     for (const timeoutMs of [1000, 2000, 3000]) watch(calls.run(asking(getting, { timeoutMs })));
     lines[0].isUsable = true;
-    calls.retry();
+    calls.dispatchWaiting();
     const left = lines[0].sent.map(({ command }) => (command as typeof getting).deadlineMs);
     expect(left).toEqual([950, 1950, 2950]);
   });
 
   test("that find every connection full are OVERLOADED at the deadline", async () => {
-    const calls = new Calls({
-      lines: { choose: () => undefined, describeFailures: () => undefined },
+    const calls = new CallDispatcher({
+      connections: { choose: () => undefined, describeFailures: () => undefined },
       callsMax: 10,
       hedge: true,
     });
@@ -285,8 +285,8 @@ test("close settles everything, says what is in doubt, and leaves no timer", asy
   ]);
   expect(vi.getTimerCount()).toBe(0);
   // Late news of any kind changes nothing.
-  for (const { waiter } of lines[0].sent) waiter.answered({ result: stored, ...noToken });
+  for (const { waiter } of lines[0].sent) waiter.onReply({ result: stored, ...noToken });
   lines[1].lose();
-  calls.retry();
+  calls.dispatchWaiting();
   expect(vi.getTimerCount()).toBe(0);
 });

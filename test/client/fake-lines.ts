@@ -1,9 +1,9 @@
 /** Lines that a test holds in its hands, calls on them, and time that passes when it says so. */
 import { vi } from "vitest";
-import type { Line, Request } from "../../src/client/call.ts";
-import { Calls } from "../../src/client/calls.ts";
-import type { Answer, Waiter } from "../../src/client/connection.ts";
-import { pickOf } from "../../src/client/routing.ts";
+import type { CallRequest, NodeConnection } from "../../src/client/call.ts";
+import { CallDispatcher } from "../../src/client/calls.ts";
+import type { NodeReply, ReplyListener } from "../../src/client/connection.ts";
+import { pickCandidate } from "../../src/client/routing.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Command } from "../../src/core/commands.ts";
 import type { ClusterError } from "../../src/errors.ts";
@@ -11,53 +11,53 @@ import type { ClusterError } from "../../src/errors.ts";
 const key = keyOf("", new Uint8Array([1]));
 export const noToken = { token: undefined };
 
-export class FakeLine implements Line {
+export class FakeLine implements NodeConnection {
   latencyMs = 1;
-  heardAt = 0;
+  lastReceivedAt = 0;
   avoidUntil = 0;
-  readonly sent: { readonly command: Command; readonly waiter: Waiter }[] = [];
+  readonly sent: { readonly command: Command; readonly waiter: ReplyListener }[] = [];
   readonly forgotten: number[] = [];
   isUsable = true;
 
-  send(command: Command, _token: Uint8Array | undefined, waiter: Waiter): number {
+  send(command: Command, _token: Uint8Array | undefined, waiter: ReplyListener): number {
     return this.sent.push({ command, waiter });
   }
 
-  forget(request: number): void {
+  cancel(request: number): void {
     this.forgotten.push(request);
   }
 
-  took(): void {}
+  recordLatency(): void {}
 
-  waited(_now: number, _ms: number, _timeoutMs: number): void {}
+  adjustWindow(_now: number, _ms: number, _timeoutMs: number): void {}
 
   /** It says something, be it of no matter. */
   speak(): void {
-    this.heardAt = performance.now();
+    this.lastReceivedAt = performance.now();
   }
 
-  answer(result: Answer["result"], at = this.sent.length - 1): void {
+  answer(result: NodeReply["result"], at = this.sent.length - 1): void {
     this.speak();
-    this.sent[at]?.waiter.answered({ result, ...noToken });
+    this.sent[at]?.waiter.onReply({ result, ...noToken });
   }
 
   lose(): void {
     this.isUsable = false;
-    for (const { waiter } of this.sent) waiter.lost("the line was cut");
+    for (const { waiter } of this.sent) waiter.onDisconnect("the line was cut");
   }
 }
 
 export function world(count: number, more: { callsMax?: number; hedge?: boolean } = {}) {
   const lines = Array.from({ length: count }, () => new FakeLine());
-  const calls = new Calls({
-    lines: {
+  const calls = new CallDispatcher({
+    connections: {
       choose: (_request, tried) => {
         const usable = lines.filter(({ isUsable }) => isUsable);
-        return pickOf(usable, { tried, now: performance.now() });
+        return pickCandidate(usable, { tried, now: performance.now() });
       },
       describeFailures: () => {
         if (lines.some(({ isUsable }) => isUsable)) return undefined;
-        return { code: "NO_ENDPOINT", why: "a:1 (refused), b:2 (refused)", isFinal: false };
+        return { code: "NO_ENDPOINT", reason: "a:1 (refused), b:2 (refused)", isPermanent: false };
       },
     },
     callsMax: more.callsMax ?? 100,
@@ -102,10 +102,10 @@ export const administering: Command = {
   deadlineMs: 0,
 };
 
-export function asking(command: Command, more: Partial<Request> = {}): Request {
+export function asking(command: Command, more: Partial<CallRequest> = {}): CallRequest {
   return {
     command,
-    place: key,
+    position: key,
     token: undefined,
     preferred: 0,
     timeoutMs: 5000,
@@ -115,11 +115,11 @@ export function asking(command: Command, more: Partial<Request> = {}): Request {
 }
 
 /** How a call ended, seen without waiting: undefined while it is under way. */
-export function watch(promise: Promise<Answer>): {
-  result?: Answer["result"];
+export function watch(promise: Promise<NodeReply>): {
+  result?: NodeReply["result"];
   error?: ClusterError;
 } {
-  const end: { result?: Answer["result"]; error?: ClusterError } = {};
+  const end: { result?: NodeReply["result"]; error?: ClusterError } = {};
   promise.then(
     ({ result }) => {
       end.result = result;

@@ -25,7 +25,7 @@ describe("a second node", () => {
   test("is asked after an unusually long wait, and the first is then avoided", async () => {
     const { calls, lines } = world(2);
     const end = watch(calls.run(asking(getting)));
-    lines[0].heardAt = performance.now();
+    lines[0].lastReceivedAt = performance.now();
     await pass(20);
     expect(lines[1].sent.length).toBe(0);
     await pass(10);
@@ -41,14 +41,14 @@ describe("a second node", () => {
     const { calls, lines } = world(2);
     lines[0].latencyMs = 20;
     watch(calls.run(asking(getting)));
-    lines[0].heardAt = performance.now();
+    lines[0].lastReceivedAt = performance.now();
     await pass(75);
     expect(lines[1].sent.length).toBe(0);
     await pass(10);
     expect(lines[1].sent.length).toBe(1);
     const without = world(2, { hedge: false });
     watch(without.calls.run(asking(getting)));
-    without.lines[0].heardAt = performance.now();
+    without.lines[0].lastReceivedAt = performance.now();
     await pass(900);
     expect(without.lines[1].sent.length).toBe(0);
   });
@@ -57,7 +57,7 @@ describe("a second node", () => {
     const { calls, lines } = world(2);
     lines[1].avoidUntil = Number.POSITIVE_INFINITY;
     for (let i = 0; i < 60; i++) watch(calls.run(asking(getting)));
-    lines[0].heardAt = performance.now();
+    lines[0].lastReceivedAt = performance.now();
     await pass(30);
     expect(lines[0].sent.length).toBe(60);
     expect(lines[1].sent.length).toBeGreaterThanOrEqual(3);

@@ -56,12 +56,12 @@ describe("endpoints", () => {
 describe("keys and values", () => {
   test("may come from another realm, which has a Uint8Array of its own", () => {
     const foreign: Uint8Array = runInNewContext("new Uint8Array([65, 66])");
-    expect(input.bytesOf(foreign, "key")).toEqual(new Uint8Array([65, 66]));
+    expect(input.copyInputBytes(foreign, "key")).toEqual(new Uint8Array([65, 66]));
   });
 
   test("are copied, also out of a Buffer, whose slice would be a view", () => {
     for (const given of [new Uint8Array([1, 2]), Buffer.from([1, 2])]) {
-      const copy = input.bytesOf(given, "key");
+      const copy = input.copyInputBytes(given, "key");
       given[0] = 9;
       expect([...copy]).toEqual([1, 2]);
       expect(Object.getPrototypeOf(copy)).toBe(Uint8Array.prototype);
@@ -69,13 +69,13 @@ describe("keys and values", () => {
   });
 
   test.each([
-    ["KEY_EMPTY", () => input.keyFrom("", "")],
-    ["KEY_TOO_LARGE", () => input.keyFrom("", "x".repeat(1025))],
-    ["KEY_TOO_LARGE", () => input.prefixFrom("x".repeat(1025))],
-    ["KEY_ENCODING", () => input.keyFrom("", "\ud800")],
-    ["KEY_ENCODING", () => input.valueFrom("\udc00")],
-    ["VALUE_TOO_LARGE", () => input.valueFrom(new Uint8Array((1 << 20) + 1))],
-    ["CONTEXT_TOO_LARGE", () => input.contextFrom(new Context(new Uint8Array(8193)))],
+    ["KEY_EMPTY", () => input.checkedKey("", "")],
+    ["KEY_TOO_LARGE", () => input.checkedKey("", "x".repeat(1025))],
+    ["KEY_TOO_LARGE", () => input.checkedPrefix("x".repeat(1025))],
+    ["KEY_ENCODING", () => input.checkedKey("", "\ud800")],
+    ["KEY_ENCODING", () => input.checkedValue("\udc00")],
+    ["VALUE_TOO_LARGE", () => input.checkedValue(new Uint8Array((1 << 20) + 1))],
+    ["CONTEXT_TOO_LARGE", () => input.checkedContext(new Context(new Uint8Array(8193)))],
     ["CONTEXT_INVALID", () => Context.parse("not base64!")],
     ["CONTEXT_INVALID", () => Context.parse("abcde")],
     ["INVALID_ARGUMENT", () => input.checkBucket("")],
@@ -86,22 +86,22 @@ describe("keys and values", () => {
   });
 
   test("at their limits are accepted", () => {
-    expect(input.keyFrom("", "x".repeat(1024)).bytes.length).toBe(1024);
-    expect(input.valueFrom(new Uint8Array(1 << 20)).length).toBe(1 << 20);
-    expect(input.prefixFrom(undefined).length).toBe(0);
+    expect(input.checkedKey("", "x".repeat(1024)).bytes.length).toBe(1024);
+    expect(input.checkedValue(new Uint8Array(1 << 20)).length).toBe(1 << 20);
+    expect(input.checkedPrefix(undefined).length).toBe(0);
     expect(() => input.checkBucket("ü".repeat(32))).not.toThrow();
   });
 
   test("of another type are a TypeError that says which", () => {
-    expect(refused(() => input.keyFrom("", 7 as never))).toMatchObject({
+    expect(refused(() => input.checkedKey("", 7 as never))).toMatchObject({
       name: "TypeError",
       message: "a key is a string or a Uint8Array, not number",
     });
-    expect(refused(() => input.listFrom("text" as never))).toMatchObject({
+    expect(refused(() => input.checkedKeyList("text" as never))).toMatchObject({
       message: "keys are an array of strings or Uint8Arrays, not string",
     });
-    expect(refused(() => input.contextFrom("text" as never))).toBeInstanceOf(TypeError);
-    expect(refused(() => input.signalFrom({} as never))).toBeInstanceOf(TypeError);
+    expect(refused(() => input.checkedContext("text" as never))).toBeInstanceOf(TypeError);
+    expect(refused(() => input.checkedSignal({} as never))).toBeInstanceOf(TypeError);
     expect(refused(() => input.checkBucket(1 as never))).toBeInstanceOf(TypeError);
   });
 });
@@ -109,7 +109,7 @@ describe("keys and values", () => {
 describe("numbers", () => {
   // A string would pass the comparisons, and be glued to the time of day.
   test.each([9, 60_001, Number.NaN, -1, "100", {}, true])("timeoutMs is not %j", (given) => {
-    expect(refused(() => input.timeoutFrom(given as never))).toMatchObject({
+    expect(refused(() => input.checkedTimeout(given as never))).toMatchObject({
       code: "DEADLINE_INVALID",
       message: expect.stringContaining("10 to 60000"),
     });
@@ -118,7 +118,7 @@ describe("numbers", () => {
   // A whole number that the wire cannot hold would fail where nobody expects it.
   test.each([0, -1, 1.5, 8, 1e300, "2", Number.NaN])("r and w are not %j", (given) => {
     for (const name of ["r", "w"] as const) {
-      expect(refused(() => input.quorumFrom(name, given as never))).toMatchObject({
+      expect(refused(() => input.checkedQuorum(name, given as never))).toMatchObject({
         code: "QUORUM_INVALID",
         message: expect.stringContaining(`${name} is`),
       });
@@ -126,26 +126,28 @@ describe("numbers", () => {
   });
 
   test.each([0, -5, Number.NEGATIVE_INFINITY, 4e14, "5"])("ttlMs is not %j", (given) => {
-    expect(refused(() => input.ttlFrom(given as never))).toMatchObject({ code: "TTL_INVALID" });
+    expect(refused(() => input.toWireTtl(given as never))).toMatchObject({ code: "TTL_INVALID" });
   });
 
   test.each([-1, 0.5, "5"])("limit is not %j", (given) => {
-    expect(refused(() => input.limitFrom(given as never))).toMatchObject({ code: "RANGE_INVALID" });
+    expect(refused(() => input.checkedLimit(given as never))).toMatchObject({
+      code: "RANGE_INVALID",
+    });
   });
 
   test("within their bounds are taken", () => {
     expect([
-      input.timeoutFrom(10),
-      input.timeoutFrom(60_000),
-      input.timeoutFrom(undefined),
+      input.checkedTimeout(10),
+      input.checkedTimeout(60_000),
+      input.checkedTimeout(undefined),
     ]).toEqual([10, 60_000, 5000]);
-    expect([input.quorumFrom("r", 7), input.ttlFrom(0.5)]).toEqual([7, 1]);
+    expect([input.checkedQuorum("r", 7), input.toWireTtl(0.5)]).toEqual([7, 1]);
     // Never, and what the bucket says.
-    expect([input.ttlFrom(Number.POSITIVE_INFINITY), input.ttlFrom(undefined)]).toEqual([
+    expect([input.toWireTtl(Number.POSITIVE_INFINITY), input.toWireTtl(undefined)]).toEqual([
       0,
       undefined,
     ]);
-    expect(input.limitFrom(undefined)).toBe(Number.POSITIVE_INFINITY);
+    expect(input.checkedLimit(undefined)).toBe(Number.POSITIVE_INFINITY);
   });
 });
 
@@ -159,7 +161,7 @@ test.each([
   { token: "ü" },
   { timeout: 1000 },
 ])("connect does not take %j", (options) => {
-  expect(refused(() => input.settingsFrom(options as never))).toMatchObject({
+  expect(refused(() => input.resolveConnectOptions(options as never))).toMatchObject({
     code: "INVALID_ARGUMENT",
   });
 });

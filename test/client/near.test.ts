@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, test } from "vitest";
 import type { Client, ConnectOptions } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
-import { nearestOf } from "../../src/client/routing.ts";
+import { chooseDataCentre } from "../../src/client/routing.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { ringOf, until } from "../server/helpers.ts";
 import { FarLink } from "../support/far-link.ts";
@@ -70,13 +70,13 @@ describe("the nearest data centre", () => {
   const none = { wanted: undefined, present: undefined };
 
   test("is the one that answers soonest", () => {
-    expect(nearestOf(distances, none)).toBe("east");
-    expect(nearestOf(distances, { ...none, present: "west" })).toBe("east");
+    expect(chooseDataCentre(distances, none)).toBe("east");
+    expect(chooseDataCentre(distances, { ...none, current: "west" })).toBe("east");
   });
 
   test("is the one that the program names, if anybody of it is there", () => {
-    expect(nearestOf(distances, { ...none, wanted: "west" })).toBe("west");
-    expect(nearestOf(distances, { ...none, wanted: "south" })).toBe("east");
+    expect(chooseDataCentre(distances, { ...none, requested: "west" })).toBe("west");
+    expect(chooseDataCentre(distances, { ...none, requested: "south" })).toBe("east");
   });
 
   test("stays what it is while another is hardly nearer", () => {
@@ -84,8 +84,8 @@ describe("the nearest data centre", () => {
       ["west", 3],
       ["east", 1.4],
     ]);
-    expect(nearestOf(close, { ...none, present: "west" })).toBe("west");
-    expect(nearestOf(new Map(), { ...none, present: "west" })).toBe("west");
+    expect(chooseDataCentre(close, { ...none, current: "west" })).toBe("west");
+    expect(chooseDataCentre(new Map(), { ...none, current: "west" })).toBe("west");
   });
 });
 

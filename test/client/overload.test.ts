@@ -1,8 +1,8 @@
 /** More requests than nodes can answer: what clients send, and whether it ends with the load. */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { Calls } from "../../src/client/calls.ts";
-import { inFlightMax, Window } from "../../src/client/request-window.ts";
-import { pickOf } from "../../src/client/routing.ts";
+import { CallDispatcher } from "../../src/client/calls.ts";
+import { inFlightMax, RequestWindow } from "../../src/client/request-window.ts";
+import { pickCandidate } from "../../src/client/routing.ts";
 import { asking, FakeLine, pass, putting } from "./fake-lines.ts";
 import { stored } from "./fake-node.ts";
 
@@ -10,18 +10,18 @@ describe("the window of a connection", () => {
   const late = { waited: 900, timeoutMs: 1_000 };
 
   /** One answer each 10 ms for so long. */
-  function answers(window: Window, from: number, to: number, waitedMs: number): void {
-    for (let now = from; now < to; now += 10) window.waited(now, waitedMs, late.timeoutMs);
+  function answers(window: RequestWindow, from: number, to: number, waitedMs: number): void {
+    for (let now = from; now < to; now += 10) window.record(now, waitedMs, late.timeoutMs);
   }
 
   test("is as wide as a node takes, and stays so while answers come in time", () => {
-    const window = new Window();
+    const window = new RequestWindow();
     answers(window, 1_000, 5_000, 200);
     expect(window.size).toBe(inFlightMax);
   });
 
   test("narrows when even the quickest answer is late, and never closes", () => {
-    const window = new Window();
+    const window = new RequestWindow();
     answers(window, 1_000, 1_200, late.waited);
     expect(window.size).toBe(139);
     answers(window, 1_200, 30_000, late.waited);
@@ -29,17 +29,17 @@ describe("the window of a connection", () => {
   });
 
   test("is not narrowed twice for what was sent before", () => {
-    const window = new Window();
+    const window = new RequestWindow();
     answers(window, 1_000, 1_900, late.waited);
     expect(window.size).toBe(139);
   });
 
   test("does not mind slow answers among quick ones, and widens again", () => {
-    const window = new Window();
+    const window = new RequestWindow();
     answers(window, 1_000, 5_000, late.waited);
     const narrow = window.size;
     for (let now = 5_000; now < 7_000; now += 10) {
-      window.waited(now, now % 100 === 0 ? 5 : 50 + (now % 3) * late.waited, late.timeoutMs);
+      window.record(now, now % 100 === 0 ? 5 : 50 + (now % 3) * late.waited, late.timeoutMs);
     }
     expect(window.size).toBeGreaterThan(4 * narrow);
   });
@@ -49,12 +49,12 @@ describe("nodes that are asked for more than they can", () => {
   const timeoutMs = 2_000;
   const serviceMs = 3;
   let lines: BusyLine[];
-  let calls: Calls;
+  let calls: CallDispatcher;
   let count: number;
 
   /** Does one request after the other, also those whose client has long given up. */
   class BusyLine extends FakeLine {
-    readonly #window = new Window();
+    readonly #window = new RequestWindow();
     readonly #open = new Set<number>();
     #done = 0;
 
@@ -69,13 +69,13 @@ describe("nodes that are asked for more than they can", () => {
       return number;
     }
 
-    override forget(number: number): void {
+    override cancel(number: number): void {
       this.#open.delete(number);
       this.#look();
     }
 
-    override waited(now: number, ms: number, ofMs: number): void {
-      this.#window.waited(now, ms, ofMs);
+    override adjustWindow(now: number, ms: number, ofMs: number): void {
+      this.#window.record(now, ms, ofMs);
       this.#look();
     }
 
@@ -95,12 +95,12 @@ describe("nodes that are asked for more than they can", () => {
     vi.advanceTimersByTime(1_000);
     count = 0;
     lines = [new BusyLine(), new BusyLine(), new BusyLine()];
-    calls = new Calls({
-      lines: {
+    calls = new CallDispatcher({
+      connections: {
         choose(_request, tried) {
           const usable = lines.filter(({ isUsable }) => isUsable);
           usable.sort((a, b) => a.load - b.load);
-          return pickOf(usable, { tried, now: performance.now() });
+          return pickCandidate(usable, { tried, now: performance.now() });
         },
         describeFailures: () => undefined,
       },

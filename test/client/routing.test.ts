@@ -1,6 +1,11 @@
 /** Which node to ask: the decisions alone. */
 import { describe, expect, test } from "vitest";
-import { downIn, inOrder, pickOf, pickUpFirst } from "../../src/client/routing.ts";
+import {
+  downByMajority,
+  pickCandidate,
+  pickPreferringLive,
+  rankOwners,
+} from "../../src/client/routing.ts";
 
 function order(more: {
   readonly preferred?: number;
@@ -8,11 +13,11 @@ function order(more: {
   readonly costs?: Readonly<Record<number, number>>;
   readonly far?: readonly number[];
 }) {
-  return inOrder({
+  return rankOwners({
     owners: [3, 1, 2],
     preferred: more.preferred ?? 0,
     isDown: (node) => more.down?.includes(node) ?? false,
-    isNear: (node) => !more.far?.includes(node),
+    isLocal: (node) => !more.far?.includes(node),
     costOf: (node) => more.costs?.[node] ?? 1,
   });
 }
@@ -48,7 +53,7 @@ describe("owners", () => {
 describe("between who is up and who is down", () => {
   const [quick, slow, down] = [{ avoidUntil: 0 }, { avoidUntil: 200 }, { avoidUntil: 0 }];
   const pick = (up: { avoidUntil: number }[], ...tried: { avoidUntil: number }[]) =>
-    pickUpFirst(up, [down], { tried: new Set(tried), now: 100 });
+    pickPreferringLive(up, [down], { tried: new Set(tried), now: 100 });
 
   test("down ones are asked when all others were, also those that let a request wait", () => {
     expect(pick([slow, quick])).toBe(quick);
@@ -66,7 +71,7 @@ describe("between who is up and who is down", () => {
 describe("among candidates", () => {
   const [a, b, c] = [{ avoidUntil: 0 }, { avoidUntil: 0 }, { avoidUntil: 200 }];
   const pick = (candidates: { avoidUntil: number }[], ...tried: { avoidUntil: number }[]) =>
-    pickOf(candidates, { tried: new Set(tried), now: 100 });
+    pickCandidate(candidates, { tried: new Set(tried), now: 100 });
 
   test("the first that was not tried is taken", () => {
     expect(pick([a, b, c])).toBe(a);
@@ -86,10 +91,10 @@ describe("among candidates", () => {
 });
 
 test("a node is down when more than half of those that tell say so", () => {
-  expect([...downIn([[1], [1], []])]).toEqual([1]);
-  expect([...downIn([[1], []])]).toEqual([]);
-  expect([...downIn([[4]])]).toEqual([4]);
+  expect([...downByMajority([[1], [1], []])]).toEqual([1]);
+  expect([...downByMajority([[1], []])]).toEqual([]);
+  expect([...downByMajority([[4]])]).toEqual([4]);
   // One that is cut off says it of all the others.
-  expect([...downIn([[2, 3, 4, 5], [1], [1]])]).toEqual([1]);
-  expect([...downIn([])]).toEqual([]);
+  expect([...downByMajority([[2, 3, 4, 5], [1], [1]])]).toEqual([1]);
+  expect([...downByMajority([])]).toEqual([]);
 });

@@ -5,7 +5,7 @@ import type { Bucket, Found, GetOptions, PutOptions } from "../../src/client/api
 import { Context } from "../../src/client/context.ts";
 import { ClusterSession } from "../../src/client/session.ts";
 import { Update } from "../../src/client/update.ts";
-import { Turns } from "../../src/client/update-queue.ts";
+import { UpdateQueue } from "../../src/client/update-queue.ts";
 import { keyOf } from "../../src/core/base/key.ts";
 import { decodeUnverifiedContext, signContext } from "../../src/core/protocol/context-token.ts";
 import {
@@ -81,7 +81,7 @@ function sealed(context: Parameters<typeof signContext>[0]["context"]): Context 
 }
 
 function session(replicas: Replicas, token?: string): ClusterSession {
-  const parts = { timeoutMs: 5000, ring: () => undefined, turns: new Turns() };
+  const parts = { timeoutMs: 5000, ring: () => undefined, turns: new UpdateQueue() };
   const newUpdate = (own, key, options) =>
     new Update(parts, own, keyOf("", Buffer.from(key)), options);
   return new ClusterSession({ ...parts, bucket: replicas.bucket, n: () => 3, newUpdate }, token);

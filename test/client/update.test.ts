@@ -1,7 +1,7 @@
 /** `update`, `increment` and `putSiblings` on a real three-node cluster. */
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { Increments } from "../../src/client/increment.ts";
-import { Turns } from "../../src/client/update-queue.ts";
+import { Incrementer } from "../../src/client/increment.ts";
+import { UpdateQueue } from "../../src/client/update-queue.ts";
 import { type Client, fromSiblings, pnCounter } from "../../src/index.ts";
 import { NodeFixture } from "../server/node-fixture.ts";
 import { text } from "./fake-node.ts";
@@ -69,7 +69,7 @@ test("increment counts exactly and refuses other values", async () => {
 });
 
 test("increment loses nothing after a stale read", async () => {
-  const increments = new Increments();
+  const increments = new Incrementer();
   const written = [];
   const readingFirst = (count) => ({
     name: "key",
@@ -81,10 +81,10 @@ test("increment loses nothing after a stale read", async () => {
 });
 
 test("an update that stops waiting neither runs nor lets the next one overtake", async () => {
-  const turns = new Turns();
+  const turns = new UpdateQueue();
   const order = [];
   let finish = () => {};
-  const take = (waitMs, act) => turns.take({ name: "key", waitMs }, act);
+  const take = (waitMs, act) => turns.run({ name: "key", waitMs }, act);
   const first = take(
     1,
     () =>

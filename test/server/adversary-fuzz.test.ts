@@ -18,7 +18,7 @@ import {
   readSubject,
 } from "../../bin/lib/certificates/certificate.ts";
 import { childElements } from "../../bin/lib/certificates/der.ts";
-import { tlsFrom } from "../../src/client/tls.ts";
+import { checkedTlsOptions } from "../../src/client/tls.ts";
 import { isClusterError } from "../../src/errors.ts";
 import { parseCertificateIdentity } from "../../src/server/auth/certificates.ts";
 import { ProofVerifier, parseSecrets, prove } from "../../src/server/auth/peer-proof.ts";
@@ -266,7 +266,7 @@ describe("a certificate", () => {
 
   test("with mutated PEM is accepted or rejected with INVALID_ARGUMENT", async () => {
     await forEachMutation(certificate, async (mutated) => {
-      await ignoreCodes(["INVALID_ARGUMENT"], () => tlsFrom({ ca: mutated }));
+      await ignoreCodes(["INVALID_ARGUMENT"], () => checkedTlsOptions({ ca: mutated }));
     });
   });
 });

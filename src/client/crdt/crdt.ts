@@ -55,7 +55,7 @@ export function decodeJson(bytes: Uint8Array): unknown {
 /**
  * Returns undefined unless `bytes` is a JSON object with exactly this type tag and these fields.
  */
-export function fieldsOf(
+export function decodeTaggedObject(
   bytes: Uint8Array,
   type: string,
   names: readonly string[],
@@ -71,13 +71,13 @@ export function fieldsOf(
 }
 
 /** Returns undefined unless `value` is an array of distinct strings. */
-export function stringSetOf(value: unknown): ReadonlySet<string> | undefined {
+export function parseStringSet(value: unknown): ReadonlySet<string> | undefined {
   if (!Array.isArray(value) || !value.every((item) => typeof item === "string")) return undefined;
   const set = new Set<string>(value);
   return set.size === value.length ? set : undefined;
 }
 
 /** Encoders sort their output so that equal states have equal bytes. */
-export function sorted(items: Iterable<string>): string[] {
+export function sortedStrings(items: Iterable<string>): string[] {
   return [...items].sort();
 }

@@ -3,7 +3,13 @@
  *
  *     {"type":"g-set","items":["x","y"]}
  */
-import { type Crdt, encodeJson, fieldsOf, sorted, stringSetOf } from "./crdt.ts";
+import {
+  type Crdt,
+  decodeTaggedObject,
+  encodeJson,
+  parseStringSet,
+  sortedStrings,
+} from "./crdt.ts";
 
 export type GSet = ReadonlySet<string>;
 
@@ -15,6 +21,6 @@ export const gSet: GSetType = {
   empty: new Set(),
   add: (set, item) => new Set(set).add(item),
   merge: (a, b) => new Set([...a, ...b]),
-  encode: (set) => encodeJson({ type: "g-set", items: sorted(set) }),
-  decode: (bytes) => stringSetOf(fieldsOf(bytes, "g-set", ["items"])?.["items"]),
+  encode: (set) => encodeJson({ type: "g-set", items: sortedStrings(set) }),
+  decode: (bytes) => parseStringSet(decodeTaggedObject(bytes, "g-set", ["items"])?.["items"]),
 };

@@ -5,7 +5,13 @@
  *
  *     {"type":"or-set","items":{"milk":["5f0c…"]},"removed":["91ab…"]}
  */
-import { type Crdt, encodeJson, fieldsOf, sorted, stringSetOf } from "./crdt.ts";
+import {
+  type Crdt,
+  decodeTaggedObject,
+  encodeJson,
+  parseStringSet,
+  sortedStrings,
+} from "./crdt.ts";
 
 type Tags = ReadonlySet<string>;
 
@@ -32,12 +38,12 @@ export const orSet: OrSetType = {
   }),
 
   remove: ({ items, removed }, item) => {
-    const left = new Map(items);
-    left.delete(item);
-    return { items: left, removed: new Set([...removed, ...(items.get(item) ?? [])]) };
+    const remaining = new Map(items);
+    remaining.delete(item);
+    return { items: remaining, removed: new Set([...removed, ...(items.get(item) ?? [])]) };
   },
 
-  items: ({ items }) => sorted(items.keys()),
+  items: ({ items }) => sortedStrings(items.keys()),
 
   merge: (a, b) => {
     const removed = new Set([...a.removed, ...b.removed]);
@@ -54,24 +60,24 @@ export const orSet: OrSetType = {
     encodeJson({
       type: "or-set",
       items: Object.fromEntries(
-        sorted(items.keys()).map((item) => [item, sorted(items.get(item) ?? [])]),
+        sortedStrings(items.keys()).map((item) => [item, sortedStrings(items.get(item) ?? [])]),
       ),
-      removed: sorted(removed),
+      removed: sortedStrings(removed),
     }),
 
   decode: (bytes) => {
-    const fields = fieldsOf(bytes, "or-set", ["items", "removed"]);
-    const removed = stringSetOf(fields?.["removed"]);
-    const items = itemsOf(fields?.["items"]);
+    const fields = decodeTaggedObject(bytes, "or-set", ["items", "removed"]);
+    const removed = parseStringSet(fields?.["removed"]);
+    const items = parseItems(fields?.["items"]);
     return items === undefined || removed === undefined ? undefined : { items, removed };
   },
 };
 
-function itemsOf(value: unknown): ReadonlyMap<string, Tags> | undefined {
+function parseItems(value: unknown): ReadonlyMap<string, Tags> | undefined {
   if (typeof value !== "object" || value === null || Array.isArray(value)) return undefined;
   const items = new Map<string, Tags>();
   for (const [item, list] of Object.entries(value)) {
-    const tags = stringSetOf(list);
+    const tags = parseStringSet(list);
     if (tags === undefined || tags.size === 0) return undefined;
     items.set(item, tags);
   }

@@ -6,7 +6,7 @@
  *
  * Each writer must make one update at a time. Concurrent updates under one name lose counts.
  */
-import { type Crdt, encodeJson, fieldsOf, sorted } from "./crdt.ts";
+import { type Crdt, decodeTaggedObject, encodeJson, sortedStrings } from "./crdt.ts";
 
 type Counts = ReadonlyMap<string, number>;
 
@@ -24,20 +24,22 @@ interface PnCounterType extends Crdt<PnCounter> {
 export const pnCounter: PnCounterType = {
   empty: { up: new Map(), down: new Map() },
   add: ({ up, down }, { by, writer }) =>
-    by < 0 ? { up, down: raised(down, writer, -by) } : { up: raised(up, writer, by), down },
+    by < 0
+      ? { up, down: addToWriter(down, writer, -by) }
+      : { up: addToWriter(up, writer, by), down },
   value: ({ up, down }) => sum(up) - sum(down),
-  merge: (a, b) => ({ up: larger(a.up, b.up), down: larger(a.down, b.down) }),
+  merge: (a, b) => ({ up: maxPerWriter(a.up, b.up), down: maxPerWriter(a.down, b.down) }),
   encode: ({ up, down }) =>
-    encodeJson({ type: "pn-counter", up: objectOf(up), down: objectOf(down) }),
+    encodeJson({ type: "pn-counter", up: toSortedObject(up), down: toSortedObject(down) }),
   decode: (bytes) => {
-    const fields = fieldsOf(bytes, "pn-counter", ["up", "down"]);
-    const up = countsOf(fields?.["up"]);
-    const down = countsOf(fields?.["down"]);
+    const fields = decodeTaggedObject(bytes, "pn-counter", ["up", "down"]);
+    const up = parseCounts(fields?.["up"]);
+    const down = parseCounts(fields?.["down"]);
     return up === undefined || down === undefined ? undefined : { up, down };
   },
 };
 
-function raised(counts: Counts, writer: string, by: number): Counts {
+function addToWriter(counts: Counts, writer: string, by: number): Counts {
   const count = (counts.get(writer) ?? 0) + by;
   if (!Number.isSafeInteger(by) || !Number.isSafeInteger(count)) {
     throw new RangeError(`cannot add ${by}: increments and totals must be integers below 2^53`);
@@ -45,7 +47,7 @@ function raised(counts: Counts, writer: string, by: number): Counts {
   return by === 0 ? counts : new Map(counts).set(writer, count);
 }
 
-function larger(a: Counts, b: Counts): Counts {
+function maxPerWriter(a: Counts, b: Counts): Counts {
   const counts = new Map(a);
   for (const [writer, count] of b) counts.set(writer, Math.max(count, counts.get(writer) ?? 0));
   return counts;
@@ -57,11 +59,13 @@ function sum(counts: Counts): number {
   return total;
 }
 
-function objectOf(counts: Counts): Readonly<Record<string, number>> {
-  return Object.fromEntries(sorted(counts.keys()).map((name) => [name, counts.get(name) ?? 0]));
+function toSortedObject(counts: Counts): Readonly<Record<string, number>> {
+  return Object.fromEntries(
+    sortedStrings(counts.keys()).map((name) => [name, counts.get(name) ?? 0]),
+  );
 }
 
-function countsOf(value: unknown): Counts | undefined {
+function parseCounts(value: unknown): Counts | undefined {
   if (typeof value !== "object" || value === null || Array.isArray(value)) return undefined;
   const counts = new Map<string, number>();
   for (const [writer, count] of Object.entries(value)) {
