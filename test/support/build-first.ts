@@ -1,6 +1,6 @@
 /**
- * Builds the package before the tests when a source is newer than the last build, so that one test
- * file can be run alone. Types are checked elsewhere: here they would only cost time.
+ * Vitest global setup: rebuilds dist if a source file is newer, so that any test file can run
+ * alone. Skips type checking for speed.
  */
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, statSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** What clients of the clean-up model did and were told, and whether what is left agrees. */
+/** Records client writes in the tombstone GC model and checks the final state against them. */
 
 import type { NodeId } from "../../src/core/base/ids.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";
@@ -12,19 +12,19 @@ import {
 export interface Operation {
   readonly key: string;
   readonly dot: Dot;
-  /** Neither a delete nor a value that expires. */
+  /** False for a delete or a value that expires during the run. */
   readonly isLasting: boolean;
   readonly context: CausalContext;
-  /** Copies that make it acknowledged. */
+  /** Number of replica acks required to acknowledge the write. */
   readonly need: number;
   readonly acks: Set<NodeId>;
   isAcked: boolean;
 }
 
 export interface Wrongs {
-  /** Acknowledged, superseded by nothing, and not there. */
+  /** Acknowledged writes that are missing although no write superseded them. */
   readonly lost: number;
-  /** There, though an acknowledged write superseded it. */
+  /** Values that are present although an acknowledged write superseded them. */
   readonly resurrected: number;
 }
 
@@ -41,7 +41,7 @@ export class History {
     return operation;
   }
 
-  /** One more copy is durable. While the partition moves, its future owners must have some too. */
+  /** Records one replica ack. During a move, the pending owners must also reach the quorum. */
   acknowledge(operation: Operation, from: NodeId, future: readonly NodeId[] | undefined): void {
     const { acks, need } = operation;
     acks.add(from);

@@ -1,12 +1,10 @@
 /**
- * A model of everything that clean-up has to withstand, over its real code: three or four owners
- * of one partition and two others, clients, a bad network, nodes that are down, cut off, lose
- * their power or their disk, or come back with an old one, moves of the partition, hints, read
- * repair and comparisons, all between the steps of clean-up rounds.
+ * Randomized model test of the real tombstone GC code, with three or four owners of one partition
+ * and two fallback nodes. GC rounds interleave with client requests, hints, read repair,
+ * anti-entropy, moves, network faults, power loss, and lost or rolled-back disks.
  *
- * Ported from the model that the design was found by. What it judges is what clients see: no
- * acknowledged write is lost, and nothing that an acknowledged write superseded is seen again, also
- * once that write has expired. Values that expired are gone from all replicas, and stay so.
+ * Invariants: no acknowledged write is lost; a value superseded by an acknowledged write never
+ * reappears, even after that write expires; expired values stay removed from all replicas.
  */
 
 import type { Millis, NodeId } from "../../src/core/base/ids.ts";
@@ -25,31 +23,33 @@ import { type Disk, type NodeWays, type Rules, realRules } from "./cleanup-node.
 import { ModelRing } from "./cleanup-ring.ts";
 import { CleanupTown, keys, type WriteParcel } from "./cleanup-town.ts";
 
-/** How a mutant differs from what is right. */
+/** A deliberate bug that the model must detect. */
 export interface Mutant extends Partial<Omit<NodeWays, "rules" | "lateCut" | "newActor">> {
   readonly rules?: Partial<Rules>;
-  /** Floors say what was seen when the round ends, not when it began. */
+  /** Computes the watermark at the end of the round instead of the start. */
   readonly lateCut?: boolean;
-  /** Tombstones, or keys whose values have all expired, go by the clock. */
+  /** Drops tombstones or fully expired keys without waiting for a GC round. */
   readonly forgetsByTime?: "deleted" | "expired";
 }
 
 export interface Setting {
-  /** One a run: each takes one copy of something. */
+  /** Injected at most once per run, so that at most one replica loses data. */
   readonly injury: "none" | "power" | "wipe" | "old disk";
   readonly moves: boolean;
-  /** Four owners in two data centres, which are cut apart now and then. */
+  /** Uses four owners in two data centres, with occasional network partitions between them. */
   readonly apart: boolean;
-  /** Some values have a time to live, which ends within a burst or after the run. */
+  /** Gives some values a TTL, which ends either within a second or after the run. */
   readonly expiry: boolean;
 }
 
 export interface Outcome {
   readonly lost: number;
   readonly resurrected: number;
-  /** Copies of expired values at owners after clean-up, and after what comes late. */
+  /** Expired values left on owners after GC and the delivery of delayed messages. */
   readonly expired: number;
-  /** Keys that owners hold differently after all, and keys with a past left. */
+  /**
+   * Keys on which the owners disagree. `uncollected` counts keys that still have a version vector.
+   */
   readonly divided: number;
   readonly left: number;
   readonly acked: number;
@@ -59,7 +59,7 @@ export interface Outcome {
 type Step = () => void;
 
 const stepMs = 5;
-/** Clients write for so long, and then leave keys alone for long enough that a round may end. */
+/** Write bursts alternate with quiet periods long enough for a GC round to finish. */
 const burstSteps = 60;
 const quietSteps = 240;
 const shortLifeMsMax = 1_000;
@@ -72,14 +72,14 @@ export class CleanupModel {
   readonly #town: CleanupTown;
   readonly #ring: ModelRing;
   readonly #history = new History();
-  /** What each client last saw of each key. */
+  /** The latest causal context per client and key. */
   readonly #contexts = new Map<string, CausalContext>();
   #image: { readonly id: NodeId; readonly disk: Disk } | undefined;
   #isHurt = false;
   #isApart = false;
   #isQuiet = false;
   #drawn = 0;
-  /** Steps, each as often as it is likely. */
+  /** Each step is repeated in proportion to its weight. */
   readonly #steps: readonly Step[];
 
   constructor(seed: number, mutant: Mutant, setting: Setting) {
@@ -148,7 +148,7 @@ export class CleanupModel {
     const key = this.#pick(keys);
     const name = `${this.#random.below(3)} ${key}`;
     const context = this.#chance(15) ? emptyContext : (this.#contexts.get(name) ?? emptyContext);
-    // Now and then a node that owns nothing reaches no owner, though they are well.
+    // Sometimes a fallback node coordinates the write and cannot reach any owner.
     const isAlone = this.#chance(15);
     const others = this.#ring.others.filter((other) => town.isUp(other));
     const id = (isAlone ? this.#pickMaybe(others) : undefined) ?? this.#pickMaybe(this.#full());
@@ -182,7 +182,7 @@ export class CleanupModel {
     if (this.#chance(60)) this.#contexts.set(name, this.#chance(50) ? contextOf(versions) : after);
   }
 
-  /** A stand-in keeps it, mostly. */
+  /** Stores the write as a hint on a fallback node, with 80% probability. */
   #hint({ key, to, versions, operation }: WriteParcel): void {
     const standIn = this.#pickMaybe(this.#ring.others.filter((id) => this.#town.isUp(id)));
     if (standIn === undefined || this.#chance(20)) return;
@@ -259,7 +259,7 @@ export class CleanupModel {
     }
   }
 
-  /** Everybody is there, everything arrives, and rounds go on until nothing is left to forget. */
+  /** Heals all faults, delivers messages and runs GC rounds until nothing is left to collect. */
   #settle(): void {
     const town = this.#town;
     this.#isApart = false;
@@ -289,8 +289,8 @@ export class CleanupModel {
   }
 
   /**
-   * Also those that will have expired a moment later; but for those that stay, since they came
-   * after one that lasts.
+   * Counts values that are collectable within `shortTtlMsMax`. Excludes expired values that GC must
+   * keep because they follow a longer-lived sibling.
    */
   #countExpired(): number {
     const now = this.#town.now + shortLifeMsMax;
@@ -317,7 +317,7 @@ export class CleanupModel {
     return { lost, resurrected, divided, left, acked, rounds };
   }
 
-  /** Owners that can coordinate and be read. */
+  /** Owners that are up and not rebuilding. */
   #full(): readonly NodeId[] {
     return this.#ring.owners.filter((id) => this.#town.isUp(id) && !this.#town.filling.has(id));
   }
@@ -355,7 +355,7 @@ export class CleanupModel {
     return { operation, time, expiresAt: isDelete ? 0 : this.#expiryOf(nonce), value };
   }
 
-  /** Not drawn: runs without expiry stay what they were. */
+  /** Uses no random numbers, so enabling expiry does not shift the random sequence. */
   #expiryOf(nonce: number): Millis {
     if (!this.#setting.expiry || nonce % 2 === 0) return 0;
     const isShort = nonce % 3 > 0;
@@ -368,7 +368,7 @@ export class CleanupModel {
 
   #pick<T>(from: readonly T[]): T {
     const picked = this.#pickMaybe(from);
-    if (picked === undefined) throw new Error("there is nothing to pick from");
+    if (picked === undefined) throw new Error("cannot pick from an empty list");
     return picked;
   }
 

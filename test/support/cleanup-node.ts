@@ -1,7 +1,6 @@
 /**
- * One node of the clean-up model: a store in memory over the real rules of versions and floors,
- * and the real machine of clean-up. A power cut takes what was not made durable. What a mutant
- * does otherwise is done here, by rules that can be replaced.
+ * A node of the tombstone GC model: an in-memory store that uses the real version and watermark
+ * rules. A restart loses unsynced data. Mutants inject bugs through `NodeBehaviour`.
  */
 
 import type { Actor, NodeId } from "../../src/core/base/ids.ts";
@@ -31,7 +30,7 @@ import {
   type Versions,
 } from "../../src/core/versions/versions.ts";
 
-/** What a store does with versions; a mutant replaces some of it. */
+/** The watermark functions of the store. Mutants override them. */
 export interface Rules {
   stripped(versions: Versions, floor: GcWatermark): Versions;
   withoutStale(incoming: Versions, held: Versions, floor: GcWatermark): Versions;
@@ -50,7 +49,6 @@ export interface Hint {
   versions: Versions;
 }
 
-/** What a disk holds. */
 export interface Disk {
   readonly data: Map<string, Versions>;
   readonly hints: readonly Hint[];
@@ -60,10 +58,10 @@ export interface Disk {
 
 export interface NodeWays {
   readonly rules: Rules;
-  /** What the newest event of each actor is, wherever it was seen: for the mutant lateCut. */
+  /** For the `lateCut` mutant: returns the highest counter per actor across all nodes. */
   readonly lateCut: (() => ReadonlyMap<Actor, number>) | undefined;
   readonly looseIgnoresHints: boolean;
-  /** Counters run per key and begin anew where a key is forgotten: riak_kv#679. */
+  /** Keeps counters per key and resets them when the key is collected (riak_kv#679). */
   readonly countersPerKey: boolean;
   readonly keepsActor: boolean;
   readonly reusesStandIn: boolean;
@@ -80,7 +78,7 @@ export class ModelNode {
   guard: GcWatermark = emptyWatermark;
   promised = 0;
   isUp = true;
-  /** Grows with each start: answers to an earlier life are for nobody. */
+  /** Incremented on restart, so that callbacks from before the restart are ignored. */
   life = 0;
   #disk: Disk = { data: new Map(), hints: [], floor: emptyWatermark, promised: 0 };
   #seen = new Map<Actor, number>();
@@ -103,7 +101,9 @@ export class ModelNode {
     return this.#seen;
   }
 
-  /** What came from elsewhere, composed in this round. False: some of it was too old. */
+  /**
+   * Merges remote versions sent in GC round `round`. Returns false if any were dropped as stale.
+   */
   join(key: string, versions: Versions, round: number): boolean {
     const held = this.get(key);
     const { rules } = this.ways;
@@ -121,7 +121,7 @@ export class ModelNode {
     return { ...written, dot, round: this.floor.round };
   }
 
-  /** As a stand-in for all these owners. */
+  /** Coordinates a write as a fallback node and stores a hint for each target. */
   standIn(
     key: string,
     context: CausalContext,
@@ -140,7 +140,7 @@ export class ModelNode {
     const known = this.hints.find((hint) => hint.key === key && hint.target === target);
     if (known === undefined) this.hints.push({ key, target, versions });
     else known.versions = merge(known.versions, versions);
-    // Hints are acknowledged when they are durable.
+    // A hint must be durable before it is acknowledged.
     this.#disk = { ...this.#disk, hints: this.hints.map((hint) => ({ ...hint })) };
   }
 
@@ -159,14 +159,13 @@ export class ModelNode {
     this.#see(form);
   }
 
-  /** Everything so far survives a power cut. */
   sync(): void {
     const { data, hints, floor, promised } = this;
     const copies = hints.map((hint) => ({ ...hint }));
     this.#disk = { data: new Map(data), hints: copies, floor, promised };
   }
 
-  /** One key only: a group of writes that came later was on its way. */
+  /** Makes one key durable and leaves other writes unsynced. */
   syncKey(key: string): void {
     const held = this.data.get(key);
     if (held === undefined) this.#disk.data.delete(key);
@@ -178,7 +177,7 @@ export class ModelNode {
     return { ...this.#disk, data: new Map(this.#disk.data) };
   }
 
-  /** Starts anew with what its disk has, or with another disk. */
+  /** Restarts from the synced state, or from the given disk image. */
   restart(disk: Disk = this.#disk): void {
     this.life += 1;
     this.data = new Map(disk.data);
@@ -194,7 +193,7 @@ export class ModelNode {
     this.#standIn = this.ways.newActor();
   }
 
-  /** The partition is not held without a break. */
+  /** Takes a new actor ID, as required when ownership of the partition was interrupted. */
   renew(): void {
     this.#actor = this.ways.newActor();
   }
@@ -230,7 +229,7 @@ export class ModelNode {
         this.#raise(work.floor);
         return { kind: "durable" };
       default:
-        throw new Error(`clean-up needs no ${work.kind}`);
+        throw new Error(`unsupported store operation in the GC model: ${work.kind}`);
     }
   }
 

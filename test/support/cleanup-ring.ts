@@ -1,6 +1,6 @@
 /**
- * Who owns the partition of the clean-up model: epochs that nodes hear of one by one, moves, a node
- * that takes the place of one that lost its disk, and how owners are filled and former ones go.
+ * Partition ownership in the tombstone GC model: epoch propagation, moves, node replacement,
+ * rebuilds of new owners and cleanup of former owners.
  */
 
 import type { NodeId } from "../../src/core/base/ids.ts";
@@ -14,10 +14,13 @@ export class ModelRing {
   readonly #random: Random;
   readonly #town: CleanupTown;
   #state: RingState;
-  /** By node the epoch that it has heard of. */
+  /** Each node's view of the ring, which may be outdated. */
   readonly #rings = new Map<NodeId, Ring>();
 
-  /** Three owners and two others, or with two data centres two and one in each. */
+  /**
+   * Creates three owners and two fallback nodes, or two owners and one fallback node per data
+   * centre.
+   */
   constructor(random: Random, town: CleanupTown, isApart: boolean) {
     this.#random = random;
     this.#town = town;
@@ -69,7 +72,7 @@ export class ModelRing {
     for (const id of this.#rings.keys()) this.#town.found(id);
   }
 
-  /** Somebody hears of the epoch; or the partition begins to move; or a move comes to its end. */
+  /** Takes one step: propagates the epoch to one node, finishes a move or starts a move. */
   change(): void {
     const late = [...this.#rings].filter(([, { state }]) => state !== this.#state);
     const [first] = late;
@@ -90,7 +93,7 @@ export class ModelRing {
     this.#decide(future, []);
   }
 
-  /** Its disk is gone: a new member takes its place. */
+  /** Replaces a node that lost its disk with a new member. */
   replace(id: NodeId): void {
     const fresh = Math.max(...this.#state.members.map((member) => member.id)) + 1;
     const members = this.#state.members.map((member) =>
@@ -113,7 +116,7 @@ export class ModelRing {
     for (const id of this.#rings.keys()) this.#tell(id);
   }
 
-  /** Owners that are not filled go on, and so do former owners that have something left. */
+  /** Advances rebuilds and former-owner cleanup once all nodes know the current epoch. */
   tick(): void {
     if ([...this.#rings.values()].some(({ state }) => state !== this.#state)) return;
     for (const id of this.#rings.keys()) {
@@ -151,7 +154,7 @@ export class ModelRing {
     else if (this.#town.filling.has(peer) || this.#town.compare(id, peer)) met.add(peer);
   }
 
-  /** What a former owner has goes to an owner, and is removed some time after that. */
+  /** Hands a former owner's data to a current owner, then deletes it on a later tick. */
   #leave(id: NodeId): void {
     const { given } = this.#town;
     const node = this.#town.node(id);

@@ -1,7 +1,6 @@
 /**
- * The nodes of the clean-up model with what lies between them: a network that loses, repeats and
- * reorders, comparisons key by key, hints on their way, and the machine of each node wired to all
- * of it. Who owns the partition, and what goes wrong, is decided outside.
+ * Connects the nodes of the tombstone GC model, each running a real `TombstoneGc`. Simulates
+ * anti-entropy, hinted handoff and a network that drops, duplicates and reorders messages.
  */
 
 import type { NodeId } from "../../src/core/base/ids.ts";
@@ -59,16 +58,16 @@ export class CleanupTown {
   readonly #parts: TownParts;
   readonly nodes = new Map<NodeId, ModelNode>();
   readonly machines = new Map<NodeId, TombstoneGc>();
-  /** Owners that have yet to be filled, with those they were compared with. */
+  /** Rebuilding owners, each with the peers it has already synced from. */
   readonly filling = new Map<NodeId, Set<NodeId>>();
-  /** Former owners whose data the owners have. */
+  /** Former owners that have handed over their data. */
   readonly given = new Set<NodeId>();
   now = 1_000;
   rounds = 0;
   #net: Parcel[] = [];
-  /** Copies of messages that come when nobody expects them any more. */
+  /** Duplicates of writes, held back for a long time. */
   readonly #late: Parcel[] = [];
-  /** Answers of stores and steps of comparisons that are on their way. */
+  /** Queued store callbacks and anti-entropy steps. */
   #pending: (() => void)[] = [];
 
   constructor(parts: TownParts) {
@@ -80,7 +79,6 @@ export class CleanupTown {
     this.boot(id);
   }
 
-  /** The node's process starts. */
   boot(id: NodeId): void {
     const node = this.node(id);
     const { life } = node;
@@ -137,7 +135,7 @@ export class CleanupTown {
 
   node(id: NodeId): ModelNode {
     const node = this.nodes.get(id);
-    if (node === undefined) throw new Error(`there is no node ${id}`);
+    if (node === undefined) throw new Error(`unknown node ${id}`);
     return node;
   }
 
@@ -157,7 +155,7 @@ export class CleanupTown {
     for (const [id, machine] of this.machines) if (this.isUp(id)) machine.tick(this.now);
   }
 
-  /** One of the messages on their way arrives, and may once more. */
+  /** Delivers a random message, and sometimes leaves a duplicate in the queue. */
   deliver(): void {
     const at = this.#parts.random.below(Math.max(1, this.#net.length));
     const parcel = this.#net[at];
@@ -166,14 +164,13 @@ export class CleanupTown {
     this.#hand(parcel);
   }
 
-  /** A message arrives that everybody has forgotten. */
   surprise(): void {
     const at = this.#parts.random.below(Math.max(1, this.#late.length));
     const parcel = this.#late.splice(at, 1)[0];
     if (parcel !== undefined) this.#hand(parcel);
   }
 
-  /** Some of what stores and comparisons have in hand goes on. */
+  /** Runs up to three random queued callbacks. */
   proceed(): void {
     for (let i = 0; i < 3; i++) {
       const at = this.#parts.random.below(Math.max(1, this.#pending.length));
@@ -191,7 +188,7 @@ export class CleanupTown {
     for (const parcel of this.#late.splice(0)) this.#hand(parcel);
   }
 
-  /** Hints go to those they are for, or to the holders where those are none any more. */
+  /** Delivers hints to their target, or to all replicas if the target is no longer a replica. */
   handOver(node: ModelNode, percent = 100): void {
     const { ringOf } = this.#parts;
     const holders = ringOf(node.id).replicas(0);
@@ -213,7 +210,10 @@ export class CleanupTown {
     if (!this.#chance(15)) node.drop(hint);
   }
 
-  /** Both must be in one round; if they are not, they tell each other. */
+  /**
+   * Returns true if the nodes are connected and in the same GC round. Reports a round mismatch to
+   * `other`.
+   */
   meet(one: NodeId, other: NodeId): boolean {
     if (!this.reaches(one, other)) return false;
     const { round } = this.node(one).floor;
@@ -230,14 +230,13 @@ export class CleanupTown {
     b.syncKey(key);
   }
 
-  /** Both hold the same afterwards, if they could meet. */
   compare(one: NodeId, other: NodeId): boolean {
     if (!this.meet(one, other)) return false;
     for (const key of keys) this.trade(one, other, key);
     return true;
   }
 
-  /** As the machine asks for it: key by key, while everything else goes on. */
+  /** Runs anti-entropy for GC one key at a time, so that other events can interleave. */
   #exchange(self: NodeId, done: (counts: { readonly partitions: number }) => void): void {
     const holders = this.#parts.ringOf(self).replicas(0);
     const peers = holders.filter((id) => id !== self);
@@ -272,7 +271,7 @@ export class CleanupTown {
     const isTaken = node.join(parcel.key, parcel.versions, parcel.round);
     const { operation } = parcel;
     if (isTaken && operation !== undefined) this.#parts.acknowledge(operation, parcel.to);
-    // A power cut may still take what is not acknowledged.
+    // An unacknowledged write may stay unsynced and be lost on power failure.
     if (isTaken || this.#chance(50)) node.syncKey(parcel.key);
   }
 

@@ -1,6 +1,6 @@
 /**
- * Nodes that let nobody in unproved: TLS, tokens, and the secret or certificates among themselves.
- * All keys are made when the test runs.
+ * Starts nodes that require TLS, client tokens and peer authentication. All keys are generated at
+ * run time.
  */
 import { createHash, randomBytes } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -26,7 +26,7 @@ export interface TokenLine {
   readonly expires?: string;
 }
 
-/** What a test may switch off, to attack what remains. */
+/** Each mechanism is on by default. Disable one to test the others in isolation. */
 export interface TownOptions {
   readonly hasTls?: boolean;
   readonly hasSecret?: boolean;
@@ -74,7 +74,7 @@ export class ClosedTown {
     };
   }
 
-  /** Small and quick: few partitions, no wait for the disk. */
+  /** Starts a node with 16 partitions and no fsync per write, for speed. */
   async start(name: string, more: Partial<NodeConfig> = {}): Promise<RunningNode> {
     const node = await startNode({
       data: join(this.base, name),
@@ -102,7 +102,7 @@ export class ClosedTown {
     return this.#options.hasTls === false ? undefined : { ca: this.authority.certificate };
   }
 
-  /** As the holder of this token. */
+  /** Connects with the token called `name`. */
   async connect(node: RunningNode, name: string, more: ConnectOptions = {}): Promise<Client> {
     const client = await connect(node.address, { token: this.token(name), tls: this.tls, ...more });
     this.#closers.push(() => client.close());

@@ -1,7 +1,7 @@
 /**
- * Members that agree on epochs, over a network and disks of the test's own: messages are lost,
- * doubled and reordered, saves take time, a crash loses those under way. Every state that takes
- * force, and every vote that becomes durable, is held against all others of its epoch.
+ * Runs epoch consensus on a simulated network and disks. Messages are dropped, duplicated and
+ * reordered, and a crash loses unfinished saves. Checks that all installed rings and durable votes
+ * agree on one ring per epoch.
  */
 
 import type { Failed } from "../../src/core/base/failure.ts";
@@ -26,7 +26,7 @@ export function memberOf(id: number, more: Partial<Member> = {}): Member {
   return { id, address, dc: "dc1", rack: "r1", weight: 1, state: "member", ...more };
 }
 
-/** A ring that these members own already. */
+/** Builds a ring at epoch 1 with all partitions assigned. */
 export function ringOf(members: readonly Member[], partitions = 8, n = 3): RingState {
   const empty = Array.from({ length: partitions }, () => []);
   const owners = planOwners(members, n, empty);
@@ -49,7 +49,7 @@ interface Seat {
   state: RingState;
   epochs: Epochs | undefined;
   life: number;
-  /** Saves end one after the other. */
+  /** Completion time of the last queued save. Saves complete in order. */
   savedUntil: number;
 }
 
@@ -60,7 +60,7 @@ export interface CouncilOptions {
   readonly repeat?: number;
   readonly delayMsMax?: number;
   readonly saveMsMax?: number;
-  /** Whether decided newcomers take a seat. */
+  /** Whether to start a node for each member that an epoch adds. Default: true. */
   readonly seatsNewcomers?: boolean;
 }
 
@@ -68,7 +68,7 @@ export class Council {
   now = 1_000;
   readonly random: Random;
   readonly seats = new Map<number, Seat>();
-  /** By generation and epoch, every state that took force anywhere. */
+  /** Every decided ring, keyed by "generation/epoch". */
   readonly history = new Map<string, RingState>();
   readonly notices: string[] = [];
   readonly faults: string[] = [];
@@ -111,7 +111,7 @@ export class Council {
     const seat = this.#seat(id);
     const saved = seat.meta.get("ring");
     const state = saved === undefined ? undefined : decodeRing(saved);
-    if (state === undefined) throw new Error(`seat ${id} has no ring`);
+    if (state === undefined) throw new Error(`node ${id} has no stored ring`);
     seat.state = state;
     seat.life += 1;
     seat.savedUntil = this.now;
@@ -133,11 +133,14 @@ export class Council {
     seat.life += 1;
   }
 
-  /** What became of it; nothing when the node crashes before it knows. */
+  /**
+   * Sets `outcome` on the returned object when the proposal completes, unless the node crashes
+   * first.
+   */
   propose(id: number, change: ProposedChange, timeoutMs = 5_000): { outcome?: RingState | Failed } {
     const box: { outcome?: RingState | Failed } = {};
     const done = (outcome: RingState | Failed): void => {
-      if (box.outcome !== undefined) this.faults.push("a proposal ended twice");
+      if (box.outcome !== undefined) this.faults.push("proposal callback was called twice");
       box.outcome = outcome;
     };
     this.#seat(id).epochs?.propose(this.now, change, done, timeoutMs);
@@ -162,7 +165,7 @@ export class Council {
     }
   }
 
-  /** Everybody hears which epoch everybody is in, as heartbeats would say. */
+  /** Simulates heartbeats, which announce each node's epoch to its peers. */
   #gossip(): void {
     for (const { id: from, state } of this.live) {
       for (const { id: to, epochs } of this.live) {
@@ -187,13 +190,16 @@ export class Council {
     };
   }
 
-  /** No ballot serves two lives of a node, and no answer goes out before its vote is durable. */
+  /**
+   * Checks that no ballot is reused after a restart and that votes are durable before they are
+   * sent.
+   */
   #watch(seat: Seat, message: EpochMessage): void {
     if (message.kind === "prepare") {
       const { epoch, ballot } = message;
       const name = `${epoch}/${ballot.round}.${ballot.node}`;
       const life = this.#ballots.get(name) ?? seat.life;
-      if (life !== seat.life) this.faults.push(`ballot ${name} is used again after a crash`);
+      if (life !== seat.life) this.faults.push(`ballot ${name} was reused after a crash`);
       this.#ballots.set(name, life);
     } else if (message.kind === "promise" || message.kind === "accepted") {
       const bytes = seat.meta.get("vote");
@@ -201,7 +207,8 @@ export class Council {
       const ballot = message.kind === "promise" ? vote?.promised : vote?.accepted?.ballot;
       const isLater = vote !== undefined && vote.epoch > message.epoch;
       const isBehind = ballot === undefined || compareBallots(ballot, message.ballot) < 0;
-      if (!isLater && isBehind) this.faults.push(`node ${seat.id} told a vote before it was safe`);
+      if (!isLater && isBehind)
+        this.faults.push(`node ${seat.id} sent a vote before it was durable`);
     }
   }
 
@@ -252,7 +259,10 @@ export class Council {
     for (const { id } of state.members) if (!this.seats.has(id)) this.seat(id, state);
   }
 
-  /** What a majority of durable votes accepted under one ballot is decided, whoever knows it. */
+  /**
+   * A ring is decided once a majority durably accepts it under one ballot, even if no node has
+   * learned the result.
+   */
   #voted(seat: Seat, bytes: Uint8Array): void {
     const vote = decodeVote(bytes);
     if (vote?.accepted === undefined) return;
@@ -265,7 +275,7 @@ export class Council {
     const text = JSON.stringify(state);
     const voters = byState.get(text) ?? new Set();
     byState.set(text, voters.add(seat.id));
-    if (byState.size > 1) this.faults.push(`two states under ballot ${key}`);
+    if (byState.size > 1) this.faults.push(`two different rings were accepted under ballot ${key}`);
     if (voters.size > votersOf(before).length / 2) this.#compare(state, `votes under ${key}`);
   }
 
@@ -273,7 +283,7 @@ export class Council {
     const known = this.history.get(nameOf(state));
     if (known === undefined) this.history.set(nameOf(state), state);
     else if (JSON.stringify(known) !== JSON.stringify(state)) {
-      this.faults.push(`${whose}: another state for epoch ${nameOf(state)}`);
+      this.faults.push(`${whose}: conflicting ring for epoch ${nameOf(state)}`);
     }
   }
 
@@ -287,7 +297,7 @@ export class Council {
 
   #seat(id: number): Seat {
     const seat = this.seats.get(id);
-    if (seat === undefined) throw new Error(`there is no seat ${id}`);
+    if (seat === undefined) throw new Error(`unknown node ${id}`);
     return seat;
   }
 }

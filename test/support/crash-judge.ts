@@ -1,10 +1,9 @@
 /**
- * What must be true of a database after a crash: it opens, and shows exactly what some number of
- * units led to, no fewer than were promised.
+ * Checks crash recovery: the database must open and contain a prefix of the issued writes that
+ * includes every write guaranteed to survive.
  *
- * What a disk shows follows from its bytes: no clock, chance or thread has a say in it. Crashes at
- * different moments often leave equal disks, since a write that did not get through changes
- * nothing. So of equal disks one is opened, and each is judged by what was promised at its moment.
+ * Recovery is deterministic, and many crash points leave identical disks. Recovered contents are
+ * therefore cached by disk digest, then checked against the bounds of each crash point.
  */
 
 import { checksum, loadHash } from "../../native-free-engine/base/hash.ts";
@@ -26,26 +25,25 @@ export interface Bounds {
   readonly to: number;
 }
 
-/** What is done with a disk besides opening it, reading everything and closing it. */
 interface Further {
-  /** Writes before it is closed. */
+  /** Also checks that the recovered database accepts a write. */
   readonly writes?: boolean;
-  /** Opens and reads the checkpoint there, too. */
+  /** Path of a checkpoint to open and read as well. */
   readonly copyAt?: string | undefined;
 }
 
-/** All contents, and those of the checkpoint: absent, or an error where it is no database. */
+/** `copy` holds the checkpoint's contents: undefined if absent, an error if it cannot be read. */
 interface Shown {
   readonly contents: string;
   readonly copy: string | Error | undefined;
 }
 
-/** By setup, then by what is done and the disk's bytes. */
+/** Keyed by setup, then by check options and disk digest. */
 const known = new WeakMap<Setup, Map<string, Shown>>();
 
 /**
- * What recovery left is read as it lies there. To merge it meanwhile, as these scripts' tiny levels
- * want it, takes three quarters of the time; so only one disk in so many is merged, and read again.
+ * Only every 16th recovered disk is compacted and read again. Compacting all of them takes three
+ * quarters of the test time.
  */
 const mergedStride = 16;
 const neverMerges: LevelLimits = {
@@ -57,7 +55,9 @@ const neverMerges: LevelLimits = {
   tableBytes: 1 << 20,
 };
 
-/** Opens the database and says after how many units it stands; throws when after none. */
+/**
+ * Returns the number of recovered writes. Throws if no prefix within `bounds` matches the contents.
+ */
 export async function judge(
   disk: MemoryDisk,
   setup: Setup,
@@ -69,7 +69,10 @@ export async function judge(
   return unitsOf(contents, history, bounds);
 }
 
-/** The same, and of the script's checkpoint: once acknowledged it is whole, before that or none. */
+/**
+ * Also checks the checkpoint. It must be complete if acknowledged; otherwise it may be absent or
+ * fail to open.
+ */
 export async function judgeWithCheckpoint(
   disk: MemoryDisk,
   { setup, history }: Driver,
@@ -81,20 +84,20 @@ export async function judgeWithCheckpoint(
   unitsOf(contents, history, afterPowerCut(mark));
   if (copy === undefined || copy instanceof Error) {
     if (to === undefined) return;
-    throw new Error("an acknowledged checkpoint is no database", { cause: copy });
+    throw new Error("acknowledged checkpoint is missing or cannot be read", { cause: copy });
   }
   const bounds = { from: from.seen, to: (to ?? mark).issued };
   if (history.find(copy, bounds) < 0) {
-    throw new Error(`the checkpoint is of no state from ${bounds.from} to ${bounds.to} units`);
+    throw new Error(`checkpoint matches no prefix of ${bounds.from} to ${bounds.to} writes`);
   }
 }
 
-/** What a power cut may leave of a history: never less than is durable. */
+/** All durable writes must survive a power failure. */
 export function afterPowerCut(mark: Mark): Bounds {
   return { from: mark.durable, to: mark.issued };
 }
 
-/** What a killed process leaves: never less than was acknowledged. */
+/** All acknowledged writes must survive a process kill. */
 export function afterKill(mark: Mark): Bounds {
   return { from: mark.seen, to: mark.issued };
 }
@@ -117,7 +120,8 @@ async function look(
   const contents = await contentsIn(engine, keys);
   if (merges) {
     await engine.compact();
-    if ((await contentsIn(engine, keys)) !== contents) throw new Error("a merge changes contents");
+    if ((await contentsIn(engine, keys)) !== contents)
+      throw new Error("compaction changed the contents");
   }
   if (further.writes) await engine.put("after the fault", "written", { sync: true });
   await engine.close();
@@ -132,7 +136,7 @@ function withoutMerges({ options, tuning }: Setup): Setup {
   return { options, tuning: { ...tuning, limits: neverMerges, idleMs: 1e12 } };
 }
 
-/** All files with 64 bits of checksums each, and the keys that are asked for. */
+/** Builds a cache key from the queried keys and a 64-bit checksum of each file. */
 function digestOf(disk: MemoryDisk, keys: readonly Buffer[]): string {
   const parts: (string | number)[] = keys.map((key) => key.toString("latin1"));
   for (const path of disk.files()) {
@@ -166,6 +170,6 @@ function unitsOf(contents: string, history: History, bounds: Bounds): number {
   const units = history.find(contents, bounds);
   if (units >= 0) return units;
   const elsewhere = history.find(contents, { from: 0, to: history.issued });
-  const shown = elsewhere < 0 ? "of no number of units" : `of ${elsewhere} units`;
-  throw new Error(`contents are ${shown}, not of ${bounds.from} to ${bounds.to}`);
+  const shown = elsewhere < 0 ? "no prefix of the history" : `the first ${elsewhere} writes`;
+  throw new Error(`contents match ${shown}; expected ${bounds.from} to ${bounds.to} writes`);
 }

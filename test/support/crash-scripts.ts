@@ -1,7 +1,6 @@
 /**
- * Scripts for crash and error loops: each a setup with absurdly small limits and a seeded course of
- * calls, so that log rotation, flush, compaction, manifest roll, checkpoint, close and reopening
- * all happen within some hundred disk operations.
+ * Seeded workloads for crash and I/O error tests. Tiny limits make WAL rotation, flush, compaction,
+ * manifest rollover, checkpoint, close and reopen all occur within a few hundred disk operations.
  */
 import type { Durability } from "../../native-free-engine/api.ts";
 import { MemoryDisk } from "./memory-disk/disk.ts";
@@ -12,12 +11,12 @@ export interface Script {
   readonly name: string;
   readonly seed: number;
   readonly setup: Setup;
-  /** When asynchronous calls to the disk do their work. */
+  /** Defers asynchronous disk calls to the next event-loop turn instead of a microtask. */
   readonly slowCalls: boolean;
   run(driver: Driver): Promise<void>;
 }
 
-/** Levels that are full at once, so that entries sink through several within a script. */
+/** Levels fill quickly, so one script compacts entries through several of them. */
 const tinyLimits = {
   l0Trigger: 2,
   l0SlowAt: 6,
@@ -48,7 +47,7 @@ function setupOf(seed: number): Setup {
   };
 }
 
-/** A script of about `steps` steps; equal arguments make equal scripts. */
+/** Generates a deterministic script of about `steps` steps. */
 export function scriptOf(seed: number, steps: number): Script {
   const setup = setupOf(seed);
   const run = async (driver: Driver): Promise<void> => {
@@ -69,7 +68,7 @@ export function scriptOf(seed: number, steps: number): Script {
   return { name, seed, setup, slowCalls: seed % 3 === 0, run };
 }
 
-/** A disk for the script. `watch` is called before each operation. */
+/** `watch` is called before each disk operation. */
 export function diskFor(script: Script, watch?: () => void): MemoryDisk {
   return new MemoryDisk({
     journal: true,
@@ -78,14 +77,14 @@ export function diskFor(script: Script, watch?: () => void): MemoryDisk {
   });
 }
 
-/** Runs it to its end, whatever the disk answers. */
+/** Runs the script. Engine errors are collected in the returned driver. */
 export async function runScript(script: Script, disk: MemoryDisk): Promise<Driver> {
   const driver = new Driver(disk, script.setup, script.seed);
   await script.run(driver);
   return driver;
 }
 
-/** Puts, deletes and batches over some twenty keys, some awaited, some not. */
+/** Issues random puts, deletes and batches on 24 keys, some of them concurrently. */
 export async function writeSome(
   driver: Driver,
   random: () => number,
@@ -143,7 +142,7 @@ async function special(driver: Driver, phase: string, random: () => number): Pro
 
 function keyOf(random: () => number): string {
   const n = pick(random, 24);
-  // The empty key is a key, and some share a long prefix.
+  // Include the empty key and keys with a long shared prefix.
   return n === 0 ? "" : n < 12 ? `key-${n}` : `${"shared/prefix/".repeat(4)}${n}`;
 }
 

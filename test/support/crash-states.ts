@@ -1,27 +1,26 @@
 /**
- * Every state in which a power cut can leave the disk while something runs on it. One run yields
- * the states of all its operations: before each, the disk is cloned, and `MemoryDisk.crash` makes
- * many crashes of one clone. Clones pin memory, so a long script is run once per window of
- * operations instead of being cloned as a whole.
+ * Generates the disk states that a power failure can leave. The disk is cloned before each
+ * operation, and `MemoryDisk.crash` derives several states from each clone. To bound memory, a long
+ * script is run once per window of operations.
  */
 import { appendFileSync } from "node:fs";
 import type { CrashOptions, MemoryDisk } from "./memory-disk/disk.ts";
 import { randomFrom } from "./random.ts";
 import { sized } from "./test-size.ts";
 
-/** The disk before an operation, and whatever else was true then. */
+/** A clone of the disk before an operation, with caller-defined state in `extra`. */
 export interface Moment<T> {
-  /** From 1; one more than there were operations: the end. */
+  /** 1-based operation number. The end of the run is the operation count plus 1. */
   readonly operation: number;
   readonly disk: MemoryDisk;
   readonly extra: T;
-  /** What is about to happen, as in the journal. Unknown at the end. */
+  /** The operation's journal entry, or "the end". */
   what: string;
-  /** The disk behind the operation, once it has happened. */
+  /** The disk after the operation, once it has run. */
   next: MemoryDisk | undefined;
 }
 
-/** Takes the moments of the operations in [from, to) while something runs. */
+/** Records a crash point for each operation in [from, to). */
 export class Moments<T> {
   readonly all: Moment<T>[] = [];
   readonly #from: number;
@@ -39,7 +38,7 @@ export class Moments<T> {
     this.#disk = disk;
   }
 
-  /** To be called before each operation. */
+  /** Must be called before each disk operation. */
   readonly watch = (): void => {
     if (this.#disk === undefined) return;
     const operation = this.#disk.operations + 1;
@@ -55,21 +54,20 @@ export class Moments<T> {
     this.all.push({ operation, disk, extra: this.#extra(), what: "the end", next: undefined });
   };
 
-  /** The moment behind the last operation, if the window reaches that far. */
+  /** Records the crash point after the last operation, if it is inside the window. */
   end(): void {
     this.watch();
   }
 }
 
-/** One state of the disk, and words that say which. */
 export interface CrashState {
   readonly disk: MemoryDisk;
   readonly what: string;
 }
 
 /**
- * The states of one moment: nothing, everything, and `coins` random parts of what was not synced
- * survive; and the operation, where it is a write, gets half way, with all or some before it.
+ * Yields states in which none, all, or a random half (`coins` samples) of the unsynced data
+ * survives. If the operation is a write, also yields two states with that write torn.
  */
 export function* statesOf(
   moment: Moment<unknown>,
@@ -81,7 +79,7 @@ export function* statesOf(
   yield { disk: disk.crash({ survival: 1 }), what: `${place}, everything survives` };
   for (let coin = 0; coin < options.coins; coin++) {
     const chosen = half(options.seed * 1000 + operation * 10 + coin);
-    yield { disk: disk.crash(chosen), what: `${place}, half survives, coin ${coin}` };
+    yield { disk: disk.crash(chosen), what: `${place}, half survives, sample ${coin}` };
   }
   const torn = tornWrite(moment);
   if (torn === undefined) return;
@@ -94,7 +92,7 @@ function half(seed: number): CrashOptions {
   return { survival: 0.5, random: randomFrom(seed) };
 }
 
-/** The disk with half of the write that is about to happen. */
+/** Returns the disk with the first half of the next write applied. */
 function tornWrite({ disk, what, next }: Moment<unknown>): MemoryDisk | undefined {
   const found = /^write (\S+) (\d+)\+(\d+)$/.exec(what);
   if (found === null || next === undefined) return undefined;
@@ -112,37 +110,37 @@ function tornWrite({ disk, what, next }: Moment<unknown>): MemoryDisk | undefine
 let counted = 0;
 let differing = 0;
 
-/** States checked by this test file so far. */
+/** Number of states that this test file has checked. */
 export function statesChecked(): number {
   return counted;
 }
 
-/** A state is not new where an equal disk was looked at before, and is only judged anew. */
+/** `isNew` is false if an identical disk was already checked. */
 export function countState({ isNew } = { isNew: true }): void {
   counted += 1;
   if (isNew) differing += 1;
 }
 
 /**
- * What one file contributes to the 20,000 states that `npm run test:long` checks. The scripts of a
- * campaign's seeds may be shorter: their states are added up by the campaign.
+ * Minimum number of states a test file must check: its share of the 20,000 in `npm run test:long`.
+ * Campaign seeds may yield shorter scripts, so campaigns count their own total.
  */
 export function statesPromised(states: number): number {
   return firstSeed === 1 ? states / sized({ short: 20, long: 1 }) : 1;
 }
 
-/** How much more than in `npm run test:long` a campaign does. */
+/** Workload multiplier for campaigns, relative to `npm run test:long`. */
 export const scale = Math.max(1, Number(process.env["CRASH_SCALE"] ?? 1));
 
-/** For one loop on a busy machine. */
+/** Timeout of one crash test, sized for a busy machine. */
 export const loopMs = 300_000 * scale;
 
-/** The first script seed: a campaign moves it on. */
+/** The first script seed. Campaigns set it through CRASH_SEED. */
 export const firstSeed = Number(process.env["CRASH_SEED"] ?? 1);
 
-/** Says how many states a file has checked, and leaves the number to a campaign. */
+/** Prints the number of checked states and appends it to the CRASH_TALLY file, if set. */
 export function reportStates(name: string): void {
-  process.stdout.write(`${name}: ${counted} states, ${differing} of them unlike all others\n`);
+  process.stdout.write(`${name}: ${counted} states, ${differing} distinct\n`);
   const tally = process.env["CRASH_TALLY"];
   if (tally !== undefined) appendFileSync(tally, `${counted}\n`);
 }

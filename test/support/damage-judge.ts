@@ -1,6 +1,6 @@
 /**
- * What a damaged database may say: the truth, or an error that names file and offset. Everything
- * is read in every way there is, and one finding is returned for each broken promise.
+ * Checks that every read of a corrupted database returns either correct data or an error that names
+ * the file and offset.
  */
 
 import { parseFileName } from "../../native-free-engine/base/file-names.ts";
@@ -11,16 +11,19 @@ import { type Contents, type LogRecord, pairsOf, type Sample } from "./damage-sa
 import type { MemoryDisk } from "./memory-disk/disk.ts";
 import { directory, openStill } from "./still-world.ts";
 
-/** One file of a sample with other bytes in it. */
+/** Corrupted replacement contents for one file of a sample. */
 export interface Damage {
   readonly file: string;
   readonly bytes: Uint8Array;
-  /** The first byte that is not what it was, and the first behind it that is again. */
+  /** The corrupted byte range is [from, to). */
   readonly from: number;
   readonly to: number;
 }
 
-/** Opens the damaged database and reads all of it; a reader verifies it, too. */
+/**
+ * Reads the whole corrupted database and returns the violations. In read-only mode, also runs
+ * verify.
+ */
 export async function judge(
   sample: Sample,
   records: readonly LogRecord[],
@@ -38,21 +41,24 @@ export async function judge(
     engine = await openStill(disk, options);
   } catch (error) {
     findings.push(...unnamed("open", error));
-    if (isContent) findings.push("opening fails, and verify is content");
+    if (isContent) findings.push("open failed, but verify reported no problem");
     return findings;
   }
   const answers = await readAll(engine, sample.keys, findings);
   const wrong = allowed.map((contents) => differences(contents, answers));
   if (!wrong.some((list) => list.length === 0)) findings.push(...(wrong[0] ?? []));
-  if (answers.failed && isContent) findings.push("reading fails, and verify is content");
+  if (answers.failed && isContent) findings.push("a read failed, but verify reported no problem");
   return findings;
 }
 
-/** Whether verifying finds nothing. What it finds must have a place, and damage to tables. */
+/**
+ * Returns whether verify passed. Verify must locate each problem and detect any corrupted table.
+ */
 async function verify(disk: MemoryDisk, damage: Damage, findings: string[]): Promise<boolean> {
   const report = await verifyDatabase(disk, directory);
   for (const { file, offset, what } of report.problems) {
-    if (!isPlace(file, offset, what)) findings.push(`verify: no place in ${file}: ${what}`);
+    if (!isPlace(file, offset, what))
+      findings.push(`verify: no valid location for ${file}: ${what}`);
   }
   if (parseFileName(damage.file).kind === "table" && report.problems[0]?.file !== damage.file) {
     findings.push("verify does not name the damaged table");
@@ -60,7 +66,10 @@ async function verify(disk: MemoryDisk, damage: Damage, findings: string[]): Pro
   return report.ok;
 }
 
-/** The whole contents, and where the newest logs may end early, what was before the damage. */
+/**
+ * Returns the full contents, plus the state before the corrupted WAL record if recovery may treat
+ * that record as a torn tail.
+ */
 function allowedContents(
   sample: Sample,
   records: readonly LogRecord[],
@@ -84,7 +93,7 @@ function allowedContents(
 
 interface Answers {
   readonly values: ReadonlyMap<string, string | undefined>;
-  /** What each direction showed before it ended or failed. */
+  /** The pairs that each scan returned before it ended or failed. */
   readonly scans: readonly {
     readonly reverse: boolean;
     readonly ended: boolean;
@@ -135,35 +144,37 @@ async function readAll(
 function differences(contents: Contents, answers: Answers): readonly string[] {
   const wrong: string[] = [];
   for (const [key, value] of answers.values) {
-    if (value !== contents.get(key)) wrong.push(`get ${key}: ${value} for ${contents.get(key)}`);
+    if (value !== contents.get(key))
+      wrong.push(`get ${key}: got ${value}, want ${contents.get(key)}`);
   }
   const pairs = linesOf(contents);
   for (const { reverse, ended, pairs: shown } of answers.scans) {
     const all = reverse ? pairs.toReversed() : pairs;
     const expected = ended ? all : all.slice(0, shown.length);
-    if (shown.join("\n") !== expected.join("\n")) wrong.push(`scan, reverse ${reverse}: differs`);
+    if (shown.join("\n") !== expected.join("\n"))
+      wrong.push(`scan (reverse: ${reverse}) returned wrong entries`);
   }
   return wrong;
 }
 
 const known = new WeakMap<Contents, readonly string[]>();
 
-/** In key order. Made once: a sample is judged by the same contents thousands of times. */
+/** Returns sorted "key=value" lines. Cached because each sample is checked thousands of times. */
 function linesOf(contents: Contents): readonly string[] {
   const lines = known.get(contents) ?? pairsOf(contents).map(([key, value]) => `${key}=${value}`);
   known.set(contents, lines);
   return lines;
 }
 
-/** Findings about an error that is not damage with a place. */
+/** Returns a violation unless the error is CORRUPTION with a valid location. */
 function unnamed(what: string, error: unknown): readonly string[] {
   if (!isEngineError(error, "CORRUPTION")) return [`${what}: ${String(error)}`];
   const { place, message } = error as EngineError;
   if (place !== undefined && isPlace(place.file, place.offset, message)) return [];
-  return [`${what}: no place in ${message}`];
+  return [`${what}: error has no valid location: ${message}`];
 }
 
-/** A bare name of a database's file, and an offset in it unless the file is gone. */
+/** A location needs the base name of a database file, and an offset unless the file is missing. */
 function isPlace(file: string, offset: number | undefined, what: string): boolean {
   const { kind } = parseFileName(file);
   const isFile = kind === "table" || kind === "log" || kind === "manifest" || kind === "current";

@@ -1,6 +1,6 @@
 /**
- * Small databases that hold every kind of file there is, closed cleanly or killed, with all the
- * states through which their contents went: what damage to one byte may show, and nothing else.
+ * Small databases for corruption tests, either closed cleanly or killed. Each contains every file
+ * type and records its contents after every write.
  */
 import { compare } from "../../native-free-engine/base/bytes.ts";
 import { type FileKind, parseFileName } from "../../native-free-engine/base/file-names.ts";
@@ -15,7 +15,7 @@ import {
 import { MemoryDisk } from "./memory-disk/disk.ts";
 import { directory, GatedWorkers, openStill } from "./still-world.ts";
 
-/** Keys and values as text: here both are ASCII. */
+/** ASCII keys and values. */
 export type Contents = ReadonlyMap<string, string>;
 
 export interface Sample {
@@ -28,7 +28,7 @@ export interface Sample {
   readonly isClosed: boolean;
 }
 
-/** A record of a log: where it stands, and how many writes are in it and behind it. */
+/** A WAL record's position. `writesFrom` counts the writes in this and all later records. */
 export interface LogRecord {
   readonly file: string;
   readonly start: number;
@@ -41,13 +41,12 @@ export interface LogRecord {
 export interface SampleShape {
   readonly name: string;
   readonly closes: boolean;
-  /** Each third write, only the first that stays in a log, or none. */
+  /** Which WAL writes are synced: every third, only the first, or none. */
   readonly syncs: "often" | "once" | "never";
-  /** Whether the last writes are in logs, several of them, or everything is in tables. */
+  /** If true, the last writes stay unflushed in several WAL files. */
   readonly logs: boolean;
 }
 
-/** Every file kind, with several of what there can be several of. */
 export async function buildSample(how: SampleShape): Promise<Sample> {
   const disk = new MemoryDisk();
   disk.makeDirectorySync(directory);
@@ -72,7 +71,7 @@ export async function buildSample(how: SampleShape): Promise<Sample> {
   return { name: how.name, disk: left, states, keys, isClosed: how.closes };
 }
 
-/** Tables at two levels: in all codecs, with sequences, tombstones, expiries. */
+/** Writes tables on two levels, covering all codecs, multiple versions, tombstones and TTLs. */
 async function writeTables(writer: Writer, engine: LsmEngine): Promise<void> {
   for (let i = 0; i < 12; i++) await writer.put(`deep/${i}`, `${"lorem ipsum ".repeat(4)}${i}`);
   await engine.compact();
@@ -89,7 +88,7 @@ async function writeTables(writer: Writer, engine: LsmEngine): Promise<void> {
   await snapshot.close();
 }
 
-/** Logs: one record of several writes, several records each, and rotated ones. */
+/** Writes several WAL files with multiple records each, including one batch. */
 async function writeLogs(writer: Writer): Promise<void> {
   for (let i = 0; i < 14; i++) await writer.put(`log/${i}`, `${"x".repeat(60)}${i}`);
   await writer.delete("log/1");
@@ -133,7 +132,7 @@ class Writer {
     }, keys);
   }
 
-  /** Synced writes leave proof of what was durable then. */
+  /** Records written after a sync carry the durable sequence number, which recovery checks. */
   #sync(): boolean {
     if (this.#syncs === "often") return this.states.length % 3 === 0;
     return this.#syncs === "once" && this.states.at(-1)?.get("log/0") === undefined;
@@ -147,7 +146,7 @@ class Writer {
   }
 }
 
-/** The records of all logs in order. The writes in them are the last that the sample made. */
+/** Returns all WAL records in order. They correspond to the sample's last writes. */
 export function recordsOf(disk: MemoryDisk): readonly LogRecord[] {
   const records: (LogRecord & { readonly isSeal: boolean })[] = [];
   for (const { file, kind, number, bytes } of filesOf(disk)) {
@@ -188,7 +187,7 @@ export function filesOf(disk: MemoryDisk): readonly SampleFile[] {
   });
 }
 
-/** Space that was prepared behind the records is long: a little of it is as good. */
+/** Trims preallocated WAL space to about 64 bytes, to keep byte-by-byte tests fast. */
 function trimLogs(disk: MemoryDisk): void {
   for (const { file, kind, bytes } of filesOf(disk)) {
     const end = bytes.findLastIndex((byte) => byte !== 0) + 1;
@@ -197,7 +196,6 @@ function trimLogs(disk: MemoryDisk): void {
   }
 }
 
-/** In key order, by bytes. */
 export function pairsOf(contents: Contents): readonly (readonly [string, string])[] {
   return [...contents].sort(([a], [b]) => compare(Buffer.from(a), Buffer.from(b)));
 }

@@ -1,7 +1,6 @@
 /**
- * A long way on one machine: a port that passes everything on to another, both ways, after a delay,
- * and that can be cut and mended. Connections that the first bytes show to be near ones are passed
- * on at once, and never cut: so the nodes of one address are near for some and far for others.
+ * A TCP proxy that simulates a WAN link with latency and network partitions. A predicate classifies
+ * each connection by its first bytes; local connections are never delayed or cut.
  */
 import { connect, createServer, type Server, type Socket } from "node:net";
 
@@ -17,7 +16,7 @@ export class FarLink {
   readonly #delayMs: number;
   #isCut = false;
 
-  /** `target` is HOST:PORT; `delayMs` is for one way. */
+  /** `target` is HOST:PORT. `delayMs` is the one-way latency. */
   static async open(target: string, delayMs: number, isFar: IsFar = () => true): Promise<FarLink> {
     const server = createServer();
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
@@ -38,12 +37,12 @@ export class FarLink {
     this.address = `127.0.0.1:${number}`;
     server.on("connection", (socket) => {
       this.#follow(socket);
-      // The head of a request fits in its first packet.
+      // The request headers fit in the first packet.
       socket.once("data", (head: Buffer) => this.#join(socket, head));
     });
   }
 
-  /** What is on its way is lost, and nobody from afar gets through. */
+  /** Drops all remote connections and rejects new ones until `heal` is called. */
   cut(): void {
     this.#isCut = true;
     for (const socket of this.#far) socket.destroy();
@@ -67,7 +66,7 @@ export class FarLink {
     const there = connect(this.#target);
     this.#follow(there);
     const delayMs = isFar ? this.#delayMs : 0;
-    // Timers of one delay fire in the order in which they were set.
+    // Timers with equal delays fire in creation order, which preserves byte order.
     const later = (act: () => void): void => {
       if (delayMs === 0) act();
       else setTimeout(act, delayMs);

@@ -1,9 +1,9 @@
-/** The bytes that FORMAT.md and WIRE.md show: what the code writes and reads must be these. */
+/** Extracts the byte examples from docs/formats so that tests can compare them with the codecs. */
 import { readFileSync } from "node:fs";
 
 /**
- * The bytes of all fences with that name, in order. Each hex line begins with its offset; a line
- * with an asterisk repeats the byte before it up to the next offset. JSON is without white space.
+ * Concatenates the bytes of all code blocks called `name`. A hex line starts with its offset; a `*`
+ * line repeats the previous byte up to the next offset. JSON blocks are minified.
  */
 export function bytesInPage(name: string, path = "docs/formats/engine.md"): Uint8Array {
   const bytes: number[] = [];
@@ -36,7 +36,8 @@ function addHex(bytes: number[], body: string): void {
     const offset = Number.parseInt(first, 16);
     while (repeats && bytes.length < offset) bytes.push(bytes.at(-1) ?? 0);
     repeats = false;
-    if (offset !== bytes.length) throw new Error(`not at ${bytes.length}: ${line}`);
+    if (offset !== bytes.length)
+      throw new Error(`expected offset ${bytes.length} in hex line: ${line}`);
     bytes.push(...digits.map((digit) => Number.parseInt(digit, 16)));
   }
 }

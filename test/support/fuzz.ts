@@ -1,6 +1,6 @@
 /**
- * Mutations of real files, and checksums made right again, so that what stands behind a checksum is
- * put to the test as well.
+ * Mutates real files and recomputes their checksums, so that fuzzing reaches the parsers behind
+ * checksum verification.
  */
 import { readU32, readU64, writeU32 } from "../../native-free-engine/base/bytes.ts";
 import { checksum, hash32, locationSeed } from "../../native-free-engine/base/hash.ts";
@@ -11,7 +11,10 @@ import { pick } from "./random.ts";
 
 const interesting = [0, 1, 2, 7, 8, 0x7f, 0x80, 0xff, 0xffff, 0x10000, 0x7fffffff, 0xffffffff];
 
-/** One to four changes: a bit, a byte, a telling number, a stretch moved or zeroed, an end cut. */
+/**
+ * Applies 1 to 4 mutations: bit flip, random byte, boundary value, copied or zeroed range,
+ * truncation or adjusted integer.
+ */
 export function mutate(random: () => number, original: Uint8Array): Uint8Array {
   let bytes = original.slice();
   for (let changes = 1 + pick(random, 4); changes > 0 && bytes.length > 8; changes--) {
@@ -37,7 +40,7 @@ export function mutate(random: () => number, original: Uint8Array): Uint8Array {
         bytes = bytes.slice(0, at);
         break;
       default:
-        // Lengths and counts stand at multiples of four.
+        // Length and count fields are 4-byte aligned.
         if ((at & ~3) + 4 <= bytes.length) {
           writeU32(bytes, at & ~3, readU32(bytes, at & ~3) + pick(random, 17) - 8);
         }
@@ -46,7 +49,7 @@ export function mutate(random: () => number, original: Uint8Array): Uint8Array {
   return bytes;
 }
 
-/** Of a log or manifest: the header's, and every record's that the lengths lead to. */
+/** Recomputes the checksums of a WAL or manifest header and of every reachable record. */
 export function sealRecords(bytes: Uint8Array, number: number): void {
   if (bytes.length < fileHeaderBytes) return;
   writeU32(bytes, 60, hash32(bytes, 0, 60, number));
@@ -60,7 +63,7 @@ export function sealRecords(bytes: Uint8Array, number: number): void {
   }
 }
 
-/** Of the tail of a table: each section's, and the footer's. */
+/** Recomputes the checksums of a table's metadata sections and footer. */
 export function sealTail(bytes: Uint8Array, number: number): void {
   const footerAt = bytes.length - footerBytes;
   if (footerAt < 0) return;
@@ -75,7 +78,7 @@ export function sealTail(bytes: Uint8Array, number: number): void {
   writeU32(bytes, footerAt + 76, checksum(bytes, footerAt, 76, seed));
 }
 
-/** Whether it says what is wrong in the way that callers are promised. */
+/** True for FORMAT_TOO_NEW, or CORRUPTION with a file name. */
 export function isCoded(error: unknown): boolean {
   if (!(error instanceof EngineError)) return false;
   if (error.code === "FORMAT_TOO_NEW") return true;

@@ -1,20 +1,19 @@
 /**
- * What a script asked of an engine, in order, and what of it was promised. Contents are compared
- * whole and byte by byte: the contents after every number of units are kept as one string each.
- * A unit is what is all or nothing: one put, one delete, one batch.
+ * Records the writes that a script issued and which of them were acknowledged or durable. A write
+ * is one atomic put, delete or batch. The full contents after each write are stored as one string
+ * for exact comparison.
  */
 
 export interface Change {
   readonly key: Buffer;
-  /** Undefined: deleted. */
+  /** Undefined for a delete. */
   readonly value: Buffer | undefined;
 }
 
-/** Where a history stood at some moment. */
+/** Write counts at one point in time. */
 export interface Mark {
-  /** Units asked for. */
   readonly issued: number;
-  /** Units that a power cut must not lose, and units that a killed process must not lose. */
+  /** `durable` writes must survive a power failure; `acked` writes must survive a process kill. */
   readonly durable: number;
   readonly seen: number;
 }
@@ -26,7 +25,7 @@ export class History {
   #durable = 0;
   #seen = 0;
 
-  /** Begins after so many units of another history, as if they had always been there. */
+  /** Starts a new history from the contents of `other` after `writeCount` writes. */
   static after(units: number, other: History): History {
     const history = new History();
     const contents = other.#contents[units] ?? "";
@@ -44,7 +43,7 @@ export class History {
     return { issued: this.issued, durable: this.#durable, seen: this.#seen };
   }
 
-  /** Opening found so many units and made them durable: the rest was refused, and is gone. */
+  /** Keeps the writes that recovery found, marks them durable and discards the rest. */
   forgetAfter(units: number): void {
     this.#contents.length = units + 1;
     this.#live.clear();
@@ -58,7 +57,7 @@ export class History {
     return [...this.#keys].map((key) => Buffer.from(key, "latin1"));
   }
 
-  /** Notes a unit and returns its number, from 1. */
+  /** Records a write and returns its 1-based number. */
   issue(unit: readonly Change[]): number {
     for (const { key, value } of unit) {
       const name = latin1(key);
@@ -70,18 +69,17 @@ export class History {
     return this.issued;
   }
 
-  /** The engine has acknowledged this unit, and so all before it. */
+  /** Acknowledges this write and all earlier ones. */
   acknowledge(unit: number, how: { readonly durable: boolean }): void {
     this.#seen = Math.max(this.#seen, unit);
     if (how.durable) this.#durable = Math.max(this.#durable, unit);
   }
 
-  /** The contents after so many units. */
   contentsAfter(units: number): string | undefined {
     return this.#contents[units];
   }
 
-  /** How many units lead to these contents, within the bounds; the most if several do. */
+  /** Returns the largest write count within `bounds` that yields `contents`, or -1. */
   find(contents: string, bounds: { readonly from: number; readonly to: number }): number {
     for (let units = bounds.to; units >= bounds.from; units--) {
       if (this.#contents[units] === contents) return units;
@@ -95,7 +93,7 @@ export class History {
   }
 }
 
-/** Pairs in key order as one string: equal only if all bytes are. */
+/** Serializes sorted pairs into an unambiguous string. */
 export function contentsOf(pairs: readonly (readonly [Uint8Array, Uint8Array])[]): string {
   return pairs.map(([key, value]) => encodePair(latin1(key), latin1(value))).join("");
 }

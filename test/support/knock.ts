@@ -1,6 +1,6 @@
 /**
- * Another program's way to a node's port: bytes of its own making, over TCP or TLS, that need not
- * keep any rule. It tells what comes back until the node ends the connection.
+ * A raw WebSocket client over TCP or TLS. Tests use it to send malformed handshakes and frames to
+ * their own nodes.
  */
 import { randomBytes } from "node:crypto";
 import { connect as connectTcp, type Socket } from "node:net";
@@ -11,32 +11,32 @@ export interface KnockOptions {
   readonly protocol?: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly tls?: DialTls | undefined;
-  /** As another machine would, where the system lets a test choose an address of its own. */
+  /** Local address to bind, to simulate another machine. */
   readonly from?: string | undefined;
-  /** Does not answer the node's goodbye. */
+  /** Keeps the socket open after the node sends a close frame. */
   readonly isRude?: boolean;
-  /** Sent right behind the headers, before any answer. */
+  /** Bytes sent directly after the headers, without waiting for the response. */
   readonly behind?: Uint8Array;
 }
 
 export interface Answered {
-  /** 101 when it was let in. */
+  /** HTTP status: 101 if the upgrade was accepted. */
   readonly status: number;
-  /** Of a refusal. */
+  /** Error code, if the upgrade was rejected. */
   readonly code: string | undefined;
   readonly headers: Readonly<Record<string, string>>;
   readonly socket: Socket;
-  /** Resolves once the node has ended the connection, with the close code if it gave one. */
+  /** Resolves when the connection ends, with the WebSocket close code if one was sent. */
   readonly closed: Promise<number | undefined>;
 }
 
-/** Frames of the WebSocket protocol, right or wrong. */
+/** Encodes a WebSocket frame. The overrides can make it invalid. */
 export function frameOf(
   payload: Uint8Array,
   more: {
     readonly first?: number;
     readonly isMasked?: boolean;
-    /** What the header claims, where it lies. */
+    /** Payload length to declare in the header. Default: the real length. */
     readonly length?: bigint;
   } = {},
 ): Uint8Array {
@@ -52,7 +52,10 @@ export function frameOf(
 
 let strangers = 0;
 
-/** Another address each time, so that failures of one are not counted for the next. */
+/**
+ * Returns a new loopback source address (Linux only), so that tests do not share per-address
+ * failure limits.
+ */
 export function newAddress(): string | undefined {
   strangers = (strangers + 1) % 60_000;
   return process.platform === "linux"
@@ -136,7 +139,7 @@ function codeIn(body: Buffer): string | undefined {
   }
 }
 
-/** Of the last close frame among the node's frames, which it never masks. */
+/** Returns the code of the last close frame. Server frames are never masked. */
 function closeCodeIn(bytes: Buffer): number | undefined {
   let code: number | undefined;
   for (let at = 0; at + 2 <= bytes.length; ) {

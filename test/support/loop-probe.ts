@@ -1,16 +1,14 @@
 /**
- * How late timers fire while something runs. The machine may be busy with other things: what this
- * thread waited for a processor is not counted, where the system tells it, and a load gets several
- * tries, since a loop that is starved is late in every one of them.
+ * Measures event-loop delay under a workload. To tolerate busy machines, it subtracts CPU run-queue
+ * time where available and allows retries. A workload that blocks the loop fails every attempt.
  */
 import { readFileSync } from "node:fs";
 
-/** Timers ask for this delay. */
 const everyMs = 10;
 
 /**
- * Runs the load, which must end by itself, and tells by how many milliseconds the latest timer was
- * late. A load that never lets the loop turn counts as late for as long as it ran.
+ * Runs `load` to completion and returns the worst timer delay in ms. If `load` never yields, its
+ * whole run counts as delay.
  */
 export async function latenessDuring(load: () => Promise<void>): Promise<number> {
   let worst = 0;
@@ -30,7 +28,7 @@ export async function latenessDuring(load: () => Promise<void>): Promise<number>
   return Math.max(worst, late());
 }
 
-/** So long this thread was ready to run, and others ran; the second number, as Linux has it. */
+/** Total time this thread waited for a CPU, from Linux schedstat. Returns 0 on other systems. */
 function waitedMs(): number {
   try {
     return Number(readFileSync("/proc/thread-self/schedstat", "utf8").split(" ")[1]) / 1e6;
@@ -39,7 +37,7 @@ function waitedMs(): number {
   }
 }
 
-/** The best of several tries; stops at the first that is within the bound. */
+/** Returns the lowest delay of several attempts. Stops at the first attempt within the bound. */
 export async function bestLateness(
   load: () => Promise<void>,
   bound: { readonly ms: number; readonly tries: number },

@@ -1,6 +1,6 @@
 /**
- * A store without an engine: maps and the real trees, answering each work a little later. What the
- * protocols of handoff and anti-entropy are tested on; it outlives the machines over it.
+ * An in-memory store with real Merkle trees, for hinted handoff and anti-entropy tests. Its data
+ * survives simulated node restarts.
  */
 
 import { MerkleTree } from "../../src/core/anti-entropy/merkle.ts";
@@ -22,9 +22,9 @@ export class MemoryStore {
   readonly hints = new Map<NodeId, Map<string, Entry>>();
   readonly meta = new Map<string, Uint8Array>();
   readonly #trees = new Map<Partition, MerkleTree>();
-  /** Each kind named here fails. */
+  /** Operations of these kinds fail with DISK_FULL. */
   readonly failing = new Set<StoreWork["kind"]>();
-  /** Trees are still being made. */
+  /** While true, Merkle tree requests report `ready: false`. */
   isMakingTrees = false;
   merged = 0;
 
@@ -67,7 +67,7 @@ export class MemoryStore {
     return this.data.get(toMapKey(key))?.versions ?? noVersions;
   }
 
-  /** True when the entry told something new. */
+  /** Returns true if the stored versions changed. */
   join({ key, versions }: Entry): boolean {
     const before = this.data.get(toMapKey(key))?.versions;
     const after = before === undefined ? versions : merge(before, versions);
@@ -112,7 +112,7 @@ export class MemoryStore {
         }
         return { kind: "durable" };
       default:
-        throw new Error(`the memory store does no ${work.kind}`);
+        throw new Error(`MemoryStore does not support ${work.kind}`);
     }
   }
 
@@ -185,7 +185,7 @@ export class MemoryStore {
   }
 }
 
-/** In the order of tokens, as the engine lists them. */
+/** Sorts by token, like the real store. */
 function compareKeys(a: Key, b: Key): number {
   if (a.high !== b.high) return a.high - b.high;
   return a.low - b.low || (toMapKey(a) < toMapKey(b) ? -1 : Number(toMapKey(a) > toMapKey(b)));

@@ -1,11 +1,11 @@
 /**
- * The model test's clock. Wall time moves only when the test says so, because it decides expiry;
- * the other time moves a little with every look and, while somebody sleeps, with every turn of the
- * loop, so sleepers wake in order and nobody really waits.
+ * Virtual clock for the model test. Wall time controls expiry and advances only on request.
+ * Monotonic time advances on every read, and on every event-loop turn while a sleep is pending, so
+ * sleeps finish in order without real delays.
  */
 import type { SteerableClock } from "./memory-disk/disk.ts";
 
-/** Each turn of the loop takes that long while there are sleepers. */
+/** Time added per event-loop turn while a sleep is pending. */
 const turnMs = 2;
 
 interface Sleeper {
@@ -14,7 +14,7 @@ interface Sleeper {
 }
 
 export class ModelClock implements SteerableClock {
-  /** Each look takes that long. */
+  /** Time added per call to `elapsed`. */
   lookMs = 0.02;
   #wall = 1_700_000_000_000;
   #elapsed = 0;
@@ -30,7 +30,7 @@ export class ModelClock implements SteerableClock {
     return this.#elapsed;
   }
 
-  /** A disk that is slow holds up everybody. */
+  /** Simulates a blocking disk read. */
   advance(ms: number): void {
     this.#elapsed += ms;
   }

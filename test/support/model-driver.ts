@@ -1,6 +1,6 @@
 /**
- * An engine and the oracle beside it. Operations (model-operations.ts) do a thing to both and
- * compare; what stays open between operations (snapshots, scans, readers) lives here.
+ * Holds the engine under test, the oracle state and the snapshots, scans and readers that stay open
+ * between operations. See model-operations.ts.
  */
 import type { Engine, Pair, Scan, Snapshot } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
@@ -29,14 +29,13 @@ const opensMax = 4;
 export interface OpenScan {
   readonly scan: Scan;
   readonly asked: ScanAsked;
-  /** What it may still yield, in its direction, before its limit. */
+  /** Entries not yet returned, in scan order, ignoring the limit. */
   rest: readonly [string, Uint8Array][];
-  /** All within its bounds, for seeks. */
+  /** All entries within the scan's bounds, for seeks. */
   readonly all: readonly [string, Uint8Array][];
   left: number;
 }
 
-/** A write that was asked for. */
 export interface Issued {
   readonly changes: readonly Change[];
   readonly promise: Promise<void>;
@@ -48,16 +47,16 @@ export class ModelDriver {
   readonly clock = new ModelClock();
   disk = new MemoryDisk();
   engine!: Engine;
-  /** What every acknowledged write adds up to. */
+  /** The expected state after all acknowledged writes. */
   state: State = new Map();
-  /** What a power cut cannot take away, and what came after it. */
+  /** The state that must survive a power failure. `#unsynced` holds the later writes. */
   #durable: State = new Map();
   #since: (readonly Change[])[] = [];
   readonly snapshots: { readonly snapshot: Snapshot; readonly sight: Sight }[] = [];
   readonly scans: OpenScan[] = [];
   readonly readers: { readonly engine: Engine; readonly state: State }[] = [];
   readonly asides: Promise<unknown>[] = [];
-  /** Answers held on to: they must not change. */
+  /** Buffers returned by the engine, each with its expected contents. */
   #kept: (readonly [Uint8Array, Uint8Array])[] = [];
   #directories = 0;
 
@@ -72,7 +71,7 @@ export class ModelDriver {
 
   openAt(directory: string, extra: { readonly readOnly?: boolean }): Promise<Engine> {
     const { disk, clock, preset } = this;
-    // As in threads, parts of a compaction overlap.
+    // Let subcompactions overlap, as they do on worker threads.
     const workers = { ...inlineWorkers(disk, clock), isParallel: true };
     const context = {
       memoryBytes: 1 << 26,
@@ -87,12 +86,11 @@ export class ModelDriver {
     );
   }
 
-  /** What a read without a snapshot sees now. */
+  /** The expected view of a read without a snapshot. */
   get present(): Sight {
     return { state: this.state, time: this.clock.now() };
   }
 
-  /** A write was acknowledged. */
   acknowledge({ changes, sync }: Issued): void {
     this.state = applied(this.state, changes);
     this.#since.push(changes);
@@ -104,7 +102,7 @@ export class ModelDriver {
     this.#since = [];
   }
 
-  /** Waits for what runs beside; it may have been cut off by a close. */
+  /** Waits for background operations and ignores CLOSED errors. */
   async settleAsides(): Promise<void> {
     for (const result of await Promise.allSettled(this.asides.splice(0))) {
       if (result.status === "fulfilled") continue;
@@ -128,8 +126,8 @@ export class ModelDriver {
   }
 
   /**
-   * The process or the machine dies; `unanswered` writes were on their way. What is there next is
-   * everything that counted, and of the rest, in order, some.
+   * Simulates a process kill or power failure. Recovery must yield all guaranteed writes plus a
+   * prefix of the others, including the `unacked` writes in flight.
    */
   async crash(
     how: { readonly survival: number; readonly random: () => number },
@@ -148,7 +146,7 @@ export class ModelDriver {
     await this.compareAll();
   }
 
-  /** Takes over the state that recovery found, which must be the base and a prefix of the rest. */
+  /** Sets the oracle to the recovered state, which must equal `base` plus a prefix of `rest`. */
   async #adopt(base: State, rest: readonly (readonly Change[])[]): Promise<void> {
     const found = new Map<string, Uint8Array>();
     for await (const [key, value] of this.engine.scan()) found.set(textOf(key), value);
@@ -167,12 +165,12 @@ export class ModelDriver {
       const lines = differ.map(
         (k) => `${shown(k)}: ${shown(wanted.get(k))} → ${shown(found.get(k))}`,
       );
-      const against = `against the base:\n${lines.join("\n")}`;
-      throw new Error(`no prefix of ${rest.length} writes explains what is left; ${against}`);
+      const against = `differences from the base state:\n${lines.join("\n")}`;
+      throw new Error(`recovered state matches no prefix of ${rest.length} writes; ${against}`);
     }
     this.state = chosen;
     this.markDurable();
-    // States that look the same now may part when something expires: make them one.
+    // Matching candidates may differ in expiry times. Delete those keys to remove the ambiguity.
     const doubtful = new Set<string>();
     for (const other of candidates) {
       for (const key of new Set([...other.keys(), ...chosen.keys()])) {
@@ -198,11 +196,11 @@ export class ModelDriver {
       this.expectPairs(pairs, pairsIn(sight, {}), "scan of a snapshot");
     }
     for (const [actual, wanted] of this.#kept) {
-      this.expectValue(actual, wanted, "a value that was handed out earlier");
+      this.expectValue(actual, wanted, "previously returned value");
     }
   }
 
-  /** Everything, in both directions and one by one. */
+  /** Compares all entries by forward scan, reverse scan and `getMany`. */
   async compareWith(engine: Engine, sight: Sight): Promise<void> {
     const wanted = pairsIn(sight, {});
     const forward: Pair[] = [];
@@ -246,13 +244,13 @@ export class ModelDriver {
     }
   }
 
-  /** Holds on to an answer, to see later that nobody wrote over it. */
+  /** Retains a returned buffer so that `compareAll` can check that it was not overwritten. */
   keep(actual: Uint8Array, wanted: Uint8Array): void {
     this.#kept.push([actual, wanted]);
     if (this.#kept.length > 200) this.#kept = this.#kept.slice(-100);
   }
 
-  /** A name that was never used: after a power cut, names that were removed may be back. */
+  /** Never reuses a name, because a power failure can restore deleted files. */
   freshDirectory(): string {
     this.#directories += 1;
     return `/copy-${this.#directories}`;
@@ -277,7 +275,7 @@ export class ModelDriver {
     for (const { engine } of this.readers.splice(0)) await engine.close();
   }
 
-  /** A closed engine's scans and snapshots are of no use, and closing them does no harm. */
+  /** Closing scans and snapshots must succeed even after their engine has closed. */
   async #afterClose(): Promise<void> {
     for (const { scan } of this.scans.splice(0)) await scan.close();
     for (const { snapshot } of this.snapshots.splice(0)) await snapshot.close();

@@ -1,7 +1,6 @@
 /**
- * The operations of the model test. Each does one thing to the engine, does the same to the
- * oracle, and compares. All their choices come from their own seed, so that an operation means the
- * same when others before it are left out.
+ * Operations of the model test. Each applies to both the engine and the oracle and compares the
+ * results. Each has its own seed, so shrinking can remove steps without changing the others.
  */
 import { destroyDatabase } from "../../native-free-engine/destroy.ts";
 import type { ModelDriver } from "./model-driver.ts";
@@ -21,7 +20,7 @@ import { pick } from "./random.ts";
 
 type Operation = (driver: ModelDriver, random: Random) => Promise<void> | void;
 
-/** How often each comes, unless a preset says otherwise. */
+/** Relative frequency of each operation. Presets can override it. */
 export const usualWeights: Readonly<Record<string, number>> = {
   put: 60,
   delete: 15,
@@ -113,7 +112,9 @@ export const operations: Readonly<Record<string, Operation>> = {
   },
 };
 
-/** Many writes at once; whoever reads meanwhile sees for each key some state on the way. */
+/**
+ * Issues concurrent writes. A read during them must return the old value or one of the new values.
+ */
 async function burst(driver: ModelDriver, random: Random): Promise<void> {
   const issued = issueSome(driver, random);
   if (pick(random, 2) === 0) await undefined;
@@ -124,7 +125,7 @@ async function burst(driver: ModelDriver, random: Random): Promise<void> {
     if (change.key === key) possible.push(change.stored?.value);
   }
   if (!possible.some((value) => shown(value) === shown(seen))) {
-    throw new Error(`getSync in a burst: ${shown(key)} is ${shown(seen)}, which nobody wrote`);
+    throw new Error(`getSync in a burst: ${shown(key)} has unexpected value ${shown(seen)}`);
   }
   for (const one of issued) await settle(driver, one);
 }
@@ -139,7 +140,7 @@ async function copyAndCompare(driver: ModelDriver, random: Random): Promise<void
   const copy = await driver.openAt(directory, {});
   const time = driver.clock.now();
   const states = racing === undefined ? [state] : [state, driver.state];
-  // A write that was asked for in the same moment is in the copy or not.
+  // The checkpoint may or may not include the concurrent write.
   try {
     await driver.compareWith(copy, { state: states[0]!, time });
   } catch (error) {

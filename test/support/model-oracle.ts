@@ -1,24 +1,24 @@
 /**
- * What an engine must answer, by the plainest means: a map from keys to values, copied for every
- * snapshot. Keys are strings of one char code per byte, so they compare as their bytes do.
+ * Reference model of the engine: an immutable map of keys to values. Keys are Latin-1 strings, so
+ * string order equals byte order.
  */
 
 export interface Stored {
   readonly value: Uint8Array;
-  /** When it disappears; infinity for never. */
+  /** Expiry time in ms, or Infinity. */
   readonly expiry: number;
 }
 
-/** Nothing is ever changed in a map that was copied: a change makes a new entry. */
+/** Immutable, so snapshots can share it. */
 export type State = ReadonlyMap<string, Stored>;
 
-/** A state and the time at which expiry is judged. */
+/** A state and the time used to evaluate expiry. */
 export interface Sight {
   readonly state: State;
   readonly time: number;
 }
 
-/** One write; without a value it is a deletion. */
+/** A put, or a delete if `stored` is undefined. */
 export interface Change {
   readonly key: string;
   readonly stored: Stored | undefined;
@@ -56,7 +56,7 @@ export function pairsIn(sight: Sight, asked: ScanAsked): [string, Uint8Array][] 
   return asked.reverse === true ? pairs.reverse() : pairs;
 }
 
-/** Where both gt and gte (or lt and lte) are given, gte (lte) holds. */
+/** `gte` takes precedence over `gt`, and `lte` over `lt`. */
 export function isWithin(key: string, { gt, gte, lt, lte }: ScanAsked): boolean {
   if (gte !== undefined ? key < gte : gt !== undefined && key <= gt) return false;
   return lte !== undefined ? key <= lte : lt === undefined || key < lt;
@@ -74,7 +74,7 @@ export function textOf(key: Uint8Array): string {
   return Buffer.from(key.buffer, key.byteOffset, key.length).toString("latin1");
 }
 
-/** Short enough for a message. */
+/** Formats up to 24 bytes as hex for error messages. */
 export function shown(bytes: string | Uint8Array | undefined): string {
   if (bytes === undefined) return "nothing";
   const all = typeof bytes === "string" ? bytesOf(bytes) : bytes;

@@ -1,6 +1,6 @@
 /**
- * Absurd engines: each preset makes something happen all the time that a sensible engine does
- * rarely, or takes a limit to where an off-by-one shows.
+ * Extreme engine configurations for the model test. Each makes a rare code path frequent or exposes
+ * off-by-one errors at a limit.
  */
 import type { EngineOptions } from "../../native-free-engine/api.ts";
 import type { EngineTuning } from "../../native-free-engine/options.ts";
@@ -10,16 +10,16 @@ export interface Preset {
   readonly name: string;
   readonly options: EngineOptions;
   readonly tuning?: Partial<EngineTuning>;
-  /** One of the keys in play, as one char code per byte. */
+  /** Returns a random key as a Latin-1 string. */
   readonly key: (random: () => number) => string;
   readonly valueBytes: (random: () => number) => number;
-  /** Values of one repeated byte, so that deflate has something to do. */
+  /** Fills half of the values with one repeated byte. */
   readonly compressible?: boolean;
-  /** Each read takes so long, so that cursors block. */
+  /** Latency of each disk read, which forces iterators to wait. */
   readonly slowReadMs?: number;
-  /** How often each operation comes, where it differs from the usual. */
+  /** Overrides of `defaultWeights`. */
   readonly weights?: Readonly<Record<string, number>>;
-  /** Steps of this preset for one of the usual, where they cost more. */
+  /** Relative cost of a step. The step count is divided by it. */
   readonly effort?: number;
 }
 
@@ -38,12 +38,12 @@ const numbered = (count: number) => (random: () => number) =>
   `key-${String(pick(random, count)).padStart(4, "0")}`;
 const upTo = (bytes: number) => (random: () => number) => pick(random, bytes + 1);
 
-/** Few lengths, near the limits and the sizes at which copying changes its ways. */
+/** Key lengths around the size limits and the thresholds between copy strategies. */
 const longLengths = [0, 1, 2, 39, 40, 41, 255, 256, 4095, 4096, 65535, 65536];
 
 export const presets: readonly Preset[] = [
   {
-    name: "small everything",
+    name: "small memtable, cache and tables",
     options: plain,
     tuning: small,
     key: numbered(80),
@@ -64,7 +64,7 @@ export const presets: readonly Preset[] = [
     valueBytes: upTo(60),
   },
   {
-    name: "a memtable of 1 KiB that nothing may wait behind",
+    name: "1 KiB memtable with early write stalls",
     options: { ...plain, memtableBytes: 1 << 10 },
     tuning: { ...small, sealedMax: 1, limits: { ...tiny, l0SlowAt: 1, l0StopAt: 2 } },
     key: numbered(100),
@@ -78,7 +78,7 @@ export const presets: readonly Preset[] = [
     valueBytes: upTo(60),
   },
   {
-    name: "no compaction but by idleness and by hand",
+    name: "idle and manual compaction only",
     options: plain,
     tuning: { ...small, limits: { ...tiny, l0Trigger: 99, l0SlowAt: 200, l0StopAt: 300 } },
     key: numbered(80),
@@ -93,7 +93,7 @@ export const presets: readonly Preset[] = [
     compressible: true,
   },
   {
-    name: "values packed everywhere",
+    name: "value compression on all levels",
     options: { ...plain, compression: "values", cacheBytes: 4096 },
     tuning: { ...small, blockBytes: 1024 },
     key: numbered(80),
@@ -171,7 +171,7 @@ export const presets: readonly Preset[] = [
     valueBytes: upTo(120),
   },
   {
-    name: "synced now and then",
+    name: "interval durability",
     options: { ...plain, durability: "interval" },
     tuning: { ...small, manifestRollBytes: 600 },
     key: numbered(80),

@@ -1,4 +1,4 @@
-/** Reads of the model test: point reads and scans, of the present and of snapshots. */
+/** Read operations of the model test: point reads and scans, with and without snapshots. */
 import type { Range } from "../../native-free-engine/api.ts";
 import type { ModelDriver, OpenScan } from "./model-driver.ts";
 import { bytesOf, pairsIn, type ScanAsked, type Sight, shown, valueIn } from "./model-oracle.ts";
@@ -25,7 +25,7 @@ export async function getMany(driver: ModelDriver, random: Random): Promise<void
   const count = pick(random, 10) === 0 ? 300 : pick(random, 20);
   const keys = Array.from({ length: count }, () => askedKey(driver, random));
   const asked = driver.engine.getMany(keys.map(bytesOf), { snapshot });
-  // The answer is of the moment of the call.
+  // getMany must not see a write issued after the call.
   const racing = issuePut(driver, random);
   const values = await asked;
   await settle(driver, racing);
@@ -122,14 +122,14 @@ export async function closeSnapshot(driver: ModelDriver, random: Random): Promis
   await open?.snapshot.close();
 }
 
-/** The present, or one of the snapshots. */
+/** Picks the current state or an open snapshot. */
 function viewBy(driver: ModelDriver, random: Random) {
   const held = pick(random, 2) === 0 ? driver.anyOf(driver.snapshots, random) : undefined;
   const sight: Sight = held?.sight ?? driver.present;
   return { snapshot: held?.snapshot, sight };
 }
 
-/** A key in play, or one close to it. */
+/** Returns a key of the preset or a neighbouring key. */
 function askedKey(driver: ModelDriver, random: Random): string {
   const key = driver.preset.key(random);
   switch (pick(random, 12)) {

@@ -1,7 +1,4 @@
-/**
- * Writes of the model test: asked of the engine, and told to the oracle once they are acknowledged.
- * The caller's buffers are overwritten as soon as each call has returned.
- */
+/** Write operations of the model test. The oracle applies each write once it is acknowledged. */
 import type { BatchOperation, BytesInput } from "../../native-free-engine/api.ts";
 import type { Issued, ModelDriver } from "./model-driver.ts";
 import { bytesOf, type Change, type Stored } from "./model-oracle.ts";
@@ -68,7 +65,7 @@ export function issueSome(driver: ModelDriver, random: Random): Issued[] {
   });
 }
 
-/** Writes nobody has waited for, at some moment of their way to the disk. */
+/** Issues writes and yields for a random number of ticks without awaiting them. */
 export async function inFlight(driver: ModelDriver, random: Random): Promise<Issued[]> {
   const issued = issueSome(driver, random);
   for (let ticks = pick(random, 6); ticks > 0; ticks--) await undefined;
@@ -85,13 +82,13 @@ export function ttl(random: Random): number {
   return pick(random, 3) === 0 ? 1 + pick(random, 5) : 1 + pick(random, 2000);
 }
 
-/** As text where it can be text. */
+/** Returns the key as bytes, or for half of the ASCII keys as a string. */
 export function input(key: string, random: Random): BytesInput {
   const isAscii = !/[\x80-\xff]/.test(key);
   return isAscii && pick(random, 2) === 0 ? key : bytesOf(key);
 }
 
-/** What callers do with their buffers after a call is their business. */
+/** Overwrites input buffers after a call, to check that the engine copied them. */
 export function scribble(...inputs: BytesInput[]): void {
   for (const bytes of inputs) if (typeof bytes !== "string") bytes.fill(0xee);
 }

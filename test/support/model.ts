@@ -1,7 +1,4 @@
-/**
- * Runs operations against engine and oracle, and where they disagree finds a short list of
- * operations that still makes them disagree.
- */
+/** Runs random operations against the engine and the oracle, and shrinks any failing sequence. */
 import { ModelDriver } from "./model-driver.ts";
 import { operations, usualWeights } from "./model-operations.ts";
 import type { Preset } from "./model-presets.ts";
@@ -12,7 +9,6 @@ export interface Step {
   readonly seed: number;
 }
 
-/** Shrinking goes on for this long at most. */
 const shrinkMs = 15_000;
 
 export function stepsFor(preset: Preset, seed: number, count: number): Step[] {
@@ -30,7 +26,7 @@ export function stepsFor(preset: Preset, seed: number, count: number): Step[] {
   });
 }
 
-/** The failure, if there was one, with the number of steps it took. */
+/** Returns the first error and its step index, or undefined on success. */
 export async function failureOf(
   preset: Preset,
   steps: readonly Step[],
@@ -52,7 +48,7 @@ export async function failureOf(
   }
 }
 
-/** Runs the steps; throws with the shortest list of steps found that fails. */
+/** Runs `count` random steps. On failure, throws an error that lists the shrunk sequence. */
 export async function checkModel(preset: Preset, seed: number, count: number): Promise<void> {
   const steps = stepsFor(preset, seed, count);
   const failure = await failureOf(preset, steps);
@@ -67,7 +63,7 @@ export async function checkModel(preset: Preset, seed: number, count: number): P
   );
 }
 
-/** Leaves out ever smaller pieces while it still fails. */
+/** Removes progressively smaller chunks of steps as long as the sequence still fails. */
 async function shrink(preset: Preset, failing: readonly Step[]): Promise<readonly Step[]> {
   const until = performance.now() + shrinkMs;
   let steps = failing;

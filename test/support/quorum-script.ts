@@ -1,6 +1,6 @@
 /**
- * Replays a protocol script: a page whose upper half says what is done to a few nodes and whose
- * lower half says everything that happens, line by line. The words are listed in `actions`.
+ * Replays a data-driven protocol test. A script lists commands (see `actions`), followed by the
+ * expected event log.
  */
 
 import type { ReplicaStatus } from "../../src/core/messages.ts";
@@ -9,7 +9,7 @@ import { keyNamed, QuorumWorld, type WorldOptions } from "./quorum-world.ts";
 
 type Words = readonly string[];
 
-/** The whole log for the upper half of a script. */
+/** Runs the commands and returns the event log. */
 export function replay(input: string): string {
   const lines = input.split("\n").filter((line) => line !== "" && !line.startsWith("#"));
   const [head = "", ...rest] = lines;
@@ -18,7 +18,7 @@ export function replay(input: string): string {
     world.log.push(`${line}:`);
     const [verb = "", ...words] = line.split(" ");
     const action = actions[verb];
-    if (action === undefined) throw new Error(`no action ${verb} in "${line}"`);
+    if (action === undefined) throw new Error(`unknown action ${verb} in "${line}"`);
     const before = world.log.length;
     action(world, words);
     world.settle();
@@ -29,7 +29,7 @@ export function replay(input: string): string {
 }
 
 const actions: Readonly<Record<string, (world: QuorumWorld, words: Words) => void>> = {
-  /** put n1 cart milk [w=2] [strict] [seen] [again]: seen takes the context of the last answer. */
+  /** put n1 cart milk [w=2] [strict] [seen]. `seen` passes the context of the last result. */
   put(world, [node, key = "", value = "", ...flags]) {
     write(world, { node, key, value, flags });
   },
@@ -91,7 +91,10 @@ function optionsIn(flags: Words) {
   return { strict: flags.includes("strict"), isSeen: flags.includes("seen"), deadlineMs, numbers };
 }
 
-/** nodes=4 n=3 r=2 w=2 owners=n1,n2,n3 [future=n2,n3,n4] [away=n4]: in a second data centre. */
+/**
+ * Parses `nodes=4 n=3 r=2 w=2 owners=n1,n2,n3 [future=n2,n3,n4] [away=n4]`. `future` lists the
+ * owners after a move; `away` lists nodes in a second data centre.
+ */
 function optionsOf(line: string): WorldOptions {
   const { nodes = 3, n = 3, r = 2, w = 2 } = numbersIn(line.split(" "));
   const owners = listIn(line, "owners") ?? [];
@@ -112,6 +115,6 @@ function listIn(line: string, name: string): number[] | undefined {
 
 function id(node: string | undefined): number {
   const found = /^n(\d+)$/.exec(node ?? "")?.[1];
-  if (found === undefined) throw new Error(`${node} is no node`);
+  if (found === undefined) throw new Error(`invalid node name ${node}; expected n1, n2, ...`);
   return Number(found);
 }

@@ -1,6 +1,6 @@
 /**
- * The store of one node, as far as coordinators and replicas use it, in two maps. It applies the
- * real rules for versions; when something becomes durable, or fails, is decided by the test.
+ * An in-memory store for coordinator and replica tests. It uses the real version rules; the test
+ * controls failures and when writes become durable.
  */
 
 import type { NodeId } from "../../src/core/base/ids.ts";
@@ -22,13 +22,13 @@ export class QuorumStore {
   #counter = 0;
   readonly entries = new Map<string, Entry>();
   readonly hints = new Map<NodeId, Map<string, Entry>>();
-  /** While true nothing becomes durable; what waits does so when `resume` is called. */
+  /** While true, writes apply but do not become durable until `resume` is called. */
   isStopped = false;
-  /** While true nothing is even begun; what waits is when `resume` is called. */
+  /** While true, operations do not start until `resume` is called. */
   isFrozen = false;
-  /** No hint is taken any more. */
+  /** While true, new hints fail with HINTS_FULL. */
   isFullOfHints = false;
-  /** Every piece of work fails with this code. */
+  /** If set, every operation fails with this error code. */
   failure: string | undefined;
   readonly #held: (() => void)[] = [];
 
@@ -66,11 +66,11 @@ export class QuorumStore {
       return;
     }
     if (this.failure !== undefined) {
-      done({ kind: "failed", code: this.failure, message: "as the test wished", applied: "no" });
+      done({ kind: "failed", code: this.failure, message: "injected failure", applied: "no" });
       return;
     }
     if (work.kind === "keep-hints" && this.isFullOfHints) {
-      done({ kind: "failed", code: "HINTS_FULL", message: "as the test wished", applied: "no" });
+      done({ kind: "failed", code: "HINTS_FULL", message: "injected failure", applied: "no" });
       return;
     }
     switch (work.kind) {
@@ -92,7 +92,7 @@ export class QuorumStore {
         done(this.#list(work));
         break;
       default:
-        throw new Error(`no coordinator asks for ${work.kind}`);
+        throw new Error(`QuorumStore does not support ${work.kind}`);
     }
   }
 

@@ -1,7 +1,6 @@
 /**
- * A few nodes, each with a coordinator, a replica and a store, on a network that delivers at once
- * and in order unless told otherwise. Everything that happens is one line of `log`. Time stands
- * still until the test moves it.
+ * A simulated cluster with a coordinator, replica handler and store per node. By default, messages
+ * arrive immediately and in order. Events are appended to `log`, and the test advances time.
  */
 
 import type { NodeId, Partition } from "../../src/core/base/ids.ts";
@@ -26,7 +25,7 @@ export interface WorldOptions {
   readonly w: number;
   readonly owners: readonly NodeId[];
   readonly future?: readonly NodeId[];
-  /** Who is in a second data centre. */
+  /** Nodes in the second data centre. */
   readonly away?: readonly NodeId[];
   readonly tuning?: Partial<QuorumTuning>;
 }
@@ -45,12 +44,12 @@ export class QuorumNode {
   readonly latencies = new Map<NodeId, number>();
   readonly answers: { node: NodeId; tookMs: number }[] = [];
   readonly missed: NodeId[] = [];
-  /** Those who have said nothing at all since they were asked. */
+  /** Peers that have sent no message since the request was sent to them. */
   readonly mute = new Set<NodeId>();
-  /** Of whose present life it has not heard. */
+  /** Peers with an unknown current incarnation. */
   readonly strangers = new Set<NodeId>();
   standing: ReplicaStatus = "current";
-  /** It has not met its peers yet: it says nothing of what it holds. */
+  /** While true, the GC watermark is not synced with peers and the replica serves no data. */
   isStarting = false;
   readonly coordinator: Coordinator;
   readonly replica: ReplicaHandler;
@@ -85,7 +84,7 @@ export class QuorumNode {
   }
 }
 
-/** Every key is in the first. */
+/** Maps every key to partition 0. */
 class OnePartition extends Ring {
   override partitionOf(): Partition {
     return 0;
@@ -94,7 +93,7 @@ class OnePartition extends Ring {
 
 export class QuorumWorld {
   now = 1_000_000;
-  /** When every process of it started. */
+  /** Start time of every node. */
   readonly started = 1_000;
   readonly log: string[] = [];
   readonly results: Result[] = [];
@@ -102,7 +101,7 @@ export class QuorumWorld {
   readonly #nodes: QuorumNode[];
   readonly #queue: (() => void)[] = [];
   readonly #links = new Map<string, Link>();
-  /** The number of the latest request that a message was sent for. */
+  /** Request ID of the most recently sent message. */
   lastRequest = 0;
   readonly #held: Letter[] = [];
   #operations = 0;
@@ -117,11 +116,11 @@ export class QuorumWorld {
 
   node(id: NodeId): QuorumNode {
     const node = this.#nodes[id - 1];
-    if (node === undefined) throw new Error(`there is no node ${id}`);
+    if (node === undefined) throw new Error(`unknown node ${id}`);
     return node;
   }
 
-  /** Everybody, itself left out, takes it for dead; what is sent to it is lost. */
+  /** Marks the node dead on all peers and drops its messages in both directions. */
   down(id: NodeId): void {
     this.#nodes.forEach((node, i) => {
       if (i + 1 !== id) node.dead.add(id);
@@ -148,7 +147,7 @@ export class QuorumWorld {
     }
   }
 
-  /** Returns the number of the request: its result will be at that place of `results`. */
+  /** Runs a command with `at` as coordinator. The result is appended to `results`. */
   request(at: NodeId, command: DataCommand): void {
     this.node(at).coordinator.request(this.now, command, (result) => {
       this.results.push(result);
@@ -157,7 +156,7 @@ export class QuorumWorld {
     this.settle();
   }
 
-  /** As if node 5 passed it on. */
+  /** Delivers a command as if node 5 had forwarded it. */
   forwarded(
     to: NodeId,
     command: DataCommand,
@@ -167,7 +166,7 @@ export class QuorumWorld {
     this.node(to).coordinator.receive(this.now, 5, message);
   }
 
-  /** Delivers until nothing is on its way. */
+  /** Delivers messages until the queue is empty. */
   settle(): void {
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) next();
   }
@@ -204,7 +203,7 @@ export class QuorumWorld {
     return command;
   }
 
-  /** One partition matters; the ring knows sixteen. */
+  /** Builds a ring of 16 partitions, of which only partition 0 is used. */
   ringOf(self: NodeId): RingView {
     const { nodes, n, owners, future, away = [] } = this.#options;
     const members = Array.from({ length: nodes }, (_, i) => ({
@@ -295,7 +294,7 @@ export function keyNamed(name: string): Key {
   return keyOf("", new TextEncoder().encode(name));
 }
 
-/** Events that follow on the vector's are shown as part of it: its form is no matter here. */
+/** Folds contiguous dots into the vector, so that equivalent contexts print the same. */
 function contextText({ vector, dots }: CausalContext): string {
   const known = new Map(vector.map(({ actor, counter }) => [actor, counter]));
   const beyond: string[] = [];

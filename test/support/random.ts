@@ -1,4 +1,4 @@
-/** Seeded chance for tests, and a line that says how to repeat a failure. */
+/** Seeded random numbers for reproducible tests. */
 
 /** The seed of this run: SEED from the environment, or a fixed one. */
 export const seed = Number(process.env["SEED"] ?? 20240607);
@@ -14,7 +14,7 @@ export function randomFrom(start: number): () => number {
   };
 }
 
-/** A whole number in [0, below). */
+/** Returns an integer in [0, below). */
 export function pick(random: () => number, below: number): number {
   return Math.floor(random() * below);
 }

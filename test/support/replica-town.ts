@@ -1,7 +1,6 @@
 /**
- * Nodes that hold copies and nothing else: the machines of handoff, anti-entropy, transfers and
- * standing over memory stores, on a network of the test's own. Messages cross as bytes, so no
- * object is shared.
+ * A simulated cluster that runs hinted handoff, anti-entropy, transfers and replica state tracking
+ * on memory stores. Messages are serialized, so nodes share no objects.
  */
 
 import { Exchanges } from "../../src/core/anti-entropy/exchange.ts";
@@ -41,7 +40,7 @@ export interface TownOptions {
   readonly nodes: number;
   readonly n?: number;
   readonly partitions?: number;
-  /** Chances in a hundred. */
+  /** Percentage of messages dropped. `repeat` is the percentage duplicated. */
   readonly loss?: number;
   readonly repeat?: number;
   readonly delayMsMax?: number;
@@ -75,19 +74,19 @@ export class Town {
   now = 1_000_000;
   readonly random: Random;
   readonly notices: { readonly node: NodeId; readonly notice: Notice }[] = [];
-  /** Every message as sent, with the bytes that it took. */
+  /** Every sent message and its encoded size. */
   readonly sent: { from: NodeId; to: NodeId; message: Message; bytes: number }[] = [];
   share = 1;
   loss: number;
-  /** Links that pass nothing, as "from>to". */
+  /** Links that drop all messages, as "from>to". */
   readonly cuts = new Set<string>();
-  /** Epochs that nodes say they are in, where that is not the one they are in. */
+  /** Overrides the epoch that a node reports to its peers. */
   readonly epochs = new Map<NodeId, number>();
   readonly #options: Required<TownOptions>;
   readonly #houses = new Map<NodeId, House>();
   #mail: Letter[] = [];
   #counter = 0;
-  /** Makes an actor new: one that lost its writes must never be used again. */
+  /** Part of each actor ID, because an actor that lost its writes must not be reused. */
   #wipes = 0;
 
   constructor(options: TownOptions) {
@@ -153,7 +152,7 @@ export class Town {
     this.#house(id).store = new MemoryStore(this.#options.partitions);
   }
 
-  /** Every node learns of a new ring; numbers unknown so far become new houses. */
+  /** Installs a new ring on every node and creates nodes for new members. */
   change(change: (state: RingState) => Partial<RingState>): void {
     const state = { ...this.state, epoch: this.state.epoch + 1, ...change(this.state) };
     for (const { id } of state.members) if (!this.#houses.has(id)) this.#settle(id, state);
@@ -163,7 +162,7 @@ export class Town {
     }
   }
 
-  /** A write by the actor of `at`, over what it holds, that comes to be at these nodes only. */
+  /** Creates a write coordinated by `at` and stores it on `nodes` only. */
   put(at: NodeId, key: Key, value: string | undefined, nodes: readonly NodeId[] = [at]): Entry {
     const held = this.store(at).versionsOf(key);
     const change: Change = {
@@ -191,7 +190,7 @@ export class Town {
         life?.exchanges.tick(this.now);
         life?.departed.tick(this.now);
       }
-      // What an event leads to at once (the store's answers) comes before the next tick.
+      // Events can schedule immediate store callbacks. Run those before the next tick.
       for (let due = this.#due(); due.length > 0; due = this.#due()) {
         for (const { open } of due) open();
       }
@@ -286,7 +285,7 @@ export class Town {
 
   #send(house: House, to: NodeId, message: Message): void {
     const writer = new FrameWriter();
-    if (!writer.add(message)) throw new Error("no frame holds the message");
+    if (!writer.add(message)) throw new Error("message does not fit in a frame");
     for (const bytes of writer.take()) {
       this.sent.push({ from: house.id, to, message, bytes: bytes.length });
       const copies = this.random.below(100) < this.#options.repeat ? 2 : 1;
@@ -316,7 +315,7 @@ export class Town {
 
   #house(id: NodeId): House {
     const house = this.#houses.get(id);
-    if (house === undefined) throw new Error(`there is no node ${id}`);
+    if (house === undefined) throw new Error(`unknown node ${id}`);
     return house;
   }
 }
@@ -325,7 +324,7 @@ export function keyNumber(number: number): Key {
   return keyOf("", Buffer.from(`key ${number}`));
 }
 
-/** The first keys of one partition. */
+/** Returns the first `count` numbered keys that belong to the partition. */
 export function keysIn(partition: Partition, partitions: number, count: number): readonly Key[] {
   const keys: Key[] = [];
   for (let number = 0; keys.length < count; number++) {

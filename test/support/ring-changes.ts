@@ -4,12 +4,12 @@ import type { NodeId } from "../../src/core/base/ids.ts";
 import { applyChanges } from "../../src/core/ring/membership-changes.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 
-/** Lets a node go: it owns and votes until others hold what it has. */
+/** Starts a graceful leave. The node remains an owner and voter until its data has moved. */
 export function leave(state: RingState, node: NodeId): RingState | Failed {
   return applyChanges(state, [{ kind: "leave", node }]);
 }
 
-/** Strikes out a node that will not come back. Newcomers own at once, and fill as owners. */
+/** Removes a lost node. Its replacements become owners immediately and then rebuild. */
 export function remove(state: RingState, node: NodeId): RingState | Failed {
   return applyChanges(state, [{ kind: "remove", node }]);
 }

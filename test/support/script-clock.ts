@@ -1,11 +1,10 @@
 /**
- * A clock for scripts on a disk in memory: it moves a little with every look, and leaps to the end
- * of a sleep on the next turn of the loop. So idle compactions and delays happen, and no test
- * waits for them. A sleep that is meant to last for ever does.
+ * Virtual clock for scripts. A sleep finishes on the next event-loop turn and advances the clock,
+ * so idle compactions and stalls need no real waiting. Sleeps of `foreverMs` or more never finish.
  */
 import type { Clock } from "../../native-free-engine/env/clock.ts";
 
-/** Each look takes that long: syncs then count as quick, as on a good disk. */
+/** Time added per call to `elapsed`. Small enough that the engine measures syncs as fast. */
 const lookMs = 0.01;
 const foreverMs = 1e9;
 

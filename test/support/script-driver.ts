@@ -1,6 +1,5 @@
 /**
- * Drives an engine through a script and keeps its history: every call is issued, and noted, when
- * the script says so; what the engine answers, and when, is up to the engine.
+ * Runs a script against an engine and records each issued and acknowledged write in a `History`.
  */
 import type { EngineOptions, Snapshot } from "../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../native-free-engine/compaction/workers.ts";
@@ -15,7 +14,7 @@ import { ScriptClock } from "./script-clock.ts";
 
 export const directory = "/db";
 
-/** How an engine is opened: the same before and after a crash. */
+/** Engine configuration, used both before and after a crash. */
 export interface Setup {
   readonly options: EngineOptions;
   readonly tuning: Partial<EngineTuning>;
@@ -23,7 +22,7 @@ export interface Setup {
 
 export function openEngine(disk: MemoryDisk, setup: Setup, at = directory): Promise<LsmEngine> {
   const clock = new ScriptClock();
-  // As in threads, parts of a compaction overlap.
+  // Let subcompactions overlap, as they do on worker threads.
   const workers = { ...inlineWorkers(disk, clock), isParallel: true };
   const world = { disk, clock, workers };
   const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
@@ -31,7 +30,7 @@ export function openEngine(disk: MemoryDisk, setup: Setup, at = directory): Prom
   return openWithEnv(world, at, setup.options, context);
 }
 
-/** All pairs of one instant, in order; throws when point reads say anything else. */
+/** Scans a snapshot and serializes its contents. Throws if point reads disagree with the scan. */
 export async function contentsIn(engine: LsmEngine, keys: readonly Buffer[]): Promise<string> {
   const snapshot = engine.snapshot();
   const pairs: [Uint8Array, Uint8Array][] = [];
@@ -48,7 +47,7 @@ export async function contentsIn(engine: LsmEngine, keys: readonly Buffer[]): Pr
   return scanned;
 }
 
-/** A copy that the script asked for: it must hold a state between the two marks. */
+/** A requested checkpoint. It must contain a state between `from` and `to`. */
 export interface Checkpoint {
   readonly at: string;
   readonly from: Mark;
@@ -57,7 +56,7 @@ export interface Checkpoint {
 
 interface SnapshotTaken {
   readonly snapshot: Snapshot;
-  /** The contents that it must go on showing. */
+  /** Expected contents for the lifetime of the snapshot. */
   readonly contents: string;
 }
 
@@ -67,9 +66,9 @@ export class Driver {
   readonly history: History;
   readonly seed: number;
   readonly checkpoints: Checkpoint[] = [];
-  /** Everything that was refused, in order. */
+  /** Errors of failed engine calls, in order. */
   readonly errors: unknown[] = [];
-  /** What an engine said that is wrong whatever the disk does. */
+  /** Engine behaviour that is incorrect even under disk faults. */
   readonly wrongs: string[] = [];
   #engine: LsmEngine | undefined;
   #owed: Promise<void>[] = [];
@@ -98,7 +97,7 @@ export class Driver {
     });
   }
 
-  /** The value tells by itself which write of which script made it. */
+  /** Builds a value prefixed with the script seed and write number, to identify its origin. */
   valueOf(length: number): Buffer {
     const unit = this.history.issued + 1;
     const random = randomFrom(this.seed * 7919 + unit);
@@ -116,7 +115,7 @@ export class Driver {
     this.#issue([change], options.sync, () => this.engine.delete(change.key, options));
   }
 
-  /** Lengths by key; undefined deletes. */
+  /** Takes [key, value length] pairs. An undefined length deletes the key. */
   batch(
     lengths: readonly (readonly [string, number | undefined])[],
     options: { sync?: boolean } = {},
@@ -131,12 +130,10 @@ export class Driver {
     this.#issue(unit, options.sync, () => this.engine.batch(operations, options));
   }
 
-  /** Waits for every answer that is owed. */
   async settle(): Promise<void> {
     await Promise.all(this.#owed.splice(0));
   }
 
-  /** A flush makes durable what was asked for before. */
   async flush(): Promise<void> {
     await this.#promising(() => this.engine.flush());
   }
@@ -154,7 +151,7 @@ export class Driver {
     });
   }
 
-  /** Takes a snapshot when nothing is on its way, so that its contents are known. */
+  /** Waits for pending writes first, so that the snapshot's expected contents are known. */
   async snapshot(): Promise<void> {
     await this.settle();
     if (this.errors.length > 0) return;
@@ -163,20 +160,20 @@ export class Driver {
     this.#snapshots.push({ snapshot: this.engine.snapshot(), contents });
   }
 
-  /** What the snapshots show now, for as long as reads go. */
+  /** Checks and closes all snapshots. Read failures are recorded in `errors`. */
   async checkSnapshots(): Promise<void> {
     for (const { snapshot, contents } of this.#snapshots) {
       await this.#attempt(async () => {
         const pairs: [Uint8Array, Uint8Array][] = [];
         for await (const pair of this.engine.scan({ snapshot })) pairs.push(pair);
-        if (contentsOf(pairs) !== contents) this.wrongs.push("a snapshot shows another state");
+        if (contentsOf(pairs) !== contents) this.wrongs.push("snapshot contents changed");
         await snapshot.close();
       });
     }
     this.#snapshots = [];
   }
 
-  /** What is read while the engine is open is a state between the acknowledged and the issued. */
+  /** Checks that reads return a prefix of the issued writes that includes all acknowledged ones. */
   async checkReads(): Promise<void> {
     if (!this.hasEngine) return;
     await this.#attempt(async () => {
@@ -184,7 +181,7 @@ export class Driver {
       const contents = await contentsIn(this.engine, this.history.keys);
       const to = this.history.mark.issued;
       if (this.history.find(contents, { from, to }) < 0) {
-        this.wrongs.push(`reads show no state between units ${from} and ${to}`);
+        this.wrongs.push(`reads match no prefix of ${from} to ${to} writes`);
       }
     });
   }
@@ -197,12 +194,15 @@ export class Driver {
     this.#engine = undefined;
   }
 
-  /** Which of the units that were refused took effect after all is known once it is reopened. */
+  /**
+   * Determines after a reopen which failed writes took effect, and truncates the history to match.
+   */
   async #findOut(engine: LsmEngine): Promise<void> {
     const { seen, issued } = this.history.mark;
     const contents = await contentsIn(engine, this.history.keys);
     const units = this.history.find(contents, { from: seen, to: issued });
-    if (units < 0) this.wrongs.push(`reopening shows no state from ${seen} to ${issued} units`);
+    if (units < 0)
+      this.wrongs.push(`reopened database matches no prefix of ${seen} to ${issued} writes`);
     else this.history.forgetAfter(units);
   }
 
@@ -217,7 +217,7 @@ export class Driver {
     this.#owed.push(owed);
   }
 
-  /** A call after whose success everything issued before it is durable. */
+  /** Runs a call that, on success, makes all earlier writes durable. */
   async #promising(call: () => Promise<void>): Promise<void> {
     const { issued } = this.history;
     const hadErrors = this.errors.length > 0;
@@ -241,6 +241,6 @@ export class Driver {
     this.errors.push(error);
     if (error instanceof EngineError) return;
     const said = error instanceof Error ? (error.stack ?? error.message) : String(error);
-    this.wrongs.push(`an error without a code: ${said}`);
+    this.wrongs.push(`expected an EngineError, got: ${said}`);
   }
 }

@@ -1,4 +1,4 @@
-/** The repository's sources as the compiler sees them: what each imports, and how long it is. */
+/** Parses the repository's source files and their imports for architecture tests. */
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join, normalize } from "node:path/posix";
@@ -12,9 +12,9 @@ export interface Source {
   readonly path: string;
   readonly text: string;
   readonly lines: readonly string[];
-  /** Paths of ours, relative to the root. */
+  /** Imported repository files, relative to the root. */
   readonly imports: readonly string[];
-  /** Those of them that are loaded with the file: not types, not dynamic imports. */
+  /** Imports loaded with the file. Excludes type-only and dynamic imports. */
   readonly loads: readonly string[];
   /** Names of packages, and of Node's own modules as "node:fs". */
   readonly packages: readonly string[];
@@ -88,7 +88,7 @@ export function visit(node: ts.Node, see: (node: ts.Node) => void): void {
   ts.forEachChild(node, (child) => visit(child, see));
 }
 
-/** Every name the code of a file mentions, one with a dot for each that is taken from another. */
+/** Returns all identifiers in a file. Property accesses are qualified, as in "Math.random". */
 export function namesIn(source: Source): Set<string> {
   const names = new Set<string>();
   visit(source.tree, (node) => {
@@ -97,7 +97,6 @@ export function namesIn(source: Source): Set<string> {
   return names;
 }
 
-/** An identifier with what it is taken from, as in "Math.random". */
 function describeIdentifier(node: ts.Identifier): string {
   const { parent } = node;
   if (ts.isPropertyAccessExpression(parent) && parent.name === node) {
@@ -106,7 +105,7 @@ function describeIdentifier(node: ts.Identifier): string {
   return node.text;
 }
 
-/** Files that git tracks or would, relative to the root; undefined outside a checkout. */
+/** Tracked and unignored files, relative to the root. Undefined outside a git checkout. */
 export function trackedFiles(): string[] | undefined {
   try {
     const listed = execFileSync("git", ["ls-files", "-co", "--exclude-standard", "-z"], {

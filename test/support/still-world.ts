@@ -1,6 +1,6 @@
 /**
- * A world for one engine that a test can reason about: a disk in memory, a clock that stands still
- * at one moment, and jobs that run on the calling thread, or wait until they are told.
+ * A deterministic engine Env: a memory disk, a frozen clock and workers that run on the calling
+ * thread.
  */
 import type { EngineOptions } from "../../native-free-engine/api.ts";
 import { inlineWorkers, type Workers } from "../../native-free-engine/compaction/workers.ts";
@@ -14,14 +14,14 @@ export const directory = "/db";
 export const now = 1_700_000_000_000;
 export const hashSeed = 7;
 
-/** Short waits are one turn of the loop, long ones never end, and no time passes. */
+/** Time never advances. Sleeps under 1 s take one event-loop turn; longer sleeps never finish. */
 export const stillClock: Clock = {
   now: () => now,
   elapsed: () => 0,
   sleep: (ms) => new Promise((resolve) => (ms < 1000 ? setImmediate(resolve) : undefined)),
 };
 
-/** Small blocks and tables, and no compaction but what is asked for. */
+/** Small blocks and tables, with automatic compaction disabled. */
 export const smallTuning: Partial<EngineTuning> = {
   blockBytes: 256,
   sealedMax: 8,
@@ -39,7 +39,7 @@ export const smallTuning: Partial<EngineTuning> = {
 
 export const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed });
 
-/** Jobs wait while the gate is shut; `refuse` ends those that wait. */
+/** Jobs submitted while `isBlocked` is set stay pending until `rejectPending` is called. */
 export class GatedWorkers implements Workers {
   readonly #inner: Workers;
   readonly #waiting: ((error: Error) => void)[] = [];

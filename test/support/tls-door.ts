@@ -1,4 +1,4 @@
-/** TLS in front of a port that speaks none: what arrives is decrypted and goes on to it. */
+/** A TLS-terminating proxy in front of a plaintext port, with test certificates. */
 import { type AddressInfo, connect, type Socket } from "node:net";
 import { createServer, type TlsOptions } from "node:tls";
 import {
@@ -28,7 +28,7 @@ export function nodePair(
 
 export interface TlsDoor {
   readonly address: string;
-  /** Connections until now, also those whose handshake failed. */
+  /** Number of connections so far, including failed handshakes. */
   readonly tried: number;
   cut(): void;
   close(): void;

@@ -1,8 +1,8 @@
-/** What V8 tells apart, and compiles code for apart. */
+/** Inspects V8 element kinds and hidden classes, on which optimized code is specialized. */
 import { setFlagsFromString } from "node:v8";
 
 export const isListOfNumbers = native("HasSmiElements", 1);
-/** Two records with the same properties, made in the same way. */
+/** True if two objects share a hidden class. */
 export const areBuiltAlike = native("HaveSameMap", 2);
 
 function native(name: string, count: number): (...given: readonly unknown[]) => boolean {

@@ -1,26 +1,25 @@
 /**
- * The names of a `MemoryDisk`: a tree of directories that lead to inodes. Like bytes, names exist
- * twice, as seen and as certain to survive, with the unsynced changes in order between them.
+ * A directory of a `MemoryDisk`. Tracks the visible entries, the durable entries and the ordered
+ * unsynced changes between them.
  */
 import type { Coin, Inode } from "./inode.ts";
 
 export type Node = Directory | Inode;
 
-/** What becomes of some names of one directory, all at once: a rename is one change of two. */
+/** An atomic change of directory entries. A rename changes two entries. */
 export type NameChange = readonly (readonly [name: string, node: Node | undefined])[];
 
 export class Directory {
   #live = new Map<string, Node>();
   #durable = new Map<string, Node>();
   #unsynced: NameChange[] = [];
-  /** Changes ever made; see `Inode.mark`. */
+  /** Total number of changes; see `Inode.mark`. */
   #changed = 0;
 
   get(name: string): Node | undefined {
     return this.#live.get(name);
   }
 
-  /** As seen now, in no order. */
   entries(): IterableIterator<[string, Node]> {
     return this.#live.entries();
   }
@@ -43,14 +42,13 @@ export class Directory {
     for (const change of this.#take(mark)) apply(this.#durable, change);
   }
 
-  /** A failed sync: the names stay visible, and a crash takes them back. */
+  /** Models a failed sync: the changes stay visible but are lost in a crash. */
   forget(mark: number): void {
     this.#take(mark);
   }
 
   /**
-   * Each unsynced change gets through or not by itself; those that do are made in their order, so
-   * that of several changes to one name the last that got through decides.
+   * Each unsynced change survives independently. Surviving changes apply in their original order.
    */
   afterCrash(coin: Coin, copies: Map<Node, Node>): Directory {
     const left = new Map(this.#durable);
@@ -89,7 +87,7 @@ function apply(names: Map<string, Node>, change: NameChange): void {
   }
 }
 
-/** An inode with two names keeps them: `copies` remembers what was copied already. */
+/** `copies` maps originals to their copies, which preserves hard links. */
 function copyNames<N extends Node | undefined>(
   names: Map<string, N>,
   copies: Map<Node, Node>,

@@ -1,13 +1,13 @@
 /**
- * A disk in memory that keeps the Disk port's durability contract to the letter and no further:
- * it can lose what was not synced, fail any operation, run full, be slow, and rot.
+ * An in-memory `Disk` that provides only the durability the interface guarantees. It can lose
+ * unsynced data, fail any operation, fill up, delay reads and corrupt files.
  *
  *   const disk = new MemoryDisk();
- *   disk.failAt(17, "crash");            // operations count from 1
+ *   disk.failAt(17, "crash"); // operations count from 1
  *   try { await script(disk); } catch { }
  *   await recover(disk.crash({ survival: 0.5, random }));
  *
- * `crash` changes nothing: many different crashes can be had from one moment.
+ * `crash` returns a new disk, so one state can yield many crash outcomes.
  */
 
 import type { Clock } from "../../../native-free-engine/env/clock.ts";
@@ -23,32 +23,32 @@ import { type Coin, Inode } from "./inode.ts";
 export { DiskCrashed, type Fault, type ReadFault } from "./faults.ts";
 
 export interface MemoryDiskOptions {
-  /** What all files together may take. Default: no limit. */
+  /** Limit on the total size of all files. Default: no limit. */
   readonly capacityBytes?: number;
-  /** Keep the names of all operations in `journal`. */
+  /** Records every operation in `journal`. */
   readonly journal?: boolean;
-  /** Called before each operation is counted: one run can yield the crashes of all moments. */
+  /** Called before each operation is counted, so that one run can record every crash point. */
   readonly watch?: (() => void) | undefined;
-  /** When asynchronous calls do their work. Default: in the next microtask. */
+  /** Schedules asynchronous calls. Default: the next microtask. */
   readonly schedule?: Schedule;
-  /** What its locks are dated by. Default: the time of the machine. */
+  /** Time source for lock timestamps. Default: the system clock. */
   readonly now?: () => number;
 }
 
 export interface CrashOptions {
-  /** The chance of each unsynced sector and name to be there afterwards. */
+  /** Probability that each unsynced sector or directory change survives. */
   readonly survival: number;
-  /** From 0 up to 1; needed where chance decides. */
+  /** Returns numbers in [0, 1). Required unless `survival` is 0 or 1. */
   readonly random?: () => number;
 }
 
-/** A clock that a slow disk can push on while a synchronous read holds everybody up. */
+/** A clock that the disk advances to simulate a slow synchronous read. */
 export interface SteerableClock extends Clock {
   advance(ms: number): void;
 }
 
 export class MemoryDisk implements Disk {
-  /** What all files together may take; may be changed at any time. */
+  /** Limit on the total size of all files. May be changed at any time. */
   capacityBytes: number;
   readonly #options: MemoryDiskOptions;
   readonly #schedule: Schedule;
@@ -64,7 +64,7 @@ export class MemoryDisk implements Disk {
     this.#faults = new MemoryFaults(options.journal ?? false, options.watch);
   }
 
-  /** Writes, syncs and changes of names so far. */
+  /** Number of writes, syncs and directory changes so far. */
   get operations(): number {
     return this.#faults.operations;
   }
@@ -73,12 +73,17 @@ export class MemoryDisk implements Disk {
     return this.#faults.reads;
   }
 
-  /** `write 000003.log 0+4096`, …: operation n is at n - 1. Empty unless asked for. */
+  /**
+   * Entries such as `write 000003.log 0+4096`; operation n is at index n - 1. Requires the
+   * `journal` option.
+   */
   get journal(): readonly string[] {
     return this.#faults.journal;
   }
 
-  /** Fails operation n, counted from 1. A crashing write leaves this part of it behind. */
+  /**
+   * Fails the given 1-based operation. `torn` is the fraction of a write applied before a crash.
+   */
   failAt(operation: number, fault: Fault, options: { readonly torn?: number } = {}): void {
     this.#faults.plan(operation, fault, options.torn ?? 0);
   }
@@ -87,24 +92,24 @@ export class MemoryDisk implements Disk {
     this.#faults.planRead(read, fault);
   }
 
-  /** Ends sticky faults and forgets planned ones. */
+  /** Clears sticky and scheduled faults. */
   heal(): void {
     this.#faults.heal();
   }
 
-  /** Each read takes so long from now on; 0 ends it. */
+  /** Sets the latency of each read. 0 disables the delay. */
   slowReads(ms: number, clock: SteerableClock): void {
     this.#slowness = ms > 0 ? { ms, clock } : undefined;
   }
 
-  /** What a power cut at this moment would leave, as a new disk without locks and faults. */
+  /** Returns a new disk in the state after a power failure, without locks or faults. */
   crash(options: CrashOptions): MemoryDisk {
     const left = this.#successor();
     left.#root = this.#root.afterCrash(coinOf(options), new Map());
     return left;
   }
 
-  /** The same disk in the same state, unsynced bytes and all, without locks and faults. */
+  /** Copies the disk, including unsynced data but not locks or faults. */
   clone(watch?: () => void): MemoryDisk {
     const twin = this.#successor(watch);
     twin.#root = this.#root.clone(new Map());
@@ -124,7 +129,7 @@ export class MemoryDisk implements Disk {
     return paths.sort();
   }
 
-  /** A copy of what reads see. */
+  /** Returns a copy of the file's contents, including unsynced writes. */
   bytesOf(path: string): Uint8Array {
     const inode = this.#inode(path, "open");
     const bytes = new Uint8Array(inode.size);
@@ -132,7 +137,7 @@ export class MemoryDisk implements Disk {
     return bytes;
   }
 
-  /** Puts these bytes in place of the file's, durably and for open files too, or makes the file. */
+  /** Durably creates or overwrites a file. Open handles see the new contents. */
   replace(path: string, bytes: Uint8Array): void {
     const { directory, name } = this.#parent(path, "open");
     const node = directory.get(name);
@@ -355,7 +360,7 @@ export class MemoryDisk implements Disk {
   }
 }
 
-/** There is no working directory, so `db`, `/db` and `./db` are one. */
+/** There is no working directory, so `db`, `/db` and `./db` are the same path. */
 function partsOf(path: string): string[] {
   const parts: string[] = [];
   for (const part of path.split(/[\\/]/)) {
@@ -369,11 +374,12 @@ function nameOf(path: string): string {
   return partsOf(path).pop() ?? "/";
 }
 
-/** The extremes take no random number, so that they are the same whatever the seed. */
+/** Probabilities 0 and 1 use no random numbers, so their result is independent of the seed. */
 function coinOf({ survival, random }: CrashOptions): Coin {
   if (survival <= 0) return () => false;
   if (survival >= 1) return () => true;
-  if (random === undefined) throw new TypeError("a survival between 0 and 1 needs `random`");
+  if (random === undefined)
+    throw new TypeError("`random` is required when `survival` is between 0 and 1");
   return () => random() < survival;
 }
 

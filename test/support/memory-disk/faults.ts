@@ -1,22 +1,22 @@
 /**
- * Counts what a `MemoryDisk` is asked to do, and fails the operations it was told to fail. A test
- * runs a script once to learn how many operations it takes, then once for each of them and each
- * fault.
+ * Counts `MemoryDisk` operations and injects scheduled faults. A test runs a script once to count
+ * its operations, then once per operation and fault.
  */
 
 /**
- * - `crash`: the power goes before the operation; every later call throws `DiskCrashed`.
- * - `EIO`: this operation fails. A sync that fails loses what it should have made durable.
- * - `ENOSPC`: a write of more than one byte is short first, and what needs space next fails. A
- *   sync can fail of it too, because many file systems find the space only then.
- * - `short`: a write takes half; other operations are not affected.
- * - Sticky: so does all that follows; a full disk still syncs, and removes files.
+ * Injectable faults:
+ * - `crash`: power fails before the operation; every later call throws `DiskCrashed`.
+ * - `EIO`: the operation fails. Data covered by a failed sync never becomes durable.
+ * - `ENOSPC`: a multi-byte write is cut short, and the next operation that needs space fails.
+ *   A sync can also fail, because many file systems delay allocation until then.
+ * - `short`: a write stores half its bytes; other operations are unaffected.
+ * - `-sticky`: later operations fail too. A full disk can still sync and remove files.
  */
 export type Fault = "crash" | "EIO" | "EIO-sticky" | "ENOSPC" | "ENOSPC-sticky" | "short";
 
 export type ReadFault = "crash" | "EIO" | "EIO-sticky";
 
-/** What touches the medium. Looking at names and sizes is free. */
+/** Operations that modify the disk. Listing files and reading sizes are not counted. */
 export type Verb =
   | "create"
   | "write"
@@ -28,13 +28,13 @@ export type Verb =
   | "makeDirectory"
   | "syncDirectory";
 
-/** How many bytes a write may take, and what it must throw once they are written. */
+/** The number of bytes to write, and the error to throw afterwards. */
 export interface Admission {
   readonly bytes: number;
   readonly error: Error | undefined;
 }
 
-/** The power is gone; what is left is to be had from `MemoryDisk.crash`. */
+/** Thrown after a simulated power failure. `MemoryDisk.crash` returns the surviving state. */
 export class DiskCrashed extends Error {
   override readonly name = "DiskCrashed";
 }
@@ -56,7 +56,7 @@ export class MemoryFaults {
   #isBroken = false;
   #cannotRead = false;
   #isFull = false;
-  /** A write was cut short for want of space; the next one gets none at all. */
+  /** Set after a short ENOSPC write, so that the next operation that needs space fails. */
   #isNextFull = false;
 
   constructor(keepsJournal: boolean, watch: (() => void) | undefined) {
@@ -76,7 +76,7 @@ export class MemoryFaults {
     this.#readPlans.set(read, fault);
   }
 
-  /** The device is replaced, the disk has room; a crash stays a crash. */
+  /** Clears all faults except a crash that has already happened. */
   heal(): void {
     this.#plans.clear();
     this.#readPlans.clear();
@@ -86,12 +86,11 @@ export class MemoryFaults {
     this.#isNextFull = false;
   }
 
-  /** Every call on a crashed disk ends here. */
   assertPowered(): void {
     if (this.#crashedAt !== undefined) throw new DiskCrashed(this.#crashedAt);
   }
 
-  /** Counts an operation and returns the error with which it fails, if it does. */
+  /** Counts an operation and returns its injected error, if any. */
   admit(verb: Verb, path: string): Error | undefined {
     const plan = this.#count(verb, path);
     if (plan?.fault === "crash") return this.#crash(verb, path);
@@ -113,7 +112,7 @@ export class MemoryFaults {
     }
   }
 
-  /** The same for a write of so many bytes, of which the quota has room for `room`. */
+  /** Like `admit`, for a write of `length` bytes of which `availableBytes` fit on the disk. */
   admitWrite(path: string, position: number, length: number, room: number): Admission {
     const plan = this.#count("write", `${path} ${position}+${length}`);
     if (plan?.fault === "crash") {
@@ -137,7 +136,7 @@ export class MemoryFaults {
     return { bytes: Math.min(bytes, length, room), error: undefined };
   }
 
-  /** Counts a read and throws what it was told to throw. */
+  /** Counts a read and throws its injected error, if any. */
   admitRead(path: string): void {
     this.assertPowered();
     this.reads += 1;
@@ -197,7 +196,7 @@ const texts: Record<string, string> = {
   ENOTEMPTY: "directory not empty",
 };
 
-/** In the shape of Node's: callers look at `code`. */
+/** Builds an error with the same fields as a Node.js system error. */
 export function systemError(code: string, syscall: string, path: string): NodeJS.ErrnoException {
   const message = `${code}: ${texts[code] ?? "failed"}, ${syscall} '${path}'`;
   return Object.assign(new Error(message), { code, syscall, path });

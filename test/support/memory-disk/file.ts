@@ -1,24 +1,21 @@
 /**
- * An open file of a `MemoryDisk`: bytes go to the inode, each call past the fault plan first.
- * Asynchronous calls do their work when the schedule says so; what they cover is fixed when they
- * are made, so a sync promises nothing about writes that came after it was asked for.
+ * An open file of a `MemoryDisk`. Calls pass through fault injection before they reach the inode.
+ * An asynchronous sync covers only the writes made before it was called.
  */
 import type { DiskFile } from "../../../native-free-engine/env/disk.ts";
 import { type MemoryFaults, systemError } from "./faults.ts";
 import type { Inode } from "./inode.ts";
 
-/** Runs the work at some later time and passes on what came of it. */
+/** Calls `run` later and returns its result. */
 export type Schedule = <T>(run: () => T) => Promise<T>;
 
-/** What a file needs of its disk. */
 export interface FileSurroundings {
   readonly faults: MemoryFaults;
   readonly schedule: Schedule;
-  /** Bytes that files may still grow. */
   room(): number;
-  /** Lets the time pass that a synchronous read takes. */
+  /** Advances the clock by the read latency. */
   hold(): void;
-  /** Resolves when the time that an asynchronous read takes is over. */
+  /** Resolves after the read latency, if one is set. */
   wait(): Promise<void> | undefined;
 }
 
@@ -105,7 +102,7 @@ export class MemoryFile implements DiskFile {
     throw error;
   }
 
-  /** How many of these bytes the quota has room for. */
+  /** Returns how many bytes of the write fit within the disk's capacity. */
   #roomAt(position: number, length: number): number {
     const growth = position + length - this.#inode.size;
     return growth <= 0 ? length : Math.max(0, length - Math.max(0, growth - this.#disk.room()));
@@ -119,5 +116,5 @@ export class MemoryFile implements DiskFile {
 
 function assertWithin(bytes: Uint8Array, at: number, length: number): void {
   if (at >= 0 && length >= 0 && at + length <= bytes.length) return;
-  throw new RangeError(`bytes ${at}+${length} lie outside an array of ${bytes.length}`);
+  throw new RangeError(`range ${at}+${length} is outside a buffer of ${bytes.length} bytes`);
 }

@@ -1,17 +1,15 @@
 /**
- * The bytes of one file on a `MemoryDisk`, with every name and handle that leads to them.
+ * The contents of one `MemoryDisk` file, shared by its hard links and handles.
  *
- * There are two images: what reads see, and what a power cut is certain to leave. Between them
- * stand the unsynced writes, in order. Each 512-byte sector reaches the platter on its own, at any
- * moment between two writes: so a crash may leave it as it was after any of the writes to it.
- * Images are shared by copies of a disk and copied when first changed, which makes a crash of a
- * synced file free.
+ * An inode has a live image for reads, a durable image and an ordered list of unsynced writes. Each
+ * 512-byte sector persists independently, so a crash may leave it in its state after any of those
+ * writes. Images are copy-on-write, so crashing a synced file copies no data.
  */
 import { assert } from "../../../native-free-engine/base/assert.ts";
 
 export const sectorBytes = 512;
 
-/** Decides, each time anew, whether something unsynced got through. */
+/** Each call decides whether one unsynced change survives a crash. */
 export type Coin = () => boolean;
 
 interface Write {
@@ -23,7 +21,6 @@ export class Inode {
   #live: Image;
   #durable: Image;
   #unsynced: Write[] = [];
-  /** Writes ever made. `mark` hands this out, and `sync` covers no write that came later. */
   #written = 0;
 
   constructor(durable = new Image()) {
@@ -48,12 +45,12 @@ export class Inode {
     this.#written += 1;
   }
 
-  /** Stands for the writes made until now. */
+  /** Returns the number of writes so far, to pass to `sync`. */
   mark(): number {
     return this.#written;
   }
 
-  /** Makes durable what was written before the mark was taken. */
+  /** Makes the writes before `mark` durable. */
   sync(mark: number): void {
     for (const { position, bytes } of this.#take(mark)) {
       this.#durable.write(bytes, 0, bytes.length, position);
@@ -61,20 +58,22 @@ export class Inode {
   }
 
   /**
-   * What a failed fsync does on Linux: the pages count as clean, so the bytes can still be read,
-   * no later sync writes them, and a crash loses them.
+   * Models a failed fsync on Linux: the pages are marked clean, so they stay readable, later syncs
+   * skip them and a crash loses them.
    */
   forget(mark: number): void {
     this.#take(mark);
   }
 
-  /** The file as a power cut leaves it. Closing or naming it differently changes nothing here. */
+  /**
+   * Returns the file's state after a power failure. Closing or renaming does not make data durable.
+   */
   afterCrash(coin: Coin): Inode {
     const image = this.#durable.share();
     if (this.#unsynced.length === 0) return new Inode(image);
     let end = 0;
     for (const write of this.#unsynced) end = Math.max(end, write.position + write.bytes.length);
-    // Per sector, the last write that it carried when it went to the platter.
+    // Per sector, the index of the last write that persisted.
     const reached = new Int32Array(Math.ceil(end / sectorBytes)).fill(-1);
     this.#unsynced.forEach((write, index) => {
       const last = Math.floor((write.position + write.bytes.length - 1) / sectorBytes);
@@ -85,12 +84,12 @@ export class Inode {
     this.#unsynced.forEach((write, index) => {
       applySectors(image, write, (sector) => (reached[sector] ?? -1) >= index);
     });
-    // The size is metadata, which some file systems write before the data: then zeros are read.
+    // Some file systems persist the size before the data, which leaves zeros.
     if (coin()) image.grow(end);
     return new Inode(image);
   }
 
-  /** These bytes and no others, durable: what rot or a hand made of the file. */
+  /** Durably replaces the contents, to simulate corruption or an external edit. */
   replace(bytes: Uint8Array): void {
     const image = new Image();
     image.write(bytes, 0, bytes.length, 0);
@@ -99,7 +98,6 @@ export class Inode {
     this.#take(this.#written);
   }
 
-  /** The same file in the same state, on a copy of the disk. */
   clone(): Inode {
     const twin = new Inode(this.#durable.share());
     twin.#live = this.#live.share();
@@ -111,7 +109,7 @@ export class Inode {
   #take(mark: number): Write[] {
     const count = mark - (this.#written - this.#unsynced.length);
     if (count <= 0) return [];
-    assert(count <= this.#unsynced.length, "a mark stands for writes that were made");
+    assert(count <= this.#unsynced.length, "mark exceeds the number of writes");
     const taken = this.#unsynced;
     this.#unsynced = taken.slice(count);
     taken.length = count;
@@ -119,7 +117,7 @@ export class Inode {
   }
 }
 
-/** Bytes that grow, zeros where nothing was written, shared until somebody changes them. */
+/** A growable, zero-filled, copy-on-write buffer. */
 class Image {
   size = 0;
   #bytes: Uint8Array = new Uint8Array(0);
@@ -163,7 +161,7 @@ class Image {
   }
 }
 
-/** Writes those sectors of one write that pass, neighbours together. */
+/** Applies the sectors of a write that `passes` accepts, coalescing adjacent ones. */
 function applySectors(image: Image, write: Write, passes: (sector: number) => boolean): void {
   const { position, bytes } = write;
   const end = position + bytes.length;
