@@ -6,7 +6,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import ts from "typescript";
 import { describe, expect, test } from "vitest";
-import { namesIn, readSources, root, type Source, trackedFiles } from "./support/sources.ts";
+import { identifiersIn, readSources, root, type Source, trackedFiles } from "./support/sources.ts";
 
 const sources = readSources();
 const engine = sources.filter(({ path }) => path.startsWith("native-free-engine/"));
@@ -219,7 +219,7 @@ function offenders(find: (source: Source) => readonly string[], among = sources)
 function offendingNames(banned: readonly string[], among: readonly Source[]): string[] {
   return offenders(
     (source) => {
-      const names = namesIn(source);
+      const names = identifiersIn(source);
       return banned.filter((name) => names.has(name));
     },
     [...among],

@@ -5,7 +5,7 @@ import { connect } from "../../src/client/client.ts";
 import { chooseDataCentre } from "../../src/client/routing.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { ringOf, until } from "../server/helpers.ts";
-import { FarLink } from "../support/far-link.ts";
+import { WanProxy } from "../support/far-link.ts";
 import { FakeNode, refusal } from "./fake-node.ts";
 
 const closers: (() => unknown)[] = [];
@@ -16,7 +16,7 @@ afterEach(async () => {
 
 interface Place {
   readonly node: FakeNode;
-  readonly link: FarLink;
+  readonly link: WanProxy;
 }
 
 /** Two nodes in the west, then two in the east, all of which own everything. */
@@ -24,7 +24,7 @@ async function places(delays: { readonly west: number; readonly east: number }):
   const opened: Place[] = [];
   for (const delayMs of [delays.west, delays.west, delays.east, delays.east]) {
     const node = await FakeNode.open();
-    const link = await FarLink.open(node.address, delayMs);
+    const link = await WanProxy.open(node.address, delayMs);
     closers.push(() => node.close());
     closers.push(() => link.close());
     opened.push({ node, link });
@@ -112,7 +112,7 @@ describe("a client", () => {
     await until(everybody(all));
     for (const { link } of all.slice(2)) link.cut();
     expect(await asked(client, all)).toEqual({ west: keys.length, east: 0 });
-    for (const { link } of all.slice(2)) link.mend();
+    for (const { link } of all.slice(2)) link.heal();
     await until(everybody(all), 5_000);
     const back = { west: 0, east: keys.length };
     await expect.poll(() => asked(client, all), { timeout: 120_000 }).toEqual(back);

@@ -8,11 +8,11 @@ import { connect } from "../../src/client/client.ts";
 import { ringOf, until } from "../server/helpers.ts";
 import {
   authority,
-  longAgo,
-  nodePair,
-  openTlsDoor,
-  stranger,
-  type TlsDoor,
+  expiredValidity,
+  issueNodeCertificate,
+  openTlsProxy,
+  type TlsProxy,
+  untrustedAuthority,
 } from "../support/tls-door.ts";
 import { FakeNode, text } from "./fake-node.ts";
 
@@ -29,8 +29,8 @@ async function openNode(): Promise<FakeNode> {
   return node;
 }
 
-async function openDoor(...args: Parameters<typeof openTlsDoor>): Promise<TlsDoor> {
-  const door = await openTlsDoor(...args);
+async function openDoor(...args: Parameters<typeof openTlsProxy>): Promise<TlsProxy> {
+  const door = await openTlsProxy(...args);
   closers.push(() => door.close());
   return door;
 }
@@ -65,15 +65,15 @@ describe("over TLS", () => {
     const client = await open(doors[0]?.address ?? "", { tls: { ca } });
     await until(() => nodes.every(({ connections }) => connections === 1));
     expect(text((await client.get("key")).value)).toBe("value");
-    for (const door of doors) door.cut();
-    await until(() => doors.every(({ tried }) => tried >= 2));
+    for (const door of doors) door.dropConnections();
+    await until(() => doors.every(({ connectionCount }) => connectionCount >= 2));
     await until(() => nodes.every(({ connections }) => connections === 1));
     expect(text((await client.get("key")).value)).toBe("value");
   });
 
   test("a node may be dialled by another name than its certificate's, if told so", async () => {
     const node = await openNode();
-    const door = await openDoor(node.address, nodePair(["db.example.com"]));
+    const door = await openDoor(node.address, issueNodeCertificate(["db.example.com"]));
     node.ring = ringOf([door.address]);
     const client = await open(door.address, { tls: { ca, servername: "db.example.com" } });
     expect(text((await client.get("key")).value)).toBe("value");
@@ -86,13 +86,17 @@ describe("over TLS", () => {
 
   test("a node is not believed that nobody vouches for, no more, or by an old TLS", async () => {
     const node = await openNode();
-    const cases: readonly (readonly [Parameters<typeof nodePair>[1], object, RegExp])[] = [
-      [{ from: stranger }, {}, /not signed by a trusted CA; pass the cluster's CA as ca/],
-      [{ validity: longAgo }, {}, /server certificate has expired/],
+    const cases: readonly (readonly [
+      Parameters<typeof issueNodeCertificate>[1],
+      object,
+      RegExp,
+    ])[] = [
+      [{ from: untrustedAuthority }, {}, /not signed by a trusted CA; pass the cluster's CA as ca/],
+      [{ validity: expiredValidity }, {}, /server certificate has expired/],
       [{}, { minVersion: "TLSv1.2", maxVersion: "TLSv1.2" }, /does not support TLS 1\.3/],
     ];
     for (const [more, settings, words] of cases) {
-      const door = await openDoor(node.address, nodePair(undefined, more), settings);
+      const door = await openDoor(node.address, issueNodeCertificate(undefined, more), settings);
       const error = await refused(door.address, { tls: { ca } });
       expect([error.code, error.message]).toEqual(["TLS_FAILED", expect.stringMatching(words)]);
       expect(error.message).toContain(door.address);
@@ -104,10 +108,12 @@ describe("over TLS", () => {
 
   test("two authorities in one text are both believed: one can follow the other", async () => {
     const node = await openNode();
-    for (const from of [authority, stranger]) {
-      const door = await openDoor(node.address, nodePair(undefined, { from }));
+    for (const from of [authority, untrustedAuthority]) {
+      const door = await openDoor(node.address, issueNodeCertificate(undefined, { from }));
       node.ring = ringOf([door.address]);
-      const client = await open(door.address, { tls: { ca: `${ca}${stranger.certificate}` } });
+      const client = await open(door.address, {
+        tls: { ca: `${ca}${untrustedAuthority.certificate}` },
+      });
       expect(text((await client.get("key")).value)).toBe("value");
     }
   });
@@ -115,14 +121,14 @@ describe("over TLS", () => {
   test("a node that shows nobody the door without a certificate says so", async () => {
     const node = await openNode();
     const settings = { requestCert: true, rejectUnauthorized: true, ca };
-    const door = await openDoor(node.address, nodePair(), settings);
+    const door = await openDoor(node.address, issueNodeCertificate(), settings);
     node.ring = ringOf([door.address]);
     const { code, message } = await refused(door.address, { tls: { ca } });
     expect([code, message]).toEqual([
       "TLS_FAILED",
       expect.stringMatching(/rejected the client cert/),
     ]);
-    const own = nodePair();
+    const own = issueNodeCertificate();
     const client = await open(door.address, {
       tls: { ca: Buffer.from(ca), cert: own.certificate, key: Buffer.from(own.key) },
     });
@@ -196,8 +202,8 @@ describe("a client that is not let in", () => {
 });
 
 test("what is said of TLS is checked before anything is dialled", async () => {
-  const { certificate: cert, key } = nodePair();
-  const other = nodePair().key;
+  const { certificate: cert, key } = issueNodeCertificate();
+  const other = issueNodeCertificate().key;
   const wrong: readonly (readonly [unknown, RegExp])[] = [
     [{ ca: "" }, /tls\.ca holds no certificate/],
     [{ ca: key }, /tls\.ca holds no certificate/],

@@ -1,22 +1,22 @@
 /** Whoever recovers from a power cut may meet the next one, again and again. */
 import { expect, test } from "vitest";
-import { afterPowerCut, judge } from "../support/crash-judge.ts";
+import { afterPowerCut, checkRecovery } from "../support/crash-judge.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { randomFrom } from "../support/random.ts";
-import { Driver, openEngine, type Setup } from "../support/script-driver.ts";
+import { openEngine, ScriptDriver, type Setup } from "../support/script-driver.ts";
 
 const setup: Setup = { options: { memtableBytes: 4096 }, tuning: { reserveBytes: 0 } };
 const cutsMax = 5;
 
 /** Tables, a log, and nothing closed. */
-async function killedDatabase(seed: number): Promise<Driver> {
-  const driver = new Driver(new MemoryDisk(), setup, seed);
+async function killedDatabase(seed: number): Promise<ScriptDriver> {
+  const driver = new ScriptDriver(new MemoryDisk(), setup, seed);
   await driver.open();
   for (let i = 0; i < 30; i++) {
     driver.put(`key-${i % 12}`, 100 + 10 * i, { sync: i % 3 === 0 });
-    await driver.settle();
+    await driver.awaitWrites();
   }
-  expect([...driver.errors, ...driver.wrongs]).toEqual([]);
+  expect([...driver.errors, ...driver.violations]).toEqual([]);
   return driver;
 }
 
@@ -25,7 +25,7 @@ test("five power cuts in a row, each while the one before is recovered from", as
   for (let seed = 1; seed <= 40; seed++) {
     const random = randomFrom(seed);
     const driver = await killedDatabase(seed);
-    const { mark } = driver.history;
+    const { counts } = driver.history;
     let disk = driver.disk.crash({ survival: 0.5, random });
     for (let cut = 1; cut <= cutsMax; cut++) {
       disk.failAt(1 + Math.floor(random() * 25), "crash");
@@ -35,7 +35,7 @@ test("five power cuts in a row, each while the one before is recovered from", as
       await opened?.close().catch(() => {});
       disk = next;
     }
-    await judge(disk, setup, driver.history, afterPowerCut(mark));
+    await checkRecovery(disk, setup, driver.history, afterPowerCut(counts));
   }
   expect(inTheMiddle).toBeGreaterThan(40);
 });

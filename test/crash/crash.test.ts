@@ -3,68 +3,72 @@
  * each crash the database opens, holds what was promised, and is a prefix of what was asked for.
  */
 import { afterAll, describe, expect, test } from "vitest";
-import { afterPowerCut, judge, judgeWithCheckpoint } from "../support/crash-judge.ts";
-import { diskFor, runScript, type Script, scriptOf } from "../support/crash-scripts.ts";
 import {
+  afterPowerCut,
+  checkRecovery,
+  checkRecoveryWithCheckpoint,
+} from "../support/crash-judge.ts";
+import { diskFor, generateScript, runScript, type Script } from "../support/crash-scripts.ts";
+import {
+  CrashPointRecorder,
+  crashStatesAt,
+  crashTestTimeoutMs,
   firstSeed,
-  loopMs,
-  Moments,
   reportStates,
+  requiredStates,
   scale,
   statesChecked,
-  statesOf,
-  statesPromised,
 } from "../support/crash-states.ts";
-import type { Mark } from "../support/history.ts";
-import { Driver } from "../support/script-driver.ts";
+import type { WriteCounts } from "../support/history.ts";
+import { ScriptDriver } from "../support/script-driver.ts";
 import { sized } from "../support/test-size.ts";
 
 /** Distance between the disk operations that are tested. */
 const stride = sized({ short: 7, long: 1 });
 const windowOperations = 80 * stride;
-const scripts = Array.from({ length: 4 * scale }, (_, i) => scriptOf(firstSeed + i, 60));
+const scripts = Array.from({ length: 4 * scale }, (_, i) => generateScript(firstSeed + i, 60));
 
 interface Then {
-  readonly mark: Mark;
+  readonly mark: WriteCounts;
   readonly checkpoints: number;
 }
 
 /** Runs the script and checks the states of one window; says whether the script went on behind. */
 async function checkWindow(script: Script, from: number): Promise<boolean> {
-  let driver: Driver | undefined;
+  let driver: ScriptDriver | undefined;
   const then = (): Then => ({
-    mark: driver?.history.mark ?? { issued: 0, durable: 0, seen: 0 },
+    mark: driver?.history.counts ?? { issued: 0, durable: 0, acked: 0 },
     checkpoints: driver?.checkpoints.filter(({ to }) => to !== undefined).length ?? 0,
   });
-  const moments = new Moments({ from, to: from + windowOperations }, then);
+  const moments = new CrashPointRecorder({ from, to: from + windowOperations }, then);
   const disk = diskFor(script, moments.watch);
   moments.attach(disk);
-  driver = new Driver(disk, script.setup, script.seed);
+  driver = new ScriptDriver(disk, script.setup, script.seed);
   await script.run(driver);
   moments.end();
   expect(driver.errors).toEqual([]);
-  expect(driver.wrongs).toEqual([]);
+  expect(driver.violations).toEqual([]);
   for (const moment of moments.all) {
     if (moment.operation % stride !== 0) continue;
     const { mark, checkpoints } = moment.extra;
-    for (const state of statesOf(moment, { coins: 1 + scale, seed: script.seed })) {
+    for (const state of crashStatesAt(moment, { coins: 1 + scale, seed: script.seed })) {
       try {
         const checkpoint = driver.checkpoints[0];
         if (checkpoint === undefined) {
-          await judge(state.disk, script.setup, driver.history, afterPowerCut(mark));
+          await checkRecovery(state.disk, script.setup, driver.history, afterPowerCut(mark));
         } else {
           const to = checkpoints > 0 ? checkpoint.to : undefined;
-          await judgeWithCheckpoint(state.disk, driver, mark, { ...checkpoint, to });
+          await checkRecoveryWithCheckpoint(state.disk, driver, mark, { ...checkpoint, to });
         }
       } catch (cause) {
-        throw new Error(`${script.name}: ${state.what}: ${String(cause)}`, { cause });
+        throw new Error(`${script.name}: ${state.description}: ${String(cause)}`, { cause });
       }
     }
   }
   return disk.operations >= from + windowOperations;
 }
 
-describe("a power cut before any disk operation", { timeout: loopMs }, () => {
+describe("a power cut before any disk operation", { timeout: crashTestTimeoutMs }, () => {
   test.each(scripts)("$name", async (script) => {
     let from = 1;
     while (await checkWindow(script, from)) from += windowOperations;
@@ -94,7 +98,7 @@ describe("a power cut before any disk operation", { timeout: loopMs }, () => {
 });
 
 test("that was enough states", () => {
-  expect(statesChecked()).toBeGreaterThanOrEqual(statesPromised(7000));
+  expect(statesChecked()).toBeGreaterThanOrEqual(requiredStates(7000));
 });
 
 afterAll(() => reportStates("crash before any operation"));

@@ -2,19 +2,19 @@
 import { describe, expect, test } from "vitest";
 import { History } from "../support/history.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
-import { contentsIn, Driver, openEngine, type Setup } from "../support/script-driver.ts";
+import { openEngine, readContents, ScriptDriver, type Setup } from "../support/script-driver.ts";
 
 const setup: Setup = { options: { memtableBytes: 4096 }, tuning: { reserveBytes: 0 } };
 
-async function closedDatabase(): Promise<Driver> {
-  const driver = new Driver(new MemoryDisk(), setup, 1, new History());
+async function closedDatabase(): Promise<ScriptDriver> {
+  const driver = new ScriptDriver(new MemoryDisk(), setup, 1, new History());
   await driver.open();
   driver.put("first", 100);
-  await driver.settle();
+  await driver.awaitWrites();
   driver.put("last", 100);
-  await driver.settle();
+  await driver.awaitWrites();
   await driver.close();
-  expect([...driver.errors, ...driver.wrongs]).toEqual([]);
+  expect([...driver.errors, ...driver.violations]).toEqual([]);
   return driver;
 }
 
@@ -52,20 +52,20 @@ describe("a log that was closed cleanly", () => {
 
 describe("a log that was not closed", () => {
   test("loses what was not synced when its tail was changed, and opens", async () => {
-    const driver = new Driver(new MemoryDisk(), setup, 1, new History());
+    const driver = new ScriptDriver(new MemoryDisk(), setup, 1, new History());
     await driver.open();
     driver.put("first", 100);
-    await driver.settle();
+    await driver.awaitWrites();
     driver.put("last", 100);
-    await driver.settle();
+    await driver.awaitWrites();
     const left = driver.disk.crash({ survival: 1 });
     const path = logOf(left);
     const bytes = left.bytesOf(path);
     bytes[bytes.length - 20] = bytes[bytes.length - 20]! ^ 1;
     left.replace(path, bytes);
     const engine = await openEngine(left, setup);
-    const contents = await contentsIn(engine, driver.history.keys);
-    expect(driver.history.find(contents, { from: 0, to: 2 })).toBe(1);
+    const contents = await readContents(engine, driver.history.keys);
+    expect(driver.history.findPrefix(contents, { from: 0, to: 2 })).toBe(1);
     await engine.close();
     await driver.close();
   });
@@ -73,14 +73,14 @@ describe("a log that was not closed", () => {
 
 describe("a log whose seal cannot be written", () => {
   test.each([
-    ["flush", (driver: Driver) => driver.flush()],
-    ["checkpoint", (driver: Driver) => driver.checkpoint("/copy")],
-    ["compact", (driver: Driver) => driver.compact()],
+    ["flush", (driver: ScriptDriver) => driver.flush()],
+    ["checkpoint", (driver: ScriptDriver) => driver.checkpoint("/copy")],
+    ["compact", (driver: ScriptDriver) => driver.compact()],
   ] as const)("makes %s reject", async (_name, call) => {
-    const driver = new Driver(new MemoryDisk(), setup, 1, new History());
+    const driver = new ScriptDriver(new MemoryDisk(), setup, 1, new History());
     await driver.open();
     driver.put("key", 100);
-    await driver.settle();
+    await driver.awaitWrites();
     driver.disk.failAt(driver.disk.operations + 1, "EIO");
     await call(driver);
     expect(driver.errors).toMatchObject([{ code: "LOG_FAILED" }]);

@@ -22,7 +22,7 @@ describe(`against a sorted map, from seed ${seed}`, () => {
       preset.name,
       async () => {
         for (let i = 0; i < seeds; i++) {
-          await checkModel(preset, seed + i, Math.ceil(steps / (preset.effort ?? 1)));
+          await checkModel(preset, seed + i, Math.ceil(steps / (preset.stepCost ?? 1)));
         }
       },
       timeout,

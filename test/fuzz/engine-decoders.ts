@@ -38,10 +38,10 @@ import { decodeProperties } from "../../native-free-engine/sstable/properties.ts
 import { forEachOperation } from "../../native-free-engine/wal/operation.ts";
 import { replayLogs } from "../../native-free-engine/wal/replay.ts";
 import { buildSample, filesOf, type SampleFile } from "../support/damage-samples.ts";
-import { isCoded, sealRecords, sealTail } from "../support/fuzz.ts";
+import { fixMetadataChecksums, fixRecordChecksums, isFormatError } from "../support/fuzz.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { pick } from "../support/random.ts";
-import { directory, hashSeed, openStill } from "../support/still-world.ts";
+import { directory, hashSeed, openFrozen } from "../support/still-world.ts";
 import { type FuzzSample, mutateSample } from "./bytes-mutator.ts";
 import { textCase } from "./context-decoders.ts";
 import { fieldsOfBlock, fieldsOfRecords, fieldsOfTable } from "./engine-fields.ts";
@@ -88,8 +88,8 @@ async function fileCases(
 
 /** Recomputes the checksums, so that decoding gets past them. */
 function fixChecksums(bytes: Uint8Array, { kind, number }: SampleFile): void {
-  if (kind === "table") sealTail(bytes, number);
-  else if (kind === "log" || kind === "manifest") sealRecords(bytes, number);
+  if (kind === "table") fixMetadataChecksums(bytes, number);
+  else if (kind === "log" || kind === "manifest") fixRecordChecksums(bytes, number);
 }
 
 function isFileAccepted(action: () => void): boolean {
@@ -97,7 +97,7 @@ function isFileAccepted(action: () => void): boolean {
     action();
     return true;
   } catch (error) {
-    if (isCoded(error)) return false;
+    if (isFormatError(error)) return false;
     throw error;
   }
 }
@@ -210,7 +210,7 @@ async function checkDatabase(
   disk.replace(`${directory}/${changed.file}`, changed.bytes);
   try {
     const { ok } = await verifyDatabase(disk, directory);
-    const engine = await openStill(disk, { readOnly: true, cacheBytes: 1 << 16 });
+    const engine = await openFrozen(disk, { readOnly: true, cacheBytes: 1 << 16 });
     try {
       for await (const [key] of engine.scan()) await engine.get(key);
     } finally {

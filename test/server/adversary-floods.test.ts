@@ -7,12 +7,12 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Client } from "../../src/client/api.ts";
 import type { RunningNode } from "../../src/server/server.ts";
-import { ClosedTown } from "../support/closed-town.ts";
-import { knock, newAddress } from "../support/knock.ts";
+import { SecureCluster } from "../support/closed-town.ts";
+import { nextSourceAddress, rawUpgrade } from "../support/knock.ts";
 import { root } from "../support/sources.ts";
 import { sized } from "../support/test-size.ts";
 
-const cluster = new ClosedTown();
+const cluster = new SecureCluster();
 let node: RunningNode;
 let client: Client;
 
@@ -57,7 +57,11 @@ test.each([
     // A new client from another address can also connect.
     const headers = { authorization: `Bearer ${cluster.token("reader")}` };
     const tls = { ca: cluster.authority.certificate };
-    const { status, socket } = await knock(node.address, { headers, tls, from: newAddress() });
+    const { status, socket } = await rawUpgrade(node.address, {
+      headers,
+      tls,
+      from: nextSourceAddress(),
+    });
     expect(status).toBe(101);
     socket.destroy();
     if (name === "slow-loris") expect(openSocketCount() - before).toBeLessThan(300);

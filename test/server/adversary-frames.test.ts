@@ -12,8 +12,8 @@ import { parseSecrets, prove } from "../../src/server/auth/peer-proof.ts";
 import type { RunningNode } from "../../src/server/server.ts";
 import { encodeHello } from "../../src/transport/handshake.ts";
 import { requestFrameBytesMax } from "../../src/transport/sockets.ts";
-import { ClosedTown } from "../support/closed-town.ts";
-import { frameOf, knock } from "../support/knock.ts";
+import { SecureCluster } from "../support/closed-town.ts";
+import { rawFrame, rawUpgrade } from "../support/knock.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
 import { sized } from "../support/test-size.ts";
 
@@ -21,7 +21,7 @@ const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text));
 const text = (value: Uint8Array | undefined): string => Buffer.from(value ?? []).toString();
 
 /** Plaintext, so that the tests can write raw bytes quickly. */
-const cluster = new ClosedTown({ hasTls: false });
+const cluster = new SecureCluster({ hasTls: false });
 let node: RunningNode;
 let admin: Client;
 
@@ -64,7 +64,7 @@ function payloadOf(...messages: readonly Message[]): Uint8Array {
 /** Sends raw bytes with a writer's token and returns the node's close code. */
 async function send(...parts: readonly Uint8Array[]): Promise<number | undefined> {
   const headers = { authorization: `Bearer ${cluster.token("writer")}` };
-  const { status, socket, closed } = await knock(node.address, { headers });
+  const { status, socket, closed } = await rawUpgrade(node.address, { headers });
   expect(status).toBe(101);
   for (const part of parts) socket.write(part);
   return closed;
@@ -81,24 +81,24 @@ const put = payloadOf(putRequest());
 
 describe("a frame is rejected without effect", () => {
   test("if it is text, compressed, unmasked or has an unknown opcode", async () => {
-    expect(await send(frameOf(bytes("put attack"), { first: 0x81 }))).toBe(1003);
-    expect(await send(frameOf(put, { first: 0x81 }))).toBe(1007);
+    expect(await send(rawFrame(bytes("put attack"), { first: 0x81 }))).toBe(1003);
+    expect(await send(rawFrame(put, { first: 0x81 }))).toBe(1007);
     // RSV1 means compressed. RSV2, RSV3 and opcodes 3 and 11 are reserved.
     for (const first of [0xc2, 0xa2, 0x92, 0x83, 0x8b]) {
-      expect([first, await send(frameOf(put, { first }))]).toEqual([first, 1002]);
+      expect([first, await send(rawFrame(put, { first }))]).toEqual([first, 1002]);
     }
-    expect(await send(frameOf(put, { isMasked: false }))).toBe(1002);
+    expect(await send(rawFrame(put, { isMasked: false }))).toBe(1002);
     await expectUnchanged();
   });
 
   test("if its actual or declared length is over the limit", async () => {
     const huge = new Uint8Array(requestFrameBytesMax + 1);
     huge.set(put);
-    expect(await send(frameOf(huge))).toBe(1009);
+    expect(await send(rawFrame(huge))).toBe(1009);
     // The node must not allocate memory for a declared length.
     const before = process.memoryUsage().rss;
     for (const length of [2n ** 31n, 2n ** 53n, 2n ** 63n - 1n, 2n ** 64n - 1n]) {
-      expect(await send(frameOf(put, { length }))).toBe(1009);
+      expect(await send(rawFrame(put, { length }))).toBe(1009);
     }
     expect(process.memoryUsage().rss - before).toBeLessThan(64 << 20);
     await expectUnchanged();
@@ -106,27 +106,27 @@ describe("a frame is rejected without effect", () => {
 
   test("if it has too many fragments", async () => {
     const fragments = Array.from(put, (_, i) =>
-      frameOf(put.subarray(i, i + 1), { first: i === 0 ? 0x02 : i + 1 === put.length ? 0x80 : 0 }),
+      rawFrame(put.subarray(i, i + 1), { first: i === 0 ? 0x02 : i + 1 === put.length ? 0x80 : 0 }),
     );
     expect(await send(...fragments)).toBe(1008);
     // Empty fragments are cheap to send, so they must count too.
-    const empty = frameOf(new Uint8Array(0), { first: 0 });
-    const flood = [frameOf(new Uint8Array(0), { first: 2 }), ...Array(5000).fill(empty)];
+    const empty = rawFrame(new Uint8Array(0), { first: 0 });
+    const flood = [rawFrame(new Uint8Array(0), { first: 2 }), ...Array(5000).fill(empty)];
     expect(await send(Buffer.concat(flood))).toBe(1008);
-    expect(await send(frameOf(put, { first: 0x80 }))).toBe(1002);
+    expect(await send(rawFrame(put, { first: 0x80 }))).toBe(1002);
     await expectUnchanged();
   });
 
   test("if its payload is malformed or truncated", async () => {
     for (const invalid of [new Uint8Array(0), bytes("GET / HTTP/1.1\r\n\r\n"), put.subarray(1)]) {
-      expect(await send(frameOf(invalid))).toBe(1002);
+      expect(await send(rawFrame(invalid))).toBe(1002);
     }
     const other = put.slice();
     other[0] = 0x7f;
-    expect(await send(frameOf(other))).toBe(1002);
+    expect(await send(rawFrame(other))).toBe(1002);
     // A truncated message must never be partly applied.
     for (let end = 1; end < put.length; end++) {
-      expect([end, await send(frameOf(put.subarray(0, end)))]).toEqual([end, 1002]);
+      expect([end, await send(rawFrame(put.subarray(0, end)))]).toEqual([end, 1002]);
     }
     await expectUnchanged();
   });
@@ -162,7 +162,10 @@ describe("a frame is rejected without effect", () => {
       { kind: "result", request: 1, result: { kind: "answer", json: "1" }, token: undefined },
     ];
     for (const message of asNode) {
-      expect([message.kind, await send(frameOf(payloadOf(message)))]).toEqual([message.kind, 1002]);
+      expect([message.kind, await send(rawFrame(payloadOf(message)))]).toEqual([
+        message.kind,
+        1002,
+      ]);
     }
     await expectUnchanged();
   });
@@ -170,13 +173,13 @@ describe("a frame is rejected without effect", () => {
   test("if its header is randomly mutated", async () => {
     const random = randomFrom(seed);
     for (let round = 0; round < sized({ short: 15, long: 60 }); round++) {
-      const invalid = Buffer.from(frameOf(put));
+      const invalid = Buffer.from(rawFrame(put));
       for (let changes = 1 + pick(random, 3); changes > 0; changes--) {
         // Mutate only the headers, because any key and value are valid.
         invalid[pick(random, 14 + 12)] = pick(random, 256);
       }
       const headers = { authorization: `Bearer ${cluster.token("carts")}` };
-      const { socket, closed } = await knock(node.address, { headers });
+      const { socket, closed } = await rawUpgrade(node.address, { headers });
       socket.end(invalid);
       await closed;
       expect([seed, round, text((await admin.get("canary")).value)]).toEqual([
@@ -191,9 +194,9 @@ describe("a frame is rejected without effect", () => {
 
 test("a client that ignores the close frame is disconnected within 10 s", async () => {
   const headers = { authorization: `Bearer ${cluster.token("writer")}` };
-  const { socket, closed } = await knock(node.address, { headers, isRude: true });
+  const { socket, closed } = await rawUpgrade(node.address, { headers, ignoresClose: true });
   const startedAt = performance.now();
-  socket.write(frameOf(bytes("x")));
+  socket.write(rawFrame(bytes("x")));
   expect(await closed).toBe(1002);
   expect(performance.now() - startedAt).toBeLessThan(10_000);
 });
@@ -213,12 +216,12 @@ test("an authenticated peer that sends an invalid frame is disconnected", async 
       clock: Date.now(),
     });
     const headers = { ...hello, ...prove(hello, secrets, Date.now()).headers };
-    const { status, socket, closed } = await knock(node.address, {
+    const { status, socket, closed } = await rawUpgrade(node.address, {
       protocol: "everwrite.peer.2",
       headers,
     });
     expect(status).toBe(101);
-    socket.write(frameOf(payload));
+    socket.write(rawFrame(payload));
     expect(await closed).toBe(1002);
   }
   await expectUnchanged();
@@ -264,7 +267,7 @@ describe("a context", () => {
     const { context } = await admin.put("other", "x");
     await expectRejected(context);
     await expectRejected((await admin.bucket("b").put("key", "x")).context);
-    const otherCluster = new ClosedTown({ hasTls: false });
+    const otherCluster = new SecureCluster({ hasTls: false });
     try {
       const foreign = await otherCluster.connect(await otherCluster.start("n1", { n: 1 }), "root");
       await expectRejected((await foreign.put("key", "x")).context);

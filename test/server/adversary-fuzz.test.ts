@@ -29,9 +29,9 @@ import { readConfigFile } from "../../src/server/files.ts";
 import type { RunningNode } from "../../src/server/server.ts";
 import { secretLines } from "../../src/settings-text.ts";
 import { decodeHello, encodeHello, type Hello } from "../../src/transport/handshake.ts";
-import { ClosedTown } from "../support/closed-town.ts";
+import { SecureCluster } from "../support/closed-town.ts";
 import { mutate } from "../support/fuzz.ts";
-import { newAddress, openSocket } from "../support/knock.ts";
+import { nextSourceAddress, openSocket } from "../support/knock.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
 import { sized } from "../support/test-size.ts";
 
@@ -272,7 +272,7 @@ describe("a certificate", () => {
 });
 
 describe("a running node", () => {
-  const cluster = new ClosedTown({ hasTls: false });
+  const cluster = new SecureCluster({ hasTls: false });
   let node: RunningNode;
 
   beforeAll(async () => {
@@ -297,7 +297,7 @@ describe("a running node", () => {
     const workers = Array.from({ length: 8 }, async () => {
       for (let round = 0; round < sized({ short: 8, long: 40 }); round++) {
         const text = mutateText(upgrade);
-        const socket = await openSocket(node.address, { from: newAddress() });
+        const socket = await openSocket(node.address, { from: nextSourceAddress() });
         let answer = "";
         socket.setEncoding("latin1").on("data", (chunk: string) => {
           answer += chunk;

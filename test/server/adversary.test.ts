@@ -19,13 +19,18 @@ import type { NodeConfig } from "../../src/server/config/config.ts";
 import type { RunningNode } from "../../src/server/server.ts";
 import { encodeHello, type Hello, joiningHello } from "../../src/transport/handshake.ts";
 import type { DialTls, Headers } from "../../src/transport/sockets.ts";
-import { ClosedTown } from "../support/closed-town.ts";
-import { frameOf, type KnockOptions, knock, newAddress } from "../support/knock.ts";
+import { SecureCluster } from "../support/closed-town.ts";
+import {
+  nextSourceAddress,
+  type RawUpgradeOptions,
+  rawFrame,
+  rawUpgrade,
+} from "../support/knock.ts";
 
 const peer = "everwrite.peer.2";
 const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text));
 
-const cluster = new ClosedTown();
+const cluster = new SecureCluster();
 let node: RunningNode;
 let admin: Client;
 let tls: DialTls;
@@ -56,7 +61,7 @@ function hello(overrides: Partial<Hello> = {}): Headers {
 function framesOf(...messages: readonly Message[]): Uint8Array {
   const writer = new FrameWriter();
   for (const message of messages) writer.add(message);
-  return Buffer.concat(writer.take().map((frame) => frameOf(frame)));
+  return Buffer.concat(writer.take().map((frame) => rawFrame(frame)));
 }
 
 const attackKey = keyOf("", bytes("attack"));
@@ -81,12 +86,12 @@ const putFrame: Uint8Array = framesOf({
 } as unknown as Message);
 
 async function upgradeOutcome(
-  options: KnockOptions,
+  options: RawUpgradeOptions,
 ): Promise<readonly [number, string | undefined]> {
-  const { status, code, socket } = await knock(node.address, {
+  const { status, code, socket } = await rawUpgrade(node.address, {
     tls,
-    behind: putFrame,
-    from: newAddress(),
+    earlyData: putFrame,
+    from: nextSourceAddress(),
     ...options,
   });
   socket.destroy();
@@ -104,9 +109,9 @@ async function expectUnchanged(): Promise<void> {
 }
 
 test("control: a put sent right after the upgrade succeeds with a valid token", async () => {
-  const { status, socket } = await knock(node.address, {
+  const { status, socket } = await rawUpgrade(node.address, {
     tls,
-    behind: putFrame,
+    earlyData: putFrame,
     headers: bearer(cluster.token("writer")),
   });
   expect(status).toBe(101);
@@ -184,15 +189,15 @@ describe("a client is refused", () => {
 
   test("with TLS 1.2 or plaintext", async () => {
     const old = { ...tls, maxVersion: "TLSv1.2" } as DialTls;
-    await expect(knock(node.address, { tls: old })).rejects.toThrow(/protocol version/);
-    const { status } = await knock(node.address, { headers: bearer(cluster.token("root")) });
+    await expect(rawUpgrade(node.address, { tls: old })).rejects.toThrow(/protocol version/);
+    const { status } = await rawUpgrade(node.address, { headers: bearer(cluster.token("root")) });
     expect(status).not.toBe(101);
     await expectUnchanged();
   });
 
   test("with a delay after repeated failures, while valid clients connect promptly", async () => {
     const startedAt = performance.now();
-    const from = newAddress();
+    const from = nextSourceAddress();
     const guesses = Array.from({ length: 12 }, (_, i) =>
       upgradeOutcome({ from, headers: bearer(`guess-${i}`.padEnd(43, "x")) }),
     );
@@ -223,7 +228,7 @@ describe("a node is refused", () => {
     );
     const asClient = { ...headers, ...bearer(cluster.token("root")) };
     expect(await upgradeOutcome({ protocol: peer, headers: asClient })).toEqual(refusal);
-    const { certificate: cert, key } = cluster.client("ada", "admin");
+    const { certificate: cert, key } = cluster.clientCertificate("ada", "admin");
     const own = prove(headers, secrets(), Date.now()).headers;
     const clientTls = { ...tls, cert, key };
     // A client certificate is refused even with a valid proof.
@@ -288,7 +293,7 @@ describe("a node is refused", () => {
       },
     });
     const headers = encodeHello(joiningHello(Date.now()));
-    expect(await upgradeOutcome({ protocol: peer, headers, behind: joining })).toEqual(refusal);
+    expect(await upgradeOutcome({ protocol: peer, headers, earlyData: joining })).toEqual(refusal);
     // Even an admin client may not run join.
     await expect(admin.admin("join", { address: "127.0.0.1:9" })).rejects.toMatchObject({
       code: "FORBIDDEN",
@@ -365,7 +370,7 @@ async function collectKeys(
 }
 
 test("a client certificate authenticates with the role it names", async () => {
-  const { certificate: cert, key } = cluster.client("eve", "read");
+  const { certificate: cert, key } = cluster.clientCertificate("eve", "read");
   const client = await connect(node.address, { tls: { ...tls, cert, key } });
   expect(Buffer.from((await client.get("canary")).value ?? []).toString()).toBe("alive");
   await expect(client.put("attack", "x")).rejects.toMatchObject({ code: "FORBIDDEN" });
@@ -374,7 +379,7 @@ test("a client certificate authenticates with the role it names", async () => {
 });
 
 describe("joining a secured cluster", () => {
-  const other = new ClosedTown();
+  const other = new SecureCluster();
   afterAll(() => other.close());
 
   /** Returns "joined" or the error code. */

@@ -7,7 +7,7 @@ import type { Client } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import { type RunningNode, startNode } from "../../src/server/server.ts";
 import { text } from "../client/fake-node.ts";
-import { FarLink } from "../support/far-link.ts";
+import { WanProxy } from "../support/far-link.ts";
 import { openPort } from "./helpers.ts";
 
 const oneWayMs = 40;
@@ -15,7 +15,7 @@ const dcByNode = ["west", "west", "west", "east", "east", "east"] as const;
 
 let base = "";
 const nodes: RunningNode[] = [];
-const links: FarLink[] = [];
+const links: WanProxy[] = [];
 let west: Client;
 let east: Client;
 
@@ -33,7 +33,7 @@ async function start(number: number): Promise<void> {
   const dc = dcByNode[number - 1] ?? "";
   const { listener, address } = await openPort();
   await listener.close();
-  const link = await FarLink.open(address, oneWayMs, isRemoteTo(dc));
+  const link = await WanProxy.open(address, oneWayMs, isRemoteTo(dc));
   links.push(link);
   const first = nodes[0]?.address;
   nodes.push(
@@ -123,7 +123,7 @@ test("both data centres accept writes during a partition and converge afterwards
     for (const key of keys) expect((await client.put(key, dc)).acks).toBeGreaterThanOrEqual(2);
     for (const key of keys) expect((await client.get(key)).values.map(text)).toEqual([dc]);
   }
-  for (const link of links) link.mend();
+  for (const link of links) link.heal();
   for (const client of [west, east]) {
     const values = async (): Promise<string[]> => {
       const found = await client.getMany(keys);

@@ -12,11 +12,11 @@ const built = join(root, "dist", "native-free-engine", "index.js");
 const script = join(root, ".build.mjs");
 
 export function setup(): void {
-  if (existsSync(built) && statSync(built).mtimeMs >= newestSource()) return;
+  if (existsSync(built) && statSync(built).mtimeMs >= newestSourceMtimeMs()) return;
   execFileSync(process.execPath, [script], { stdio: "inherit" });
 }
 
-function newestSource(): number {
+function newestSourceMtimeMs(): number {
   let newest = statSync(script).mtimeMs;
   for (const folder of ["src", "native-free-engine", "bin", "bench"]) {
     for (const name of readdirSync(join(root, folder), { recursive: true, encoding: "utf8" })) {

@@ -9,56 +9,62 @@ import {
   siblingAt,
 } from "../../src/core/versions/versions.ts";
 
-export interface Operation {
+export interface ClientWrite {
   readonly key: string;
   readonly dot: Dot;
   /** False for a delete or a value that expires during the run. */
-  readonly isLasting: boolean;
+  readonly isPermanent: boolean;
   readonly context: CausalContext;
   /** Number of replica acks required to acknowledge the write. */
-  readonly need: number;
+  readonly quorum: number;
   readonly acks: Set<NodeId>;
   isAcked: boolean;
 }
 
-export interface Wrongs {
+export interface Violations {
   /** Acknowledged writes that are missing although no write superseded them. */
   readonly lost: number;
   /** Values that are present although an acknowledged write superseded them. */
   readonly resurrected: number;
 }
 
-export class History {
-  readonly operations: Operation[] = [];
+export class GcHistory {
+  readonly operations: ClientWrite[] = [];
 
   get acked(): number {
     return this.operations.filter(({ isAcked }) => isAcked).length;
   }
 
-  begin(about: Omit<Operation, "acks" | "isAcked">): Operation {
-    const operation = { ...about, acks: new Set<NodeId>(), isAcked: false };
+  begin(fields: Omit<ClientWrite, "acks" | "isAcked">): ClientWrite {
+    const operation = { ...fields, acks: new Set<NodeId>(), isAcked: false };
     this.operations.push(operation);
     return operation;
   }
 
   /** Records one replica ack. During a move, the pending owners must also reach the quorum. */
-  acknowledge(operation: Operation, from: NodeId, future: readonly NodeId[] | undefined): void {
-    const { acks, need } = operation;
+  acknowledge(
+    operation: ClientWrite,
+    from: NodeId,
+    pendingOwners: readonly NodeId[] | undefined,
+  ): void {
+    const { acks, quorum } = operation;
     acks.add(from);
-    const inFuture = future === undefined ? need : future.filter((id) => acks.has(id)).length;
-    if (acks.size >= need && inFuture >= need) operation.isAcked = true;
+    const pendingAcks =
+      pendingOwners === undefined ? quorum : pendingOwners.filter((id) => acks.has(id)).length;
+    if (acks.size >= quorum && pendingAcks >= quorum) operation.isAcked = true;
   }
 
-  judge(key: string, final: Versions): Wrongs {
+  check(key: string, final: Versions): Violations {
     let [lost, resurrected] = [0, 0];
     const operations = this.operations.filter((operation) => operation.key === key);
     for (const operation of operations) {
-      const isThere = siblingAt(final, operation.dot) !== undefined;
-      const over = operations.filter(
+      const isPresent = siblingAt(final, operation.dot) !== undefined;
+      const superseding = operations.filter(
         (other) => other !== operation && coversDot(other.context, operation.dot),
       );
-      if (operation.isLasting && operation.isAcked && !isThere && over.length === 0) lost += 1;
-      if (isThere && over.some(({ isAcked }) => isAcked)) resurrected += 1;
+      if (operation.isPermanent && operation.isAcked && !isPresent && superseding.length === 0)
+        lost += 1;
+      if (isPresent && superseding.some(({ isAcked }) => isAcked)) resurrected += 1;
     }
     return { lost, resurrected };
   }

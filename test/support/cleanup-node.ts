@@ -31,16 +31,16 @@ import {
 } from "../../src/core/versions/versions.ts";
 
 /** The watermark functions of the store. Mutants override them. */
-export interface Rules {
-  stripped(versions: Versions, floor: GcWatermark): Versions;
-  withoutStale(incoming: Versions, held: Versions, floor: GcWatermark): Versions;
-  withoutUnproven(versions: Versions, floor: GcWatermark): Versions;
+export interface WatermarkRules {
+  applyWatermark(versions: Versions, floor: GcWatermark): Versions;
+  dropStaleSiblings(incoming: Versions, stored: Versions, floor: GcWatermark): Versions;
+  dropBelowWatermark(versions: Versions, floor: GcWatermark): Versions;
 }
 
-export const realRules: Rules = {
-  stripped: applyWatermark,
-  withoutStale: dropStaleSiblings,
-  withoutUnproven: dropBelowWatermark,
+export const realRules: WatermarkRules = {
+  applyWatermark,
+  dropStaleSiblings,
+  dropBelowWatermark,
 };
 
 export interface Hint {
@@ -49,48 +49,48 @@ export interface Hint {
   versions: Versions;
 }
 
-export interface Disk {
+export interface DiskImage {
   readonly data: Map<string, Versions>;
   readonly hints: readonly Hint[];
-  readonly floor: GcWatermark;
+  readonly watermark: GcWatermark;
   readonly promised: number;
 }
 
-export interface NodeWays {
-  readonly rules: Rules;
+export interface NodeBehaviour {
+  readonly rules: WatermarkRules;
   /** For the `lateCut` mutant: returns the highest counter per actor across all nodes. */
   readonly lateCut: (() => ReadonlyMap<Actor, number>) | undefined;
   readonly looseIgnoresHints: boolean;
   /** Keeps counters per key and resets them when the key is collected (riak_kv#679). */
   readonly countersPerKey: boolean;
   readonly keepsActor: boolean;
-  readonly reusesStandIn: boolean;
+  readonly reusesFallbackActor: boolean;
   readonly trustsOldDisk: boolean;
   newActor(): Actor;
 }
 
 export class ModelNode {
   readonly id: NodeId;
-  readonly ways: NodeWays;
+  readonly behaviour: NodeBehaviour;
   data = new Map<string, Versions>();
   hints: Hint[] = [];
-  floor: GcWatermark = emptyWatermark;
+  watermark: GcWatermark = emptyWatermark;
   guard: GcWatermark = emptyWatermark;
   promised = 0;
   isUp = true;
   /** Incremented on restart, so that callbacks from before the restart are ignored. */
-  life = 0;
-  #disk: Disk = { data: new Map(), hints: [], floor: emptyWatermark, promised: 0 };
+  incarnation = 0;
+  #disk: DiskImage = { data: new Map(), hints: [], watermark: emptyWatermark, promised: 0 };
   #seen = new Map<Actor, number>();
   #actor: Actor;
-  #standIn: Actor;
+  #fallbackActor: Actor;
   readonly #counters = new Map<string, number>();
 
-  constructor(id: NodeId, ways: NodeWays) {
+  constructor(id: NodeId, behaviour: NodeBehaviour) {
     this.id = id;
-    this.ways = ways;
-    this.#actor = ways.newActor();
-    this.#standIn = ways.newActor();
+    this.behaviour = behaviour;
+    this.#actor = behaviour.newActor();
+    this.#fallbackActor = behaviour.newActor();
   }
 
   get(key: string): Versions {
@@ -104,39 +104,42 @@ export class ModelNode {
   /**
    * Merges remote versions sent in GC round `round`. Returns false if any were dropped as stale.
    */
-  join(key: string, versions: Versions, round: number): boolean {
-    const held = this.get(key);
-    const { rules } = this.ways;
+  mergeRemote(key: string, versions: Versions, round: number): boolean {
+    const stored = this.get(key);
+    const { rules } = this.behaviour;
     const isOld = round < this.guard.round;
-    const fresh = isOld ? rules.withoutStale(versions, held, this.guard) : versions;
-    this.put(key, merge(held, fresh));
+    const fresh = isOld ? rules.dropStaleSiblings(versions, stored, this.guard) : versions;
+    this.put(key, merge(stored, fresh));
     return fresh === versions;
   }
 
   coordinate(key: string, context: CausalContext, change: Parameters<typeof applyWrite>[3]) {
-    const base = this.ways.rules.stripped(this.get(key), this.floor);
-    const dot = { actor: this.#actor, counter: this.#next(key, this.#actor, base) };
+    const base = this.behaviour.rules.applyWatermark(this.get(key), this.watermark);
+    const dot = { actor: this.#actor, counter: this.#nextCounter(key, this.#actor, base) };
     const written = applyWrite(base, context, dot, change);
     this.put(key, written.versions);
-    return { ...written, dot, round: this.floor.round };
+    return { ...written, dot, round: this.watermark.round };
   }
 
   /** Coordinates a write as a fallback node and stores a hint for each target. */
-  standIn(
+  coordinateAsFallback(
     key: string,
     context: CausalContext,
     change: Parameters<typeof applyWrite>[3],
     targets: readonly NodeId[],
   ) {
-    const mine = this.hints.filter((hint) => hint.key === key && targets.includes(hint.target));
-    const base = mine.map(({ versions }) => versions).reduce(merge, noVersions);
-    const dot = { actor: this.#standIn, counter: this.#next(key, this.#standIn, base) };
+    const matching = this.hints.filter((hint) => hint.key === key && targets.includes(hint.target));
+    const base = matching.map(({ versions }) => versions).reduce(merge, noVersions);
+    const dot = {
+      actor: this.#fallbackActor,
+      counter: this.#nextCounter(key, this.#fallbackActor, base),
+    };
     const written = applyWrite(base, context, dot, change);
-    for (const target of targets) this.keep(key, target, written.versions);
+    for (const target of targets) this.storeHint(key, target, written.versions);
     return { ...written, dot, round: 0 };
   }
 
-  keep(key: string, target: NodeId, versions: Versions): void {
+  storeHint(key: string, target: NodeId, versions: Versions): void {
     const known = this.hints.find((hint) => hint.key === key && hint.target === target);
     if (known === undefined) this.hints.push({ key, target, versions });
     else known.versions = merge(known.versions, versions);
@@ -144,58 +147,58 @@ export class ModelNode {
     this.#disk = { ...this.#disk, hints: this.hints.map((hint) => ({ ...hint })) };
   }
 
-  drop(hint: Hint): void {
+  dropHint(hint: Hint): void {
     this.hints = this.hints.filter((each) => each !== hint);
     this.#disk = { ...this.#disk, hints: this.hints.map((each) => ({ ...each })) };
-    if (!this.ways.reusesStandIn) this.#standIn = this.ways.newActor();
+    if (!this.behaviour.reusesFallbackActor) this.#fallbackActor = this.behaviour.newActor();
   }
 
   put(key: string, versions: Versions): void {
-    const form = this.ways.rules.stripped(versions, this.floor);
-    if (isEmpty(form)) {
+    const compacted = this.behaviour.rules.applyWatermark(versions, this.watermark);
+    if (isEmpty(compacted)) {
       this.data.delete(key);
-      if (this.ways.countersPerKey) this.#counters.delete(`${key} ${this.#actor}`);
-    } else this.data.set(key, form);
-    this.#see(form);
+      if (this.behaviour.countersPerKey) this.#counters.delete(`${key} ${this.#actor}`);
+    } else this.data.set(key, compacted);
+    this.#trackCounters(compacted);
   }
 
   sync(): void {
-    const { data, hints, floor, promised } = this;
+    const { data, hints, watermark, promised } = this;
     const copies = hints.map((hint) => ({ ...hint }));
-    this.#disk = { data: new Map(data), hints: copies, floor, promised };
+    this.#disk = { data: new Map(data), hints: copies, watermark, promised };
   }
 
   /** Makes one key durable and leaves other writes unsynced. */
   syncKey(key: string): void {
-    const held = this.data.get(key);
-    if (held === undefined) this.#disk.data.delete(key);
-    else this.#disk.data.set(key, held);
+    const stored = this.data.get(key);
+    if (stored === undefined) this.#disk.data.delete(key);
+    else this.#disk.data.set(key, stored);
   }
 
-  image(): Disk {
+  image(): DiskImage {
     this.sync();
     return { ...this.#disk, data: new Map(this.#disk.data) };
   }
 
   /** Restarts from the synced state, or from the given disk image. */
-  restart(disk: Disk = this.#disk): void {
-    this.life += 1;
+  restart(disk: DiskImage = this.#disk): void {
+    this.incarnation += 1;
     this.data = new Map(disk.data);
     this.hints = disk.hints.map((hint) => ({ ...hint }));
-    this.floor = disk.floor;
-    this.guard = disk.floor;
+    this.watermark = disk.watermark;
+    this.guard = disk.watermark;
     this.promised = disk.promised;
     this.#seen = new Map();
-    for (const versions of this.data.values()) this.#see(versions);
+    for (const versions of this.data.values()) this.#trackCounters(versions);
     this.sync();
-    if (this.ways.keepsActor) return;
-    this.#actor = this.ways.newActor();
-    this.#standIn = this.ways.newActor();
+    if (this.behaviour.keepsActor) return;
+    this.#actor = this.behaviour.newActor();
+    this.#fallbackActor = this.behaviour.newActor();
   }
 
   /** Takes a new actor ID, as required when ownership of the partition was interrupted. */
-  renew(): void {
-    this.#actor = this.ways.newActor();
+  renewActor(): void {
+    this.#actor = this.behaviour.newActor();
   }
 
   run(work: StoreWork, isHolder: boolean): StoreOutcome {
@@ -204,16 +207,16 @@ export class ModelNode {
         return { kind: "rounds", rounds: [this.#state()] };
       case "cut": {
         this.sync();
-        const events = new Map(this.floor.events);
+        const events = new Map(this.watermark.events);
         for (const [actor, counter] of this.#seen) {
           if ((events.get(actor) ?? 0) < counter) events.set(actor, counter);
         }
-        const about = { round: this.floor.round, promised: this.promised };
+        const about = { round: this.watermark.round, promised: this.promised };
         return { kind: "cut", ready: true, ...about, events: sortedEvents(events) };
       }
       case "loose": {
         const isClear = work.isHolder || isHolder || this.data.size === 0;
-        const hasNone = this.ways.looseIgnoresHints || this.hints.length === 0;
+        const hasNone = this.behaviour.looseIgnoresHints || this.hints.length === 0;
         return { kind: "loose", isFree: isClear && hasNone };
       }
       case "promise":
@@ -224,66 +227,66 @@ export class ModelNode {
         this.sync();
         return { kind: "durable" };
       case "read-floor":
-        return { kind: "floor", floor: toWatermarkUpdate(this.floor), promised: this.promised };
+        return { kind: "floor", floor: toWatermarkUpdate(this.watermark), promised: this.promised };
       case "raise-floor":
-        this.#raise(work.floor);
+        this.#raiseWatermark(work.floor);
         return { kind: "durable" };
       default:
         throw new Error(`unsupported store operation in the GC model: ${work.kind}`);
     }
   }
 
-  #raise(news: WatermarkUpdate): void {
-    if (news.round <= this.floor.round) return;
-    const late = this.ways.lateCut?.();
-    const events = late === undefined ? news.events : sortedEvents(late);
-    const floor = advanceWatermark(this.floor, { ...news, events });
-    const isProven = this.ways.trustsOldDisk || this.promised >= floor.round;
+  #raiseWatermark(update: WatermarkUpdate): void {
+    if (update.round <= this.watermark.round) return;
+    const late = this.behaviour.lateCut?.();
+    const events = late === undefined ? update.events : sortedEvents(late);
+    const watermark = advanceWatermark(this.watermark, { ...update, events });
+    const isProven = this.behaviour.trustsOldDisk || this.promised >= watermark.round;
     if (!isProven && this.data.size > 0) {
       for (const [key, versions] of [...this.data]) {
-        this.put(key, this.ways.rules.withoutUnproven(versions, floor));
+        this.put(key, this.behaviour.rules.dropBelowWatermark(versions, watermark));
       }
-      this.renew();
+      this.renewActor();
     }
-    this.floor = floor;
-    this.guard = floor;
+    this.watermark = watermark;
+    this.guard = watermark;
     for (const [key, versions] of [...this.data]) this.put(key, versions);
     this.sync();
   }
 
   #state() {
-    const held = [...this.data.values()];
-    const ends = held.flatMap(({ siblings }) =>
+    const stored = [...this.data.values()];
+    const ends = stored.flatMap(({ siblings }) =>
       siblings.map((one) => collectableAt(one, siblings)),
     );
     const expiring = ends.filter((end) => end > 0);
-    const promised = this.ways.trustsOldDisk ? this.floor.round : this.promised;
+    const promised = this.behaviour.trustsOldDisk ? this.watermark.round : this.promised;
     return {
       partition: 0,
-      round: this.floor.round,
+      round: this.watermark.round,
       promised,
       isSweeping: false,
       expiresFrom: expiring.length === 0 ? 0 : Math.min(...expiring),
-      reapable: held.filter(hasCausalMetadata).length,
-      tombstones: held.filter(isTombstone).length,
+      reapable: stored.filter(hasCausalMetadata).length,
+      tombstones: stored.filter(isTombstone).length,
     };
   }
 
-  #see({ vector, dots, siblings }: Versions): void {
+  #trackCounters({ vector, dots, siblings }: Versions): void {
     for (const { actor, counter } of [...vector, ...dots, ...siblings.map(({ dot }) => dot)]) {
       if ((this.#seen.get(actor) ?? 0) < counter) this.#seen.set(actor, counter);
     }
   }
 
-  #next(key: string, actor: Actor, base: Versions): number {
-    const name = this.ways.countersPerKey ? `${key} ${actor}` : actor;
+  #nextCounter(key: string, actor: Actor, base: Versions): number {
+    const name = this.behaviour.countersPerKey ? `${key} ${actor}` : actor;
     let counter = (this.#counters.get(name) ?? 0) + 1;
-    while (this.ways.countersPerKey && isTaken(base, { actor, counter })) counter += 1;
+    while (this.behaviour.countersPerKey && isDotUsed(base, { actor, counter })) counter += 1;
     this.#counters.set(name, counter);
     return counter;
   }
 }
 
-function isTaken(base: Versions, dot: { actor: Actor; counter: number }): boolean {
+function isDotUsed(base: Versions, dot: { actor: Actor; counter: number }): boolean {
   return coversDot(base, dot) || siblingAt(base, dot) !== undefined;
 }

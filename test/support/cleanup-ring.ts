@@ -8,11 +8,11 @@ import type { Random } from "../../src/core/base/random.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
 import { emptyWatermark } from "../../src/core/versions/gc-watermark.ts";
-import { type CleanupTown, keys } from "./cleanup-town.ts";
+import { type GcCluster, keys } from "./cleanup-town.ts";
 
 export class ModelRing {
   readonly #random: Random;
-  readonly #town: CleanupTown;
+  readonly #cluster: GcCluster;
   #state: RingState;
   /** Each node's view of the ring, which may be outdated. */
   readonly #rings = new Map<NodeId, Ring>();
@@ -21,18 +21,18 @@ export class ModelRing {
    * Creates three owners and two fallback nodes, or two owners and one fallback node per data
    * centre.
    */
-  constructor(random: Random, town: CleanupTown, isApart: boolean) {
+  constructor(random: Random, cluster: GcCluster, hasTwoDcs: boolean) {
     this.#random = random;
-    this.#town = town;
-    const owners = isApart ? [1, 2, 3, 4] : [1, 2, 3];
+    this.#cluster = cluster;
+    const owners = hasTwoDcs ? [1, 2, 3, 4] : [1, 2, 3];
     const ids = [...owners, owners.length + 1, owners.length + 2];
-    const eastern = isApart ? [3, 4, 6] : [];
+    const eastern = hasTwoDcs ? [3, 4, 6] : [];
     const members = ids.map((id) => memberOf(id, eastern.includes(id) ? "east" : "west"));
     this.#state = {
       clusterId: "5eed".repeat(8),
       generation: 1,
       epoch: 1,
-      n: isApart ? 2 : 3,
+      n: hasTwoDcs ? 2 : 3,
       members,
       owners: [owners, owners],
       moves: [],
@@ -46,19 +46,19 @@ export class ModelRing {
     return this.#state.owners[0] ?? [];
   }
 
-  get future(): readonly NodeId[] | undefined {
+  get pendingOwners(): readonly NodeId[] | undefined {
     return this.#state.moves[0]?.to;
   }
 
-  get holders(): readonly NodeId[] {
-    return [...new Set([...this.owners, ...(this.future ?? [])])];
+  get replicas(): readonly NodeId[] {
+    return [...new Set([...this.owners, ...(this.pendingOwners ?? [])])];
   }
 
-  get others(): readonly NodeId[] {
-    return [...this.#rings.keys()].filter((id) => !this.holders.includes(id));
+  get fallbacks(): readonly NodeId[] {
+    return [...this.#rings.keys()].filter((id) => !this.replicas.includes(id));
   }
 
-  of(id: NodeId): Ring {
+  viewOf(id: NodeId): Ring {
     const ring = this.#rings.get(id);
     if (ring === undefined) throw new Error(`node ${id} has no ring`);
     return ring;
@@ -68,109 +68,112 @@ export class ModelRing {
     return this.#state.members.find((member) => member.id === id)?.dc;
   }
 
-  foundAll(): void {
-    for (const id of this.#rings.keys()) this.#town.found(id);
+  addAllNodes(): void {
+    for (const id of this.#rings.keys()) this.#cluster.addNode(id);
   }
 
   /** Takes one step: propagates the epoch to one node, finishes a move or starts a move. */
   change(): void {
-    const late = [...this.#rings].filter(([, { state }]) => state !== this.#state);
-    const [first] = late;
-    if (first !== undefined) this.#tell(first[0]);
-    else if (this.future !== undefined) this.finishMove();
-    else if (this.#chance(30) && this.#town.filling.size === 0) {
-      const next = this.#pick(this.others);
-      const gone = this.#pick(this.owners);
-      if (next === undefined || gone === undefined) return;
-      const to = this.owners.map((id) => (id === gone ? next : id));
-      this.#decide(this.owners, [{ partition: 0, to }]);
+    const outdated = [...this.#rings].filter(([, { state }]) => state !== this.#state);
+    const [first] = outdated;
+    if (first !== undefined) this.#propagateTo(first[0]);
+    else if (this.pendingOwners !== undefined) this.finishMove();
+    else if (this.#chance(30) && this.#cluster.rebuilding.size === 0) {
+      const next = this.#pick(this.fallbacks);
+      const leaving = this.#pick(this.owners);
+      if (next === undefined || leaving === undefined) return;
+      const to = this.owners.map((id) => (id === leaving ? next : id));
+      this.#commitEpoch(this.owners, [{ partition: 0, to }]);
     }
   }
 
   finishMove(): void {
-    const { future } = this;
-    if (future === undefined || future.some((id) => this.#town.filling.has(id))) return;
-    this.#decide(future, []);
+    const { pendingOwners } = this;
+    if (pendingOwners === undefined || pendingOwners.some((id) => this.#cluster.rebuilding.has(id)))
+      return;
+    this.#commitEpoch(pendingOwners, []);
   }
 
   /** Replaces a node that lost its disk with a new member. */
   replace(id: NodeId): void {
-    const fresh = Math.max(...this.#state.members.map((member) => member.id)) + 1;
+    const newId = Math.max(...this.#state.members.map((member) => member.id)) + 1;
     const members = this.#state.members.map((member) =>
       member.id === id ? ({ ...member, state: "left" } as const) : member,
     );
-    const place = memberOf(fresh, this.dcOf(id) ?? "west");
+    const replacement = memberOf(newId, this.dcOf(id) ?? "west");
     this.#rings.delete(id);
-    this.#town.forget(id);
-    this.#state = { ...this.#state, members: [...members, place] };
-    this.#decide(
-      this.owners.map((owner) => (owner === id ? fresh : owner)),
+    this.#cluster.removeNode(id);
+    this.#state = { ...this.#state, members: [...members, replacement] };
+    this.#commitEpoch(
+      this.owners.map((owner) => (owner === id ? newId : owner)),
       [],
     );
-    this.#rings.set(fresh, new Ring(this.#state, fresh));
-    this.#town.found(fresh);
-    this.#town.filling.set(fresh, new Set());
+    this.#rings.set(newId, new Ring(this.#state, newId));
+    this.#cluster.addNode(newId);
+    this.#cluster.rebuilding.set(newId, new Set());
   }
 
-  tellAll(): void {
-    for (const id of this.#rings.keys()) this.#tell(id);
+  propagateToAll(): void {
+    for (const id of this.#rings.keys()) this.#propagateTo(id);
   }
 
   /** Advances rebuilds and former-owner cleanup once all nodes know the current epoch. */
   tick(): void {
     if ([...this.#rings.values()].some(({ state }) => state !== this.#state)) return;
     for (const id of this.#rings.keys()) {
-      if (!this.#town.isUp(id)) continue;
-      const met = this.#town.filling.get(id);
-      if (met !== undefined) this.#fill(id, met);
-      else if (!this.holders.includes(id) && this.#town.node(id).data.size > 0) this.#leave(id);
+      if (!this.#cluster.isUp(id)) continue;
+      const syncedPeers = this.#cluster.rebuilding.get(id);
+      if (syncedPeers !== undefined) this.#rebuild(id, syncedPeers);
+      else if (!this.replicas.includes(id) && this.#cluster.node(id).data.size > 0)
+        this.#cleanUpFormerOwner(id);
     }
   }
 
-  #decide(owners: readonly NodeId[], moves: RingState["moves"]): void {
+  #commitEpoch(owners: readonly NodeId[], moves: RingState["moves"]): void {
     const epoch = this.#state.epoch + 1;
     this.#state = { ...this.#state, epoch, owners: [owners, owners], moves };
     const first = this.#pick([...this.#rings.keys()]);
-    if (first !== undefined) this.#tell(first);
+    if (first !== undefined) this.#propagateTo(first);
   }
 
-  #tell(id: NodeId): void {
-    const before = this.of(id);
+  #propagateTo(id: NodeId): void {
+    const before = this.viewOf(id);
     if (before.state === this.#state) return;
     const ring = new Ring(this.#state, id);
     this.#rings.set(id, ring);
     const isHolder = ring.replicas(0).includes(id);
-    if (!isHolder) this.#town.filling.delete(id);
+    if (!isHolder) this.#cluster.rebuilding.delete(id);
     else if (!before.replicas(0).includes(id)) {
-      this.#town.node(id).renew();
-      this.#town.filling.set(id, new Set());
-      this.#town.given.delete(id);
+      this.#cluster.node(id).renewActor();
+      this.#cluster.rebuilding.set(id, new Set());
+      this.#cluster.handedOver.delete(id);
     }
   }
 
-  #fill(id: NodeId, met: Set<NodeId>): void {
-    const peer = this.#pick(this.owners.filter((owner) => owner !== id && !met.has(owner)));
-    if (peer === undefined) this.#town.filling.delete(id);
-    else if (this.#town.filling.has(peer) || this.#town.compare(id, peer)) met.add(peer);
+  #rebuild(id: NodeId, syncedPeers: Set<NodeId>): void {
+    const peer = this.#pick(this.owners.filter((owner) => owner !== id && !syncedPeers.has(owner)));
+    if (peer === undefined) this.#cluster.rebuilding.delete(id);
+    else if (this.#cluster.rebuilding.has(peer) || this.#cluster.exchangeAllKeys(id, peer))
+      syncedPeers.add(peer);
   }
 
   /** Hands a former owner's data to a current owner, then deletes it on a later tick. */
-  #leave(id: NodeId): void {
-    const { given } = this.#town;
-    const node = this.#town.node(id);
+  #cleanUpFormerOwner(id: NodeId): void {
+    const { handedOver } = this.#cluster;
+    const node = this.#cluster.node(id);
     const owner = this.#pick(this.owners);
-    if (given.has(id)) {
+    if (handedOver.has(id)) {
       if (!this.#chance(20)) return;
       node.data.clear();
-      node.floor = emptyWatermark;
+      node.watermark = emptyWatermark;
       node.guard = emptyWatermark;
       node.promised = 0;
       node.sync();
-    } else if (owner !== undefined && this.#town.meet(id, owner)) {
-      const taking = this.#town.node(owner);
-      for (const key of keys) taking.join(key, node.get(key), node.floor.round);
-      taking.sync();
-      given.add(id);
+    } else if (owner !== undefined && this.#cluster.tryBeginExchange(id, owner)) {
+      const receiver = this.#cluster.node(owner);
+      for (const key of keys) receiver.mergeRemote(key, node.get(key), node.watermark.round);
+      receiver.sync();
+      handedOver.add(id);
     }
   }
 

@@ -9,23 +9,23 @@ import type { GcMessage } from "../../src/core/messages.ts";
 import type { Ring } from "../../src/core/ring/ring.ts";
 import { type GcTuning, gcDefaults, TombstoneGc } from "../../src/core/tombstone-gc/collector.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";
-import type { Operation } from "./cleanup-history.ts";
-import { type Hint, ModelNode, type NodeWays } from "./cleanup-node.ts";
+import type { ClientWrite } from "./cleanup-history.ts";
+import { type Hint, ModelNode, type NodeBehaviour } from "./cleanup-node.ts";
 import { stubContext } from "./node-context.ts";
 
 export const keys = ["x", "y"] as const;
 
-export interface WriteParcel {
+export interface WriteEnvelope {
   readonly kind: "write";
   readonly to: NodeId;
   readonly key: string;
   readonly versions: Versions;
   readonly round: number;
-  readonly operation: Operation | undefined;
+  readonly operation: ClientWrite | undefined;
 }
 
-type Parcel =
-  | WriteParcel
+type Envelope =
+  | WriteEnvelope
   | {
       readonly kind: "cleanup";
       readonly from: NodeId;
@@ -33,12 +33,12 @@ type Parcel =
       readonly message: GcMessage;
     };
 
-export interface TownParts {
+export interface GcClusterDeps {
   readonly random: Random;
-  ways(): NodeWays;
+  behaviour(): NodeBehaviour;
   ringOf(id: NodeId): Ring;
-  isApart(from: NodeId, to: NodeId): boolean;
-  acknowledge(operation: Operation, from: NodeId): void;
+  isPartitioned(from: NodeId, to: NodeId): boolean;
+  acknowledge(operation: ClientWrite, from: NodeId): void;
 }
 
 const tuning: GcTuning = {
@@ -54,39 +54,39 @@ const tuning: GcTuning = {
   skewMs: 20,
 };
 
-export class CleanupTown {
-  readonly #parts: TownParts;
+export class GcCluster {
+  readonly #deps: GcClusterDeps;
   readonly nodes = new Map<NodeId, ModelNode>();
-  readonly machines = new Map<NodeId, TombstoneGc>();
+  readonly collectors = new Map<NodeId, TombstoneGc>();
   /** Rebuilding owners, each with the peers it has already synced from. */
-  readonly filling = new Map<NodeId, Set<NodeId>>();
+  readonly rebuilding = new Map<NodeId, Set<NodeId>>();
   /** Former owners that have handed over their data. */
-  readonly given = new Set<NodeId>();
+  readonly handedOver = new Set<NodeId>();
   now = 1_000;
   rounds = 0;
-  #net: Parcel[] = [];
+  #inFlight: Envelope[] = [];
   /** Duplicates of writes, held back for a long time. */
-  readonly #late: Parcel[] = [];
+  readonly #delayed: Envelope[] = [];
   /** Queued store callbacks and anti-entropy steps. */
   #pending: (() => void)[] = [];
 
-  constructor(parts: TownParts) {
-    this.#parts = parts;
+  constructor(deps: GcClusterDeps) {
+    this.#deps = deps;
   }
 
-  found(id: NodeId): void {
-    this.nodes.set(id, new ModelNode(id, this.#parts.ways()));
+  addNode(id: NodeId): void {
+    this.nodes.set(id, new ModelNode(id, this.#deps.behaviour()));
     this.boot(id);
   }
 
   boot(id: NodeId): void {
     const node = this.node(id);
-    const { life } = node;
-    const isAlive = (): boolean => this.nodes.get(id) === node && node.life === life;
-    const { random, ringOf } = this.#parts;
-    const nothing = (): void => {};
-    const isLive = (other: NodeId): boolean => this.reaches(id, other);
-    const machine = new TombstoneGc({
+    const { incarnation } = node;
+    const isAlive = (): boolean => this.nodes.get(id) === node && node.incarnation === incarnation;
+    const { random, ringOf } = this.#deps;
+    const noop = (): void => {};
+    const isLive = (other: NodeId): boolean => this.canReach(id, other);
+    const collector = new TombstoneGc({
       ...stubContext(),
       self: id,
       random,
@@ -96,14 +96,14 @@ export class CleanupTown {
         isLive,
         latencyMs: () => 1,
         recordSlowRequest: () => false,
-        recordReply: nothing,
-        recordTimeout: nothing,
+        recordReply: noop,
+        recordTimeout: noop,
       },
       replicaState: {
-        of: () => (this.filling.has(id) ? "rebuilding" : "current"),
-        markLost: () => void this.filling.set(id, new Set()),
+        of: () => (this.rebuilding.has(id) ? "rebuilding" : "current"),
+        markLost: () => void this.rebuilding.set(id, new Set()),
       },
-      formerOwnerCleanup: { isHandedOver: () => this.given.has(id) },
+      formerOwnerCleanup: { isHandedOver: () => this.handedOver.has(id) },
       exchanges: {
         exchangeNow: (done) =>
           this.#exchange(id, (counts) => {
@@ -112,12 +112,12 @@ export class CleanupTown {
       },
       out: {
         send: (to, message) =>
-          this.#net.push({ kind: "cleanup", from: id, to, message: message as GcMessage }),
+          this.#inFlight.push({ kind: "cleanup", from: id, to, message: message as GcMessage }),
         notice: ({ kind }) => {
           this.rounds += Number(kind === "cleaned");
         },
         store: (work, then) => {
-          const isHolder = this.given.has(id) || ringOf(id).replicas(0).includes(id);
+          const isHolder = this.handedOver.has(id) || ringOf(id).replicas(0).includes(id);
           const outcome = node.run(work, isHolder);
           this.#pending.push(() => {
             if (isAlive()) then(outcome, this.now);
@@ -125,12 +125,12 @@ export class CleanupTown {
         },
       },
     });
-    this.machines.set(id, machine);
+    this.collectors.set(id, collector);
   }
 
-  forget(id: NodeId): void {
+  removeNode(id: NodeId): void {
     this.nodes.delete(id);
-    this.machines.delete(id);
+    this.collectors.delete(id);
   }
 
   node(id: NodeId): ModelNode {
@@ -143,102 +143,102 @@ export class CleanupTown {
     return this.nodes.get(id)?.isUp === true;
   }
 
-  reaches(from: NodeId, to: NodeId): boolean {
-    return this.isUp(from) && this.isUp(to) && !this.#parts.isApart(from, to);
+  canReach(from: NodeId, to: NodeId): boolean {
+    return this.isUp(from) && this.isUp(to) && !this.#deps.isPartitioned(from, to);
   }
 
-  send(parcel: WriteParcel, when: "soon" | "late"): void {
-    (when === "soon" ? this.#net : this.#late).push(parcel);
+  send(envelope: WriteEnvelope, when: "soon" | "late"): void {
+    (when === "soon" ? this.#inFlight : this.#delayed).push(envelope);
   }
 
   tickAll(): void {
-    for (const [id, machine] of this.machines) if (this.isUp(id)) machine.tick(this.now);
+    for (const [id, collector] of this.collectors) if (this.isUp(id)) collector.tick(this.now);
   }
 
   /** Delivers a random message, and sometimes leaves a duplicate in the queue. */
   deliver(): void {
-    const at = this.#parts.random.below(Math.max(1, this.#net.length));
-    const parcel = this.#net[at];
-    if (parcel === undefined) return;
-    if (!this.#chance(parcel.kind === "write" ? 15 : 3)) this.#net.splice(at, 1);
-    this.#hand(parcel);
+    const at = this.#deps.random.below(Math.max(1, this.#inFlight.length));
+    const envelope = this.#inFlight[at];
+    if (envelope === undefined) return;
+    if (!this.#chance(envelope.kind === "write" ? 15 : 3)) this.#inFlight.splice(at, 1);
+    this.#dispatch(envelope);
   }
 
-  surprise(): void {
-    const at = this.#parts.random.below(Math.max(1, this.#late.length));
-    const parcel = this.#late.splice(at, 1)[0];
-    if (parcel !== undefined) this.#hand(parcel);
+  deliverOneDelayed(): void {
+    const at = this.#deps.random.below(Math.max(1, this.#delayed.length));
+    const envelope = this.#delayed.splice(at, 1)[0];
+    if (envelope !== undefined) this.#dispatch(envelope);
   }
 
   /** Runs up to three random queued callbacks. */
-  proceed(): void {
+  runPending(): void {
     for (let i = 0; i < 3; i++) {
-      const at = this.#parts.random.below(Math.max(1, this.#pending.length));
+      const at = this.#deps.random.below(Math.max(1, this.#pending.length));
       this.#pending.splice(at, 1)[0]?.();
     }
   }
 
   deliverAll(): void {
     for (const next of this.#pending.splice(0)) next();
-    for (const parcel of this.#net.splice(0)) this.#hand(parcel);
-    for (const node of this.nodes.values()) this.handOver(node);
+    for (const envelope of this.#inFlight.splice(0)) this.#dispatch(envelope);
+    for (const node of this.nodes.values()) this.deliverHints(node);
   }
 
-  deliverLate(): void {
-    for (const parcel of this.#late.splice(0)) this.#hand(parcel);
+  deliverAllDelayed(): void {
+    for (const envelope of this.#delayed.splice(0)) this.#dispatch(envelope);
   }
 
   /** Delivers hints to their target, or to all replicas if the target is no longer a replica. */
-  handOver(node: ModelNode, percent = 100): void {
-    const { ringOf } = this.#parts;
+  deliverHints(node: ModelNode, percent = 100): void {
+    const { ringOf } = this.#deps;
     const holders = ringOf(node.id).replicas(0);
     for (const hint of [...node.hints]) {
       if (!this.#chance(percent)) continue;
       const targets = holders.includes(hint.target) ? [hint.target] : holders;
-      const isTaken = targets.every(
-        (id) => this.reaches(node.id, id) && ringOf(id).replicas(0).includes(id),
+      const isAccepted = targets.every(
+        (id) => this.canReach(node.id, id) && ringOf(id).replicas(0).includes(id),
       );
-      if (isTaken) this.#handHint(node, hint, targets);
+      if (isAccepted) this.#deliverHint(node, hint, targets);
     }
   }
 
-  #handHint(node: ModelNode, hint: Hint, targets: readonly NodeId[]): void {
+  #deliverHint(node: ModelNode, hint: Hint, targets: readonly NodeId[]): void {
     for (const id of targets) {
-      this.node(id).join(hint.key, hint.versions, 0);
+      this.node(id).mergeRemote(hint.key, hint.versions, 0);
       this.node(id).syncKey(hint.key);
     }
-    if (!this.#chance(15)) node.drop(hint);
+    if (!this.#chance(15)) node.dropHint(hint);
   }
 
   /**
    * Returns true if the nodes are connected and in the same GC round. Reports a round mismatch to
    * `other`.
    */
-  meet(one: NodeId, other: NodeId): boolean {
-    if (!this.reaches(one, other)) return false;
-    const { round } = this.node(one).floor;
-    if (round === this.node(other).floor.round) return true;
-    this.machines.get(other)?.onRoundMismatch(this.now, one, { partition: 0, round });
+  tryBeginExchange(one: NodeId, other: NodeId): boolean {
+    if (!this.canReach(one, other)) return false;
+    const { round } = this.node(one).watermark;
+    if (round === this.node(other).watermark.round) return true;
+    this.collectors.get(other)?.onRoundMismatch(this.now, one, { partition: 0, round });
     return false;
   }
 
-  trade(one: NodeId, other: NodeId, key: string): void {
+  exchangeKey(one: NodeId, other: NodeId, key: string): void {
     const [a, b] = [this.node(one), this.node(other)];
-    a.join(key, b.get(key), b.floor.round);
+    a.mergeRemote(key, b.get(key), b.watermark.round);
     a.syncKey(key);
-    b.join(key, a.get(key), a.floor.round);
+    b.mergeRemote(key, a.get(key), a.watermark.round);
     b.syncKey(key);
   }
 
-  compare(one: NodeId, other: NodeId): boolean {
-    if (!this.meet(one, other)) return false;
-    for (const key of keys) this.trade(one, other, key);
+  exchangeAllKeys(one: NodeId, other: NodeId): boolean {
+    if (!this.tryBeginExchange(one, other)) return false;
+    for (const key of keys) this.exchangeKey(one, other, key);
     return true;
   }
 
   /** Runs anti-entropy for GC one key at a time, so that other events can interleave. */
   #exchange(self: NodeId, done: (counts: { readonly partitions: number }) => void): void {
-    const holders = this.#parts.ringOf(self).replicas(0);
+    const holders = this.#deps.ringOf(self).replicas(0);
     const peers = holders.filter((id) => id !== self);
     let left = peers.length;
     let partitions = 0;
@@ -246,8 +246,8 @@ export class CleanupTown {
       const queue: string[] = [...keys];
       const next = (): void => {
         const key = queue.shift();
-        if (key !== undefined && this.meet(self, peer)) {
-          this.trade(self, peer, key);
+        if (key !== undefined && this.tryBeginExchange(self, peer)) {
+          this.exchangeKey(self, peer, key);
           this.#pending.push(next);
           return;
         }
@@ -259,23 +259,23 @@ export class CleanupTown {
     }
   }
 
-  #hand(parcel: Parcel): void {
-    const node = this.nodes.get(parcel.to);
+  #dispatch(envelope: Envelope): void {
+    const node = this.nodes.get(envelope.to);
     if (node === undefined || !node.isUp) return;
-    if (parcel.kind === "cleanup") {
-      if (!this.reaches(parcel.from, parcel.to) || this.#chance(2)) return;
-      this.machines.get(parcel.to)?.receive(this.now, parcel.from, parcel.message);
+    if (envelope.kind === "cleanup") {
+      if (!this.canReach(envelope.from, envelope.to) || this.#chance(2)) return;
+      this.collectors.get(envelope.to)?.receive(this.now, envelope.from, envelope.message);
       return;
     }
-    if (!this.#parts.ringOf(parcel.to).replicas(0).includes(parcel.to)) return;
-    const isTaken = node.join(parcel.key, parcel.versions, parcel.round);
-    const { operation } = parcel;
-    if (isTaken && operation !== undefined) this.#parts.acknowledge(operation, parcel.to);
+    if (!this.#deps.ringOf(envelope.to).replicas(0).includes(envelope.to)) return;
+    const isAccepted = node.mergeRemote(envelope.key, envelope.versions, envelope.round);
+    const { operation } = envelope;
+    if (isAccepted && operation !== undefined) this.#deps.acknowledge(operation, envelope.to);
     // An unacknowledged write may stay unsynced and be lost on power failure.
-    if (isTaken || this.#chance(50)) node.syncKey(parcel.key);
+    if (isAccepted || this.#chance(50)) node.syncKey(envelope.key);
   }
 
   #chance(percent: number): boolean {
-    return this.#parts.random.below(100) < percent;
+    return this.#deps.random.below(100) < percent;
   }
 }

@@ -18,7 +18,7 @@ import { connect } from "../../src/client/client.ts";
 import type { NodeConfig } from "../../src/server/config/config.ts";
 import { type RunningNode, startNode } from "../../src/server/server.ts";
 
-export interface TokenLine {
+export interface TestToken {
   readonly name: string;
   readonly token: string;
   readonly role: CertificateRole;
@@ -27,27 +27,27 @@ export interface TokenLine {
 }
 
 /** Each mechanism is on by default. Disable one to test the others in isolation. */
-export interface TownOptions {
+export interface SecureClusterOptions {
   readonly hasTls?: boolean;
   readonly hasSecret?: boolean;
   readonly hasTokens?: boolean;
 }
 
-export class ClosedTown {
+export class SecureCluster {
   readonly base = mkdtempSync(join(tmpdir(), "everwrite-closed-"));
   readonly authority: CertificatePair = createAuthority(validFor(30));
   readonly secret = randomBytes(32).toString("base64url");
-  readonly tokens: readonly TokenLine[] = [
+  readonly tokens: readonly TestToken[] = [
     { name: "root", token: newToken(), role: "admin" },
     { name: "writer", token: newToken(), role: "write" },
     { name: "reader", token: newToken(), role: "read" },
     { name: "carts", token: newToken(), role: "write", prefixes: [":cart/", "shop:user/"] },
     { name: "late", token: newToken(), role: "admin", expires: "2020-01-01T00:00:00Z" },
   ];
-  readonly #options: TownOptions;
+  readonly #options: SecureClusterOptions;
   readonly #closers: (() => Promise<unknown>)[] = [];
 
-  constructor(options: TownOptions = {}) {
+  constructor(options: SecureClusterOptions = {}) {
     this.#options = options;
     const node = issueCertificate(
       this.authority,
@@ -62,7 +62,7 @@ export class ClosedTown {
     this.#write("tokens.json", JSON.stringify({ tokens: entries }));
   }
 
-  get protection(): Partial<NodeConfig> {
+  get securityConfig(): Partial<NodeConfig> {
     const { hasTls = true, hasSecret = true, hasTokens = true } = this.#options;
     const path = (name: string): string => join(this.base, name);
     return {
@@ -75,16 +75,16 @@ export class ClosedTown {
   }
 
   /** Starts a node with 16 partitions and no fsync per write, for speed. */
-  async start(name: string, more: Partial<NodeConfig> = {}): Promise<RunningNode> {
+  async start(name: string, overrides: Partial<NodeConfig> = {}): Promise<RunningNode> {
     const node = await startNode({
       data: join(this.base, name),
       listen: "127.0.0.1:0",
       durability: "os",
       memtableBytes: 1 << 20,
       cacheBytes: 1 << 20,
-      ...(more.join === undefined ? { partitions: 16 } : {}),
-      ...this.protection,
-      ...more,
+      ...(overrides.join === undefined ? { partitions: 16 } : {}),
+      ...this.securityConfig,
+      ...overrides,
     });
     this.#closers.push(() => node.close().catch(() => undefined));
     return node;
@@ -94,7 +94,7 @@ export class ClosedTown {
     return this.tokens.find((entry) => entry.name === name)?.token ?? "";
   }
 
-  client(name: string, role: CertificateRole): CertificatePair {
+  clientCertificate(name: string, role: CertificateRole): CertificatePair {
     return issueCertificate(this.authority, { kind: "client", name, role }, validFor(10));
   }
 
@@ -103,10 +103,14 @@ export class ClosedTown {
   }
 
   /** Connects with the token called `name`. */
-  async connect(node: RunningNode, name: string, more: ConnectOptions = {}): Promise<Client> {
-    const client = await connect(node.address, { token: this.token(name), tls: this.tls, ...more });
-    this.#closers.push(() => client.close());
-    return client;
+  async connect(node: RunningNode, name: string, overrides: ConnectOptions = {}): Promise<Client> {
+    const clientCertificate = await connect(node.address, {
+      token: this.token(name),
+      tls: this.tls,
+      ...overrides,
+    });
+    this.#closers.push(() => clientCertificate.close());
+    return clientCertificate;
   }
 
   async close(): Promise<void> {

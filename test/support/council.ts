@@ -43,17 +43,17 @@ export function ringOf(members: readonly Member[], partitions = 8, n = 3): RingS
   };
 }
 
-interface Seat {
+interface ConsensusNode {
   readonly id: number;
   readonly meta: Map<string, Uint8Array>;
   state: RingState;
   epochs: Epochs | undefined;
-  life: number;
+  incarnation: number;
   /** Completion time of the last queued save. Saves complete in order. */
   savedUntil: number;
 }
 
-export interface CouncilOptions {
+export interface ConsensusClusterOptions {
   readonly seed: number;
   readonly members: number;
   readonly loss?: number;
@@ -61,39 +61,39 @@ export interface CouncilOptions {
   readonly delayMsMax?: number;
   readonly saveMsMax?: number;
   /** Whether to start a node for each member that an epoch adds. Default: true. */
-  readonly seatsNewcomers?: boolean;
+  readonly startsNewMembers?: boolean;
 }
 
-export class Council {
+export class ConsensusCluster {
   now = 1_000;
   readonly random: Random;
-  readonly seats = new Map<number, Seat>();
+  readonly nodes = new Map<number, ConsensusNode>();
   /** Every decided ring, keyed by "generation/epoch". */
   readonly history = new Map<string, RingState>();
   readonly notices: string[] = [];
-  readonly faults: string[] = [];
+  readonly violations: string[] = [];
   messages = 0;
   loss: number;
-  failsSaves: (seat: number, name: string) => boolean = () => false;
+  shouldFailSave: (addNode: number, name: string) => boolean = () => false;
   isCut: (from: number, to: number) => boolean = () => false;
-  readonly #options: Required<CouncilOptions>;
+  readonly #options: Required<ConsensusClusterOptions>;
   readonly #events: { at: number; run: () => void }[] = [];
   readonly #ballots = new Map<string, number>();
   readonly #accepted = new Map<string, Map<string, Set<number>>>();
 
-  constructor(options: CouncilOptions) {
-    const filled = { loss: 0, repeat: 0, delayMsMax: 5, saveMsMax: 5, seatsNewcomers: true };
-    this.#options = { ...filled, ...options };
+  constructor(options: ConsensusClusterOptions) {
+    const defaults = { loss: 0, repeat: 0, delayMsMax: 5, saveMsMax: 5, seatsNewcomers: true };
+    this.#options = { ...defaults, ...options };
     this.loss = this.#options.loss;
     this.random = seededRandom(options.seed);
     const ids = Array.from({ length: options.members }, (_, i) => i + 1);
     const state = ringOf(ids.map((id) => memberOf(id)));
-    this.history.set(nameOf(state), state);
-    for (const id of ids) this.seat(id, state);
+    this.history.set(epochKey(state), state);
+    for (const id of ids) this.addNode(id, state);
   }
 
-  get live(): readonly Seat[] {
-    return [...this.seats.values()].filter(({ epochs }) => epochs !== undefined);
+  get live(): readonly ConsensusNode[] {
+    return [...this.nodes.values()].filter(({ epochs }) => epochs !== undefined);
   }
 
   get newest(): RingState {
@@ -101,36 +101,36 @@ export class Council {
     return [...this.history.values()].reduce((a, b) => (epochOf(b) > epochOf(a) ? b : a));
   }
 
-  seat(id: number, state: RingState): void {
+  addNode(id: number, state: RingState): void {
     const meta = new Map([["ring", encodeRing(state)]]);
-    this.seats.set(id, { id, meta, state, epochs: undefined, life: 0, savedUntil: 0 });
+    this.nodes.set(id, { id, meta, state, epochs: undefined, incarnation: 0, savedUntil: 0 });
     this.start(id);
   }
 
   start(id: number): void {
-    const seat = this.#seat(id);
-    const saved = seat.meta.get("ring");
+    const addNode = this.#node(id);
+    const saved = addNode.meta.get("ring");
     const state = saved === undefined ? undefined : decodeRing(saved);
     if (state === undefined) throw new Error(`node ${id} has no stored ring`);
-    seat.state = state;
-    seat.life += 1;
-    seat.savedUntil = this.now;
-    seat.epochs = new Epochs({
+    addNode.state = state;
+    addNode.incarnation += 1;
+    addNode.savedUntil = this.now;
+    addNode.epochs = new Epochs({
       ...stubContext(),
       isRollbackChecked: () => true,
       self: id,
-      out: this.#outOf(seat),
-      random: seededRandom(this.#options.seed * 1_000 + id * 10 + seat.life),
-      ring: () => new Ring(seat.state, id),
-      onDecided: (next) => this.#installed(seat, next),
+      out: this.#effectSinkFor(addNode),
+      random: seededRandom(this.#options.seed * 1_000 + id * 10 + addNode.incarnation),
+      ring: () => new Ring(addNode.state, id),
+      onDecided: (next) => this.#onDecided(addNode, next),
     });
-    seat.epochs.start();
+    addNode.epochs.start();
   }
 
   crash(id: number): void {
-    const seat = this.#seat(id);
-    seat.epochs = undefined;
-    seat.life += 1;
+    const addNode = this.#node(id);
+    addNode.epochs = undefined;
+    addNode.incarnation += 1;
   }
 
   /**
@@ -140,15 +140,15 @@ export class Council {
   propose(id: number, change: ProposedChange, timeoutMs = 5_000): { outcome?: RingState | Failed } {
     const box: { outcome?: RingState | Failed } = {};
     const done = (outcome: RingState | Failed): void => {
-      if (box.outcome !== undefined) this.faults.push("proposal callback was called twice");
+      if (box.outcome !== undefined) this.violations.push("proposal callback was called twice");
       box.outcome = outcome;
     };
-    this.#seat(id).epochs?.propose(this.now, change, done, timeoutMs);
+    this.#node(id).epochs?.propose(this.now, change, done, timeoutMs);
     return box;
   }
 
   receive(id: number, from: number, message: EpochMessage): void {
-    this.#seat(id).epochs?.receive(this.now, from, message);
+    this.#node(id).epochs?.receive(this.now, from, message);
   }
 
   run(ms: number): void {
@@ -169,21 +169,21 @@ export class Council {
   #gossip(): void {
     for (const { id: from, state } of this.live) {
       for (const { id: to, epochs } of this.live) {
-        if (from === to || this.isCut(from, to) || this.#happens(this.loss)) continue;
+        if (from === to || this.isCut(from, to) || this.#chance(this.loss)) continue;
         epochs?.onPeerEpoch(this.now, from, state.epoch);
       }
     }
   }
 
-  #outOf(seat: Seat): EffectSink {
-    const { life } = seat;
+  #effectSinkFor(addNode: ConsensusNode): EffectSink {
+    const { incarnation } = addNode;
     return {
       send: (to, message) => {
-        if (seat.life !== life) return;
-        this.#watch(seat, message as EpochMessage);
-        this.#send(seat.id, to, message);
+        if (addNode.incarnation !== incarnation) return;
+        this.#checkOutgoing(addNode, message as EpochMessage);
+        this.#send(addNode.id, to, message);
       },
-      store: (work, then) => this.#store(seat, work, then),
+      store: (work, then) => this.#store(addNode, work, then),
       notice: (notice) => {
         if (notice.kind === "refused") this.notices.push(`${notice.what}: ${notice.why}`);
       },
@@ -194,76 +194,81 @@ export class Council {
    * Checks that no ballot is reused after a restart and that votes are durable before they are
    * sent.
    */
-  #watch(seat: Seat, message: EpochMessage): void {
+  #checkOutgoing(addNode: ConsensusNode, message: EpochMessage): void {
     if (message.kind === "prepare") {
       const { epoch, ballot } = message;
       const name = `${epoch}/${ballot.round}.${ballot.node}`;
-      const life = this.#ballots.get(name) ?? seat.life;
-      if (life !== seat.life) this.faults.push(`ballot ${name} was reused after a crash`);
-      this.#ballots.set(name, life);
+      const incarnation = this.#ballots.get(name) ?? addNode.incarnation;
+      if (incarnation !== addNode.incarnation)
+        this.violations.push(`ballot ${name} was reused after a crash`);
+      this.#ballots.set(name, incarnation);
     } else if (message.kind === "promise" || message.kind === "accepted") {
-      const bytes = seat.meta.get("vote");
+      const bytes = addNode.meta.get("vote");
       const vote = bytes === undefined ? undefined : decodeVote(bytes);
       const ballot = message.kind === "promise" ? vote?.promised : vote?.accepted?.ballot;
       const isLater = vote !== undefined && vote.epoch > message.epoch;
       const isBehind = ballot === undefined || compareBallots(ballot, message.ballot) < 0;
       if (!isLater && isBehind)
-        this.faults.push(`node ${seat.id} sent a vote before it was durable`);
+        this.violations.push(`node ${addNode.id} sent a vote before it was durable`);
     }
   }
 
   #send(from: number, to: number, message: Message): void {
     this.messages += 1;
-    const copies = this.#happens(this.#options.repeat) ? 2 : 1;
+    const copies = this.#chance(this.#options.repeat) ? 2 : 1;
     for (let i = 0; i < copies; i++) {
-      if (this.#happens(this.loss)) continue;
-      this.#after(this.random.below(this.#options.delayMsMax + 1), () => {
-        const target = this.seats.get(to)?.epochs;
+      if (this.#chance(this.loss)) continue;
+      this.#schedule(this.random.below(this.#options.delayMsMax + 1), () => {
+        const target = this.nodes.get(to)?.epochs;
         if (!this.isCut(from, to)) target?.receive(this.now, from, message as EpochMessage);
       });
     }
   }
 
-  #store(seat: Seat, work: StoreWork, then: (outcome: StoreOutcome, now: number) => void): void {
-    const { life } = seat;
+  #store(
+    addNode: ConsensusNode,
+    work: StoreWork,
+    then: (outcome: StoreOutcome, now: number) => void,
+  ): void {
+    const { incarnation } = addNode;
     const answer = (outcome: StoreOutcome): void => {
-      if (seat.life === life) then(outcome, this.now);
+      if (addNode.incarnation === incarnation) then(outcome, this.now);
     };
     if (work.kind === "load-meta") {
-      const bytes = seat.meta.get(work.name);
-      this.#after(1, () => answer({ kind: "meta", bytes }));
+      const bytes = addNode.meta.get(work.name);
+      this.#schedule(1, () => answer({ kind: "meta", bytes }));
     } else if (work.kind === "save-meta") {
-      const took = this.random.below(this.#options.saveMsMax + 1);
-      seat.savedUntil = Math.max(seat.savedUntil, this.now) + took;
-      this.#after(seat.savedUntil - this.now, () => {
-        if (seat.life !== life) return;
-        if (this.failsSaves(seat.id, work.name)) {
+      const durationMs = this.random.below(this.#options.saveMsMax + 1);
+      addNode.savedUntil = Math.max(addNode.savedUntil, this.now) + durationMs;
+      this.#schedule(addNode.savedUntil - this.now, () => {
+        if (addNode.incarnation !== incarnation) return;
+        if (this.shouldFailSave(addNode.id, work.name)) {
           answer({ kind: "failed", code: "IO", message: "no disk", applied: "no" });
           return;
         }
-        seat.meta.set(work.name, work.bytes);
-        if (work.name === "vote") this.#voted(seat, work.bytes);
+        addNode.meta.set(work.name, work.bytes);
+        if (work.name === "vote") this.#onVoteSaved(addNode, work.bytes);
         answer({ kind: "durable" });
       });
     }
   }
 
-  #installed(seat: Seat, state: RingState): void {
-    seat.state = state;
-    this.#compare(state, `node ${seat.id}`);
-    for (const fault of checkRing(state)) this.faults.push(`epoch ${state.epoch}: ${fault}`);
-    const saved = seat.meta.get("ring");
+  #onDecided(addNode: ConsensusNode, state: RingState): void {
+    addNode.state = state;
+    this.#checkAgreement(state, `node ${addNode.id}`);
+    for (const fault of checkRing(state)) this.violations.push(`epoch ${state.epoch}: ${fault}`);
+    const saved = addNode.meta.get("ring");
     const savedEpoch = saved === undefined ? 0 : (decodeRing(saved)?.epoch ?? 0);
-    if (savedEpoch < state.epoch) this.faults.push(`epoch ${state.epoch} is not durable`);
-    if (!this.#options.seatsNewcomers) return;
-    for (const { id } of state.members) if (!this.seats.has(id)) this.seat(id, state);
+    if (savedEpoch < state.epoch) this.violations.push(`epoch ${state.epoch} is not durable`);
+    if (!this.#options.startsNewMembers) return;
+    for (const { id } of state.members) if (!this.nodes.has(id)) this.addNode(id, state);
   }
 
   /**
    * A ring is decided once a majority durably accepts it under one ballot, even if no node has
    * learned the result.
    */
-  #voted(seat: Seat, bytes: Uint8Array): void {
+  #onVoteSaved(addNode: ConsensusNode, bytes: Uint8Array): void {
     const vote = decodeVote(bytes);
     if (vote?.accepted === undefined) return;
     const { ballot, state } = vote.accepted;
@@ -274,34 +279,36 @@ export class Council {
     this.#accepted.set(key, byState);
     const text = JSON.stringify(state);
     const voters = byState.get(text) ?? new Set();
-    byState.set(text, voters.add(seat.id));
-    if (byState.size > 1) this.faults.push(`two different rings were accepted under ballot ${key}`);
-    if (voters.size > votersOf(before).length / 2) this.#compare(state, `votes under ${key}`);
+    byState.set(text, voters.add(addNode.id));
+    if (byState.size > 1)
+      this.violations.push(`two different rings were accepted under ballot ${key}`);
+    if (voters.size > votersOf(before).length / 2)
+      this.#checkAgreement(state, `votes under ${key}`);
   }
 
-  #compare(state: RingState, whose: string): void {
-    const known = this.history.get(nameOf(state));
-    if (known === undefined) this.history.set(nameOf(state), state);
+  #checkAgreement(state: RingState, source: string): void {
+    const known = this.history.get(epochKey(state));
+    if (known === undefined) this.history.set(epochKey(state), state);
     else if (JSON.stringify(known) !== JSON.stringify(state)) {
-      this.faults.push(`${whose}: conflicting ring for epoch ${nameOf(state)}`);
+      this.violations.push(`${source}: conflicting ring for epoch ${epochKey(state)}`);
     }
   }
 
-  #after(ms: number, run: () => void): void {
+  #schedule(ms: number, run: () => void): void {
     this.#events.push({ at: this.now + ms, run });
   }
 
-  #happens(chance: number): boolean {
+  #chance(chance: number): boolean {
     return chance > 0 && this.random.below(10_000) < chance * 10_000;
   }
 
-  #seat(id: number): Seat {
-    const seat = this.seats.get(id);
-    if (seat === undefined) throw new Error(`unknown node ${id}`);
-    return seat;
+  #node(id: number): ConsensusNode {
+    const addNode = this.nodes.get(id);
+    if (addNode === undefined) throw new Error(`unknown node ${id}`);
+    return addNode;
   }
 }
 
-function nameOf({ generation, epoch }: RingState): string {
+function epochKey({ generation, epoch }: RingState): string {
   return `${generation}/${epoch}`;
 }

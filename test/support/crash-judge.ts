@@ -10,13 +10,13 @@ import { checksum, loadHash } from "../../native-free-engine/base/hash.ts";
 import { isEngineError } from "../../native-free-engine/errors.ts";
 import type { LevelLimits } from "../../native-free-engine/options.ts";
 import { countState } from "./crash-states.ts";
-import type { History, Mark } from "./history.ts";
+import type { History, WriteCounts } from "./history.ts";
 import type { MemoryDisk } from "./memory-disk/disk.ts";
 import {
   type Checkpoint,
-  contentsIn,
-  type Driver,
   openEngine,
+  readContents,
+  type ScriptDriver,
   type Setup,
 } from "./script-driver.ts";
 
@@ -25,28 +25,28 @@ export interface Bounds {
   readonly to: number;
 }
 
-interface Further {
+interface CheckOptions {
   /** Also checks that the recovered database accepts a write. */
   readonly writes?: boolean;
   /** Path of a checkpoint to open and read as well. */
-  readonly copyAt?: string | undefined;
+  readonly checkpointPath?: string | undefined;
 }
 
 /** `copy` holds the checkpoint's contents: undefined if absent, an error if it cannot be read. */
-interface Shown {
+interface Recovered {
   readonly contents: string;
   readonly copy: string | Error | undefined;
 }
 
 /** Keyed by setup, then by check options and disk digest. */
-const known = new WeakMap<Setup, Map<string, Shown>>();
+const recoveryCache = new WeakMap<Setup, Map<string, Recovered>>();
 
 /**
  * Only every 16th recovered disk is compacted and read again. Compacting all of them takes three
  * quarters of the test time.
  */
-const mergedStride = 16;
-const neverMerges: LevelLimits = {
+const compactionStride = 16;
+const noCompactionLimits: LevelLimits = {
   l0Trigger: 1000,
   l0SlowAt: 2000,
   l0StopAt: 3000,
@@ -58,82 +58,85 @@ const neverMerges: LevelLimits = {
 /**
  * Returns the number of recovered writes. Throws if no prefix within `bounds` matches the contents.
  */
-export async function judge(
+export async function checkRecovery(
   disk: MemoryDisk,
   setup: Setup,
   history: History,
   bounds: Bounds,
-  further: Further = {},
+  checks: CheckOptions = {},
 ): Promise<number> {
-  const { contents } = await look(disk, setup, history.keys, further);
-  return unitsOf(contents, history, bounds);
+  const { contents } = await recover(disk, setup, history.keys, checks);
+  return matchPrefix(contents, history, bounds);
 }
 
 /**
  * Also checks the checkpoint. It must be complete if acknowledged; otherwise it may be absent or
  * fail to open.
  */
-export async function judgeWithCheckpoint(
+export async function checkRecoveryWithCheckpoint(
   disk: MemoryDisk,
-  { setup, history }: Driver,
-  mark: Mark,
+  { setup, history }: ScriptDriver,
+  mark: WriteCounts,
   checkpoint: Checkpoint,
 ): Promise<void> {
   const { at, from, to } = checkpoint;
-  const { contents, copy } = await look(disk, setup, history.keys, { copyAt: at });
-  unitsOf(contents, history, afterPowerCut(mark));
+  const { contents, copy } = await recover(disk, setup, history.keys, { checkpointPath: at });
+  matchPrefix(contents, history, afterPowerCut(mark));
   if (copy === undefined || copy instanceof Error) {
     if (to === undefined) return;
     throw new Error("acknowledged checkpoint is missing or cannot be read", { cause: copy });
   }
-  const bounds = { from: from.seen, to: (to ?? mark).issued };
-  if (history.find(copy, bounds) < 0) {
+  const bounds = { from: from.acked, to: (to ?? mark).issued };
+  if (history.findPrefix(copy, bounds) < 0) {
     throw new Error(`checkpoint matches no prefix of ${bounds.from} to ${bounds.to} writes`);
   }
 }
 
 /** All durable writes must survive a power failure. */
-export function afterPowerCut(mark: Mark): Bounds {
+export function afterPowerCut(mark: WriteCounts): Bounds {
   return { from: mark.durable, to: mark.issued };
 }
 
 /** All acknowledged writes must survive a process kill. */
-export function afterKill(mark: Mark): Bounds {
-  return { from: mark.seen, to: mark.issued };
+export function afterKill(mark: WriteCounts): Bounds {
+  return { from: mark.acked, to: mark.issued };
 }
 
-async function look(
+async function recover(
   disk: MemoryDisk,
   setup: Setup,
   keys: readonly Buffer[],
-  further: Further,
-): Promise<Shown> {
-  const before = known.get(setup) ?? new Map<string, Shown>();
-  known.set(setup, before);
+  checks: CheckOptions,
+): Promise<Recovered> {
+  const cache = recoveryCache.get(setup) ?? new Map<string, Recovered>();
+  recoveryCache.set(setup, cache);
   await loadHash();
-  const id = `${further.writes} ${further.copyAt} ${digestOf(disk, keys)}`;
-  const found = before.get(id);
+  const id = `${checks.writes} ${checks.checkpointPath} ${digestOf(disk, keys)}`;
+  const found = cache.get(id);
   countState({ isNew: found === undefined });
   if (found !== undefined) return found;
-  const merges = before.size % mergedStride === 0;
-  const engine = await openEngine(disk, merges ? setup : withoutMerges(setup));
-  const contents = await contentsIn(engine, keys);
-  if (merges) {
+  const shouldCompact = cache.size % compactionStride === 0;
+  const engine = await openEngine(disk, shouldCompact ? setup : withoutCompaction(setup));
+  const contents = await readContents(engine, keys);
+  if (shouldCompact) {
     await engine.compact();
-    if ((await contentsIn(engine, keys)) !== contents)
+    if ((await readContents(engine, keys)) !== contents)
       throw new Error("compaction changed the contents");
   }
-  if (further.writes) await engine.put("after the fault", "written", { sync: true });
+  if (checks.writes) await engine.put("after the fault", "written", { sync: true });
   await engine.close();
-  const { copyAt } = further;
-  const copy = copyAt === undefined ? undefined : await copyIn(disk, setup, keys, copyAt);
-  const shown = { contents, copy };
-  before.set(id, shown);
-  return shown;
+  const { checkpointPath } = checks;
+  const copy =
+    checkpointPath === undefined
+      ? undefined
+      : await readCheckpoint(disk, setup, keys, checkpointPath);
+  const recovered = { contents, copy };
+  cache.set(id, recovered);
+  return recovered;
 }
 
-function withoutMerges({ options, tuning }: Setup): Setup {
-  return { options, tuning: { ...tuning, limits: neverMerges, idleMs: 1e12 } };
+function withoutCompaction({ options, tuning }: Setup): Setup {
+  return { options, tuning: { ...tuning, limits: noCompactionLimits, idleMs: 1e12 } };
 }
 
 /** Builds a cache key from the queried keys and a 64-bit checksum of each file. */
@@ -147,7 +150,7 @@ function digestOf(disk: MemoryDisk, keys: readonly Buffer[]): string {
   return parts.join(" ");
 }
 
-async function copyIn(
+async function readCheckpoint(
   disk: MemoryDisk,
   { options, tuning }: Setup,
   keys: readonly Buffer[],
@@ -155,9 +158,9 @@ async function copyIn(
 ): Promise<string | Error | undefined> {
   if (!disk.existsSync(`${at}/CURRENT`)) return undefined;
   try {
-    const setup = withoutMerges({ tuning, options: { ...options, createIfMissing: false } });
+    const setup = withoutCompaction({ tuning, options: { ...options, createIfMissing: false } });
     const engine = await openEngine(disk, setup, at);
-    const contents = await contentsIn(engine, keys);
+    const contents = await readContents(engine, keys);
     await engine.close();
     return contents;
   } catch (error) {
@@ -166,10 +169,11 @@ async function copyIn(
   }
 }
 
-function unitsOf(contents: string, history: History, bounds: Bounds): number {
-  const units = history.find(contents, bounds);
-  if (units >= 0) return units;
-  const elsewhere = history.find(contents, { from: 0, to: history.issued });
-  const shown = elsewhere < 0 ? "no prefix of the history" : `the first ${elsewhere} writes`;
-  throw new Error(`contents match ${shown}; expected ${bounds.from} to ${bounds.to} writes`);
+function matchPrefix(contents: string, history: History, bounds: Bounds): number {
+  const writeCount = history.findPrefix(contents, bounds);
+  if (writeCount >= 0) return writeCount;
+  const actualCount = history.findPrefix(contents, { from: 0, to: history.issued });
+  const recovered =
+    actualCount < 0 ? "no prefix of the history" : `the first ${actualCount} writes`;
+  throw new Error(`contents match ${recovered}; expected ${bounds.from} to ${bounds.to} writes`);
 }

@@ -5,7 +5,7 @@
 import type { Durability } from "../../native-free-engine/api.ts";
 import { MemoryDisk } from "./memory-disk/disk.ts";
 import { pick, randomFrom } from "./random.ts";
-import { Driver, type Setup } from "./script-driver.ts";
+import { ScriptDriver, type Setup } from "./script-driver.ts";
 
 export interface Script {
   readonly name: string;
@@ -13,7 +13,7 @@ export interface Script {
   readonly setup: Setup;
   /** Defers asynchronous disk calls to the next event-loop turn instead of a microtask. */
   readonly slowCalls: boolean;
-  run(driver: Driver): Promise<void>;
+  run(driver: ScriptDriver): Promise<void>;
 }
 
 /** Levels fill quickly, so one script compacts entries through several of them. */
@@ -26,7 +26,7 @@ const tinyLimits = {
   tableBytes: 1500,
 };
 
-function setupOf(seed: number): Setup {
+function generateSetup(seed: number): Setup {
   const random = randomFrom(seed);
   const durability = (["os", "sync", "os", "interval"] as const)[seed % 4] as Durability;
   return {
@@ -48,17 +48,17 @@ function setupOf(seed: number): Setup {
 }
 
 /** Generates a deterministic script of about `steps` steps. */
-export function scriptOf(seed: number, steps: number): Script {
-  const setup = setupOf(seed);
-  const run = async (driver: Driver): Promise<void> => {
+export function generateScript(seed: number, steps: number): Script {
+  const setup = generateSetup(seed);
+  const run = async (driver: ScriptDriver): Promise<void> => {
     const random = randomFrom(seed + 1);
     const phases = ["write", "flush", "write", "reopen", "write", "compact", "write", "checkpoint"];
     const perPhase = Math.max(1, Math.floor(steps / 6));
     await driver.open();
     for (const phase of [...phases, "write", "close", "open", "write"]) {
       if (phase !== "open" && !driver.hasEngine) break;
-      if (phase === "write") await writeSome(driver, random, perPhase);
-      else await special(driver, phase, random);
+      if (phase === "write") await issueRandomWrites(driver, random, perPhase);
+      else await runPhase(driver, phase, random);
     }
     await driver.checkSnapshots();
     await driver.close();
@@ -78,15 +78,15 @@ export function diskFor(script: Script, watch?: () => void): MemoryDisk {
 }
 
 /** Runs the script. Engine errors are collected in the returned driver. */
-export async function runScript(script: Script, disk: MemoryDisk): Promise<Driver> {
-  const driver = new Driver(disk, script.setup, script.seed);
+export async function runScript(script: Script, disk: MemoryDisk): Promise<ScriptDriver> {
+  const driver = new ScriptDriver(disk, script.setup, script.seed);
   await script.run(driver);
   return driver;
 }
 
 /** Issues random puts, deletes and batches on 24 keys, some of them concurrently. */
-export async function writeSome(
-  driver: Driver,
+export async function issueRandomWrites(
+  driver: ScriptDriver,
   random: () => number,
   steps: number,
 ): Promise<void> {
@@ -94,24 +94,24 @@ export async function writeSome(
     const sync = pick(random, 3) === 0 ? { sync: true } : {};
     switch (pick(random, 8)) {
       case 0:
-        driver.delete(keyOf(random), sync);
+        driver.delete(randomKey(random), sync);
         break;
       case 1:
-        driver.batch(batchOf(random), sync);
+        driver.batch(randomBatch(random), sync);
         break;
       case 2:
-        driver.put(keyOf(random), lengthOf(random), { ...sync, ttlMs: 1e10 });
+        driver.put(randomKey(random), randomLength(random), { ...sync, ttlMs: 1e10 });
         break;
       default:
-        driver.put(keyOf(random), lengthOf(random), sync);
+        driver.put(randomKey(random), randomLength(random), sync);
     }
-    if (pick(random, 3) > 0) await driver.settle();
+    if (pick(random, 3) > 0) await driver.awaitWrites();
     if (pick(random, 12) === 0) await driver.checkReads();
   }
-  await driver.settle();
+  await driver.awaitWrites();
 }
 
-async function special(driver: Driver, phase: string, random: () => number): Promise<void> {
+async function runPhase(driver: ScriptDriver, phase: string, random: () => number): Promise<void> {
   switch (phase) {
     case "flush":
       await driver.flush();
@@ -123,7 +123,7 @@ async function special(driver: Driver, phase: string, random: () => number): Pro
       await driver.snapshot();
       break;
     case "checkpoint":
-      driver.put(keyOf(random), lengthOf(random));
+      driver.put(randomKey(random), randomLength(random));
       await driver.checkpoint("/copy");
       break;
     case "reopen":
@@ -140,20 +140,20 @@ async function special(driver: Driver, phase: string, random: () => number): Pro
   }
 }
 
-function keyOf(random: () => number): string {
+function randomKey(random: () => number): string {
   const n = pick(random, 24);
   // Include the empty key and keys with a long shared prefix.
   return n === 0 ? "" : n < 12 ? `key-${n}` : `${"shared/prefix/".repeat(4)}${n}`;
 }
 
-function lengthOf(random: () => number): number {
+function randomLength(random: () => number): number {
   const n = pick(random, 40);
   return n === 0 ? 5000 : n < 4 ? 0 : pick(random, 160);
 }
 
-function batchOf(random: () => number): [string, number | undefined][] {
+function randomBatch(random: () => number): [string, number | undefined][] {
   return Array.from({ length: 2 + pick(random, 4) }, () => [
-    keyOf(random),
+    randomKey(random),
     pick(random, 4) === 0 ? undefined : pick(random, 300),
   ]);
 }

@@ -9,20 +9,20 @@ import { randomFrom } from "./random.ts";
 import { sized } from "./test-size.ts";
 
 /** A clone of the disk before an operation, with caller-defined state in `extra`. */
-export interface Moment<T> {
+export interface CrashPoint<T> {
   /** 1-based operation number. The end of the run is the operation count plus 1. */
   readonly operation: number;
   readonly disk: MemoryDisk;
   readonly extra: T;
   /** The operation's journal entry, or "the end". */
-  what: string;
+  description: string;
   /** The disk after the operation, once it has run. */
   next: MemoryDisk | undefined;
 }
 
 /** Records a crash point for each operation in [from, to). */
-export class Moments<T> {
-  readonly all: Moment<T>[] = [];
+export class CrashPointRecorder<T> {
+  readonly all: CrashPoint<T>[] = [];
   readonly #from: number;
   readonly #to: number;
   readonly #extra: () => T;
@@ -47,11 +47,17 @@ export class Moments<T> {
     if (!follows && (operation < this.#from || operation >= this.#to)) return;
     const disk = this.#disk.clone();
     if (follows) {
-      last.what = this.#disk.journal[operation - 2] ?? "";
+      last.description = this.#disk.journal[operation - 2] ?? "";
       last.next ??= disk;
     }
     if (operation >= this.#to) return;
-    this.all.push({ operation, disk, extra: this.#extra(), what: "the end", next: undefined });
+    this.all.push({
+      operation,
+      disk,
+      extra: this.#extra(),
+      description: "the end",
+      next: undefined,
+    });
   };
 
   /** Records the crash point after the last operation, if it is inside the window. */
@@ -62,70 +68,70 @@ export class Moments<T> {
 
 export interface CrashState {
   readonly disk: MemoryDisk;
-  readonly what: string;
+  readonly description: string;
 }
 
 /**
  * Yields states in which none, all, or a random half (`coins` samples) of the unsynced data
  * survives. If the operation is a write, also yields two states with that write torn.
  */
-export function* statesOf(
-  moment: Moment<unknown>,
+export function* crashStatesAt(
+  point: CrashPoint<unknown>,
   options: { readonly coins: number; readonly seed: number },
 ): Generator<CrashState> {
-  const { disk, operation, what } = moment;
-  const place = `crash before operation ${operation} (${what})`;
-  yield { disk: disk.crash({ survival: 0 }), what: `${place}, nothing unsynced survives` };
-  yield { disk: disk.crash({ survival: 1 }), what: `${place}, everything survives` };
-  for (let coin = 0; coin < options.coins; coin++) {
-    const chosen = half(options.seed * 1000 + operation * 10 + coin);
-    yield { disk: disk.crash(chosen), what: `${place}, half survives, sample ${coin}` };
+  const { disk, operation, description } = point;
+  const place = `crash before operation ${operation} (${description})`;
+  yield { disk: disk.crash({ survival: 0 }), description: `${place}, nothing unsynced survives` };
+  yield { disk: disk.crash({ survival: 1 }), description: `${place}, everything survives` };
+  for (let sample = 0; sample < options.coins; sample++) {
+    const chosen = halfSurvives(options.seed * 1000 + operation * 10 + sample);
+    yield { disk: disk.crash(chosen), description: `${place}, half survives, sample ${sample}` };
   }
-  const torn = tornWrite(moment);
+  const torn = tornWrite(point);
   if (torn === undefined) return;
-  yield { disk: torn.crash({ survival: 1 }), what: `${place}, the write is torn` };
-  const chosen = half(options.seed * 1000 + operation * 10 + 9);
-  yield { disk: torn.crash(chosen), what: `${place}, the write is torn and half survives` };
+  yield { disk: torn.crash({ survival: 1 }), description: `${place}, the write is torn` };
+  const chosen = halfSurvives(options.seed * 1000 + operation * 10 + 9);
+  yield { disk: torn.crash(chosen), description: `${place}, the write is torn and half survives` };
 }
 
-function half(seed: number): CrashOptions {
+function halfSurvives(seed: number): CrashOptions {
   return { survival: 0.5, random: randomFrom(seed) };
 }
 
 /** Returns the disk with the first half of the next write applied. */
-function tornWrite({ disk, what, next }: Moment<unknown>): MemoryDisk | undefined {
-  const found = /^write (\S+) (\d+)\+(\d+)$/.exec(what);
+function tornWrite({ disk, description, next }: CrashPoint<unknown>): MemoryDisk | undefined {
+  const found = /^write (\S+) (\d+)\+(\d+)$/.exec(description);
   if (found === null || next === undefined) return undefined;
   const path = disk.files().find((file) => file.endsWith(`/${found[1]}`));
   if (path === undefined) return undefined;
   const at = Number(found[2]);
   const length = Math.floor(Number(found[3]) / 2);
-  const twin = disk.clone();
-  const file = twin.openSync(path, "reuse");
+  const copy = disk.clone();
+  const file = copy.openSync(path, "reuse");
   file.writeSync(next.bytesOf(path), at, length, at);
   file.closeSync();
-  return twin;
+  return copy;
 }
 
-let counted = 0;
-let differing = 0;
+let checkedCount = 0;
+let distinctCount = 0;
 
 /** Number of states that this test file has checked. */
 export function statesChecked(): number {
-  return counted;
+  return checkedCount;
 }
 
 /** `isNew` is false if an identical disk was already checked. */
 export function countState({ isNew } = { isNew: true }): void {
-  counted += 1;
-  if (isNew) differing += 1;
+  checkedCount += 1;
+  if (isNew) distinctCount += 1;
 }
 
 /**
  * Minimum number of states a test file must check: its share of the 20,000 in `npm run test:long`.
  * Campaign seeds may yield shorter scripts, so campaigns count their own total.
  */
-export function statesPromised(states: number): number {
+export function requiredStates(states: number): number {
   return firstSeed === 1 ? states / sized({ short: 20, long: 1 }) : 1;
 }
 
@@ -133,14 +139,14 @@ export function statesPromised(states: number): number {
 export const scale = Math.max(1, Number(process.env["CRASH_SCALE"] ?? 1));
 
 /** Timeout of one crash test, sized for a busy machine. */
-export const loopMs = 300_000 * scale;
+export const crashTestTimeoutMs = 300_000 * scale;
 
 /** The first script seed. Campaigns set it through CRASH_SEED. */
 export const firstSeed = Number(process.env["CRASH_SEED"] ?? 1);
 
 /** Prints the number of checked states and appends it to the CRASH_TALLY file, if set. */
 export function reportStates(name: string): void {
-  process.stdout.write(`${name}: ${counted} states, ${differing} distinct\n`);
+  process.stdout.write(`${name}: ${checkedCount} states, ${distinctCount} distinct\n`);
   const tally = process.env["CRASH_TALLY"];
-  if (tally !== undefined) appendFileSync(tally, `${counted}\n`);
+  if (tally !== undefined) appendFileSync(tally, `${checkedCount}\n`);
 }

@@ -7,12 +7,12 @@ import { parseFileName } from "../../native-free-engine/base/file-names.ts";
 import type { LsmEngine } from "../../native-free-engine/engine.ts";
 import { type EngineError, isEngineError } from "../../native-free-engine/errors.ts";
 import { verifyDatabase } from "../../native-free-engine/repair/verify.ts";
-import { type Contents, type LogRecord, pairsOf, type Sample } from "./damage-samples.ts";
+import { type Contents, type LogRecord, type Sample, sortedPairs } from "./damage-samples.ts";
 import type { MemoryDisk } from "./memory-disk/disk.ts";
-import { directory, openStill } from "./still-world.ts";
+import { directory, openFrozen } from "./still-world.ts";
 
 /** Corrupted replacement contents for one file of a sample. */
-export interface Damage {
+export interface Corruption {
   readonly file: string;
   readonly bytes: Uint8Array;
   /** The corrupted byte range is [from, to). */
@@ -24,44 +24,52 @@ export interface Damage {
  * Reads the whole corrupted database and returns the violations. In read-only mode, also runs
  * verify.
  */
-export async function judge(
+export async function checkCorruption(
   sample: Sample,
   records: readonly LogRecord[],
-  damage: Damage,
-  how: { readonly readOnly: boolean },
+  corruption: Corruption,
+  mode: { readonly readOnly: boolean },
 ): Promise<readonly string[]> {
   const disk = sample.disk.clone();
-  disk.replace(`${directory}/${damage.file}`, damage.bytes);
-  const findings: string[] = [];
-  const allowed = allowedContents(sample, records, damage);
-  const isContent = how.readOnly && (await verify(disk, damage, findings));
+  disk.replace(`${directory}/${corruption.file}`, corruption.bytes);
+  const violations: string[] = [];
+  const allowed = allowedContents(sample, records, corruption);
+  const verifyPassed = mode.readOnly && (await verify(disk, corruption, violations));
   let engine: LsmEngine;
   try {
-    const options = { memtableBytes: 1 << 16, cacheBytes: 1 << 16, ...how };
-    engine = await openStill(disk, options);
+    const options = { memtableBytes: 1 << 16, cacheBytes: 1 << 16, ...mode };
+    engine = await openFrozen(disk, options);
   } catch (error) {
-    findings.push(...unnamed("open", error));
-    if (isContent) findings.push("open failed, but verify reported no problem");
-    return findings;
+    violations.push(...checkError("open", error));
+    if (verifyPassed) violations.push("open failed, but verify reported no problem");
+    return violations;
   }
-  const answers = await readAll(engine, sample.keys, findings);
-  const wrong = allowed.map((contents) => differences(contents, answers));
-  if (!wrong.some((list) => list.length === 0)) findings.push(...(wrong[0] ?? []));
-  if (answers.failed && isContent) findings.push("a read failed, but verify reported no problem");
-  return findings;
+  const results = await readAll(engine, sample.keys, violations);
+  const mismatches = allowed.map((contents) => differences(contents, results));
+  if (!mismatches.some((list) => list.length === 0)) violations.push(...(mismatches[0] ?? []));
+  if (results.failed && verifyPassed)
+    violations.push("a read failed, but verify reported no problem");
+  return violations;
 }
 
 /**
  * Returns whether verify passed. Verify must locate each problem and detect any corrupted table.
  */
-async function verify(disk: MemoryDisk, damage: Damage, findings: string[]): Promise<boolean> {
+async function verify(
+  disk: MemoryDisk,
+  corruption: Corruption,
+  violations: string[],
+): Promise<boolean> {
   const report = await verifyDatabase(disk, directory);
   for (const { file, offset, what } of report.problems) {
-    if (!isPlace(file, offset, what))
-      findings.push(`verify: no valid location for ${file}: ${what}`);
+    if (!isValidLocation(file, offset, what))
+      violations.push(`verify: no valid location for ${file}: ${what}`);
   }
-  if (parseFileName(damage.file).kind === "table" && report.problems[0]?.file !== damage.file) {
-    findings.push("verify does not name the damaged table");
+  if (
+    parseFileName(corruption.file).kind === "table" &&
+    report.problems[0]?.file !== corruption.file
+  ) {
+    violations.push("verify does not name the damaged table");
   }
   return report.ok;
 }
@@ -73,25 +81,27 @@ async function verify(disk: MemoryDisk, damage: Damage, findings: string[]): Pro
 function allowedContents(
   sample: Sample,
   records: readonly LogRecord[],
-  damage: Damage,
+  corruption: Corruption,
 ): readonly Contents[] {
   const { states } = sample;
   const full = states.at(-1) ?? new Map();
-  if (sample.isClosed || parseFileName(damage.file).kind !== "log") return [full];
-  const own = records.filter(({ file }) => file === damage.file);
+  if (sample.isClosed || parseFileName(corruption.file).kind !== "log") return [full];
+  const own = records.filter(({ file }) => file === corruption.file);
   const isHit = (record: LogRecord) =>
-    record.file === damage.file && record.next > damage.from && record.start < damage.to;
-  const hitsHeader = damage.from < (own[0]?.start ?? 0);
+    record.file === corruption.file &&
+    record.next > corruption.from &&
+    record.start < corruption.to;
+  const hitsHeader = corruption.from < (own[0]?.start ?? 0);
   const first = hitsHeader ? own[0] : records.find(isHit);
   if (first === undefined) return [full];
   const place = first.firstSequence + (hitsHeader ? 0 : first.start);
-  const witnesses = records.filter((record) => !isHit(record));
-  const proven = Math.max(0, ...witnesses.map(({ durableSequence }) => durableSequence));
-  if (proven > place) return [full];
+  const intactRecords = records.filter((record) => !isHit(record));
+  const provenDurable = Math.max(0, ...intactRecords.map(({ durableSequence }) => durableSequence));
+  if (provenDurable > place) return [full];
   return [full, states[states.length - 1 - first.writesFrom] ?? full];
 }
 
-interface Answers {
+interface ReadResults {
   readonly values: ReadonlyMap<string, string | undefined>;
   /** The pairs that each scan returned before it ended or failed. */
   readonly scans: readonly {
@@ -105,20 +115,20 @@ interface Answers {
 async function readAll(
   engine: LsmEngine,
   keys: readonly string[],
-  findings: string[],
-): Promise<Answers> {
+  violations: string[],
+): Promise<ReadResults> {
   const values = new Map<string, string | undefined>();
   let failed = false;
-  const refused = (what: string, error: unknown): void => {
+  const recordFailure = (what: string, error: unknown): void => {
     failed = true;
-    findings.push(...unnamed(what, error));
+    violations.push(...checkError(what, error));
   };
   for (const [i, key] of keys.entries()) {
     try {
       const value = i % 2 === 0 ? engine.getSync(key) : await engine.get(key);
       values.set(key, value === undefined ? undefined : text(value));
     } catch (error) {
-      refused(`get ${key}`, error);
+      recordFailure(`get ${key}`, error);
     }
   }
   const scans: { reverse: boolean; ended: boolean; pairs: string[] }[] = [];
@@ -133,7 +143,7 @@ async function readAll(
         ended = chunk.length === 0;
       }
     } catch (error) {
-      refused(reverse ? "scan backwards" : "scan", error);
+      recordFailure(reverse ? "scan backwards" : "scan", error);
     }
     await scan.close();
     scans.push({ reverse, ended, pairs });
@@ -141,41 +151,42 @@ async function readAll(
   return { values, scans, failed };
 }
 
-function differences(contents: Contents, answers: Answers): readonly string[] {
-  const wrong: string[] = [];
-  for (const [key, value] of answers.values) {
+function differences(contents: Contents, results: ReadResults): readonly string[] {
+  const mismatches: string[] = [];
+  for (const [key, value] of results.values) {
     if (value !== contents.get(key))
-      wrong.push(`get ${key}: got ${value}, want ${contents.get(key)}`);
+      mismatches.push(`get ${key}: got ${value}, want ${contents.get(key)}`);
   }
   const pairs = linesOf(contents);
-  for (const { reverse, ended, pairs: shown } of answers.scans) {
+  for (const { reverse, ended, pairs: actual } of results.scans) {
     const all = reverse ? pairs.toReversed() : pairs;
-    const expected = ended ? all : all.slice(0, shown.length);
-    if (shown.join("\n") !== expected.join("\n"))
-      wrong.push(`scan (reverse: ${reverse}) returned wrong entries`);
+    const expected = ended ? all : all.slice(0, actual.length);
+    if (actual.join("\n") !== expected.join("\n"))
+      mismatches.push(`scan (reverse: ${reverse}) returned wrong entries`);
   }
-  return wrong;
+  return mismatches;
 }
 
-const known = new WeakMap<Contents, readonly string[]>();
+const linesCache = new WeakMap<Contents, readonly string[]>();
 
 /** Returns sorted "key=value" lines. Cached because each sample is checked thousands of times. */
 function linesOf(contents: Contents): readonly string[] {
-  const lines = known.get(contents) ?? pairsOf(contents).map(([key, value]) => `${key}=${value}`);
-  known.set(contents, lines);
+  const lines =
+    linesCache.get(contents) ?? sortedPairs(contents).map(([key, value]) => `${key}=${value}`);
+  linesCache.set(contents, lines);
   return lines;
 }
 
 /** Returns a violation unless the error is CORRUPTION with a valid location. */
-function unnamed(what: string, error: unknown): readonly string[] {
+function checkError(what: string, error: unknown): readonly string[] {
   if (!isEngineError(error, "CORRUPTION")) return [`${what}: ${String(error)}`];
   const { place, message } = error as EngineError;
-  if (place !== undefined && isPlace(place.file, place.offset, message)) return [];
+  if (place !== undefined && isValidLocation(place.file, place.offset, message)) return [];
   return [`${what}: error has no valid location: ${message}`];
 }
 
 /** A location needs the base name of a database file, and an offset unless the file is missing. */
-function isPlace(file: string, offset: number | undefined, what: string): boolean {
+function isValidLocation(file: string, offset: number | undefined, what: string): boolean {
   const { kind } = parseFileName(file);
   const isFile = kind === "table" || kind === "log" || kind === "manifest" || kind === "current";
   return isFile && (offset !== undefined || what.includes("missing"));

@@ -13,7 +13,7 @@ import {
   recordTypeSeal,
 } from "../../native-free-engine/wal/record.ts";
 import { MemoryDisk } from "./memory-disk/disk.ts";
-import { directory, GatedWorkers, openStill } from "./still-world.ts";
+import { BlockableWorkers, directory, openFrozen } from "./still-world.ts";
 
 /** ASCII keys and values. */
 export type Contents = ReadonlyMap<string, string>;
@@ -47,32 +47,32 @@ export interface SampleShape {
   readonly logs: boolean;
 }
 
-export async function buildSample(how: SampleShape): Promise<Sample> {
+export async function buildSample(shape: SampleShape): Promise<Sample> {
   const disk = new MemoryDisk();
   disk.makeDirectorySync(directory);
-  const workers = new GatedWorkers(disk);
+  const workers = new BlockableWorkers(disk);
   const compression = ["deflate", "values"] as const;
-  const engine = await openStill(disk, { compression }, workers);
-  const writer = new Writer(engine, how.syncs);
+  const engine = await openFrozen(disk, { compression }, workers);
+  const writer = new RecordingWriter(engine, shape.syncs);
   await writeTables(writer, engine);
-  if (how.logs) {
-    workers.shut = true;
+  if (shape.logs) {
+    workers.isBlocked = true;
     await writeLogs(writer);
   }
   const { states, keys } = writer;
-  if (how.closes) {
+  if (shape.closes) {
     const closing = engine.close();
     for (let turn = 0; turn < 3; turn++) await new Promise(setImmediate);
-    workers.refuse();
+    workers.rejectPending();
     await closing;
   }
-  const left = disk.clone();
-  trimLogs(left);
-  return { name: how.name, disk: left, states, keys, isClosed: how.closes };
+  const image = disk.clone();
+  trimLogs(image);
+  return { name: shape.name, disk: image, states, keys, isClosed: shape.closes };
 }
 
 /** Writes tables on two levels, covering all codecs, multiple versions, tombstones and TTLs. */
-async function writeTables(writer: Writer, engine: LsmEngine): Promise<void> {
+async function writeTables(writer: RecordingWriter, engine: LsmEngine): Promise<void> {
   for (let i = 0; i < 12; i++) await writer.put(`deep/${i}`, `${"lorem ipsum ".repeat(4)}${i}`);
   await engine.compact();
   for (let i = 0; i < 12; i += 2) await writer.put(`deep/${i}`, `second ${i}`);
@@ -89,7 +89,7 @@ async function writeTables(writer: Writer, engine: LsmEngine): Promise<void> {
 }
 
 /** Writes several WAL files with multiple records each, including one batch. */
-async function writeLogs(writer: Writer): Promise<void> {
+async function writeLogs(writer: RecordingWriter): Promise<void> {
   for (let i = 0; i < 14; i++) await writer.put(`log/${i}`, `${"x".repeat(60)}${i}`);
   await writer.delete("log/1");
   await writer.delete("deep/7");
@@ -98,7 +98,7 @@ async function writeLogs(writer: Writer): Promise<void> {
   await writer.put("deep/0", "last");
 }
 
-class Writer {
+class RecordingWriter {
   readonly states: Contents[] = [new Map()];
   readonly #engine: LsmEngine;
   readonly #syncs: SampleShape["syncs"];
@@ -115,30 +115,30 @@ class Writer {
 
   async put(key: string, value: string, ttlMs?: number): Promise<void> {
     const expiring = ttlMs === undefined ? {} : { ttlMs };
-    await this.#engine.put(key, value, { sync: this.#sync(), ...expiring });
-    this.#note((state) => state.set(key, value), [key]);
+    await this.#engine.put(key, value, { sync: this.#shouldSync(), ...expiring });
+    this.#record((state) => state.set(key, value), [key]);
   }
 
   async delete(key: string): Promise<void> {
-    await this.#engine.delete(key, { sync: this.#sync() });
-    this.#note((state) => state.delete(key), [key]);
+    await this.#engine.delete(key, { sync: this.#shouldSync() });
+    this.#record((state) => state.delete(key), [key]);
   }
 
   async batch(keys: readonly string[]): Promise<void> {
     const puts = keys.map((key) => ({ type: "put", key, value: `of ${key}` }) as const);
-    await this.#engine.batch(puts, { sync: this.#sync() });
-    this.#note((state) => {
+    await this.#engine.batch(puts, { sync: this.#shouldSync() });
+    this.#record((state) => {
       for (const key of keys) state.set(key, `of ${key}`);
     }, keys);
   }
 
   /** Records written after a sync carry the durable sequence number, which recovery checks. */
-  #sync(): boolean {
+  #shouldSync(): boolean {
     if (this.#syncs === "often") return this.states.length % 3 === 0;
     return this.#syncs === "once" && this.states.at(-1)?.get("log/0") === undefined;
   }
 
-  #note(change: (state: Map<string, string>) => void, keys: readonly string[]): void {
+  #record(change: (state: Map<string, string>) => void, keys: readonly string[]): void {
     const state = new Map(this.states.at(-1));
     change(state);
     this.states.push(state);
@@ -147,7 +147,7 @@ class Writer {
 }
 
 /** Returns all WAL records in order. They correspond to the sample's last writes. */
-export function recordsOf(disk: MemoryDisk): readonly LogRecord[] {
+export function readWalRecords(disk: MemoryDisk): readonly LogRecord[] {
   const records: (LogRecord & { readonly isSeal: boolean })[] = [];
   for (const { file, kind, number, bytes } of filesOf(disk)) {
     if (kind !== "log") continue;
@@ -196,6 +196,6 @@ function trimLogs(disk: MemoryDisk): void {
   }
 }
 
-export function pairsOf(contents: Contents): readonly (readonly [string, string])[] {
+export function sortedPairs(contents: Contents): readonly (readonly [string, string])[] {
   return [...contents].sort(([a], [b]) => compare(Buffer.from(a), Buffer.from(b)));
 }

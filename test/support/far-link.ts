@@ -4,92 +4,96 @@
  */
 import { connect, createServer, type Server, type Socket } from "node:net";
 
-type IsFar = (head: string) => boolean;
+type IsRemote = (head: string) => boolean;
 
-export class FarLink {
+export class WanProxy {
   readonly address: string;
   readonly #server: Server;
   readonly #target: { readonly host: string; readonly port: number };
-  readonly #isFar: IsFar;
-  readonly #far = new Set<Socket>();
-  readonly #all = new Set<Socket>();
+  readonly #isRemote: IsRemote;
+  readonly #remoteSockets = new Set<Socket>();
+  readonly #sockets = new Set<Socket>();
   readonly #delayMs: number;
   #isCut = false;
 
   /** `target` is HOST:PORT. `delayMs` is the one-way latency. */
-  static async open(target: string, delayMs: number, isFar: IsFar = () => true): Promise<FarLink> {
+  static async open(
+    target: string,
+    delayMs: number,
+    isRemote: IsRemote = () => true,
+  ): Promise<WanProxy> {
     const server = createServer();
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
-    return new FarLink(server, { target, delayMs, isFar });
+    return new WanProxy(server, { target, delayMs, isRemote });
   }
 
   private constructor(
     server: Server,
-    { target, delayMs, isFar }: { target: string; delayMs: number; isFar: IsFar },
+    { target, delayMs, isRemote }: { target: string; delayMs: number; isRemote: IsRemote },
   ) {
     this.#server = server;
     this.#delayMs = delayMs;
-    this.#isFar = isFar;
+    this.#isRemote = isRemote;
     const [host = "", port = ""] = target.split(":");
     this.#target = { host, port: Number(port) };
     const bound = server.address();
     const number = bound !== null && typeof bound === "object" ? bound.port : 0;
     this.address = `127.0.0.1:${number}`;
     server.on("connection", (socket) => {
-      this.#follow(socket);
+      this.#track(socket);
       // The request headers fit in the first packet.
-      socket.once("data", (head: Buffer) => this.#join(socket, head));
+      socket.once("data", (head: Buffer) => this.#forward(socket, head));
     });
   }
 
   /** Drops all remote connections and rejects new ones until `heal` is called. */
   cut(): void {
     this.#isCut = true;
-    for (const socket of this.#far) socket.destroy();
+    for (const socket of this.#remoteSockets) socket.destroy();
   }
 
-  mend(): void {
+  heal(): void {
     this.#isCut = false;
   }
 
   async close(): Promise<void> {
-    for (const socket of this.#all) socket.destroy();
+    for (const socket of this.#sockets) socket.destroy();
     await new Promise((resolve) => this.#server.close(resolve));
   }
 
-  #join(here: Socket, head: Buffer): void {
-    const isFar = this.#isFar(head.toString("latin1"));
-    if (isFar && this.#isCut) {
-      here.destroy();
+  #forward(inbound: Socket, head: Buffer): void {
+    const isRemote = this.#isRemote(head.toString("latin1"));
+    if (isRemote && this.#isCut) {
+      inbound.destroy();
       return;
     }
-    const there = connect(this.#target);
-    this.#follow(there);
-    const delayMs = isFar ? this.#delayMs : 0;
+    const upstream = connect(this.#target);
+    this.#track(upstream);
+    const delayMs = isRemote ? this.#delayMs : 0;
     // Timers with equal delays fire in creation order, which preserves byte order.
     const later = (act: () => void): void => {
       if (delayMs === 0) act();
       else setTimeout(act, delayMs);
     };
     for (const [from, to] of [
-      [here, there],
-      [there, here],
+      [inbound, upstream],
+      [upstream, inbound],
     ] as const) {
-      if (isFar) this.#far.add(from);
+      if (isRemote) this.#remoteSockets.add(from);
       from.on("data", (bytes: Buffer) => later(() => to.write(bytes)));
       from.on("end", () => later(() => to.end()));
       from.on("close", () => later(() => to.destroy()));
     }
-    later(() => there.write(head));
+    later(() => upstream.write(head));
   }
 
-  #follow(socket: Socket): void {
-    this.#all.add(socket);
+  #track(socket: Socket): void {
+    this.#sockets.add(socket);
     socket.setNoDelay(true);
     socket.on("error", () => {});
     socket.on("close", () => {
-      this.#all.delete(socket);
-      this.#far.delete(socket);
+      this.#sockets.delete(socket);
+      this.#remoteSockets.delete(socket);
     });
   }
 }

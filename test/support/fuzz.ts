@@ -9,7 +9,7 @@ import { footerBytes } from "../../native-free-engine/sstable/format.ts";
 import { fileHeaderBytes, recordHeaderBytes } from "../../native-free-engine/wal/record.ts";
 import { pick } from "./random.ts";
 
-const interesting = [0, 1, 2, 7, 8, 0x7f, 0x80, 0xff, 0xffff, 0x10000, 0x7fffffff, 0xffffffff];
+const boundaryValues = [0, 1, 2, 7, 8, 0x7f, 0x80, 0xff, 0xffff, 0x10000, 0x7fffffff, 0xffffffff];
 
 /**
  * Applies 1 to 4 mutations: bit flip, random byte, boundary value, copied or zeroed range,
@@ -28,7 +28,7 @@ export function mutate(random: () => number, original: Uint8Array): Uint8Array {
         bytes[at] = pick(random, 256);
         break;
       case 2:
-        if (at + 4 <= bytes.length) writeU32(bytes, at, interesting[pick(random, 12)] ?? 0);
+        if (at + 4 <= bytes.length) writeU32(bytes, at, boundaryValues[pick(random, 12)] ?? 0);
         break;
       case 3:
         bytes.fill(0, at, at + length);
@@ -50,7 +50,7 @@ export function mutate(random: () => number, original: Uint8Array): Uint8Array {
 }
 
 /** Recomputes the checksums of a WAL or manifest header and of every reachable record. */
-export function sealRecords(bytes: Uint8Array, number: number): void {
+export function fixRecordChecksums(bytes: Uint8Array, number: number): void {
   if (bytes.length < fileHeaderBytes) return;
   writeU32(bytes, 60, hash32(bytes, 0, 60, number));
   for (let at = fileHeaderBytes; at + recordHeaderBytes <= bytes.length; ) {
@@ -64,7 +64,7 @@ export function sealRecords(bytes: Uint8Array, number: number): void {
 }
 
 /** Recomputes the checksums of a table's metadata sections and footer. */
-export function sealTail(bytes: Uint8Array, number: number): void {
+export function fixMetadataChecksums(bytes: Uint8Array, number: number): void {
   const footerAt = bytes.length - footerBytes;
   if (footerAt < 0) return;
   for (const section of [16, 32, 48]) {
@@ -79,7 +79,7 @@ export function sealTail(bytes: Uint8Array, number: number): void {
 }
 
 /** True for FORMAT_TOO_NEW, or CORRUPTION with a file name. */
-export function isCoded(error: unknown): boolean {
+export function isFormatError(error: unknown): boolean {
   if (!(error instanceof EngineError)) return false;
   if (error.code === "FORMAT_TOO_NEW") return true;
   return error.code === "CORRUPTION" && error.place?.file !== undefined;

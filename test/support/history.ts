@@ -11,11 +11,11 @@ export interface Change {
 }
 
 /** Write counts at one point in time. */
-export interface Mark {
+export interface WriteCounts {
   readonly issued: number;
   /** `durable` writes must survive a power failure; `acked` writes must survive a process kill. */
   readonly durable: number;
-  readonly seen: number;
+  readonly acked: number;
 }
 
 export class History {
@@ -23,12 +23,12 @@ export class History {
   readonly #contents: string[] = [""];
   readonly #keys = new Set<string>();
   #durable = 0;
-  #seen = 0;
+  #acked = 0;
 
   /** Starts a new history from the contents of `other` after `writeCount` writes. */
-  static after(units: number, other: History): History {
+  static after(writeCount: number, other: History): History {
     const history = new History();
-    const contents = other.#contents[units] ?? "";
+    const contents = other.#contents[writeCount] ?? "";
     for (const [key, value] of decodePairs(contents)) history.#live.set(key, value);
     history.#contents[0] = contents;
     for (const key of other.#keys) history.#keys.add(key);
@@ -39,17 +39,17 @@ export class History {
     return this.#contents.length - 1;
   }
 
-  get mark(): Mark {
-    return { issued: this.issued, durable: this.#durable, seen: this.#seen };
+  get counts(): WriteCounts {
+    return { issued: this.issued, durable: this.#durable, acked: this.#acked };
   }
 
   /** Keeps the writes that recovery found, marks them durable and discards the rest. */
-  forgetAfter(units: number): void {
-    this.#contents.length = units + 1;
+  truncate(writeCount: number): void {
+    this.#contents.length = writeCount + 1;
     this.#live.clear();
-    for (const [key, value] of decodePairs(this.#contents[units]!)) this.#live.set(key, value);
-    this.#durable = units;
-    this.#seen = units;
+    for (const [key, value] of decodePairs(this.#contents[writeCount]!)) this.#live.set(key, value);
+    this.#durable = writeCount;
+    this.#acked = writeCount;
   }
 
   /** Every key ever written. */
@@ -58,36 +58,36 @@ export class History {
   }
 
   /** Records a write and returns its 1-based number. */
-  issue(unit: readonly Change[]): number {
-    for (const { key, value } of unit) {
+  issue(write: readonly Change[]): number {
+    for (const { key, value } of write) {
       const name = latin1(key);
       this.#keys.add(name);
       if (value === undefined) this.#live.delete(name);
       else this.#live.set(name, latin1(value));
     }
-    this.#contents.push(this.#now());
+    this.#contents.push(this.#serialize());
     return this.issued;
   }
 
   /** Acknowledges this write and all earlier ones. */
-  acknowledge(unit: number, how: { readonly durable: boolean }): void {
-    this.#seen = Math.max(this.#seen, unit);
-    if (how.durable) this.#durable = Math.max(this.#durable, unit);
+  acknowledge(write: number, options: { readonly durable: boolean }): void {
+    this.#acked = Math.max(this.#acked, write);
+    if (options.durable) this.#durable = Math.max(this.#durable, write);
   }
 
-  contentsAfter(units: number): string | undefined {
-    return this.#contents[units];
+  contentsAfter(writeCount: number): string | undefined {
+    return this.#contents[writeCount];
   }
 
   /** Returns the largest write count within `bounds` that yields `contents`, or -1. */
-  find(contents: string, bounds: { readonly from: number; readonly to: number }): number {
-    for (let units = bounds.to; units >= bounds.from; units--) {
-      if (this.#contents[units] === contents) return units;
+  findPrefix(contents: string, bounds: { readonly from: number; readonly to: number }): number {
+    for (let writeCount = bounds.to; writeCount >= bounds.from; writeCount--) {
+      if (this.#contents[writeCount] === contents) return writeCount;
     }
     return -1;
   }
 
-  #now(): string {
+  #serialize(): string {
     const pairs = [...this.#live].sort(([a], [b]) => (a < b ? -1 : 1));
     return pairs.map(([key, value]) => encodePair(key, value)).join("");
   }

@@ -7,19 +7,19 @@ import { connect as connectTcp, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import type { DialTls } from "../../src/transport/sockets.ts";
 
-export interface KnockOptions {
+export interface RawUpgradeOptions {
   readonly protocol?: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly tls?: DialTls | undefined;
   /** Local address to bind, to simulate another machine. */
   readonly from?: string | undefined;
   /** Keeps the socket open after the node sends a close frame. */
-  readonly isRude?: boolean;
+  readonly ignoresClose?: boolean;
   /** Bytes sent directly after the headers, without waiting for the response. */
-  readonly behind?: Uint8Array;
+  readonly earlyData?: Uint8Array;
 }
 
-export interface Answered {
+export interface RawUpgradeResponse {
   /** HTTP status: 101 if the upgrade was accepted. */
   readonly status: number;
   /** Error code, if the upgrade was rejected. */
@@ -31,16 +31,16 @@ export interface Answered {
 }
 
 /** Encodes a WebSocket frame. The overrides can make it invalid. */
-export function frameOf(
+export function rawFrame(
   payload: Uint8Array,
-  more: {
+  overrides: {
     readonly first?: number;
     readonly isMasked?: boolean;
     /** Payload length to declare in the header. Default: the real length. */
     readonly length?: bigint;
   } = {},
 ): Uint8Array {
-  const { first = 0x82, isMasked = true, length = BigInt(payload.length) } = more;
+  const { first = 0x82, isMasked = true, length = BigInt(payload.length) } = overrides;
   const head = Buffer.alloc(10);
   head[0] = first;
   head[1] = 127 | (isMasked ? 0x80 : 0);
@@ -50,22 +50,22 @@ export function frameOf(
   return Buffer.concat([head, mask, payload.map((byte, i) => byte ^ (mask[i & 3] ?? 0))]);
 }
 
-let strangers = 0;
+let addressCounter = 0;
 
 /**
  * Returns a new loopback source address (Linux only), so that tests do not share per-address
  * failure limits.
  */
-export function newAddress(): string | undefined {
-  strangers = (strangers + 1) % 60_000;
+export function nextSourceAddress(): string | undefined {
+  addressCounter = (addressCounter + 1) % 60_000;
   return process.platform === "linux"
-    ? `127.1.${1 + Math.floor(strangers / 250)}.${1 + (strangers % 250)}`
+    ? `127.1.${1 + Math.floor(addressCounter / 250)}.${1 + (addressCounter % 250)}`
     : undefined;
 }
 
 export function openSocket(
   address: string,
-  { tls, from }: Pick<KnockOptions, "tls" | "from"> = {},
+  { tls, from }: Pick<RawUpgradeOptions, "tls" | "from"> = {},
 ): Promise<Socket> {
   const [host = "", port = ""] = address.split(":");
   return new Promise((resolve, reject) => {
@@ -78,8 +78,16 @@ export function openSocket(
   });
 }
 
-export async function knock(address: string, options: KnockOptions = {}): Promise<Answered> {
-  const { protocol = "everwrite.client.1", headers = {}, behind, isRude = false } = options;
+export async function rawUpgrade(
+  address: string,
+  options: RawUpgradeOptions = {},
+): Promise<RawUpgradeResponse> {
+  const {
+    protocol = "everwrite.client.1",
+    headers = {},
+    earlyData,
+    ignoresClose = false,
+  } = options;
   const socket = await openSocket(address, options);
   const lines = [
     "GET / HTTP/1.1",
@@ -92,24 +100,25 @@ export async function knock(address: string, options: KnockOptions = {}): Promis
     ...Object.entries(headers).map(([name, value]) => `${name}: ${value}`),
   ];
   socket.write(
-    Buffer.concat([Buffer.from(`${lines.join("\r\n")}\r\n\r\n`), behind ?? new Uint8Array(0)]),
+    Buffer.concat([Buffer.from(`${lines.join("\r\n")}\r\n\r\n`), earlyData ?? new Uint8Array(0)]),
   );
   let bytes: Buffer = Buffer.alloc(0);
   const ended = new Promise<void>((resolve) => {
     socket.on("error", () => resolve());
     socket.on("close", () => resolve());
   });
-  const answered = new Promise<void>((resolve) => {
+  const headersReceived = new Promise<void>((resolve) => {
     socket.on("data", (chunk: Buffer) => {
       bytes = Buffer.concat([bytes, chunk]);
       const headEnd = bytes.indexOf("\r\n\r\n");
       if (headEnd >= 0) resolve();
-      const isOver = headEnd >= 0 && closeCodeIn(bytes.subarray(headEnd + 4)) !== undefined;
-      if (isOver && !isRude) socket.end();
+      const hasCloseFrame =
+        headEnd >= 0 && parseCloseCode(bytes.subarray(headEnd + 4)) !== undefined;
+      if (hasCloseFrame && !ignoresClose) socket.end();
     });
     void ended.then(resolve);
   });
-  await answered;
+  await headersReceived;
   const headEnd = bytes.indexOf("\r\n\r\n");
   const [statusLine = "", ...fields] = bytes
     .subarray(0, Math.max(0, headEnd))
@@ -119,7 +128,7 @@ export async function knock(address: string, options: KnockOptions = {}): Promis
   if (status !== 101) await ended;
   return {
     status,
-    code: status === 101 ? undefined : codeIn(bytes.subarray(headEnd + 4)),
+    code: status === 101 ? undefined : parseErrorCode(bytes.subarray(headEnd + 4)),
     headers: Object.fromEntries(
       fields.map((line) => {
         const at = line.indexOf(":");
@@ -127,11 +136,11 @@ export async function knock(address: string, options: KnockOptions = {}): Promis
       }),
     ),
     socket,
-    closed: ended.then(() => closeCodeIn(bytes.subarray(headEnd + 4))),
+    closed: ended.then(() => parseCloseCode(bytes.subarray(headEnd + 4))),
   };
 }
 
-function codeIn(body: Buffer): string | undefined {
+function parseErrorCode(body: Buffer): string | undefined {
   try {
     return String((JSON.parse(body.toString()) as { code: unknown }).code);
   } catch {
@@ -140,7 +149,7 @@ function codeIn(body: Buffer): string | undefined {
 }
 
 /** Returns the code of the last close frame. Server frames are never masked. */
-function closeCodeIn(bytes: Buffer): number | undefined {
+function parseCloseCode(bytes: Buffer): number | undefined {
   let code: number | undefined;
   for (let at = 0; at + 2 <= bytes.length; ) {
     const first = bytes[at] ?? 0;

@@ -4,32 +4,32 @@
  */
 import { readFileSync } from "node:fs";
 
-const everyMs = 10;
+const probeIntervalMs = 10;
 
 /**
  * Runs `load` to completion and returns the worst timer delay in ms. If `load` never yields, its
  * whole run counts as delay.
  */
-export async function latenessDuring(load: () => Promise<void>): Promise<number> {
+export async function maxLoopDelay(load: () => Promise<void>): Promise<number> {
   let worst = 0;
   let running = true;
-  let due = performance.now() + everyMs;
-  let waited = waitedMs();
-  const late = (): number => performance.now() - due - (waitedMs() - waited);
+  let due = performance.now() + probeIntervalMs;
+  let waited = runQueueWaitMs();
+  const late = (): number => performance.now() - due - (runQueueWaitMs() - waited);
   const tick = (): void => {
     worst = Math.max(worst, late());
-    due = performance.now() + everyMs;
-    waited = waitedMs();
-    if (running) setTimeout(tick, everyMs);
+    due = performance.now() + probeIntervalMs;
+    waited = runQueueWaitMs();
+    if (running) setTimeout(tick, probeIntervalMs);
   };
-  setTimeout(tick, everyMs);
+  setTimeout(tick, probeIntervalMs);
   await load();
   running = false;
   return Math.max(worst, late());
 }
 
 /** Total time this thread waited for a CPU, from Linux schedstat. Returns 0 on other systems. */
-function waitedMs(): number {
+function runQueueWaitMs(): number {
   try {
     return Number(readFileSync("/proc/thread-self/schedstat", "utf8").split(" ")[1]) / 1e6;
   } catch {
@@ -38,13 +38,13 @@ function waitedMs(): number {
 }
 
 /** Returns the lowest delay of several attempts. Stops at the first attempt within the bound. */
-export async function bestLateness(
+export async function bestLoopDelay(
   load: () => Promise<void>,
   bound: { readonly ms: number; readonly tries: number },
 ): Promise<number> {
   let best = Number.POSITIVE_INFINITY;
   for (let left = bound.tries; left > 0 && best > bound.ms; left--) {
-    best = Math.min(best, await latenessDuring(load));
+    best = Math.min(best, await maxLoopDelay(load));
   }
   return best;
 }

@@ -25,7 +25,7 @@ export class MemoryStore {
   /** Operations of these kinds fail with DISK_FULL. */
   readonly failing = new Set<StoreWork["kind"]>();
   /** While true, Merkle tree requests report `ready: false`. */
-  isMakingTrees = false;
+  isBuildingTrees = false;
   merged = 0;
 
   constructor(partitions: number) {
@@ -38,7 +38,7 @@ export class MemoryStore {
     }
     switch (work.kind) {
       case "merge": {
-        const changed = work.entries.filter((entry) => this.join(entry)).length;
+        const changed = work.entries.filter((entry) => this.mergeEntry(entry)).length;
         return { kind: "merged", changed, stale: 0 };
       }
       case "occupied":
@@ -68,7 +68,7 @@ export class MemoryStore {
   }
 
   /** Returns true if the stored versions changed. */
-  join({ key, versions }: Entry): boolean {
+  mergeEntry({ key, versions }: Entry): boolean {
     const before = this.data.get(toMapKey(key))?.versions;
     const after = before === undefined ? versions : merge(before, versions);
     if (before !== undefined && isEqual(before, after)) return false;
@@ -79,7 +79,7 @@ export class MemoryStore {
     return true;
   }
 
-  keep(target: NodeId, { key, versions }: Entry): void {
+  storeHint(target: NodeId, { key, versions }: Entry): void {
     const kept = this.hints.get(target) ?? new Map<string, Entry>();
     const before = kept.get(toMapKey(key))?.versions ?? noVersions;
     kept.set(toMapKey(key), { key, versions: merge(before, versions) });
@@ -93,7 +93,7 @@ export class MemoryStore {
   #runHints(work: StoreWork): StoreOutcome {
     switch (work.kind) {
       case "keep-hints":
-        for (const target of work.targets) this.keep(target, work.entry);
+        for (const target of work.targets) this.storeHint(target, work.entry);
         return { kind: "durable" };
       case "count-hints": {
         const hints = [...this.hints].map(([target, kept]) => ({ target, keys: kept.size }));
@@ -107,8 +107,8 @@ export class MemoryStore {
       case "drop-hints":
         for (const { key, digest } of work.entries) {
           const held = this.hints.get(work.target)?.get(toMapKey(key));
-          const isAsSent = held !== undefined && isSameHash(digestOf(held.versions), digest);
-          if (isAsSent) this.hints.get(work.target)?.delete(toMapKey(key));
+          const isUnchanged = held !== undefined && isSameHash(digestOf(held.versions), digest);
+          if (isUnchanged) this.hints.get(work.target)?.delete(toMapKey(key));
         }
         return { kind: "durable" };
       default:
@@ -117,7 +117,7 @@ export class MemoryStore {
   }
 
   #tree(work: StoreWork & { readonly kind: "tree" }): StoreOutcome {
-    if (this.isMakingTrees) return { kind: "tree", ready: false, round: 0, hashes: [] };
+    if (this.isBuildingTrees) return { kind: "tree", ready: false, round: 0, hashes: [] };
     const tree = this.#treeOf(work.partition);
     const hashes =
       work.level === "root"
@@ -130,7 +130,7 @@ export class MemoryStore {
 
   #occupied(partition: Partition): StoreOutcome {
     const tree = this.#treeOf(partition);
-    const ready = !this.isMakingTrees;
+    const ready = !this.isBuildingTrees;
     return { kind: "occupied", ready, root: tree.root(), leaves: tree.occupiedLeaves() };
   }
 
@@ -146,15 +146,17 @@ export class MemoryStore {
   }
 
   #byToken(tokens: readonly Hash[], bytes: number): StoreOutcome {
-    const asked = new Set(tokens.map(({ high, low }) => `${high}/${low}`));
-    const found = [...this.data.values()].filter(({ key }) => asked.has(`${key.high}/${key.low}`));
+    const requested = new Set(tokens.map(({ high, low }) => `${high}/${low}`));
+    const found = [...this.data.values()].filter(({ key }) =>
+      requested.has(`${key.high}/${key.low}`),
+    );
     const page = pageOf(found, bytes);
     return { kind: "entries", entries: page, isEnd: page.length === found.length, round: 0 };
   }
 
   #list(work: StoreWork & { readonly kind: "list" }): StoreOutcome {
     const { partition, after, limit, bytes } = work;
-    const rest = this.#of(partition)
+    const rest = this.#entriesIn(partition)
       .filter(({ key }) => after === undefined || compareKeys(key, after) > 0)
       .sort((a, b) => compareKeys(a.key, b.key));
     const page = pageOf(rest.slice(0, limit), bytes);
@@ -162,14 +164,14 @@ export class MemoryStore {
   }
 
   #drop(partition: Partition): StoreOutcome {
-    for (const { key, versions } of this.#of(partition)) {
+    for (const { key, versions } of this.#entriesIn(partition)) {
       this.data.delete(toMapKey(key));
       this.#treeOf(partition).replace(key, digestOf(versions), undefined);
     }
     return { kind: "durable" };
   }
 
-  #of(partition: Partition): Entry[] {
+  #entriesIn(partition: Partition): Entry[] {
     return [...this.data.values()].filter(
       ({ key }) => partitionOf(key, this.#partitions) === partition,
     );

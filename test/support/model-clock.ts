@@ -3,7 +3,7 @@
  * Monotonic time advances on every read, and on every event-loop turn while a sleep is pending, so
  * sleeps finish in order without real delays.
  */
-import type { SteerableClock } from "./memory-disk/disk.ts";
+import type { AdvanceableClock } from "./memory-disk/disk.ts";
 
 /** Time added per event-loop turn while a sleep is pending. */
 const turnMs = 2;
@@ -13,9 +13,9 @@ interface Sleeper {
   readonly wake: () => void;
 }
 
-export class ModelClock implements SteerableClock {
+export class ModelClock implements AdvanceableClock {
   /** Time added per call to `elapsed`. */
-  lookMs = 0.02;
+  stepMs = 0.02;
   #wall = 1_700_000_000_000;
   #elapsed = 0;
   #sleepers: Sleeper[] = [];
@@ -26,7 +26,7 @@ export class ModelClock implements SteerableClock {
   }
 
   elapsed(): number {
-    this.#elapsed += this.lookMs;
+    this.#elapsed += this.stepMs;
     return this.#elapsed;
   }
 

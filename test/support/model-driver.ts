@@ -9,26 +9,26 @@ import { verifyDatabase } from "../../native-free-engine/repair/verify.ts";
 import { MemoryDisk } from "./memory-disk/disk.ts";
 import { ModelClock } from "./model-clock.ts";
 import {
-  applied,
   bytesOf,
   type Change,
+  hexPreview,
+  type OracleBounds,
+  type OracleView,
   pairsIn,
-  type ScanAsked,
-  type Sight,
   type State,
-  shown,
   textOf,
   valueIn,
+  withChanges,
 } from "./model-oracle.ts";
 import type { Preset } from "./model-presets.ts";
 import { pick } from "./random.ts";
 
-export const home = "/db";
-const opensMax = 4;
+export const databasePath = "/db";
+const openHandlesMax = 4;
 
 export interface OpenScan {
   readonly scan: Scan;
-  readonly asked: ScanAsked;
+  readonly bounds: OracleBounds;
   /** Entries not yet returned, in scan order, ignoring the limit. */
   rest: readonly [string, Uint8Array][];
   /** All entries within the scan's bounds, for seeks. */
@@ -36,7 +36,7 @@ export interface OpenScan {
   left: number;
 }
 
-export interface Issued {
+export interface IssuedWrite {
   readonly changes: readonly Change[];
   readonly promise: Promise<void>;
   readonly sync: boolean;
@@ -51,13 +51,13 @@ export class ModelDriver {
   state: State = new Map();
   /** The state that must survive a power failure. `#unsynced` holds the later writes. */
   #durable: State = new Map();
-  #since: (readonly Change[])[] = [];
-  readonly snapshots: { readonly snapshot: Snapshot; readonly sight: Sight }[] = [];
+  #unsynced: (readonly Change[])[] = [];
+  readonly snapshots: { readonly snapshot: Snapshot; readonly view: OracleView }[] = [];
   readonly scans: OpenScan[] = [];
   readonly readers: { readonly engine: Engine; readonly state: State }[] = [];
-  readonly asides: Promise<unknown>[] = [];
+  readonly backgroundTasks: Promise<unknown>[] = [];
   /** Buffers returned by the engine, each with its expected contents. */
-  #kept: (readonly [Uint8Array, Uint8Array])[] = [];
+  #retained: (readonly [Uint8Array, Uint8Array])[] = [];
   #directories = 0;
 
   constructor(preset: Preset) {
@@ -65,8 +65,8 @@ export class ModelDriver {
   }
 
   async open(): Promise<void> {
-    this.#slow();
-    this.engine = await this.openAt(home, {});
+    this.#applyReadDelay();
+    this.engine = await this.openAt(databasePath, {});
   }
 
   openAt(directory: string, extra: { readonly readOnly?: boolean }): Promise<Engine> {
@@ -87,38 +87,38 @@ export class ModelDriver {
   }
 
   /** The expected view of a read without a snapshot. */
-  get present(): Sight {
+  get currentView(): OracleView {
     return { state: this.state, time: this.clock.now() };
   }
 
-  acknowledge({ changes, sync }: Issued): void {
-    this.state = applied(this.state, changes);
-    this.#since.push(changes);
+  acknowledge({ changes, sync }: IssuedWrite): void {
+    this.state = withChanges(this.state, changes);
+    this.#unsynced.push(changes);
     if (sync || this.preset.options.durability === "sync") this.markDurable();
   }
 
   markDurable(): void {
     this.#durable = this.state;
-    this.#since = [];
+    this.#unsynced = [];
   }
 
   /** Waits for background operations and ignores CLOSED errors. */
-  async settleAsides(): Promise<void> {
-    for (const result of await Promise.allSettled(this.asides.splice(0))) {
+  async awaitBackgroundTasks(): Promise<void> {
+    for (const result of await Promise.allSettled(this.backgroundTasks.splice(0))) {
       if (result.status === "fulfilled") continue;
       const code = (result.reason as { code?: unknown } | undefined)?.code;
       if (code !== "CLOSED") throw result.reason;
     }
   }
 
-  async reopen(unawaited: readonly Issued[]): Promise<void> {
+  async reopen(unawaited: readonly IssuedWrite[]): Promise<void> {
     await this.#closeReaders();
     await this.engine.close();
     for (const issued of unawaited) {
       await issued.promise;
       this.acknowledge(issued);
     }
-    await this.settleAsides();
+    await this.awaitBackgroundTasks();
     this.markDurable();
     await this.#afterClose();
     await this.open();
@@ -130,40 +130,43 @@ export class ModelDriver {
    * prefix of the others, including the `unacked` writes in flight.
    */
   async crash(
-    how: { readonly survival: number; readonly random: () => number },
-    unanswered: readonly Issued[],
+    options: { readonly survival: number; readonly random: () => number },
+    unacked: readonly IssuedWrite[],
   ): Promise<void> {
-    const left = this.disk.crash(how);
-    const kill = how.survival === 1;
+    const left = this.disk.crash(options);
+    const kill = options.survival === 1;
     await this.#closeReaders();
-    await Promise.allSettled([...unanswered.map((issued) => issued.promise), this.engine.close()]);
-    await this.settleAsides();
+    await Promise.allSettled([...unacked.map((issued) => issued.promise), this.engine.close()]);
+    await this.awaitBackgroundTasks();
     this.disk = left;
     await this.#afterClose();
     await this.open();
-    const after = unanswered.map((issued) => issued.changes);
-    await this.#adopt(kill ? this.state : this.#durable, kill ? after : [...this.#since, ...after]);
+    const after = unacked.map((issued) => issued.changes);
+    await this.#adoptRecoveredState(
+      kill ? this.state : this.#durable,
+      kill ? after : [...this.#unsynced, ...after],
+    );
     await this.compareAll();
   }
 
   /** Sets the oracle to the recovered state, which must equal `base` plus a prefix of `rest`. */
-  async #adopt(base: State, rest: readonly (readonly Change[])[]): Promise<void> {
+  async #adoptRecoveredState(base: State, rest: readonly (readonly Change[])[]): Promise<void> {
     const found = new Map<string, Uint8Array>();
     for await (const [key, value] of this.engine.scan()) found.set(textOf(key), value);
     const time = this.clock.now();
     const candidates: State[] = [];
-    for (let state = base, k = 0; ; state = applied(state, rest[k++]!)) {
+    for (let state = base, k = 0; ; state = withChanges(state, rest[k++]!)) {
       if (isSame(pairsIn({ state, time }, {}), found)) candidates.push(state);
       if (k === rest.length) break;
     }
     const chosen = candidates.at(-1);
     if (chosen === undefined) {
-      const wanted = new Map(pairsIn({ state: base, time }, {}));
-      const differ = [...new Set([...wanted.keys(), ...found.keys()])].filter(
-        (key) => shown(wanted.get(key)) !== shown(found.get(key)),
+      const expected = new Map(pairsIn({ state: base, time }, {}));
+      const differ = [...new Set([...expected.keys(), ...found.keys()])].filter(
+        (key) => hexPreview(expected.get(key)) !== hexPreview(found.get(key)),
       );
       const lines = differ.map(
-        (k) => `${shown(k)}: ${shown(wanted.get(k))} → ${shown(found.get(k))}`,
+        (k) => `${hexPreview(k)}: ${hexPreview(expected.get(k))} → ${hexPreview(found.get(k))}`,
       );
       const against = `differences from the base state:\n${lines.join("\n")}`;
       throw new Error(`recovered state matches no prefix of ${rest.length} writes; ${against}`);
@@ -171,13 +174,13 @@ export class ModelDriver {
     this.state = chosen;
     this.markDurable();
     // Matching candidates may differ in expiry times. Delete those keys to remove the ambiguity.
-    const doubtful = new Set<string>();
+    const ambiguous = new Set<string>();
     for (const other of candidates) {
       for (const key of new Set([...other.keys(), ...chosen.keys()])) {
-        if (other.get(key)?.expiry !== chosen.get(key)?.expiry) doubtful.add(key);
+        if (other.get(key)?.expiry !== chosen.get(key)?.expiry) ambiguous.add(key);
       }
     }
-    for (const key of doubtful) {
+    for (const key of ambiguous) {
       const promise = this.engine.delete(bytesOf(key), { sync: true });
       await promise;
       this.acknowledge({ changes: [{ key, stored: undefined }], promise, sync: true });
@@ -185,69 +188,73 @@ export class ModelDriver {
   }
 
   async compareAll(): Promise<void> {
-    const { engine, present } = this;
-    await this.compareWith(engine, present);
+    const { engine, currentView } = this;
+    await this.compareWith(engine, currentView);
     for (const reader of this.readers) {
       await this.compareWith(reader.engine, { state: reader.state, time: this.clock.now() });
     }
-    for (const { snapshot, sight } of this.snapshots) {
+    for (const { snapshot, view } of this.snapshots) {
       const pairs: Pair[] = [];
       for await (const pair of engine.scan({ snapshot })) pairs.push(pair);
-      this.expectPairs(pairs, pairsIn(sight, {}), "scan of a snapshot");
+      this.expectPairs(pairs, pairsIn(view, {}), "scan of a snapshot");
     }
-    for (const [actual, wanted] of this.#kept) {
-      this.expectValue(actual, wanted, "previously returned value");
+    for (const [actual, expected] of this.#retained) {
+      this.expectValue(actual, expected, "previously returned value");
     }
   }
 
   /** Compares all entries by forward scan, reverse scan and `getMany`. */
-  async compareWith(engine: Engine, sight: Sight): Promise<void> {
-    const wanted = pairsIn(sight, {});
+  async compareWith(engine: Engine, view: OracleView): Promise<void> {
+    const expected = pairsIn(view, {});
     const forward: Pair[] = [];
     for await (const pair of engine.scan()) forward.push(pair);
-    this.expectPairs(forward, wanted, "full scan");
+    this.expectPairs(forward, expected, "full scan");
     const backward: Pair[] = [];
     for await (const pair of engine.scan({ reverse: true })) backward.push(pair);
-    this.expectPairs(backward, [...wanted].reverse(), "full scan backward");
-    const keys = [...sight.state.keys()];
+    this.expectPairs(backward, [...expected].reverse(), "full scan backward");
+    const keys = [...view.state.keys()];
     const values = await engine.getMany(keys.map(bytesOf));
     for (const [i, key] of keys.entries()) {
-      this.expectValue(values[i], valueIn(sight, key), `getMany of everything, ${shown(key)}`);
+      this.expectValue(values[i], valueIn(view, key), `getMany of everything, ${hexPreview(key)}`);
     }
   }
 
   async verify(): Promise<void> {
-    const report = await verifyDatabase(this.disk, home);
+    const report = await verifyDatabase(this.disk, databasePath);
     if (!report.ok) throw new Error(`verify: ${JSON.stringify(report.problems)}`);
   }
 
-  expectValue(actual: Uint8Array | undefined, wanted: Uint8Array | undefined, what: string): void {
+  expectValue(
+    actual: Uint8Array | undefined,
+    expected: Uint8Array | undefined,
+    what: string,
+  ): void {
     const same =
-      actual === undefined || wanted === undefined
-        ? actual === wanted
-        : Buffer.compare(actual, wanted) === 0;
-    if (!same) throw new Error(`${what}: got ${shown(actual)}, want ${shown(wanted)}`);
+      actual === undefined || expected === undefined
+        ? actual === expected
+        : Buffer.compare(actual, expected) === 0;
+    if (!same) throw new Error(`${what}: got ${hexPreview(actual)}, want ${hexPreview(expected)}`);
   }
 
   expectPairs(
     actual: readonly Pair[],
-    wanted: readonly (readonly [string, Uint8Array])[],
+    expected: readonly (readonly [string, Uint8Array])[],
     what: string,
   ): void {
-    for (let i = 0; i < Math.max(actual.length, wanted.length); i++) {
+    for (let i = 0; i < Math.max(actual.length, expected.length); i++) {
       const key = actual[i] === undefined ? undefined : textOf(actual[i]![0]);
-      const want = wanted[i];
+      const want = expected[i];
       if (key !== want?.[0]) {
-        throw new Error(`${what}: key ${i} is ${shown(key)}, want ${shown(want?.[0])}`);
+        throw new Error(`${what}: key ${i} is ${hexPreview(key)}, want ${hexPreview(want?.[0])}`);
       }
-      this.expectValue(actual[i]![1], want![1], `${what}: value ${i}, of ${shown(key)}`);
+      this.expectValue(actual[i]![1], want![1], `${what}: value ${i}, of ${hexPreview(key)}`);
     }
   }
 
   /** Retains a returned buffer so that `compareAll` can check that it was not overwritten. */
-  keep(actual: Uint8Array, wanted: Uint8Array): void {
-    this.#kept.push([actual, wanted]);
-    if (this.#kept.length > 200) this.#kept = this.#kept.slice(-100);
+  retain(actual: Uint8Array, expected: Uint8Array): void {
+    this.#retained.push([actual, expected]);
+    if (this.#retained.length > 200) this.#retained = this.#retained.slice(-100);
   }
 
   /** Never reuses a name, because a power failure can restore deleted files. */
@@ -256,11 +263,11 @@ export class ModelDriver {
     return `/copy-${this.#directories}`;
   }
 
-  makeRoomIn(list: readonly unknown[]): boolean {
-    return list.length < opensMax;
+  hasCapacity(list: readonly unknown[]): boolean {
+    return list.length < openHandlesMax;
   }
 
-  anyOf<T>(list: readonly T[], random: () => number): T | undefined {
+  pickFrom<T>(list: readonly T[], random: () => number): T | undefined {
     return list[pick(random, list.length)];
   }
 
@@ -281,15 +288,15 @@ export class ModelDriver {
     for (const { snapshot } of this.snapshots.splice(0)) await snapshot.close();
   }
 
-  #slow(): void {
+  #applyReadDelay(): void {
     if (this.preset.slowReadMs !== undefined)
       this.disk.slowReads(this.preset.slowReadMs, this.clock);
   }
 }
 
-function isSame(wanted: readonly [string, Uint8Array][], found: ReadonlyMap<string, Uint8Array>) {
-  if (wanted.length !== found.size) return false;
-  return wanted.every(([key, value]) => {
+function isSame(expected: readonly [string, Uint8Array][], found: ReadonlyMap<string, Uint8Array>) {
+  if (expected.length !== found.size) return false;
+  return expected.every(([key, value]) => {
     const other = found.get(key);
     return other !== undefined && Buffer.compare(value, other) === 0;
   });

@@ -4,24 +4,24 @@
  */
 import { destroyDatabase } from "../../native-free-engine/destroy.ts";
 import type { ModelDriver } from "./model-driver.ts";
-import { bytesOf, shown, valueIn } from "./model-oracle.ts";
+import { bytesOf, hexPreview, valueIn } from "./model-oracle.ts";
 import * as reads from "./model-reads.ts";
 import {
-  inFlight,
+  awaitWrite,
   issueBatch,
+  issueBurst,
   issueDelete,
+  issueInFlight,
   issuePut,
-  issueSome,
   type Random,
-  settle,
-  ttl,
+  randomTtl,
 } from "./model-writes.ts";
 import { pick } from "./random.ts";
 
 type Operation = (driver: ModelDriver, random: Random) => Promise<void> | void;
 
 /** Relative frequency of each operation. Presets can override it. */
-export const usualWeights: Readonly<Record<string, number>> = {
+export const defaultWeights: Readonly<Record<string, number>> = {
   put: 60,
   delete: 15,
   expiring: 5,
@@ -54,10 +54,10 @@ export const usualWeights: Readonly<Record<string, number>> = {
 };
 
 export const operations: Readonly<Record<string, Operation>> = {
-  put: (driver, random) => settle(driver, issuePut(driver, random)),
-  delete: (driver, random) => settle(driver, issueDelete(driver, random)),
-  expiring: (driver, random) => settle(driver, issuePut(driver, random, ttl(random))),
-  batch: (driver, random) => settle(driver, issueBatch(driver, random)),
+  put: (driver, random) => awaitWrite(driver, issuePut(driver, random)),
+  delete: (driver, random) => awaitWrite(driver, issueDelete(driver, random)),
+  expiring: (driver, random) => awaitWrite(driver, issuePut(driver, random, randomTtl(random))),
+  batch: (driver, random) => awaitWrite(driver, issueBatch(driver, random)),
   burst,
   advance: (driver, random) => driver.clock.advanceWall(1 + pick(random, 400)),
   get: reads.get,
@@ -76,19 +76,19 @@ export const operations: Readonly<Record<string, Operation>> = {
     driver.markDurable();
   },
   async compact(driver, random) {
-    await driver.engine.compact(reads.rangeOf(reads.askedBy(driver, random)));
+    await driver.engine.compact(reads.rangeOf(reads.randomBounds(driver, random)));
     driver.markDurable();
   },
   compactBeside(driver, random) {
-    if (!driver.makeRoomIn(driver.asides)) return;
-    const compacting = driver.engine.compact(reads.rangeOf(reads.askedBy(driver, random)));
+    if (!driver.hasCapacity(driver.backgroundTasks)) return;
+    const compacting = driver.engine.compact(reads.rangeOf(reads.randomBounds(driver, random)));
     compacting.catch(() => {});
-    driver.asides.push(compacting);
+    driver.backgroundTasks.push(compacting);
   },
   idle: (driver, random) => driver.clock.sleep(1 + pick(random, 200)),
-  checkpoint: copyAndCompare,
+  checkpoint: checkpointAndCompare,
   async openReader(driver) {
-    if (!driver.makeRoomIn(driver.readers)) return;
+    if (!driver.hasCapacity(driver.readers)) return;
     const engine = await driver.openAt("/db", { readOnly: true });
     driver.readers.push({ engine, state: driver.state });
   },
@@ -98,17 +98,17 @@ export const operations: Readonly<Record<string, Operation>> = {
   },
   async compareAll(driver) {
     await driver.compareAll();
-    await driver.settleAsides();
+    await driver.awaitBackgroundTasks();
   },
   reopen: (driver) => driver.reopen([]),
-  reopenInFlight: (driver, random) => driver.reopen(issueSome(driver, random)),
+  reopenInFlight: (driver, random) => driver.reopen(issueBurst(driver, random)),
   async kill(driver, random) {
-    const unanswered = await inFlight(driver, random);
-    await driver.crash({ survival: 1, random }, unanswered);
+    const unacked = await issueInFlight(driver, random);
+    await driver.crash({ survival: 1, random }, unacked);
   },
   async power(driver, random) {
-    const unanswered = await inFlight(driver, random);
-    await driver.crash({ survival: [0, 0.5, 0.9][pick(random, 3)]!, random }, unanswered);
+    const unacked = await issueInFlight(driver, random);
+    await driver.crash({ survival: [0, 0.5, 0.9][pick(random, 3)]!, random }, unacked);
   },
 };
 
@@ -116,27 +116,29 @@ export const operations: Readonly<Record<string, Operation>> = {
  * Issues concurrent writes. A read during them must return the old value or one of the new values.
  */
 async function burst(driver: ModelDriver, random: Random): Promise<void> {
-  const issued = issueSome(driver, random);
+  const issued = issueBurst(driver, random);
   if (pick(random, 2) === 0) await undefined;
   const key = driver.preset.key(random);
   const seen = driver.engine.getSync(bytesOf(key));
-  const possible = [valueIn(driver.present, key)];
+  const possible = [valueIn(driver.currentView, key)];
   for (const change of issued.flatMap((one) => one.changes)) {
     if (change.key === key) possible.push(change.stored?.value);
   }
-  if (!possible.some((value) => shown(value) === shown(seen))) {
-    throw new Error(`getSync in a burst: ${shown(key)} has unexpected value ${shown(seen)}`);
+  if (!possible.some((value) => hexPreview(value) === hexPreview(seen))) {
+    throw new Error(
+      `getSync in a burst: ${hexPreview(key)} has unexpected value ${hexPreview(seen)}`,
+    );
   }
-  for (const one of issued) await settle(driver, one);
+  for (const one of issued) await awaitWrite(driver, one);
 }
 
-async function copyAndCompare(driver: ModelDriver, random: Random): Promise<void> {
+async function checkpointAndCompare(driver: ModelDriver, random: Random): Promise<void> {
   const directory = driver.freshDirectory();
   const copying = driver.engine.checkpoint(directory);
   const state = driver.state;
   const racing = pick(random, 2) === 0 ? issuePut(driver, random) : undefined;
   await copying;
-  if (racing !== undefined) await settle(driver, racing);
+  if (racing !== undefined) await awaitWrite(driver, racing);
   const copy = await driver.openAt(directory, {});
   const time = driver.clock.now();
   const states = racing === undefined ? [state] : [state, driver.state];

@@ -13,7 +13,7 @@ export interface Stored {
 export type State = ReadonlyMap<string, Stored>;
 
 /** A state and the time used to evaluate expiry. */
-export interface Sight {
+export interface OracleView {
   readonly state: State;
   readonly time: number;
 }
@@ -24,7 +24,7 @@ export interface Change {
   readonly stored: Stored | undefined;
 }
 
-export interface ScanAsked {
+export interface OracleBounds {
   readonly gt?: string;
   readonly gte?: string;
   readonly lt?: string;
@@ -32,7 +32,7 @@ export interface ScanAsked {
   readonly reverse?: boolean;
 }
 
-export function applied(state: State, changes: readonly Change[]): State {
+export function withChanges(state: State, changes: readonly Change[]): State {
   const next = new Map(state);
   for (const { key, stored } of changes) {
     if (stored === undefined) next.delete(key);
@@ -41,28 +41,28 @@ export function applied(state: State, changes: readonly Change[]): State {
   return next;
 }
 
-export function valueIn({ state, time }: Sight, key: string): Uint8Array | undefined {
+export function valueIn({ state, time }: OracleView, key: string): Uint8Array | undefined {
   const stored = state.get(key);
   return stored === undefined || stored.expiry <= time ? undefined : stored.value;
 }
 
 /** Visible entries within the bounds, in the direction of the scan. */
-export function pairsIn(sight: Sight, asked: ScanAsked): [string, Uint8Array][] {
+export function pairsIn(view: OracleView, bounds: OracleBounds): [string, Uint8Array][] {
   const pairs: [string, Uint8Array][] = [];
-  for (const key of [...sight.state.keys()].sort(byCodes)) {
-    const value = valueIn(sight, key);
-    if (value !== undefined && isWithin(key, asked)) pairs.push([key, value]);
+  for (const key of [...view.state.keys()].sort(compareStrings)) {
+    const value = valueIn(view, key);
+    if (value !== undefined && isWithin(key, bounds)) pairs.push([key, value]);
   }
-  return asked.reverse === true ? pairs.reverse() : pairs;
+  return bounds.reverse === true ? pairs.reverse() : pairs;
 }
 
 /** `gte` takes precedence over `gt`, and `lte` over `lt`. */
-export function isWithin(key: string, { gt, gte, lt, lte }: ScanAsked): boolean {
+export function isWithin(key: string, { gt, gte, lt, lte }: OracleBounds): boolean {
   if (gte !== undefined ? key < gte : gt !== undefined && key <= gt) return false;
   return lte !== undefined ? key <= lte : lt === undefined || key < lt;
 }
 
-function byCodes(a: string, b: string): number {
+function compareStrings(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }
 
@@ -75,7 +75,7 @@ export function textOf(key: Uint8Array): string {
 }
 
 /** Formats up to 24 bytes as hex for error messages. */
-export function shown(bytes: string | Uint8Array | undefined): string {
+export function hexPreview(bytes: string | Uint8Array | undefined): string {
   if (bytes === undefined) return "nothing";
   const all = typeof bytes === "string" ? bytesOf(bytes) : bytes;
   const hex = Buffer.from(all.subarray(0, 24)).toString("hex");

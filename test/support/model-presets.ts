@@ -20,7 +20,7 @@ export interface Preset {
   /** Overrides of `defaultWeights`. */
   readonly weights?: Readonly<Record<string, number>>;
   /** Relative cost of a step. The step count is divided by it. */
-  readonly effort?: number;
+  readonly stepCost?: number;
 }
 
 const tiny = {
@@ -115,7 +115,7 @@ export const presets: readonly Preset[] = [
     key: numbered(12),
     valueBytes: (random) =>
       [0, 1, 15 << 10, 16 << 10, 17 << 10, 1 << 20, 1.2 * 2 ** 20][pick(random, 7)]!,
-    effort: 6,
+    stepCost: 6,
   },
   {
     name: "keys from 0 to 64 KiB",
@@ -125,7 +125,7 @@ export const presets: readonly Preset[] = [
       "k".repeat(Math.max(0, longLengths[pick(random, longLengths.length)]! - 1)) +
       String.fromCharCode(97 + pick(random, 3)).repeat(pick(random, 4) === 0 ? 0 : 1),
     valueBytes: upTo(50),
-    effort: 3,
+    stepCost: 3,
   },
   {
     name: "one long prefix",
@@ -161,7 +161,7 @@ export const presets: readonly Preset[] = [
     key: numbered(60),
     valueBytes: upTo(100),
     slowReadMs: 5,
-    effort: 3,
+    stepCost: 3,
   },
   {
     name: "every write synced, a manifest for every change",

@@ -1,54 +1,61 @@
 /** Read operations of the model test: point reads and scans, with and without snapshots. */
 import type { Range } from "../../native-free-engine/api.ts";
 import type { ModelDriver, OpenScan } from "./model-driver.ts";
-import { bytesOf, pairsIn, type ScanAsked, type Sight, shown, valueIn } from "./model-oracle.ts";
-import { input, issuePut, type Random, scribble, settle } from "./model-writes.ts";
+import {
+  bytesOf,
+  hexPreview,
+  type OracleBounds,
+  type OracleView,
+  pairsIn,
+  valueIn,
+} from "./model-oracle.ts";
+import { awaitWrite, issuePut, keyInput, overwriteBuffers, type Random } from "./model-writes.ts";
 import { pick } from "./random.ts";
 
 export async function get(driver: ModelDriver, random: Random): Promise<void> {
-  const { snapshot, sight } = viewBy(driver, random);
+  const { snapshot, sight: view } = randomView(driver, random);
   for (let left = 1 + pick(random, 4); left > 0; left--) {
-    const key = askedKey(driver, random);
-    const bytes = input(key, random);
-    const wanted = valueIn(sight, key);
-    const answer = driver.engine.get(bytes, { snapshot });
-    scribble(bytes);
-    const value = await answer;
-    driver.expectValue(value, wanted, `get ${shown(key)}`);
-    driver.expectValue(driver.engine.getSync(bytesOf(key), { snapshot }), wanted, "getSync");
-    if (value !== undefined && wanted !== undefined) driver.keep(value, wanted);
+    const key = randomReadKey(driver, random);
+    const bytes = keyInput(key, random);
+    const expected = valueIn(view, key);
+    const result = driver.engine.get(bytes, { snapshot });
+    overwriteBuffers(bytes);
+    const value = await result;
+    driver.expectValue(value, expected, `get ${hexPreview(key)}`);
+    driver.expectValue(driver.engine.getSync(bytesOf(key), { snapshot }), expected, "getSync");
+    if (value !== undefined && expected !== undefined) driver.retain(value, expected);
   }
 }
 
 export async function getMany(driver: ModelDriver, random: Random): Promise<void> {
-  const { snapshot, sight } = viewBy(driver, random);
+  const { snapshot, sight: view } = randomView(driver, random);
   const count = pick(random, 10) === 0 ? 300 : pick(random, 20);
-  const keys = Array.from({ length: count }, () => askedKey(driver, random));
+  const keys = Array.from({ length: count }, () => randomReadKey(driver, random));
   const asked = driver.engine.getMany(keys.map(bytesOf), { snapshot });
   // getMany must not see a write issued after the call.
   const racing = issuePut(driver, random);
   const values = await asked;
-  await settle(driver, racing);
+  await awaitWrite(driver, racing);
   for (const [i, key] of keys.entries()) {
-    driver.expectValue(values[i], valueIn(sight, key), `getMany ${shown(key)}`);
+    driver.expectValue(values[i], valueIn(view, key), `getMany ${hexPreview(key)}`);
   }
 }
 
 export async function has(driver: ModelDriver, random: Random): Promise<void> {
-  const { snapshot, sight } = viewBy(driver, random);
-  const key = askedKey(driver, random);
-  const answer = await driver.engine.has(bytesOf(key), { snapshot });
-  if (answer !== (valueIn(sight, key) !== undefined))
-    throw new Error(`has ${shown(key)}: ${answer}`);
+  const { snapshot, sight: view } = randomView(driver, random);
+  const key = randomReadKey(driver, random);
+  const result = await driver.engine.has(bytesOf(key), { snapshot });
+  if (result !== (valueIn(view, key) !== undefined))
+    throw new Error(`has ${hexPreview(key)}: ${result}`);
 }
 
 export async function getWhileWriting(driver: ModelDriver, random: Random): Promise<void> {
   const issued = issuePut(driver, random);
   await issued.promise;
   const { key, stored } = issued.changes[0]!;
-  const answer = driver.engine.get(bytesOf(key));
+  const result = driver.engine.get(bytesOf(key));
   const erased = driver.engine.delete(bytesOf(key));
-  driver.expectValue(await answer, stored!.value, `get ${shown(key)} before its deletion`);
+  driver.expectValue(await result, stored!.value, `get ${hexPreview(key)} before its deletion`);
   await erased;
   driver.acknowledge(issued);
   const changes = [{ key, stored: undefined }];
@@ -56,52 +63,52 @@ export async function getWhileWriting(driver: ModelDriver, random: Random): Prom
 }
 
 export async function scan(driver: ModelDriver, random: Random): Promise<void> {
-  const { snapshot, sight } = viewBy(driver, random);
-  const asked = askedBy(driver, random);
+  const { snapshot, sight: view } = randomView(driver, random);
+  const asked = randomBounds(driver, random);
   const limit = pick(random, 3) === 0 ? pick(random, 20) : -1;
-  const wanted = pairsIn(sight, asked).slice(0, limit < 0 ? undefined : limit);
+  const expected = pairsIn(view, asked).slice(0, limit < 0 ? undefined : limit);
   const values = pick(random, 4) > 0;
   const { reverse } = asked;
   const opened = driver.engine.scan({ ...rangeOf(asked), reverse, limit, snapshot, values });
   const pairs = [];
   for await (const pair of opened) pairs.push(pair);
-  const shownValues = wanted.map(([key, value]) => [key, values ? value : none] as const);
-  driver.expectPairs(pairs, shownValues, `scan ${describe(asked)}`);
+  const expectedPairs = expected.map(([key, value]) => [key, values ? value : none] as const);
+  driver.expectPairs(pairs, expectedPairs, `scan ${describe(asked)}`);
 }
 
 export function openScan(driver: ModelDriver, random: Random): void {
-  if (!driver.makeRoomIn(driver.scans)) return;
-  const { snapshot, sight } = viewBy(driver, random);
-  const asked = askedBy(driver, random);
+  if (!driver.hasCapacity(driver.scans)) return;
+  const { snapshot, sight: view } = randomView(driver, random);
+  const bounds = randomBounds(driver, random);
   const limit = pick(random, 3) === 0 ? pick(random, 40) : -1;
-  const all = pairsIn(sight, asked);
-  const { reverse } = asked;
-  const opened = driver.engine.scan({ ...rangeOf(asked), reverse, limit, snapshot });
+  const all = pairsIn(view, bounds);
+  const { reverse } = bounds;
+  const opened = driver.engine.scan({ ...rangeOf(bounds), reverse, limit, snapshot });
   const left = limit < 0 ? Number.POSITIVE_INFINITY : limit;
-  driver.scans.push({ scan: opened, asked, all, rest: all, left });
+  driver.scans.push({ scan: opened, bounds, all, rest: all, left });
 }
 
 export async function readScan(driver: ModelDriver, random: Random): Promise<void> {
-  const open = driver.anyOf(driver.scans, random);
+  const open = driver.pickFrom(driver.scans, random);
   if (open === undefined) return;
   const count = 1 + pick(random, 30);
   const pairs = await open.scan.nextMany(count);
-  const wanted = open.rest.slice(0, Math.min(count, open.left));
-  driver.expectPairs(pairs, wanted, `nextMany(${count}) of ${describe(open.asked)}`);
-  for (const [i, [, value]] of pairs.entries()) driver.keep(value, wanted[i]![1]);
-  open.rest = open.rest.slice(wanted.length);
-  open.left -= wanted.length;
+  const expected = open.rest.slice(0, Math.min(count, open.left));
+  driver.expectPairs(pairs, expected, `nextMany(${count}) of ${describe(open.bounds)}`);
+  for (const [i, [, value]] of pairs.entries()) driver.retain(value, expected[i]![1]);
+  open.rest = open.rest.slice(expected.length);
+  open.left -= expected.length;
 }
 
 export function seekScan(driver: ModelDriver, random: Random): void {
-  const open: OpenScan | undefined = driver.anyOf(driver.scans, random);
+  const open: OpenScan | undefined = driver.pickFrom(driver.scans, random);
   if (open === undefined) return;
-  const target = askedKey(driver, random);
-  const bytes = input(target, random);
+  const target = randomReadKey(driver, random);
+  const bytes = keyInput(target, random);
   open.scan.seek(bytes);
-  scribble(bytes);
+  overwriteBuffers(bytes);
   const from = open.all.findIndex(([key]) =>
-    open.asked.reverse === true ? key <= target : key >= target,
+    open.bounds.reverse === true ? key <= target : key >= target,
   );
   open.rest = from < 0 ? [] : open.all.slice(from);
 }
@@ -113,8 +120,8 @@ export async function closeScan(driver: ModelDriver, random: Random): Promise<vo
 }
 
 export function takeSnapshot(driver: ModelDriver): void {
-  if (!driver.makeRoomIn(driver.snapshots)) return;
-  driver.snapshots.push({ snapshot: driver.engine.snapshot(), sight: driver.present });
+  if (!driver.hasCapacity(driver.snapshots)) return;
+  driver.snapshots.push({ snapshot: driver.engine.snapshot(), view: driver.currentView });
 }
 
 export async function closeSnapshot(driver: ModelDriver, random: Random): Promise<void> {
@@ -123,14 +130,14 @@ export async function closeSnapshot(driver: ModelDriver, random: Random): Promis
 }
 
 /** Picks the current state or an open snapshot. */
-function viewBy(driver: ModelDriver, random: Random) {
-  const held = pick(random, 2) === 0 ? driver.anyOf(driver.snapshots, random) : undefined;
-  const sight: Sight = held?.sight ?? driver.present;
-  return { snapshot: held?.snapshot, sight };
+function randomView(driver: ModelDriver, random: Random) {
+  const held = pick(random, 2) === 0 ? driver.pickFrom(driver.snapshots, random) : undefined;
+  const view: OracleView = held?.view ?? driver.currentView;
+  return { snapshot: held?.snapshot, sight: view };
 }
 
 /** Returns a key of the preset or a neighbouring key. */
-function askedKey(driver: ModelDriver, random: Random): string {
+function randomReadKey(driver: ModelDriver, random: Random): string {
   const key = driver.preset.key(random);
   switch (pick(random, 12)) {
     case 0:
@@ -146,15 +153,17 @@ function askedKey(driver: ModelDriver, random: Random): string {
   }
 }
 
-export function askedBy(driver: ModelDriver, random: Random): ScanAsked {
-  const asked: { -readonly [Name in keyof ScanAsked]: ScanAsked[Name] } = {};
-  if (pick(random, 2) === 0) asked[pick(random, 2) === 0 ? "gt" : "gte"] = askedKey(driver, random);
-  if (pick(random, 2) === 0) asked[pick(random, 2) === 0 ? "lt" : "lte"] = askedKey(driver, random);
+export function randomBounds(driver: ModelDriver, random: Random): OracleBounds {
+  const asked: { -readonly [Name in keyof OracleBounds]: OracleBounds[Name] } = {};
+  if (pick(random, 2) === 0)
+    asked[pick(random, 2) === 0 ? "gt" : "gte"] = randomReadKey(driver, random);
+  if (pick(random, 2) === 0)
+    asked[pick(random, 2) === 0 ? "lt" : "lte"] = randomReadKey(driver, random);
   if (pick(random, 2) === 0) asked.reverse = true;
   return asked;
 }
 
-export function rangeOf({ gt, gte, lt, lte }: ScanAsked): Range {
+export function rangeOf({ gt, gte, lt, lte }: OracleBounds): Range {
   return {
     ...(gt === undefined ? {} : { gt: bytesOf(gt) }),
     ...(gte === undefined ? {} : { gte: bytesOf(gte) }),
@@ -163,10 +172,10 @@ export function rangeOf({ gt, gte, lt, lte }: ScanAsked): Range {
   };
 }
 
-function describe(asked: ScanAsked): string {
+function describe(asked: OracleBounds): string {
   const bounds = (["gt", "gte", "lt", "lte"] as const)
     .filter((name) => asked[name] !== undefined)
-    .map((name) => `${name} ${shown(asked[name])}`);
+    .map((name) => `${name} ${hexPreview(asked[name])}`);
   return [...bounds, asked.reverse === true ? "backward" : "forward"].join(", ");
 }
 

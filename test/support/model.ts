@@ -1,6 +1,6 @@
 /** Runs random operations against the engine and the oracle, and shrinks any failing sequence. */
 import { ModelDriver } from "./model-driver.ts";
-import { operations, usualWeights } from "./model-operations.ts";
+import { defaultWeights, operations } from "./model-operations.ts";
 import type { Preset } from "./model-presets.ts";
 import { randomFrom } from "./random.ts";
 
@@ -9,11 +9,11 @@ export interface Step {
   readonly seed: number;
 }
 
-const shrinkMs = 15_000;
+const shrinkTimeoutMs = 15_000;
 
-export function stepsFor(preset: Preset, seed: number, count: number): Step[] {
+export function generateSteps(preset: Preset, seed: number, count: number): Step[] {
   const random = randomFrom(seed);
-  const weights = Object.entries({ ...usualWeights, ...preset.weights });
+  const weights = Object.entries({ ...defaultWeights, ...preset.weights });
   const total = weights.reduce((sum, [, weight]) => sum + weight, 0);
   return Array.from({ length: count }, () => {
     let left = random() * total;
@@ -27,7 +27,7 @@ export function stepsFor(preset: Preset, seed: number, count: number): Step[] {
 }
 
 /** Returns the first error and its step index, or undefined on success. */
-export async function failureOf(
+export async function findFailure(
   preset: Preset,
   steps: readonly Step[],
 ): Promise<{ readonly at: number; readonly error: unknown } | undefined> {
@@ -50,11 +50,11 @@ export async function failureOf(
 
 /** Runs `count` random steps. On failure, throws an error that lists the shrunk sequence. */
 export async function checkModel(preset: Preset, seed: number, count: number): Promise<void> {
-  const steps = stepsFor(preset, seed, count);
-  const failure = await failureOf(preset, steps);
+  const steps = generateSteps(preset, seed, count);
+  const failure = await findFailure(preset, steps);
   if (failure === undefined) return;
   const shrunk = await shrink(preset, steps.slice(0, failure.at + 1));
-  const again = (await failureOf(preset, shrunk)) ?? failure;
+  const again = (await findFailure(preset, shrunk)) ?? failure;
   const list = shrunk.map((step) => `  ["${step.name}", ${step.seed}]`).join(",\n");
   throw new Error(
     `${preset.name}: ${String(again.error)}\n` +
@@ -65,13 +65,13 @@ export async function checkModel(preset: Preset, seed: number, count: number): P
 
 /** Removes progressively smaller chunks of steps as long as the sequence still fails. */
 async function shrink(preset: Preset, failing: readonly Step[]): Promise<readonly Step[]> {
-  const until = performance.now() + shrinkMs;
+  const until = performance.now() + shrinkTimeoutMs;
   let steps = failing;
   for (let size = Math.ceil(steps.length / 2); size >= 1; size = Math.floor(size / 2)) {
     for (let at = 0; at < steps.length; ) {
       if (performance.now() > until) return steps;
       const fewer = [...steps.slice(0, at), ...steps.slice(at + size)];
-      const failure = await failureOf(preset, fewer);
+      const failure = await findFailure(preset, fewer);
       if (failure === undefined) at += size;
       else steps = fewer.slice(0, failure.at + 1);
     }

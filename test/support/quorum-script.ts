@@ -5,7 +5,7 @@
 
 import type { ReplicaStatus } from "../../src/core/messages.ts";
 import { emptyContext } from "../../src/core/versions/versions.ts";
-import { keyNamed, QuorumWorld, type WorldOptions } from "./quorum-world.ts";
+import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "./quorum-world.ts";
 
 type Words = readonly string[];
 
@@ -13,80 +13,83 @@ type Words = readonly string[];
 export function replay(input: string): string {
   const lines = input.split("\n").filter((line) => line !== "" && !line.startsWith("#"));
   const [head = "", ...rest] = lines;
-  const world = new QuorumWorld(optionsOf(head));
+  const cluster = new QuorumCluster(parseHeader(head));
   for (const line of rest) {
-    world.log.push(`${line}:`);
+    cluster.log.push(`${line}:`);
     const [verb = "", ...words] = line.split(" ");
     const action = actions[verb];
     if (action === undefined) throw new Error(`unknown action ${verb} in "${line}"`);
-    const before = world.log.length;
-    action(world, words);
-    world.settle();
-    for (let at = before; at < world.log.length; at++) world.log[at] = `  ${world.log[at]}`;
-    if (before === world.log.length) world.log.pop();
+    const before = cluster.log.length;
+    action(cluster, words);
+    cluster.drain();
+    for (let at = before; at < cluster.log.length; at++) cluster.log[at] = `  ${cluster.log[at]}`;
+    if (before === cluster.log.length) cluster.log.pop();
   }
-  return `${world.log.join("\n")}\n`;
+  return `${cluster.log.join("\n")}\n`;
 }
 
-const actions: Readonly<Record<string, (world: QuorumWorld, words: Words) => void>> = {
+const actions: Readonly<Record<string, (cluster: QuorumCluster, words: Words) => void>> = {
   /** put n1 cart milk [w=2] [strict] [seen]. `seen` passes the context of the last result. */
-  put(world, [node, key = "", value = "", ...flags]) {
-    write(world, { node, key, value, flags });
+  put(cluster, [node, key = "", value = "", ...flags]) {
+    write(cluster, { node, key, value, flags });
   },
-  delete(world, [node, key = "", ...flags]) {
-    write(world, { node, key, value: undefined, flags });
+  delete(cluster, [node, key = "", ...flags]) {
+    write(cluster, { node, key, value: undefined, flags });
   },
-  get(world, [node, key = "", ...flags]) {
-    const { strict, deadlineMs, numbers } = optionsIn(flags);
-    const more = { r: numbers["r"], strict, deadlineMs };
-    world.request(id(node), world.get(keyNamed(key), more));
+  get(cluster, [node, key = "", ...flags]) {
+    const { strict, deadlineMs, numbers } = parseFlags(flags);
+    const overrides = { r: numbers["r"], strict, deadlineMs };
+    cluster.request(nodeId(node), cluster.get(keyNamed(key), overrides));
   },
-  down: (world, nodes) => {
-    for (const node of nodes) world.down(id(node));
+  down: (cluster, nodes) => {
+    for (const node of nodes) cluster.down(nodeId(node));
   },
-  up: (world, nodes) => {
-    for (const node of nodes) world.up(id(node));
+  up: (cluster, nodes) => {
+    for (const node of nodes) cluster.up(nodeId(node));
   },
   /** thinks n1 n2 dead|live */
-  thinks(world, [node, other, state]) {
-    const { dead } = world.node(id(node));
-    if (state === "dead") dead.add(id(other));
-    else dead.delete(id(other));
+  thinks(cluster, [node, other, state]) {
+    const { dead } = cluster.node(nodeId(node));
+    if (state === "dead") dead.add(nodeId(other));
+    else dead.delete(nodeId(other));
   },
   /** lose|hold|open n1 > n2 */
-  lose: (world, [from, , to]) => world.link(id(from), id(to), "lost"),
-  hold: (world, [from, , to]) => world.link(id(from), id(to), "held"),
-  open: (world, [from, , to]) => world.link(id(from), id(to), "open"),
-  wait: (world, [ms]) => world.wait(Number(ms)),
+  lose: (cluster, [from, , to]) => cluster.link(nodeId(from), nodeId(to), "lost"),
+  hold: (cluster, [from, , to]) => cluster.link(nodeId(from), nodeId(to), "held"),
+  open: (cluster, [from, , to]) => cluster.link(nodeId(from), nodeId(to), "open"),
+  wait: (cluster, [ms]) => cluster.wait(Number(ms)),
   /** disk n1 stops|resumes|fails CODE|works|is-full-of-hints */
-  disk(world, [node, what, code]) {
-    const { store } = world.node(id(node));
+  disk(cluster, [node, what, code]) {
+    const { store } = cluster.node(nodeId(node));
     if (what === "is-full-of-hints") store.isFullOfHints = true;
-    else if (what === "stops") store.isStopped = true;
+    else if (what === "stops") store.isSyncPaused = true;
     else if (what === "resumes") store.resume();
     else store.failure = what === "fails" ? code : undefined;
   },
-  standing(world, [node, standing]) {
-    world.node(id(node)).standing = standing as ReplicaStatus;
+  standing(cluster, [node, standing]) {
+    cluster.node(nodeId(node)).standing = standing as ReplicaStatus;
   },
-  latency(world, [node, other, ms]) {
-    world.node(id(node)).latencies.set(id(other), Number(ms));
+  latency(cluster, [node, other, ms]) {
+    cluster.node(nodeId(node)).latencies.set(nodeId(other), Number(ms));
   },
 };
 
 function write(
-  world: QuorumWorld,
-  wish: { node: string | undefined; key: string; value: string | undefined; flags: Words },
+  cluster: QuorumCluster,
+  request: { node: string | undefined; key: string; value: string | undefined; flags: Words },
 ): void {
-  const { strict, deadlineMs, numbers, isSeen } = optionsIn(wish.flags);
-  const last = world.results.at(-1);
+  const { strict, deadlineMs, numbers, isSeen } = parseFlags(request.flags);
+  const last = cluster.results.at(-1);
   const context = isSeen && last !== undefined && "context" in last ? last.context : emptyContext;
-  const more = { w: numbers["w"], strict, deadlineMs, context };
-  world.request(id(wish.node), world.put(keyNamed(wish.key), wish.value, more));
+  const overrides = { w: numbers["w"], strict, deadlineMs, context };
+  cluster.request(
+    nodeId(request.node),
+    cluster.put(keyNamed(request.key), request.value, overrides),
+  );
 }
 
-function optionsIn(flags: Words) {
-  const numbers: Record<string, number | undefined> = numbersIn(flags);
+function parseFlags(flags: Words) {
+  const numbers: Record<string, number | undefined> = parseNumbers(flags);
   const deadlineMs = numbers["deadline"] ?? 5_000;
   return { strict: flags.includes("strict"), isSeen: flags.includes("seen"), deadlineMs, numbers };
 }
@@ -95,25 +98,25 @@ function optionsIn(flags: Words) {
  * Parses `nodes=4 n=3 r=2 w=2 owners=n1,n2,n3 [future=n2,n3,n4] [away=n4]`. `future` lists the
  * owners after a move; `away` lists nodes in a second data centre.
  */
-function optionsOf(line: string): WorldOptions {
-  const { nodes = 3, n = 3, r = 2, w = 2 } = numbersIn(line.split(" "));
-  const owners = listIn(line, "owners") ?? [];
-  const future = listIn(line, "future");
-  const away = listIn(line, "away") ?? [];
+function parseHeader(line: string): QuorumClusterOptions {
+  const { nodes = 3, n = 3, r = 2, w = 2 } = parseNumbers(line.split(" "));
+  const owners = parseNodeList(line, "owners") ?? [];
+  const future = parseNodeList(line, "future");
+  const away = parseNodeList(line, "away") ?? [];
   return { nodes, n, r, w, owners, away, ...(future === undefined ? {} : { future }) };
 }
 
-function numbersIn(words: Words): Record<string, number> {
+function parseNumbers(words: Words): Record<string, number> {
   const pairs = words.map((word) => word.split("=")).filter((pair) => pair.length === 2);
   return Object.fromEntries(pairs.map(([name, value]) => [name, Number(value)]));
 }
 
-function listIn(line: string, name: string): number[] | undefined {
+function parseNodeList(line: string, name: string): number[] | undefined {
   const found = new RegExp(`${name}=(\\S+)`).exec(line)?.[1];
-  return found?.split(",").map(id);
+  return found?.split(",").map(nodeId);
 }
 
-function id(node: string | undefined): number {
+function nodeId(node: string | undefined): number {
   const found = /^n(\d+)$/.exec(node ?? "")?.[1];
   if (found === undefined) throw new Error(`invalid node name ${node}; expected n1, n2, ...`);
   return Number(found);

@@ -23,14 +23,14 @@ export class QuorumStore {
   readonly entries = new Map<string, Entry>();
   readonly hints = new Map<NodeId, Map<string, Entry>>();
   /** While true, writes apply but do not become durable until `resume` is called. */
-  isStopped = false;
+  isSyncPaused = false;
   /** While true, operations do not start until `resume` is called. */
   isFrozen = false;
   /** While true, new hints fail with HINTS_FULL. */
   isFullOfHints = false;
   /** If set, every operation fails with this error code. */
   failure: string | undefined;
-  readonly #held: (() => void)[] = [];
+  readonly #deferred: (() => void)[] = [];
 
   constructor(node: NodeId) {
     this.#actor = node.toString(16).padStart(16, "0");
@@ -45,7 +45,7 @@ export class QuorumStore {
     this.entries.set(toMapKey(entry.key), { key: entry.key, versions });
   }
 
-  keep(targets: readonly NodeId[], { key, versions }: Entry): void {
+  storeHints(targets: readonly NodeId[], { key, versions }: Entry): void {
     for (const target of targets) {
       const held = this.hints.get(target) ?? new Map<string, Entry>();
       const before = held.get(toMapKey(key))?.versions ?? noVersions;
@@ -55,14 +55,14 @@ export class QuorumStore {
   }
 
   resume(): void {
-    this.isStopped = false;
+    this.isSyncPaused = false;
     this.isFrozen = false;
-    for (const act of this.#held.splice(0)) act();
+    for (const callback of this.#deferred.splice(0)) callback();
   }
 
   run(work: StoreWork, done: Done): void {
     if (this.isFrozen) {
-      this.#held.push(() => this.run(work, done));
+      this.#deferred.push(() => this.run(work, done));
       return;
     }
     if (this.failure !== undefined) {
@@ -85,7 +85,7 @@ export class QuorumStore {
         this.#whenDurable(() => done({ kind: "merged", changed: 1, stale: 0 }));
         break;
       case "keep-hints":
-        this.keep(work.targets, work.entry);
+        this.storeHints(work.targets, work.entry);
         this.#whenDurable(() => done({ kind: "durable" }));
         break;
       case "list":
@@ -107,7 +107,7 @@ export class QuorumStore {
     }
     if (!written.isDuplicate) this.#counter += 1;
     const entry = { key, versions: written.versions };
-    if (targets.length > 0) this.keep(targets, entry);
+    if (targets.length > 0) this.storeHints(targets, entry);
     else this.entries.set(toMapKey(key), entry);
     done({ kind: "written", round: 0, ...written });
     this.#whenDurable(() => done({ kind: "durable" }));
@@ -127,8 +127,8 @@ export class QuorumStore {
     return { kind: "entries", ...page, round: 0 };
   }
 
-  #whenDurable(act: () => void): void {
-    if (this.isStopped) this.#held.push(act);
-    else act();
+  #whenDurable(callback: () => void): void {
+    if (this.isSyncPaused) this.#deferred.push(callback);
+    else callback();
   }
 }

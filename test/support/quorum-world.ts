@@ -18,7 +18,7 @@ import { Ring, type RingView } from "../../src/core/ring/ring.ts";
 import type { CausalContext, Versions } from "../../src/core/versions/versions.ts";
 import { QuorumStore } from "./quorum-store.ts";
 
-export interface WorldOptions {
+export interface QuorumClusterOptions {
   readonly nodes: number;
   readonly n: number;
   readonly r: number;
@@ -30,7 +30,7 @@ export interface WorldOptions {
   readonly tuning?: Partial<QuorumTuning>;
 }
 
-interface Letter {
+interface Envelope {
   readonly from: NodeId;
   readonly to: NodeId;
   readonly message: Message;
@@ -42,31 +42,31 @@ export class QuorumNode {
   readonly store: QuorumStore;
   readonly dead = new Set<NodeId>();
   readonly latencies = new Map<NodeId, number>();
-  readonly answers: { node: NodeId; tookMs: number }[] = [];
-  readonly missed: NodeId[] = [];
+  readonly replies: { node: NodeId; tookMs: number }[] = [];
+  readonly timeouts: NodeId[] = [];
   /** Peers that have sent no message since the request was sent to them. */
-  readonly mute = new Set<NodeId>();
+  readonly silentPeers = new Set<NodeId>();
   /** Peers with an unknown current incarnation. */
-  readonly strangers = new Set<NodeId>();
+  readonly unknownIncarnations = new Set<NodeId>();
   standing: ReplicaStatus = "current";
   /** While true, the GC watermark is not synced with peers and the replica serves no data. */
   isStarting = false;
   readonly coordinator: Coordinator;
   readonly replica: ReplicaHandler;
 
-  constructor(world: QuorumWorld, id: NodeId, { r, w, tuning }: WorldOptions) {
+  constructor(cluster: QuorumCluster, id: NodeId, { r, w, tuning }: QuorumClusterOptions) {
     this.store = new QuorumStore(id);
-    const ring = world.ringOf(id);
+    const ring = cluster.ringOf(id);
     const liveness: LivenessView = {
       isLive: (node) => node === id || !this.dead.has(node),
       latencyMs: (node) => this.latencies.get(node) ?? (node === id ? 0 : 1),
-      recordReply: (node, _now, tookMs) => this.answers.push({ node, tookMs }),
-      recordSlowRequest: (node) => this.mute.has(node),
-      recordTimeout: (node) => this.missed.push(node),
+      recordReply: (node, _now, tookMs) => this.replies.push({ node, tookMs }),
+      recordSlowRequest: (node) => this.silentPeers.has(node),
+      recordTimeout: (node) => this.timeouts.push(node),
     };
-    const parts = {
+    const deps = {
       self: id,
-      out: world.outOf(id, this),
+      out: cluster.effectSinkFor(id, this),
       ring: () => ring,
       liveness,
       r,
@@ -74,39 +74,40 @@ export class QuorumNode {
       standing: { of: () => this.standing },
       cleanup: { isWatermarkCurrent: () => !this.isStarting },
       random: seededRandom(id),
-      started: world.started,
-      startedOf: (node: NodeId) => (this.strangers.has(node) ? undefined : world.started),
+      started: cluster.started,
+      startedOf: (node: NodeId) =>
+        this.unknownIncarnations.has(node) ? undefined : cluster.started,
       share: () => 1,
       tuning: { ...quorumDefaults, ...tuning },
     };
-    this.coordinator = new Coordinator(parts);
-    this.replica = new ReplicaHandler(parts);
+    this.coordinator = new Coordinator(deps);
+    this.replica = new ReplicaHandler(deps);
   }
 }
 
 /** Maps every key to partition 0. */
-class OnePartition extends Ring {
+class SinglePartitionRing extends Ring {
   override partitionOf(): Partition {
     return 0;
   }
 }
 
-export class QuorumWorld {
+export class QuorumCluster {
   now = 1_000_000;
   /** Start time of every node. */
   readonly started = 1_000;
   readonly log: string[] = [];
   readonly results: Result[] = [];
-  readonly #options: WorldOptions;
+  readonly #options: QuorumClusterOptions;
   readonly #nodes: QuorumNode[];
   readonly #queue: (() => void)[] = [];
   readonly #links = new Map<string, Link>();
   /** Request ID of the most recently sent message. */
   lastRequest = 0;
-  readonly #held: Letter[] = [];
+  readonly #held: Envelope[] = [];
   #operations = 0;
 
-  constructor(options: WorldOptions) {
+  constructor(options: QuorumClusterOptions) {
     this.#options = options;
     this.#nodes = Array.from(
       { length: options.nodes },
@@ -140,10 +141,10 @@ export class QuorumWorld {
   link(from: NodeId, to: NodeId, state: Link): void {
     if (from !== to) this.#links.set(`${from}>${to}`, state);
     if (state !== "open") return;
-    const freed = this.#held.filter((letter) => letter.from === from && letter.to === to);
-    for (const letter of freed) {
-      this.#held.splice(this.#held.indexOf(letter), 1);
-      this.#queue.push(() => this.#deliver(letter));
+    const freed = this.#held.filter((envelope) => envelope.from === from && envelope.to === to);
+    for (const envelope of freed) {
+      this.#held.splice(this.#held.indexOf(envelope), 1);
+      this.#queue.push(() => this.#deliver(envelope));
     }
   }
 
@@ -153,11 +154,11 @@ export class QuorumWorld {
       this.results.push(result);
       this.log.push(`n${at} answers ${this.describe(result)}`);
     });
-    this.settle();
+    this.drain();
   }
 
   /** Delivers a command as if node 5 had forwarded it. */
-  forwarded(
+  receiveForwarded(
     to: NodeId,
     command: DataCommand,
     { started = this.started, receiver = this.started } = {},
@@ -167,7 +168,7 @@ export class QuorumWorld {
   }
 
   /** Delivers messages until the queue is empty. */
-  settle(): void {
+  drain(): void {
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) next();
   }
 
@@ -176,16 +177,16 @@ export class QuorumWorld {
     while (this.now < end) {
       this.now = Math.min(this.now + 10, end);
       for (const node of this.#nodes) node.coordinator.tick(this.now);
-      this.settle();
+      this.drain();
     }
   }
 
-  get(key: Key, more: Partial<DataCommand & { kind: "get" }> = {}): DataCommand {
-    const usual = { r: undefined, strict: false, deadlineMs: 5_000, trace: false };
-    return { kind: "get", key, ...usual, ...more };
+  get(key: Key, overrides: Partial<DataCommand & { kind: "get" }> = {}): DataCommand {
+    const defaults = { r: undefined, strict: false, deadlineMs: 5_000, trace: false };
+    return { kind: "get", key, ...defaults, ...overrides };
   }
 
-  put(key: Key, value: string | undefined, more: Partial<DataCommand & { kind: "put" }> = {}) {
+  put(key: Key, value: string | undefined, overrides: Partial<DataCommand & { kind: "put" }> = {}) {
     this.#operations += 1;
     const command: DataCommand & { kind: "put" } = {
       kind: "put",
@@ -198,7 +199,7 @@ export class QuorumWorld {
       strict: false,
       deadlineMs: 5_000,
       trace: false,
-      ...more,
+      ...overrides,
     };
     return command;
   }
@@ -216,7 +217,7 @@ export class QuorumWorld {
     }));
     const all = Array.from({ length: 16 }, (_, partition) => partition);
     const to = future ?? [];
-    return new OnePartition(
+    return new SinglePartitionRing(
       {
         clusterId: "5eed".repeat(8),
         generation: 1,
@@ -232,20 +233,20 @@ export class QuorumWorld {
     );
   }
 
-  outOf(self: NodeId, node: QuorumNode): EffectSink {
+  effectSinkFor(self: NodeId, node: QuorumNode): EffectSink {
     return {
       send: (to, message) => this.#send({ from: self, to, message }),
       store: (work, then) => {
         node.store.run(work, (outcome) => {
           this.#queue.push(() => {
-            const isSaid = ["durable", "merged", "failed"].includes(outcome.kind);
+            const isLogged = ["durable", "merged", "failed"].includes(outcome.kind);
             const what = outcome.kind === "failed" ? outcome.code : outcome.kind;
-            if (isSaid) this.log.push(`n${self} ${work.kind}: ${what}`);
+            if (isLogged) this.log.push(`n${self} ${work.kind}: ${what}`);
             then(outcome, this.now);
           });
         });
       },
-      notice: (notice) => this.log.push(`n${self} notes ${noticed(notice)}`),
+      notice: (notice) => this.log.push(`n${self} notes ${noticeText(notice)}`),
     };
   }
 
@@ -271,21 +272,21 @@ export class QuorumWorld {
     }
   }
 
-  #send(letter: Letter): void {
-    if ("request" in letter.message) this.lastRequest = letter.message.request;
-    const state = this.#links.get(`${letter.from}>${letter.to}`) ?? "open";
-    const fate = state === "open" ? "" : ` (${state})`;
-    this.log.push(`n${letter.from} > n${letter.to} ${messageText(letter.message)}${fate}`);
-    if (state === "open") this.#queue.push(() => this.#deliver(letter));
-    else if (state === "held") this.#held.push(letter);
+  #send(envelope: Envelope): void {
+    if ("request" in envelope.message) this.lastRequest = envelope.message.request;
+    const state = this.#links.get(`${envelope.from}>${envelope.to}`) ?? "open";
+    const suffix = state === "open" ? "" : ` (${state})`;
+    this.log.push(`n${envelope.from} > n${envelope.to} ${messageText(envelope.message)}${suffix}`);
+    if (state === "open") this.#queue.push(() => this.#deliver(envelope));
+    else if (state === "held") this.#held.push(envelope);
   }
 
-  #deliver({ from, to, message }: Letter): void {
+  #deliver({ from, to, message }: Envelope): void {
     const node = this.node(to);
     const { kind } = message;
     const isRelayed = message.kind === "write" && message.relay.length > 0;
-    const isQuestion = kind === "read" || kind === "list" || (kind === "write" && !isRelayed);
-    const receiver = isQuestion ? node.replica : node.coordinator;
+    const isReplicaRequest = kind === "read" || kind === "list" || (kind === "write" && !isRelayed);
+    const receiver = isReplicaRequest ? node.replica : node.coordinator;
     receiver.receive(this.now, from, message as ReplicaMessage);
   }
 }
@@ -348,7 +349,7 @@ function messageText(message: Message): string {
   }
 }
 
-function noticed(notice: Notice): string {
+function noticeText(notice: Notice): string {
   switch (notice.kind) {
     case "hint-kept":
       return `a hint kept for n${notice.target}`;

@@ -35,7 +35,7 @@ import {
 import { MemoryStore } from "./memory-store.ts";
 import { stubContext } from "./node-context.ts";
 
-export interface TownOptions {
+export interface ReplicaClusterOptions {
   readonly seed: number;
   readonly nodes: number;
   readonly n?: number;
@@ -47,30 +47,30 @@ export interface TownOptions {
   readonly transfers?: Partial<TransferTuning>;
 }
 
-interface Life {
+interface NodeServices {
   readonly exchanges: Exchanges;
   readonly handoff: HintedHandoff;
-  readonly standing: ReplicaState;
+  readonly replicaState: ReplicaState;
   readonly transfers: Transfers;
-  readonly filled: PeerCompleteness;
-  readonly departed: FormerOwnerCleanup;
+  readonly completeness: PeerCompleteness;
+  readonly formerOwnerCleanup: FormerOwnerCleanup;
 }
 
-interface House {
+interface ClusterNode {
   readonly id: NodeId;
   ring: Ring;
   store: MemoryStore;
   started: number;
-  life: Life | undefined;
+  services: NodeServices | undefined;
 }
 
-interface Letter {
+interface ScheduledEvent {
   readonly at: number;
   readonly to: NodeId;
-  readonly open: () => void;
+  readonly fire: () => void;
 }
 
-export class Town {
+export class ReplicaCluster {
   now = 1_000_000;
   readonly random: Random;
   readonly notices: { readonly node: NodeId; readonly notice: Notice }[] = [];
@@ -82,14 +82,14 @@ export class Town {
   readonly cuts = new Set<string>();
   /** Overrides the epoch that a node reports to its peers. */
   readonly epochs = new Map<NodeId, number>();
-  readonly #options: Required<TownOptions>;
-  readonly #houses = new Map<NodeId, House>();
-  #mail: Letter[] = [];
+  readonly #options: Required<ReplicaClusterOptions>;
+  readonly #nodes = new Map<NodeId, ClusterNode>();
+  #events: ScheduledEvent[] = [];
   #counter = 0;
   /** Part of each actor ID, because an actor that lost its writes must not be reused. */
   #wipes = 0;
 
-  constructor(options: TownOptions) {
+  constructor(options: ReplicaClusterOptions) {
     const full = {
       n: 3,
       partitions: 4,
@@ -103,62 +103,62 @@ export class Town {
     this.loss = full.loss;
     this.random = seededRandom(full.seed);
     const ids = Array.from({ length: full.nodes }, (_, i) => i + 1);
-    const state = stateOf(ids, full.n, full.partitions);
-    for (const id of ids) this.#settle(id, state);
+    const state = initialRing(ids, full.n, full.partitions);
+    for (const id of ids) this.#addNode(id, state);
   }
 
-  #settle(id: NodeId, state: RingState): void {
+  #addNode(id: NodeId, state: RingState): void {
     const store = new MemoryStore(this.#options.partitions);
-    this.#houses.set(id, { id, ring: new Ring(state, id), store, started: 0, life: undefined });
+    this.#nodes.set(id, { id, ring: new Ring(state, id), store, started: 0, services: undefined });
   }
 
   get ids(): readonly NodeId[] {
-    return [...this.#houses.keys()];
+    return [...this.#nodes.keys()];
   }
 
   store(id: NodeId): MemoryStore {
-    return this.#house(id).store;
+    return this.#node(id).store;
   }
 
-  life(id: NodeId): Life {
-    const { life } = this.#house(id);
-    if (life === undefined) throw new Error(`node ${id} is down`);
-    return life;
+  services(id: NodeId): NodeServices {
+    const { services } = this.#node(id);
+    if (services === undefined) throw new Error(`node ${id} is down`);
+    return services;
   }
 
   isUp(id: NodeId): boolean {
-    return this.#house(id).life !== undefined;
+    return this.#node(id).services !== undefined;
   }
 
   get state(): RingState {
-    return this.#house(1).ring.state;
+    return this.#node(1).ring.state;
   }
 
   start(...ids: readonly NodeId[]): void {
     for (const id of ids.length === 0 ? this.ids : ids) {
-      const house = this.#house(id);
-      house.started = this.now;
-      house.life = this.#live(house);
-      house.life.standing.start(this.now);
+      const host = this.#node(id);
+      host.started = this.now;
+      host.services = this.#createServices(host);
+      host.services.replicaState.start(this.now);
     }
   }
 
   stop(id: NodeId): void {
-    this.#house(id).life = undefined;
+    this.#node(id).services = undefined;
   }
 
   wipe(id: NodeId): void {
     this.#wipes += 1;
-    this.#house(id).store = new MemoryStore(this.#options.partitions);
+    this.#node(id).store = new MemoryStore(this.#options.partitions);
   }
 
   /** Installs a new ring on every node and creates nodes for new members. */
   change(change: (state: RingState) => Partial<RingState>): void {
     const state = { ...this.state, epoch: this.state.epoch + 1, ...change(this.state) };
-    for (const { id } of state.members) if (!this.#houses.has(id)) this.#settle(id, state);
-    for (const house of this.#houses.values()) {
-      house.ring = new Ring(state, house.id);
-      house.life?.standing.ringChanged(this.now);
+    for (const { id } of state.members) if (!this.#nodes.has(id)) this.#addNode(id, state);
+    for (const host of this.#nodes.values()) {
+      host.ring = new Ring(state, host.id);
+      host.services?.replicaState.ringChanged(this.now);
     }
   }
 
@@ -176,38 +176,38 @@ export class Town {
     const dot = { actor, counter: this.#counter };
     const context = isBlind ? emptyContext : contextOf(held);
     const entry = { key, versions: applyWrite(held, context, dot, change).versions };
-    for (const node of nodes) this.store(node).join(entry);
+    for (const node of nodes) this.store(node).mergeEntry(entry);
     return entry;
   }
 
   run(ms: number, isDone: () => boolean = () => false): void {
     for (const end = this.now + ms; this.now < end && !isDone(); ) {
       this.now += 10;
-      for (const { life } of this.#houses.values()) {
-        life?.standing.tick(this.now);
-        life?.handoff.tick(this.now);
-        life?.transfers.tick(this.now);
-        life?.exchanges.tick(this.now);
-        life?.departed.tick(this.now);
+      for (const { services } of this.#nodes.values()) {
+        services?.replicaState.tick(this.now);
+        services?.handoff.tick(this.now);
+        services?.transfers.tick(this.now);
+        services?.exchanges.tick(this.now);
+        services?.formerOwnerCleanup.tick(this.now);
       }
       // Events can schedule immediate store callbacks. Run those before the next tick.
-      for (let due = this.#due(); due.length > 0; due = this.#due()) {
-        for (const { open } of due) open();
+      for (let due = this.#takeDueEvents(); due.length > 0; due = this.#takeDueEvents()) {
+        for (const { fire } of due) fire();
       }
     }
   }
 
-  #due(): readonly Letter[] {
-    const due = this.#mail.filter(({ at }) => at <= this.now);
-    this.#mail = this.#mail.filter(({ at }) => at > this.now);
+  #takeDueEvents(): readonly ScheduledEvent[] {
+    const due = this.#events.filter(({ at }) => at <= this.now);
+    this.#events = this.#events.filter(({ at }) => at > this.now);
     return due.sort((a, b) => a.at - b.at);
   }
 
-  #live(house: House): Life {
-    const { id } = house;
+  #createServices(host: ClusterNode): NodeServices {
+    const { id } = host;
     const out: EffectSink = {
-      send: (to, message) => this.#send(house, to, message),
-      store: (work, then) => this.#store(house, () => house.store.run(work), then),
+      send: (to, message) => this.#send(host, to, message),
+      store: (work, then) => this.#store(host, () => host.store.run(work), then),
       notice: (notice) => this.notices.push({ node: id, notice }),
     };
     const liveness: LivenessView = {
@@ -218,20 +218,20 @@ export class Town {
       recordTimeout: () => {},
     };
     const random = seededRandom(this.#options.seed * 100 + id + this.now);
-    const common = { ...stubContext(), self: id, out, random, liveness, ring: () => house.ring };
+    const common = { ...stubContext(), self: id, out, random, liveness, ring: () => host.ring };
     const share = (): number => this.share;
     const replicaState = new ReplicaState({
       ...common,
-      started: house.started,
+      started: host.started,
       members: {
-        epochOf: (node) => this.epochs.get(node) ?? this.#houses.get(node)?.ring.state.epoch,
-        isComplete: (now, node, partition) => filled.isComplete(now, node, partition),
-        queryCompleteness: (node, partitions) => filled.query(node, partitions),
+        epochOf: (node) => this.epochs.get(node) ?? this.#nodes.get(node)?.ring.state.epoch,
+        isComplete: (now, node, partition) => completeness.isComplete(now, node, partition),
+        queryCompleteness: (node, partitions) => completeness.query(node, partitions),
       },
     });
     const tuning = { ...transferDefaults, ...this.#options.transfers };
     const transfers = new Transfers({ ...common, replicaState, share, tuning });
-    const filling = {
+    const exchangeState = {
       of: (partition: Partition) => replicaState.of(partition),
       pendingRebuilds: () => transfers.streamedRebuilds(),
       recordExchange: (partition: Partition, peer: NodeId, begunAt: number): void =>
@@ -240,87 +240,87 @@ export class Town {
     const exchanges = new Exchanges({
       ...common,
       share,
-      replicaState: filling,
+      replicaState: exchangeState,
       onRoundMismatch: () => {},
     });
-    const filled: PeerCompleteness = new PeerCompleteness({
+    const completeness: PeerCompleteness = new PeerCompleteness({
       ...common,
       replicaState,
-      isHandedOver: (p) => departed.isHandedOver(p),
+      isHandedOver: (p) => formerOwnerCleanup.isHandedOver(p),
     });
-    const departed: FormerOwnerCleanup = new FormerOwnerCleanup({
+    const formerOwnerCleanup: FormerOwnerCleanup = new FormerOwnerCleanup({
       ...common,
       tuning: formerOwnerDefaults,
-      isComplete: (now, node, partition) => filled.isComplete(now, node, partition),
-      queryCompleteness: (node, partitions) => filled.query(node, partitions),
+      isComplete: (now, node, partition) => completeness.isComplete(now, node, partition),
+      queryCompleteness: (node, partitions) => completeness.query(node, partitions),
       handOver: (pair, done) => exchanges.handOver(pair, done),
     });
     const handoff = new HintedHandoff({
       ...common,
       share,
-      startedOf: (node) => this.#houses.get(node)?.started,
+      startedOf: (node) => this.#nodes.get(node)?.started,
       onNoHints: (now, from, since) => replicaState.onHintsDelivered(now, from, since),
     });
-    return { exchanges, handoff, standing: replicaState, transfers, filled, departed };
+    return { exchanges, handoff, replicaState, transfers, completeness, formerOwnerCleanup };
   }
 
   #isReachable(from: NodeId, to: NodeId): boolean {
     const isCut = this.cuts.has(`${from}>${to}`) || this.cuts.has(`${to}>${from}`);
-    return !isCut && this.#houses.get(to)?.life !== undefined;
+    return !isCut && this.#nodes.get(to)?.services !== undefined;
   }
 
   #store(
-    house: House,
+    host: ClusterNode,
     run: () => StoreOutcome,
     then: (outcome: StoreOutcome, now: number) => void,
   ): void {
-    const { life } = house;
+    const { services } = host;
     const outcome = run();
     const at = this.now + this.random.below(3) * 5;
-    const open = (): void => {
-      if (house.life === life) then(outcome, this.now);
+    const fire = (): void => {
+      if (host.services === services) then(outcome, this.now);
     };
-    this.#mail.push({ at, to: house.id, open });
+    this.#events.push({ at, to: host.id, fire });
   }
 
-  #send(house: House, to: NodeId, message: Message): void {
+  #send(host: ClusterNode, to: NodeId, message: Message): void {
     const writer = new FrameWriter();
     if (!writer.add(message)) throw new Error("message does not fit in a frame");
     for (const bytes of writer.take()) {
-      this.sent.push({ from: house.id, to, message, bytes: bytes.length });
+      this.sent.push({ from: host.id, to, message, bytes: bytes.length });
       const copies = this.random.below(100) < this.#options.repeat ? 2 : 1;
       for (let copy = 0; copy < copies; copy++) {
         if (this.random.below(100) < this.loss) continue;
         const at = this.now + 1 + this.random.below(this.#options.delayMsMax);
-        this.#mail.push({ at, to, open: () => this.#deliver(house.id, to, bytes) });
+        this.#events.push({ at, to, fire: () => this.#deliver(host.id, to, bytes) });
       }
     }
   }
 
   #deliver(from: NodeId, to: NodeId, bytes: Uint8Array): void {
-    const life = this.#houses.get(to)?.life;
-    if (life === undefined || this.cuts.has(`${from}>${to}`)) return;
+    const services = this.#nodes.get(to)?.services;
+    if (services === undefined || this.cuts.has(`${from}>${to}`)) return;
     const frame = decodeFrame(bytes);
     if (frame.kind === "invalid") throw new Error(`a frame of ours is invalid: ${frame.why}`);
     for (const message of frame.messages) {
       if (message.kind.startsWith("tree-"))
-        life.exchanges.receive(this.now, from, message as never);
+        services.exchanges.receive(this.now, from, message as never);
       else if (message.kind.startsWith("transfer-"))
-        life.transfers.receive(this.now, from, message as never);
+        services.transfers.receive(this.now, from, message as never);
       else if (message.kind.startsWith("filled"))
-        life.filled.receive(this.now, from, message as never);
-      else life.handoff.receive(this.now, from, message as never);
+        services.completeness.receive(this.now, from, message as never);
+      else services.handoff.receive(this.now, from, message as never);
     }
   }
 
-  #house(id: NodeId): House {
-    const house = this.#houses.get(id);
-    if (house === undefined) throw new Error(`unknown node ${id}`);
-    return house;
+  #node(id: NodeId): ClusterNode {
+    const host = this.#nodes.get(id);
+    if (host === undefined) throw new Error(`unknown node ${id}`);
+    return host;
   }
 }
 
-export function keyNumber(number: number): Key {
+export function numberedKey(number: number): Key {
   return keyOf("", Buffer.from(`key ${number}`));
 }
 
@@ -328,7 +328,7 @@ export function keyNumber(number: number): Key {
 export function keysIn(partition: Partition, partitions: number, count: number): readonly Key[] {
   const keys: Key[] = [];
   for (let number = 0; keys.length < count; number++) {
-    const key = keyNumber(number);
+    const key = numberedKey(number);
     if (Math.floor(key.high / (2 ** 32 / partitions)) === partition) keys.push(key);
   }
   return keys;
@@ -338,7 +338,7 @@ export function memberOf(id: NodeId): Member {
   return { id, address: `n${id}:7400`, dc: "dc1", rack: "r1", weight: 1, state: "member" };
 }
 
-function stateOf(ids: readonly NodeId[], n: number, partitions: number): RingState {
+function initialRing(ids: readonly NodeId[], n: number, partitions: number): RingState {
   const owners = Array.from({ length: partitions }, (_, partition) =>
     ids.slice(0, n).map((_id, i) => ids[(partition + i) % ids.length]!),
   );

@@ -5,7 +5,7 @@
 import type { Clock } from "../../native-free-engine/env/clock.ts";
 
 /** Time added per call to `elapsed`. Small enough that the engine measures syncs as fast. */
-const lookMs = 0.01;
+const stepMs = 0.01;
 const foreverMs = 1e9;
 
 export class ScriptClock implements Clock {
@@ -16,7 +16,7 @@ export class ScriptClock implements Clock {
   }
 
   elapsed(): number {
-    this.#elapsed += lookMs;
+    this.#elapsed += stepMs;
     return this.#elapsed;
   }
 

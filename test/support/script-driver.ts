@@ -7,7 +7,7 @@ import type { LsmEngine } from "../../native-free-engine/engine.ts";
 import { EngineError } from "../../native-free-engine/errors.ts";
 import { openWithEnv } from "../../native-free-engine/open.ts";
 import type { EngineTuning } from "../../native-free-engine/options.ts";
-import { type Change, contentsOf, History, type Mark } from "./history.ts";
+import { type Change, contentsOf, History, type WriteCounts } from "./history.ts";
 import type { MemoryDisk } from "./memory-disk/disk.ts";
 import { pick, randomFrom } from "./random.ts";
 import { ScriptClock } from "./script-clock.ts";
@@ -24,14 +24,14 @@ export function openEngine(disk: MemoryDisk, setup: Setup, at = directory): Prom
   const clock = new ScriptClock();
   // Let subcompactions overlap, as they do on worker threads.
   const workers = { ...inlineWorkers(disk, clock), isParallel: true };
-  const world = { disk, clock, workers };
+  const env = { disk, clock, workers };
   const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed: 7 });
   const context = { memoryBytes: 1 << 30, newIdentity, tuning: setup.tuning };
-  return openWithEnv(world, at, setup.options, context);
+  return openWithEnv(env, at, setup.options, context);
 }
 
 /** Scans a snapshot and serializes its contents. Throws if point reads disagree with the scan. */
-export async function contentsIn(engine: LsmEngine, keys: readonly Buffer[]): Promise<string> {
+export async function readContents(engine: LsmEngine, keys: readonly Buffer[]): Promise<string> {
   const snapshot = engine.snapshot();
   const pairs: [Uint8Array, Uint8Array][] = [];
   for await (const pair of engine.scan({ snapshot })) pairs.push(pair);
@@ -50,17 +50,17 @@ export async function contentsIn(engine: LsmEngine, keys: readonly Buffer[]): Pr
 /** A requested checkpoint. It must contain a state between `from` and `to`. */
 export interface Checkpoint {
   readonly at: string;
-  readonly from: Mark;
-  to: Mark | undefined;
+  readonly from: WriteCounts;
+  to: WriteCounts | undefined;
 }
 
-interface SnapshotTaken {
+interface OpenSnapshot {
   readonly snapshot: Snapshot;
   /** Expected contents for the lifetime of the snapshot. */
   readonly contents: string;
 }
 
-export class Driver {
+export class ScriptDriver {
   readonly disk: MemoryDisk;
   readonly setup: Setup;
   readonly history: History;
@@ -69,10 +69,10 @@ export class Driver {
   /** Errors of failed engine calls, in order. */
   readonly errors: unknown[] = [];
   /** Engine behaviour that is incorrect even under disk faults. */
-  readonly wrongs: string[] = [];
+  readonly violations: string[] = [];
   #engine: LsmEngine | undefined;
-  #owed: Promise<void>[] = [];
-  #snapshots: SnapshotTaken[] = [];
+  #pending: Promise<void>[] = [];
+  #snapshots: OpenSnapshot[] = [];
 
   constructor(disk: MemoryDisk, setup: Setup, seed: number, history = new History()) {
     this.disk = disk;
@@ -93,20 +93,20 @@ export class Driver {
   async open(): Promise<void> {
     await this.#attempt(async () => {
       this.#engine = await openEngine(this.disk, this.setup);
-      if (this.errors.length > 0) await this.#findOut(this.#engine);
+      if (this.errors.length > 0) await this.#reconcileHistory(this.#engine);
     });
   }
 
   /** Builds a value prefixed with the script seed and write number, to identify its origin. */
-  valueOf(length: number): Buffer {
-    const unit = this.history.issued + 1;
-    const random = randomFrom(this.seed * 7919 + unit);
+  nextValue(length: number): Buffer {
+    const write = this.history.issued + 1;
+    const random = randomFrom(this.seed * 7919 + write);
     const filler = Buffer.from(Array.from({ length }, () => pick(random, 256)));
-    return Buffer.concat([Buffer.from(`${this.seed}/${unit}/`), filler]);
+    return Buffer.concat([Buffer.from(`${this.seed}/${write}/`), filler]);
   }
 
   put(key: string, length: number, options: { sync?: boolean; ttlMs?: number } = {}): void {
-    const change = { key: Buffer.from(key), value: this.valueOf(length) };
+    const change = { key: Buffer.from(key), value: this.nextValue(length) };
     this.#issue([change], options.sync, () => this.engine.put(change.key, change.value, options));
   }
 
@@ -120,40 +120,40 @@ export class Driver {
     lengths: readonly (readonly [string, number | undefined])[],
     options: { sync?: boolean } = {},
   ): void {
-    const unit = lengths.map(([key, length]) => ({
+    const write = lengths.map(([key, length]) => ({
       key: Buffer.from(key),
-      value: length === undefined ? undefined : this.valueOf(length),
+      value: length === undefined ? undefined : this.nextValue(length),
     }));
-    const operations = unit.map(({ key, value }) =>
+    const operations = write.map(({ key, value }) =>
       value === undefined ? { type: "del" as const, key } : { type: "put" as const, key, value },
     );
-    this.#issue(unit, options.sync, () => this.engine.batch(operations, options));
+    this.#issue(write, options.sync, () => this.engine.batch(operations, options));
   }
 
-  async settle(): Promise<void> {
-    await Promise.all(this.#owed.splice(0));
+  async awaitWrites(): Promise<void> {
+    await Promise.all(this.#pending.splice(0));
   }
 
   async flush(): Promise<void> {
-    await this.#promising(() => this.engine.flush());
+    await this.#runSyncBarrier(() => this.engine.flush());
   }
 
   async compact(): Promise<void> {
-    await this.#promising(() => this.engine.compact());
+    await this.#runSyncBarrier(() => this.engine.compact());
   }
 
   async checkpoint(at: string): Promise<void> {
-    const checkpoint: Checkpoint = { at, from: this.history.mark, to: undefined };
+    const checkpoint: Checkpoint = { at, from: this.history.counts, to: undefined };
     this.checkpoints.push(checkpoint);
     await this.#attempt(async () => {
       await this.engine.checkpoint(at);
-      checkpoint.to = this.history.mark;
+      checkpoint.to = this.history.counts;
     });
   }
 
   /** Waits for pending writes first, so that the snapshot's expected contents are known. */
   async snapshot(): Promise<void> {
-    await this.settle();
+    await this.awaitWrites();
     if (this.errors.length > 0) return;
     const { history } = this;
     const contents = history.contentsAfter(history.issued)!;
@@ -166,7 +166,7 @@ export class Driver {
       await this.#attempt(async () => {
         const pairs: [Uint8Array, Uint8Array][] = [];
         for await (const pair of this.engine.scan({ snapshot })) pairs.push(pair);
-        if (contentsOf(pairs) !== contents) this.wrongs.push("snapshot contents changed");
+        if (contentsOf(pairs) !== contents) this.violations.push("snapshot contents changed");
         await snapshot.close();
       });
     }
@@ -177,11 +177,11 @@ export class Driver {
   async checkReads(): Promise<void> {
     if (!this.hasEngine) return;
     await this.#attempt(async () => {
-      const from = this.history.mark.seen;
-      const contents = await contentsIn(this.engine, this.history.keys);
-      const to = this.history.mark.issued;
-      if (this.history.find(contents, { from, to }) < 0) {
-        this.wrongs.push(`reads match no prefix of ${from} to ${to} writes`);
+      const from = this.history.counts.acked;
+      const contents = await readContents(this.engine, this.history.keys);
+      const to = this.history.counts.issued;
+      if (this.history.findPrefix(contents, { from, to }) < 0) {
+        this.violations.push(`reads match no prefix of ${from} to ${to} writes`);
       }
     });
   }
@@ -189,36 +189,36 @@ export class Driver {
   async close(): Promise<void> {
     const engine = this.#engine;
     if (engine === undefined) return;
-    await this.#promising(() => engine.close());
-    await this.settle();
+    await this.#runSyncBarrier(() => engine.close());
+    await this.awaitWrites();
     this.#engine = undefined;
   }
 
   /**
    * Determines after a reopen which failed writes took effect, and truncates the history to match.
    */
-  async #findOut(engine: LsmEngine): Promise<void> {
-    const { seen, issued } = this.history.mark;
-    const contents = await contentsIn(engine, this.history.keys);
-    const units = this.history.find(contents, { from: seen, to: issued });
-    if (units < 0)
-      this.wrongs.push(`reopened database matches no prefix of ${seen} to ${issued} writes`);
-    else this.history.forgetAfter(units);
+  async #reconcileHistory(engine: LsmEngine): Promise<void> {
+    const { acked, issued } = this.history.counts;
+    const contents = await readContents(engine, this.history.keys);
+    const writeCount = this.history.findPrefix(contents, { from: acked, to: issued });
+    if (writeCount < 0)
+      this.violations.push(`reopened database matches no prefix of ${acked} to ${issued} writes`);
+    else this.history.truncate(writeCount);
   }
 
-  #issue(unit: readonly Change[], sync: boolean | undefined, call: () => Promise<void>): void {
+  #issue(write: readonly Change[], sync: boolean | undefined, call: () => Promise<void>): void {
     if (!this.hasEngine) return;
-    const number = this.history.issue(unit);
+    const number = this.history.issue(write);
     const durable = sync ?? this.setup.options.durability === "sync";
-    const owed = call().then(
+    const pending = call().then(
       () => this.history.acknowledge(number, { durable }),
-      (error: unknown) => this.#refused(error),
+      (error: unknown) => this.#recordError(error),
     );
-    this.#owed.push(owed);
+    this.#pending.push(pending);
   }
 
   /** Runs a call that, on success, makes all earlier writes durable. */
-  async #promising(call: () => Promise<void>): Promise<void> {
+  async #runSyncBarrier(call: () => Promise<void>): Promise<void> {
     const { issued } = this.history;
     const hadErrors = this.errors.length > 0;
     await this.#attempt(async () => {
@@ -233,14 +233,14 @@ export class Driver {
     try {
       await call();
     } catch (error) {
-      this.#refused(error);
+      this.#recordError(error);
     }
   }
 
-  #refused(error: unknown): void {
+  #recordError(error: unknown): void {
     this.errors.push(error);
     if (error instanceof EngineError) return;
-    const said = error instanceof Error ? (error.stack ?? error.message) : String(error);
-    this.wrongs.push(`expected an EngineError, got: ${said}`);
+    const detail = error instanceof Error ? (error.stack ?? error.message) : String(error);
+    this.violations.push(`expected an EngineError, got: ${detail}`);
   }
 }

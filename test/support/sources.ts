@@ -83,13 +83,13 @@ function packageOf(specifier: string): string {
   return specifier.startsWith("@") ? parts.slice(0, 2).join("/") : (parts[0] ?? specifier);
 }
 
-export function visit(node: ts.Node, see: (node: ts.Node) => void): void {
-  see(node);
-  ts.forEachChild(node, (child) => visit(child, see));
+export function visit(node: ts.Node, visitor: (node: ts.Node) => void): void {
+  visitor(node);
+  ts.forEachChild(node, (child) => visit(child, visitor));
 }
 
 /** Returns all identifiers in a file. Property accesses are qualified, as in "Math.random". */
-export function namesIn(source: Source): Set<string> {
+export function identifiersIn(source: Source): Set<string> {
   const names = new Set<string>();
   visit(source.tree, (node) => {
     if (ts.isIdentifier(node)) names.add(describeIdentifier(node));

@@ -15,7 +15,7 @@ export const now = 1_700_000_000_000;
 export const hashSeed = 7;
 
 /** Time never advances. Sleeps under 1 s take one event-loop turn; longer sleeps never finish. */
-export const stillClock: Clock = {
+export const frozenClock: Clock = {
   now: () => now,
   elapsed: () => 0,
   sleep: (ms) => new Promise((resolve) => (ms < 1000 ? setImmediate(resolve) : undefined)),
@@ -40,24 +40,24 @@ export const smallTuning: Partial<EngineTuning> = {
 export const newIdentity = () => ({ databaseId: "00".repeat(16), hashSeed });
 
 /** Jobs submitted while `isBlocked` is set stay pending until `rejectPending` is called. */
-export class GatedWorkers implements Workers {
+export class BlockableWorkers implements Workers {
   readonly #inner: Workers;
   readonly #waiting: ((error: Error) => void)[] = [];
   readonly isParallel = false;
-  shut = false;
+  isBlocked = false;
 
   constructor(disk: MemoryDisk) {
-    this.#inner = inlineWorkers(disk, stillClock);
+    this.#inner = inlineWorkers(disk, frozenClock);
   }
 
   prepare(): void {}
 
   run(job: Parameters<Workers["run"]>[0]): ReturnType<Workers["run"]> {
-    if (!this.shut) return this.#inner.run(job);
+    if (!this.isBlocked) return this.#inner.run(job);
     return new Promise((_resolve, reject) => this.#waiting.push(reject));
   }
 
-  refuse(): void {
+  rejectPending(): void {
     for (const reject of this.#waiting.splice(0)) reject(new Error("the engine is closing"));
   }
 
@@ -66,15 +66,15 @@ export class GatedWorkers implements Workers {
   }
 }
 
-export function openStill(
+export function openFrozen(
   disk: MemoryDisk,
   options: EngineOptions = {},
-  workers: Workers = inlineWorkers(disk, stillClock),
+  workers: Workers = inlineWorkers(disk, frozenClock),
 ): Promise<LsmEngine> {
-  const world = { disk, clock: stillClock, workers };
+  const env = { disk, clock: frozenClock, workers };
   const context = { memoryBytes: 1 << 30, newIdentity, tuning: smallTuning };
   return openWithEnv(
-    world,
+    env,
     directory,
     { memtableBytes: 1024, cacheBytes: 4096, ...options },
     context,

@@ -10,69 +10,69 @@ import {
 import type { CertificatePair } from "../../bin/lib/certificates/certificate.ts";
 
 export const authority = createAuthority(validFor(30));
-export const stranger = createAuthority(validFor(30));
+export const untrustedAuthority = createAuthority(validFor(30));
 
 const dayMs = 86_400_000;
-export const longAgo: Validity = {
+export const expiredValidity: Validity = {
   from: new Date(Date.now() - 20 * dayMs),
   until: new Date(Date.now() - 10 * dayMs),
 };
 
-export function nodePair(
+export function issueNodeCertificate(
   hosts: readonly string[] = ["127.0.0.1", "localhost"],
-  more: { readonly from?: CertificatePair; readonly validity?: Validity } = {},
+  overrides: { readonly from?: CertificatePair; readonly validity?: Validity } = {},
 ): CertificatePair {
   const holder = { kind: "node", name: "n1", hosts } as const;
-  return issueCertificate(more.from ?? authority, holder, more.validity ?? validFor(10));
+  return issueCertificate(overrides.from ?? authority, holder, overrides.validity ?? validFor(10));
 }
 
-export interface TlsDoor {
+export interface TlsProxy {
   readonly address: string;
   /** Number of connections so far, including failed handshakes. */
-  readonly tried: number;
-  cut(): void;
+  readonly connectionCount: number;
+  dropConnections(): void;
   close(): void;
 }
 
-export async function openTlsDoor(
+export async function openTlsProxy(
   address: string,
-  pair: CertificatePair = nodePair(),
-  more: TlsOptions = {},
-): Promise<TlsDoor> {
+  pair: CertificatePair = issueNodeCertificate(),
+  overrides: TlsOptions = {},
+): Promise<TlsProxy> {
   const [host = "", port = ""] = address.split(":");
   const open = new Set<Socket>();
-  let tried = 0;
+  let connectionCount = 0;
   const server = createServer(
-    { cert: pair.certificate, key: pair.key, minVersion: "TLSv1.3", ...more },
-    (outside) => {
-      const inside = connect(Number(port), host);
-      outside.pipe(inside).pipe(outside);
-      inside.on("error", () => outside.destroy());
-      inside.on("close", () => outside.destroy());
-      outside.on("error", () => inside.destroy());
-      outside.on("close", () => inside.destroy());
+    { cert: pair.certificate, key: pair.key, minVersion: "TLSv1.3", ...overrides },
+    (inbound) => {
+      const upstream = connect(Number(port), host);
+      inbound.pipe(upstream).pipe(inbound);
+      upstream.on("error", () => inbound.destroy());
+      upstream.on("close", () => inbound.destroy());
+      inbound.on("error", () => upstream.destroy());
+      inbound.on("close", () => upstream.destroy());
     },
   );
   server.on("connection", (socket: Socket) => {
-    tried += 1;
+    connectionCount += 1;
     open.add(socket);
     socket.on("error", () => {});
     socket.on("close", () => open.delete(socket));
   });
   server.on("tlsClientError", () => {});
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
-  const cut = (): void => {
+  const dropConnections = (): void => {
     for (const socket of open) socket.destroy();
   };
   return {
     address: `127.0.0.1:${(server.address() as AddressInfo).port}`,
-    get tried() {
-      return tried;
+    get connectionCount() {
+      return connectionCount;
     },
-    cut,
+    dropConnections,
     close: () => {
       server.close();
-      cut();
+      dropConnections();
     },
   };
 }

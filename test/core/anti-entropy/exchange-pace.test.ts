@@ -1,24 +1,24 @@
 /** How much an exchange does at a time, so that requests do not wait for it, and how fast it is. */
 import { describe, expect, test } from "vitest";
-import { keyNumber, Town } from "../../support/replica-town.ts";
+import { numberedKey, ReplicaCluster } from "../../support/replica-town.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 
-function haveConverged(town: Town): boolean {
+function haveConverged(town: ReplicaCluster): boolean {
   return town.state.owners.every((owners, partition) => {
     const roots = owners.map((id) => JSON.stringify(town.store(id).rootOf(partition)));
     return new Set(roots).size === 1;
   });
 }
 
-function hasPulled(town: Town): boolean {
+function hasPulled(town: ReplicaCluster): boolean {
   return town.sent.some(({ message }) => message.kind === "tree-pull");
 }
 
 describe(`replicas that differ in many keys (seed ${seed})`, () => {
   test("list and trade no more small keys at a time than one turn takes in quickly", () => {
-    const town = new Town({ seed, nodes: 2, n: 2, partitions: 2 });
-    for (let i = 0; i < 12_000; i++) town.put(1, keyNumber(i), "x", [1]);
+    const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
+    for (let i = 0; i < 12_000; i++) town.put(1, numberedKey(i), "x", [1]);
     town.start();
     town.run(120_000, () => haveConverged(town));
     expect(haveConverged(town)).toBe(true);
@@ -38,12 +38,12 @@ describe(`replicas that differ in many keys (seed ${seed})`, () => {
   });
 
   test("leave most of the time to requests while they fill, and none on command", () => {
-    const tradeMs = (begin: (town: Town) => void): number => {
-      const town = new Town({ seed, nodes: 2, n: 2, partitions: 2 });
-      for (let i = 0; i < 1_500; i++) town.put(1, keyNumber(i), "older", [1, 2]);
+    const tradeMs = (begin: (town: ReplicaCluster) => void): number => {
+      const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
+      for (let i = 0; i < 1_500; i++) town.put(1, numberedKey(i), "older", [1, 2]);
       town.start();
       town.run(5_000);
-      for (let i = 0; i < 1_500; i++) town.put(2, keyNumber(i), "newer", [2]);
+      for (let i = 0; i < 1_500; i++) town.put(2, numberedKey(i), "newer", [2]);
       town.sent.length = 0;
       begin(town);
       let from: number | undefined;
@@ -55,9 +55,9 @@ describe(`replicas that differ in many keys (seed ${seed})`, () => {
       return town.now - (from ?? town.now);
     };
     const filling = tradeMs((town) => {
-      for (const partition of [0, 1]) town.life(1).standing.markLost(town.now, partition);
+      for (const partition of [0, 1]) town.services(1).replicaState.markLost(town.now, partition);
     });
-    const commanded = tradeMs((town) => town.life(1).exchanges.exchangeNow(() => undefined));
+    const commanded = tradeMs((town) => town.services(1).exchanges.exchangeNow(() => undefined));
     expect(filling).toBeGreaterThan(2 * commanded);
   });
 });

@@ -3,12 +3,12 @@ import { describe, expect, test } from "vitest";
 import { type Key, toMapKey } from "../../../src/core/base/key.ts";
 import type { Message, TreeMessage } from "../../../src/core/messages.ts";
 import { isEqual, merge, noVersions, type Versions } from "../../../src/core/versions/versions.ts";
-import { keyNumber, keysIn, Town } from "../../support/replica-town.ts";
+import { keysIn, numberedKey, ReplicaCluster } from "../../support/replica-town.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 
 /** What all nodes together know of each key. */
-function known(town: Town): Map<string, { key: Key; versions: Versions }> {
+function known(town: ReplicaCluster): Map<string, { key: Key; versions: Versions }> {
   const all = new Map<string, { key: Key; versions: Versions }>();
   for (const id of town.ids) {
     for (const { key, versions } of town.store(id).data.values()) {
@@ -19,7 +19,7 @@ function known(town: Town): Map<string, { key: Key; versions: Versions }> {
   return all;
 }
 
-function haveConverged(town: Town): boolean {
+function haveConverged(town: ReplicaCluster): boolean {
   return town.state.owners.every((owners, partition) => {
     const roots = owners.map((id) => JSON.stringify(town.store(id).rootOf(partition)));
     return new Set(roots).size === 1;
@@ -27,10 +27,10 @@ function haveConverged(town: Town): boolean {
 }
 
 /** Writes at random owners, some of which miss each. */
-function diverge(town: Town, { keys, writes }: { keys: number; writes: number }): void {
+function diverge(town: ReplicaCluster, { keys, writes }: { keys: number; writes: number }): void {
   const { random, state } = town;
   for (let i = 0; i < writes; i++) {
-    const key = keyNumber(random.below(keys));
+    const key = numberedKey(random.below(keys));
     const owners = state.owners[Math.floor(key.high / (2 ** 32 / state.owners.length))]!;
     const at = owners[random.below(owners.length)]!;
     const told = owners.filter((id) => id === at || random.below(3) === 0);
@@ -38,7 +38,7 @@ function diverge(town: Town, { keys, writes }: { keys: number; writes: number })
   }
 }
 
-function treeBytes(town: Town): number {
+function treeBytes(town: ReplicaCluster): number {
   // The header of a frame is shared by all that travels with it.
   return town.sent.filter(isTree).reduce((sum, { bytes }) => sum + bytes - 10, 0);
 }
@@ -47,7 +47,7 @@ function isTree({ message }: { message: Message }): boolean {
   return message.kind.startsWith("tree-");
 }
 
-function countOf(town: Town, kind: TreeMessage["kind"]): number {
+function countOf(town: ReplicaCluster, kind: TreeMessage["kind"]): number {
   return town.sent.filter(({ message }) => message.kind === kind).length;
 }
 
@@ -60,7 +60,7 @@ describe("replicas that differ", () => {
   ];
   test.each(worlds)("come to hold the same: $nodes nodes, $loss % lost", (world) => {
     for (let round = 0; round < 5; round++) {
-      const town = new Town({ ...world, seed: seed + round, delayMsMax: 40 });
+      const town = new ReplicaCluster({ ...world, seed: seed + round, delayMsMax: 40 });
       diverge(town, { keys: 60, writes: 200 });
       const all = known(town);
       town.start();
@@ -77,15 +77,15 @@ describe("replicas that differ", () => {
   });
 
   test("trade the keys that differ and no others", () => {
-    const town = new Town({ seed, nodes: 2, n: 2, partitions: 2 });
-    for (let i = 0; i < 500; i++) town.put(1, keyNumber(i), "same", [1, 2]);
+    const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
+    for (let i = 0; i < 500; i++) town.put(1, numberedKey(i), "same", [1, 2]);
     town.start();
     town.run(5_000);
-    for (let i = 0; i < 10; i++) town.put(1, keyNumber(i), "newer");
-    for (let i = 10; i < 30; i++) town.put(2, keyNumber(i), "newer");
+    for (let i = 0; i < 10; i++) town.put(1, numberedKey(i), "newer");
+    for (let i = 10; i < 30; i++) town.put(2, numberedKey(i), "newer");
     for (let i = 30; i < 35; i++) {
-      town.put(1, keyNumber(i), "left");
-      town.put(2, keyNumber(i), "right");
+      town.put(1, numberedKey(i), "left");
+      town.put(2, numberedKey(i), "right");
     }
     town.sent.length = 0;
     town.run(60_000, () => haveConverged(town));
@@ -103,8 +103,8 @@ describe("replicas that differ", () => {
   });
 
   test("move much in pages of bounded size", () => {
-    const town = new Town({ seed, nodes: 2, n: 2, partitions: 8 });
-    for (let i = 0; i < 300; i++) town.put(1 + (i % 2), keyNumber(i), "x".repeat(5_000));
+    const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 8 });
+    for (let i = 0; i < 300; i++) town.put(1 + (i % 2), numberedKey(i), "x".repeat(5_000));
     town.start();
     town.run(60_000, () => haveConverged(town));
     expect(haveConverged(town)).toBe(true);
@@ -122,15 +122,15 @@ describe("replicas that differ", () => {
   });
 
   test("are left alone while a write is only on its way", () => {
-    const town = new Town({ seed, nodes: 2, n: 2, partitions: 2 });
-    for (let i = 0; i < 50; i++) town.put(1, keyNumber(i), "same", [1, 2]);
+    const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
+    for (let i = 0; i < 50; i++) town.put(1, numberedKey(i), "same", [1, 2]);
     town.start();
     town.run(20_000);
     town.sent.length = 0;
     for (let i = 0; i < 400; i++) {
-      const entry = town.put(1, keyNumber(i % 50), `value ${i}`);
+      const entry = town.put(1, numberedKey(i % 50), `value ${i}`);
       town.run(100);
-      town.store(2).join(entry);
+      town.store(2).mergeEntry(entry);
     }
     expect(countOf(town, "tree-nodes")).toBeGreaterThan(4);
     // A leaf may look unequal twice by chance, with another write on its way each time.
@@ -138,14 +138,14 @@ describe("replicas that differ", () => {
   });
 
   test("trade little of a leaf that never stands still, and yet do not starve it", () => {
-    const town = new Town({ seed, nodes: 2, n: 2, partitions: 2 });
+    const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
     town.start();
     town.run(5_000);
     town.sent.length = 0;
     for (let i = 0; i < 3_000; i++) {
-      const entry = town.put(1, keyNumber(1), `value ${i}`);
+      const entry = town.put(1, numberedKey(1), `value ${i}`);
       town.run(100);
-      town.store(2).join(entry);
+      town.store(2).mergeEntry(entry);
     }
     // About 30 rounds, of which each fourth trades.
     expect(countOf(town, "tree-leaves")).toBeGreaterThan(2);
@@ -153,22 +153,22 @@ describe("replicas that differ", () => {
   });
 
   test.each([1, 2])("wait for the trees of node %i, which are still being made", (node) => {
-    const town = new Town({ seed, nodes: 2, n: 2 });
+    const town = new ReplicaCluster({ seed, nodes: 2, n: 2 });
     diverge(town, { keys: 20, writes: 40 });
-    town.store(node).isMakingTrees = true;
+    town.store(node).isBuildingTrees = true;
     town.start();
     town.run(15_000);
     expect(haveConverged(town)).toBe(false);
-    town.store(node).isMakingTrees = false;
+    town.store(node).isBuildingTrees = false;
     town.run(30_000, () => haveConverged(town));
     expect(haveConverged(town)).toBe(true);
     town.run(2_000);
-    for (const id of [1, 2]) expect(town.life(id).standing.rebuildingCount()).toBe(0);
+    for (const id of [1, 2]) expect(town.services(id).replicaState.rebuildingCount()).toBe(0);
   });
 
   test("go on where a peer died in the middle", () => {
-    const town = new Town({ seed, nodes: 2, n: 2, partitions: 2 });
-    for (let i = 0; i < 2_000; i++) town.put(1, keyNumber(i), "x".repeat(500));
+    const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
+    for (let i = 0; i < 2_000; i++) town.put(1, numberedKey(i), "x".repeat(500));
     town.start();
     town.run(60_000, () => town.store(2).data.size > 200);
     town.stop(2);
@@ -180,7 +180,7 @@ describe("replicas that differ", () => {
   });
 
   test("are nobody's affair any more once the ring has taken the partition away", () => {
-    const town = new Town({ seed, nodes: 3, n: 2, partitions: 2 });
+    const town = new ReplicaCluster({ seed, nodes: 3, n: 2, partitions: 2 });
     const keys = keysIn(0, 2, 500);
     for (const key of keys) town.put(2, key, "x".repeat(500));
     town.start();
@@ -194,7 +194,7 @@ describe("replicas that differ", () => {
   });
 
   test("do without a node whose disk is full until it is not", () => {
-    const town = new Town({ seed, nodes: 2, n: 2 });
+    const town = new ReplicaCluster({ seed, nodes: 2, n: 2 });
     diverge(town, { keys: 20, writes: 40 });
     town.store(2).failing.add("merge");
     town.start();
@@ -207,15 +207,15 @@ describe("replicas that differ", () => {
 
 describe("the cost", () => {
   test("one stale key among 100,000 of a partition is found with 3 KB of messages", () => {
-    const town = new Town({ seed, nodes: 2, n: 2, partitions: 2 });
+    const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 2 });
     const keys = keysIn(0, 2, 100_000);
     const entry = town.put(1, keys[0]!, "same", [1, 2]);
     for (const key of keys.slice(1)) {
-      town.store(1).join({ key, versions: entry.versions });
-      town.store(2).join({ key, versions: entry.versions });
+      town.store(1).mergeEntry({ key, versions: entry.versions });
+      town.store(2).mergeEntry({ key, versions: entry.versions });
     }
     town.start();
-    town.run(20_000, () => town.life(2).standing.rebuildingCount() === 0);
+    town.run(20_000, () => town.services(2).replicaState.rebuildingCount() === 0);
     town.put(1, keys[777]!, "newer");
     town.run(15_000);
     town.sent.length = 0;
@@ -227,8 +227,8 @@ describe("the cost", () => {
   });
 
   test("in sync: one hash a partition, in a question and an answer of 35 bytes", () => {
-    const town = new Town({ seed, nodes: 2, n: 2, partitions: 256 });
-    for (let i = 0; i < 2_000; i++) town.put(1, keyNumber(i), "same", [1, 2]);
+    const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 256 });
+    for (let i = 0; i < 2_000; i++) town.put(1, numberedKey(i), "same", [1, 2]);
     town.start();
     town.run(5_000);
     town.sent.length = 0;
@@ -241,7 +241,7 @@ describe("the cost", () => {
   });
 
   test("stays what it is where the budget leaves little: nobody waits longer for his copy", () => {
-    const town = new Town({ seed, nodes: 2, n: 2, partitions: 256 });
+    const town = new ReplicaCluster({ seed, nodes: 2, n: 2, partitions: 256 });
     town.start();
     town.run(5_000);
     town.share = 0.1;
@@ -254,13 +254,14 @@ describe("the cost", () => {
 
 describe("an operator's repair", () => {
   test("compares everything at once and says what it moved", () => {
-    const town = new Town({ seed, nodes: 3, partitions: 64 });
+    const town = new ReplicaCluster({ seed, nodes: 3, partitions: 64 });
     town.start();
     town.run(5_000);
     diverge(town, { keys: 200, writes: 400 });
     town.share = 0.02;
     const outcomes: unknown[] = [];
-    for (const id of town.ids) town.life(id).exchanges.exchangeNow((each) => outcomes.push(each));
+    for (const id of town.ids)
+      town.services(id).exchanges.exchangeNow((each) => outcomes.push(each));
     town.run(30_000, () => outcomes.length === 3);
     expect(outcomes).toHaveLength(3);
     expect(haveConverged(town)).toBe(true);
@@ -273,12 +274,12 @@ describe("an operator's repair", () => {
   });
 
   test("ends also when a peer dies, and counts what was not compared", () => {
-    const town = new Town({ seed, nodes: 3, partitions: 64 });
+    const town = new ReplicaCluster({ seed, nodes: 3, partitions: 64 });
     town.start();
     town.run(5_000);
     diverge(town, { keys: 200, writes: 400 });
     const outcomes: { partitions: number; failed: number }[] = [];
-    town.life(1).exchanges.exchangeNow((each) => outcomes.push({ ...each }));
+    town.services(1).exchanges.exchangeNow((each) => outcomes.push({ ...each }));
     town.run(30);
     town.stop(3);
     town.run(30_000);
@@ -288,23 +289,23 @@ describe("an operator's repair", () => {
   });
 
   test("does not count as sent what the peer could not store", () => {
-    const town = new Town({ seed, nodes: 2, n: 2 });
+    const town = new ReplicaCluster({ seed, nodes: 2, n: 2 });
     town.start();
     town.run(5_000);
-    town.put(1, keyNumber(1), "newer");
+    town.put(1, numberedKey(1), "newer");
     town.store(2).failing.add("merge");
     const outcomes: unknown[] = [];
-    town.life(1).exchanges.exchangeNow((each) => outcomes.push(each));
+    town.services(1).exchanges.exchangeNow((each) => outcomes.push(each));
     town.run(5_000);
     expect(outcomes).toEqual([{ partitions: 3, sent: 0, received: 0, failed: 1 }]);
   });
 
   test("of a node alone is done at once", () => {
-    const town = new Town({ seed, nodes: 1 });
+    const town = new ReplicaCluster({ seed, nodes: 1 });
     town.start();
     town.run(100);
     const outcomes: unknown[] = [];
-    town.life(1).exchanges.exchangeNow((each) => outcomes.push(each));
+    town.services(1).exchanges.exchangeNow((each) => outcomes.push(each));
     expect(outcomes).toEqual([{ partitions: 0, sent: 0, received: 0, failed: 0 }]);
   });
 });
@@ -326,11 +327,11 @@ describe("questions that make no sense", () => {
     },
   ];
   test.each(bad)("are refused: $kind", (message) => {
-    const town = new Town({ seed, nodes: 2, n: 2 });
+    const town = new ReplicaCluster({ seed, nodes: 2, n: 2 });
     town.start();
     town.run(5_000);
     town.sent.length = 0;
-    town.life(1).exchanges.receive(town.now, 2, message);
+    town.services(1).exchanges.receive(town.now, 2, message);
     const answers = town.sent.map((each) => each.message);
     expect(answers).toEqual([
       { kind: "tree-close", exchange: 7, partition: message.partition, outcome: "refused" },
@@ -338,13 +339,13 @@ describe("questions that make no sense", () => {
   });
 
   test("an answer from another than was asked is none", () => {
-    const town = new Town({ seed, nodes: 3, partitions: 2 });
+    const town = new ReplicaCluster({ seed, nodes: 3, partitions: 2 });
     town.start();
     town.run(5_000);
     town.put(1, keysIn(0, 2, 1)[0]!, "newer");
     town.sent.length = 0;
     const done: unknown[] = [];
-    town.life(1).exchanges.exchangeNow((each) => done.push(each), [0]);
+    town.services(1).exchanges.exchangeNow((each) => done.push(each), [0]);
     const isOpen = (message: Message) => message.kind === "tree-open" && message.partition === 0;
     const opens = () => town.sent.filter(({ from, message }) => from === 1 && isOpen(message));
     town.run(1_000, () => opens().length === 2);
@@ -352,24 +353,24 @@ describe("questions that make no sense", () => {
       const { exchange } = message as TreeMessage;
       const liar = to === 2 ? 3 : 2;
       const lie = { kind: "tree-close", exchange, partition: 0, outcome: "equal" } as const;
-      town.life(1).exchanges.receive(town.now, liar, lie);
+      town.services(1).exchanges.receive(town.now, liar, lie);
     }
     town.run(5_000, () => done.length > 0);
     expect(done).toEqual([{ partitions: 2, sent: 2, received: 0, failed: 0 }]);
   });
 
   test("answers without a question change nothing", () => {
-    const town = new Town({ seed, nodes: 2, n: 2 });
+    const town = new ReplicaCluster({ seed, nodes: 2, n: 2 });
     town.start();
     town.run(5_000);
     town.sent.length = 0;
     const entries = [{ key: keysIn(0, 4, 1)[0]!, versions: noVersions }];
     for (const outcome of ["equal", "repaired", "busy", "refused"] as const) {
       town
-        .life(1)
+        .services(1)
         .exchanges.receive(town.now, 2, { ...about, kind: "tree-close", exchange: 8, outcome });
     }
-    town.life(1).exchanges.receive(town.now, 2, {
+    town.services(1).exchanges.receive(town.now, 2, {
       ...about,
       kind: "tree-push",
       exchange: 8,

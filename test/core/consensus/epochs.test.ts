@@ -5,10 +5,10 @@ import type { ProposedChange } from "../../../src/core/consensus/proposer.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { admitNode, forceGeneration } from "../../../src/core/ring/membership-changes.ts";
 import type { JoinCandidate, RingState } from "../../../src/core/ring/ring-state.ts";
-import { Council, memberOf, ringOf } from "../../support/council.ts";
+import { ConsensusCluster, memberOf, ringOf } from "../../support/council.ts";
 import { remove, setWeight } from "../../support/ring-changes.ts";
 import { sized } from "../../support/test-size.ts";
-import { areBuiltAlike } from "../../support/v8-kinds.ts";
+import { haveSameHiddenClass } from "../../support/v8-kinds.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 const seeds = Number(process.env["SEEDS"] ?? sized({ short: 8, long: 40 }));
@@ -33,35 +33,35 @@ function isDecided(outcome: RingState | Failed | undefined): outcome is RingStat
 
 describe("a lone member", () => {
   test("decides at once, and durably", () => {
-    const council = new Council({ seed, members: 1 });
+    const council = new ConsensusCluster({ seed, members: 1 });
     council.run(20);
     const box = council.propose(1, weighing(1, 2));
     council.run(20);
     expect(isDecided(box.outcome)).toBe(true);
     council.crash(1);
     council.start(1);
-    expect(council.seats.get(1)!.state.epoch).toBe(2);
-    expect(council.seats.get(1)!.state.members[0]!.weight).toBe(2);
+    expect(council.nodes.get(1)!.state.epoch).toBe(2);
+    expect(council.nodes.get(1)!.state.members[0]!.weight).toBe(2);
     expect(council.messages).toBe(0);
   });
 
   test("does not decide what it cannot save, and does once it can", () => {
-    const council = new Council({ seed, members: 1 });
+    const council = new ConsensusCluster({ seed, members: 1 });
     council.run(20);
-    council.failsSaves = () => true;
+    council.shouldFailSave = () => true;
     const box = council.propose(1, weighing(1, 2));
     council.run(1_000);
-    expect(council.seats.get(1)!.state.epoch).toBe(1);
-    council.failsSaves = () => false;
+    expect(council.nodes.get(1)!.state.epoch).toBe(1);
+    council.shouldFailSave = () => false;
     council.run(2_000);
     expect(isDecided(box.outcome)).toBe(true);
-    expect(council.seats.get(1)!.state.epoch).toBe(2);
+    expect(council.nodes.get(1)!.state.epoch).toBe(2);
   });
 });
 
 describe("members", () => {
   test("all take a decision into force within a few messages", () => {
-    const council = new Council({ seed, members: 5 });
+    const council = new ConsensusCluster({ seed, members: 5 });
     council.run(20);
     const box = council.propose(3, weighing(1, 2));
     council.run(100);
@@ -72,21 +72,21 @@ describe("members", () => {
   });
 
   test("have a ring that V8 takes for any other one, whoever proposed it", () => {
-    const council = new Council({ seed, members: 3 });
+    const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
     council.propose(1, admitting("new:1"));
     council.run(500);
-    const { state } = council.seats.get(1)!;
+    const { state } = council.nodes.get(1)!;
     const read = decodeRing(encodeRing(state))!;
     expect(state.moves.length).toBeGreaterThan(0);
-    expect(areBuiltAlike(state, read)).toBe(true);
-    expect(state.owners.every((row, i) => areBuiltAlike(row, read.owners[i]))).toBe(true);
-    expect(state.moves.every(({ to }, i) => areBuiltAlike(to, read.moves[i]!.to))).toBe(true);
-    expect(state.members.every((one, i) => areBuiltAlike(one, read.members[i]))).toBe(true);
+    expect(haveSameHiddenClass(state, read)).toBe(true);
+    expect(state.owners.every((row, i) => haveSameHiddenClass(row, read.owners[i]))).toBe(true);
+    expect(state.moves.every(({ to }, i) => haveSameHiddenClass(to, read.moves[i]!.to))).toBe(true);
+    expect(state.members.every((one, i) => haveSameHiddenClass(one, read.members[i]))).toBe(true);
   });
 
   test("that let nodes in at the same time all succeed, one epoch after the other", () => {
-    const council = new Council({ seed, members: 3 });
+    const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
     const boxes = [1, 2, 3].map((id) => council.propose(id, admitting(`new${id}:1`)));
     council.run(5_000);
@@ -98,7 +98,7 @@ describe("members", () => {
   });
 
   test("let the same address in once, whoever is asked", () => {
-    const council = new Council({ seed, members: 3 });
+    const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
     const boxes = [1, 2].map((id) => council.propose(id, admitting("new:1")));
     council.run(5_000);
@@ -109,7 +109,7 @@ describe("members", () => {
   });
 
   test("end a wish that needs nothing without an epoch", () => {
-    const council = new Council({ seed, members: 3 });
+    const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
     const box = council.propose(2, weighing(1, 1));
     council.run(200);
@@ -118,7 +118,7 @@ describe("members", () => {
   });
 
   test("that were away over several epochs are brought up to date by one message", () => {
-    const council = new Council({ seed, members: 3 });
+    const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
     council.crash(3);
     for (const weight of [2, 3, 4]) {
@@ -127,7 +127,7 @@ describe("members", () => {
     }
     council.start(3);
     council.run(1_500);
-    expect(council.seats.get(3)!.state.epoch).toBe(4);
+    expect(council.nodes.get(3)!.state.epoch).toBe(4);
     const box = council.propose(3, weighing(2, 5));
     council.run(500);
     expect(isDecided(box.outcome)).toBe(true);
@@ -136,7 +136,7 @@ describe("members", () => {
 
 describe("a minority", () => {
   test("never decides, says so, and decides once it is joined again", () => {
-    const council = new Council({ seed, members: 5 });
+    const council = new ConsensusCluster({ seed, members: 5 });
     council.run(20);
     council.isCut = (from, to) => from <= 2 !== to <= 2;
     const early = council.propose(1, weighing(1, 2), 3_000);
@@ -152,7 +152,7 @@ describe("a minority", () => {
   });
 
   test("cannot know about what it put to the vote, and the majority finds it", () => {
-    const council = new Council({ seed, members: 3 });
+    const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
     // Promises arrive; the acceptance of node 2 is durable, and its answer never gets back.
     const box = council.propose(1, weighing(1, 2), 3_000);
@@ -160,10 +160,10 @@ describe("a minority", () => {
     let voted = false;
     for (let i = 0; i < 50 && !voted; i++) {
       council.run(10);
-      voted = council.seats.get(2)!.meta.has("vote") && council.history.size > 1;
+      voted = council.nodes.get(2)!.meta.has("vote") && council.history.size > 1;
       if (voted) council.isCut = (from, to) => from === 1 || to === 1;
     }
-    council.seats.get(1)!.epochs?.tick(council.now);
+    council.nodes.get(1)!.epochs?.tick(council.now);
     council.run(4_000);
     if (!isDecided(box.outcome)) {
       expect(box.outcome).toMatchObject({ code: "QUORUM_UNAVAILABLE", applied: "maybe" });
@@ -174,11 +174,11 @@ describe("a minority", () => {
     // The earlier state was decided, so the later change was made on top of it.
     const { members } = council.newest;
     expect(members.map(({ weight }) => weight)).toEqual([2, 1, 5]);
-    expect(council.faults).toEqual([]);
+    expect(council.violations).toEqual([]);
   });
 
   test("and a majority that strike each other out: only the majority does", () => {
-    const council = new Council({ seed, members: 5 });
+    const council = new ConsensusCluster({ seed, members: 5 });
     council.run(20);
     council.isCut = (from, to) => from <= 2 !== to <= 2;
     const few = council.propose(1, (state) => remove(state, 4), 20_000);
@@ -189,13 +189,13 @@ describe("a minority", () => {
     council.isCut = () => false;
     council.run(5_000);
     expect(few.outcome).toMatchObject({ code: "NOT_READY" });
-    expect(council.seats.get(1)!.state.members[0]!.state).toBe("left");
-    expect(council.faults).toEqual([]);
+    expect(council.nodes.get(1)!.state.members[0]!.state).toBe("left");
+    expect(council.violations).toEqual([]);
   });
 });
 
 test("half of the members are no majority", () => {
-  const council = new Council({ seed, members: 4 });
+  const council = new ConsensusCluster({ seed, members: 4 });
   council.run(20);
   council.isCut = (from, to) => from <= 2 !== to <= 2;
   const boxes = [1, 3].map((id) => council.propose(id, weighing(id, 2), 3_000));
@@ -205,7 +205,7 @@ test("half of the members are no majority", () => {
 });
 
 test("promises of nodes that have no vote count for nothing", () => {
-  const council = new Council({ seed, members: 3 });
+  const council = new ConsensusCluster({ seed, members: 3 });
   council.run(20);
   council.crash(2);
   council.crash(3);
@@ -233,17 +233,17 @@ describe("what cannot be is refused with a notice", () => {
   ];
   for (const [name, state, why] of cases) {
     test(`a ring of ${name}`, () => {
-      const council = new Council({ seed, members: 3 });
+      const council = new ConsensusCluster({ seed, members: 3 });
       council.run(20);
       council.receive(2, 1, { kind: "ring", state });
       council.run(100);
       expect(council.notices.join()).toMatch(why);
-      expect(council.seats.get(2)!.state.epoch).toBe(1);
+      expect(council.nodes.get(2)!.state.epoch).toBe(1);
     });
   }
 
   test("a vote for a state that does not follow", () => {
-    const council = new Council({ seed, members: 3 });
+    const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
     const ballot = { round: 9, node: 1 };
     for (const state of [
@@ -255,31 +255,31 @@ describe("what cannot be is refused with a notice", () => {
     }
     council.run(100);
     expect(council.notices).toHaveLength(3);
-    expect(council.seats.get(2)!.meta.has("vote")).toBe(false);
+    expect(council.nodes.get(2)!.meta.has("vote")).toBe(false);
   });
 
   test("questions of a node that is no voter, which is told the ring instead", () => {
-    const council = new Council({ seed, members: 3 });
+    const council = new ConsensusCluster({ seed, members: 3 });
     council.run(20);
     council.receive(2, 9, { kind: "prepare", epoch: 2, ballot: { round: 1, node: 9 } });
     council.run(100);
-    expect(council.seats.get(2)!.meta.has("vote")).toBe(false);
+    expect(council.nodes.get(2)!.meta.has("vote")).toBe(false);
     expect(council.messages).toBe(1);
   });
 });
 
 test("a forced generation outranks later epochs of the old one", () => {
-  const council = new Council({ seed, members: 5 });
+  const council = new ConsensusCluster({ seed, members: 5 });
   council.run(20);
   council.isCut = (from, to) => from <= 2 !== to <= 2;
   council.propose(4, weighing(4, 2));
   council.run(500);
   council.propose(4, weighing(4, 3));
   council.run(500);
-  const state = forceGeneration(council.seats.get(1)!.state, [3, 4, 5]) as RingState;
+  const state = forceGeneration(council.nodes.get(1)!.state, [3, 4, 5]) as RingState;
   council.receive(1, 1, { kind: "ring", state });
   council.run(2_000);
-  expect(council.seats.get(2)!.state.generation).toBe(2);
+  expect(council.nodes.get(2)!.state.generation).toBe(2);
   council.isCut = () => false;
   council.run(5_000);
   expect(council.live.map((seat) => seat.state.generation)).toEqual([2, 2, 2, 2, 2]);
@@ -287,10 +287,10 @@ test("a forced generation outranks later epochs of the old one", () => {
 });
 
 test("a vote that cannot be read is not cast again for that epoch", () => {
-  const council = new Council({ seed, members: 3 });
+  const council = new ConsensusCluster({ seed, members: 3 });
   council.run(20);
   council.crash(3);
-  council.seats.get(3)!.meta.set("vote", Uint8Array.of(1, 2, 3));
+  council.nodes.get(3)!.meta.set("vote", Uint8Array.of(1, 2, 3));
   council.start(3);
   council.crash(2);
   const box = council.propose(1, weighing(1, 2), 3_000);
@@ -300,7 +300,7 @@ test("a vote that cannot be read is not cast again for that epoch", () => {
   council.start(2);
   council.propose(1, weighing(1, 3));
   council.run(2_000);
-  expect(council.seats.get(3)!.state.epoch).toBe(2);
+  expect(council.nodes.get(3)!.state.epoch).toBe(2);
   council.crash(2);
   const later = council.propose(3, weighing(1, 4));
   council.run(3_000);
@@ -316,7 +316,7 @@ describe("storms of loss, repetition, reordering and crashes", () => {
 /** Members propose and crash at random; in the end all is calm, and everybody agrees. */
 function storm(stormSeed: number): void {
   const members = 3 + (stormSeed % 3);
-  const council = new Council({
+  const council = new ConsensusCluster({
     seed: stormSeed,
     members,
     loss: [0, 0.05, 0.25][stormSeed % 3]!,
@@ -334,26 +334,26 @@ function storm(stormSeed: number): void {
     const die = random.below(10);
     if (die < 3 && wishes.length < 40) {
       const mark = `w${wishes.length}:1`;
-      const isJoin = random.below(3) === 0 && council.seats.size < 9;
+      const isJoin = random.below(3) === 0 && council.nodes.size < 9;
       const weight = 2 + wishes.length / 1000;
       const node = 1 + random.below(members);
       const box = council.propose(id, isJoin ? admitting(mark) : weighing(node, weight), 8_000);
       wishes.push({ mark: isJoin ? mark : `${node}=${weight}`, box });
     } else if (die < 6 && council.live.length > 1) council.crash(id);
     else {
-      for (const seat of council.seats.values()) {
+      for (const seat of council.nodes.values()) {
         if (seat.epochs === undefined && random.below(2) === 0) council.start(seat.id);
       }
     }
   }
   council.loss = 0;
-  for (const seat of council.seats.values()) if (seat.epochs === undefined) council.start(seat.id);
+  for (const seat of council.nodes.values()) if (seat.epochs === undefined) council.start(seat.id);
   council.run(12_000);
   const last = council.propose(1, weighing(1, 50), 20_000);
   council.run(20_000);
 
   const why = `seed ${stormSeed}`;
-  expect(council.faults, why).toEqual([]);
+  expect(council.violations, why).toEqual([]);
   expect(isDecided(last.outcome), why).toBe(true);
   for (const { state } of council.live) expect(state, why).toEqual(council.newest);
   const addresses = council.newest.members.map(({ address }) => address);

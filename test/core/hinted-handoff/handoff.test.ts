@@ -9,33 +9,35 @@ import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { type Entry, isEqual } from "../../../src/core/versions/versions.ts";
 import { stubContext } from "../../support/node-context.ts";
-import { keysIn, memberOf, Town } from "../../support/replica-town.ts";
+import { keysIn, memberOf, ReplicaCluster } from "../../support/replica-town.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 
 /** Node 4 stands in for node 2: it alone knows of these writes. */
-function keepHints(town: Town, count: number, value = "kept"): readonly Entry[] {
+function keepHints(town: ReplicaCluster, count: number, value = "kept"): readonly Entry[] {
   return keysIn(1, 4, count).map((key) => {
     const entry = town.put(3, key, value, [3]);
-    town.store(4).keep(2, entry);
+    town.store(4).storeHint(2, entry);
     return entry;
   });
 }
 
 /** Of four nodes partition 1 belongs to 2 and 3. */
-function townOfFour(more: { readonly loss?: number; readonly repeat?: number } = {}): Town {
-  return new Town({ seed, nodes: 4, n: 2, partitions: 4, ...more });
+function townOfFour(
+  more: { readonly loss?: number; readonly repeat?: number } = {},
+): ReplicaCluster {
+  return new ReplicaCluster({ seed, nodes: 4, n: 2, partitions: 4, ...more });
 }
 
-function has(town: Town, node: number, entries: readonly Entry[]): boolean {
+function has(town: ReplicaCluster, node: number, entries: readonly Entry[]): boolean {
   return entries.every(({ key, versions }) => isEqual(town.store(node).versionsOf(key), versions));
 }
 
-function keptFor(town: Town, holder: number, target: number): number {
+function keptFor(town: ReplicaCluster, holder: number, target: number): number {
   return town.store(holder).hints.get(target)?.size ?? 0;
 }
 
-function batches(town: Town, from: number, to: number) {
+function batches(town: ReplicaCluster, from: number, to: number) {
   return town.sent.filter((each) => each.from === from && each.to === to && isHints(each));
 }
 
@@ -50,13 +52,13 @@ describe("hints", () => {
     const entries = keepHints(town, 300);
     town.run(10_000);
     expect(batches(town, 4, 2)).toEqual([]);
-    expect(town.life(4).handoff.pending()).toBe(300);
+    expect(town.services(4).handoff.pending()).toBe(300);
     town.start(2);
     town.run(2_600, () => has(town, 2, entries));
     expect(has(town, 2, entries)).toBe(true);
     town.run(1_000);
     expect(keptFor(town, 4, 2)).toBe(0);
-    expect(town.life(4).handoff.pending()).toBe(0);
+    expect(town.services(4).handoff.pending()).toBe(0);
   });
 
   test("kept before a restart are delivered by the next process", () => {
@@ -109,7 +111,7 @@ describe("hints", () => {
     town.start();
     town.run(5_000, () => batches(town, 4, 2).length > 0);
     const newer = town.put(3, entry!.key, "newer", [3]);
-    town.store(4).keep(2, newer);
+    town.store(4).storeHint(2, newer);
     town.run(5_000);
     expect(batches(town, 4, 2)).toHaveLength(2);
     expect(has(town, 2, [newer])).toBe(true);
@@ -201,7 +203,7 @@ describe("hints", () => {
 
   test("of who leaves go to the next stand-in where one has no room", () => {
     for (const full of [1, 5]) {
-      const town = new Town({ seed, nodes: 5, n: 2, partitions: 4 });
+      const town = new ReplicaCluster({ seed, nodes: 5, n: 2, partitions: 4 });
       town.start(1, 3, 4, 5);
       keepHints(town, 50);
       town.run(2_000);
@@ -220,7 +222,7 @@ describe("hints", () => {
     town.start();
     town.run(3_000);
     const entry = town.put(3, keysIn(1, 4, 1)[0]!, "kept", [3]);
-    town.life(1).handoff.receive(town.now, 4, {
+    town.services(1).handoff.receive(town.now, 4, {
       kind: "hints",
       request: 7,
       entries: [entry],
@@ -234,9 +236,10 @@ describe("hints", () => {
   });
 
   test("of many keepers reach one target, which takes in a few batches at a time", () => {
-    const town = new Town({ seed, nodes: 12, n: 2, partitions: 4 });
+    const town = new ReplicaCluster({ seed, nodes: 12, n: 2, partitions: 4 });
     const entries = keysIn(1, 4, 100).map((key) => town.put(3, key, "kept", [3]));
-    for (let id = 4; id <= 12; id++) for (const entry of entries) town.store(id).keep(2, entry);
+    for (let id = 4; id <= 12; id++)
+      for (const entry of entries) town.store(id).storeHint(2, entry);
     town.start();
     town.run(30_000, () => keepers(town).length === 0);
     expect(keepers(town)).toEqual([]);
@@ -257,7 +260,7 @@ test("a node takes in so many batches at a time, and refuses more", () => {
       entries: [entry],
       keepFor: undefined,
     } as const;
-    town.life(2).handoff.receive(town.now, 4, message);
+    town.services(2).handoff.receive(town.now, 4, message);
   }
   town.run(1_000);
   const stored = town.sent.flatMap(({ message }) =>
@@ -304,12 +307,12 @@ test("what was counted before a target came up is not told to it", () => {
   expect(sent).toEqual(Array(2).fill({ kind: "no-hints", since: 77 }));
 });
 
-function keepers(town: Town): readonly number[] {
+function keepers(town: ReplicaCluster): readonly number[] {
   return town.ids.filter((id) => keptFor(town, id, 2) > 0);
 }
 
 describe("a target with nothing kept for it", () => {
-  const says = (town: Town, from: number, to: number) =>
+  const says = (town: ReplicaCluster, from: number, to: number) =>
     town.sent.filter(
       (each) => each.from === from && each.to === to && each.message.kind === "no-hints",
     );

@@ -5,15 +5,20 @@ import type { Message } from "../../../src/core/messages.ts";
 import { FrameWriter } from "../../../src/core/protocol/codec.ts";
 import { transferDefaults } from "../../../src/core/rebalance/transfers.ts";
 import { isEqual } from "../../../src/core/versions/versions.ts";
-import { keyNumber, memberOf, Town, type TownOptions } from "../../support/replica-town.ts";
+import {
+  memberOf,
+  numberedKey,
+  ReplicaCluster,
+  type ReplicaClusterOptions,
+} from "../../support/replica-town.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 const keys = 2_000;
 
 /** Three nodes with data, and a fourth that is to own everything in the place of the first. */
-function joined(options: Partial<TownOptions> = {}, count = keys): Town {
-  const town = new Town({ seed, nodes: 3, partitions: 8, ...options });
-  for (let i = 0; i < count; i++) town.put(2, keyNumber(i), "x".repeat(200), [1, 2, 3]);
+function joined(options: Partial<ReplicaClusterOptions> = {}, count = keys): ReplicaCluster {
+  const town = new ReplicaCluster({ seed, nodes: 3, partitions: 8, ...options });
+  for (let i = 0; i < count; i++) town.put(2, numberedKey(i), "x".repeat(200), [1, 2, 3]);
   town.start();
   town.run(4_000);
   town.sent.length = 0;
@@ -28,22 +33,22 @@ function joined(options: Partial<TownOptions> = {}, count = keys): Town {
   return town;
 }
 
-function fill(town: Town, node: NodeId = 4): void {
+function fill(town: ReplicaCluster, node: NodeId = 4): void {
   town.run(120_000, () => isFilled(town, node));
   expect(isFilled(town, node), `seed ${seed}`).toBe(true);
 }
 
-function isFilled(town: Town, node: NodeId): boolean {
-  return town.isUp(node) && town.life(node).standing.rebuildingCount() === 0;
+function isFilled(town: ReplicaCluster, node: NodeId): boolean {
+  return town.isUp(node) && town.services(node).replicaState.rebuildingCount() === 0;
 }
 
-function chunks(town: Town) {
+function chunks(town: ReplicaCluster) {
   return town.sent.flatMap(({ message, ...sent }) =>
     message.kind === "transfer-chunk" ? [{ ...sent, message }] : [],
   );
 }
 
-function keysSent(town: Town): number {
+function keysSent(town: ReplicaCluster): number {
   const carried = town.sent.map(({ message }) =>
     message.kind === "transfer-chunk" || message.kind === "tree-push" ? message.entries.length : 0,
   );
@@ -51,7 +56,7 @@ function keysSent(town: Town): number {
 }
 
 /** What one key takes in a message, by itself. */
-function bytesOfAll(town: Town): number {
+function bytesOfAll(town: ReplicaCluster): number {
   const writer = new FrameWriter();
   for (const entry of town.store(2).data.values()) {
     writer.add({ kind: "hints", request: 0, entries: [entry], keepFor: undefined });
@@ -84,7 +89,7 @@ describe("a stream", () => {
     const town = joined();
     let most = 0;
     town.run(60_000, () => {
-      const reports = town.life(4).transfers.report();
+      const reports = town.services(4).transfers.report();
       most = Math.max(most, reports.filter(({ phase }) => phase === "streaming").length);
       return isFilled(town, 4);
     });
@@ -119,7 +124,7 @@ describe("a stream", () => {
 
   test("leaves out what the target has got already", () => {
     const town = joined();
-    for (const entry of town.store(2).data.values()) town.store(4).join(entry);
+    for (const entry of town.store(2).data.values()) town.store(4).mergeEntry(entry);
     fill(town);
     expect(keysSent(town)).toBe(0);
   });
@@ -138,7 +143,7 @@ describe("a stream", () => {
   test("brings writes along that happen meanwhile", () => {
     const town = joined();
     for (let i = 0; !isFilled(town, 4); i++) {
-      town.put(1, keyNumber(town.random.below(keys)), `newer ${i}`, [1, 2, 3, 4]);
+      town.put(1, numberedKey(town.random.below(keys)), `newer ${i}`, [1, 2, 3, 4]);
       town.run(10);
     }
     for (const entry of town.store(1).data.values()) {
@@ -153,7 +158,7 @@ describe("a stream that is cut off", () => {
     const town = joined();
     const sources = () =>
       town
-        .life(4)
+        .services(4)
         .transfers.report()
         .flatMap(({ source }) => source ?? []);
     town.run(60_000, () => town.store(4).data.size > keys / 4 && sources().length > 0);
@@ -215,8 +220,8 @@ describe("a stream that is cut off", () => {
   });
 
   test("waits for its source where there is no other", () => {
-    const town = new Town({ seed, nodes: 1, n: 1, partitions: 4 });
-    for (let i = 0; i < 500; i++) town.put(1, keyNumber(i), "x".repeat(200));
+    const town = new ReplicaCluster({ seed, nodes: 1, n: 1, partitions: 4 });
+    for (let i = 0; i < 500; i++) town.put(1, numberedKey(i), "x".repeat(200));
     town.start();
     town.run(4_000);
     town.change(({ members }) => ({
@@ -235,7 +240,7 @@ describe("a stream that is cut off", () => {
   test("is left out where every owner refuses: comparing brings everything", () => {
     const town = joined();
     for (const id of [1, 2, 3]) {
-      for (let p = 0; p < 8; p++) town.life(id).standing.markLost(town.now, p);
+      for (let p = 0; p < 8; p++) town.services(id).replicaState.markLost(town.now, p);
     }
     for (const id of [1, 2, 3]) town.store(id).data.delete([...town.store(id).data.keys()][id]!);
     fill(town);
@@ -252,13 +257,13 @@ describe("messages that make no sense", () => {
     ["more chunks than anybody needs", { partition: 0, chunks: 100 }],
     ["leaves that a tree has not", { partition: 0, chunks: 1, skip: new Uint8Array(5) }],
   ])("a question about %s is refused", (_what, asked) => {
-    const town = new Town({ seed, nodes: 4, partitions: 4 });
+    const town = new ReplicaCluster({ seed, nodes: 4, partitions: 4 });
     town.start();
     town.run(4_000);
     town.sent.length = 0;
     const ask = { kind: "transfer-ask", transfer: 7, ...nothing, ...asked } as const;
     // Node 1 owns all partitions but the second.
-    town.life(1).transfers.receive(town.now, 2, ask);
+    town.services(1).transfers.receive(town.now, 2, ask);
     town.run(1_000);
     const answers = town.sent.filter(({ message }) => /^transfer/.test(message.kind));
     const { partition } = asked;
@@ -269,16 +274,16 @@ describe("messages that make no sense", () => {
 
   test("a chunk that nobody asked for, or from somebody else, is left unheard", () => {
     const town = joined({ partitions: 2 });
-    const entry = town.put(3, keyNumber(keys + 1), "stray", [3]);
+    const entry = town.put(3, numberedKey(keys + 1), "stray", [3]);
     const partition = Math.floor(entry.key.high / 2 ** 31);
     const stray = { kind: "transfer-chunk", partition, round: 0, index: 0 } as const;
     const chunk = { ...stray, entries: [entry], next: undefined };
     for (let i = 0; i < 500; i++) {
-      town.life(4).transfers.receive(town.now, 1 + (i % 3), { ...chunk, transfer: i });
+      town.services(4).transfers.receive(town.now, 1 + (i % 3), { ...chunk, transfer: i });
       const asked = town.sent.findLast(({ message }) => message.kind === "transfer-ask");
       const transfer = asked?.message.kind === "transfer-ask" ? asked.message.transfer : 0;
       const stranger = asked?.to === 1 ? 2 : 1;
-      town.life(4).transfers.receive(town.now, stranger, { ...chunk, transfer });
+      town.services(4).transfers.receive(town.now, stranger, { ...chunk, transfer });
     }
     expect(town.store(4).data.size).toBe(0);
     fill(town);
@@ -297,7 +302,7 @@ describe("messages that make no sense", () => {
     const about = { kind: "transfer-chunk", transfer, partition, index: 0, round: 0 } as const;
     const chunk = { ...about, entries: [alien!], next: undefined };
     const had = town.store(4).data.size;
-    town.life(4).transfers.receive(town.now, asked.to, chunk);
+    town.services(4).transfers.receive(town.now, asked.to, chunk);
     expect(town.store(4).data.size).toBe(had);
     fill(town);
     expect(town.store(4).data.size).toBe(keys);
@@ -313,7 +318,7 @@ describe("what is told of a transfer", () => {
     const town = joined({ partitions: 2, transfers: { inboundMax: 1 } }, 6_000);
     const seen: number[] = [];
     town.run(60_000, () => {
-      for (const report of town.life(4).transfers.report()) {
+      for (const report of town.services(4).transfers.report()) {
         if (report.phase !== "streaming" || report.keysTotal === undefined) continue;
         seen.push(report.keysDone);
         expect(report.keysTotal).toBeGreaterThan(2_000);
@@ -325,7 +330,7 @@ describe("what is told of a transfer", () => {
     });
     expect(seen.length).toBeGreaterThan(3);
     town.run(100);
-    expect(town.life(4).transfers.report()).toEqual([]);
+    expect(town.services(4).transfers.report()).toEqual([]);
   });
 });
 
@@ -333,24 +338,24 @@ describe("what a node holds no longer", () => {
   test("reaches an owner, where it was nowhere else", () => {
     const town = joined();
     fill(town);
-    const partition = (number: number) => Math.floor(keyNumber(number).high / 2 ** 29);
+    const partition = (number: number) => Math.floor(numberedKey(number).high / 2 ** 29);
     town.change((state) => ({ moves: [], owners: state.moves.map(({ to }) => to) }));
     // Node 1 had not heard of it yet when it took these.
-    for (let i = 0; i < 20; i++) town.put(1, keyNumber(keys + i), "late", [1]);
-    for (let i = 0; i < 20; i++) town.put(1, keyNumber(i), "later", [1]);
+    for (let i = 0; i < 20; i++) town.put(1, numberedKey(keys + i), "late", [1]);
+    for (let i = 0; i < 20; i++) town.put(1, numberedKey(i), "later", [1]);
     town.sent.length = 0;
     town.run(20_000);
     for (let i = 0; i < 20; i++) {
       for (const number of [i, keys + i]) {
         const owners = town.state.owners[partition(number)]!;
         for (const id of owners) {
-          const found = town.store(id).versionsOf(keyNumber(number));
-          const given = town.store(1).versionsOf(keyNumber(number));
+          const found = town.store(id).versionsOf(numberedKey(number));
+          const given = town.store(1).versionsOf(numberedKey(number));
           expect(isEqual(found, given), `node ${id}`).toBe(true);
         }
       }
     }
-    expect(town.life(1).departed.isHandedOver(0)).toBe(true);
+    expect(town.services(1).formerOwnerCleanup.isHandedOver(0)).toBe(true);
     const toFirst = town.sent.filter(({ to, message }) => to === 1 && message.kind === "tree-push");
     expect(toFirst).toEqual([]);
   });

@@ -1,14 +1,14 @@
 /** What the coordinator shows besides single keys: the time line of a request, and scans. */
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
-import { keyNamed, QuorumWorld, type WorldOptions } from "../../support/quorum-world.ts";
+import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "../../support/quorum-world.ts";
 
 const cart = keyNamed("cart");
-const three: WorldOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
+const three: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
 
 describe("a trace", () => {
   test("tells a read's time line: who was asked, who answered, who is behind", () => {
-    const world = new QuorumWorld(three);
+    const world = new QuorumCluster(three);
     world.link(1, 2, "lost");
     world.request(1, world.put(cart, "milk", { w: 1 }));
     world.link(1, 2, "open");
@@ -29,7 +29,7 @@ describe("a trace", () => {
   });
 
   test("of a forwarded write holds both halves", () => {
-    const world = new QuorumWorld({ ...three, nodes: 4 });
+    const world = new QuorumCluster({ ...three, nodes: 4 });
     world.request(4, world.put(cart, "milk", { trace: true }));
     const result = world.results.at(-1);
     const lines = JSON.parse((result?.kind === "stored" && result.trace) || "[]");
@@ -43,7 +43,7 @@ describe("a trace", () => {
 describe("a scan", () => {
   const all = Array.from({ length: 60 }, (_, i) => `key${i}`);
 
-  function scanned(world: QuorumWorld, limit: number): string[] {
+  function scanned(world: QuorumCluster, limit: number): string[] {
     const found: string[] = [];
     let after: Parameters<typeof keyOf>[1] | undefined;
     for (;;) {
@@ -66,7 +66,7 @@ describe("a scan", () => {
   }
 
   test("shows all keys once, also those that one of its replicas lacks", () => {
-    const world = new QuorumWorld({ ...three, w: 1 });
+    const world = new QuorumCluster({ ...three, w: 1 });
     for (const [i, name] of all.entries()) {
       world.link(1, 2, i % 3 === 0 ? "lost" : "open");
       world.request(1, world.put(keyNamed(name), "v"));
@@ -76,7 +76,7 @@ describe("a scan", () => {
   });
 
   test("goes round a silent owner, and does without one that is rebuilding", () => {
-    const world = new QuorumWorld({ ...three, w: 3 });
+    const world = new QuorumCluster({ ...three, w: 3 });
     for (const name of all) world.request(1, world.put(keyNamed(name), "v"));
     world.link(1, 2, "lost");
     expect(scanned(world, 50)).toHaveLength(60);
@@ -89,8 +89,8 @@ describe("a scan", () => {
 });
 
 describe("a read at a node that is rebuilding", () => {
-  function rebuilding(): QuorumWorld {
-    const world = new QuorumWorld({ ...three, w: 3 });
+  function rebuilding(): QuorumCluster {
+    const world = new QuorumCluster({ ...three, w: 3 });
     world.request(2, world.put(cart, "milk"));
     world.node(1).standing = "rebuilding";
     world.log.length = 0;

@@ -14,11 +14,11 @@ import type { Result } from "../../../src/core/commands.ts";
 import type { DataCommand } from "../../../src/core/requests/validate.ts";
 import { digestOf } from "../../../src/core/versions/digest.ts";
 import { noVersions } from "../../../src/core/versions/versions.ts";
-import { keyNamed, QuorumWorld, type WorldOptions } from "../../support/quorum-world.ts";
+import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "../../support/quorum-world.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 const cart = keyNamed("cart");
-const three: WorldOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
+const three: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
 
 function textsOf(result: Result | undefined): readonly string[] {
   if (result?.kind !== "found") throw new Error(`not found but ${JSON.stringify(result)}`);
@@ -26,7 +26,7 @@ function textsOf(result: Result | undefined): readonly string[] {
 }
 
 describe("what is refused before anything is sent", () => {
-  const world = new QuorumWorld(three);
+  const world = new QuorumCluster(three);
   const big = { value: new Uint8Array((1 << 20) + 1) };
   const key = (length: number) => keyOf("", new Uint8Array(length));
   const refused: [string, DataCommand, string][] = [
@@ -78,7 +78,7 @@ describe("the settings of the seeds, n=3", () => {
   for (const { name, r, w, readsAfter, writesAfter } of settings) {
     test(`${name}: reads stand ${readsAfter} failures, writes ${writesAfter}`, () => {
       for (let dead = 0; dead <= 2; dead++) {
-        const world = new QuorumWorld({ ...three, r, w });
+        const world = new QuorumCluster({ ...three, r, w });
         world.request(1, world.put(cart, "before"));
         for (let node = 3; node > 3 - dead; node--) world.down(node);
         world.request(1, world.get(cart));
@@ -99,7 +99,7 @@ describe("the settings of the seeds, n=3", () => {
           [1, 3],
           [3, 1],
         ][random.below(3)] ?? [];
-      const world = new QuorumWorld({ ...three, r, w });
+      const world = new QuorumCluster({ ...three, r, w });
       const cut = [1, 2, 3].flatMap((from) => [1, 2, 3].map((to) => [from, to] as const));
       for (const [from, to] of cut) if (random.below(4) === 0) world.link(from, to, "lost");
       const writer = 1 + random.below(3);
@@ -118,7 +118,7 @@ describe("the settings of the seeds, n=3", () => {
 
 describe("one operation", () => {
   test("retried through every node makes one sibling", () => {
-    const world = new QuorumWorld({ ...three, nodes: 5 });
+    const world = new QuorumCluster({ ...three, nodes: 5 });
     const command = world.put(cart, "milk");
     for (const at of [1, 4, 2, 5, 3, 1]) {
       const operation = { ...command.operation, retried: at !== 1 };
@@ -130,7 +130,7 @@ describe("one operation", () => {
   });
 
   test("sent to two owners at once still ends as one sibling", () => {
-    const world = new QuorumWorld(three);
+    const world = new QuorumCluster(three);
     const command = world.put(cart, "milk");
     for (const [from, to] of [
       [1, 2],
@@ -148,16 +148,16 @@ describe("one operation", () => {
       [2, 3],
     ] as const)
       world.link(from, to, "open");
-    world.settle();
+    world.drain();
     world.request(3, world.get(cart, { r: 3 }));
     expect(textsOf(world.results.at(-1))).toEqual(["milk"]);
   });
 
   test("forwarded to a node that owns nothing is coordinated there, and not passed on", () => {
-    const world = new QuorumWorld({ ...three, nodes: 5 });
+    const world = new QuorumCluster({ ...three, nodes: 5 });
     const command = world.put(cart, "milk");
-    world.forwarded(4, command);
-    world.settle();
+    world.receiveForwarded(4, command);
+    world.drain();
     expect(world.log.filter((line) => line.includes("forward"))).toEqual([
       "n4 > n5 forwarded: stored",
     ]);
@@ -168,21 +168,21 @@ describe("one operation", () => {
 });
 
 describe("a forwarded write", () => {
-  const five: WorldOptions = { ...three, nodes: 5 };
+  const five: QuorumClusterOptions = { ...three, nodes: 5 };
 
   test("goes to the node that answered the client's read fastest, if that owns the key", () => {
     for (const [fastest, target] of [
       [3, 3],
       [4, 1],
     ] as const) {
-      const world = new QuorumWorld(five);
+      const world = new QuorumCluster(five);
       world.request(5, world.put(cart, "milk", { fastest }));
       expect(world.log[0]).toBe(`n5 > n${target} forward`);
     }
   });
 
   test("goes elsewhere when its target has no room, and stays a first attempt", () => {
-    const world = new QuorumWorld(five);
+    const world = new QuorumCluster(five);
     world.node(1).store.failure = "DISK_FULL";
     world.request(5, world.put(cart, "milk"));
     expect(world.log.filter((line) => line.includes("forward"))).toEqual([
@@ -194,7 +194,7 @@ describe("a forwarded write", () => {
   });
 
   test("is in doubt once a target fell silent: a later refusal does not say no", () => {
-    const world = new QuorumWorld(five);
+    const world = new QuorumCluster(five);
     world.link(1, 5, "lost");
     for (const owner of [2, 3]) world.node(owner).store.failure = "DISK_FULL";
     world.request(5, world.put(cart, "milk"));
@@ -203,7 +203,7 @@ describe("a forwarded write", () => {
   });
 
   test("is coordinated here when every owner dies, within its deadline", () => {
-    const world = new QuorumWorld(five);
+    const world = new QuorumCluster(five);
     for (const owner of [1, 2, 3]) world.link(owner, 5, "lost");
     world.request(5, world.put(cart, "milk"));
     for (const owner of [1, 2, 3]) world.node(5).dead.add(owner);
@@ -212,16 +212,16 @@ describe("a forwarded write", () => {
   });
 
   test("an ill-formed one is refused by the receiver", () => {
-    const world = new QuorumWorld(five);
+    const world = new QuorumCluster(five);
     const command = world.put(cart, "milk", { w: 9 });
-    world.forwarded(1, command);
+    world.receiveForwarded(1, command);
     expect(world.log).toEqual(["n1 > n5 forwarded: failed"]);
   });
 });
 
 describe("ceilings", () => {
   test("beyond requestsMax a client is told when to come back; nothing else is touched", () => {
-    const world = new QuorumWorld({ ...three, tuning: { requestsMax: 4 } });
+    const world = new QuorumCluster({ ...three, tuning: { requestsMax: 4 } });
     world.link(1, 2, "lost");
     world.link(1, 3, "lost");
     for (let i = 0; i < 6; i++) world.request(1, world.get(cart));
@@ -234,7 +234,7 @@ describe("ceilings", () => {
   });
 
   test("answered writes that wait for a copy are bounded: the oldest becomes a hint", () => {
-    const world = new QuorumWorld({ ...three, tuning: { backgroundRequestsMax: 10 } });
+    const world = new QuorumCluster({ ...three, tuning: { backgroundRequestsMax: 10 } });
     world.link(1, 3, "lost");
     for (let i = 0; i < 25; i++) world.request(1, world.put(keyNamed(`key${i}`), "v"));
     expect(world.results.every(({ kind }) => kind === "stored")).toBe(true);
@@ -244,7 +244,7 @@ describe("ceilings", () => {
   });
 
   test("the oldest is found without a look at every request since the start", () => {
-    const world = new QuorumWorld({ ...three, tuning: { backgroundRequestsMax: 10 } });
+    const world = new QuorumCluster({ ...three, tuning: { backgroundRequestsMax: 10 } });
     for (let i = 0; i < 5000; i++) world.request(1, world.get(cart));
     world.link(1, 3, "lost");
     world.request(1, world.put(cart, "v", { w: 3 }));
@@ -256,7 +256,7 @@ describe("ceilings", () => {
   });
 
   test("a write that would be a sibling too many is refused", () => {
-    const world = new QuorumWorld(three);
+    const world = new QuorumCluster(three);
     for (let i = 0; i < siblingsMax; i++) world.request(1, world.put(cart, `v${i}`));
     expect(world.results.at(-1)?.kind).toBe("stored");
     world.request(1, world.put(cart, "one more"));
@@ -264,7 +264,7 @@ describe("ceilings", () => {
   });
 
   test("hedges stay within one in twenty of the reads", () => {
-    const world = new QuorumWorld(three);
+    const world = new QuorumCluster(three);
     world.link(1, 2, "lost");
     for (let i = 0; i < 200; i++) {
       world.request(1, world.get(cart));
@@ -279,8 +279,8 @@ describe("ceilings", () => {
 
 describe("answers", () => {
   test("late, repeated and unknown ones change nothing, and the late ones are timed", () => {
-    const world = new QuorumWorld(three);
-    const { coordinator, answers } = world.node(1);
+    const world = new QuorumCluster(three);
+    const { coordinator, replies } = world.node(1);
     world.link(2, 1, "lost");
     world.request(1, world.get(cart));
     world.wait(10);
@@ -296,7 +296,7 @@ describe("answers", () => {
       versions: undefined,
       failure: undefined,
     };
-    const before = answers.length;
+    const before = replies.length;
     coordinator.receive(world.now, 2, reply);
     coordinator.receive(world.now, 2, { ...reply, request: request + 76 });
     coordinator.receive(world.now, 2, {
@@ -305,12 +305,12 @@ describe("answers", () => {
       outcome: "stored",
       failure: undefined,
     });
-    expect(answers.slice(before)).toEqual([{ node: 2, tookMs: 3_010 }]);
+    expect(replies.slice(before)).toEqual([{ node: 2, tookMs: 3_010 }]);
     expect(world.results).toHaveLength(1);
   });
 
   test("a write that this node's own store takes up after the deadline still goes to all", () => {
-    const world = new QuorumWorld(three);
+    const world = new QuorumCluster(three);
     const { store } = world.node(1);
     store.isFrozen = true;
     world.request(1, world.put(cart, "late", { deadlineMs: 500 }));
@@ -326,7 +326,7 @@ describe("answers", () => {
   });
 
   test("one that its store then refuses is not answered a second time", () => {
-    const world = new QuorumWorld(three);
+    const world = new QuorumCluster(three);
     const { store } = world.node(1);
     store.isFrozen = true;
     world.request(1, world.put(cart, "late", { deadlineMs: 500 }));
@@ -339,7 +339,7 @@ describe("answers", () => {
   });
 
   test("a repeated acknowledgement is one acknowledgement", () => {
-    const world = new QuorumWorld({ ...three, w: 3 });
+    const world = new QuorumCluster({ ...three, w: 3 });
     world.link(1, 3, "lost");
     world.request(1, world.put(cart, "milk"));
     const { lastRequest: request } = world;
@@ -355,7 +355,7 @@ describe("answers", () => {
   });
 
   test("a refusal after an acknowledgement takes nothing back", () => {
-    const world = new QuorumWorld({ ...three, w: 3 });
+    const world = new QuorumCluster({ ...three, w: 3 });
     world.link(1, 3, "held");
     world.request(1, world.put(cart, "milk"));
     const { lastRequest: request } = world;
@@ -366,12 +366,12 @@ describe("answers", () => {
       failure: undefined,
     });
     world.link(1, 3, "open");
-    world.settle();
+    world.drain();
     expect(world.results).toMatchObject([{ kind: "stored", acks: 3 }]);
   });
 
   test("a request leaves the table with its last one; a peer that owes one is missed once", () => {
-    const world = new QuorumWorld(three);
+    const world = new QuorumCluster(three);
     world.request(1, world.put(cart, "milk"));
     world.request(1, world.get(cart));
     expect(world.node(1).coordinator.inFlight).toBe(0);
@@ -380,12 +380,12 @@ describe("answers", () => {
     expect(world.node(1).coordinator.inFlight).toBe(1);
     world.wait(2_100);
     expect(world.node(1).coordinator.inFlight).toBe(0);
-    expect(world.node(1).missed).toEqual([3]);
+    expect(world.node(1).timeouts).toEqual([3]);
   });
 
   test("every request gets exactly one, and nothing is left in the table", () => {
     const random = seededRandom(seed);
-    const world = new QuorumWorld({ ...three, nodes: 5 });
+    const world = new QuorumCluster({ ...three, nodes: 5 });
     let asked = 0;
     for (let step = 0; step < 1_500; step++) {
       const [a, b]: NodeId[] = [1 + random.below(5), 1 + random.below(5)];

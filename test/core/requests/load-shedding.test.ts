@@ -1,7 +1,7 @@
 /** When a node turns requests away because it could not answer them in time. */
 import { describe, expect, test } from "vitest";
 import { LoadShedder } from "../../../src/core/requests/load-shedding.ts";
-import { keyNamed, QuorumWorld } from "../../support/quorum-world.ts";
+import { keyNamed, QuorumCluster } from "../../support/quorum-world.ts";
 
 const deadlineMs = 2_000;
 const cart = keyNamed("cart");
@@ -68,7 +68,7 @@ describe("the pace of a node", () => {
 
 test("a node that is late itself, and answers slowly, takes no more than it can answer", () => {
   for (const isLate of [true, false]) {
-    const world = new QuorumWorld({ nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
+    const world = new QuorumCluster({ nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
     world.link(1, 2, "lost");
     world.link(1, 3, "lost");
     for (let i = 0; i < 80; i++) world.request(1, world.get(cart));

@@ -1,50 +1,50 @@
 /** What a process sent that is no more may come late: it must not be done then. */
 import { expect, test } from "vitest";
-import { keyNamed, QuorumWorld } from "../../support/quorum-world.ts";
+import { keyNamed, QuorumCluster } from "../../support/quorum-world.ts";
 
 test("a write that an earlier process of the sender passed on is not coordinated", () => {
-  const world = new QuorumWorld({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
+  const world = new QuorumCluster({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
   const command = world.put(keyNamed("cart"), "milk");
-  world.forwarded(1, command, { started: world.started - 1 });
-  world.settle();
+  world.receiveForwarded(1, command, { started: world.started - 1 });
+  world.drain();
   expect(world.log).toEqual([]);
-  world.forwarded(1, command);
-  world.settle();
+  world.receiveForwarded(1, command);
+  world.drain();
   expect(world.log).toContain("n1 > n5 forwarded: stored");
 });
 
 test("a second copy of a write that was refused does not do it after all", () => {
-  const world = new QuorumWorld({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
+  const world = new QuorumCluster({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
   const command = world.put(keyNamed("cart"), "milk");
   world.node(1).store.failure = "DISK_FULL";
-  world.forwarded(1, command);
-  world.settle();
+  world.receiveForwarded(1, command);
+  world.drain();
   world.node(1).store.failure = undefined;
-  world.forwarded(1, command);
-  world.settle();
+  world.receiveForwarded(1, command);
+  world.drain();
   const refused = "n1 > n5 forwarded: failed";
   expect(world.log.filter((line) => line.includes("forwarded"))).toEqual([refused, refused]);
   expect(world.node(1).store.versionsOf(keyNamed("cart")).siblings).toEqual([]);
 });
 
 test("a write that was passed on to an earlier process of the receiver is not coordinated", () => {
-  const world = new QuorumWorld({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
-  world.forwarded(1, world.put(keyNamed("cart"), "milk"), { receiver: world.started - 1 });
-  world.settle();
+  const world = new QuorumCluster({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
+  world.receiveForwarded(1, world.put(keyNamed("cart"), "milk"), { receiver: world.started - 1 });
+  world.drain();
   expect(world.log).toEqual(["n1 > n5 forwarded: failed"]);
 });
 
 test("a newcomer that has not heard of any owner yet coordinates a write itself", () => {
-  const world = new QuorumWorld({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
-  for (const owner of [1, 2, 3]) world.node(5).strangers.add(owner);
+  const world = new QuorumCluster({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
+  for (const owner of [1, 2, 3]) world.node(5).unknownIncarnations.add(owner);
   world.request(5, world.put(keyNamed("cart"), "milk"));
   expect(world.results).toMatchObject([{ kind: "stored" }]);
   expect(world.log.filter((line) => line.includes("forwarded: failed"))).toHaveLength(3);
 });
 
 test("a newcomer of whom no owner has heard yet coordinates a write itself", () => {
-  const world = new QuorumWorld({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
-  for (const owner of [1, 2, 3]) world.node(owner).strangers.add(5);
+  const world = new QuorumCluster({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
+  for (const owner of [1, 2, 3]) world.node(owner).unknownIncarnations.add(5);
   world.request(5, world.put(keyNamed("cart"), "milk"));
   expect(world.results).toMatchObject([{ kind: "stored" }]);
   expect(world.log.filter((line) => line.includes("forwarded: failed"))).toHaveLength(3);

@@ -23,7 +23,7 @@ import {
   noVersions,
   type Versions,
 } from "../../../src/core/versions/versions.ts";
-import { keyNamed, QuorumWorld } from "../../support/quorum-world.ts";
+import { keyNamed, QuorumCluster } from "../../support/quorum-world.ts";
 
 const resolver = "siblings" as const;
 const seed = Number(process.env["SEED"] ?? 1);
@@ -48,7 +48,7 @@ function surroundings(wish: {
 }) {
   const { self, nodes, owners, future, strict = false } = wish;
   const options = { nodes, n: 3, r: 2, w: 2, owners };
-  const world = new QuorumWorld(future === undefined ? options : { ...options, future });
+  const world = new QuorumCluster(future === undefined ? options : { ...options, future });
   const liveness = livenessOf(new Set(wish.dead), () => 1);
   return { ring: world.ringOf(self), partition: 0, liveness, strict };
 }

@@ -12,7 +12,7 @@ import {
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
 import { type Entry, isEqual } from "../../../src/core/versions/versions.ts";
-import { keyNumber, keysIn, memberOf, Town } from "../../support/replica-town.ts";
+import { keysIn, memberOf, numberedKey, ReplicaCluster } from "../../support/replica-town.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 const partitions = 4;
@@ -39,8 +39,8 @@ function stateOf(owners: readonly (readonly number[])[], count = 6): RingState {
 }
 
 /** All six own everything; the east may have a node more, which owns nothing. */
-function townOf(nodes = 6): Town {
-  const town = new Town({ seed, nodes, n: 3, partitions });
+function townOf(nodes = 6): ReplicaCluster {
+  const town = new ReplicaCluster({ seed, nodes, n: 3, partitions });
   town.change(() => {
     const { members, owners } = stateOf(Array(partitions).fill(row), nodes);
     return { members, owners };
@@ -53,35 +53,35 @@ function isFar(from: number, to: number): boolean {
 }
 
 /** Entries that crossed between the data centres. */
-function crossed(town: Town): number {
+function crossed(town: ReplicaCluster): number {
   return town.sent
     .filter(({ from, to }) => isFar(from, to))
     .reduce((sum, { message }) => sum + ("entries" in message ? message.entries.length : 0), 0);
 }
 
-function has(town: Town, node: number, entries: readonly Entry[]): boolean {
+function has(town: ReplicaCluster, node: number, entries: readonly Entry[]): boolean {
   return entries.every(({ key, versions }) => isEqual(town.store(node).versionsOf(key), versions));
 }
 
-function areCurrent(town: Town, node: number): boolean {
-  const { standing } = town.life(node);
-  return [0, 1, 2, 3].every((partition) => standing.of(partition) === "current");
+function areCurrent(town: ReplicaCluster, node: number): boolean {
+  const { replicaState } = town.services(node);
+  return [0, 1, 2, 3].every((partition) => replicaState.of(partition) === "current");
 }
 
-function isSettled(town: Town, node: number): boolean {
-  return town.life(node).standing.rebuildingCount() === 0;
+function isSettled(town: ReplicaCluster, node: number): boolean {
+  return town.services(node).replicaState.rebuildingCount() === 0;
 }
 
-function settle(town: Town, node: number): void {
+function settle(town: ReplicaCluster, node: number): void {
   town.run(70_000, () => areCurrent(town, node));
   expect(areCurrent(town, node), `seed ${seed}`).toBe(true);
 }
 
 /** What node 1 wrote while the east was away: its hints are kept under the name of node 4. */
-function keepHints(town: Town, count: number): readonly Entry[] {
+function keepHints(town: ReplicaCluster, count: number): readonly Entry[] {
   return Array.from({ length: count }, (_, i) => {
-    const entry = town.put(1, keyNumber(i), "kept", [1, 2, 3]);
-    town.store(1).keep(4, entry);
+    const entry = town.put(1, numberedKey(i), "kept", [1, 2, 3]);
+    town.store(1).storeHint(4, entry);
     return entry;
   });
 }
@@ -151,7 +151,7 @@ describe("a hint for another data centre", () => {
 });
 
 describe("the addressees of a hint", () => {
-  const [key] = keysIn(0, partitions, 1) as [ReturnType<typeof keyNumber>];
+  const [key] = keysIn(0, partitions, 1) as [ReturnType<typeof numberedKey>];
   const owners = [row, row, row, row];
   const at = (self: number, more: Partial<RingState> = {}): Ring =>
     new Ring({ ...stateOf(owners, 7), ...more }, self);
@@ -245,7 +245,7 @@ describe("comparing in turn", () => {
 
 describe("a node without its data", () => {
   /** Node 3 comes back with an empty disk. */
-  function wiped(town: Town): void {
+  function wiped(town: ReplicaCluster): void {
     town.stop(3);
     town.run(200);
     town.wipe(3);
@@ -256,7 +256,9 @@ describe("a node without its data", () => {
     const town = townOf();
     town.start();
     for (const id of row) settle(town, id);
-    const entries = Array.from({ length: 40 }, (_, i) => town.put(1, keyNumber(i), "v", [1, 2, 3]));
+    const entries = Array.from({ length: 40 }, (_, i) =>
+      town.put(1, numberedKey(i), "v", [1, 2, 3]),
+    );
     for (const id of [4, 5, 6]) town.stop(id);
     wiped(town);
     settle(town, 3);
@@ -270,14 +272,14 @@ describe("a node without its data", () => {
     for (const id of [1, 2]) town.stop(id);
     wiped(town);
     town.run(30_000);
-    expect(town.life(3).standing.of(0)).toBe("rebuilding");
+    expect(town.services(3).replicaState.of(0)).toBe("rebuilding");
     town.start(1, 2);
     settle(town, 3);
   });
 
   test("takes nearly all of it from near by", () => {
     const town = townOf();
-    for (let i = 0; i < 300; i++) town.put(1, keyNumber(i), `value ${i}`, row);
+    for (let i = 0; i < 300; i++) town.put(1, numberedKey(i), `value ${i}`, row);
     town.start();
     for (const id of row) settle(town, id);
     const before = crossed(town);
@@ -288,7 +290,7 @@ describe("a node without its data", () => {
 
   test("that is the first of its data centre is filled by a majority of another", () => {
     const town = townOf();
-    const entries = Array.from({ length: 40 }, (_, i) => town.put(1, keyNumber(i), "v", [1, 2]));
+    const entries = Array.from({ length: 40 }, (_, i) => town.put(1, numberedKey(i), "v", [1, 2]));
     const south = { ...memberIn(7), dc: "south" };
     town.change(({ members, owners }) => ({
       members: [...members, south],
@@ -301,7 +303,7 @@ describe("a node without its data", () => {
     town.start(7);
     town.run(20_000);
     // One owner of each is no majority of either.
-    expect(town.life(7).standing.of(0)).toBe("rebuilding");
+    expect(town.services(7).replicaState.of(0)).toBe("rebuilding");
     town.start(2, 3);
     settle(town, 7);
     expect(has(town, 7, entries)).toBe(true);

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { ReplicaMessage } from "../../../src/core/messages.ts";
 import { digestOf } from "../../../src/core/versions/digest.ts";
 import { applyWrite, noVersions } from "../../../src/core/versions/versions.ts";
-import { keyNamed, QuorumWorld } from "../../support/quorum-world.ts";
+import { keyNamed, QuorumCluster } from "../../support/quorum-world.ts";
 
 const cart = keyNamed("cart");
 const operation = { at: 1, nonce: 1, retried: false };
@@ -21,24 +21,24 @@ const copy: ReplicaMessage & { kind: "write" } = {
   repair: false,
 };
 
-function worldOf(): QuorumWorld {
-  return new QuorumWorld({ nodes: 4, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
+function worldOf(): QuorumCluster {
+  return new QuorumCluster({ nodes: 4, n: 3, r: 2, w: 2, owners: [1, 2, 3] });
 }
 
-function tell(world: QuorumWorld, to: number, message: ReplicaMessage): string[] {
+function tell(world: QuorumCluster, to: number, message: ReplicaMessage): string[] {
   const before = world.log.length;
   world.node(to).replica.receive(world.now, 1, message);
-  world.settle();
+  world.drain();
   return world.log.slice(before);
 }
 
 describe("a write", () => {
   test("is acknowledged after it is durable, not before", () => {
     const world = worldOf();
-    world.node(2).store.isStopped = true;
+    world.node(2).store.isSyncPaused = true;
     expect(tell(world, 2, copy)).toEqual([]);
     world.node(2).store.resume();
-    world.settle();
+    world.drain();
     expect(world.log).toEqual(["n2 merge: merged", "n2 > n1 stored"]);
   });
 
@@ -58,10 +58,10 @@ describe("a write", () => {
   test("that is both a copy and a hint is acknowledged when both are durable", () => {
     const world = worldOf();
     const { store } = world.node(2);
-    store.isStopped = true;
+    store.isSyncPaused = true;
     expect(tell(world, 2, { ...copy, hintFor: [3] })).toEqual([]);
     store.resume();
-    world.settle();
+    world.drain();
     expect(world.log.filter((line) => line === "n2 > n1 stored")).toHaveLength(1);
     expect(store.versionsOf(cart)).toEqual(versions);
     expect(store.hints.get(3)?.size).toBe(1);
@@ -77,11 +77,11 @@ describe("a write", () => {
     const world = worldOf();
     expect(tell(world, 2, { ...copy, repair: true })).toEqual(["n2 merge: merged"]);
     const { store } = world.node(3);
-    store.isStopped = true;
+    store.isSyncPaused = true;
     for (let i = 0; i < 512; i++) tell(world, 3, { ...copy, key: keyNamed(`key${i}`) });
     tell(world, 3, { ...copy, repair: true });
     store.resume();
-    world.settle();
+    world.drain();
     expect(store.entries.size).toBe(512);
     tell(world, 3, { ...copy, repair: true });
     expect(store.entries.size).toBe(513);
@@ -107,7 +107,7 @@ describe("a read", () => {
   test("at a stand-in finds what it keeps for owners, and never claims to know of nothing", () => {
     const world = worldOf();
     expect(tell(world, 4, read)).toEqual(["n4 > n1 has nothing, rebuilding"]);
-    world.node(4).store.keep([2], { key: cart, versions });
+    world.node(4).store.storeHints([2], { key: cart, versions });
     expect(tell(world, 4, read)).toEqual(["n4 > n1 has milk {n1:1}, rebuilding"]);
   });
 

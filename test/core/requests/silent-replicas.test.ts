@@ -1,19 +1,19 @@
 /** A replica that has frozen: it keeps its connections and says nothing to anybody. */
 import { describe, expect, test } from "vitest";
 import { Liveness } from "../../../src/core/failure-detector/liveness.ts";
-import { keyNamed, QuorumWorld, type WorldOptions } from "../../support/quorum-world.ts";
+import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "../../support/quorum-world.ts";
 
 const cart = keyNamed("cart");
-const three: WorldOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
+const three: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };
 
-function frozen(options: WorldOptions = three): QuorumWorld {
-  const world = new QuorumWorld(options);
+function frozen(options: QuorumClusterOptions = three): QuorumCluster {
+  const world = new QuorumCluster(options);
   world.link(1, 2, "lost");
-  world.node(1).mute.add(2);
+  world.node(1).silentPeers.add(2);
   return world;
 }
 
-function hedges({ log }: QuorumWorld): number {
+function hedges({ log }: QuorumCluster): number {
   return log.filter((line) => line.includes("a hedge")).length;
 }
 
@@ -34,7 +34,7 @@ describe("reads that were sent to it", () => {
     for (let i = 0; i < 100; i++) world.request(1, world.get(cart));
     world.wait(30);
     const first = hedges(world);
-    world.node(1).mute.delete(2);
+    world.node(1).silentPeers.delete(2);
     world.wait(200);
     expect(hedges(world)).toBe(first);
   });
@@ -49,7 +49,7 @@ describe("reads that were sent to it", () => {
 });
 
 test("a read whose owners die while it waits is answered by those who stand in for them", () => {
-  const world = new QuorumWorld({ ...three, nodes: 5 });
+  const world = new QuorumCluster({ ...three, nodes: 5 });
   world.request(1, world.put(cart, "milk"));
   for (const owner of [2, 3]) world.link(1, owner, "lost");
   world.request(1, world.get(cart));

@@ -1,15 +1,15 @@
 /** A node stays in the latest epoch that it has acted on, whatever it is told, and however late. */
 import { expect, test } from "vitest";
 import { decodeRing } from "../../../src/core/protocol/ring.ts";
-import { Council } from "../../support/council.ts";
+import { ConsensusCluster } from "../../support/council.ts";
 import { setWeight } from "../../support/ring-changes.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 
 test("a ring of an earlier epoch is neither taken over nor saved", () => {
-  const council = new Council({ seed, members: 3 });
+  const council = new ConsensusCluster({ seed, members: 3 });
   council.run(20);
-  const seat = council.seats.get(2)!;
+  const seat = council.nodes.get(2)!;
   const earlier = seat.state;
   council.propose(1, (state) => setWeight(state, 1, 2));
   council.run(1_000);

@@ -6,7 +6,7 @@ import { planOwners } from "../../../src/core/ring/planner.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
 import { clusterId, memberOf, ringOf as ownedRingOf } from "../../support/council.ts";
-import { isListOfNumbers } from "../../support/v8-kinds.ts";
+import { hasSmiElements } from "../../support/v8-kinds.ts";
 
 function stateOf(members: readonly Member[], more: Partial<RingState> = {}): RingState {
   return { ...ownedRingOf(members, 64, more.n), ...more };
@@ -54,10 +54,10 @@ describe("a partition", () => {
       stateOf(members, { owners, moves: [{ partition: 2, to: [1, 2, 4] }] }),
       4,
     );
-    expect(partitionsOf(ring).map((p) => isListOfNumbers(ring.replicas(p)))).toEqual(
+    expect(partitionsOf(ring).map((p) => hasSmiElements(ring.replicas(p)))).toEqual(
       owners.map(() => true),
     );
-    expect(isListOfNumbers([...new Set([1, 2])])).toBe(false);
+    expect(hasSmiElements([...new Set([1, 2])])).toBe(false);
   });
 });
 

@@ -2,10 +2,10 @@
 import { describe, expect, test } from "vitest";
 import { applyWatermark, isBelowWatermark } from "../../../src/core/versions/gc-watermark.ts";
 import {
-  CleanupModel,
+  GcModel,
+  type GcOutcome,
+  type GcScenario,
   type Mutant,
-  type Outcome,
-  type Setting,
 } from "../../support/cleanup-model.ts";
 import { sized } from "../../support/test-size.ts";
 
@@ -15,7 +15,7 @@ const steps = 1_200;
 /** Runs after which a mutant that is alive is one that the model cannot tell. */
 const runsMax = 1_500;
 
-const settings: readonly Setting[] = (["none", "power", "wipe", "old disk"] as const).flatMap(
+const settings: readonly GcScenario[] = (["none", "power", "wipe", "old disk"] as const).flatMap(
   (injury) =>
     [false, true].flatMap((expiry) => [
       { injury, moves: false, apart: false, expiry },
@@ -25,15 +25,15 @@ const settings: readonly Setting[] = (["none", "power", "wipe", "old disk"] as c
     ]),
 );
 
-function isWell({ lost, resurrected, expired, divided, left }: Outcome): boolean {
-  return lost + resurrected + expired + divided + left === 0;
+function isWell({ lost, resurrected, expired, divergent, uncollected }: GcOutcome): boolean {
+  return lost + resurrected + expired + divergent + uncollected === 0;
 }
 
 test(`${runs} runs lose nothing, bring nothing back, and leave nothing`, () => {
   let [rounds, acked] = [0, 0];
   for (let seed = first; seed < first + runs; seed++) {
     const setting = settings[seed % settings.length]!;
-    const outcome = new CleanupModel(seed, {}, setting).play(steps);
+    const outcome = new GcModel(seed, {}, setting).run(steps);
     rounds += outcome.rounds;
     acked += outcome.acked;
     const why = `SEED=${seed} RUNS=1 ${JSON.stringify(setting)}`;
@@ -53,15 +53,15 @@ test(`${runs} runs lose nothing, bring nothing back, and leave nothing`, () => {
 });
 
 test("a disk that grows older between a cut and its promise is promised for by nobody", () => {
-  const setting: Setting = { injury: "old disk", moves: false, apart: false, expiry: false };
-  const outcome = new CleanupModel(238, {}, setting).play(steps);
+  const setting: GcScenario = { injury: "old disk", moves: false, apart: false, expiry: false };
+  const outcome = new GcModel(238, {}, setting).run(steps);
   expect(isWell(outcome), JSON.stringify(outcome)).toBe(true);
 });
 
 /** Entries below the floor go one by one, though others of the same key are above it. */
 const entryStrip: Mutant = {
   rules: {
-    stripped: (versions, floor) => {
+    applyWatermark: (versions, floor) => {
       const whole = applyWatermark(versions, floor);
       if (whole !== versions) return whole;
       const vector = versions.vector.filter((entry) => !isBelowWatermark(floor, entry));
@@ -77,7 +77,7 @@ const entryStrip: Mutant = {
 interface Case {
   readonly name: string;
   readonly mutant: Mutant;
-  readonly injury?: Setting["injury"];
+  readonly injury?: GcScenario["injury"];
   readonly moves?: boolean;
   readonly apart?: boolean;
   readonly expiry?: boolean;
@@ -102,14 +102,14 @@ const cases: readonly Case[] = [
   { name: "a past that is stripped entry by entry", mutant: entryStrip, from: 8 },
   {
     name: "old messages taken as new ones",
-    mutant: { rules: { withoutStale: (v) => v } },
+    mutant: { rules: { dropStaleSiblings: (v) => v } },
     from: 1,
   },
   { name: "a cut from the end of the round", mutant: { lateCut: true }, from: 43 },
   { name: "rounds while hints are kept", mutant: { looseIgnoresHints: true }, from: 819 },
   {
     name: "a stand-in that keeps its actor after it gave its hints away",
-    mutant: { reusesStandIn: true },
+    mutant: { reusesFallbackActor: true },
     from: 40,
   },
   {
@@ -126,7 +126,7 @@ const cases: readonly Case[] = [
   },
   {
     name: "an old disk that keeps what lies below the floor",
-    mutant: { rules: { withoutUnproven: (v) => v } },
+    mutant: { rules: { dropBelowWatermark: (v) => v } },
     injury: "old disk",
     from: 14,
   },
@@ -145,9 +145,9 @@ describe("a mutant is killed:", () => {
     test(name, () => {
       const setting = { injury, moves, apart, expiry };
       for (let seed = from; seed < from + runsMax; seed++) {
-        const outcome = new CleanupModel(seed, mutant, setting).play(steps);
+        const outcome = new GcModel(seed, mutant, setting).run(steps);
         if (isWell(outcome)) continue;
-        expect(isWell(new CleanupModel(seed, {}, setting).play(steps)), `SEED=${seed}`).toBe(true);
+        expect(isWell(new GcModel(seed, {}, setting).run(steps)), `SEED=${seed}`).toBe(true);
         return;
       }
       expect.fail(`it is alive after ${runsMax} runs`);

@@ -11,7 +11,7 @@ import type { Engine } from "../../../native-free-engine/api.ts";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
 import { openEngine } from "../../../native-free-engine/index.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
-import { bestLateness } from "../../support/loop-probe.ts";
+import { bestLoopDelay } from "../../support/loop-probe.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { ModelClock } from "../../support/model-clock.ts";
 
@@ -84,7 +84,7 @@ describe("a timer fires on time", () => {
   };
   for (const [name, call] of Object.entries(loops)) {
     test(`during for (;;) await ${name}`, async () => {
-      const late = await bestLateness(async () => {
+      const late = await bestLoopDelay(async () => {
         const until = performance.now() + loadMs;
         for (let i = 0; performance.now() < until; i++) await call(i);
       }, bound);
@@ -101,7 +101,7 @@ describe("a timer fires on time", () => {
     },
   };
   test.each(Object.keys(many))("while many callers %s at once", async (name) => {
-    const late = await bestLateness(async () => {
+    const late = await bestLoopDelay(async () => {
       const until = performance.now() + loadMs;
       const caller = async (from: number): Promise<void> => {
         for (let i = from; performance.now() < until; i++) await many[name]?.(i * 97);
@@ -127,7 +127,7 @@ describe("a timer fires on time", () => {
   };
   for (const [name, scan] of Object.entries(scans)) {
     test(`during a long scan by ${name}`, async () => {
-      const late = await bestLateness(async () => {
+      const late = await bestLoopDelay(async () => {
         expect(await scan()).toBeGreaterThanOrEqual(entries);
       }, bound);
       expect(late).toBeLessThanOrEqual(bound.ms);
@@ -136,14 +136,14 @@ describe("a timer fires on time", () => {
 
   for (const reverse of [false, true]) {
     test(`while a scan ${reverse ? "backward" : "forward"} passes deletions only`, async () => {
-      const late = await bestLateness(async () => {
+      const late = await bestLoopDelay(async () => {
         expect(await deletions.scan({ reverse }).nextMany(10)).toEqual([]);
       }, bound);
       expect(late).toBeLessThanOrEqual(bound.ms);
     });
 
     test(`while a scan ${reverse ? "back" : "forward"} passes versions of one key`, async () => {
-      const late = await bestLateness(async () => {
+      const late = await bestLoopDelay(async () => {
         expect(await versions.scan({ reverse }).nextMany(10)).toHaveLength(1);
       }, bound);
       expect(late).toBeLessThanOrEqual(bound.ms);
@@ -165,7 +165,7 @@ describe("the first look at a full memtable", () => {
     test(`by ${name} lets the loop turn, again and again`, async () => {
       const { fresh, clock } = await filledEngine();
       // Each look at the clock takes a while by this clock, so that turns are soon over.
-      clock.lookMs = 2;
+      clock.stepMs = 2;
       let turns = 0;
       let isOver = false;
       const turn = (): void => {

@@ -3,7 +3,7 @@
  */
 import { beforeEach, describe, expect, test } from "vitest";
 import { writeFullySync } from "../../../native-free-engine/env/disk.ts";
-import { DiskCrashed, MemoryDisk, type SteerableClock } from "../../support/memory-disk/disk.ts";
+import { type AdvanceableClock, DiskCrashed, MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { append, bytes, coded, durableFile, textAt } from "../disk-texts.ts";
 
 const nothing = { survival: 0 };
@@ -221,7 +221,7 @@ describe("time and turns", () => {
   test("slow reads push the clock on, or sleep on it", async () => {
     let time = 0;
     const slept: number[] = [];
-    const clock: SteerableClock = {
+    const clock: AdvanceableClock = {
       now: () => time,
       elapsed: () => time,
       advance: (ms) => {

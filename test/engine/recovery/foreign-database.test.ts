@@ -4,7 +4,7 @@ import { destroyDatabase } from "../../../native-free-engine/destroy.ts";
 import { salvageDatabase } from "../../../native-free-engine/repair/salvage.ts";
 import { verifyDatabase } from "../../../native-free-engine/repair/verify.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
-import { directory, newIdentity, openStill, stillClock } from "../../support/still-world.ts";
+import { directory, frozenClock, newIdentity, openFrozen } from "../../support/still-world.ts";
 
 /** As classic-level leaves it: the names are those of our files. */
 const files = {
@@ -17,10 +17,10 @@ const files = {
 };
 
 const attempts: Readonly<Record<string, (disk: MemoryDisk) => Promise<unknown>>> = {
-  opening: (disk) => openStill(disk),
-  "opening to read": (disk) => openStill(disk, { readOnly: true }),
+  opening: (disk) => openFrozen(disk),
+  "opening to read": (disk) => openFrozen(disk, { readOnly: true }),
   verify: (disk) => verifyDatabase(disk, directory),
-  salvage: (disk) => salvageDatabase(disk, stillClock, directory, newIdentity),
+  salvage: (disk) => salvageDatabase(disk, frozenClock, directory, newIdentity),
   destroy: (disk) => destroyDatabase(disk, directory),
 };
 
@@ -42,15 +42,15 @@ for (const [name, attempt] of Object.entries(attempts)) {
 
 test("a database of ours is not taken for one, whatever its CURRENT says", async () => {
   const disk = new MemoryDisk();
-  const engine = await openStill(disk);
+  const engine = await openFrozen(disk);
   await engine.put("key", "value");
   await engine.close();
   const path = `${directory}/CURRENT`;
   const [name = ""] = Buffer.from(disk.bytesOf(path)).toString().split(" ");
   disk.replace(path, Buffer.from(`${name}\n`));
-  await expect(openStill(disk)).rejects.toMatchObject({ code: "CORRUPTION" });
-  await salvageDatabase(disk, stillClock, directory, newIdentity);
-  const again = await openStill(disk);
+  await expect(openFrozen(disk)).rejects.toMatchObject({ code: "CORRUPTION" });
+  await salvageDatabase(disk, frozenClock, directory, newIdentity);
+  const again = await openFrozen(disk);
   expect(Buffer.from(again.getSync("key") ?? []).toString()).toBe("value");
   await again.close();
 });

@@ -2,11 +2,11 @@
 import { expect, test } from "vitest";
 import { tableName } from "../../../native-free-engine/base/file-names.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
-import { directory, openStill } from "../../support/still-world.ts";
+import { directory, openFrozen } from "../../support/still-world.ts";
 
 async function closedDatabase(): Promise<MemoryDisk> {
   const disk = new MemoryDisk();
-  const engine = await openStill(disk);
+  const engine = await openFrozen(disk);
   for (let i = 0; i < 8; i++) await engine.put(`key ${i}`, `value ${i}`);
   await engine.flush();
   await engine.close();
@@ -25,7 +25,7 @@ test("a table that the manifest lists and nobody finds is told by its name", asy
   const told = { code: "CORRUPTION", message: expect.stringContaining(name) };
   await expect(
     (async () => {
-      const engine = await openStill(disk);
+      const engine = await openFrozen(disk);
       try {
         await engine.get("key 3");
       } finally {
@@ -42,7 +42,7 @@ test("a table that no manifest lists is removed, and another program's file is n
   const stray = `${directory}/${tableName(900)}`;
   disk.replace(stray, disk.bytesOf(table));
   disk.replace(`${directory}/notes.txt`, Buffer.from("mine"));
-  const engine = await openStill(disk);
+  const engine = await openFrozen(disk);
   expect(Buffer.from((await engine.get("key 3")) ?? []).toString()).toBe("value 3");
   await engine.close();
   expect(disk.files()).not.toContain(stray);

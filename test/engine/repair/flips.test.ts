@@ -5,11 +5,11 @@
  * there a prefix of the writes is right too.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { type Damage, judge } from "../../support/damage-judge.ts";
+import { type Corruption, checkCorruption } from "../../support/damage-judge.ts";
 import {
   buildSample,
   filesOf,
-  recordsOf,
+  readWalRecords,
   type Sample,
   type SampleShape,
 } from "../../support/damage-samples.ts";
@@ -93,7 +93,7 @@ for (const sweep of sweeps) {
 }
 
 async function flipAll(sample: Sample, kind: string, ways: readonly Way[]) {
-  const records = recordsOf(sample.disk);
+  const records = readWalRecords(sample.disk);
   const findings: string[] = [];
   let flips = 0;
   for (const { file, kind: found, bytes } of filesOf(sample.disk)) {
@@ -102,7 +102,7 @@ async function flipAll(sample: Sample, kind: string, ways: readonly Way[]) {
       for (const { readOnly, mask } of ways) {
         const damage = flip(file, bytes, at, mask(at));
         const isReader = typeof readOnly === "function" ? readOnly(at) : readOnly;
-        const own = await judge(sample, records, damage, { readOnly: isReader });
+        const own = await checkCorruption(sample, records, damage, { readOnly: isReader });
         flips += 1;
         for (const what of own) findings.push(`${file} byte ${at} ^ ${mask(at)}: ${what}`);
         if (findings.length > 20) return { findings, flips };
@@ -112,7 +112,7 @@ async function flipAll(sample: Sample, kind: string, ways: readonly Way[]) {
   return { findings, flips };
 }
 
-function flip(file: string, original: Uint8Array, at: number, mask: number): Damage {
+function flip(file: string, original: Uint8Array, at: number, mask: number): Corruption {
   const bytes = original.slice();
   bytes[at] = (bytes[at] ?? 0) ^ mask;
   return { file, bytes, from: at, to: at + 1 };

@@ -10,7 +10,7 @@ import { orderByAge, type TableAge } from "../../../native-free-engine/repair/sa
 import { filesOf } from "../../support/damage-samples.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
-import { directory, newIdentity, openStill, stillClock } from "../../support/still-world.ts";
+import { directory, frozenClock, newIdentity, openFrozen } from "../../support/still-world.ts";
 
 test("contents survive the loss of every manifest, as long as no order was inferred", async () => {
   let certain = 0;
@@ -18,13 +18,13 @@ test("contents survive the loss of every manifest, as long as no order was infer
     const random = randomFrom(seed + run);
     const disk = new MemoryDisk();
     disk.makeDirectorySync(directory);
-    const engine = await openStill(disk);
+    const engine = await openFrozen(disk);
     const contents = await writeTree(engine, random);
     const left = disk.clone();
     for (const { file, kind } of filesOf(left)) {
       if (kind === "manifest" || kind === "current") left.removeSync(`${directory}/${file}`);
     }
-    const { orderInferred } = await salvageDatabase(left, stillClock, directory, newIdentity);
+    const { orderInferred } = await salvageDatabase(left, frozenClock, directory, newIdentity);
     if (orderInferred) continue;
     certain += 1;
     expect(await contentsOf(left), `SEED=${seed + run}`).toEqual(contents);
@@ -83,7 +83,7 @@ function rangeOf(random: () => number) {
 }
 
 async function contentsOf(disk: MemoryDisk): Promise<ReadonlyMap<string, string>> {
-  const engine = await openStill(disk);
+  const engine = await openFrozen(disk);
   const found = new Map<string, string>();
   for await (const [key, value] of engine.scan()) {
     found.set(Buffer.from(key).toString(), Buffer.from(value).toString());

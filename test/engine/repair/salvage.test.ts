@@ -9,7 +9,7 @@ import { verifyDatabase } from "../../../native-free-engine/repair/verify.ts";
 import { buildSample, type Contents, filesOf, type Sample } from "../../support/damage-samples.ts";
 import { DiskCrashed, type MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { randomFrom, seed } from "../../support/random.ts";
-import { directory, newIdentity, openStill, stillClock } from "../../support/still-world.ts";
+import { directory, frozenClock, newIdentity, openFrozen } from "../../support/still-world.ts";
 import { sized } from "../../support/test-size.ts";
 
 const shapes = [
@@ -159,13 +159,13 @@ function forManifests(disk: MemoryDisk, change: (path: string) => void): void {
 }
 
 function salvage(disk: MemoryDisk): Promise<SalvageReport> {
-  return salvageDatabase(disk, stillClock, directory, newIdentity);
+  return salvageDatabase(disk, frozenClock, directory, newIdentity);
 }
 
 async function contentsOf(disk: MemoryDisk): Promise<Contents> {
   const report = await verifyDatabase(disk, directory);
   if (!report.ok) throw new Error(`verify: ${JSON.stringify(report.problems)}`);
-  const engine = await openStill(disk);
+  const engine = await openFrozen(disk);
   const found = new Map<string, string>();
   for await (const [key, value] of engine.scan()) {
     found.set(Buffer.from(key).toString("latin1"), Buffer.from(value).toString("latin1"));

@@ -3,8 +3,8 @@
  * offset; in the newest logs of a database that was killed, a prefix of the writes is right too.
  */
 import { expect, test } from "vitest";
-import { judge } from "../../support/damage-judge.ts";
-import { buildSample, filesOf, recordsOf, type Sample } from "../../support/damage-samples.ts";
+import { checkCorruption } from "../../support/damage-judge.ts";
+import { buildSample, filesOf, readWalRecords, type Sample } from "../../support/damage-samples.ts";
 import { sized } from "../../support/test-size.ts";
 
 /** Distance between tested offsets. A prime, so that samples cover every alignment. */
@@ -32,7 +32,7 @@ for (const { kinds, ...how } of samples) {
 }
 
 async function cutAll(sample: Sample, kind: string) {
-  const records = recordsOf(sample.disk);
+  const records = readWalRecords(sample.disk);
   const findings: string[] = [];
   let cuts = 0;
   for (const { file, kind: found, bytes } of filesOf(sample.disk)) {
@@ -40,7 +40,7 @@ async function cutAll(sample: Sample, kind: string) {
     for (let length = 0; length < bytes.length; length += kind === "current" ? 1 : stride) {
       const damage = { file, bytes: bytes.slice(0, length), from: length, to: bytes.length };
       const readOnly = length % 2 === 0;
-      const own = await judge(sample, records, damage, { readOnly });
+      const own = await checkCorruption(sample, records, damage, { readOnly });
       cuts += 1;
       for (const what of own) findings.push(`${file} cut to ${length} bytes: ${what}`);
       if (findings.length > 20) return { findings, cuts };

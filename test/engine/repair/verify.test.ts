@@ -2,9 +2,9 @@
 import { expect, test, vi } from "vitest";
 import { describeFileOn } from "../../../native-free-engine/inspect.ts";
 import { verifyDatabase } from "../../../native-free-engine/repair/verify.ts";
-import { buildSample, filesOf, recordsOf } from "../../support/damage-samples.ts";
+import { buildSample, filesOf, readWalRecords } from "../../support/damage-samples.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
-import { directory, openStill } from "../../support/still-world.ts";
+import { directory, openFrozen } from "../../support/still-world.ts";
 
 const closed = { name: "closed", closes: true, syncs: "never", logs: true } as const;
 const killed = { name: "killed", closes: false, syncs: "often", logs: true } as const;
@@ -42,7 +42,7 @@ test("every damaged block of every table is named", async () => {
 
 test("damage to tables does not hide damage to logs", async () => {
   const { disk } = await buildSample(killed);
-  const [first] = recordsOf(disk);
+  const [first] = readWalRecords(disk);
   const table = filesOf(disk).find(({ kind }) => kind === "table");
   if (first === undefined || table === undefined) throw new Error("the sample has both");
   flip(disk, first.file, first.start + 40);
@@ -62,7 +62,7 @@ test("a table that is missing is named", async () => {
 
 test("the torn tail of a killed process is no problem, and is measured", async () => {
   const { disk } = await buildSample(killed);
-  const last = recordsOf(disk).at(-1);
+  const last = readWalRecords(disk).at(-1);
   if (last === undefined) throw new Error("the sample has records");
   const path = `${directory}/${last.file}`;
   disk.replace(path, disk.bytesOf(path).slice(0, last.next - 8));
@@ -74,7 +74,7 @@ test("the torn tail of a killed process is no problem, and is measured", async (
 
 test("what a writer does while it looks is no damage", async () => {
   const disk = new MemoryDisk();
-  const writer = await openStill(disk);
+  const writer = await openFrozen(disk);
   await writer.put("a", "1", { sync: true });
   const before = disk.clone();
   await writer.flush();
@@ -87,7 +87,7 @@ test("what a writer does while it looks is no damage", async () => {
 
 test("nor is it where a writer is faster than who looks, many times on end", async () => {
   const disk = new MemoryDisk();
-  const writer = await openStill(disk);
+  const writer = await openFrozen(disk);
   const moments: MemoryDisk[] = [];
   for (let i = 0; i < 15; i++) {
     await writer.put(`key-${i}`, "value", { sync: true });
@@ -99,7 +99,7 @@ test("nor is it where a writer is faster than who looks, many times on end", asy
     ok: true,
     problems: [],
   });
-  const reader = await openStill(hurried(moments), { readOnly: true });
+  const reader = await openFrozen(hurried(moments), { readOnly: true });
   expect(await reader.has("key-14")).toBe(true);
   await reader.close();
 });

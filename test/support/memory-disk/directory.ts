@@ -2,7 +2,7 @@
  * A directory of a `MemoryDisk`. Tracks the visible entries, the durable entries and the ordered
  * unsynced changes between them.
  */
-import type { Coin, Inode } from "./inode.ts";
+import type { Inode, SurvivalSampler } from "./inode.ts";
 
 export type Node = Directory | Inode;
 
@@ -14,7 +14,7 @@ export class Directory {
   #durable = new Map<string, Node>();
   #unsynced: NameChange[] = [];
   /** Total number of changes; see `Inode.mark`. */
-  #changed = 0;
+  #changeCount = 0;
 
   get(name: string): Node | undefined {
     return this.#live.get(name);
@@ -31,32 +31,32 @@ export class Directory {
   change(change: NameChange): void {
     apply(this.#live, change);
     this.#unsynced.push(change);
-    this.#changed += 1;
+    this.#changeCount += 1;
   }
 
   mark(): number {
-    return this.#changed;
+    return this.#changeCount;
   }
 
   sync(mark: number): void {
-    for (const change of this.#take(mark)) apply(this.#durable, change);
+    for (const change of this.#takeUnsynced(mark)) apply(this.#durable, change);
   }
 
   /** Models a failed sync: the changes stay visible but are lost in a crash. */
-  forget(mark: number): void {
-    this.#take(mark);
+  failSync(mark: number): void {
+    this.#takeUnsynced(mark);
   }
 
   /**
    * Each unsynced change survives independently. Surviving changes apply in their original order.
    */
-  afterCrash(coin: Coin, copies: Map<Node, Node>): Directory {
-    const left = new Map(this.#durable);
-    for (const change of this.#unsynced) if (coin()) apply(left, change);
+  afterCrash(survives: SurvivalSampler, copies: Map<Node, Node>): Directory {
+    const surviving = new Map(this.#durable);
+    for (const change of this.#unsynced) if (survives()) apply(surviving, change);
     const copy = new Directory();
     const copyNode = (node: Node): Node =>
-      node instanceof Directory ? node.afterCrash(coin, copies) : node.afterCrash(coin);
-    copy.#durable = copyNames(left, copies, copyNode);
+      node instanceof Directory ? node.afterCrash(survives, copies) : node.afterCrash(survives);
+    copy.#durable = copyNames(surviving, copies, copyNode);
     copy.#live = new Map(copy.#durable);
     return copy;
   }
@@ -70,12 +70,12 @@ export class Directory {
     copy.#unsynced = this.#unsynced.map((change) => [
       ...copyNames(new Map(change), copies, copyNode),
     ]);
-    copy.#changed = this.#changed;
+    copy.#changeCount = this.#changeCount;
     return copy;
   }
 
-  #take(mark: number): NameChange[] {
-    const count = mark - (this.#changed - this.#unsynced.length);
+  #takeUnsynced(mark: number): NameChange[] {
+    const count = mark - (this.#changeCount - this.#unsynced.length);
     return count <= 0 ? [] : this.#unsynced.splice(0, count);
   }
 }

@@ -16,9 +16,15 @@ import { type LockHolder, lockedError } from "../../../native-free-engine/env/lo
 import { systemClock } from "../../../native-free-engine/env/system-clock.ts";
 import { EngineError } from "../../../native-free-engine/errors.ts";
 import { Directory } from "./directory.ts";
-import { type Fault, MemoryFaults, type ReadFault, systemError, type Verb } from "./faults.ts";
+import {
+  type DiskOperationKind,
+  type Fault,
+  FaultInjector,
+  type ReadFault,
+  systemError,
+} from "./faults.ts";
 import { MemoryFile, type Schedule } from "./file.ts";
-import { type Coin, Inode } from "./inode.ts";
+import { Inode, type SurvivalSampler } from "./inode.ts";
 
 export { DiskCrashed, type Fault, type ReadFault } from "./faults.ts";
 
@@ -43,7 +49,7 @@ export interface CrashOptions {
 }
 
 /** A clock that the disk advances to simulate a slow synchronous read. */
-export interface SteerableClock extends Clock {
+export interface AdvanceableClock extends Clock {
   advance(ms: number): void;
 }
 
@@ -52,16 +58,16 @@ export class MemoryDisk implements Disk {
   capacityBytes: number;
   readonly #options: MemoryDiskOptions;
   readonly #schedule: Schedule;
-  readonly #faults: MemoryFaults;
+  readonly #faults: FaultInjector;
   readonly #locks = new Map<Directory, LockHolder>();
   #root = new Directory();
-  #slowness: { readonly ms: number; readonly clock: SteerableClock } | undefined;
+  #readDelay: { readonly ms: number; readonly clock: AdvanceableClock } | undefined;
 
   constructor(options: MemoryDiskOptions = {}) {
     this.#options = options;
     this.capacityBytes = options.capacityBytes ?? Number.POSITIVE_INFINITY;
     this.#schedule = options.schedule ?? nextMicrotask;
-    this.#faults = new MemoryFaults(options.journal ?? false, options.watch);
+    this.#faults = new FaultInjector(options.journal ?? false, options.watch);
   }
 
   /** Number of writes, syncs and directory changes so far. */
@@ -98,22 +104,22 @@ export class MemoryDisk implements Disk {
   }
 
   /** Sets the latency of each read. 0 disables the delay. */
-  slowReads(ms: number, clock: SteerableClock): void {
-    this.#slowness = ms > 0 ? { ms, clock } : undefined;
+  slowReads(ms: number, clock: AdvanceableClock): void {
+    this.#readDelay = ms > 0 ? { ms, clock } : undefined;
   }
 
   /** Returns a new disk in the state after a power failure, without locks or faults. */
   crash(options: CrashOptions): MemoryDisk {
-    const left = this.#successor();
-    left.#root = this.#root.afterCrash(coinOf(options), new Map());
-    return left;
+    const crashed = this.#emptyCopy();
+    crashed.#root = this.#root.afterCrash(survivalSampler(options), new Map());
+    return crashed;
   }
 
   /** Copies the disk, including unsynced data but not locks or faults. */
   clone(watch?: () => void): MemoryDisk {
-    const twin = this.#successor(watch);
-    twin.#root = this.#root.clone(new Map());
-    return twin;
+    const copy = this.#emptyCopy(watch);
+    copy.#root = this.#root.clone(new Map());
+    return copy;
   }
 
   /** All files, as absolute paths, sorted. */
@@ -149,19 +155,19 @@ export class MemoryDisk implements Disk {
   }
 
   openSync(path: string, mode: OpenMode): DiskFile {
-    this.#faults.assertPowered();
+    this.#faults.assertNotCrashed();
     const inode = mode === "create" ? this.#create(path) : this.#inode(path, "open");
-    return new MemoryFile(nameOf(path), mode !== "read", inode, {
+    return new MemoryFile(baseName(path), mode !== "read", inode, {
       faults: this.#faults,
       schedule: this.#schedule,
-      room: () => this.capacityBytes - this.#usedBytes(),
-      hold: () => this.#slowness?.clock.advance(this.#slowness.ms),
-      wait: () => this.#slowness?.clock.sleep(this.#slowness.ms),
+      freeBytes: () => this.capacityBytes - this.#usedBytes(),
+      delayReadSync: () => this.#readDelay?.clock.advance(this.#readDelay.ms),
+      delayRead: () => this.#readDelay?.clock.sleep(this.#readDelay.ms),
     });
   }
 
   listSync(directory: string): string[] {
-    this.#faults.assertPowered();
+    this.#faults.assertNotCrashed();
     const files: string[] = [];
     for (const [name, node] of this.#directory(directory, "scandir").entries()) {
       if (node instanceof Inode) files.push(name);
@@ -170,19 +176,19 @@ export class MemoryDisk implements Disk {
   }
 
   isEmptySync(directory: string): boolean {
-    this.#faults.assertPowered();
+    this.#faults.assertNotCrashed();
     return this.#directory(directory, "scandir").isEmpty;
   }
 
   existsSync(path: string): boolean {
-    this.#faults.assertPowered();
+    this.#faults.assertNotCrashed();
     return this.#find(path) !== undefined;
   }
 
   makeDirectorySync(directory: string): void {
-    this.#faults.assertPowered();
+    this.#faults.assertNotCrashed();
     let at = this.#root;
-    for (const name of partsOf(directory)) {
+    for (const name of splitPath(directory)) {
       let next = at.get(name);
       if (next === undefined) {
         this.#admit("makeDirectory", directory);
@@ -196,7 +202,7 @@ export class MemoryDisk implements Disk {
   }
 
   renameSync(from: string, to: string): void {
-    this.#faults.assertPowered();
+    this.#faults.assertNotCrashed();
     const source = this.#parent(from, "rename");
     const target = this.#parent(to, "rename");
     const node = source.directory.get(source.name);
@@ -205,7 +211,7 @@ export class MemoryDisk implements Disk {
     if (replaced instanceof Directory && !replaced.isEmpty) {
       throw systemError("ENOTEMPTY", "rename", to);
     }
-    this.#admit("rename", `${nameOf(from)} -> ${nameOf(to)}`);
+    this.#admit("rename", `${baseName(from)} -> ${baseName(to)}`);
     if (replaced === node) return;
     if (source.directory === target.directory) {
       source.directory.change([
@@ -219,16 +225,16 @@ export class MemoryDisk implements Disk {
   }
 
   linkSync(from: string, to: string): void {
-    this.#faults.assertPowered();
+    this.#faults.assertNotCrashed();
     const inode = this.#inode(from, "link");
     const { directory, name } = this.#parent(to, "link");
     if (directory.get(name) !== undefined) throw systemError("EEXIST", "link", to);
-    this.#admit("link", `${nameOf(from)} -> ${nameOf(to)}`);
+    this.#admit("link", `${baseName(from)} -> ${baseName(to)}`);
     directory.change([[name, inode]]);
   }
 
   removeSync(path: string): void {
-    this.#faults.assertPowered();
+    this.#faults.assertNotCrashed();
     this.#inode(path, "unlink");
     const { directory, name } = this.#parent(path, "unlink");
     this.#admit("remove", name);
@@ -240,7 +246,7 @@ export class MemoryDisk implements Disk {
   }
 
   removeDirectorySync(path: string): void {
-    this.#faults.assertPowered();
+    this.#faults.assertNotCrashed();
     if (!this.#directory(path, "rmdir").isEmpty) throw systemError("ENOTEMPTY", "rmdir", path);
     const { directory, name } = this.#parent(path, "rmdir");
     this.#admit("removeDirectory", name);
@@ -248,13 +254,13 @@ export class MemoryDisk implements Disk {
   }
 
   syncDirectorySync(path: string): void {
-    this.#faults.assertPowered();
+    this.#faults.assertNotCrashed();
     const directory = this.#directory(path, "open");
     this.#syncNames(path, directory, directory.mark());
   }
 
   async syncDirectory(path: string): Promise<void> {
-    this.#faults.assertPowered();
+    this.#faults.assertNotCrashed();
     const directory = this.#directory(path, "open");
     const mark = directory.mark();
     await this.#schedule(() => this.#syncNames(path, directory, mark));
@@ -262,14 +268,14 @@ export class MemoryDisk implements Disk {
 
   freeBytes(directory: string): Promise<number> {
     return this.#schedule(() => {
-      this.#faults.assertPowered();
+      this.#faults.assertNotCrashed();
       this.#directory(directory, "statfs");
       return Math.max(0, Math.min(this.capacityBytes - this.#usedBytes(), 2 ** 50));
     });
   }
 
   async lock(path: string): Promise<DiskLock> {
-    this.#faults.assertPowered();
+    this.#faults.assertNotCrashed();
     const directory = this.#find(path);
     if (!(directory instanceof Directory)) {
       throw new EngineError("DIRECTORY_INVALID", `${path} is not a directory`);
@@ -277,16 +283,16 @@ export class MemoryDisk implements Disk {
     const holder = this.#locks.get(directory);
     if (holder !== undefined) throw lockedError(path, holder);
     const since = (this.#options.now ?? systemClock.now)();
-    const mine: LockHolder = { pid: process.pid, hostname: "memory", since, isSelf: true };
-    this.#locks.set(directory, mine);
+    const newHolder: LockHolder = { pid: process.pid, hostname: "memory", since, isSelf: true };
+    this.#locks.set(directory, newHolder);
     return {
       release: async () => {
-        if (this.#locks.get(directory) === mine) this.#locks.delete(directory);
+        if (this.#locks.get(directory) === newHolder) this.#locks.delete(directory);
       },
     };
   }
 
-  #successor(watch?: () => void): MemoryDisk {
+  #emptyCopy(watch?: () => void): MemoryDisk {
     return new MemoryDisk({ ...this.#options, watch, capacityBytes: this.capacityBytes });
   }
 
@@ -300,17 +306,17 @@ export class MemoryDisk implements Disk {
   }
 
   #syncNames(path: string, directory: Directory, mark: number): void {
-    const error = this.#faults.admit("syncDirectory", nameOf(path));
+    const error = this.#faults.admit("syncDirectory", baseName(path));
     if (error === undefined) {
       directory.sync(mark);
       return;
     }
-    if (!this.#faults.hasCrashed) directory.forget(mark);
+    if (!this.#faults.hasCrashed) directory.failSync(mark);
     throw error;
   }
 
-  #admit(verb: Verb, path: string): void {
-    const error = this.#faults.admit(verb, path);
+  #admit(kind: DiskOperationKind, path: string): void {
+    const error = this.#faults.admit(kind, path);
     if (error !== undefined) throw error;
   }
 
@@ -331,7 +337,7 @@ export class MemoryDisk implements Disk {
 
   #find(path: string): Directory | Inode | undefined {
     let node: Directory | Inode | undefined = this.#root;
-    for (const name of partsOf(path)) {
+    for (const name of splitPath(path)) {
       if (!(node instanceof Directory)) return undefined;
       node = node.get(name);
     }
@@ -353,7 +359,7 @@ export class MemoryDisk implements Disk {
   }
 
   #parent(path: string, syscall: string): { directory: Directory; name: string } {
-    const parts = partsOf(path);
+    const parts = splitPath(path);
     const name = parts.pop();
     if (name === undefined) throw systemError("EISDIR", syscall, path);
     return { directory: this.#directory(parts.join("/"), syscall), name };
@@ -361,7 +367,7 @@ export class MemoryDisk implements Disk {
 }
 
 /** There is no working directory, so `db`, `/db` and `./db` are the same path. */
-function partsOf(path: string): string[] {
+function splitPath(path: string): string[] {
   const parts: string[] = [];
   for (const part of path.split(/[\\/]/)) {
     if (part === "..") parts.pop();
@@ -370,12 +376,12 @@ function partsOf(path: string): string[] {
   return parts;
 }
 
-function nameOf(path: string): string {
-  return partsOf(path).pop() ?? "/";
+function baseName(path: string): string {
+  return splitPath(path).pop() ?? "/";
 }
 
 /** Probabilities 0 and 1 use no random numbers, so their result is independent of the seed. */
-function coinOf({ survival, random }: CrashOptions): Coin {
+function survivalSampler({ survival, random }: CrashOptions): SurvivalSampler {
   if (survival <= 0) return () => false;
   if (survival >= 1) return () => true;
   if (random === undefined)

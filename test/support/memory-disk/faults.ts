@@ -17,7 +17,7 @@ export type Fault = "crash" | "EIO" | "EIO-sticky" | "ENOSPC" | "ENOSPC-sticky" 
 export type ReadFault = "crash" | "EIO" | "EIO-sticky";
 
 /** Operations that modify the disk. Listing files and reading sizes are not counted. */
-export type Verb =
+export type DiskOperationKind =
   | "create"
   | "write"
   | "sync"
@@ -29,7 +29,7 @@ export type Verb =
   | "syncDirectory";
 
 /** The number of bytes to write, and the error to throw afterwards. */
-export interface Admission {
+export interface WriteAllowance {
   readonly bytes: number;
   readonly error: Error | undefined;
 }
@@ -39,18 +39,18 @@ export class DiskCrashed extends Error {
   override readonly name = "DiskCrashed";
 }
 
-interface Plan {
+interface ScheduledFault {
   readonly fault: Fault;
   readonly torn: number;
 }
 
-export class MemoryFaults {
+export class FaultInjector {
   operations = 0;
   reads = 0;
   readonly journal: string[] = [];
   readonly #keepsJournal: boolean;
   readonly #watch: (() => void) | undefined;
-  readonly #plans = new Map<number, Plan>();
+  readonly #plans = new Map<number, ScheduledFault>();
   readonly #readPlans = new Map<number, ReadFault>();
   #crashedAt: string | undefined;
   #isBroken = false;
@@ -86,106 +86,112 @@ export class MemoryFaults {
     this.#isNextFull = false;
   }
 
-  assertPowered(): void {
+  assertNotCrashed(): void {
     if (this.#crashedAt !== undefined) throw new DiskCrashed(this.#crashedAt);
   }
 
   /** Counts an operation and returns its injected error, if any. */
-  admit(verb: Verb, path: string): Error | undefined {
-    const plan = this.#count(verb, path);
-    if (plan?.fault === "crash") return this.#crash(verb, path);
-    const failed = this.#standing(verb, path);
+  admit(kind: DiskOperationKind, path: string): Error | undefined {
+    const plan = this.#count(kind, path);
+    if (plan?.fault === "crash") return this.#crash(kind, path);
+    const failed = this.#persistentError(kind, path);
     if (failed !== undefined || plan === undefined) return failed;
     switch (plan.fault) {
       case "EIO-sticky":
         this.#isBroken = true;
-        return systemError("EIO", verb, path);
+        return systemError("EIO", kind, path);
       case "EIO":
-        return systemError("EIO", verb, path);
+        return systemError("EIO", kind, path);
       case "ENOSPC-sticky":
         this.#isFull = true;
-        return canLackSpace(verb) ? systemError("ENOSPC", verb, path) : undefined;
+        return canLackSpace(kind) ? systemError("ENOSPC", kind, path) : undefined;
       case "ENOSPC":
-        return canLackSpace(verb) ? systemError("ENOSPC", verb, path) : undefined;
+        return canLackSpace(kind) ? systemError("ENOSPC", kind, path) : undefined;
       default:
         return undefined;
     }
   }
 
   /** Like `admit`, for a write of `length` bytes of which `availableBytes` fit on the disk. */
-  admitWrite(path: string, position: number, length: number, room: number): Admission {
+  admitWrite(
+    path: string,
+    position: number,
+    length: number,
+    availableBytes: number,
+  ): WriteAllowance {
     const plan = this.#count("write", `${path} ${position}+${length}`);
     if (plan?.fault === "crash") {
       const bytes = Math.floor(length * plan.torn);
       return { bytes, error: this.#crash("write", `${path} ${position}+${length}`) };
     }
-    const failed = this.#standing("write", path);
+    const failed = this.#persistentError("write", path);
     if (failed !== undefined) return { bytes: 0, error: failed };
     if (plan?.fault === "EIO" || plan?.fault === "EIO-sticky") {
       this.#isBroken = plan.fault === "EIO-sticky";
       return { bytes: 0, error: systemError("EIO", "write", path) };
     }
-    if (room <= 0 && length > 0) return { bytes: 0, error: systemError("ENOSPC", "write", path) };
+    if (availableBytes <= 0 && length > 0)
+      return { bytes: 0, error: systemError("ENOSPC", "write", path) };
     if (plan?.fault === "ENOSPC" || plan?.fault === "ENOSPC-sticky") {
       this.#isFull = plan.fault === "ENOSPC-sticky";
       if (length <= 1) return { bytes: 0, error: systemError("ENOSPC", "write", path) };
       this.#isNextFull = true;
-      return { bytes: Math.min(length >> 1, room), error: undefined };
+      return { bytes: Math.min(length >> 1, availableBytes), error: undefined };
     }
     const bytes = plan?.fault === "short" ? Math.max(1, length >> 1) : length;
-    return { bytes: Math.min(bytes, length, room), error: undefined };
+    return { bytes: Math.min(bytes, length, availableBytes), error: undefined };
   }
 
   /** Counts a read and throws its injected error, if any. */
   admitRead(path: string): void {
-    this.assertPowered();
+    this.assertNotCrashed();
     this.reads += 1;
     const fault = this.#readPlans.get(this.reads);
     if (fault === "crash") {
       this.#crashedAt = `crash at read ${this.reads}: read ${path}`;
-      this.assertPowered();
+      this.assertNotCrashed();
     }
     if (fault === "EIO-sticky") this.#cannotRead = true;
     if (fault === "EIO" || this.#cannotRead) throw systemError("EIO", "read", path);
   }
 
-  #count(verb: Verb, detail: string): Plan | undefined {
-    this.assertPowered();
+  #count(kind: DiskOperationKind, detail: string): ScheduledFault | undefined {
+    this.assertNotCrashed();
     this.#watch?.();
     this.operations += 1;
-    if (this.#keepsJournal) this.journal.push(`${verb} ${detail}`);
+    if (this.#keepsJournal) this.journal.push(`${kind} ${detail}`);
     return this.#plans.get(this.operations);
   }
 
-  #crash(verb: Verb, detail: string): DiskCrashed {
-    this.#crashedAt = `crash at operation ${this.operations}: ${verb} ${detail}`;
+  #crash(kind: DiskOperationKind, detail: string): DiskCrashed {
+    this.#crashedAt = `crash at operation ${this.operations}: ${kind} ${detail}`;
     return new DiskCrashed(this.#crashedAt);
   }
 
-  #standing(verb: Verb, path: string): Error | undefined {
-    if (this.#isBroken) return systemError("EIO", verb, path);
-    if (!needsSpace(verb)) return undefined;
+  #persistentError(kind: DiskOperationKind, path: string): Error | undefined {
+    if (this.#isBroken) return systemError("EIO", kind, path);
+    if (!needsSpace(kind)) return undefined;
     const isFull = this.#isFull || this.#isNextFull;
     this.#isNextFull = false;
-    return isFull ? systemError("ENOSPC", verb, path) : undefined;
+    return isFull ? systemError("ENOSPC", kind, path) : undefined;
   }
 }
 
-function needsSpace(verb: Verb): boolean {
+function needsSpace(kind: DiskOperationKind): boolean {
   return (
-    verb === "write" ||
-    verb === "create" ||
-    verb === "link" ||
-    verb === "rename" ||
-    verb === "makeDirectory"
+    kind === "write" ||
+    kind === "create" ||
+    kind === "link" ||
+    kind === "rename" ||
+    kind === "makeDirectory"
   );
 }
 
-function canLackSpace(verb: Verb): boolean {
-  return needsSpace(verb) || verb === "sync" || verb === "syncDirectory";
+function canLackSpace(kind: DiskOperationKind): boolean {
+  return needsSpace(kind) || kind === "sync" || kind === "syncDirectory";
 }
 
-const texts: Record<string, string> = {
+const errnoMessages: Record<string, string> = {
   EBADF: "file is closed",
   EEXIST: "file already exists",
   EIO: "i/o error",
@@ -198,6 +204,6 @@ const texts: Record<string, string> = {
 
 /** Builds an error with the same fields as a Node.js system error. */
 export function systemError(code: string, syscall: string, path: string): NodeJS.ErrnoException {
-  const message = `${code}: ${texts[code] ?? "failed"}, ${syscall} '${path}'`;
+  const message = `${code}: ${errnoMessages[code] ?? "failed"}, ${syscall} '${path}'`;
   return Object.assign(new Error(message), { code, syscall, path });
 }

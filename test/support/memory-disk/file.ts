@@ -3,30 +3,30 @@
  * An asynchronous sync covers only the writes made before it was called.
  */
 import type { DiskFile } from "../../../native-free-engine/env/disk.ts";
-import { type MemoryFaults, systemError } from "./faults.ts";
+import { type FaultInjector, systemError } from "./faults.ts";
 import type { Inode } from "./inode.ts";
 
 /** Calls `run` later and returns its result. */
 export type Schedule = <T>(run: () => T) => Promise<T>;
 
-export interface FileSurroundings {
-  readonly faults: MemoryFaults;
+export interface MemoryFileDeps {
+  readonly faults: FaultInjector;
   readonly schedule: Schedule;
-  room(): number;
+  freeBytes(): number;
   /** Advances the clock by the read latency. */
-  hold(): void;
+  delayReadSync(): void;
   /** Resolves after the read latency, if one is set. */
-  wait(): Promise<void> | undefined;
+  delayRead(): Promise<void> | undefined;
 }
 
 export class MemoryFile implements DiskFile {
   readonly #name: string;
   readonly #isWritable: boolean;
   readonly #inode: Inode;
-  readonly #disk: FileSurroundings;
+  readonly #disk: MemoryFileDeps;
   #isClosed = false;
 
-  constructor(name: string, isWritable: boolean, inode: Inode, disk: FileSurroundings) {
+  constructor(name: string, isWritable: boolean, inode: Inode, disk: MemoryFileDeps) {
     this.#name = name;
     this.#isWritable = isWritable;
     this.#inode = inode;
@@ -35,13 +35,13 @@ export class MemoryFile implements DiskFile {
 
   readSync(target: Uint8Array, at: number, length: number, position: number): number {
     this.#assertUsable("read");
-    this.#disk.hold();
+    this.#disk.delayReadSync();
     return this.#read(target, at, length, position);
   }
 
   async read(target: Uint8Array, at: number, length: number, position: number): Promise<number> {
     this.#assertUsable("read");
-    await this.#disk.wait();
+    await this.#disk.delayRead();
     return this.#disk.schedule(() => this.#read(target, at, length, position));
   }
 
@@ -84,7 +84,7 @@ export class MemoryFile implements DiskFile {
   #write(source: Uint8Array, at: number, length: number, position: number): number {
     if (!this.#isWritable) throw systemError("EBADF", "write", this.#name);
     assertWithin(source, at, length);
-    const room = this.#roomAt(position, length);
+    const room = this.#writableBytes(position, length);
     const { bytes, error } = this.#disk.faults.admitWrite(this.#name, position, length, room);
     this.#inode.write(source, at, bytes, position);
     if (error !== undefined) throw error;
@@ -98,18 +98,20 @@ export class MemoryFile implements DiskFile {
       this.#inode.sync(mark);
       return;
     }
-    if (!faults.hasCrashed) this.#inode.forget(mark);
+    if (!faults.hasCrashed) this.#inode.failSync(mark);
     throw error;
   }
 
   /** Returns how many bytes of the write fit within the disk's capacity. */
-  #roomAt(position: number, length: number): number {
+  #writableBytes(position: number, length: number): number {
     const growth = position + length - this.#inode.size;
-    return growth <= 0 ? length : Math.max(0, length - Math.max(0, growth - this.#disk.room()));
+    return growth <= 0
+      ? length
+      : Math.max(0, length - Math.max(0, growth - this.#disk.freeBytes()));
   }
 
   #assertUsable(syscall: string): void {
-    this.#disk.faults.assertPowered();
+    this.#disk.faults.assertNotCrashed();
     if (this.#isClosed) throw systemError("EBADF", syscall, this.#name);
   }
 }

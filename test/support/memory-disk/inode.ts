@@ -10,7 +10,7 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 export const sectorBytes = 512;
 
 /** Each call decides whether one unsynced change survives a crash. */
-export type Coin = () => boolean;
+export type SurvivalSampler = () => boolean;
 
 interface Write {
   readonly position: number;
@@ -21,7 +21,7 @@ export class Inode {
   #live: Image;
   #durable: Image;
   #unsynced: Write[] = [];
-  #written = 0;
+  #writeCount = 0;
 
   constructor(durable = new Image()) {
     this.#durable = durable;
@@ -42,17 +42,17 @@ export class Inode {
     bytes.set(source.subarray(at, at + length));
     this.#live.write(bytes, 0, length, position);
     this.#unsynced.push({ position, bytes });
-    this.#written += 1;
+    this.#writeCount += 1;
   }
 
   /** Returns the number of writes so far, to pass to `sync`. */
   mark(): number {
-    return this.#written;
+    return this.#writeCount;
   }
 
   /** Makes the writes before `mark` durable. */
   sync(mark: number): void {
-    for (const { position, bytes } of this.#take(mark)) {
+    for (const { position, bytes } of this.#takeUnsynced(mark)) {
       this.#durable.write(bytes, 0, bytes.length, position);
     }
   }
@@ -61,31 +61,31 @@ export class Inode {
    * Models a failed fsync on Linux: the pages are marked clean, so they stay readable, later syncs
    * skip them and a crash loses them.
    */
-  forget(mark: number): void {
-    this.#take(mark);
+  failSync(mark: number): void {
+    this.#takeUnsynced(mark);
   }
 
   /**
    * Returns the file's state after a power failure. Closing or renaming does not make data durable.
    */
-  afterCrash(coin: Coin): Inode {
+  afterCrash(survives: SurvivalSampler): Inode {
     const image = this.#durable.share();
     if (this.#unsynced.length === 0) return new Inode(image);
     let end = 0;
     for (const write of this.#unsynced) end = Math.max(end, write.position + write.bytes.length);
     // Per sector, the index of the last write that persisted.
-    const reached = new Int32Array(Math.ceil(end / sectorBytes)).fill(-1);
+    const lastPersisted = new Int32Array(Math.ceil(end / sectorBytes)).fill(-1);
     this.#unsynced.forEach((write, index) => {
       const last = Math.floor((write.position + write.bytes.length - 1) / sectorBytes);
       for (let sector = Math.floor(write.position / sectorBytes); sector <= last; sector++) {
-        if (coin()) reached[sector] = index;
+        if (survives()) lastPersisted[sector] = index;
       }
     });
     this.#unsynced.forEach((write, index) => {
-      applySectors(image, write, (sector) => (reached[sector] ?? -1) >= index);
+      applySectors(image, write, (sector) => (lastPersisted[sector] ?? -1) >= index);
     });
     // Some file systems persist the size before the data, which leaves zeros.
-    if (coin()) image.grow(end);
+    if (survives()) image.grow(end);
     return new Inode(image);
   }
 
@@ -95,19 +95,19 @@ export class Inode {
     image.write(bytes, 0, bytes.length, 0);
     this.#durable = image;
     this.#live = image.share();
-    this.#take(this.#written);
+    this.#takeUnsynced(this.#writeCount);
   }
 
   clone(): Inode {
-    const twin = new Inode(this.#durable.share());
-    twin.#live = this.#live.share();
-    twin.#unsynced = this.#unsynced.slice();
-    twin.#written = this.#written;
-    return twin;
+    const copy = new Inode(this.#durable.share());
+    copy.#live = this.#live.share();
+    copy.#unsynced = this.#unsynced.slice();
+    copy.#writeCount = this.#writeCount;
+    return copy;
   }
 
-  #take(mark: number): Write[] {
-    const count = mark - (this.#written - this.#unsynced.length);
+  #takeUnsynced(mark: number): Write[] {
+    const count = mark - (this.#writeCount - this.#unsynced.length);
     if (count <= 0) return [];
     assert(count <= this.#unsynced.length, "mark exceeds the number of writes");
     const taken = this.#unsynced;
@@ -124,12 +124,12 @@ class Image {
   #isShared = false;
 
   share(): Image {
-    const twin = new Image();
-    twin.size = this.size;
-    twin.#bytes = this.#bytes;
-    twin.#isShared = true;
+    const copy = new Image();
+    copy.size = this.size;
+    copy.#bytes = this.#bytes;
+    copy.#isShared = true;
     this.#isShared = true;
-    return twin;
+    return copy;
   }
 
   read(target: Uint8Array, at: number, length: number, position: number): number {
