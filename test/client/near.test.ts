@@ -5,7 +5,7 @@ import { connect } from "../../src/client/client.ts";
 import { chooseDataCentre } from "../../src/client/routing.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { ringOf, until } from "../server/helpers.ts";
-import { WanProxy } from "../support/far-link.ts";
+import { WanProxy } from "../support/wan-proxy.ts";
 import { FakeNode, refusal } from "./fake-node.ts";
 
 const closers: (() => unknown)[] = [];

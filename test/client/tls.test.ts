@@ -13,7 +13,7 @@ import {
   openTlsProxy,
   type TlsProxy,
   untrustedAuthority,
-} from "../support/tls-door.ts";
+} from "../support/tls-proxy.ts";
 import { FakeNode, text } from "./fake-node.ts";
 
 const closers: (() => unknown)[] = [];

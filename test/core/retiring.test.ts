@@ -8,7 +8,7 @@ import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, Move } from "../../src/core/ring/ring-state.ts";
 import { noVersions } from "../../src/core/versions/versions.ts";
 import { stubContext } from "../support/node-context.ts";
-import { memberOf } from "../support/replica-town.ts";
+import { memberOf } from "../support/replica-cluster.ts";
 
 /** What node 3 answers to a copy that it is to keep for node 2. */
 function answerOf(state: Member["state"], moves: readonly Move[]): readonly Message[] {

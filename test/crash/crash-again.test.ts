@@ -1,6 +1,6 @@
 /** Whoever recovers from a power cut may meet the next one, again and again. */
 import { expect, test } from "vitest";
-import { afterPowerCut, checkRecovery } from "../support/crash-judge.ts";
+import { afterPowerCut, checkRecovery } from "../support/crash-checker.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { randomFrom } from "../support/random.ts";
 import { openEngine, ScriptDriver, type Setup } from "../support/script-driver.ts";

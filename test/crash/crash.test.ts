@@ -7,7 +7,7 @@ import {
   afterPowerCut,
   checkRecovery,
   checkRecoveryWithCheckpoint,
-} from "../support/crash-judge.ts";
+} from "../support/crash-checker.ts";
 import { diskFor, generateScript, runScript, type Script } from "../support/crash-scripts.ts";
 import {
   CrashPointRecorder,

@@ -4,7 +4,7 @@
  * refused with a code. A forgotten promise would fail the run.
  */
 import { afterAll, describe, expect, test } from "vitest";
-import { afterKill, afterPowerCut, checkRecovery } from "../support/crash-judge.ts";
+import { afterKill, afterPowerCut, checkRecovery } from "../support/crash-checker.ts";
 import { diskFor, generateScript, runScript, type Script } from "../support/crash-scripts.ts";
 import {
   countState,

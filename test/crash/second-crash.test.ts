@@ -4,7 +4,7 @@
  * it.
  */
 import { afterAll, describe, expect, test } from "vitest";
-import { afterPowerCut, checkRecovery } from "../support/crash-judge.ts";
+import { afterPowerCut, checkRecovery } from "../support/crash-checker.ts";
 import { diskFor, generateScript, runScript, type Script } from "../support/crash-scripts.ts";
 import {
   CrashPointRecorder,

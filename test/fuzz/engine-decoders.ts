@@ -37,11 +37,11 @@ import {
 import { decodeProperties } from "../../native-free-engine/sstable/properties.ts";
 import { forEachOperation } from "../../native-free-engine/wal/operation.ts";
 import { replayLogs } from "../../native-free-engine/wal/replay.ts";
-import { buildSample, filesOf, type SampleFile } from "../support/damage-samples.ts";
+import { buildSample, filesOf, type SampleFile } from "../support/corruption-samples.ts";
+import { directory, hashSeed, openFrozen } from "../support/frozen-env.ts";
 import { fixMetadataChecksums, fixRecordChecksums, isFormatError } from "../support/fuzz.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { pick } from "../support/random.ts";
-import { directory, hashSeed, openFrozen } from "../support/still-world.ts";
 import { type FuzzSample, mutateSample } from "./bytes-mutator.ts";
 import { textCase } from "./context-decoders.ts";
 import { fieldsOfBlock, fieldsOfRecords, fieldsOfTable } from "./engine-fields.ts";

@@ -11,7 +11,7 @@ import { decodeFrame, FrameWriter } from "../../src/core/protocol/codec.ts";
 import type { RingState } from "../../src/core/ring/ring-state.ts";
 import { parseStrictJson } from "../../src/server/config/strict-json.ts";
 import { MemoryStore } from "../support/memory-store.ts";
-import { memberOf } from "../support/replica-town.ts";
+import { memberOf } from "../support/replica-cluster.ts";
 
 export const partitions = 2;
 /** Limit on the effects that one event may cause, to detect infinite loops. */

@@ -7,8 +7,8 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Client } from "../../src/client/api.ts";
 import type { RunningNode } from "../../src/server/server.ts";
-import { SecureCluster } from "../support/closed-town.ts";
-import { nextSourceAddress, rawUpgrade } from "../support/knock.ts";
+import { nextSourceAddress, rawUpgrade } from "../support/raw-websocket.ts";
+import { SecureCluster } from "../support/secure-cluster.ts";
 import { root } from "../support/sources.ts";
 import { sized } from "../support/test-size.ts";
 

@@ -12,9 +12,9 @@ import { parseSecrets, prove } from "../../src/server/auth/peer-proof.ts";
 import type { RunningNode } from "../../src/server/server.ts";
 import { encodeHello } from "../../src/transport/handshake.ts";
 import { requestFrameBytesMax } from "../../src/transport/sockets.ts";
-import { SecureCluster } from "../support/closed-town.ts";
-import { rawFrame, rawUpgrade } from "../support/knock.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
+import { rawFrame, rawUpgrade } from "../support/raw-websocket.ts";
+import { SecureCluster } from "../support/secure-cluster.ts";
 import { sized } from "../support/test-size.ts";
 
 const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text));

@@ -29,10 +29,10 @@ import { readConfigFile } from "../../src/server/files.ts";
 import type { RunningNode } from "../../src/server/server.ts";
 import { secretLines } from "../../src/settings-text.ts";
 import { decodeHello, encodeHello, type Hello } from "../../src/transport/handshake.ts";
-import { SecureCluster } from "../support/closed-town.ts";
 import { mutate } from "../support/fuzz.ts";
-import { nextSourceAddress, openSocket } from "../support/knock.ts";
 import { pick, randomFrom, seed } from "../support/random.ts";
+import { nextSourceAddress, openSocket } from "../support/raw-websocket.ts";
+import { SecureCluster } from "../support/secure-cluster.ts";
 import { sized } from "../support/test-size.ts";
 
 const rounds = 400;

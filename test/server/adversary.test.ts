@@ -19,13 +19,13 @@ import type { NodeConfig } from "../../src/server/config/config.ts";
 import type { RunningNode } from "../../src/server/server.ts";
 import { encodeHello, type Hello, joiningHello } from "../../src/transport/handshake.ts";
 import type { DialTls, Headers } from "../../src/transport/sockets.ts";
-import { SecureCluster } from "../support/closed-town.ts";
 import {
   nextSourceAddress,
   type RawUpgradeOptions,
   rawFrame,
   rawUpgrade,
-} from "../support/knock.ts";
+} from "../support/raw-websocket.ts";
+import { SecureCluster } from "../support/secure-cluster.ts";
 
 const peer = "everwrite.peer.2";
 const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text));

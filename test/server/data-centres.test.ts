@@ -7,7 +7,7 @@ import type { Client } from "../../src/client/api.ts";
 import { connect } from "../../src/client/client.ts";
 import { type RunningNode, startNode } from "../../src/server/server.ts";
 import { text } from "../client/fake-node.ts";
-import { WanProxy } from "../support/far-link.ts";
+import { WanProxy } from "../support/wan-proxy.ts";
 import { openPort } from "./helpers.ts";
 
 const oneWayMs = 40;

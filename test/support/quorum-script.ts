@@ -5,7 +5,7 @@
 
 import type { ReplicaStatus } from "../../src/core/messages.ts";
 import { emptyContext } from "../../src/core/versions/versions.ts";
-import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "./quorum-world.ts";
+import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "./quorum-cluster.ts";
 
 type Words = readonly string[];
 

@@ -9,7 +9,7 @@ import type { Result } from "../../../src/core/commands.ts";
 import { forceGeneration } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { memberOf, ringOf } from "../../support/council.ts";
+import { memberOf, ringOf } from "../../support/consensus-cluster.ts";
 import { stubContext } from "../../support/node-context.ts";
 
 /** One node, whose proposals are decided at once. */

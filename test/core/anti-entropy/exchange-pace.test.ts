@@ -1,6 +1,6 @@
 /** How much an exchange does at a time, so that requests do not wait for it, and how fast it is. */
 import { describe, expect, test } from "vitest";
-import { numberedKey, ReplicaCluster } from "../../support/replica-town.ts";
+import { numberedKey, ReplicaCluster } from "../../support/replica-cluster.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 

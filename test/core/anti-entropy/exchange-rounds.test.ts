@@ -6,7 +6,7 @@ import type { StoreOutcome } from "../../../src/core/events.ts";
 import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { stubContext } from "../../support/node-context.ts";
-import { memberOf } from "../../support/replica-town.ts";
+import { memberOf } from "../../support/replica-cluster.ts";
 
 const root = { high: 1, low: 2 };
 

@@ -5,7 +5,7 @@ import type { ProposedChange } from "../../../src/core/consensus/proposer.ts";
 import { decodeRing, encodeRing } from "../../../src/core/protocol/ring.ts";
 import { admitNode, forceGeneration } from "../../../src/core/ring/membership-changes.ts";
 import type { JoinCandidate, RingState } from "../../../src/core/ring/ring-state.ts";
-import { ConsensusCluster, memberOf, ringOf } from "../../support/council.ts";
+import { ConsensusCluster, memberOf, ringOf } from "../../support/consensus-cluster.ts";
 import { remove, setWeight } from "../../support/ring-changes.ts";
 import { sized } from "../../support/test-size.ts";
 import { haveSameHiddenClass } from "../../support/v8-kinds.ts";

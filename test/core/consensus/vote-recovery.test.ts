@@ -4,7 +4,7 @@ import type { Failed } from "../../../src/core/base/failure.ts";
 import type { ProposedChange } from "../../../src/core/consensus/proposer.ts";
 import { admitNode } from "../../../src/core/ring/membership-changes.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { ConsensusCluster } from "../../support/council.ts";
+import { ConsensusCluster } from "../../support/consensus-cluster.ts";
 import { setWeight } from "../../support/ring-changes.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);

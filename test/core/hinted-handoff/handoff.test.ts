@@ -9,7 +9,7 @@ import type { Message } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { type Entry, isEqual } from "../../../src/core/versions/versions.ts";
 import { stubContext } from "../../support/node-context.ts";
-import { keysIn, memberOf, ReplicaCluster } from "../../support/replica-town.ts";
+import { keysIn, memberOf, ReplicaCluster } from "../../support/replica-cluster.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 

@@ -11,7 +11,7 @@ import { MoveCoordinator } from "../../../src/core/rebalance/moves.ts";
 import { admitNode, finishMoves } from "../../../src/core/ring/membership-changes.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { memberOf, ringOf } from "../../support/council.ts";
+import { memberOf, ringOf } from "../../support/consensus-cluster.ts";
 import { stubContext } from "../../support/node-context.ts";
 import { leave, remove } from "../../support/ring-changes.ts";
 

@@ -5,7 +5,7 @@ import type { Message, ReplicaStatus } from "../../../src/core/messages.ts";
 import { PeerCompleteness } from "../../../src/core/rebalance/peer-completeness.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { stubContext } from "../../support/node-context.ts";
-import { memberOf } from "../../support/replica-town.ts";
+import { memberOf } from "../../support/replica-cluster.ts";
 
 /** Node 1 owns partition 0, is to own 1, and holds nothing of 2. */
 function ringIn(epoch: number): Ring {

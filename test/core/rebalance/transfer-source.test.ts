@@ -7,7 +7,7 @@ import { OutboundTransfers } from "../../../src/core/rebalance/outbound.ts";
 import { transferDefaults } from "../../../src/core/rebalance/transfers.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { stubContext } from "../../support/node-context.ts";
-import { memberOf } from "../../support/replica-town.ts";
+import { memberOf } from "../../support/replica-cluster.ts";
 
 const ask: TransferMessage & { readonly kind: "transfer-ask" } = {
   kind: "transfer-ask",

@@ -1,7 +1,11 @@
 /** What the coordinator shows besides single keys: the time line of a request, and scans. */
 import { describe, expect, test } from "vitest";
 import { keyOf } from "../../../src/core/base/key.ts";
-import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "../../support/quorum-world.ts";
+import {
+  keyNamed,
+  QuorumCluster,
+  type QuorumClusterOptions,
+} from "../../support/quorum-cluster.ts";
 
 const cart = keyNamed("cart");
 const three: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };

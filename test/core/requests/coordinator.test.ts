@@ -14,7 +14,11 @@ import type { Result } from "../../../src/core/commands.ts";
 import type { DataCommand } from "../../../src/core/requests/validate.ts";
 import { digestOf } from "../../../src/core/versions/digest.ts";
 import { noVersions } from "../../../src/core/versions/versions.ts";
-import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "../../support/quorum-world.ts";
+import {
+  keyNamed,
+  QuorumCluster,
+  type QuorumClusterOptions,
+} from "../../support/quorum-cluster.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);
 const cart = keyNamed("cart");

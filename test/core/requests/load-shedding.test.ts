@@ -1,7 +1,7 @@
 /** When a node turns requests away because it could not answer them in time. */
 import { describe, expect, test } from "vitest";
 import { LoadShedder } from "../../../src/core/requests/load-shedding.ts";
-import { keyNamed, QuorumCluster } from "../../support/quorum-world.ts";
+import { keyNamed, QuorumCluster } from "../../support/quorum-cluster.ts";
 
 const deadlineMs = 2_000;
 const cart = keyNamed("cart");

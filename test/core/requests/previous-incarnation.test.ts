@@ -1,6 +1,6 @@
 /** What a process sent that is no more may come late: it must not be done then. */
 import { expect, test } from "vitest";
-import { keyNamed, QuorumCluster } from "../../support/quorum-world.ts";
+import { keyNamed, QuorumCluster } from "../../support/quorum-cluster.ts";
 
 test("a write that an earlier process of the sender passed on is not coordinated", () => {
   const world = new QuorumCluster({ nodes: 5, n: 3, r: 2, w: 2, owners: [1, 2, 3] });

@@ -23,7 +23,7 @@ import {
   noVersions,
   type Versions,
 } from "../../../src/core/versions/versions.ts";
-import { keyNamed, QuorumCluster } from "../../support/quorum-world.ts";
+import { keyNamed, QuorumCluster } from "../../support/quorum-cluster.ts";
 
 const resolver = "siblings" as const;
 const seed = Number(process.env["SEED"] ?? 1);

@@ -1,7 +1,11 @@
 /** A replica that has frozen: it keeps its connections and says nothing to anybody. */
 import { describe, expect, test } from "vitest";
 import { Liveness } from "../../../src/core/failure-detector/liveness.ts";
-import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "../../support/quorum-world.ts";
+import {
+  keyNamed,
+  QuorumCluster,
+  type QuorumClusterOptions,
+} from "../../support/quorum-cluster.ts";
 
 const cart = keyNamed("cart");
 const three: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };

@@ -1,7 +1,7 @@
 /** A node stays in the latest epoch that it has acted on, whatever it is told, and however late. */
 import { expect, test } from "vitest";
 import { decodeRing } from "../../../src/core/protocol/ring.ts";
-import { ConsensusCluster } from "../../support/council.ts";
+import { ConsensusCluster } from "../../support/consensus-cluster.ts";
 import { setWeight } from "../../support/ring-changes.ts";
 
 const seed = Number(process.env["SEED"] ?? 1);

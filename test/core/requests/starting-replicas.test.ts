@@ -1,6 +1,10 @@
 /** Replicas that have only just started: they say nothing yet, and reads ask them again. */
 import { expect, test } from "vitest";
-import { keyNamed, QuorumCluster, type QuorumClusterOptions } from "../../support/quorum-world.ts";
+import {
+  keyNamed,
+  QuorumCluster,
+  type QuorumClusterOptions,
+} from "../../support/quorum-cluster.ts";
 
 const cart = keyNamed("cart");
 const three: QuorumClusterOptions = { nodes: 3, n: 3, r: 2, w: 2, owners: [1, 2, 3] };

@@ -13,7 +13,7 @@ import {
 import { planOwners } from "../../../src/core/ring/planner.ts";
 import { idleLeavingNodes } from "../../../src/core/ring/reassign.ts";
 import type { RingState } from "../../../src/core/ring/ring-state.ts";
-import { clusterId, memberOf, ringOf } from "../../support/council.ts";
+import { clusterId, memberOf, ringOf } from "../../support/consensus-cluster.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { leave, remove, setWeight } from "../../support/ring-changes.ts";
 

@@ -22,7 +22,7 @@ import {
   stageChange,
   stageJoin,
 } from "../../../src/core/ring/staging.ts";
-import { clusterId, memberOf } from "../../support/council.ts";
+import { clusterId, memberOf } from "../../support/consensus-cluster.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
 import { sized } from "../../support/test-size.ts";
 

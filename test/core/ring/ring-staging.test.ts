@@ -16,7 +16,7 @@ import {
   stageChange,
   stageJoin,
 } from "../../../src/core/ring/staging.ts";
-import { memberOf, ringOf } from "../../support/council.ts";
+import { memberOf, ringOf } from "../../support/consensus-cluster.ts";
 import { remove } from "../../support/ring-changes.ts";
 
 const four = (): RingState => ringOf([1, 2, 3, 4].map((id) => memberOf(id)));

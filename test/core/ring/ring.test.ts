@@ -5,7 +5,7 @@ import { createInitialRing } from "../../../src/core/ring/membership-changes.ts"
 import { planOwners } from "../../../src/core/ring/planner.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../../src/core/ring/ring-state.ts";
-import { clusterId, memberOf, ringOf as ownedRingOf } from "../../support/council.ts";
+import { clusterId, memberOf, ringOf as ownedRingOf } from "../../support/consensus-cluster.ts";
 import { hasSmiElements } from "../../support/v8-kinds.ts";
 
 function stateOf(members: readonly Member[], more: Partial<RingState> = {}): RingState {

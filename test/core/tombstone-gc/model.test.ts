@@ -1,12 +1,7 @@
 /** Clean-up under everything at once: what is right withstands it, and each mutant does not. */
 import { describe, expect, test } from "vitest";
 import { applyWatermark, isBelowWatermark } from "../../../src/core/versions/gc-watermark.ts";
-import {
-  GcModel,
-  type GcOutcome,
-  type GcScenario,
-  type Mutant,
-} from "../../support/cleanup-model.ts";
+import { GcModel, type GcOutcome, type GcScenario, type Mutant } from "../../support/gc-model.ts";
 import { sized } from "../../support/test-size.ts";
 
 const first = Number(process.env["SEED"] ?? 1);

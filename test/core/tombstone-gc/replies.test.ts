@@ -7,7 +7,7 @@ import type { GcMessage, Message, ReplicaStatus } from "../../../src/core/messag
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { gcDefaults, TombstoneGc } from "../../../src/core/tombstone-gc/collector.ts";
 import { stubContext } from "../../support/node-context.ts";
-import { memberOf } from "../../support/replica-town.ts";
+import { memberOf } from "../../support/replica-cluster.ts";
 
 interface Situation {
   readonly moves?: readonly { readonly partition: number; readonly to: readonly number[] }[];

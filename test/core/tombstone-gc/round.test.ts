@@ -7,7 +7,7 @@ import type { GcMessage } from "../../../src/core/messages.ts";
 import { Ring } from "../../../src/core/ring/ring.ts";
 import { GcRound, type GcRoundResult } from "../../../src/core/tombstone-gc/round.ts";
 import { stubContext } from "../../support/node-context.ts";
-import { memberOf } from "../../support/replica-town.ts";
+import { memberOf } from "../../support/replica-cluster.ts";
 
 const own = "a".repeat(16);
 const other = "b".repeat(16);

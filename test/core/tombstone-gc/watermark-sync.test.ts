@@ -8,7 +8,7 @@ import type { Move } from "../../../src/core/ring/ring-state.ts";
 import { WatermarkSync } from "../../../src/core/tombstone-gc/watermark-sync.ts";
 import type { WatermarkUpdate } from "../../../src/core/versions/gc-watermark.ts";
 import { stubContext } from "../../support/node-context.ts";
-import { memberOf } from "../../support/replica-town.ts";
+import { memberOf } from "../../support/replica-cluster.ts";
 
 const partition = 0;
 const floor: WatermarkUpdate = { round: 9, events: [], expiredBefore: 0 };

@@ -3,8 +3,8 @@ import { expect, test } from "vitest";
 import { destroyDatabase } from "../../../native-free-engine/destroy.ts";
 import { salvageDatabase } from "../../../native-free-engine/repair/salvage.ts";
 import { verifyDatabase } from "../../../native-free-engine/repair/verify.ts";
+import { directory, frozenClock, newIdentity, openFrozen } from "../../support/frozen-env.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
-import { directory, frozenClock, newIdentity, openFrozen } from "../../support/still-world.ts";
 
 /** As classic-level leaves it: the names are those of our files. */
 const files = {

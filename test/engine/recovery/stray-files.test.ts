@@ -1,8 +1,8 @@
 /** Files that the manifest and the directory do not agree about. */
 import { expect, test } from "vitest";
 import { tableName } from "../../../native-free-engine/base/file-names.ts";
+import { directory, openFrozen } from "../../support/frozen-env.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
-import { directory, openFrozen } from "../../support/still-world.ts";
 
 async function closedDatabase(): Promise<MemoryDisk> {
   const disk = new MemoryDisk();

@@ -5,14 +5,14 @@
  * there a prefix of the writes is right too.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { type Corruption, checkCorruption } from "../../support/damage-judge.ts";
+import { type Corruption, checkCorruption } from "../../support/corruption-checker.ts";
 import {
   buildSample,
   filesOf,
   readWalRecords,
   type Sample,
   type SampleShape,
-} from "../../support/damage-samples.ts";
+} from "../../support/corruption-samples.ts";
 import { sized } from "../../support/test-size.ts";
 
 interface Sweep extends SampleShape {

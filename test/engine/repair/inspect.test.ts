@@ -1,9 +1,9 @@
 /** Inspection shows what stands in a file, damaged or not, and where it cannot be read. */
 import { expect, test } from "vitest";
 import { describeFileOn, type FileDescription } from "../../../native-free-engine/inspect.ts";
-import { buildSample, filesOf } from "../../support/damage-samples.ts";
+import { buildSample, filesOf } from "../../support/corruption-samples.ts";
+import { directory, now } from "../../support/frozen-env.ts";
 import type { MemoryDisk } from "../../support/memory-disk/disk.ts";
-import { directory, now } from "../../support/still-world.ts";
 
 const shape = { name: "killed", closes: false, syncs: "often", logs: true } as const;
 const damageOf = (described: FileDescription) => ("damage" in described ? described.damage : []);

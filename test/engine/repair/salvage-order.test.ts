@@ -7,10 +7,10 @@ import { expect, test } from "vitest";
 import type { LsmEngine } from "../../../native-free-engine/engine.ts";
 import { salvageDatabase } from "../../../native-free-engine/repair/salvage.ts";
 import { orderByAge, type TableAge } from "../../../native-free-engine/repair/salvage-order.ts";
-import { filesOf } from "../../support/damage-samples.ts";
+import { filesOf } from "../../support/corruption-samples.ts";
+import { directory, frozenClock, newIdentity, openFrozen } from "../../support/frozen-env.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { pick, randomFrom, seed } from "../../support/random.ts";
-import { directory, frozenClock, newIdentity, openFrozen } from "../../support/still-world.ts";
 
 test("contents survive the loss of every manifest, as long as no order was inferred", async () => {
   let certain = 0;

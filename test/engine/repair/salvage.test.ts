@@ -6,10 +6,15 @@ import { expect, test } from "vitest";
 import { loadHash } from "../../../native-free-engine/base/hash.ts";
 import { type SalvageReport, salvageDatabase } from "../../../native-free-engine/repair/salvage.ts";
 import { verifyDatabase } from "../../../native-free-engine/repair/verify.ts";
-import { buildSample, type Contents, filesOf, type Sample } from "../../support/damage-samples.ts";
+import {
+  buildSample,
+  type Contents,
+  filesOf,
+  type Sample,
+} from "../../support/corruption-samples.ts";
+import { directory, frozenClock, newIdentity, openFrozen } from "../../support/frozen-env.ts";
 import { DiskCrashed, type MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { randomFrom, seed } from "../../support/random.ts";
-import { directory, frozenClock, newIdentity, openFrozen } from "../../support/still-world.ts";
 import { sized } from "../../support/test-size.ts";
 
 const shapes = [

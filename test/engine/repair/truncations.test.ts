@@ -3,8 +3,13 @@
  * offset; in the newest logs of a database that was killed, a prefix of the writes is right too.
  */
 import { expect, test } from "vitest";
-import { checkCorruption } from "../../support/damage-judge.ts";
-import { buildSample, filesOf, readWalRecords, type Sample } from "../../support/damage-samples.ts";
+import { checkCorruption } from "../../support/corruption-checker.ts";
+import {
+  buildSample,
+  filesOf,
+  readWalRecords,
+  type Sample,
+} from "../../support/corruption-samples.ts";
 import { sized } from "../../support/test-size.ts";
 
 /** Distance between tested offsets. A prime, so that samples cover every alignment. */

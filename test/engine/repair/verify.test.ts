@@ -2,9 +2,9 @@
 import { expect, test, vi } from "vitest";
 import { describeFileOn } from "../../../native-free-engine/inspect.ts";
 import { verifyDatabase } from "../../../native-free-engine/repair/verify.ts";
-import { buildSample, filesOf, readWalRecords } from "../../support/damage-samples.ts";
+import { buildSample, filesOf, readWalRecords } from "../../support/corruption-samples.ts";
+import { directory, openFrozen } from "../../support/frozen-env.ts";
 import { MemoryDisk } from "../../support/memory-disk/disk.ts";
-import { directory, openFrozen } from "../../support/still-world.ts";
 
 const closed = { name: "closed", closes: true, syncs: "never", logs: true } as const;
 const killed = { name: "killed", closes: false, syncs: "often", logs: true } as const;

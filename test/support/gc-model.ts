@@ -18,15 +18,10 @@ import {
   merge,
   noVersions,
 } from "../../src/core/versions/versions.ts";
-import { GcHistory } from "./cleanup-history.ts";
-import {
-  type DiskImage,
-  type NodeBehaviour,
-  realRules,
-  type WatermarkRules,
-} from "./cleanup-node.ts";
-import { ModelRing } from "./cleanup-ring.ts";
-import { GcCluster, keys, type WriteEnvelope } from "./cleanup-town.ts";
+import { GcCluster, keys, type WriteEnvelope } from "./gc-cluster.ts";
+import { GcHistory } from "./gc-history.ts";
+import { type DiskImage, type NodeBehaviour, realRules, type WatermarkRules } from "./gc-node.ts";
+import { ModelRing } from "./gc-ring.ts";
 
 /** A deliberate bug that the model must detect. */
 export interface Mutant extends Partial<Omit<NodeBehaviour, "rules" | "lateCut" | "newActor">> {

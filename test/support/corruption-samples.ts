@@ -12,8 +12,8 @@ import {
   readRecord,
   recordTypeSeal,
 } from "../../native-free-engine/wal/record.ts";
+import { BlockableWorkers, directory, openFrozen } from "./frozen-env.ts";
 import { MemoryDisk } from "./memory-disk/disk.ts";
-import { BlockableWorkers, directory, openFrozen } from "./still-world.ts";
 
 /** ASCII keys and values. */
 export type Contents = ReadonlyMap<string, string>;

@@ -9,8 +9,8 @@ import type { GcMessage } from "../../src/core/messages.ts";
 import type { Ring } from "../../src/core/ring/ring.ts";
 import { type GcTuning, gcDefaults, TombstoneGc } from "../../src/core/tombstone-gc/collector.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";
-import type { ClientWrite } from "./cleanup-history.ts";
-import { type Hint, ModelNode, type NodeBehaviour } from "./cleanup-node.ts";
+import type { ClientWrite } from "./gc-history.ts";
+import { type Hint, ModelNode, type NodeBehaviour } from "./gc-node.ts";
 import { stubContext } from "./node-context.ts";
 
 export const keys = ["x", "y"] as const;

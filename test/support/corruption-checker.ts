@@ -7,9 +7,9 @@ import { parseFileName } from "../../native-free-engine/base/file-names.ts";
 import type { LsmEngine } from "../../native-free-engine/engine.ts";
 import { type EngineError, isEngineError } from "../../native-free-engine/errors.ts";
 import { verifyDatabase } from "../../native-free-engine/repair/verify.ts";
-import { type Contents, type LogRecord, type Sample, sortedPairs } from "./damage-samples.ts";
+import { type Contents, type LogRecord, type Sample, sortedPairs } from "./corruption-samples.ts";
+import { directory, openFrozen } from "./frozen-env.ts";
 import type { MemoryDisk } from "./memory-disk/disk.ts";
-import { directory, openFrozen } from "./still-world.ts";
 
 /** Corrupted replacement contents for one file of a sample. */
 export interface Corruption {

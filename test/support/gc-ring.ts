@@ -8,7 +8,7 @@ import type { Random } from "../../src/core/base/random.ts";
 import { Ring } from "../../src/core/ring/ring.ts";
 import type { Member, RingState } from "../../src/core/ring/ring-state.ts";
 import { emptyWatermark } from "../../src/core/versions/gc-watermark.ts";
-import { type GcCluster, keys } from "./cleanup-town.ts";
+import { type GcCluster, keys } from "./gc-cluster.ts";
 
 export class ModelRing {
   readonly #random: Random;
