@@ -1,13 +1,12 @@
 /**
- * Actors by a small number: an actor is 8 bytes of chance, and a record names it in one or two.
- * The table lives in the engine; an actor's line is written in the same batch as the first record
- * that needs it, and with every other one until that batch is known to have been written.
+ * Maps 8-byte actor IDs to indexes, which take 1 or 2 bytes in a record. A new actor's entry is
+ * added to every batch that refers to it, until one such batch is known to have been written.
  */
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
 import type { Actor } from "../core/base/ids.ts";
 import { actorIndexIn, actorKey, kindActor, rangeOfKind } from "./keyspace.ts";
 
-/** All that the encoding of records needs of the table. */
+/** The part of the actor table that the record codec needs. */
 export interface ActorNumbers {
   indexOf(actor: Actor): number;
   actorAt(index: number): Actor | undefined;
@@ -19,9 +18,9 @@ const linesPerRead = 1000;
 export class ActorTable implements ActorNumbers {
   readonly #actors: Actor[] = [];
   readonly #indices = new Map<Actor, number>();
-  /** Not known to be in the engine yet. */
+  /** Indexes that are not yet known to be stored in the engine. */
   readonly #unsaved = new Set<number>();
-  /** Those of them that were asked for since the last `takeNamed`. */
+  /** Unsaved indexes that `indexOf` returned since the last `takeUnsaved`. */
   readonly #named = new Set<number>();
 
   static async load(engine: Engine): Promise<ActorTable> {
@@ -40,11 +39,12 @@ export class ActorTable implements ActorNumbers {
     return this.#actors.length;
   }
 
-  /** The number of an actor; a new one if it has none. */
+  /** Assigns the next index if the actor is new. */
   indexOf(actor: Actor): number {
     let index = this.#indices.get(actor);
     if (index === undefined) {
-      if (!/^[0-9a-f]{16}$/.test(actor)) throw new TypeError(`"${actor}" is no actor`);
+      if (!/^[0-9a-f]{16}$/.test(actor))
+        throw new TypeError(`actor must be 16 hex digits, got "${actor}"`);
       index = this.#actors.length;
       this.#put(index, actor);
       this.#unsaved.add(index);
@@ -57,7 +57,7 @@ export class ActorTable implements ActorNumbers {
     return this.#actors[index];
   }
 
-  /** The numbers that must be written together with what was just encoded; mostly none. */
+  /** Returns the indexes to save in the same batch as the record that was just encoded. */
   takeNamed(): readonly number[] {
     if (this.#named.size === 0) return none;
     const named = [...this.#named];

@@ -1,12 +1,11 @@
 /**
- * Where dots come from. The actor of a dot claims every earlier event of its own on the same key,
- * so it may be used for a partition only while this node has held, without a break, all that the
- * actor wrote there. Whenever that ends (the partition was dropped or gained anew, hints were
- * handed over, a write failed), the partition is renewed: its next dot comes from a fresh actor,
- * which all partitions share that were renewed as often.
+ * Allocates dots. A dot implies all earlier writes of its actor to the same key, so an actor is
+ * valid for a partition only while the node has everything that the actor wrote there. The actor is
+ * renewed when the partition is dropped or regained, hints are handed off, or a write fails.
+ * Partitions with the same number of renewals share an actor.
  *
- * What is held is different for each role: the node's own copies, or the hints for one set of
- * targets. So each role has actors of its own. Nothing here is ever read from the disk.
+ * Each role (owner, or fallback for one set of targets) stores different data and so has separate
+ * actors. The allocator's state is never loaded from disk.
  */
 import { assert } from "../../native-free-engine/base/assert.ts";
 import type { Actor, NodeId, Partition } from "../core/base/ids.ts";
@@ -14,16 +13,13 @@ import type { Dot } from "../core/versions/versions.ts";
 
 interface Incarnation {
   readonly actor: Actor;
-  /**
-   * The last counter used in each partition. A plain array, since what a typed one of doubles gives
-   * is boxed, in every dot that is ever made of it.
-   */
+  /** The last counter per partition. A Float64Array would put a boxed number in every dot. */
   readonly counters: number[];
 }
 
 interface Role {
   readonly targets: readonly NodeId[];
-  /** How often each partition was renewed, and the incarnation after so many renewals. */
+  /** The number of renewals per partition, which is the index into `actors`. */
   readonly renewals: Uint32Array;
   readonly incarnations: (Incarnation | undefined)[];
 }
@@ -40,11 +36,11 @@ export class Incarnations {
     this.#owner = this.#roleFor([]);
   }
 
-  /** A dot that was never given out before. Without targets the node writes as an owner. */
+  /** Returns an unused dot. Empty `targets` means that the node writes as an owner. */
   next(partition: Partition, targets: readonly NodeId[]): Dot {
     const role = this.#roleOf(targets);
     const renewals = role.renewals[partition];
-    assert(renewals !== undefined, "a partition is below the number of partitions");
+    assert(renewals !== undefined, "partition is out of range");
     role.incarnations[renewals] ??= {
       actor: this.#newActor(),
       counters: new Array<number>(this.#partitions).fill(0),
@@ -54,12 +50,12 @@ export class Incarnations {
     return { actor, counter: counters[partition]! };
   }
 
-  /** What was held in this role in the partition was not held without a break. */
+  /** Switches the partition to a new actor, because the node may lack writes of the current one. */
   renew(partition: Partition, targets: readonly NodeId[]): void {
     this.#roleOf(targets).renewals[partition]! += 1;
   }
 
-  /** Hints for this target were let go: so were events of each role that kept some there. */
+  /** Renews every fallback role that includes `target`, after hints for it were deleted. */
   renewStandIns(partition: Partition, target: NodeId): void {
     for (const role of this.#standIns.values()) {
       if (role.targets.includes(target)) role.renewals[partition]! += 1;

@@ -1,7 +1,6 @@
 /**
- * What clean-up has to know of the keys of each partition without reading them: the newest event
- * of every actor that was seen, how many keys have a past, and in which leaves of the tree those
- * are. Kept current by every write, and after opening by the recount, as the trees are.
+ * Per-partition statistics that let tombstone GC avoid full scans: each actor's newest counter, key
+ * counts, and the Merkle leaves to sweep. The startup scan and every write update them.
  */
 
 import { leavesPerTree, MerkleTree } from "../core/anti-entropy/merkle.ts";
@@ -14,10 +13,10 @@ import { isTombstone, type Versions } from "../core/versions/versions.ts";
 export interface Tally {
   readonly seen: ReadonlyMap<Actor, number>;
   readonly keys: number;
-  /** Keys with a past, and those of them that are deleted. */
+  /** Number of keys with causal metadata that GC could remove. Includes tombstones. */
   readonly reapable: number;
   readonly tombstones: number;
-  /** Before that clean-up takes no sibling for having expired; 0 when it never will. */
+  /** The earliest time at which GC can remove an expired sibling, or 0 for never. */
   readonly expiresFrom: Millis;
 }
 
@@ -27,7 +26,7 @@ interface Count {
   reapable: number;
   tombstones: number;
   expiresFrom: Millis;
-  /** By leaf: something there may have a past, or expire. */
+  /** One flag per Merkle leaf, set if a key in it may have causal metadata or an expiry. */
   leaves: Uint8Array | undefined;
 }
 
@@ -44,11 +43,11 @@ export class Census {
       expiresFrom: 0,
       leaves: undefined,
     }));
-    // Only for its division into leaves, which is the same in every partition.
+    // Used only to map keys to leaves. The mapping is the same in every partition.
     this.#places = new MerkleTree({ partition: 0, partitions });
   }
 
-  /** A key went from one state to another; absent is `undefined`. */
+  /** `before` is undefined for a new key, and `after` for a removed key. */
   changed(key: Key, before: Versions | undefined, after: Versions | undefined): void {
     const count = this.#counts[partitionOf(key, this.#counts.length)];
     if (count === undefined) return;
@@ -65,11 +64,11 @@ export class Census {
 
   of(partition: Partition): Tally {
     const count = this.#counts[partition];
-    if (count === undefined) throw new RangeError(`there is no partition ${partition}`);
+    if (count === undefined) throw new RangeError(`partition ${partition} is out of range`);
     return count;
   }
 
-  /** Leaves to look through: whoever takes them marks again what it leaves as it was. */
+  /** Returns and clears the leaves to sweep. The sweep must report keys it skips to `onSkipped`. */
   takeMarked(partition: Partition): readonly number[] {
     const count = this.#counts[partition];
     const marked: number[] = [];
@@ -83,7 +82,7 @@ export class Census {
     return marked;
   }
 
-  /** Something of the key was left as it was. */
+  /** Marks the key's leaf again if a later sweep may have to change the key. */
   leave(key: Key, versions: Versions): void {
     const count = this.#counts[partitionOf(key, this.#counts.length)];
     if (count === undefined) return;
@@ -114,7 +113,7 @@ function see({ seen }: Count, actor: Actor, counter: number): void {
   if ((seen.get(actor) ?? 0) < counter) seen.set(actor, counter);
 }
 
-/** When clean-up may take the first of the siblings for having expired; 0 means never. */
+/** The earliest time at which GC can remove one of the siblings as expired, or 0 for never. */
 function expiryIn({ siblings }: Versions): Millis {
   let first = 0;
   for (const sibling of siblings) {

@@ -1,12 +1,10 @@
 /**
- * The floors of this node's partitions (core/clock/floor.ts), each in one record of meta:
+ * Stores each partition's GC watermark in the metadata record `floor.<partition>`. The format is in
+ * docs/formats/node.md.
  *
- *   floor.<partition>   version (1): 1, number round, number promised, number expiredBefore,
- *                       count of events, then each: number of the actor, number counter
- *
- * Numbers are varints of up to 53 bits; actors go by the actor table. `promised` is the last round
- * for which this node said that it holds all that the round will be proven by. A floor of a later
- * round was proven without it, so nothing below that floor may be believed here: RoundState.
+ * `promised` is the last GC round for which this node confirmed that it has all data. A watermark
+ * from a later round was agreed without this node, so local values below it may have been deleted
+ * elsewhere and cannot be trusted.
  */
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
 import type { Actor, Partition } from "../core/base/ids.ts";
@@ -15,11 +13,13 @@ import type { ActorTable } from "./actor-table.ts";
 import { metaKey } from "./keyspace.ts";
 import { RecordReader, RecordWriter } from "./record-io.ts";
 
-/** Made field by field: each write looks at one, and a copy by `...` would slow all of them. */
+/**
+ * Build these objects without spread syntax. Every write reads one, and spread copies are slower.
+ */
 interface Ground {
   readonly floor: GcWatermark;
   readonly promised: number;
-  /** A floor that is being taken over: it keeps the old out already. */
+  /** A watermark that is being installed. It already filters stale incoming data. */
   readonly next: GcWatermark | undefined;
 }
 
@@ -33,7 +33,7 @@ export class Floors {
   readonly #actors: ActorTable;
   readonly #grounds = new Map<Partition, Ground>();
 
-  /** A record that cannot be read is no floor: the node fills such a partition anew. */
+  /** Ignores undecodable records. The node then rebuilds the affected partition. */
   static async load(engine: Engine, actors: ActorTable, partitions: number): Promise<Floors> {
     const floors = new Floors(engine, actors);
     for (let partition = 0; partition < partitions; partition++) {
@@ -53,7 +53,7 @@ export class Floors {
     return this.#ground(partition).floor;
   }
 
-  /** What old messages are held against: the floor, or the next one before it is in force. */
+  /** The watermark that filters messages from older rounds, including one still being installed. */
   guard(partition: Partition): GcWatermark {
     const { floor, next } = this.#ground(partition);
     return next ?? floor;
@@ -68,7 +68,7 @@ export class Floors {
     this.#grounds.set(partition, { floor, promised, next });
   }
 
-  /** In force at once; resolves when that is durable, and with it all that was written before. */
+  /** Takes effect immediately. Resolves when the watermark and all earlier writes are durable. */
   raise(partition: Partition, floor: GcWatermark): Promise<void> {
     const { promised } = this.#ground(partition);
     return this.#save(partition, { floor, promised, next: undefined });
@@ -79,7 +79,6 @@ export class Floors {
     return this.#save(partition, { floor, promised: Math.max(before, round), next });
   }
 
-  /** The partition is gone from this node. */
   async forget(partition: Partition): Promise<void> {
     if (!this.#grounds.delete(partition)) return;
     await this.#engine.delete(metaKey(nameOf(partition)));
@@ -92,7 +91,7 @@ export class Floors {
     const named = actors.takeNamed();
     const lines: BatchOperation[] = named.map((index) => actors.lineOf(index));
     const record: BatchOperation = { type: "put", key: metaKey(nameOf(partition)), value };
-    // Clean-up makes room.
+    // GC frees space, so it must be able to proceed on a full disk.
     await this.#engine.batch([...lines, record], { sync: true, useReservedSpace: true });
     actors.saved(named);
   }
@@ -131,7 +130,7 @@ function decode(bytes: Uint8Array, actors: ActorTable): Ground | undefined {
   for (let left = reader.count(reader.number()); left > 0; left--) {
     const actor = actors.actorAt(reader.number());
     const counter = reader.number();
-    if (actor === undefined) reader.fail("an actor that the table lacks");
+    if (actor === undefined) reader.fail("an unknown actor index");
     else events.set(actor, counter);
   }
   if (reader.finish() !== undefined) return undefined;

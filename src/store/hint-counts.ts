@@ -1,7 +1,6 @@
 /**
- * How many keys are kept as hints for each target, and how many bytes they take: counted once
- * after opening, and kept current by every write since. Both add up whatever comes first, because
- * the count goes over a snapshot that no later write is in.
+ * Counts hinted keys and bytes per target. The startup scan and new writes can update the counts in
+ * any order, because the scan reads a snapshot that excludes those writes.
  */
 import type { NodeId, Partition } from "../core/base/ids.ts";
 import { partitionOf } from "../core/base/key.ts";
@@ -10,14 +9,14 @@ import { keyIn } from "./keyspace.ts";
 interface Count {
   keys: number;
   bytes: number;
-  /** Writes of hints that no scan is sure to see yet, and all of them so far. */
+  /** Hint writes in flight, which a scan may miss. */
   writing: number;
   written: number;
-  /** No hint has a key below this one; absent when nothing is known of that. */
+  /** A lower bound on the engine keys of the target's hints, if one is known. */
   lowest: Uint8Array | undefined;
 }
 
-/** A record that was replaced; a length of 0 is none. */
+/** Record sizes in bytes before and after a write; 0 if the record is absent. */
 export interface HintChange {
   readonly engineKey: Uint8Array;
   readonly before: number;
@@ -27,7 +26,7 @@ export interface HintChange {
 export class HintCounts {
   readonly #bytesMax: number;
   readonly #counts = new Map<NodeId, Count>();
-  /** Keys by partition, over all targets. */
+  /** Number of hints per partition, across all targets. */
   readonly #byPartition: Uint32Array;
 
   constructor(bytesMaxPerTarget: number, partitions: number) {
@@ -49,7 +48,6 @@ export class HintCounts {
     }
   }
 
-  /** A write of a hint was begun, or has ended. */
   writing(target: NodeId, change: 1 | -1): void {
     this.#of(target).writing += change;
   }
@@ -65,19 +63,19 @@ export class HintCounts {
       .sort((a, b) => a.target - b.target);
   }
 
-  /** Whether hints are kept for any key of the partition. */
   holdsIn(partition: Partition): boolean {
     return this.#byPartition[partition] !== 0;
   }
 
-  /** Where a scan of the target's hints may begin: what was handed over need not be passed. */
+  /** The start key for a scan of the target's hints. It skips hints deleted after handoff. */
   lowest(target: NodeId): Uint8Array | undefined {
     return this.#counts.get(target)?.lowest;
   }
 
   /**
-   * To be called where a scan of the target's hints begins; the result, with the first key that
-   * it found. Says nothing when a hint was written meanwhile, which the scan may not have seen.
+   * Call before scanning the target's hints, and pass the first key found to the returned function.
+   * The lower bound stays unchanged if a concurrent write added a hint that the scan may have
+   * missed.
    */
   lowestFinder(target: NodeId): (found: Uint8Array) => void {
     const count = this.#of(target);

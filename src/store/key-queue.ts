@@ -1,10 +1,7 @@
 /**
- * Reading, deciding and writing, one at a time for each key, in the order of asking. While writes
- * of a key are on their way to the disk, what they add up to is known here, so the next task
- * builds on it without waiting for any of them.
- *
- * A line of tasks lives as long as it has some, or writes on their way. Afterwards the engine
- * alone says what is held of the key.
+ * Serializes read-modify-write tasks per key, in FIFO order. A key's records stay cached while it
+ * has queued tasks or pending writes, so a task can build on earlier writes without waiting for the
+ * disk.
  */
 
 import type { Hash, NodeId } from "../core/base/ids.ts";
@@ -14,23 +11,22 @@ import type { Versions } from "../core/versions/versions.ts";
 import { StoreError } from "./outcomes.ts";
 import type { Flight } from "./pending-writes.ts";
 
-/** One copy of a key: the node's own, or a hint for a target. */
+/** A key's data record, or its hint record for one target. */
 export interface Cell {
   readonly target: NodeId;
   versions: Versions;
-  /** Of the versions; absent when the copy is. */
+  /** The digest of `versions`. Undefined if the record is absent. */
   digest: Hash | undefined;
-  /** Length of the record; 0 when there is none. */
+  /** The encoded size, or 0 if the record is absent. */
   bytes: number;
-  /** The last write of this copy, if one was made lately. */
+  /** The latest write of this record since it was cached. */
   flight: Flight | undefined;
 }
 
-/** A step over some copies of a key. */
 export interface Task {
   readonly key: Key;
   readonly targets: readonly NodeId[];
-  /** Called when it is the first in line and its copies are known. May write. */
+  /** Called when the task is first in the queue and the records of `targets` are loaded. */
   act(line: Line): void;
   fail(error: unknown): void;
 }
@@ -38,14 +34,13 @@ export interface Task {
 export type Loaded = Omit<Cell, "target" | "flight">;
 
 export interface QueueParts {
-  /** The record that the engine holds, and what it says; both may refuse. */
+  /** Reads a record from the engine. An error here or in `decode` fails the current task. */
   fetch(key: Key, target: NodeId): Promise<Uint8Array | undefined>;
   loaded(record: Uint8Array | undefined): Loaded;
-  /** A write failed and this is what is there instead of what the cell says. */
+  /** Replaces the cached state with the engine's state after a failed write. */
   correct(key: Key, cell: Cell, actual: Loaded): void;
 }
 
-/** Tasks that wait, in all and for one key. */
 const waitingMax = 65_536;
 const waitingPerKeyMax = 1_024;
 
@@ -70,7 +65,9 @@ export class KeyQueue {
     }
     const isFull = this.#waiting >= waitingMax || line.tasks.length >= waitingPerKeyMax;
     if (isFull) {
-      task.fail(new StoreError("OVERLOADED", "too many writes wait for the disk"));
+      task.fail(
+        new StoreError("OVERLOADED", "too many writes are waiting for the disk; retry later"),
+      );
       this.#letGo(line);
       return;
     }
@@ -79,14 +76,14 @@ export class KeyQueue {
     this.#advance(line);
   }
 
-  /** A task wrote a copy of its key. */
+  /** Keeps the key cached until the write completes. */
   depart(line: Line, cell: Cell, flight: Flight): void {
     cell.flight = flight;
     line.writing += 1;
     flight.onLanding((failure) => this.#land(line, failure));
   }
 
-  /** Resolves when nothing waits and nothing is on its way. */
+  /** Resolves when there are no queued tasks or pending writes. */
   idle(): Promise<void> {
     if (this.#lines.size === 0) return Promise.resolve();
     return new Promise((resolve) => this.#onIdle.push(resolve));
@@ -137,7 +134,7 @@ export class KeyQueue {
     this.#advance(line);
   }
 
-  /** The first task cannot be done; for the next one it is tried again. */
+  /** Fails only the first task. The next task retries the load. */
   #refuse(line: Line, error: unknown): void {
     line.isBusy = false;
     this.#waiting -= 1;
@@ -147,8 +144,7 @@ export class KeyQueue {
 
   #land(line: Line, failure: unknown): void {
     line.writing -= 1;
-    // Later writes of the key may have been built on this one: nothing goes on before the engine
-    // has said what it holds after all.
+    // Later writes may have built on the failed one, so reload the key before running more tasks.
     if (failure !== undefined) line.isDoubtful = true;
     if (line.isDoubtful) this.#advance(line);
     else this.#letGo(line);
@@ -162,7 +158,7 @@ export class KeyQueue {
         const record = await this.#parts.fetch(line.key, cell.target);
         this.#parts.correct(line.key, cell, this.#parts.loaded(record));
       } catch {
-        // The engine is closed or damaged: whoever needs this copy next will be told.
+        // The engine is closed or corrupt. The next task that loads this record gets the error.
       }
     }
     line.cells.length = 0;
@@ -184,7 +180,6 @@ export class Line {
   readonly key: Key;
   readonly cells: Cell[] = [];
   readonly tasks: Task[] = [];
-  /** Copies of the key on their way to the disk. */
   writing = 0;
   isBusy = false;
   isDoubtful = false;
@@ -195,10 +190,9 @@ export class Line {
 
   cellOf(target: NodeId): Cell {
     for (const cell of this.cells) if (cell.target === target) return cell;
-    throw new Error("a task names the copies that it needs");
+    throw new Error(`record for target ${target} is not loaded; list it in the task's targets`);
   }
 
-  /** The first of these copies that is not known. */
   missing(targets: readonly NodeId[]): NodeId | undefined {
     for (const target of targets) if (!this.#has(target)) return target;
     return undefined;

@@ -1,14 +1,14 @@
 /**
- * Keys of the engine, by a first byte that says what lies there (RECORDS.md has worked bytes):
+ * The layout of engine keys. The first byte gives the kind. docs/formats/node.md has examples.
  *
- *   1 meta    name
- *   2 actor   index (4)                              the actor behind an index of records
- *   3 data    place                                  what this node holds of a key
- *   4 hint    target (4), place                      what it keeps for a node that was away
+ *   1 meta    name                    node metadata
+ *   2 actor   index (4)               actor table entry
+ *   3 data    user key                this node's record of the key
+ *   4 hint    target (4), user key    a record stored for an unreachable node
  *
- *   place     head of the token (8), bucket length (1), bucket, key
+ *   user key  token (8), bucket length (1), bucket, key
  *
- * Integers are big-endian, so a partition is one range of keys, and so is a leaf of its tree.
+ * Integers are big-endian, so each partition and each Merkle leaf is a contiguous key range.
  */
 
 import { assert } from "../../native-free-engine/base/assert.ts";
@@ -21,27 +21,26 @@ export const kindActor = 2;
 export const kindData = 3;
 export const kindHint = 4;
 
-/** In the place of a hint's target: what the node holds for itself. */
+/** The target that selects a key's data record instead of a hint. */
 export const own: NodeId = 0;
 
-/** Bounds of a scan of the engine. */
 export interface KeyRange {
   readonly gte: Uint8Array;
   readonly lt: Uint8Array;
 }
 
 const placeBytesMax = 9 + bucketBytesMax + keyBytesMax;
-/** Above every length of a bucket's name, so behind every key of a token. */
+/** Exceeds every bucket name length, so it sorts after all keys with the same token. */
 const behindBuckets = 0xff;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true });
 
-// One buffer, and a view of it for each length: a fresh array for each key costs more than the
-// engine's copy of it. Valid until the next call, which is why nothing here is exported.
+// One reused buffer with a cached view per length. Allocating an array per key would cost more than
+// the engine's copy of the key.
 const scratch = new Uint8Array(5 + placeBytesMax);
 const views: Uint8Array[] = [];
 
-/** The engine's key of one copy. Overwritten by the next call: `slice` what is to be kept. */
+/** Returns a view that the next call overwrites. Use `slice` to keep it. */
 export function copyKey(key: Key, target: NodeId): Uint8Array {
   let at = 1;
   if (target === own) scratch[0] = kindData;
@@ -66,7 +65,7 @@ export function actorIndexIn(bytes: Uint8Array): number {
   return wordAt(bytes, 1);
 }
 
-/** The user's key in a key of data or of a hint; nothing when the bytes are no such key. */
+/** Extracts the user key from a data or hint key. Returns undefined if the key is malformed. */
 export function keyIn(bytes: Uint8Array): Key | undefined {
   const at = bytes[0] === kindData ? 1 : 5;
   const bucketAt = at + 9;
@@ -86,12 +85,11 @@ export function targetIn(bytes: Uint8Array): NodeId {
   return wordAt(bytes, 1);
 }
 
-/** Everything of one kind. */
 export function rangeOfKind(kind: number): KeyRange {
   return { gte: Uint8Array.of(kind), lt: Uint8Array.of(kind + 1) };
 }
 
-/** The node's own copies of these tokens, both ends included. */
+/** The range of data records with tokens from `first` to `last`, inclusive. */
 export function rangeOfTokens(first: Hash, last: Hash): KeyRange {
   const gte = new Uint8Array(9);
   const lt = new Uint8Array(10);
@@ -110,7 +108,7 @@ export function rangeOfPartition(partition: Partition, partitions: number): KeyR
   );
 }
 
-/** Members are few, so there is always a next target. */
+/** Node IDs are small, so `target + 1` cannot overflow. */
 export function rangeOfHints(target: NodeId): KeyRange {
   const gte = Uint8Array.of(kindHint, 0, 0, 0, 0);
   const lt = gte.slice();
@@ -119,20 +117,20 @@ export function rangeOfHints(target: NodeId): KeyRange {
   return { gte, lt };
 }
 
-/** Puts a place into the scratch buffer; returns the offset behind it. */
+/** Writes to the scratch buffer and returns the end offset. */
 function putPlace(at: number, key: Key): number {
   const { bytes, bucket } = key;
-  assert(bytes.length <= keyBytesMax, "keys are checked where they come in");
+  assert(bytes.length <= keyBytesMax, "key exceeds keyBytesMax");
   let next = putWord(scratch, putWord(scratch, at, key.high), key.low) + 1;
   if (bucket === "") scratch[next - 1] = 0;
   else {
     const name = encoder.encode(bucket);
-    assert(name.length <= bucketBytesMax, "names of buckets are checked where they come in");
+    assert(name.length <= bucketBytesMax, "bucket name exceeds bucketBytesMax");
     scratch[next - 1] = name.length;
     scratch.set(name, next);
     next += name.length;
   }
-  // Short arrays are copied faster by a loop than by a call into the runtime.
+  // A loop copies short arrays faster than `set`.
   if (bytes.length > 40) scratch.set(bytes, next);
   else for (let i = 0; i < bytes.length; i++) scratch[next + i] = bytes[i]!;
   return next + bytes.length;

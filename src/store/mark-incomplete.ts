@@ -1,9 +1,7 @@
 /**
- * For a directory of which some may be missing, or older than the rest: a copy from a checkpoint,
- * or what a salvage could still read. What it says of its own completeness goes, so the node fills
- * up from the others before it answers that something is not there (core/standing.ts); the others
- * tell it of the lives that it has forgotten (core/members/lives.ts); and its votes are marked as
- * forgotten (core/members/recall.ts).
+ * Marks a restored or salvaged directory as possibly missing data. The node then rebuilds its
+ * replicas before it reports keys as absent, relearns its incarnations from peers, and runs vote
+ * recovery.
  */
 import type { Engine } from "../../native-free-engine/index.ts";
 import { allVotesLostRecord, voteRecoveryRecordName } from "../core/consensus/vote-recovery.ts";

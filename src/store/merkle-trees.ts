@@ -1,7 +1,6 @@
 /**
- * The Merkle trees of all partitions, kept current by every write. After opening, a scan of a
- * snapshot puts in what was there; writes since then come by their own way, and because a tree
- * is a sum (XOR), each counts exactly once whichever comes first.
+ * The Merkle trees of all partitions. The startup scan adds existing keys from a snapshot while new
+ * writes add their changes. Hashes combine by XOR, so the order does not matter.
  */
 
 import { MerkleTree } from "../core/anti-entropy/merkle.ts";
@@ -13,11 +12,11 @@ const noLeaves = new Uint8Array(0);
 
 export class Trees {
   readonly #trees: readonly MerkleTree[];
-  /** Partitions below this one hold all that was there at opening. */
+  /** The startup scan has finished all partitions below this index. */
   #readyBelow = 0;
-  /** Their keys are just being brought into another form, each by itself. */
+  /** The number of GC rewrites pending per partition. Such a tree must not be compared. */
   readonly #changing = new Map<Partition, number>();
-  /** What of a partition was damaged at opening is not in its tree. */
+  /** Partitions with incomplete trees, because the startup scan found corruption. */
   readonly #damaged = new Set<Partition>();
 
   constructor(partitions: number) {
@@ -43,7 +42,6 @@ export class Trees {
     this.#damaged.add(partition);
   }
 
-  /** One more reason for it, or one less. */
   changing(partition: Partition, change: 1 | -1): void {
     const reasons = (this.#changing.get(partition) ?? 0) + change;
     if (reasons > 0) this.#changing.set(partition, reasons);
@@ -54,7 +52,7 @@ export class Trees {
     return this.#changing.has(partition);
   }
 
-  /** All that was there at opening is in, and could be read. */
+  /** Whether the startup scan has read the whole partition without errors. */
   isWhole(partition: Partition): boolean {
     return partition < this.#readyBelow && !this.#damaged.has(partition);
   }

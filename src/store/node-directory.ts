@@ -1,7 +1,6 @@
 /**
- * The door for offline looks into a node's directory: the user's keys with their values and
- * versions, in the order of tokens. What is local to the node (meta, hints, numbers of actors,
- * operations it remembers) is not shown, so replicas that agree look the same to the byte.
+ * Reads user data from a stopped node's directory, in token order. It omits node-local state
+ * (metadata, hints, actor indexes and operation IDs), so replicas in sync give identical output.
  */
 import type { Engine } from "../../native-free-engine/index.ts";
 import { type Key, keyOf } from "../core/base/key.ts";
@@ -17,7 +16,7 @@ import { copyKey, keyIn, kindData, metaKey, own, rangeOfKind } from "./keyspace.
 import { decodeRecord } from "./record.ts";
 import { formatOf, refusalOf } from "./store-format.ts";
 
-/** One key as the user sees it; without values it is deleted, or has expired. */
+/** A user key and its values. `values` is empty if the key was deleted or has expired. */
 export interface UserEntry {
   readonly bucket: string;
   readonly key: Uint8Array;
@@ -25,10 +24,7 @@ export interface UserEntry {
   readonly values: readonly Uint8Array[];
   /** Expiry time of each value in Unix milliseconds; undefined for never. */
   readonly expiries: readonly (number | undefined)[];
-  /**
-   * Causal past and present in one line: the vector, the dots beyond it, the dots of the values;
-   * `actor:counter,…` each, with a semicolon between them.
-   */
+  /** Formatted as `vector;extra dots;sibling dots`. Each part is a list of `actor:counter`. */
   readonly versions: string;
 }
 
@@ -41,13 +37,13 @@ export class NodeDirectory {
   readonly #actors: ActorTable;
   readonly #now: number;
 
-  /** `now` judges which values have expired. Rejects where the store is of another version. */
+  /** Hides values that have expired at `now`. Rejects if the store version is unsupported. */
   static async open(engine: Engine, now: number): Promise<NodeDirectory> {
     const format = await formatOf(engine);
     if (format.kind === "other-version") throw refusalOf(format.version);
     const saved = await engine.get(metaKey("ring"));
     const buckets = saved === undefined ? [] : decodeRing(saved)?.buckets;
-    if (buckets === undefined) throw damage("a ring that cannot be decoded");
+    if (buckets === undefined) throw damage("a malformed ring record");
     return new NodeDirectory(engine, await ActorTable.load(engine), now, buckets);
   }
 
@@ -69,7 +65,7 @@ export class NodeDirectory {
     return record === undefined ? undefined : this.#entryOf(key, record);
   }
 
-  /** Every key that has a value. */
+  /** Yields every key that has a value. */
   async *entries(): AsyncGenerator<UserEntry, void, undefined> {
     const scan = this.#engine.scan(rangeOfKind(kindData));
     try {
@@ -77,7 +73,7 @@ export class NodeDirectory {
         const pairs = await scan.nextMany(pairsAtOnce);
         for (const [engineKey, record] of pairs) {
           const key = keyIn(engineKey);
-          if (key === undefined) throw damage("a key that is none of ours");
+          if (key === undefined) throw damage("a malformed key");
           const entry = this.#entryOf(key, record);
           if (entry.values.length > 0) yield entry;
         }
@@ -109,5 +105,5 @@ function lineOf({ vector, dots, siblings }: Versions): string {
 }
 
 function damage(what: string): ClusterError {
-  return new ClusterError("CORRUPTION", `the directory holds ${what}`);
+  return new ClusterError("CORRUPTION", `the data directory contains ${what}`);
 }

@@ -1,4 +1,4 @@
-/** How the store answers: never within the call that asked, and failures as values. */
+/** Converts errors to store outcomes and delivers outcomes asynchronously. */
 import { isShortage } from "../../native-free-engine/errors.ts";
 import { isEngineError } from "../../native-free-engine/index.ts";
 import type { StoreOutcome } from "../core/events.ts";
@@ -7,7 +7,7 @@ import { ClusterError } from "../errors.ts";
 export type Done = (outcome: StoreOutcome) => void;
 export type Failure = Extract<StoreOutcome, { kind: "failed" }>;
 
-/** A refusal or damage that the store itself finds; everything else is the engine's. */
+/** An error raised by the store rather than the engine. */
 export class StoreError extends Error {
   override readonly name = "StoreError";
   readonly code: "CLOSED" | "CORRUPTION" | "HINTS_FULL" | "OVERLOADED" | "VALUE_TOO_LARGE";
@@ -33,17 +33,14 @@ export function failureOf(error: unknown): Failure {
   return { kind: "failed", code: "INTERNAL", message, applied: "maybe" };
 }
 
-/** Whether the engine will take no more writes until the node starts again. */
+/** Whether the error leaves the engine unable to write until the node restarts. */
 export function isFatal(error: unknown): boolean {
   if (error instanceof StoreError || isShortage(error)) return false;
   const harmless = ["CLOSED", "DISK_FULL", "KEY_TOO_LARGE", "VALUE_TOO_LARGE", "BATCH_TOO_LARGE"];
   return !(isEngineError(error) && harmless.includes(error.code));
 }
 
-/**
- * Gathers answers and gives them in a microtask, in order: who asks is never called back while
- * it is still asking, and one turn of the loop costs one microtask.
- */
+/** Delivers outcomes in order from one shared microtask, so that callers are never re-entered. */
 export class Answers {
   #waiting: (Done | StoreOutcome)[] = [];
   #isScheduled = false;

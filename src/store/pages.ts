@@ -1,7 +1,4 @@
-/**
- * Reading many keys: pages of a partition, leaves of its tree, keys by their tokens, the next
- * hints for a target. They show what the engine has, in pages bounded in bytes.
- */
+/** Range reads: pages of a partition or of a target's hints, Merkle leaves, and keys by token. */
 
 import { compare } from "../../native-free-engine/base/bytes.ts";
 import type { Pair, Scan } from "../../native-free-engine/index.ts";
@@ -31,10 +28,10 @@ interface Page {
   bytes: number;
 }
 
-/** False to stop. */
+/** Returns false to stop the scan. */
 type OnEntry = (entry: Entry, pair: Pair) => boolean;
 
-/** Entries that are asked of the engine at a time: at most, and first where few are expected. */
+/** Entries per engine read. Scans of small ranges start at `scanBatchMin` and double. */
 const pairsAtOnce = 64;
 const pairsFirst = 2;
 
@@ -95,7 +92,7 @@ export class Pages {
     return { kind: "hints", entries: page.entries, isLast };
   }
 
-  /** Calls back with each entry until told to stop (false); tells whether it came to the end. */
+  /** Returns true if the scan reached the end of the range. */
   async #each(
     range: Partial<KeyRange> & { readonly gt?: Uint8Array },
     onEntry: OnEntry,
@@ -109,10 +106,7 @@ export class Pages {
     }
   }
 
-  /**
-   * The same for small ranges of a partition. One scan goes from each to the next: to begin one
-   * costs more than to read a few entries.
-   */
+  /** Scans small ranges with one iterator, because opening one costs more than a few reads. */
   async #eachWithin(
     partition: Partition,
     ranges: readonly KeyRange[],
@@ -141,7 +135,7 @@ export class Pages {
       for (const pair of pairs) {
         if (lt !== undefined && compare(pair[0], lt) >= 0) return true;
         const entry = this.#entryOf(pair);
-        // Of a tombstone below the floor there is nothing left to tell.
+        // Skip tombstones below the GC watermark.
         if (!isEmpty(entry.versions) && !onEntry(entry, pair)) return false;
       }
       if (pairs.length < count) return true;
@@ -152,7 +146,7 @@ export class Pages {
     const { decode, floors, partitions } = this.#parts;
     const key = keyIn(engineKey);
     if (key === undefined) {
-      throw new StoreError("CORRUPTION", "the engine holds a key that is none of ours");
+      throw new StoreError("CORRUPTION", "the store contains a malformed key");
     }
     const versions = decode(record);
     if (engineKey[0] !== kindData) return { key, versions };
@@ -160,7 +154,7 @@ export class Pages {
   }
 }
 
-/** Adds entries to a page until a bound is reached, at least one. */
+/** Returns a visitor that fills `page` up to its bounds. The first entry may exceed `bytes`. */
 function adder(
   page: Page,
   bounds: {
@@ -180,7 +174,7 @@ function adder(
   };
 }
 
-/** The ranges of keys of these leaves; neighbours are one range. */
+/** Adjacent leaves are merged into one range. */
 export function rangesOf(tree: MerkleTree, leaves: readonly number[]): readonly KeyRange[] {
   const ranges: { first: Hash; last: Hash }[] = [];
   let previous = Number.NaN;

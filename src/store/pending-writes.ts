@@ -1,21 +1,21 @@
 /**
- * Writes on their way to the disk. The engine answers all writes of a group by one promise; those
- * who wait for it are gathered here, so that a write costs no promise of its own.
+ * Tracks engine writes in flight. The engine returns one promise per group commit. Callbacks share
+ * one handler on that promise, which avoids allocating a promise per write.
  */
 
-/** Called once, with the failure if there was one. */
+/** Called once. `failure` is undefined on success. */
 export type Landing = (failure: unknown) => void;
 
 export class Flights {
   readonly #onFailure: (error: unknown) => void;
   #last: Flight | undefined;
 
-  /** `onFailure` is called once for each group that failed. */
+  /** `onFailure` is called once per failed group commit. */
   constructor(onFailure: (error: unknown) => void) {
     this.#onFailure = onFailure;
   }
 
-  /** The flight of the write that the engine answers by this promise. Never leaves it unhandled. */
+  /** Returns the shared tracker for an engine write's promise, and handles its rejection. */
   of(promise: Promise<void>): Flight {
     if (this.#last?.promise !== promise) {
       this.#last = new Flight(promise);
@@ -36,7 +36,7 @@ export class Flight {
     this.promise = promise;
     promise.then(
       () => this.#land(undefined),
-      (error: unknown) => this.#land(error ?? new Error("a write failed without saying why")),
+      (error: unknown) => this.#land(error ?? new Error("engine write failed with no error value")),
     );
   }
 

@@ -1,6 +1,6 @@
 /**
- * Takes a record apart. After the first thing that cannot be, everything reads as zero and
- * `finish` says what it was: callers need no check at each step, and no loop runs away.
+ * Reads and writes the primitive fields of stored records. After its first error, the reader
+ * returns zeros and `finish` reports the error, so decoders need no check per field.
  */
 import { assert } from "../../native-free-engine/base/assert.ts";
 import { readU32, writeU32, writeVarint } from "../../native-free-engine/base/bytes.ts";
@@ -23,14 +23,14 @@ export class RecordReader {
     return this.#bytes.length - this.#at;
   }
 
-  /** What is wrong with the record, if anything is. Also lets go of its bytes. */
+  /** Releases the input and returns the first decoding error, if any. */
   finish(): string | undefined {
-    if (this.left > 0) this.fail(`${this.left} bytes too many`);
+    if (this.left > 0) this.fail(`${this.left} trailing bytes`);
     this.#bytes = nothing;
     return this.#problem;
   }
 
-  /** The first problem is the one that is told. */
+  /** Keeps only the first error. */
   fail(what: string): void {
     this.#problem ??= `a record with ${what}, at byte ${this.#at}`;
     this.#at = this.#bytes.length;
@@ -48,20 +48,20 @@ export class RecordReader {
   }
 
   number(): number {
-    // In two halves of 28 bits, since a product of doubles for each byte takes twice as long.
+    // Decode two 28-bit halves. A floating-point multiplication per byte takes twice as long.
     const low = this.#half();
     if (!this.#goesOn) return low;
     const value = low + this.#half() * 0x10000000;
     if (this.#problem !== undefined) return 0;
     if (!this.#goesOn && value <= Number.MAX_SAFE_INTEGER) return value;
-    this.fail("a number beyond 53 bits");
+    this.fail("a varint over 53 bits");
     return 0;
   }
 
-  /** A count of things that take at least a byte each, so damage allocates nothing. */
+  /** Checks an item count against the remaining bytes, so corruption cannot exhaust memory. */
   count(value: number): number {
     if (value <= this.left) return value;
-    this.fail(`a count of ${value} in ${this.left} bytes`);
+    this.fail(`a count of ${value} but only ${this.left} bytes left`);
     return 0;
   }
 
@@ -72,11 +72,11 @@ export class RecordReader {
     }
     this.#at += length;
     const { buffer, byteOffset } = this.#bytes;
-    // A third of what `subarray` takes.
+    // Three times as fast as `subarray`.
     return new Uint8Array(buffer, byteOffset + this.#at - length, length);
   }
 
-  /** Up to four bytes of seven bits each; whether more of them follow is in `#goesOn`. */
+  /** Reads up to four varint bytes, and sets `#hasMore` if the varint continues. */
   #half(): number {
     const bytes = this.#bytes;
     let value = 0;
@@ -94,22 +94,19 @@ export class RecordReader {
   }
 
   #short(): number {
-    this.fail("too few bytes");
+    this.fail("a truncated field");
     return 0;
   }
 }
 
-/** Bytes of one record after the other, in one buffer that is used again. */
-
 const bytesAtFirst = 64 << 10;
-/** A larger buffer is let go after its record. */
+/** The writer reuses its buffer, but replaces one above this size at the next smaller record. */
 const bytesKept = 4 << 20;
 
 export class RecordWriter {
   #buffer = new Uint8Array(bytesAtFirst);
   #at = 0;
 
-  /** Makes room for a record of at most that many bytes. */
   start(bytesAtMost: number): void {
     const size = this.#buffer.length;
     if (size < bytesAtMost || (size > bytesKept && bytesAtMost <= bytesKept)) {
@@ -118,7 +115,7 @@ export class RecordWriter {
     this.#at = 0;
   }
 
-  /** What was written since `start`; valid until the next one. */
+  /** Returns a view of the record, valid until the next `start`. */
   take(): Uint8Array {
     return new Uint8Array(this.#buffer.buffer, 0, this.#at);
   }
@@ -132,15 +129,15 @@ export class RecordWriter {
     this.#at += 4;
   }
 
-  /** Seven bits a byte, the lowest first. */
+  /** Writes 7 bits per byte, least significant first. */
   number(value: number): void {
     if (value >= 0 && value < 4294967296) {
       this.#at = writeVarint(this.#buffer, this.#at, value);
       return;
     }
-    assert(value >= 0 && value <= Number.MAX_SAFE_INTEGER, "numbers of a record are whole");
-    // The lowest 28 bits, so that what is above them fits bitwise operators: times are so large,
-    // and a division for each of their bytes takes three times as long.
+    assert(value >= 0 && value <= Number.MAX_SAFE_INTEGER, "varint must be between 0 and 2^53 - 1");
+    // Split at 28 bits so that both halves fit bitwise operators. Every timestamp takes this path,
+    // and a division per byte takes three times as long.
     const low = value % 0x10000000;
     const buffer = this.#buffer;
     const at = this.#at;

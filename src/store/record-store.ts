@@ -1,6 +1,6 @@
 /**
- * Copies of keys in the engine: read and decoded, encoded and written. Whatever is written changes
- * the partition's tree, or the counts of hints, in the same step.
+ * Reads and writes data and hint records. Each write synchronously updates the Merkle tree and GC
+ * statistics, or the hint counts.
  */
 
 import { valueBytesMax, type WriteOptions } from "../../native-free-engine/index.ts";
@@ -19,11 +19,11 @@ import type { StoreContext } from "./store-context.ts";
 export interface CopiesParts extends StoreContext {
   readonly actors: ActorTable;
   readonly flights: Flights;
-  /** Vectors are truncated by age, so the times of their entries are stored. */
+  /** Stores the times of version vector entries, which truncation by age needs. */
   readonly keepTimes: boolean;
 }
 
-/** What deletes, or takes less than before, is taken on a full disk, too: it makes room. */
+/** Tombstones and writes that shrink a record free space, so a full disk accepts them. */
 const freeing: WriteOptions = { useReservedSpace: true };
 const absent: Loaded = { versions: noVersions, digest: undefined, bytes: 0 };
 
@@ -41,9 +41,8 @@ export class Copies {
   }
 
   /**
-   * What the engine has, which all that was acknowledged is part of. An engine answers at once
-   * when the value is in memory, by a promise that lets the loop go round now and then, and waits
-   * for a slow disk without holding anybody up; a read that blocks would save 0.2 µs.
+   * Reads from the engine, which has every acknowledged write. A synchronous read would save 0.2
+   * µs, but would block the event loop on a slow disk.
    */
   read(key: Key, target: NodeId): Promise<Versions> {
     return this.#parts.engine
@@ -51,19 +50,18 @@ export class Copies {
       .then((bytes) => (bytes === undefined ? noVersions : this.decode(bytes)));
   }
 
-  /** Throws CORRUPTION, saying what cannot be. */
+  /** Throws CORRUPTION if the record is malformed. */
   decode(bytes: Uint8Array): Versions {
     const decoded = decodeRecord(bytes, this.#parts.actors);
     if (decoded.kind === "versions") return decoded.versions;
-    throw new StoreError("CORRUPTION", `the engine holds ${decoded.why}`);
+    throw new StoreError("CORRUPTION", `the store contains ${decoded.why}`);
   }
 
-  /** Lets a task read and write copies of its key when its turn comes. */
   add(task: Task): void {
     this.#queue.add(task);
   }
 
-  /** Only within a task. Versions that are empty remove the copy. */
+  /** Must be called from a running task. Empty `versions` deletes the record. */
   write(line: Line, cell: Cell, versions: Versions): void {
     const { key } = line;
     const isRemoval = isEmpty(versions);
@@ -97,7 +95,7 @@ export class Copies {
     if (record.length <= valueBytesMax) return record;
     throw new StoreError(
       "VALUE_TOO_LARGE",
-      `the siblings of a key take ${record.length} bytes, the limit is ${valueBytesMax}`,
+      `the key's siblings total ${record.length} bytes, over the limit of ${valueBytesMax}`,
     );
   }
 
@@ -113,7 +111,7 @@ export class Copies {
     return flight;
   }
 
-  /** What the copy was goes out of the sums, and what it is comes in. */
+  /** Updates the cached record and the trees and counts derived from it. */
   #account(key: Key, cell: Cell, now: Loaded): void {
     if (cell.target === own) {
       this.#parts.trees.replace(key, cell.digest, now.digest);

@@ -1,20 +1,18 @@
 /**
- * Versions as they are stored. Decoding rejects what it does not understand, naming it: nothing
- * is guessed. Every number is a varint of up to 53 bits.
+ * Encodes and decodes the stored versions of a key. Numbers are varints of up to 53 bits, and
+ * actors are indexes into the actor table.
  *
- *   record      header (1): 01 and six flags, vector?, dots?, operations?, siblings
+ *   record      header (1), vector?, dots?, operations?, siblings
  *   vector      2 × count + 1 if entries have times, then each: actor, counter, time?
  *   dots        count, then each: actor, counter
- *   operations  count, then each: 2 × time + 1 if retried, nonce (4); the newest comes first, and
- *               the time of each other is how much earlier it began than the one before it
- *   siblings    one alone: sibling, value to the end of the record
- *               otherwise: count, then each: flags (1), sibling, length of the value, value
+ *   operations  count, then each, newest first: 2 × time + 1 if retried, nonce (4);
+ *               each time after the first is the difference from the previous one
+ *   siblings    single: sibling, value to the end of the record
+ *               otherwise: count, then each: flags (1), sibling, value length, value
  *   sibling     actor, counter, time, operation?, expiry?
  *
- * Header: 01xxxxxx = 0x40 | 1 vector | 2 dots | 4 operations | 8 one sibling alone | 16 it has an
- * operation | 32 it expires. Flags of one among several: 1 operation, 2 expiry. Actors are numbers
- * of the actor table. One sibling whose causal past was stripped takes about 12 bytes besides its
- * value.
+ * The header is 0x40 plus the flags defined below. After tombstone GC, a record with one sibling
+ * has about 12 bytes of overhead.
  */
 import type { Operation, Operations } from "../core/versions/operations.ts";
 import { noOperations } from "../core/versions/operations.ts";
@@ -42,7 +40,7 @@ const writer = new RecordWriter();
 const reader = new RecordReader();
 const noDots: readonly Dot[] = [];
 
-/** Valid until the next call. `keepTimes`: vectors are truncated by age, so their times matter. */
+/** Returns a view that the next call overwrites. `keepTimes` stores the vector entries' times. */
 export function encodeRecord(
   versions: Versions,
   actors: ActorNumbers,
@@ -77,12 +75,12 @@ export function encodeRecord(
   return writer.take();
 }
 
-/** Values are views of `bytes`, which the versions thus keep alive. */
+/** The decoded values are views of `bytes` and keep its buffer alive. */
 export function decodeRecord(bytes: Uint8Array, actors: ActorNumbers): Decoded {
   reader.start(bytes);
   const header = reader.byte();
   if ((header & formMask) !== form) {
-    return { kind: "invalid", why: `a record of an unknown form (first byte ${header})` };
+    return { kind: "invalid", why: `a record with unknown header byte ${header}` };
   }
   const vector = (header & hasVector) === 0 ? emptyVector : takeVector(actors);
   const dots = (header & hasDots) === 0 ? noDots : takeDots(actors);
@@ -122,7 +120,7 @@ function putDot({ actor, counter }: Dot, actors: ActorNumbers): void {
   writer.number(counter);
 }
 
-/** By differences: of the list that most overwrites store and read, two bytes instead of seven. */
+/** Delta encoding shrinks a time from 7 bytes to 2. Most overwrites read and store this list. */
 function putOperations(operations: Operations): void {
   writer.number(operations.length);
   let before = 0;
@@ -185,7 +183,7 @@ function takeOperations(): Operations {
     const retried = first % 2 === 1;
     const told = (first - (first % 2)) / 2;
     at = at === 0 ? told : at - told;
-    if (at < 0) reader.fail("operations that are not sorted");
+    if (at < 0) reader.fail("unsorted operations");
     operations.push({ at, nonce: reader.word(), retried });
   }
   return operations;
@@ -196,7 +194,7 @@ function takeSiblings(actors: ActorNumbers): readonly Sibling[] {
   const count = reader.count(reader.number());
   for (let i = 0; i < count; i++) {
     const flags = reader.byte();
-    if (flags > (oneHasOperation | oneExpires)) reader.fail(`flags ${flags} of a sibling`);
+    if (flags > (oneHasOperation | oneExpires)) reader.fail(`unknown sibling flags ${flags}`);
     siblings.push(
       takeSibling(actors, {
         hasOperation: (flags & oneHasOperation) !== 0,
@@ -234,6 +232,6 @@ function takeOperation(): Operation {
 function takeActor(actors: ActorNumbers): string {
   const index = reader.number();
   const actor = actors.actorAt(index);
-  if (actor === undefined) reader.fail(`actor ${index}, which the table of actors lacks`);
+  if (actor === undefined) reader.fail(`unknown actor index ${index}`);
   return actor ?? "";
 }

@@ -1,8 +1,7 @@
 /**
- * After opening, everything is read once in the background: hints are counted, the Merkle trees
- * and the census are made. It goes over a snapshot taken before the first write, so that writes
- * since then are not in it, and add themselves. Damage ends neither: it is told, and the rest goes
- * on.
+ * Reads the whole store in the background after opening, to build the hint counts, Merkle trees and
+ * GC statistics. It reads a snapshot taken before the first write, so no write counts twice. The
+ * scan reports corruption and continues.
  */
 
 import { setTimeout } from "node:timers/promises";
@@ -29,7 +28,7 @@ export interface RecountParts extends StoreContext {
   onDamage(partition: Partition | undefined, error: unknown): void;
 }
 
-/** Few, so that what is done with them between two turns of the loop takes well under 1 ms. */
+/** Small enough that one batch blocks the event loop for well under 1 ms. */
 const pairsAtOnce = 128;
 const shortageRetryMs = 100;
 
@@ -38,7 +37,7 @@ export class Recount {
   #isStopped = false;
   /** Resolves when the hints are counted. Never rejects. */
   readonly hintsCounted: Promise<void>;
-  /** Resolves at the end, also of a recount that was stopped. Never rejects. */
+  /** Resolves when the scan finishes or is stopped. Never rejects. */
   readonly done: Promise<void>;
 
   constructor(parts: RecountParts) {
@@ -69,7 +68,7 @@ export class Recount {
       await this.#makeTree(partition, snapshot);
       if (!this.#isStopped) trees.readyBelow(partition + 1);
     }
-    // Closing a snapshot of an engine that was closed before is fine.
+    // This is safe even if the engine has already closed.
     await snapshot.close();
   }
 
@@ -127,7 +126,6 @@ export class Recount {
   }
 }
 
-/** The engine was closed under the recount, which is no damage. */
 function isClosed(error: unknown): boolean {
   return isEngineError(error, "CLOSED");
 }

@@ -1,6 +1,6 @@
 /**
- * The mark of a store in an engine: a record of meta that says of which version its records are.
- * It tells a node's directory from a database that a program embeds.
+ * The `store` metadata record. It holds the format version and distinguishes a node's data
+ * directory from an embedded database.
  */
 
 import type { Engine } from "../../native-free-engine/index.ts";
@@ -17,7 +17,7 @@ const versionMax = 3;
 
 export type Format =
   | { readonly kind: "store" }
-  /** Nothing is in the engine but what a node says of itself. */
+  /** The engine contains at most node metadata. */
   | { readonly kind: "empty" }
   | { readonly kind: "other" }
   | { readonly kind: "other-version"; readonly version: string };
@@ -30,20 +30,20 @@ export async function formatOf(engine: Engine): Promise<Format> {
     if (second === String(versionMin) || second === String(versionMax)) return { kind: "store" };
     return { kind: "other-version", version: `${second}` };
   }
-  // Records of meta may come before the mark: the runtime saves who the node is, and its ring.
+  // Skip metadata: the server may save the node's identity and ring before the format record.
   const scan = engine.scan({ gte: Uint8Array.of(kindMeta + 1), limit: 1, values: false });
   const pairs = await scan.nextMany(1);
   await scan.close();
   return { kind: pairs.length === 0 ? "empty" : "other" };
 }
 
-/** Whether a node keeps its data in this engine; then only nodes may write to it. */
+/** Whether the engine holds a node's data, which only a node may modify. */
 export async function isNodeDirectory(engine: Engine): Promise<boolean> {
   const { kind } = await formatOf(engine);
   return kind === "store" || kind === "other-version";
 }
 
-/** Marks an empty engine; refuses one that holds anything else. */
+/** Writes the format record to an empty engine. Rejects other data or an unsupported version. */
 export async function checkFormat(engine: Engine): Promise<void> {
   const format = await formatOf(engine);
   if (format.kind === "empty") {
@@ -51,8 +51,8 @@ export async function checkFormat(engine: Engine): Promise<void> {
   } else if (format.kind === "other") {
     throw new ClusterError(
       "DATA_DIR_INVALID",
-      "the directory holds an embedded database, not a node of a cluster: take another one, and " +
-        "bring the data over with kvctl export and import",
+      "the directory contains an embedded database, not node data; use another directory, and " +
+        "copy the data with kvctl export and import",
     );
   } else if (format.kind === "other-version") throw refusalOf(format.version);
 }
@@ -69,10 +69,9 @@ export function ringWrites(ring: Uint8Array): Parameters<Engine["batch"]>[0] {
   ];
 }
 
-/** Why a store of another version is not read. */
 export function refusalOf(found: string): ClusterError {
   const message = `the store has version ${found}; this release reads ${versionMin}-${versionMax}`;
   if (!(Number(found) < versionMin)) return new ClusterError("FORMAT_TOO_NEW", message);
-  const advice = "export its data with the version that wrote it, and import that into a new one";
-  return new ClusterError("DATA_DIR_INVALID", `${message} and none before it: ${advice}`);
+  const advice = "export the data with the release that wrote it, and import it into a new cluster";
+  return new ClusterError("DATA_DIR_INVALID", `${message}; ${advice}`);
 }

@@ -1,10 +1,9 @@
 /**
- * Protocol state on an engine: takes StoreWork of the core and answers with StoreOutcomes. It
- * draws actors and dots, keeps each key's steps in order, the Merkle trees current and the hints
- * counted. How durable an answer is, is the setting of the engine it is given.
+ * Executes the core's `StoreWork` on an engine. The store allocates dots, serializes writes per
+ * key, and maintains Merkle trees and hint counts. Durability follows the engine's setting.
  *
- * `run` never throws and never calls back before it has returned; answers to different work may
- * come in any order, but what was answered `durable` is seen by every read that begins after it.
+ * `run` never throws or calls back synchronously. Outcomes may arrive in any order, but a write
+ * reported as `durable` is visible to every later read.
  */
 
 import { assert, unreachable } from "../../native-free-engine/base/assert.ts";
@@ -33,35 +32,34 @@ import { Cleanups } from "./tombstone-gc.ts";
 import { Writes } from "./writes.ts";
 
 export interface StoreOptions {
-  /** Opened and closed by the caller; used by nobody else meanwhile. */
+  /** The caller opens and closes the engine. The store needs exclusive use of it. */
   readonly engine: Engine;
-  /** Of the ring: a power of two. */
+  /** The ring's partition count, a power of two. */
   readonly partitions: number;
-  /** 64 bits of time and chance, as 16 hex digits; never the same twice, in any process. */
+  /** Returns a globally unique actor ID: 64 bits of time and randomness, as 16 hex digits. */
   readonly newActor: () => Actor;
-  /** Called once when the engine will take no more writes: the node must start again. */
+  /** Called once if the engine can no longer write. The node must then restart. */
   readonly onFatal?: (error: unknown) => void;
-  /** Some of a partition, or of the hints, cannot be read. */
+  /** Called when the startup scan finds unreadable data. `partition` is undefined for hints. */
   readonly onDamage?: (partition: Partition | undefined, error: unknown) => void;
-  /** Copies the whole directory under a name. Default: refused. */
+  /** Creates a named checkpoint. Without this option, checkpoint requests fail. */
   readonly checkpoint?: (
     name: string,
   ) => Promise<{ readonly path: string; readonly bytes: number }>;
-  /** Bytes of hints kept for one target. Default 1 GiB. */
+  /** Maximum bytes of hints per target. Default: 1 GiB. */
   readonly hintBytesMax?: number;
-  /** The paper's truncation of vectors, which can forge conflicts. Default: none. */
+  /** Truncates version vectors as in Dynamo, which can cause false conflicts. Default: no limit. */
   readonly vectorEntriesMax?: number;
 }
 
-/** Work that is answered by whoever does it, or at once. */
+/** Kinds of work that `#run` handles with callbacks instead of promises. */
 type Brief =
   | ("read" | "write" | "merge" | "keep-hints" | "drop-hints")
   | ("tree" | "occupied" | "renew-actor" | "survey-rounds" | "read-floor");
 
 const hintBytesDefault = 1 << 30;
-/** Keys of a partition that are removed at a time. */
 const removedAtOnce = 256;
-/** Hints are of no round: they count as older than each. */
+/** Hints take no part in tombstone GC, so they count as older than every GC round. */
 const anyRound = 0;
 
 export class Store {
@@ -75,13 +73,13 @@ export class Store {
   readonly #writes: Writes;
   readonly #pages: Pages;
   readonly #recount: Recount;
-  /** Counted, and what a crash left to be cleaned up is on its way. */
+  /** Resolves when the startup scan has finished and interrupted GC sweeps are rescheduled. */
   readonly #whole: Promise<void>;
   readonly #onFatal: (error: unknown) => void;
   #hasFailed = false;
   #isClosed = false;
 
-  /** Rejects where the engine holds something else, or the store of a newer version. */
+  /** Rejects if the engine contains an embedded database or an unsupported store version. */
   static async open(options: StoreOptions): Promise<Store> {
     await checkFormat(options.engine);
     const { engine, partitions } = options;
@@ -92,7 +90,7 @@ export class Store {
   private constructor(options: StoreOptions, actors: ActorTable, floors: Floors) {
     const { engine, partitions, newActor, vectorEntriesMax } = options;
     const { onDamage = () => {}, onFatal = () => {} } = options;
-    assert(Number.isInteger(Math.log2(partitions)), "partitions are a power of two");
+    assert(Number.isInteger(Math.log2(partitions)), "partition count must be a power of two");
     this.#onFatal = onFatal;
     this.#checkpoint = options.checkpoint;
     const context: StoreContext = {
@@ -123,7 +121,7 @@ export class Store {
     this.#whole = this.#recount.done.then(() => this.#cleanups.resume());
   }
 
-  /** Answers by `done`: a `write` twice, unless it failed first, everything else once. */
+  /** Calls `done` once, except that an accepted `write` first reports `written` as well. */
   run(work: StoreWork, done: Done): void {
     if (this.#isClosed) {
       this.#answers.give(done, failureOf(new StoreError("CLOSED", "the store is closed")));
@@ -136,12 +134,12 @@ export class Store {
     }
   }
 
-  /** Resolves when hints are counted and all trees are made. */
+  /** Resolves when the startup scan has finished. */
   ready(): Promise<void> {
     return this.#recount.done;
   }
 
-  /** Takes no more work; resolves when all that was begun is answered. The engine stays open. */
+  /** Rejects new work and waits for pending writes and GC. The engine stays open. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#recount.stop();
@@ -168,7 +166,7 @@ export class Store {
         this.#writes.dropHints(work, done);
         return;
       case "renew-actor":
-        // It is this node's again: what is still there of it stays, and what comes must.
+        // The node holds the partition again. Cancel any drop, which would delete new writes.
         this.#dropping.delete(work.partition);
         this.#context.incarnations.renew(work.partition, []);
         this.#answers.give(done, { kind: "durable" });
@@ -251,7 +249,7 @@ export class Store {
     return versions;
   }
 
-  /** All there is, hints too: to tell data alone, a memtable would have to be sorted. */
+  /** Includes hints, because measuring only the data range would require sorting a memtable. */
   async #measure(): Promise<StoreOutcome> {
     const { levels, memtableBytes, diskFull } = this.#context.engine.stats();
     return {
@@ -261,10 +259,10 @@ export class Store {
     };
   }
 
-  /** What was acknowledged is in it: the copy begins with all that was written so far. */
+  /** The checkpoint includes every write acknowledged before this call. */
   async #makeCheckpoint(name: string): Promise<StoreOutcome> {
     if (this.#checkpoint === undefined) {
-      throw new ClusterError("INVALID_ARGUMENT", "this node makes no checkpoints");
+      throw new ClusterError("INVALID_ARGUMENT", "checkpoints are not enabled on this node");
     }
     const made = await this.#checkpoint(name);
     let keys = 0;
@@ -284,8 +282,8 @@ export class Store {
   }
 
   /**
-   * Votes and epochs must survive a power cut, however much of the data may not. They are few, and
-   * taken on a full disk, too: a new member may be what ends that.
+   * Always syncs, because votes and epochs must survive a power cut under any durability setting.
+   * Uses reserved space, because adding a node may be the remedy for a full disk.
    */
   async #saveMeta({ name, bytes }: StoreWorkOf<"save-meta">): Promise<StoreOutcome> {
     try {
@@ -299,7 +297,7 @@ export class Store {
     return { kind: "durable" };
   }
 
-  /** Ends early when the node becomes a holder of the partition again. */
+  /** Stops early if the node becomes a replica of the partition again. */
   async #dropPartition(partition: Partition): Promise<StoreOutcome> {
     this.#dropping.add(partition);
     this.#context.incarnations.renew(partition, []);

@@ -1,7 +1,6 @@
 /**
- * Clean-up on the side of the store: tells what was seen and what is in the way of a round, takes
- * over proven floors, and brings the keys below them into the form that all owners come to. While
- * it does, the partition's tree is not to be compared with: see Trees.changing.
+ * The store's side of tombstone GC. It reports state for GC rounds, installs agreed watermarks, and
+ * sweeps the records below them. A partition's Merkle tree is unavailable during a sweep.
  */
 
 import type { Actor, Partition } from "../core/base/ids.ts";
@@ -24,16 +23,15 @@ export interface CleanupsParts extends StoreContext {
   readonly writes: Writes;
   readonly hintsCounted: Promise<void>;
   isClosed(): boolean;
-  /** A sweep came to no end: keys stay as they are until the next one. */
+  /** Called when a sweep fails. The remaining keys wait for the next sweep. */
   onFailure(error: unknown): void;
 }
 
-/** Keys that are read, and rewritten where they have to be, at a time. */
 const keysAtOnce = 128;
 
 export class Cleanups {
   readonly #parts: CleanupsParts;
-  /** One floor is taken over at a time, and one partition swept: it is background work. */
+  /** Installs and sweeps are background work, so only one of each runs at a time. */
   #raising: Promise<void> = Promise.resolve();
   #sweeping: Promise<void> = Promise.resolve();
 
@@ -41,19 +39,18 @@ export class Cleanups {
     this.#parts = parts;
   }
 
-  /** After opening: a sweep that a crash cut off goes on. */
+  /** Restarts sweeps that a crash interrupted. */
   resume(): void {
     const { partitions, floors, census } = this.#parts;
     for (let partition = 0; partition < partitions; partition++) {
       const { round, expiredBefore } = floors.of(partition);
       const { reapable, expiresFrom } = census.of(partition);
-      // The expired may have no past; left here, it sets this tree apart from all others.
+      // Sweep expired values even without causal metadata, or the replicas' trees would differ.
       const isOver = expiresFrom > 0 && expiresFrom <= expiredBefore;
       if (round > 0 && (reapable > 0 || isOver)) this.#sweepLater(partition);
     }
   }
 
-  /** Nothing is in hand any more. */
   async idle(): Promise<void> {
     await this.#raising;
     await this.#sweeping;
@@ -74,8 +71,8 @@ export class Cleanups {
   }
 
   /**
-   * Everything that has been seen, known to be durable here unless it is known to others: whatever
-   * a cut names must be found by the comparison that follows it.
+   * Reports each actor's newest counter. Syncs local writes first, because the round's anti-entropy
+   * step must be able to find every write in the cut.
    */
   async cut({ partition }: StoreWorkOf<"cut">): Promise<StoreOutcome> {
     const { census, floors, trees } = this.#parts;
@@ -86,7 +83,7 @@ export class Cleanups {
     const { round } = floors.of(partition);
     const promised = floors.promised(partition);
     const ready = trees.isWhole(partition) && !trees.isChanging(partition);
-    // What was written before is on the disk when this is: the same log holds both, in order.
+    // Saving the unchanged promise syncs the WAL, which makes all earlier writes durable.
     if (ready) await floors.promise(partition, promised);
     return { kind: "cut", ready, round, promised, events: sortedEvents(events) };
   }
@@ -98,11 +95,11 @@ export class Cleanups {
     return { kind: "loose", isFree: isClear && !hints.holdsIn(partition) };
   }
 
-  /** Once for a round: whoever has all owners' promises is the only one who has. */
+  /** Promises each round at most once, so only one leader can collect all owners' promises. */
   async promise({ partition, round }: StoreWorkOf<"promise">): Promise<StoreOutcome> {
     const { floors } = this.#parts;
     if (round <= floors.promised(partition)) {
-      const message = `round ${round} of partition ${partition} was promised before`;
+      const message = `GC round ${round} or a later one is already promised for partition ${partition}`;
       return { kind: "failed", code: "CONFLICT", message, applied: "no" };
     }
     await floors.promise(partition, round);
@@ -127,7 +124,7 @@ export class Cleanups {
     if (news.round <= before.round) return;
     const floor = advanceWatermark(before, news);
     floors.expect(partition, floor);
-    // Until all is counted nobody knows that there is nothing.
+    // The key count is reliable only after the startup scan.
     const isEmpty = trees.isWhole(partition) && census.of(partition).keys === 0;
     trees.changing(partition, 1);
     try {
@@ -140,10 +137,10 @@ export class Cleanups {
     }
   }
 
-  /** This store was not there when the floor was proven: what is below it may be deleted. */
+  /** Drops values below a watermark agreed without this node. They may have been deleted since. */
   async #clear(partition: Partition, floor: GcWatermark): Promise<void> {
     const { partitions, floors, incarnations } = this.#parts;
-    // What is still on its way to the disk would be passed over.
+    // Sync pending writes first, or the scan would miss them.
     await floors.promise(partition, 0);
     await this.#rewrite([rangeOfPartition(partition, partitions)], (versions) =>
       dropBelowWatermark(versions, floor),
@@ -175,7 +172,7 @@ export class Cleanups {
     }
   }
 
-  /** Brings every key of these ranges into the form that is asked for, a page at a time. */
+  /** Applies `change` to every record in the ranges, in batches. */
   async #rewrite(
     ranges: readonly KeyRange[],
     change: (versions: Versions) => Versions,

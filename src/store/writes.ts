@@ -1,6 +1,6 @@
 /**
- * Work that changes what is held of keys: each reads, decides and writes as one step, in the
- * order of asking. Every change is a join, but for removals, which are what they say.
+ * The store's write operations. Each runs as an atomic read-modify-write in its key's queue. Apart
+ * from removals, every change is merged with the stored versions.
  */
 
 import type { NodeId } from "../core/base/ids.ts";
@@ -32,13 +32,13 @@ import type { StoreContext } from "./store-context.ts";
 export interface WritesParts extends StoreContext {
   readonly copies: Copies;
   readonly answers: Answers;
-  /** Vectors with more entries lose the oldest; absent: none do. */
+  /** Longer version vectors lose their oldest entries. Undefined means no limit. */
   readonly vectorEntriesMax: number | undefined;
 }
 
 const noChanges: readonly Change[] = [];
 const ownOnly: readonly NodeId[] = [own];
-/** What stand-ins keep is of no partition of theirs: it counts as older than every round. */
+/** Hints take no part in tombstone GC, so they count as older than every GC round. */
 const anyRound = 0;
 
 export class Writes {
@@ -100,7 +100,7 @@ export class Writes {
     }
   }
 
-  /** Brings what this node holds for itself of some keys into another form. */
+  /** Applies `change` to the data records of `keys`. */
   rewrite(keys: readonly Key[], change: (versions: Versions) => Versions): Promise<void> {
     const { copies } = this.#parts;
     return new Promise((resolve, reject) => {
@@ -118,7 +118,7 @@ export class Writes {
     });
   }
 
-  /** Removes what this node holds for itself of some keys, each while `isMeant` still says so. */
+  /** Deletes the data records of `keys`, checking `shouldDelete` just before each one. */
   remove(keys: readonly Key[], isMeant: () => boolean, landed: Landing): void {
     const land = afterAll(keys.length, landed);
     for (const key of keys) this.#drop(key, own, isMeant, land);
@@ -132,7 +132,7 @@ export class Writes {
     const partition = partitionOf(key, partitions);
     const floor = floors.of(partition);
     const held = currentOf(line, copies);
-    // Others take what goes out under this round as free of what the round removes.
+    // Peers assume that versions sent with a GC round already have that round's watermark applied.
     const current = targets.length === 0 ? applyWatermark(held, floor) : held;
     const round = targets.length === 0 ? floor.round : anyRound;
     let base = current;
@@ -164,20 +164,20 @@ export class Writes {
         answers.give(done, { kind: "durable" });
         return;
       }
-      // Others may have got the dot that this node does not hold now.
+      // Peers may have received the dot that this node failed to store, so stop using its actor.
       incarnations.renew(partition, targets);
       answers.give(done, failureOf(failure));
     });
   }
 
-  /** What came of a key, without what has been superseded since and cleaned up. */
+  /** Filters versions from an older GC round, so that collected values cannot reappear. */
   #fresh(line: Line, versions: Versions, round: number): Versions {
     const guard = this.#parts.floors.guard(partitionOf(line.key, this.#parts.partitions));
     if (round >= guard.round) return versions;
     return dropStaleSiblings(versions, line.cellOf(own).versions, guard);
   }
 
-  /** Whether there was something new. */
+  /** Returns true if the record changed. */
   #join(line: Line, target: NodeId, versions: Versions): boolean {
     const cell = line.cellOf(target);
     const joined = merge(cell.versions, versions);
@@ -187,7 +187,6 @@ export class Writes {
     return true;
   }
 
-  /** Removes one copy, with a digest only if it is still the one that was meant. */
   #drop(key: Key, target: NodeId, isMeant: (held: Versions) => boolean, land: Landing): void {
     const { copies, incarnations, partitions } = this.#parts;
     copies.add({
@@ -213,7 +212,10 @@ export class Writes {
   #checkRoom(targets: readonly NodeId[]): void {
     const full = targets.find((target) => this.#parts.hints.isFull(target));
     if (full === undefined) return;
-    throw new StoreError("HINTS_FULL", `no room for more hints for node ${full}`);
+    throw new StoreError(
+      "HINTS_FULL",
+      `hint storage for node ${full} is full; restart or remove that node`,
+    );
   }
 
   #landings(count: number, done: Done, outcome: () => Parameters<Done>[0]): Landing {
@@ -224,14 +226,13 @@ export class Writes {
   }
 }
 
-/** What these copies add up to. */
 function currentOf(line: Line, targets: readonly NodeId[]): Versions {
   let current = noVersions;
   for (const target of targets) current = merge(current, line.cellOf(target).versions);
   return current;
 }
 
-/** Calls back once all that these copies hold now is durable, or cannot be. */
+/** Calls back when the latest writes of these records are durable or have failed. */
 function whenDurable(line: Line, targets: readonly NodeId[], landed: Landing): void {
   const land = targets.length === 1 ? landed : afterAll(targets.length, landed);
   for (const target of targets) {
@@ -241,7 +242,7 @@ function whenDurable(line: Line, targets: readonly NodeId[], landed: Landing): v
   }
 }
 
-/** Passes on the first failure, when the last has landed. */
+/** Returns a callback that invokes `onDone` on its `count`th call, with the first failure. */
 function afterAll(count: number, landed: Landing): Landing {
   let left = count;
   let first: unknown;
