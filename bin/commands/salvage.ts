@@ -27,8 +27,8 @@ async function salvage(invocation: Invocation): Promise<number> {
 async function markNodeForRebuild(engine: Engine): Promise<void> {
   const { isNodeDirectory } = await import("../../src/store/store-format.ts");
   if (!(await isNodeDirectory(engine))) return;
-  const { distrust } = await import("../../src/store/mark-incomplete.ts");
-  await distrust(engine);
+  const { markIncomplete } = await import("../../src/store/mark-incomplete.ts");
+  await markIncomplete(engine);
 }
 
 function isIncomplete({ tablesLost, recordsSkipped, bytesLost }: SalvageReport): boolean {

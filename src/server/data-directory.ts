@@ -2,7 +2,7 @@
 import { type Engine, isEngineError, openEngine } from "../../native-free-engine/index.ts";
 import { type ClusterCode, ClusterError } from "../errors.ts";
 import { metaKey } from "../store/keyspace.ts";
-import { checkFormat } from "../store/store-format.ts";
+import { ensureStoreFormat } from "../store/store-format.ts";
 import type { Settings } from "./config/config.ts";
 import { checkOpenFileLimit, prepareDirectory } from "./files.ts";
 import { decodeIdentity, type Identity, identityRecordName } from "./membership/identity.ts";
@@ -43,7 +43,7 @@ export async function readIdentity(
   engine: Engine,
   directory: string,
 ): Promise<Identity | undefined> {
-  await checkFormat(engine);
+  await ensureStoreFormat(engine);
   const bytes = await engine.get(metaKey(identityRecordName));
   return bytes === undefined ? undefined : decodeIdentity(bytes, directory);
 }

@@ -4,32 +4,32 @@
  */
 import type { BatchOperation, Engine } from "../../native-free-engine/index.ts";
 import type { Actor } from "../core/base/ids.ts";
-import { actorIndexIn, actorKey, kindActor, rangeOfKind } from "./keyspace.ts";
+import { actorKey, decodeActorIndex, kindActor, rangeOfKind } from "./keyspace.ts";
 
 /** The part of the actor table that the record codec needs. */
-export interface ActorNumbers {
+export interface ActorIndex {
   indexOf(actor: Actor): number;
   actorAt(index: number): Actor | undefined;
 }
 
 const actorBytes = 8;
-const linesPerRead = 1000;
+const scanBatchSize = 1000;
 
-export class ActorTable implements ActorNumbers {
+export class ActorTable implements ActorIndex {
   readonly #actors: Actor[] = [];
   readonly #indices = new Map<Actor, number>();
   /** Indexes that are not yet known to be stored in the engine. */
   readonly #unsaved = new Set<number>();
   /** Unsaved indexes that `indexOf` returned since the last `takeUnsaved`. */
-  readonly #named = new Set<number>();
+  readonly #referenced = new Set<number>();
 
   static async load(engine: Engine): Promise<ActorTable> {
     const table = new ActorTable();
     const scan = engine.scan(rangeOfKind(kindActor));
     for (;;) {
-      const lines = await scan.nextMany(linesPerRead);
-      for (const [key, value] of lines) table.#put(actorIndexIn(key), hexOf(value));
-      if (lines.length === 0) break;
+      const entries = await scan.nextMany(scanBatchSize);
+      for (const [key, value] of entries) table.#put(decodeActorIndex(key), decodeActor(value));
+      if (entries.length === 0) break;
     }
     await scan.close();
     return table;
@@ -49,7 +49,7 @@ export class ActorTable implements ActorNumbers {
       this.#put(index, actor);
       this.#unsaved.add(index);
     }
-    if (this.#unsaved.size > 0 && this.#unsaved.has(index)) this.#named.add(index);
+    if (this.#unsaved.size > 0 && this.#unsaved.has(index)) this.#referenced.add(index);
     return index;
   }
 
@@ -58,19 +58,19 @@ export class ActorTable implements ActorNumbers {
   }
 
   /** Returns the indexes to save in the same batch as the record that was just encoded. */
-  takeNamed(): readonly number[] {
-    if (this.#named.size === 0) return none;
-    const named = [...this.#named];
-    this.#named.clear();
-    return named;
+  takeUnsaved(): readonly number[] {
+    if (this.#referenced.size === 0) return noIndices;
+    const referenced = [...this.#referenced];
+    this.#referenced.clear();
+    return referenced;
   }
 
-  lineOf(index: number): BatchOperation {
+  putOperationFor(index: number): BatchOperation {
     const value = Buffer.from(this.#actors[index] ?? "", "hex");
     return { type: "put", key: actorKey(index), value };
   }
 
-  saved(indices: readonly number[]): void {
+  markSaved(indices: readonly number[]): void {
     for (const index of indices) this.#unsaved.delete(index);
   }
 
@@ -80,8 +80,8 @@ export class ActorTable implements ActorNumbers {
   }
 }
 
-const none: readonly number[] = [];
+const noIndices: readonly number[] = [];
 
-function hexOf(bytes: Uint8Array): Actor {
+function decodeActor(bytes: Uint8Array): Actor {
   return Buffer.from(bytes.buffer, bytes.byteOffset, actorBytes).toString("hex");
 }

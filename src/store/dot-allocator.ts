@@ -11,7 +11,7 @@ import { assert } from "../../native-free-engine/base/assert.ts";
 import type { Actor, NodeId, Partition } from "../core/base/ids.ts";
 import type { Dot } from "../core/versions/versions.ts";
 
-interface Incarnation {
+interface ActorCounters {
   readonly actor: Actor;
   /** The last counter per partition. A Float64Array would put a boxed number in every dot. */
   readonly counters: number[];
@@ -21,19 +21,19 @@ interface Role {
   readonly targets: readonly NodeId[];
   /** The number of renewals per partition, which is the index into `actors`. */
   readonly renewals: Uint32Array;
-  readonly incarnations: (Incarnation | undefined)[];
+  readonly actors: (ActorCounters | undefined)[];
 }
 
-export class Incarnations {
+export class DotAllocator {
   readonly #newActor: () => Actor;
   readonly #partitions: number;
-  readonly #owner: Role;
-  readonly #standIns = new Map<string, Role>();
+  readonly #ownerRole: Role;
+  readonly #fallbackRoles = new Map<string, Role>();
 
   constructor(newActor: () => Actor, partitions: number) {
     this.#newActor = newActor;
     this.#partitions = partitions;
-    this.#owner = this.#roleFor([]);
+    this.#ownerRole = this.#createRole([]);
   }
 
   /** Returns an unused dot. Empty `targets` means that the node writes as an owner. */
@@ -41,11 +41,11 @@ export class Incarnations {
     const role = this.#roleOf(targets);
     const renewals = role.renewals[partition];
     assert(renewals !== undefined, "partition is out of range");
-    role.incarnations[renewals] ??= {
+    role.actors[renewals] ??= {
       actor: this.#newActor(),
       counters: new Array<number>(this.#partitions).fill(0),
     };
-    const { actor, counters } = role.incarnations[renewals];
+    const { actor, counters } = role.actors[renewals];
     counters[partition]! += 1;
     return { actor, counter: counters[partition]! };
   }
@@ -56,25 +56,25 @@ export class Incarnations {
   }
 
   /** Renews every fallback role that includes `target`, after hints for it were deleted. */
-  renewStandIns(partition: Partition, target: NodeId): void {
-    for (const role of this.#standIns.values()) {
+  renewFallbacks(partition: Partition, target: NodeId): void {
+    for (const role of this.#fallbackRoles.values()) {
       if (role.targets.includes(target)) role.renewals[partition]! += 1;
     }
   }
 
   #roleOf(targets: readonly NodeId[]): Role {
-    if (targets.length === 0) return this.#owner;
+    if (targets.length === 0) return this.#ownerRole;
     const name = targets.join();
-    let role = this.#standIns.get(name);
+    let role = this.#fallbackRoles.get(name);
     if (role === undefined) {
-      role = this.#roleFor(targets);
-      this.#standIns.set(name, role);
+      role = this.#createRole(targets);
+      this.#fallbackRoles.set(name, role);
     }
     return role;
   }
 
-  #roleFor(targets: readonly NodeId[]): Role {
+  #createRole(targets: readonly NodeId[]): Role {
     const renewals = new Uint32Array(this.#partitions);
-    return { targets, renewals, incarnations: [] };
+    return { targets, renewals, actors: [] };
   }
 }

@@ -10,8 +10,8 @@ import { hasCausalMetadata } from "../core/versions/gc-watermark.ts";
 import { collectableAt } from "../core/versions/last-write-wins.ts";
 import { isTombstone, type Versions } from "../core/versions/versions.ts";
 
-export interface Tally {
-  readonly seen: ReadonlyMap<Actor, number>;
+export interface PartitionGcStats {
+  readonly newestCounters: ReadonlyMap<Actor, number>;
   readonly keys: number;
   /** Number of keys with causal metadata that GC could remove. Includes tombstones. */
   readonly reapable: number;
@@ -20,8 +20,8 @@ export interface Tally {
   readonly expiresFrom: Millis;
 }
 
-interface Count {
-  readonly seen: Map<Actor, number>;
+interface MutableStats {
+  readonly newestCounters: Map<Actor, number>;
   keys: number;
   reapable: number;
   tombstones: number;
@@ -30,12 +30,12 @@ interface Count {
   leaves: Uint8Array | undefined;
 }
 
-export class Census {
-  readonly #counts: readonly Count[];
-  readonly #places: MerkleTree;
+export class GcStatistics {
+  readonly #byPartition: readonly MutableStats[];
+  readonly #leafLayout: MerkleTree;
 
   constructor(partitions: number) {
-    this.#counts = Array.from({ length: partitions }, () => ({
+    this.#byPartition = Array.from({ length: partitions }, () => ({
       seen: new Map<Actor, number>(),
       keys: 0,
       reapable: 0,
@@ -44,77 +44,78 @@ export class Census {
       leaves: undefined,
     }));
     // Used only to map keys to leaves. The mapping is the same in every partition.
-    this.#places = new MerkleTree({ partition: 0, partitions });
+    this.#leafLayout = new MerkleTree({ partition: 0, partitions });
   }
 
   /** `before` is undefined for a new key, and `after` for a removed key. */
-  changed(key: Key, before: Versions | undefined, after: Versions | undefined): void {
-    const count = this.#counts[partitionOf(key, this.#counts.length)];
-    if (count === undefined) return;
-    if (before !== undefined) add(count, before, -1);
+  recordChange(key: Key, before: Versions | undefined, after: Versions | undefined): void {
+    const stats = this.#byPartition[partitionOf(key, this.#byPartition.length)];
+    if (stats === undefined) return;
+    if (before !== undefined) adjustCounts(stats, before, -1);
     if (after === undefined) return;
-    add(count, after, 1);
-    for (const { actor, counter } of after.vector) see(count, actor, counter);
-    for (const { actor, counter } of after.dots) see(count, actor, counter);
-    for (const { dot } of after.siblings) see(count, dot.actor, dot.counter);
-    if (hasCausalMetadata(after) || expiryIn(after) > 0) {
-      this.#mark(count, this.#places.leafOf(key));
+    adjustCounts(stats, after, 1);
+    for (const { actor, counter } of after.vector) recordCounter(stats, actor, counter);
+    for (const { actor, counter } of after.dots) recordCounter(stats, actor, counter);
+    for (const { dot } of after.siblings) recordCounter(stats, dot.actor, dot.counter);
+    if (hasCausalMetadata(after) || earliestCollectableAt(after) > 0) {
+      this.#mark(stats, this.#leafLayout.leafOf(key));
     }
   }
 
-  of(partition: Partition): Tally {
-    const count = this.#counts[partition];
-    if (count === undefined) throw new RangeError(`partition ${partition} is out of range`);
-    return count;
+  get(partition: Partition): PartitionGcStats {
+    const stats = this.#byPartition[partition];
+    if (stats === undefined) throw new RangeError(`partition ${partition} is out of range`);
+    return stats;
   }
 
   /** Returns and clears the leaves to sweep. The sweep must report keys it skips to `onSkipped`. */
-  takeMarked(partition: Partition): readonly number[] {
-    const count = this.#counts[partition];
+  takeMarkedLeaves(partition: Partition): readonly number[] {
+    const stats = this.#byPartition[partition];
     const marked: number[] = [];
-    count?.leaves?.forEach((mark, leaf) => {
+    stats?.leaves?.forEach((mark, leaf) => {
       if (mark === 1) marked.push(leaf);
     });
-    if (count !== undefined) {
-      count.leaves = undefined;
-      count.expiresFrom = 0;
+    if (stats !== undefined) {
+      stats.leaves = undefined;
+      stats.expiresFrom = 0;
     }
     return marked;
   }
 
   /** Marks the key's leaf again if a later sweep may have to change the key. */
-  leave(key: Key, versions: Versions): void {
-    const count = this.#counts[partitionOf(key, this.#counts.length)];
-    if (count === undefined) return;
-    const expiresFrom = expiryIn(versions);
-    if (hasCausalMetadata(versions) || expiresFrom > 0) this.#mark(count, this.#places.leafOf(key));
-    soonest(count, expiresFrom);
+  onSkipped(key: Key, versions: Versions): void {
+    const stats = this.#byPartition[partitionOf(key, this.#byPartition.length)];
+    if (stats === undefined) return;
+    const expiresFrom = earliestCollectableAt(versions);
+    if (hasCausalMetadata(versions) || expiresFrom > 0)
+      this.#mark(stats, this.#leafLayout.leafOf(key));
+    recordExpiry(stats, expiresFrom);
   }
 
   mark(partition: Partition, leaves: readonly number[]): void {
-    const count = this.#counts[partition];
-    if (count !== undefined) for (const leaf of leaves) this.#mark(count, leaf);
+    const stats = this.#byPartition[partition];
+    if (stats !== undefined) for (const leaf of leaves) this.#mark(stats, leaf);
   }
 
-  #mark(count: Count, leaf: number): void {
-    count.leaves ??= new Uint8Array(leavesPerTree);
-    count.leaves[leaf] = 1;
+  #mark(stats: MutableStats, leaf: number): void {
+    stats.leaves ??= new Uint8Array(leavesPerTree);
+    stats.leaves[leaf] = 1;
   }
 }
 
-function add(count: Count, versions: Versions, change: 1 | -1): void {
-  count.keys += change;
-  if (hasCausalMetadata(versions)) count.reapable += change;
-  if (isTombstone(versions)) count.tombstones += change;
-  if (change === 1) soonest(count, expiryIn(versions));
+function adjustCounts(stats: MutableStats, versions: Versions, delta: 1 | -1): void {
+  stats.keys += delta;
+  if (hasCausalMetadata(versions)) stats.reapable += delta;
+  if (isTombstone(versions)) stats.tombstones += delta;
+  if (delta === 1) recordExpiry(stats, earliestCollectableAt(versions));
 }
 
-function see({ seen }: Count, actor: Actor, counter: number): void {
-  if ((seen.get(actor) ?? 0) < counter) seen.set(actor, counter);
+function recordCounter({ newestCounters }: MutableStats, actor: Actor, counter: number): void {
+  if ((newestCounters.get(actor) ?? 0) < counter) newestCounters.set(actor, counter);
 }
 
 /** The earliest time at which GC can remove one of the siblings as expired, or 0 for never. */
-function expiryIn({ siblings }: Versions): Millis {
+function earliestCollectableAt({ siblings }: Versions): Millis {
   let first = 0;
   for (const sibling of siblings) {
     const end = collectableAt(sibling, siblings);
@@ -123,7 +124,7 @@ function expiryIn({ siblings }: Versions): Millis {
   return first;
 }
 
-function soonest(count: Count, expiresAt: Millis): void {
+function recordExpiry(stats: MutableStats, expiresAt: Millis): void {
   if (expiresAt === 0) return;
-  if (count.expiresFrom === 0 || expiresAt < count.expiresFrom) count.expiresFrom = expiresAt;
+  if (stats.expiresFrom === 0 || expiresAt < stats.expiresFrom) stats.expiresFrom = expiresAt;
 }

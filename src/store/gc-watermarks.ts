@@ -16,32 +16,32 @@ import { RecordReader, RecordWriter } from "./record-io.ts";
 /**
  * Build these objects without spread syntax. Every write reads one, and spread copies are slower.
  */
-interface Ground {
-  readonly floor: GcWatermark;
+interface WatermarkState {
+  readonly watermark: GcWatermark;
   readonly promised: number;
   /** A watermark that is being installed. It already filters stale incoming data. */
-  readonly next: GcWatermark | undefined;
+  readonly pending: GcWatermark | undefined;
 }
 
 const writer = new RecordWriter();
 const reader = new RecordReader();
-const version = 1;
-const virgin: Ground = { floor: emptyWatermark, promised: 0, next: undefined };
+const formatVersion = 1;
+const initialState: WatermarkState = { watermark: emptyWatermark, promised: 0, pending: undefined };
 
-export class Floors {
+export class GcWatermarks {
   readonly #engine: Engine;
   readonly #actors: ActorTable;
-  readonly #grounds = new Map<Partition, Ground>();
+  readonly #states = new Map<Partition, WatermarkState>();
 
   /** Ignores undecodable records. The node then rebuilds the affected partition. */
-  static async load(engine: Engine, actors: ActorTable, partitions: number): Promise<Floors> {
-    const floors = new Floors(engine, actors);
+  static async load(engine: Engine, actors: ActorTable, partitions: number): Promise<GcWatermarks> {
+    const watermarks = new GcWatermarks(engine, actors);
     for (let partition = 0; partition < partitions; partition++) {
-      const bytes = await engine.get(metaKey(nameOf(partition)));
-      const ground = bytes === undefined ? undefined : decode(bytes, actors);
-      if (ground !== undefined) floors.#grounds.set(partition, ground);
+      const bytes = await engine.get(metaKey(recordNameOf(partition)));
+      const state = bytes === undefined ? undefined : decode(bytes, actors);
+      if (state !== undefined) watermarks.#states.set(partition, state);
     }
-    return floors;
+    return watermarks;
   }
 
   private constructor(engine: Engine, actors: ActorTable) {
@@ -49,90 +49,90 @@ export class Floors {
     this.#actors = actors;
   }
 
-  of(partition: Partition): GcWatermark {
-    return this.#ground(partition).floor;
+  get(partition: Partition): GcWatermark {
+    return this.#stateOf(partition).watermark;
   }
 
   /** The watermark that filters messages from older rounds, including one still being installed. */
-  guard(partition: Partition): GcWatermark {
-    const { floor, next } = this.#ground(partition);
-    return next ?? floor;
+  pendingOrCurrent(partition: Partition): GcWatermark {
+    const { watermark, pending } = this.#stateOf(partition);
+    return pending ?? watermark;
   }
 
   promised(partition: Partition): number {
-    return this.#ground(partition).promised;
+    return this.#stateOf(partition).promised;
   }
 
-  expect(partition: Partition, next: GcWatermark): void {
-    const { floor, promised } = this.#ground(partition);
-    this.#grounds.set(partition, { floor, promised, next });
+  setPending(partition: Partition, pending: GcWatermark): void {
+    const { watermark, promised } = this.#stateOf(partition);
+    this.#states.set(partition, { watermark, promised, pending });
   }
 
   /** Takes effect immediately. Resolves when the watermark and all earlier writes are durable. */
-  raise(partition: Partition, floor: GcWatermark): Promise<void> {
-    const { promised } = this.#ground(partition);
-    return this.#save(partition, { floor, promised, next: undefined });
+  install(partition: Partition, watermark: GcWatermark): Promise<void> {
+    const { promised } = this.#stateOf(partition);
+    return this.#save(partition, { watermark, promised, pending: undefined });
   }
 
   promise(partition: Partition, round: number): Promise<void> {
-    const { floor, promised: before, next } = this.#ground(partition);
-    return this.#save(partition, { floor, promised: Math.max(before, round), next });
+    const { watermark, promised: before, pending } = this.#stateOf(partition);
+    return this.#save(partition, { watermark, promised: Math.max(before, round), pending });
   }
 
-  async forget(partition: Partition): Promise<void> {
-    if (!this.#grounds.delete(partition)) return;
-    await this.#engine.delete(metaKey(nameOf(partition)));
+  async remove(partition: Partition): Promise<void> {
+    if (!this.#states.delete(partition)) return;
+    await this.#engine.delete(metaKey(recordNameOf(partition)));
   }
 
-  async #save(partition: Partition, ground: Ground): Promise<void> {
-    this.#grounds.set(partition, ground);
+  async #save(partition: Partition, state: WatermarkState): Promise<void> {
+    this.#states.set(partition, state);
     const actors = this.#actors;
-    const value = encode(ground, actors);
-    const named = actors.takeNamed();
-    const lines: BatchOperation[] = named.map((index) => actors.lineOf(index));
-    const record: BatchOperation = { type: "put", key: metaKey(nameOf(partition)), value };
+    const value = encode(state, actors);
+    const unsavedActors = actors.takeUnsaved();
+    const actorPuts: BatchOperation[] = unsavedActors.map((index) => actors.putOperationFor(index));
+    const record: BatchOperation = { type: "put", key: metaKey(recordNameOf(partition)), value };
     // GC frees space, so it must be able to proceed on a full disk.
-    await this.#engine.batch([...lines, record], { sync: true, useReservedSpace: true });
-    actors.saved(named);
+    await this.#engine.batch([...actorPuts, record], { sync: true, useReservedSpace: true });
+    actors.markSaved(unsavedActors);
   }
 
-  #ground(partition: Partition): Ground {
-    return this.#grounds.get(partition) ?? virgin;
+  #stateOf(partition: Partition): WatermarkState {
+    return this.#states.get(partition) ?? initialState;
   }
 }
 
-function nameOf(partition: Partition): string {
+function recordNameOf(partition: Partition): string {
   return `floor.${partition}`;
 }
 
-function encode({ floor, promised }: Ground, actors: ActorTable): Uint8Array {
-  const events = sortedEvents(floor.events);
+function encode({ watermark, promised }: WatermarkState, actors: ActorTable): Uint8Array {
+  const events = sortedEvents(watermark.events);
   writer.start(40 + 16 * events.length);
-  writer.byte(version);
-  writer.number(floor.round);
-  writer.number(promised);
-  writer.number(floor.expiredBefore);
-  writer.number(events.length);
+  writer.byte(formatVersion);
+  writer.varint(watermark.round);
+  writer.varint(promised);
+  writer.varint(watermark.expiredBefore);
+  writer.varint(events.length);
   for (const { actor, counter } of events) {
-    writer.number(actors.indexOf(actor));
-    writer.number(counter);
+    writer.varint(actors.indexOf(actor));
+    writer.varint(counter);
   }
   return writer.take().slice();
 }
 
-function decode(bytes: Uint8Array, actors: ActorTable): Ground | undefined {
+function decode(bytes: Uint8Array, actors: ActorTable): WatermarkState | undefined {
   reader.start(bytes);
-  if (reader.byte() !== version) return undefined;
-  const round = reader.number();
-  const promised = reader.number();
-  const expiredBefore = reader.number();
+  if (reader.byte() !== formatVersion) return undefined;
+  const round = reader.varint();
+  const promised = reader.varint();
+  const expiredBefore = reader.varint();
   const events = new Map<Actor, number>();
-  for (let left = reader.count(reader.number()); left > 0; left--) {
-    const actor = actors.actorAt(reader.number());
-    const counter = reader.number();
+  for (let left = reader.checkCount(reader.varint()); left > 0; left--) {
+    const actor = actors.actorAt(reader.varint());
+    const counter = reader.varint();
     if (actor === undefined) reader.fail("an unknown actor index");
     else events.set(actor, counter);
   }
   if (reader.finish() !== undefined) return undefined;
-  return { floor: { round, events, expiredBefore }, promised, next: undefined };
+  return { watermark: { round, events, expiredBefore }, promised, pending: undefined };
 }

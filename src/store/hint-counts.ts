@@ -4,16 +4,16 @@
  */
 import type { NodeId, Partition } from "../core/base/ids.ts";
 import { partitionOf } from "../core/base/key.ts";
-import { keyIn } from "./keyspace.ts";
+import { decodeRecordKey } from "./keyspace.ts";
 
-interface Count {
+interface TargetCounts {
   keys: number;
   bytes: number;
   /** Hint writes in flight, which a scan may miss. */
-  writing: number;
-  written: number;
+  pendingWrites: number;
+  totalWrites: number;
   /** A lower bound on the engine keys of the target's hints, if one is known. */
-  lowest: Uint8Array | undefined;
+  lowerBound: Uint8Array | undefined;
 }
 
 /** Record sizes in bytes before and after a write; 0 if the record is absent. */
@@ -25,7 +25,7 @@ export interface HintChange {
 
 export class HintCounts {
   readonly #bytesMax: number;
-  readonly #counts = new Map<NodeId, Count>();
+  readonly #counts = new Map<NodeId, TargetCounts>();
   /** Number of hints per partition, across all targets. */
   readonly #byPartition: Uint32Array;
 
@@ -34,22 +34,22 @@ export class HintCounts {
     this.#byPartition = new Uint32Array(partitions);
   }
 
-  changed(target: NodeId, { engineKey, before, after }: HintChange): void {
-    const count = this.#of(target);
+  recordChange(target: NodeId, { engineKey, before, after }: HintChange): void {
+    const count = this.#countsFor(target);
     const keyBytes = engineKey.length;
     count.keys += Number(after > 0) - Number(before > 0);
     count.bytes += (after > 0 ? keyBytes + after : 0) - (before > 0 ? keyBytes + before : 0);
-    if (after > 0 !== before > 0) this.#countIn(engineKey, after > 0 ? 1 : -1);
+    if (after > 0 !== before > 0) this.#adjustPartitionCount(engineKey, after > 0 ? 1 : -1);
     if (after === 0) return;
-    count.written += 1;
-    const { lowest } = count;
-    if (lowest !== undefined && Buffer.compare(engineKey, lowest) < 0) {
-      count.lowest = engineKey.slice();
+    count.totalWrites += 1;
+    const { lowerBound } = count;
+    if (lowerBound !== undefined && Buffer.compare(engineKey, lowerBound) < 0) {
+      count.lowerBound = engineKey.slice();
     }
   }
 
-  writing(target: NodeId, change: 1 | -1): void {
-    this.#of(target).writing += change;
+  adjustPendingWrites(target: NodeId, delta: 1 | -1): void {
+    this.#countsFor(target).pendingWrites += delta;
   }
 
   isFull(target: NodeId): boolean {
@@ -63,13 +63,13 @@ export class HintCounts {
       .sort((a, b) => a.target - b.target);
   }
 
-  holdsIn(partition: Partition): boolean {
+  hasHintsIn(partition: Partition): boolean {
     return this.#byPartition[partition] !== 0;
   }
 
   /** The start key for a scan of the target's hints. It skips hints deleted after handoff. */
-  lowest(target: NodeId): Uint8Array | undefined {
-    return this.#counts.get(target)?.lowest;
+  lowerBound(target: NodeId): Uint8Array | undefined {
+    return this.#counts.get(target)?.lowerBound;
   }
 
   /**
@@ -77,25 +77,26 @@ export class HintCounts {
    * The lower bound stays unchanged if a concurrent write added a hint that the scan may have
    * missed.
    */
-  lowestFinder(target: NodeId): (found: Uint8Array) => void {
-    const count = this.#of(target);
-    const { written, writing } = count;
+  lowerBoundUpdater(target: NodeId): (found: Uint8Array) => void {
+    const count = this.#countsFor(target);
+    const { totalWrites, pendingWrites: adjustPendingWrites } = count;
     return (found) => {
-      if (writing === 0 && count.written === written) count.lowest = found.slice();
+      if (adjustPendingWrites === 0 && count.totalWrites === totalWrites)
+        count.lowerBound = found.slice();
     };
   }
 
-  #countIn(engineKey: Uint8Array, change: 1 | -1): void {
-    const key = keyIn(engineKey);
+  #adjustPartitionCount(engineKey: Uint8Array, delta: 1 | -1): void {
+    const key = decodeRecordKey(engineKey);
     if (key === undefined) return;
     const partition = partitionOf(key, this.#byPartition.length);
-    this.#byPartition[partition]! += change;
+    this.#byPartition[partition]! += delta;
   }
 
-  #of(target: NodeId): Count {
+  #countsFor(target: NodeId): TargetCounts {
     let count = this.#counts.get(target);
     if (count === undefined) {
-      count = { keys: 0, bytes: 0, writing: 0, written: 0, lowest: undefined };
+      count = { keys: 0, bytes: 0, pendingWrites: 0, totalWrites: 0, lowerBound: undefined };
       this.#counts.set(target, count);
     }
     return count;

@@ -9,10 +9,10 @@ import { isSameKey, type Key } from "../core/base/key.ts";
 import { NumberTable } from "../core/base/number-table.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { StoreError } from "./outcomes.ts";
-import type { Flight } from "./pending-writes.ts";
+import type { PendingCommit } from "./pending-writes.ts";
 
 /** A key's data record, or its hint record for one target. */
-export interface Cell {
+export interface CachedRecord {
   readonly target: NodeId;
   versions: Versions;
   /** The digest of `versions`. Undefined if the record is absent. */
@@ -20,186 +20,186 @@ export interface Cell {
   /** The encoded size, or 0 if the record is absent. */
   bytes: number;
   /** The latest write of this record since it was cached. */
-  flight: Flight | undefined;
+  pendingWrite: PendingCommit | undefined;
 }
 
-export interface Task {
+export interface KeyTask {
   readonly key: Key;
   readonly targets: readonly NodeId[];
   /** Called when the task is first in the queue and the records of `targets` are loaded. */
-  act(line: Line): void;
+  run(state: KeyState): void;
   fail(error: unknown): void;
 }
 
-export type Loaded = Omit<Cell, "target" | "flight">;
+export type RecordState = Omit<CachedRecord, "target" | "flight">;
 
-export interface QueueParts {
+export interface KeyQueueDeps {
   /** Reads a record from the engine. An error here or in `decode` fails the current task. */
   fetch(key: Key, target: NodeId): Promise<Uint8Array | undefined>;
-  loaded(record: Uint8Array | undefined): Loaded;
+  decode(record: Uint8Array | undefined): RecordState;
   /** Replaces the cached state with the engine's state after a failed write. */
-  correct(key: Key, cell: Cell, actual: Loaded): void;
+  reconcile(key: Key, cached: CachedRecord, actual: RecordState): void;
 }
 
 const waitingMax = 65_536;
 const waitingPerKeyMax = 1_024;
 
 export class KeyQueue {
-  readonly #parts: QueueParts;
+  readonly #deps: KeyQueueDeps;
   /** Indexed by the low 32 bits of the token. Keys that collide share an array. */
-  readonly #lines = new NumberTable<Line[]>();
+  readonly #states = new NumberTable<KeyState[]>();
   #waiting = 0;
-  #onIdle: (() => void)[] = [];
+  #idleWaiters: (() => void)[] = [];
 
-  constructor(parts: QueueParts) {
-    this.#parts = parts;
+  constructor(deps: KeyQueueDeps) {
+    this.#deps = deps;
   }
 
-  add(task: Task): void {
-    const colliding = this.#lines.get(task.key.low);
-    let line = colliding?.find(({ key }) => isSameKey(key, task.key));
-    if (line === undefined) {
-      line = new Line(task.key);
-      if (colliding === undefined) this.#lines.add(task.key.low, [line]);
-      else colliding.push(line);
+  add(task: KeyTask): void {
+    const colliding = this.#states.get(task.key.low);
+    let state = colliding?.find(({ key }) => isSameKey(key, task.key));
+    if (state === undefined) {
+      state = new KeyState(task.key);
+      if (colliding === undefined) this.#states.add(task.key.low, [state]);
+      else colliding.push(state);
     }
-    const isFull = this.#waiting >= waitingMax || line.tasks.length >= waitingPerKeyMax;
+    const isFull = this.#waiting >= waitingMax || state.tasks.length >= waitingPerKeyMax;
     if (isFull) {
       task.fail(
         new StoreError("OVERLOADED", "too many writes are waiting for the disk; retry later"),
       );
-      this.#letGo(line);
+      this.#evictIfIdle(state);
       return;
     }
     this.#waiting += 1;
-    line.tasks.push(task);
-    this.#advance(line);
+    state.tasks.push(task);
+    this.#runTasks(state);
   }
 
   /** Keeps the key cached until the write completes. */
-  depart(line: Line, cell: Cell, flight: Flight): void {
-    cell.flight = flight;
-    line.writing += 1;
-    flight.onLanding((failure) => this.#land(line, failure));
+  trackWrite(state: KeyState, cached: CachedRecord, pendingWrite: PendingCommit): void {
+    cached.pendingWrite = pendingWrite;
+    state.writesInFlight += 1;
+    pendingWrite.onComplete((failure) => this.#onWriteComplete(state, failure));
   }
 
   /** Resolves when there are no queued tasks or pending writes. */
   idle(): Promise<void> {
-    if (this.#lines.size === 0) return Promise.resolve();
-    return new Promise((resolve) => this.#onIdle.push(resolve));
+    if (this.#states.size === 0) return Promise.resolve();
+    return new Promise((resolve) => this.#idleWaiters.push(resolve));
   }
 
-  #advance(line: Line): void {
-    if (line.isBusy) return;
-    if (line.isDoubtful) {
-      if (line.writing === 0) void this.#settle(line);
+  #runTasks(state: KeyState): void {
+    if (state.isLoading) return;
+    if (state.needsReload) {
+      if (state.writesInFlight === 0) void this.#reload(state);
       return;
     }
     for (;;) {
-      const task = line.tasks[0];
+      const task = state.tasks[0];
       if (task === undefined) break;
-      const missing = line.missing(task.targets);
+      const missing = state.findUnloaded(task.targets);
       if (missing !== undefined) {
-        this.#load(line, missing);
+        this.#load(state, missing);
         return;
       }
       this.#waiting -= 1;
-      line.tasks.shift();
+      state.tasks.shift();
       try {
-        task.act(line);
+        task.run(state);
       } catch (error) {
         task.fail(error);
       }
     }
-    this.#letGo(line);
+    this.#evictIfIdle(state);
   }
 
-  #load(line: Line, target: NodeId): void {
-    line.isBusy = true;
-    this.#parts.fetch(line.key, target).then(
-      (record) => this.#fetched(line, target, record),
-      (error: unknown) => this.#refuse(line, error),
+  #load(state: KeyState, target: NodeId): void {
+    state.isLoading = true;
+    this.#deps.fetch(state.key, target).then(
+      (record) => this.#onLoaded(state, target, record),
+      (error: unknown) => this.#onLoadError(state, error),
     );
   }
 
-  #fetched(line: Line, target: NodeId, record: Uint8Array | undefined): void {
+  #onLoaded(state: KeyState, target: NodeId, record: Uint8Array | undefined): void {
     try {
-      const { versions, digest, bytes } = this.#parts.loaded(record);
-      line.cells.push({ target, versions, digest, bytes, flight: undefined });
+      const { versions, digest, bytes } = this.#deps.decode(record);
+      state.records.push({ target, versions, digest, bytes, pendingWrite: undefined });
     } catch (error) {
-      this.#refuse(line, error);
+      this.#onLoadError(state, error);
       return;
     }
-    line.isBusy = false;
-    this.#advance(line);
+    state.isLoading = false;
+    this.#runTasks(state);
   }
 
   /** Fails only the first task. The next task retries the load. */
-  #refuse(line: Line, error: unknown): void {
-    line.isBusy = false;
+  #onLoadError(state: KeyState, error: unknown): void {
+    state.isLoading = false;
     this.#waiting -= 1;
-    line.tasks.shift()?.fail(error);
-    this.#advance(line);
+    state.tasks.shift()?.fail(error);
+    this.#runTasks(state);
   }
 
-  #land(line: Line, failure: unknown): void {
-    line.writing -= 1;
+  #onWriteComplete(state: KeyState, failure: unknown): void {
+    state.writesInFlight -= 1;
     // Later writes may have built on the failed one, so reload the key before running more tasks.
-    if (failure !== undefined) line.isDoubtful = true;
-    if (line.isDoubtful) this.#advance(line);
-    else this.#letGo(line);
+    if (failure !== undefined) state.needsReload = true;
+    if (state.needsReload) this.#runTasks(state);
+    else this.#evictIfIdle(state);
   }
 
   /** Never rejects. */
-  async #settle(line: Line): Promise<void> {
-    line.isBusy = true;
-    for (const cell of line.cells) {
+  async #reload(state: KeyState): Promise<void> {
+    state.isLoading = true;
+    for (const cached of state.records) {
       try {
-        const record = await this.#parts.fetch(line.key, cell.target);
-        this.#parts.correct(line.key, cell, this.#parts.loaded(record));
+        const record = await this.#deps.fetch(state.key, cached.target);
+        this.#deps.reconcile(state.key, cached, this.#deps.decode(record));
       } catch {
         // The engine is closed or corrupt. The next task that loads this record gets the error.
       }
     }
-    line.cells.length = 0;
-    line.isDoubtful = false;
-    line.isBusy = false;
-    this.#advance(line);
+    state.records.length = 0;
+    state.needsReload = false;
+    state.isLoading = false;
+    this.#runTasks(state);
   }
 
-  #letGo(line: Line): void {
-    if (line.writing > 0 || line.tasks.length > 0 || line.isBusy) return;
-    const others = this.#lines.take(line.key.low)?.filter((other) => other !== line);
-    if (others?.length) this.#lines.add(line.key.low, others);
-    if (this.#lines.size > 0 || this.#onIdle.length === 0) return;
-    for (const resolve of this.#onIdle.splice(0)) resolve();
+  #evictIfIdle(state: KeyState): void {
+    if (state.writesInFlight > 0 || state.tasks.length > 0 || state.isLoading) return;
+    const others = this.#states.take(state.key.low)?.filter((other) => other !== state);
+    if (others?.length) this.#states.add(state.key.low, others);
+    if (this.#states.size > 0 || this.#idleWaiters.length === 0) return;
+    for (const resolve of this.#idleWaiters.splice(0)) resolve();
   }
 }
 
-export class Line {
+export class KeyState {
   readonly key: Key;
-  readonly cells: Cell[] = [];
-  readonly tasks: Task[] = [];
-  writing = 0;
-  isBusy = false;
-  isDoubtful = false;
+  readonly records: CachedRecord[] = [];
+  readonly tasks: KeyTask[] = [];
+  writesInFlight = 0;
+  isLoading = false;
+  needsReload = false;
 
   constructor(key: Key) {
     this.key = key;
   }
 
-  cellOf(target: NodeId): Cell {
-    for (const cell of this.cells) if (cell.target === target) return cell;
+  recordFor(target: NodeId): CachedRecord {
+    for (const cached of this.records) if (cached.target === target) return cached;
     throw new Error(`record for target ${target} is not loaded; list it in the task's targets`);
   }
 
-  missing(targets: readonly NodeId[]): NodeId | undefined {
+  findUnloaded(targets: readonly NodeId[]): NodeId | undefined {
     for (const target of targets) if (!this.#has(target)) return target;
     return undefined;
   }
 
   #has(target: NodeId): boolean {
-    for (const cell of this.cells) if (cell.target === target) return true;
+    for (const cached of this.records) if (cached.target === target) return true;
     return false;
   }
 }

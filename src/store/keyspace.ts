@@ -22,33 +22,33 @@ export const kindData = 3;
 export const kindHint = 4;
 
 /** The target that selects a key's data record instead of a hint. */
-export const own: NodeId = 0;
+export const selfTarget: NodeId = 0;
 
-export interface KeyRange {
+export interface EngineKeyRange {
   readonly gte: Uint8Array;
   readonly lt: Uint8Array;
 }
 
-const placeBytesMax = 9 + bucketBytesMax + keyBytesMax;
+const userKeyBytesMax = 9 + bucketBytesMax + keyBytesMax;
 /** Exceeds every bucket name length, so it sorts after all keys with the same token. */
-const behindBuckets = 0xff;
+const afterAllBuckets = 0xff;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true });
 
 // One reused buffer with a cached view per length. Allocating an array per key would cost more than
 // the engine's copy of the key.
-const scratch = new Uint8Array(5 + placeBytesMax);
+const scratch = new Uint8Array(5 + userKeyBytesMax);
 const views: Uint8Array[] = [];
 
 /** Returns a view that the next call overwrites. Use `slice` to keep it. */
-export function copyKey(key: Key, target: NodeId): Uint8Array {
-  let at = 1;
-  if (target === own) scratch[0] = kindData;
+export function encodeRecordKey(key: Key, target: NodeId): Uint8Array {
+  let offset = 1;
+  if (target === selfTarget) scratch[0] = kindData;
   else {
     scratch[0] = kindHint;
-    at = putWord(scratch, at, target);
+    offset = writeU32BE(scratch, offset, target);
   }
-  return viewOf(putPlace(at, key));
+  return scratchView(writeUserKey(offset, key));
 }
 
 export function metaKey(name: string): Uint8Array {
@@ -57,50 +57,50 @@ export function metaKey(name: string): Uint8Array {
 
 export function actorKey(index: number): Uint8Array {
   const bytes = Uint8Array.of(kindActor, 0, 0, 0, 0);
-  putWord(bytes, 1, index);
+  writeU32BE(bytes, 1, index);
   return bytes;
 }
 
-export function actorIndexIn(bytes: Uint8Array): number {
-  return wordAt(bytes, 1);
+export function decodeActorIndex(bytes: Uint8Array): number {
+  return readU32BE(bytes, 1);
 }
 
 /** Extracts the user key from a data or hint key. Returns undefined if the key is malformed. */
-export function keyIn(bytes: Uint8Array): Key | undefined {
-  const at = bytes[0] === kindData ? 1 : 5;
-  const bucketAt = at + 9;
-  const keyAt = bucketAt + (bytes[at + 8] ?? 0);
+export function decodeRecordKey(bytes: Uint8Array): Key | undefined {
+  const offset = bytes[0] === kindData ? 1 : 5;
+  const bucketAt = offset + 9;
+  const keyAt = bucketAt + (bytes[offset + 8] ?? 0);
   if (bytes.length <= keyAt) return undefined;
-  const bucket = keyAt === bucketAt ? "" : bucketIn(bytes.subarray(bucketAt, keyAt));
+  const bucket = keyAt === bucketAt ? "" : decodeBucketName(bytes.subarray(bucketAt, keyAt));
   if (bucket === undefined) return undefined;
   return {
     bucket,
     bytes: bytes.subarray(keyAt),
-    high: wordAt(bytes, at),
-    low: wordAt(bytes, at + 4),
+    high: readU32BE(bytes, offset),
+    low: readU32BE(bytes, offset + 4),
   };
 }
 
-export function targetIn(bytes: Uint8Array): NodeId {
-  return wordAt(bytes, 1);
+export function decodeHintTarget(bytes: Uint8Array): NodeId {
+  return readU32BE(bytes, 1);
 }
 
-export function rangeOfKind(kind: number): KeyRange {
+export function rangeOfKind(kind: number): EngineKeyRange {
   return { gte: Uint8Array.of(kind), lt: Uint8Array.of(kind + 1) };
 }
 
 /** The range of data records with tokens from `first` to `last`, inclusive. */
-export function rangeOfTokens(first: Hash, last: Hash): KeyRange {
+export function rangeOfTokens(first: Hash, last: Hash): EngineKeyRange {
   const gte = new Uint8Array(9);
   const lt = new Uint8Array(10);
   gte[0] = kindData;
   lt[0] = kindData;
-  putWord(gte, putWord(gte, 1, first.high), first.low);
-  lt[putWord(lt, putWord(lt, 1, last.high), last.low)] = behindBuckets;
+  writeU32BE(gte, writeU32BE(gte, 1, first.high), first.low);
+  lt[writeU32BE(lt, writeU32BE(lt, 1, last.high), last.low)] = afterAllBuckets;
   return { gte, lt };
 }
 
-export function rangeOfPartition(partition: Partition, partitions: number): KeyRange {
+export function rangeOfPartition(partition: Partition, partitions: number): EngineKeyRange {
   const width = 4294967296 / partitions;
   return rangeOfTokens(
     { high: partition * width, low: 0 },
@@ -109,19 +109,19 @@ export function rangeOfPartition(partition: Partition, partitions: number): KeyR
 }
 
 /** Node IDs are small, so `target + 1` cannot overflow. */
-export function rangeOfHints(target: NodeId): KeyRange {
+export function rangeOfHints(target: NodeId): EngineKeyRange {
   const gte = Uint8Array.of(kindHint, 0, 0, 0, 0);
   const lt = gte.slice();
-  putWord(gte, 1, target);
-  putWord(lt, 1, target + 1);
+  writeU32BE(gte, 1, target);
+  writeU32BE(lt, 1, target + 1);
   return { gte, lt };
 }
 
 /** Writes to the scratch buffer and returns the end offset. */
-function putPlace(at: number, key: Key): number {
+function writeUserKey(offset: number, key: Key): number {
   const { bytes, bucket } = key;
   assert(bytes.length <= keyBytesMax, "key exceeds keyBytesMax");
-  let next = putWord(scratch, putWord(scratch, at, key.high), key.low) + 1;
+  let next = writeU32BE(scratch, writeU32BE(scratch, offset, key.high), key.low) + 1;
   if (bucket === "") scratch[next - 1] = 0;
   else {
     const name = encoder.encode(bucket);
@@ -136,12 +136,12 @@ function putPlace(at: number, key: Key): number {
   return next + bytes.length;
 }
 
-function viewOf(length: number): Uint8Array {
+function scratchView(length: number): Uint8Array {
   views[length] ??= new Uint8Array(scratch.buffer, 0, length);
   return views[length];
 }
 
-function bucketIn(bytes: Uint8Array): string | undefined {
+function decodeBucketName(bytes: Uint8Array): string | undefined {
   try {
     return decoder.decode(bytes);
   } catch {
@@ -149,15 +149,15 @@ function bucketIn(bytes: Uint8Array): string | undefined {
   }
 }
 
-function putWord(bytes: Uint8Array, at: number, word: number): number {
-  bytes[at] = word >>> 24;
-  bytes[at + 1] = word >>> 16;
-  bytes[at + 2] = word >>> 8;
-  bytes[at + 3] = word;
-  return at + 4;
+function writeU32BE(bytes: Uint8Array, offset: number, word: number): number {
+  bytes[offset] = word >>> 24;
+  bytes[offset + 1] = word >>> 16;
+  bytes[offset + 2] = word >>> 8;
+  bytes[offset + 3] = word;
+  return offset + 4;
 }
 
-function wordAt(bytes: Uint8Array, at: number): number {
-  const high = ((bytes[at] ?? 0) << 24) | ((bytes[at + 1] ?? 0) << 16);
-  return (high | ((bytes[at + 2] ?? 0) << 8) | (bytes[at + 3] ?? 0)) >>> 0;
+function readU32BE(bytes: Uint8Array, offset: number): number {
+  const high = ((bytes[offset] ?? 0) << 24) | ((bytes[offset + 1] ?? 0) << 16);
+  return (high | ((bytes[offset + 2] ?? 0) << 8) | (bytes[offset + 3] ?? 0)) >>> 0;
 }

@@ -9,7 +9,7 @@ import { ownIncarnationsRecordName } from "../core/failure-detector/incarnations
 import { replicaStateRecordName } from "../core/rebalance/replica-state.ts";
 import { metaKey } from "./keyspace.ts";
 
-export async function distrust(engine: Engine): Promise<void> {
+export async function markIncomplete(engine: Engine): Promise<void> {
   await engine.batch(
     [
       { type: "del", key: metaKey(replicaStateRecordName) },

@@ -10,12 +10,12 @@ import type { StoreOutcome, StoreWorkOf } from "../core/events.ts";
 
 const noLeaves = new Uint8Array(0);
 
-export class Trees {
+export class MerkleTrees {
   readonly #trees: readonly MerkleTree[];
   /** The startup scan has finished all partitions below this index. */
-  #readyBelow = 0;
+  #scannedCount = 0;
   /** The number of GC rewrites pending per partition. Such a tree must not be compared. */
-  readonly #changing = new Map<Partition, number>();
+  readonly #rewrites = new Map<Partition, number>();
   /** Partitions with incomplete trees, because the startup scan found corruption. */
   readonly #damaged = new Set<Partition>();
 
@@ -34,37 +34,37 @@ export class Trees {
     return this.#trees[partition];
   }
 
-  readyBelow(partition: Partition): void {
-    this.#readyBelow = partition;
+  setScannedCount(partition: Partition): void {
+    this.#scannedCount = partition;
   }
 
-  damaged(partition: Partition): void {
+  markDamaged(partition: Partition): void {
     this.#damaged.add(partition);
   }
 
-  changing(partition: Partition, change: 1 | -1): void {
-    const reasons = (this.#changing.get(partition) ?? 0) + change;
-    if (reasons > 0) this.#changing.set(partition, reasons);
-    else this.#changing.delete(partition);
+  adjustRewrites(partition: Partition, delta: 1 | -1): void {
+    const count = (this.#rewrites.get(partition) ?? 0) + delta;
+    if (count > 0) this.#rewrites.set(partition, count);
+    else this.#rewrites.delete(partition);
   }
 
-  isChanging(partition: Partition): boolean {
-    return this.#changing.has(partition);
+  isRewriting(partition: Partition): boolean {
+    return this.#rewrites.has(partition);
   }
 
   /** Whether the startup scan has read the whole partition without errors. */
-  isWhole(partition: Partition): boolean {
-    return partition < this.#readyBelow && !this.#damaged.has(partition);
+  isComplete(partition: Partition): boolean {
+    return partition < this.#scannedCount && !this.#damaged.has(partition);
   }
 
-  occupied(partition: Partition): StoreOutcome {
+  occupiedLeaves(partition: Partition): StoreOutcome {
     const tree = this.#trees[partition];
     const ready = tree !== undefined && this.#isReady(partition);
     if (!ready) return { kind: "occupied", ready, root: zeroHash, leaves: noLeaves };
     return { kind: "occupied", ready, root: tree.root(), leaves: tree.occupiedLeaves() };
   }
 
-  answer({ partition, level, parents }: StoreWorkOf<"tree">, round: number): StoreOutcome {
+  readHashes({ partition, level, parents }: StoreWorkOf<"tree">, round: number): StoreOutcome {
     const tree = this.#trees[partition];
     const isReady = this.#isReady(partition);
     if (tree === undefined || !isReady) return { kind: "tree", ready: false, round, hashes: [] };
@@ -74,6 +74,6 @@ export class Trees {
   }
 
   #isReady(partition: Partition): boolean {
-    return this.isWhole(partition) && !this.#changing.has(partition);
+    return this.isComplete(partition) && !this.#rewrites.has(partition);
   }
 }

@@ -12,9 +12,16 @@ import { oldestFirst } from "../core/versions/last-write-wins.ts";
 import type { Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { ActorTable } from "./actor-table.ts";
-import { copyKey, keyIn, kindData, metaKey, own, rangeOfKind } from "./keyspace.ts";
+import {
+  decodeRecordKey,
+  encodeRecordKey,
+  kindData,
+  metaKey,
+  rangeOfKind,
+  selfTarget,
+} from "./keyspace.ts";
 import { decodeRecord } from "./record.ts";
-import { formatOf, refusalOf } from "./store-format.ts";
+import { detectStoreFormat, unsupportedVersionError } from "./store-format.ts";
 
 /** A user key and its values. `values` is empty if the key was deleted or has expired. */
 export interface UserEntry {
@@ -28,7 +35,7 @@ export interface UserEntry {
   readonly versions: string;
 }
 
-const pairsAtOnce = 500;
+const scanBatchSize = 500;
 
 export class NodeDirectory {
   /** Bucket settings from the last ring that the node saved. */
@@ -39,11 +46,11 @@ export class NodeDirectory {
 
   /** Hides values that have expired at `now`. Rejects if the store version is unsupported. */
   static async open(engine: Engine, now: number): Promise<NodeDirectory> {
-    const format = await formatOf(engine);
-    if (format.kind === "other-version") throw refusalOf(format.version);
+    const format = await detectStoreFormat(engine);
+    if (format.kind === "other-version") throw unsupportedVersionError(format.version);
     const saved = await engine.get(metaKey("ring"));
     const buckets = saved === undefined ? [] : decodeRing(saved)?.buckets;
-    if (buckets === undefined) throw damage("a malformed ring record");
+    if (buckets === undefined) throw corruptionError("a malformed ring record");
     return new NodeDirectory(engine, await ActorTable.load(engine), now, buckets);
   }
 
@@ -61,8 +68,8 @@ export class NodeDirectory {
 
   async get(bucket: string, bytes: Uint8Array): Promise<UserEntry | undefined> {
     const key = keyOf(bucket, bytes);
-    const record = await this.#engine.get(copyKey(key, own));
-    return record === undefined ? undefined : this.#entryOf(key, record);
+    const record = await this.#engine.get(encodeRecordKey(key, selfTarget));
+    return record === undefined ? undefined : this.#decodeEntry(key, record);
   }
 
   /** Yields every key that has a value. */
@@ -70,40 +77,40 @@ export class NodeDirectory {
     const scan = this.#engine.scan(rangeOfKind(kindData));
     try {
       for (;;) {
-        const pairs = await scan.nextMany(pairsAtOnce);
+        const pairs = await scan.nextMany(scanBatchSize);
         for (const [engineKey, record] of pairs) {
-          const key = keyIn(engineKey);
-          if (key === undefined) throw damage("a malformed key");
-          const entry = this.#entryOf(key, record);
+          const key = decodeRecordKey(engineKey);
+          if (key === undefined) throw corruptionError("a malformed key");
+          const entry = this.#decodeEntry(key, record);
           if (entry.values.length > 0) yield entry;
         }
-        if (pairs.length < pairsAtOnce) return;
+        if (pairs.length < scanBatchSize) return;
       }
     } finally {
       await scan.close();
     }
   }
 
-  #entryOf({ bucket, bytes }: Key, record: Uint8Array): UserEntry {
+  #decodeEntry({ bucket, bytes }: Key, record: Uint8Array): UserEntry {
     const decoded = decodeRecord(record, this.#actors);
-    if (decoded.kind === "invalid") throw damage(decoded.why);
+    if (decoded.kind === "invalid") throw corruptionError(decoded.why);
     const resolver = findBucket(this, bucket)?.resolver ?? "siblings";
     let { versions } = decoded;
     if (resolver === "lww") versions = { ...versions, siblings: oldestFirst(versions.siblings) };
-    const present = withoutHidden(versions, { now: this.#now, resolver }).siblings;
-    const expiries = present.map(({ expiresAt }) => (expiresAt === 0 ? undefined : expiresAt));
-    const values = present.map(({ value }) => value);
-    return { bucket, key: bytes, values, expiries, versions: lineOf(versions) };
+    const visible = withoutHidden(versions, { now: this.#now, resolver }).siblings;
+    const expiries = visible.map(({ expiresAt }) => (expiresAt === 0 ? undefined : expiresAt));
+    const values = visible.map(({ value }) => value);
+    return { bucket, key: bytes, values, expiries, versions: formatVersions(versions) };
   }
 }
 
-function lineOf({ vector, dots, siblings }: Versions): string {
+function formatVersions({ vector, dots, siblings }: Versions): string {
   const parts = [vector, dots, siblings.map(({ dot }) => dot)];
   return parts
     .map((events) => events.map(({ actor, counter }) => `${actor}:${counter}`).join())
     .join(";");
 }
 
-function damage(what: string): ClusterError {
-  return new ClusterError("CORRUPTION", `the data directory contains ${what}`);
+function corruptionError(description: string): ClusterError {
+  return new ClusterError("CORRUPTION", `the data directory contains ${description}`);
 }

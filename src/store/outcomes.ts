@@ -4,8 +4,8 @@ import { isEngineError } from "../../native-free-engine/index.ts";
 import type { StoreOutcome } from "../core/events.ts";
 import { ClusterError } from "../errors.ts";
 
-export type Done = (outcome: StoreOutcome) => void;
-export type Failure = Extract<StoreOutcome, { kind: "failed" }>;
+export type OutcomeCallback = (outcome: StoreOutcome) => void;
+export type FailedOutcome = Extract<StoreOutcome, { kind: "failed" }>;
 
 /** An error raised by the store rather than the engine. */
 export class StoreError extends Error {
@@ -18,7 +18,7 @@ export class StoreError extends Error {
   }
 }
 
-export function failureOf(error: unknown): Failure {
+export function toFailedOutcome(error: unknown): FailedOutcome {
   if (isEngineError(error)) {
     const { code, message, applied } = error;
     return { kind: "failed", code, message, applied };
@@ -36,16 +36,22 @@ export function failureOf(error: unknown): Failure {
 /** Whether the error leaves the engine unable to write until the node restarts. */
 export function isFatal(error: unknown): boolean {
   if (error instanceof StoreError || isShortage(error)) return false;
-  const harmless = ["CLOSED", "DISK_FULL", "KEY_TOO_LARGE", "VALUE_TOO_LARGE", "BATCH_TOO_LARGE"];
-  return !(isEngineError(error) && harmless.includes(error.code));
+  const recoverableCodes = [
+    "CLOSED",
+    "DISK_FULL",
+    "KEY_TOO_LARGE",
+    "VALUE_TOO_LARGE",
+    "BATCH_TOO_LARGE",
+  ];
+  return !(isEngineError(error) && recoverableCodes.includes(error.code));
 }
 
 /** Delivers outcomes in order from one shared microtask, so that callers are never re-entered. */
-export class Answers {
-  #waiting: (Done | StoreOutcome)[] = [];
+export class OutcomeQueue {
+  #waiting: (OutcomeCallback | StoreOutcome)[] = [];
   #isScheduled = false;
 
-  give(done: Done, outcome: StoreOutcome): void {
+  deliver(done: OutcomeCallback, outcome: StoreOutcome): void {
     this.#waiting.push(done, outcome);
     if (this.#isScheduled) return;
     this.#isScheduled = true;
@@ -57,7 +63,7 @@ export class Answers {
     this.#waiting = [];
     this.#isScheduled = false;
     for (let i = 0; i < waiting.length; i += 2) {
-      (waiting[i] as Done)(waiting[i + 1] as StoreOutcome);
+      (waiting[i] as OutcomeCallback)(waiting[i + 1] as StoreOutcome);
     }
   };
 }

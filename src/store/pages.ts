@@ -11,14 +11,14 @@ import { digestOf } from "../core/versions/digest.ts";
 import { applyWatermark } from "../core/versions/gc-watermark.ts";
 import { type Entry, isEmpty } from "../core/versions/versions.ts";
 import {
-  copyKey,
-  type KeyRange,
-  keyIn,
+  decodeRecordKey,
+  type EngineKeyRange,
+  encodeRecordKey,
   kindData,
-  own,
   rangeOfHints,
   rangeOfPartition,
   rangeOfTokens,
+  selfTarget,
 } from "./keyspace.ts";
 import { StoreError } from "./outcomes.ts";
 import type { StoreContext } from "./store-context.ts";
@@ -29,17 +29,17 @@ interface Page {
 }
 
 /** Returns false to stop the scan. */
-type OnEntry = (entry: Entry, pair: Pair) => boolean;
+type EntryVisitor = (entry: Entry, pair: Pair) => boolean;
 
 /** Entries per engine read. Scans of small ranges start at `scanBatchMin` and double. */
-const pairsAtOnce = 64;
-const pairsFirst = 2;
+const scanBatchMax = 64;
+const scanBatchMin = 2;
 
-export class Pages {
-  readonly #parts: StoreContext;
+export class PageReader {
+  readonly #context: StoreContext;
 
-  constructor(parts: StoreContext) {
-    this.#parts = parts;
+  constructor(context: StoreContext) {
+    this.#context = context;
   }
 
   async list({
@@ -49,29 +49,30 @@ export class Pages {
     bytes,
     isAwaited,
   }: StoreWorkOf<"list">): Promise<StoreOutcome> {
-    const { gte, lt } = rangeOfPartition(partition, this.#parts.partitions);
-    const range = after === undefined ? { gte, lt } : { gt: copyKey(after, own).slice(), lt };
+    const { gte, lt } = rangeOfPartition(partition, this.#context.partitions);
+    const range =
+      after === undefined ? { gte, lt } : { gt: encodeRecordKey(after, selfTarget).slice(), lt };
     const page: Page = { entries: [], bytes: 0 };
-    const { round } = this.#parts.floors.of(partition);
-    const isEnd = await this.#each(range, adder(page, { limit, bytes }), { isAwaited });
+    const { round } = this.#context.watermarks.get(partition);
+    const isEnd = await this.#scanRange(range, pageFiller(page, { limit, bytes }), { isAwaited });
     return { kind: "entries", entries: page.entries, isEnd, round };
   }
 
-  async byToken({ partition, tokens, bytes }: StoreWorkOf<"by-token">): Promise<StoreOutcome> {
-    const { round } = this.#parts.floors.of(partition);
+  async readByToken({ partition, tokens, bytes }: StoreWorkOf<"by-token">): Promise<StoreOutcome> {
+    const { round } = this.#context.watermarks.get(partition);
     const page: Page = { entries: [], bytes: 0 };
     const ranges = tokens.map((token) => rangeOfTokens(token, token));
-    const isEnd = await this.#eachWithin(partition, ranges, adder(page, { bytes }));
+    const isEnd = await this.#scanRanges(partition, ranges, pageFiller(page, { bytes }));
     return { kind: "entries", entries: page.entries, isEnd, round };
   }
 
   async leaf({ partition, leaves }: StoreWorkOf<"leaf">): Promise<StoreOutcome> {
-    const tree = this.#parts.trees.treeOf(partition);
+    const tree = this.#context.trees.treeOf(partition);
     const digests: KeyDigest[] = [];
     if (tree === undefined) return { kind: "leaf", digests };
-    await this.#eachWithin(
+    await this.#scanRanges(
       partition,
-      rangesOf(tree, leaves),
+      rangesOfLeaves(tree, leaves),
       ({ key: { high, low }, versions }) => {
         digests.push({ token: { high, low }, digest: digestOf(versions) });
         return true;
@@ -81,43 +82,43 @@ export class Pages {
   }
 
   async hints({ target, bytes }: StoreWorkOf<"read-hints">): Promise<StoreOutcome> {
-    const { hints } = this.#parts;
+    const { hints } = this.#context;
     const range = rangeOfHints(target);
-    const foundLowest = hints.lowestFinder(target);
+    const updateLowerBound = hints.lowerBoundUpdater(target);
     const page: Page = { entries: [], bytes: 0 };
-    const isLast = await this.#each(
-      { ...range, gte: hints.lowest(target) ?? range.gte },
-      adder(page, { bytes, onFirst: foundLowest }),
+    const isLast = await this.#scanRange(
+      { ...range, gte: hints.lowerBound(target) ?? range.gte },
+      pageFiller(page, { bytes, onFirst: updateLowerBound }),
     );
     return { kind: "hints", entries: page.entries, isLast };
   }
 
   /** Returns true if the scan reached the end of the range. */
-  async #each(
-    range: Partial<KeyRange> & { readonly gt?: Uint8Array },
-    onEntry: OnEntry,
+  async #scanRange(
+    range: Partial<EngineKeyRange> & { readonly gt?: Uint8Array },
+    onEntry: EntryVisitor,
     { isAwaited = false }: { readonly isAwaited?: boolean | undefined } = {},
   ): Promise<boolean> {
-    const scan = this.#parts.engine.scan({ ...range, lowPriority: !isAwaited });
+    const scan = this.#context.engine.scan({ ...range, lowPriority: !isAwaited });
     try {
-      return await this.#read(scan, { first: pairsAtOnce }, onEntry);
+      return await this.#read(scan, { first: scanBatchMax }, onEntry);
     } finally {
       await scan.close();
     }
   }
 
   /** Scans small ranges with one iterator, because opening one costs more than a few reads. */
-  async #eachWithin(
+  async #scanRanges(
     partition: Partition,
-    ranges: readonly KeyRange[],
-    onEntry: OnEntry,
+    ranges: readonly EngineKeyRange[],
+    onEntry: EntryVisitor,
   ): Promise<boolean> {
-    const { engine, partitions } = this.#parts;
+    const { engine, partitions } = this.#context;
     const scan = engine.scan({ ...rangeOfPartition(partition, partitions), lowPriority: true });
     try {
       for (const { gte, lt } of ranges) {
         scan.seek(gte);
-        if (!(await this.#read(scan, { first: pairsFirst, lt }, onEntry))) return false;
+        if (!(await this.#read(scan, { first: scanBatchMin, lt }, onEntry))) return false;
       }
       return true;
     } finally {
@@ -128,13 +129,13 @@ export class Pages {
   async #read(
     scan: Scan,
     { first, lt }: { readonly first: number; readonly lt?: Uint8Array },
-    onEntry: OnEntry,
+    onEntry: EntryVisitor,
   ): Promise<boolean> {
-    for (let count = first; ; count = Math.min(2 * count, pairsAtOnce)) {
+    for (let count = first; ; count = Math.min(2 * count, scanBatchMax)) {
       const pairs = await scan.nextMany(count);
       for (const pair of pairs) {
         if (lt !== undefined && compare(pair[0], lt) >= 0) return true;
-        const entry = this.#entryOf(pair);
+        const entry = this.#decodeEntry(pair);
         // Skip tombstones below the GC watermark.
         if (!isEmpty(entry.versions) && !onEntry(entry, pair)) return false;
       }
@@ -142,27 +143,30 @@ export class Pages {
     }
   }
 
-  #entryOf([engineKey, record]: Pair): Entry {
-    const { decode, floors, partitions } = this.#parts;
-    const key = keyIn(engineKey);
+  #decodeEntry([engineKey, record]: Pair): Entry {
+    const { decode, watermarks, partitions } = this.#context;
+    const key = decodeRecordKey(engineKey);
     if (key === undefined) {
       throw new StoreError("CORRUPTION", "the store contains a malformed key");
     }
     const versions = decode(record);
     if (engineKey[0] !== kindData) return { key, versions };
-    return { key, versions: applyWatermark(versions, floors.of(partitionOf(key, partitions))) };
+    return {
+      key,
+      versions: applyWatermark(versions, watermarks.get(partitionOf(key, partitions))),
+    };
   }
 }
 
 /** Returns a visitor that fills `page` up to its bounds. The first entry may exceed `bytes`. */
-function adder(
+function pageFiller(
   page: Page,
   bounds: {
     readonly limit?: number;
     readonly bytes: number;
     readonly onFirst?: (engineKey: Uint8Array) => void;
   },
-): OnEntry {
+): EntryVisitor {
   const { limit = Number.POSITIVE_INFINITY, bytes, onFirst } = bounds;
   return (entry, [engineKey, record]) => {
     if (page.entries.length >= limit) return false;
@@ -175,7 +179,10 @@ function adder(
 }
 
 /** Adjacent leaves are merged into one range. */
-export function rangesOf(tree: MerkleTree, leaves: readonly number[]): readonly KeyRange[] {
+export function rangesOfLeaves(
+  tree: MerkleTree,
+  leaves: readonly number[],
+): readonly EngineKeyRange[] {
   const ranges: { first: Hash; last: Hash }[] = [];
   let previous = Number.NaN;
   for (const leaf of [...new Set(leaves)].sort((a, b) => a - b)) {

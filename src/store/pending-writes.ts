@@ -4,11 +4,11 @@
  */
 
 /** Called once. `failure` is undefined on success. */
-export type Landing = (failure: unknown) => void;
+export type CommitCallback = (failure: unknown) => void;
 
-export class Flights {
+export class CommitTracker {
   readonly #onFailure: (error: unknown) => void;
-  #last: Flight | undefined;
+  #last: PendingCommit | undefined;
 
   /** `onFailure` is called once per failed group commit. */
   constructor(onFailure: (error: unknown) => void) {
@@ -16,10 +16,10 @@ export class Flights {
   }
 
   /** Returns the shared tracker for an engine write's promise, and handles its rejection. */
-  of(promise: Promise<void>): Flight {
+  track(promise: Promise<void>): PendingCommit {
     if (this.#last?.promise !== promise) {
-      this.#last = new Flight(promise);
-      this.#last.onLanding((failure) => {
+      this.#last = new PendingCommit(promise);
+      this.#last.onComplete((failure) => {
         if (failure !== undefined) this.#onFailure(failure);
       });
     }
@@ -27,29 +27,30 @@ export class Flights {
   }
 }
 
-export class Flight {
+export class PendingCommit {
   readonly promise: Promise<void>;
-  #landings: Landing[] | undefined = [];
+  #callbacks: CommitCallback[] | undefined = [];
   #failure: unknown;
 
   constructor(promise: Promise<void>) {
     this.promise = promise;
     promise.then(
-      () => this.#land(undefined),
-      (error: unknown) => this.#land(error ?? new Error("engine write failed with no error value")),
+      () => this.#complete(undefined),
+      (error: unknown) =>
+        this.#complete(error ?? new Error("engine write failed with no error value")),
     );
   }
 
   /** Calls back immediately if the write has already completed. */
-  onLanding(landing: Landing): void {
-    if (this.#landings === undefined) landing(this.#failure);
-    else this.#landings.push(landing);
+  onComplete(callback: CommitCallback): void {
+    if (this.#callbacks === undefined) callback(this.#failure);
+    else this.#callbacks.push(callback);
   }
 
-  #land(failure: unknown): void {
-    const landings = this.#landings ?? [];
-    this.#landings = undefined;
+  #complete(failure: unknown): void {
+    const callbacks = this.#callbacks ?? [];
+    this.#callbacks = undefined;
     this.#failure = failure;
-    for (const landing of landings) landing(failure);
+    for (const callback of callbacks) callback(failure);
   }
 }

@@ -5,134 +5,134 @@
 import { assert } from "../../native-free-engine/base/assert.ts";
 import { readU32, writeU32, writeVarint } from "../../native-free-engine/base/bytes.ts";
 
-const nothing = new Uint8Array(0);
+const noBytes = new Uint8Array(0);
 
 export class RecordReader {
-  #bytes: Uint8Array = nothing;
-  #at = 0;
+  #bytes: Uint8Array = noBytes;
+  #offset = 0;
   #problem: string | undefined;
-  #goesOn = false;
+  #hasMore = false;
 
   start(bytes: Uint8Array): void {
     this.#bytes = bytes;
-    this.#at = 0;
+    this.#offset = 0;
     this.#problem = undefined;
   }
 
-  get left(): number {
-    return this.#bytes.length - this.#at;
+  get remaining(): number {
+    return this.#bytes.length - this.#offset;
   }
 
   /** Releases the input and returns the first decoding error, if any. */
   finish(): string | undefined {
-    if (this.left > 0) this.fail(`${this.left} trailing bytes`);
-    this.#bytes = nothing;
+    if (this.remaining > 0) this.fail(`${this.remaining} trailing bytes`);
+    this.#bytes = noBytes;
     return this.#problem;
   }
 
   /** Keeps only the first error. */
-  fail(what: string): void {
-    this.#problem ??= `a record with ${what}, at byte ${this.#at}`;
-    this.#at = this.#bytes.length;
+  fail(description: string): void {
+    this.#problem ??= `a record with ${description}, at byte ${this.#offset}`;
+    this.#offset = this.#bytes.length;
   }
 
   byte(): number {
-    if (this.left < 1) return this.#short();
-    return this.#bytes[this.#at++]!;
+    if (this.remaining < 1) return this.#failTruncated();
+    return this.#bytes[this.#offset++]!;
   }
 
-  word(): number {
-    if (this.left < 4) return this.#short();
-    this.#at += 4;
-    return readU32(this.#bytes, this.#at - 4);
+  u32(): number {
+    if (this.remaining < 4) return this.#failTruncated();
+    this.#offset += 4;
+    return readU32(this.#bytes, this.#offset - 4);
   }
 
-  number(): number {
+  varint(): number {
     // Decode two 28-bit halves. A floating-point multiplication per byte takes twice as long.
-    const low = this.#half();
-    if (!this.#goesOn) return low;
-    const value = low + this.#half() * 0x10000000;
+    const low = this.#read28Bits();
+    if (!this.#hasMore) return low;
+    const value = low + this.#read28Bits() * 0x10000000;
     if (this.#problem !== undefined) return 0;
-    if (!this.#goesOn && value <= Number.MAX_SAFE_INTEGER) return value;
+    if (!this.#hasMore && value <= Number.MAX_SAFE_INTEGER) return value;
     this.fail("a varint over 53 bits");
     return 0;
   }
 
   /** Checks an item count against the remaining bytes, so corruption cannot exhaust memory. */
-  count(value: number): number {
-    if (value <= this.left) return value;
-    this.fail(`a count of ${value} but only ${this.left} bytes left`);
+  checkCount(value: number): number {
+    if (value <= this.remaining) return value;
+    this.fail(`a count of ${value} but only ${this.remaining} bytes left`);
     return 0;
   }
 
   bytes(length: number): Uint8Array {
-    if (length > this.left) {
-      this.#short();
-      return nothing;
+    if (length > this.remaining) {
+      this.#failTruncated();
+      return noBytes;
     }
-    this.#at += length;
+    this.#offset += length;
     const { buffer, byteOffset } = this.#bytes;
     // Three times as fast as `subarray`.
-    return new Uint8Array(buffer, byteOffset + this.#at - length, length);
+    return new Uint8Array(buffer, byteOffset + this.#offset - length, length);
   }
 
   /** Reads up to four varint bytes, and sets `#hasMore` if the varint continues. */
-  #half(): number {
+  #read28Bits(): number {
     const bytes = this.#bytes;
     let value = 0;
     for (let shift = 0; shift < 28; shift += 7) {
-      if (this.#at >= bytes.length) {
-        this.#goesOn = false;
-        return this.#short();
+      if (this.#offset >= bytes.length) {
+        this.#hasMore = false;
+        return this.#failTruncated();
       }
-      const byte = bytes[this.#at++]!;
+      const byte = bytes[this.#offset++]!;
       value |= (byte & 0x7f) << shift;
-      this.#goesOn = byte >= 0x80;
-      if (!this.#goesOn) break;
+      this.#hasMore = byte >= 0x80;
+      if (!this.#hasMore) break;
     }
     return value;
   }
 
-  #short(): number {
+  #failTruncated(): number {
     this.fail("a truncated field");
     return 0;
   }
 }
 
-const bytesAtFirst = 64 << 10;
+const initialBufferBytes = 64 << 10;
 /** The writer reuses its buffer, but replaces one above this size at the next smaller record. */
-const bytesKept = 4 << 20;
+const retainedBufferBytesMax = 4 << 20;
 
 export class RecordWriter {
-  #buffer = new Uint8Array(bytesAtFirst);
-  #at = 0;
+  #buffer = new Uint8Array(initialBufferBytes);
+  #offset = 0;
 
-  start(bytesAtMost: number): void {
+  start(bytesMax: number): void {
     const size = this.#buffer.length;
-    if (size < bytesAtMost || (size > bytesKept && bytesAtMost <= bytesKept)) {
-      this.#buffer = new Uint8Array(Math.max(bytesAtMost, bytesAtFirst));
+    if (size < bytesMax || (size > retainedBufferBytesMax && bytesMax <= retainedBufferBytesMax)) {
+      this.#buffer = new Uint8Array(Math.max(bytesMax, initialBufferBytes));
     }
-    this.#at = 0;
+    this.#offset = 0;
   }
 
   /** Returns a view of the record, valid until the next `start`. */
   take(): Uint8Array {
-    return new Uint8Array(this.#buffer.buffer, 0, this.#at);
+    return new Uint8Array(this.#buffer.buffer, 0, this.#offset);
   }
 
   byte(value: number): void {
-    this.#buffer[this.#at++] = value;
+    this.#buffer[this.#offset++] = value;
   }
 
-  word(value: number): void {
-    writeU32(this.#buffer, this.#at, value);
-    this.#at += 4;
+  u32(value: number): void {
+    writeU32(this.#buffer, this.#offset, value);
+    this.#offset += 4;
   }
 
   /** Writes 7 bits per byte, least significant first. */
-  number(value: number): void {
+  varint(value: number): void {
     if (value >= 0 && value < 4294967296) {
-      this.#at = writeVarint(this.#buffer, this.#at, value);
+      this.#offset = writeVarint(this.#buffer, this.#offset, value);
       return;
     }
     assert(value >= 0 && value <= Number.MAX_SAFE_INTEGER, "varint must be between 0 and 2^53 - 1");
@@ -140,16 +140,16 @@ export class RecordWriter {
     // and a division per byte takes three times as long.
     const low = value % 0x10000000;
     const buffer = this.#buffer;
-    const at = this.#at;
-    buffer[at] = (low & 0x7f) | 0x80;
-    buffer[at + 1] = ((low >>> 7) & 0x7f) | 0x80;
-    buffer[at + 2] = ((low >>> 14) & 0x7f) | 0x80;
-    buffer[at + 3] = (low >>> 21) | 0x80;
-    this.#at = writeVarint(buffer, at + 4, (value - low) / 0x10000000);
+    const offset = this.#offset;
+    buffer[offset] = (low & 0x7f) | 0x80;
+    buffer[offset + 1] = ((low >>> 7) & 0x7f) | 0x80;
+    buffer[offset + 2] = ((low >>> 14) & 0x7f) | 0x80;
+    buffer[offset + 3] = (low >>> 21) | 0x80;
+    this.#offset = writeVarint(buffer, offset + 4, (value - low) / 0x10000000);
   }
 
   bytes(value: Uint8Array): void {
-    this.#buffer.set(value, this.#at);
-    this.#at += value.length;
+    this.#buffer.set(value, this.#offset);
+    this.#offset += value.length;
   }
 }

@@ -9,34 +9,40 @@ import type { Key } from "../core/base/key.ts";
 import { digestOf } from "../core/versions/digest.ts";
 import { isEmpty, isTombstone, noVersions, type Versions } from "../core/versions/versions.ts";
 import type { ActorTable } from "./actor-table.ts";
-import { type Cell, KeyQueue, type Line, type Loaded, type Task } from "./key-queue.ts";
-import { copyKey, own } from "./keyspace.ts";
+import {
+  type CachedRecord,
+  KeyQueue,
+  type KeyState,
+  type KeyTask,
+  type RecordState,
+} from "./key-queue.ts";
+import { encodeRecordKey, selfTarget } from "./keyspace.ts";
 import { StoreError } from "./outcomes.ts";
-import type { Flight, Flights } from "./pending-writes.ts";
+import type { CommitTracker, PendingCommit } from "./pending-writes.ts";
 import { decodeRecord, encodeRecord } from "./record.ts";
 import type { StoreContext } from "./store-context.ts";
 
-export interface CopiesParts extends StoreContext {
+export interface RecordStoreDeps extends StoreContext {
   readonly actors: ActorTable;
-  readonly flights: Flights;
+  readonly commits: CommitTracker;
   /** Stores the times of version vector entries, which truncation by age needs. */
   readonly keepTimes: boolean;
 }
 
 /** Tombstones and writes that shrink a record free space, so a full disk accepts them. */
-const freeing: WriteOptions = { useReservedSpace: true };
-const absent: Loaded = { versions: noVersions, digest: undefined, bytes: 0 };
+const reservedSpaceOptions: WriteOptions = { useReservedSpace: true };
+const absent: RecordState = { versions: noVersions, digest: undefined, bytes: 0 };
 
-export class Copies {
-  readonly #parts: CopiesParts;
+export class RecordStore {
+  readonly #deps: RecordStoreDeps;
   readonly #queue: KeyQueue;
 
-  constructor(parts: CopiesParts) {
-    this.#parts = parts;
+  constructor(deps: RecordStoreDeps) {
+    this.#deps = deps;
     this.#queue = new KeyQueue({
-      fetch: (key, target) => parts.engine.get(copyKey(key, target)),
-      loaded: (record) => this.#loaded(record),
-      correct: (key, cell, actual) => this.#account(key, cell, actual),
+      fetch: (key, target) => deps.engine.get(encodeRecordKey(key, target)),
+      decode: (record) => this.#decodeState(record),
+      reconcile: (key, cached, actual) => this.#applyChange(key, cached, actual),
     });
   }
 
@@ -45,52 +51,56 @@ export class Copies {
    * µs, but would block the event loop on a slow disk.
    */
   read(key: Key, target: NodeId): Promise<Versions> {
-    return this.#parts.engine
-      .get(copyKey(key, target))
+    return this.#deps.engine
+      .get(encodeRecordKey(key, target))
       .then((bytes) => (bytes === undefined ? noVersions : this.decode(bytes)));
   }
 
   /** Throws CORRUPTION if the record is malformed. */
   decode(bytes: Uint8Array): Versions {
-    const decoded = decodeRecord(bytes, this.#parts.actors);
+    const decoded = decodeRecord(bytes, this.#deps.actors);
     if (decoded.kind === "versions") return decoded.versions;
     throw new StoreError("CORRUPTION", `the store contains ${decoded.why}`);
   }
 
-  add(task: Task): void {
+  enqueue(task: KeyTask): void {
     this.#queue.add(task);
   }
 
   /** Must be called from a running task. Empty `versions` deletes the record. */
-  write(line: Line, cell: Cell, versions: Versions): void {
-    const { key } = line;
+  write(state: KeyState, cached: CachedRecord, versions: Versions): void {
+    const { key } = state;
     const isRemoval = isEmpty(versions);
-    const record = isRemoval ? nothing : this.#encode(versions);
-    const frees = isTombstone(versions) || record.length < cell.bytes;
-    const flight = isRemoval
-      ? this.#parts.flights.of(this.#parts.engine.delete(copyKey(key, cell.target)))
-      : this.#put(copyKey(key, cell.target), record, frees ? freeing : undefined);
+    const record = isRemoval ? noBytes : this.#encode(versions);
+    const freesSpace = isTombstone(versions) || record.length < cached.bytes;
+    const commit = isRemoval
+      ? this.#deps.commits.track(this.#deps.engine.delete(encodeRecordKey(key, cached.target)))
+      : this.#put(
+          encodeRecordKey(key, cached.target),
+          record,
+          freesSpace ? reservedSpaceOptions : undefined,
+        );
     const digest = isRemoval ? undefined : digestOf(versions);
-    this.#account(key, cell, { versions, digest, bytes: record.length });
-    this.#queue.depart(line, cell, flight);
-    if (cell.target === own) return;
-    const { hints } = this.#parts;
-    hints.writing(cell.target, 1);
-    flight.onLanding(() => hints.writing(cell.target, -1));
+    this.#applyChange(key, cached, { versions, digest, bytes: record.length });
+    this.#queue.trackWrite(state, cached, commit);
+    if (cached.target === selfTarget) return;
+    const { hints } = this.#deps;
+    hints.adjustPendingWrites(cached.target, 1);
+    commit.onComplete(() => hints.adjustPendingWrites(cached.target, -1));
   }
 
   idle(): Promise<void> {
     return this.#queue.idle();
   }
 
-  #loaded(record: Uint8Array | undefined): Loaded {
+  #decodeState(record: Uint8Array | undefined): RecordState {
     if (record === undefined) return absent;
     const versions = this.decode(record);
     return { versions, digest: digestOf(versions), bytes: record.length };
   }
 
   #encode(versions: Versions): Uint8Array {
-    const { actors, keepTimes } = this.#parts;
+    const { actors, keepTimes } = this.#deps;
     const record = encodeRecord(versions, actors, { keepTimes });
     if (record.length <= valueBytesMax) return record;
     throw new StoreError(
@@ -99,35 +109,41 @@ export class Copies {
     );
   }
 
-  #put(key: Uint8Array, value: Uint8Array, options: WriteOptions | undefined): Flight {
-    const { engine, actors, flights } = this.#parts;
-    const named = actors.takeNamed();
-    if (named.length === 0) return flights.of(engine.put(key, value, options));
-    const lines = named.map((index) => actors.lineOf(index));
-    const flight = flights.of(engine.batch([...lines, { type: "put", key, value }], options));
-    flight.onLanding((failure) => {
-      if (failure === undefined) actors.saved(named);
+  #put(key: Uint8Array, value: Uint8Array, options: WriteOptions | undefined): PendingCommit {
+    const { engine, actors, commits } = this.#deps;
+    const unsavedActors = actors.takeUnsaved();
+    if (unsavedActors.length === 0) return commits.track(engine.put(key, value, options));
+    const actorPuts = unsavedActors.map((index) => actors.putOperationFor(index));
+    const commit = commits.track(
+      engine.batch([...actorPuts, { type: "put", key, value }], options),
+    );
+    commit.onComplete((failure) => {
+      if (failure === undefined) actors.markSaved(unsavedActors);
     });
-    return flight;
+    return commit;
   }
 
   /** Updates the cached record and the trees and counts derived from it. */
-  #account(key: Key, cell: Cell, now: Loaded): void {
-    if (cell.target === own) {
-      this.#parts.trees.replace(key, cell.digest, now.digest);
-      this.#parts.census.changed(
+  #applyChange(key: Key, cached: CachedRecord, next: RecordState): void {
+    if (cached.target === selfTarget) {
+      this.#deps.trees.replace(key, cached.digest, next.digest);
+      this.#deps.gcStats.recordChange(
         key,
-        cell.digest === undefined ? undefined : cell.versions,
-        now.digest === undefined ? undefined : now.versions,
+        cached.digest === undefined ? undefined : cached.versions,
+        next.digest === undefined ? undefined : next.versions,
       );
     } else {
-      const engineKey = copyKey(key, cell.target);
-      this.#parts.hints.changed(cell.target, { engineKey, before: cell.bytes, after: now.bytes });
+      const engineKey = encodeRecordKey(key, cached.target);
+      this.#deps.hints.recordChange(cached.target, {
+        engineKey,
+        before: cached.bytes,
+        after: next.bytes,
+      });
     }
-    cell.versions = now.versions;
-    cell.digest = now.digest;
-    cell.bytes = now.bytes;
+    cached.versions = next.versions;
+    cached.digest = next.digest;
+    cached.bytes = next.bytes;
   }
 }
 
-const nothing = new Uint8Array(0);
+const noBytes = new Uint8Array(0);

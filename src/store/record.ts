@@ -18,23 +18,23 @@ import type { Operation, Operations } from "../core/versions/operations.ts";
 import { noOperations } from "../core/versions/operations.ts";
 import { emptyVector, type Vector, type VectorEntry } from "../core/versions/vector.ts";
 import type { Dot, Sibling, Versions } from "../core/versions/versions.ts";
-import type { ActorNumbers } from "./actor-table.ts";
+import type { ActorIndex } from "./actor-table.ts";
 import { RecordReader, RecordWriter } from "./record-io.ts";
 
-export type Decoded =
+export type DecodedRecord =
   | { readonly kind: "versions"; readonly versions: Versions }
   | { readonly kind: "invalid"; readonly why: string };
 
-const form = 0x40;
-const formMask = 0xc0;
+const headerTag = 0x40;
+const headerTagMask = 0xc0;
 const hasVector = 1;
 const hasDots = 2;
 const hasOperations = 4;
-const isAlone = 8;
-const aloneHasOperation = 16;
-const aloneExpires = 32;
-const oneHasOperation = 1;
-const oneExpires = 2;
+const isSingleSibling = 8;
+const singleHasOperation = 16;
+const singleExpires = 32;
+const siblingHasOperation = 1;
+const siblingExpires = 2;
 
 const writer = new RecordWriter();
 const reader = new RecordReader();
@@ -43,56 +43,56 @@ const noDots: readonly Dot[] = [];
 /** Returns a view that the next call overwrites. `keepTimes` stores the vector entries' times. */
 export function encodeRecord(
   versions: Versions,
-  actors: ActorNumbers,
+  actors: ActorIndex,
   options: { readonly keepTimes: boolean },
 ): Uint8Array {
   const { vector, dots, operations, siblings } = versions;
-  const alone = siblings.length === 1 ? siblings[0] : undefined;
-  let header = form;
+  const single = siblings.length === 1 ? siblings[0] : undefined;
+  let header = headerTag;
   if (vector.length > 0) header |= hasVector;
   if (dots.length > 0) header |= hasDots;
   if (operations.length > 0) header |= hasOperations;
-  if (alone !== undefined) {
-    header |= isAlone;
-    if (alone.operation !== undefined) header |= aloneHasOperation;
-    if (alone.expiresAt > 0) header |= aloneExpires;
+  if (single !== undefined) {
+    header |= isSingleSibling;
+    if (single.operation !== undefined) header |= singleHasOperation;
+    if (single.expiresAt > 0) header |= singleExpires;
   }
-  writer.start(bytesAtMost(versions));
+  writer.start(encodedBytesMax(versions));
   writer.byte(header);
-  if (vector.length > 0) putVector(vector, actors, options.keepTimes);
+  if (vector.length > 0) writeVector(vector, actors, options.keepTimes);
   if (dots.length > 0) {
-    writer.number(dots.length);
-    for (const dot of dots) putDot(dot, actors);
+    writer.varint(dots.length);
+    for (const dot of dots) writeDot(dot, actors);
   }
   if (operations.length > 0) {
-    putOperations(operations);
+    writeOperations(operations);
   }
-  if (alone === undefined) putSiblings(siblings, actors);
+  if (single === undefined) writeSiblings(siblings, actors);
   else {
-    putSibling(alone, actors);
-    writer.bytes(alone.value);
+    writeSibling(single, actors);
+    writer.bytes(single.value);
   }
   return writer.take();
 }
 
 /** The decoded values are views of `bytes` and keep its buffer alive. */
-export function decodeRecord(bytes: Uint8Array, actors: ActorNumbers): Decoded {
+export function decodeRecord(bytes: Uint8Array, actors: ActorIndex): DecodedRecord {
   reader.start(bytes);
   const header = reader.byte();
-  if ((header & formMask) !== form) {
+  if ((header & headerTagMask) !== headerTag) {
     return { kind: "invalid", why: `a record with unknown header byte ${header}` };
   }
-  const vector = (header & hasVector) === 0 ? emptyVector : takeVector(actors);
-  const dots = (header & hasDots) === 0 ? noDots : takeDots(actors);
-  const operations = (header & hasOperations) === 0 ? noOperations : takeOperations();
+  const vector = (header & hasVector) === 0 ? emptyVector : readVector(actors);
+  const dots = (header & hasDots) === 0 ? noDots : readDots(actors);
+  const operations = (header & hasOperations) === 0 ? noOperations : readOperations();
   const siblings =
-    (header & isAlone) === 0
-      ? takeSiblings(actors)
+    (header & isSingleSibling) === 0
+      ? readSiblings(actors)
       : [
-          takeSibling(actors, {
-            hasOperation: (header & aloneHasOperation) !== 0,
-            expires: (header & aloneExpires) !== 0,
-            isAlone: true,
+          readSibling(actors, {
+            hasOperation: (header & singleHasOperation) !== 0,
+            expires: (header & singleExpires) !== 0,
+            isSingleSibling: true,
           }),
         ];
   const why = reader.finish();
@@ -100,137 +100,142 @@ export function decodeRecord(bytes: Uint8Array, actors: ActorNumbers): Decoded {
   return { kind: "versions", versions: { vector, dots, operations, siblings } };
 }
 
-function bytesAtMost({ vector, dots, operations, siblings }: Versions): number {
+function encodedBytesMax({ vector, dots, operations, siblings }: Versions): number {
   let bytes = 40 + 24 * vector.length + 16 * dots.length + 16 * operations.length;
   for (const { value } of siblings) bytes += 56 + value.length;
   return bytes;
 }
 
-function putVector(vector: Vector, actors: ActorNumbers, keepTimes: boolean): void {
-  writer.number(2 * vector.length + (keepTimes ? 1 : 0));
+function writeVector(vector: Vector, actors: ActorIndex, keepTimes: boolean): void {
+  writer.varint(2 * vector.length + (keepTimes ? 1 : 0));
   for (const { actor, counter, time } of vector) {
-    writer.number(actors.indexOf(actor));
-    writer.number(counter);
-    if (keepTimes) writer.number(time);
+    writer.varint(actors.indexOf(actor));
+    writer.varint(counter);
+    if (keepTimes) writer.varint(time);
   }
 }
 
-function putDot({ actor, counter }: Dot, actors: ActorNumbers): void {
-  writer.number(actors.indexOf(actor));
-  writer.number(counter);
+function writeDot({ actor, counter }: Dot, actors: ActorIndex): void {
+  writer.varint(actors.indexOf(actor));
+  writer.varint(counter);
 }
 
 /** Delta encoding shrinks a time from 7 bytes to 2. Most overwrites read and store this list. */
-function putOperations(operations: Operations): void {
-  writer.number(operations.length);
-  let before = 0;
+function writeOperations(operations: Operations): void {
+  writer.varint(operations.length);
+  let previousAt = 0;
   for (const { at, nonce, retried } of operations) {
-    writer.number(2 * (before === 0 ? at : before - at) + (retried ? 1 : 0));
-    writer.word(nonce);
-    before = at;
+    writer.varint(2 * (previousAt === 0 ? at : previousAt - at) + (retried ? 1 : 0));
+    writer.u32(nonce);
+    previousAt = at;
   }
 }
 
-function putOperation({ at, nonce, retried }: Operation): void {
-  writer.number(2 * at + (retried ? 1 : 0));
-  writer.word(nonce);
+function writeOperation({ at, nonce, retried }: Operation): void {
+  writer.varint(2 * at + (retried ? 1 : 0));
+  writer.u32(nonce);
 }
 
-function putSiblings(siblings: readonly Sibling[], actors: ActorNumbers): void {
-  writer.number(siblings.length);
+function writeSiblings(siblings: readonly Sibling[], actors: ActorIndex): void {
+  writer.varint(siblings.length);
   for (const sibling of siblings) {
     const { operation, expiresAt, value } = sibling;
-    writer.byte((operation ? oneHasOperation : 0) | (expiresAt > 0 ? oneExpires : 0));
-    putSibling(sibling, actors);
-    writer.number(value.length);
+    writer.byte((operation ? siblingHasOperation : 0) | (expiresAt > 0 ? siblingExpires : 0));
+    writeSibling(sibling, actors);
+    writer.varint(value.length);
     writer.bytes(value);
   }
 }
 
-function putSibling({ dot, time, operation, expiresAt }: Sibling, actors: ActorNumbers): void {
-  putDot(dot, actors);
-  writer.number(time);
-  if (operation !== undefined) putOperation(operation);
-  if (expiresAt > 0) writer.number(expiresAt);
+function writeSibling({ dot, time, operation, expiresAt }: Sibling, actors: ActorIndex): void {
+  writeDot(dot, actors);
+  writer.varint(time);
+  if (operation !== undefined) writeOperation(operation);
+  if (expiresAt > 0) writer.varint(expiresAt);
 }
 
-function takeVector(actors: ActorNumbers): Vector {
-  const first = reader.number();
-  const hasTimes = first % 2 === 1;
-  const count = reader.count((first - (first % 2)) / 2);
+function readVector(actors: ActorIndex): Vector {
+  const packed = reader.varint();
+  const hasTimes = packed % 2 === 1;
+  const count = reader.checkCount((packed - (packed % 2)) / 2);
   const vector: VectorEntry[] = [];
   for (let i = 0; i < count; i++) {
-    const actor = takeActor(actors);
-    const counter = reader.number();
-    vector.push({ actor, counter, time: hasTimes ? reader.number() : 0 });
+    const actor = readActor(actors);
+    const counter = reader.varint();
+    vector.push({ actor, counter, time: hasTimes ? reader.varint() : 0 });
   }
   return vector;
 }
 
-function takeDots(actors: ActorNumbers): readonly Dot[] {
+function readDots(actors: ActorIndex): readonly Dot[] {
   const dots: Dot[] = [];
-  const count = reader.count(reader.number());
-  for (let i = 0; i < count; i++) dots.push(takeDot(actors));
+  const count = reader.checkCount(reader.varint());
+  for (let i = 0; i < count; i++) dots.push(readDot(actors));
   return dots;
 }
 
-function takeOperations(): Operations {
+function readOperations(): Operations {
   const operations: Operation[] = [];
-  const count = reader.count(reader.number());
+  const count = reader.checkCount(reader.varint());
   let at = 0;
   for (let i = 0; i < count; i++) {
-    const first = reader.number();
-    const retried = first % 2 === 1;
-    const told = (first - (first % 2)) / 2;
-    at = at === 0 ? told : at - told;
+    const packed = reader.varint();
+    const retried = packed % 2 === 1;
+    const timeOrDelta = (packed - (packed % 2)) / 2;
+    at = at === 0 ? timeOrDelta : at - timeOrDelta;
     if (at < 0) reader.fail("unsorted operations");
-    operations.push({ at, nonce: reader.word(), retried });
+    operations.push({ at, nonce: reader.u32(), retried });
   }
   return operations;
 }
 
-function takeSiblings(actors: ActorNumbers): readonly Sibling[] {
+function readSiblings(actors: ActorIndex): readonly Sibling[] {
   const siblings: Sibling[] = [];
-  const count = reader.count(reader.number());
+  const count = reader.checkCount(reader.varint());
   for (let i = 0; i < count; i++) {
     const flags = reader.byte();
-    if (flags > (oneHasOperation | oneExpires)) reader.fail(`unknown sibling flags ${flags}`);
+    if (flags > (siblingHasOperation | siblingExpires))
+      reader.fail(`unknown sibling flags ${flags}`);
     siblings.push(
-      takeSibling(actors, {
-        hasOperation: (flags & oneHasOperation) !== 0,
-        expires: (flags & oneExpires) !== 0,
-        isAlone: false,
+      readSibling(actors, {
+        hasOperation: (flags & siblingHasOperation) !== 0,
+        expires: (flags & siblingExpires) !== 0,
+        isSingleSibling: false,
       }),
     );
   }
   return siblings;
 }
 
-function takeSibling(
-  actors: ActorNumbers,
-  has: { readonly hasOperation: boolean; readonly expires: boolean; readonly isAlone: boolean },
+function readSibling(
+  actors: ActorIndex,
+  layout: {
+    readonly hasOperation: boolean;
+    readonly expires: boolean;
+    readonly isSingleSibling: boolean;
+  },
 ): Sibling {
-  const dot = takeDot(actors);
-  const time = reader.number();
-  const operation = has.hasOperation ? takeOperation() : undefined;
-  const expiresAt = has.expires ? reader.number() : 0;
-  const value = reader.bytes(has.isAlone ? reader.left : reader.number());
+  const dot = readDot(actors);
+  const time = reader.varint();
+  const operation = layout.hasOperation ? readOperation() : undefined;
+  const expiresAt = layout.expires ? reader.varint() : 0;
+  const value = reader.bytes(layout.isSingleSibling ? reader.remaining : reader.varint());
   return { dot, operation, time, expiresAt, value };
 }
 
-function takeDot(actors: ActorNumbers): Dot {
-  const actor = takeActor(actors);
-  return { actor, counter: reader.number() };
+function readDot(actors: ActorIndex): Dot {
+  const actor = readActor(actors);
+  return { actor, counter: reader.varint() };
 }
 
-function takeOperation(): Operation {
-  const first = reader.number();
-  const retried = first % 2 === 1;
-  return { at: (first - (first % 2)) / 2, nonce: reader.word(), retried };
+function readOperation(): Operation {
+  const packed = reader.varint();
+  const retried = packed % 2 === 1;
+  return { at: (packed - (packed % 2)) / 2, nonce: reader.u32(), retried };
 }
 
-function takeActor(actors: ActorNumbers): string {
-  const index = reader.number();
+function readActor(actors: ActorIndex): string {
+  const index = reader.varint();
   const actor = actors.actorAt(index);
   if (actor === undefined) reader.fail(`unknown actor index ${index}`);
   return actor ?? "";

@@ -15,36 +15,36 @@ import {
 import type { Partition } from "../core/base/ids.ts";
 import { digestOf } from "../core/versions/digest.ts";
 import {
-  type KeyRange,
-  keyIn,
+  decodeHintTarget,
+  decodeRecordKey,
+  type EngineKeyRange,
   kindHint,
   rangeOfKind,
   rangeOfPartition,
-  targetIn,
 } from "./keyspace.ts";
 import type { StoreContext } from "./store-context.ts";
 
-export interface RecountParts extends StoreContext {
+export interface StartupScanDeps extends StoreContext {
   onDamage(partition: Partition | undefined, error: unknown): void;
 }
 
 /** Small enough that one batch blocks the event loop for well under 1 ms. */
-const pairsAtOnce = 128;
+const scanBatchSize = 128;
 const shortageRetryMs = 100;
 
-export class Recount {
-  readonly #parts: RecountParts;
+export class StartupScan {
+  readonly #deps: StartupScanDeps;
   #isStopped = false;
   /** Resolves when the hints are counted. Never rejects. */
   readonly hintsCounted: Promise<void>;
   /** Resolves when the scan finishes or is stopped. Never rejects. */
   readonly done: Promise<void>;
 
-  constructor(parts: RecountParts) {
-    this.#parts = parts;
-    const snapshot = parts.engine.snapshot();
+  constructor(deps: StartupScanDeps) {
+    this.#deps = deps;
+    const snapshot = deps.engine.snapshot();
     this.hintsCounted = this.#countHints(snapshot);
-    this.done = this.hintsCounted.then(() => this.#makeTrees(snapshot));
+    this.done = this.hintsCounted.then(() => this.#buildTrees(snapshot));
   }
 
   stop(): void {
@@ -52,56 +52,68 @@ export class Recount {
   }
 
   async #countHints(snapshot: Snapshot): Promise<void> {
-    const { hints, onDamage } = this.#parts;
+    const { hints, onDamage } = this.#deps;
     try {
-      await this.#each(rangeOfKind(kindHint), snapshot, ([engineKey, record]) => {
-        hints.changed(targetIn(engineKey), { engineKey, before: 0, after: record.length });
+      await this.#scanRange(rangeOfKind(kindHint), snapshot, ([engineKey, record]) => {
+        hints.recordChange(decodeHintTarget(engineKey), {
+          engineKey,
+          before: 0,
+          after: record.length,
+        });
       });
     } catch (error) {
-      if (!isClosed(error)) onDamage(undefined, error);
+      if (!isEngineClosedError(error)) onDamage(undefined, error);
     }
   }
 
-  async #makeTrees(snapshot: Snapshot): Promise<void> {
-    const { partitions, trees } = this.#parts;
+  async #buildTrees(snapshot: Snapshot): Promise<void> {
+    const { partitions, trees } = this.#deps;
     for (let partition = 0; partition < partitions && !this.#isStopped; partition++) {
-      await this.#makeTree(partition, snapshot);
-      if (!this.#isStopped) trees.readyBelow(partition + 1);
+      await this.#buildTree(partition, snapshot);
+      if (!this.#isStopped) trees.setScannedCount(partition + 1);
     }
     // This is safe even if the engine has already closed.
     await snapshot.close();
   }
 
-  async #makeTree(partition: Partition, snapshot: Snapshot): Promise<void> {
-    const { partitions, trees, census, decode, onDamage } = this.#parts;
-    const damage = (error: unknown): void => {
-      if (isClosed(error)) return;
-      trees.damaged(partition);
+  async #buildTree(partition: Partition, snapshot: Snapshot): Promise<void> {
+    const { partitions, trees, gcStats, decode, onDamage } = this.#deps;
+    const reportDamage = (error: unknown): void => {
+      if (isEngineClosedError(error)) return;
+      trees.markDamaged(partition);
       onDamage(partition, error);
     };
     try {
-      await this.#each(rangeOfPartition(partition, partitions), snapshot, ([engineKey, record]) => {
-        const key = keyIn(engineKey);
-        try {
-          const versions = decode(record);
-          if (key === undefined) return;
-          trees.replace(key, undefined, digestOf(versions));
-          census.changed(key, undefined, versions);
-        } catch (error) {
-          damage(error);
-        }
-      });
+      await this.#scanRange(
+        rangeOfPartition(partition, partitions),
+        snapshot,
+        ([engineKey, record]) => {
+          const key = decodeRecordKey(engineKey);
+          try {
+            const versions = decode(record);
+            if (key === undefined) return;
+            trees.replace(key, undefined, digestOf(versions));
+            gcStats.recordChange(key, undefined, versions);
+          } catch (error) {
+            reportDamage(error);
+          }
+        },
+      );
     } catch (error) {
-      damage(error);
+      reportDamage(error);
     }
   }
 
-  async #each(range: KeyRange, snapshot: Snapshot, onPair: (pair: Pair) => void): Promise<void> {
+  async #scanRange(
+    range: EngineKeyRange,
+    snapshot: Snapshot,
+    onPair: (pair: Pair) => void,
+  ): Promise<void> {
     let last: Uint8Array | undefined;
     while (!this.#isStopped) {
       const rest = last === undefined ? range : { gt: last, lt: range.lt };
       try {
-        return await this.#drain(this.#parts.engine.scan({ ...rest, snapshot }), (pair) => {
+        return await this.#drain(this.#deps.engine.scan({ ...rest, snapshot }), (pair) => {
           last = pair[0];
           onPair(pair);
         });
@@ -116,9 +128,9 @@ export class Recount {
   async #drain(scan: Scan, onPair: (pair: Pair) => void): Promise<void> {
     try {
       while (!this.#isStopped) {
-        const pairs = await scan.nextMany(pairsAtOnce);
+        const pairs = await scan.nextMany(scanBatchSize);
         for (const pair of pairs) onPair(pair);
-        if (pairs.length < pairsAtOnce) break;
+        if (pairs.length < scanBatchSize) break;
       }
     } finally {
       await scan.close();
@@ -126,6 +138,6 @@ export class Recount {
   }
 }
 
-function isClosed(error: unknown): boolean {
+function isEngineClosedError(error: unknown): boolean {
   return isEngineError(error, "CLOSED");
 }

@@ -8,27 +8,28 @@ import { savedRingVersion } from "../core/base/protocol-version.ts";
 import { ClusterError } from "../errors.ts";
 import { kindMeta, metaKey } from "./keyspace.ts";
 
-const name = "store";
-const mark = "everwrite-store";
+const formatRecordName = "store";
+const magic = "everwrite-store";
 /** The store version under cluster protocol 1, which release 0.1.0 reads. */
 const versionMin = 2;
 /** The store version under cluster protocol 2. Only the saved ring differs. */
 const versionMax = 3;
 
-export type Format =
+export type StoreFormat =
   | { readonly kind: "store" }
   /** The engine contains at most node metadata. */
   | { readonly kind: "empty" }
   | { readonly kind: "other" }
   | { readonly kind: "other-version"; readonly version: string };
 
-export async function formatOf(engine: Engine): Promise<Format> {
-  const found = await engine.get(metaKey(name));
+export async function detectStoreFormat(engine: Engine): Promise<StoreFormat> {
+  const found = await engine.get(metaKey(formatRecordName));
   if (found !== undefined) {
-    const [first, second] = new TextDecoder().decode(found).split(" ");
-    if (first !== mark) return { kind: "other" };
-    if (second === String(versionMin) || second === String(versionMax)) return { kind: "store" };
-    return { kind: "other-version", version: `${second}` };
+    const [foundMagic, foundVersion] = new TextDecoder().decode(found).split(" ");
+    if (foundMagic !== magic) return { kind: "other" };
+    if (foundVersion === String(versionMin) || foundVersion === String(versionMax))
+      return { kind: "store" };
+    return { kind: "other-version", version: `${foundVersion}` };
   }
   // Skip metadata: the server may save the node's identity and ring before the format record.
   const scan = engine.scan({ gte: Uint8Array.of(kindMeta + 1), limit: 1, values: false });
@@ -39,22 +40,22 @@ export async function formatOf(engine: Engine): Promise<Format> {
 
 /** Whether the engine holds a node's data, which only a node may modify. */
 export async function isNodeDirectory(engine: Engine): Promise<boolean> {
-  const { kind } = await formatOf(engine);
+  const { kind } = await detectStoreFormat(engine);
   return kind === "store" || kind === "other-version";
 }
 
 /** Writes the format record to an empty engine. Rejects other data or an unsupported version. */
-export async function checkFormat(engine: Engine): Promise<void> {
-  const format = await formatOf(engine);
+export async function ensureStoreFormat(engine: Engine): Promise<void> {
+  const format = await detectStoreFormat(engine);
   if (format.kind === "empty") {
-    await engine.put(metaKey(name), `${mark} ${versionMin}`, { sync: true });
+    await engine.put(metaKey(formatRecordName), `${magic} ${versionMin}`, { sync: true });
   } else if (format.kind === "other") {
     throw new ClusterError(
       "DATA_DIR_INVALID",
       "the directory contains an embedded database, not node data; use another directory, and " +
         "copy the data with kvctl export and import",
     );
-  } else if (format.kind === "other-version") throw refusalOf(format.version);
+  } else if (format.kind === "other-version") throw unsupportedVersionError(format.version);
 }
 
 /**
@@ -65,11 +66,11 @@ export function ringWrites(ring: Uint8Array): Parameters<Engine["batch"]>[0] {
   const version = savedRingVersion(ring) === 1 ? versionMin : versionMax;
   return [
     { type: "put", key: metaKey("ring"), value: ring },
-    { type: "put", key: metaKey(name), value: `${mark} ${version}` },
+    { type: "put", key: metaKey(formatRecordName), value: `${magic} ${version}` },
   ];
 }
 
-export function refusalOf(found: string): ClusterError {
+export function unsupportedVersionError(found: string): ClusterError {
   const message = `the store has version ${found}; this release reads ${versionMin}-${versionMax}`;
   if (!(Number(found) < versionMin)) return new ClusterError("FORMAT_TOO_NEW", message);
   const advice = "export the data with the release that wrote it, and import it into a new cluster";

@@ -15,21 +15,27 @@ import { applyWatermark } from "../core/versions/gc-watermark.ts";
 import { merge, noVersions, type Versions } from "../core/versions/versions.ts";
 import { ClusterError } from "../errors.ts";
 import { ActorTable } from "./actor-table.ts";
-import { Incarnations } from "./dot-allocator.ts";
-import { Census } from "./gc-statistics.ts";
-import { Floors } from "./gc-watermarks.ts";
+import { DotAllocator } from "./dot-allocator.ts";
+import { GcStatistics } from "./gc-statistics.ts";
+import { GcWatermarks } from "./gc-watermarks.ts";
 import { HintCounts } from "./hint-counts.ts";
-import { keyIn, metaKey, own, rangeOfPartition } from "./keyspace.ts";
-import { Trees } from "./merkle-trees.ts";
-import { Answers, type Done, failureOf, isFatal, StoreError } from "./outcomes.ts";
-import { Pages } from "./pages.ts";
-import { Flights } from "./pending-writes.ts";
-import { Copies } from "./record-store.ts";
-import { Recount } from "./startup-scan.ts";
+import { decodeRecordKey, metaKey, rangeOfPartition, selfTarget } from "./keyspace.ts";
+import { MerkleTrees } from "./merkle-trees.ts";
+import {
+  isFatal,
+  type OutcomeCallback,
+  OutcomeQueue,
+  StoreError,
+  toFailedOutcome,
+} from "./outcomes.ts";
+import { PageReader } from "./pages.ts";
+import { CommitTracker } from "./pending-writes.ts";
+import { RecordStore } from "./record-store.ts";
+import { StartupScan } from "./startup-scan.ts";
 import type { StoreContext } from "./store-context.ts";
-import { checkFormat, ringWrites } from "./store-format.ts";
-import { Cleanups } from "./tombstone-gc.ts";
-import { Writes } from "./writes.ts";
+import { ensureStoreFormat, ringWrites } from "./store-format.ts";
+import { StoreGc } from "./tombstone-gc.ts";
+import { StoreWriter } from "./writes.ts";
 
 export interface StoreOptions {
   /** The caller opens and closes the engine. The store needs exclusive use of it. */
@@ -53,41 +59,41 @@ export interface StoreOptions {
 }
 
 /** Kinds of work that `#run` handles with callbacks instead of promises. */
-type Brief =
+type CallbackWorkKind =
   | ("read" | "write" | "merge" | "keep-hints" | "drop-hints")
   | ("tree" | "occupied" | "renew-actor" | "survey-rounds" | "read-floor");
 
 const hintBytesDefault = 1 << 30;
-const removedAtOnce = 256;
+const dropBatchSize = 256;
 /** Hints take no part in tombstone GC, so they count as older than every GC round. */
-const anyRound = 0;
+const hintGcRound = 0;
 
 export class Store {
   /** Partitions whose data is being removed. */
   readonly #dropping = new Set<Partition>();
   readonly #context: StoreContext;
-  readonly #answers = new Answers();
+  readonly #outcomes = new OutcomeQueue();
   readonly #checkpoint: StoreOptions["checkpoint"];
-  readonly #cleanups: Cleanups;
-  readonly #copies: Copies;
-  readonly #writes: Writes;
-  readonly #pages: Pages;
-  readonly #recount: Recount;
+  readonly #gc: StoreGc;
+  readonly #records: RecordStore;
+  readonly #writes: StoreWriter;
+  readonly #pages: PageReader;
+  readonly #startupScan: StartupScan;
   /** Resolves when the startup scan has finished and interrupted GC sweeps are rescheduled. */
-  readonly #whole: Promise<void>;
+  readonly #startupDone: Promise<void>;
   readonly #onFatal: (error: unknown) => void;
   #hasFailed = false;
   #isClosed = false;
 
   /** Rejects if the engine contains an embedded database or an unsupported store version. */
   static async open(options: StoreOptions): Promise<Store> {
-    await checkFormat(options.engine);
+    await ensureStoreFormat(options.engine);
     const { engine, partitions } = options;
     const actors = await ActorTable.load(engine);
-    return new Store(options, actors, await Floors.load(engine, actors, partitions));
+    return new Store(options, actors, await GcWatermarks.load(engine, actors, partitions));
   }
 
-  private constructor(options: StoreOptions, actors: ActorTable, floors: Floors) {
+  private constructor(options: StoreOptions, actors: ActorTable, watermarks: GcWatermarks) {
     const { engine, partitions, newActor, vectorEntriesMax } = options;
     const { onDamage = () => {}, onFatal = () => {} } = options;
     assert(Number.isInteger(Math.log2(partitions)), "partition count must be a power of two");
@@ -96,59 +102,62 @@ export class Store {
     const context: StoreContext = {
       engine,
       partitions,
-      floors,
-      incarnations: new Incarnations(newActor, partitions),
-      trees: new Trees(partitions),
-      census: new Census(partitions),
+      watermarks,
+      dotAllocator: new DotAllocator(newActor, partitions),
+      trees: new MerkleTrees(partitions),
+      gcStats: new GcStatistics(partitions),
       hints: new HintCounts(options.hintBytesMax ?? hintBytesDefault, partitions),
-      decode: (record) => this.#copies.decode(record),
+      decode: (record) => this.#records.decode(record),
     };
     this.#context = context;
-    const flights = new Flights((error) => this.#failed(error));
+    const commits = new CommitTracker((error) => this.#reportIfFatal(error));
     const keepTimes = vectorEntriesMax !== undefined;
-    this.#copies = new Copies({ actors, flights, keepTimes, ...context });
-    const [copies, answers] = [this.#copies, this.#answers];
-    this.#writes = new Writes({ vectorEntriesMax, copies, answers, ...context });
-    this.#pages = new Pages(context);
-    this.#recount = new Recount({ onDamage, ...context });
-    this.#cleanups = new Cleanups({
+    this.#records = new RecordStore({ actors, commits, keepTimes, ...context });
+    const [records, outcomes] = [this.#records, this.#outcomes];
+    this.#writes = new StoreWriter({ vectorEntriesMax, records, outcomes, ...context });
+    this.#pages = new PageReader(context);
+    this.#startupScan = new StartupScan({ onDamage, ...context });
+    this.#gc = new StoreGc({
       writes: this.#writes,
-      hintsCounted: this.#recount.hintsCounted,
+      hintsCounted: this.#startupScan.hintsCounted,
       isClosed: () => this.#isClosed,
-      onFailure: (error) => this.#failed(error),
+      onFailure: (error) => this.#reportIfFatal(error),
       ...context,
     });
-    this.#whole = this.#recount.done.then(() => this.#cleanups.resume());
+    this.#startupDone = this.#startupScan.done.then(() => this.#gc.resume());
   }
 
   /** Calls `done` once, except that an accepted `write` first reports `written` as well. */
-  run(work: StoreWork, done: Done): void {
+  run(work: StoreWork, done: OutcomeCallback): void {
     if (this.#isClosed) {
-      this.#answers.give(done, failureOf(new StoreError("CLOSED", "the store is closed")));
+      this.#outcomes.deliver(
+        done,
+        toFailedOutcome(new StoreError("CLOSED", "the store is closed")),
+      );
       return;
     }
     try {
       this.#run(work, done);
     } catch (error) {
-      this.#answers.give(done, failureOf(error));
+      this.#outcomes.deliver(done, toFailedOutcome(error));
     }
   }
 
   /** Resolves when the startup scan has finished. */
   ready(): Promise<void> {
-    return this.#recount.done;
+    return this.#startupScan.done;
   }
 
   /** Rejects new work and waits for pending writes and GC. The engine stays open. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    this.#recount.stop();
-    await this.#whole;
-    await this.#cleanups.idle();
-    await this.#copies.idle();
+    this.#startupScan.stop();
+    await this.#startupDone;
+    await this.#gc.idle();
+    await this.#records.idle();
   }
 
-  #run(work: StoreWork, done: Done): void {
+  #run(work: StoreWork, done: OutcomeCallback): void {
     switch (work.kind) {
       case "read":
         this.#read(work.key, work.targets, done);
@@ -160,7 +169,7 @@ export class Store {
         this.#writes.merge(work, done);
         return;
       case "keep-hints":
-        this.#writes.keepHints(work, done);
+        this.#writes.storeHints(work, done);
         return;
       case "drop-hints":
         this.#writes.dropHints(work, done);
@@ -168,46 +177,46 @@ export class Store {
       case "renew-actor":
         // The node holds the partition again. Cancel any drop, which would delete new writes.
         this.#dropping.delete(work.partition);
-        this.#context.incarnations.renew(work.partition, []);
-        this.#answers.give(done, { kind: "durable" });
+        this.#context.dotAllocator.renew(work.partition, []);
+        this.#outcomes.deliver(done, { kind: "durable" });
         return;
       case "tree":
-        this.#answers.give(
+        this.#outcomes.deliver(
           done,
-          this.#context.trees.answer(work, this.#context.floors.of(work.partition).round),
+          this.#context.trees.readHashes(work, this.#context.watermarks.get(work.partition).round),
         );
         return;
       case "occupied":
-        this.#answers.give(done, this.#context.trees.occupied(work.partition));
+        this.#outcomes.deliver(done, this.#context.trees.occupiedLeaves(work.partition));
         return;
       case "survey-rounds":
-        this.#answers.give(done, this.#cleanups.survey());
+        this.#outcomes.deliver(done, this.#gc.listGcStates());
         return;
       case "read-floor":
-        this.#answers.give(done, this.#cleanups.readFloor(work));
+        this.#outcomes.deliver(done, this.#gc.readWatermark(work));
         return;
       default:
-        this.#lengthy(work).then(
-          (outcome) => this.#answers.give(done, outcome),
-          (error: unknown) => this.#answers.give(done, failureOf(error)),
+        this.#runAsync(work).then(
+          (outcome) => this.#outcomes.deliver(done, outcome),
+          (error: unknown) => this.#outcomes.deliver(done, toFailedOutcome(error)),
         );
     }
   }
 
-  #lengthy(work: Exclude<StoreWork, { kind: Brief }>): Promise<StoreOutcome> {
+  #runAsync(work: Exclude<StoreWork, { kind: CallbackWorkKind }>): Promise<StoreOutcome> {
     switch (work.kind) {
       case "read-hints":
         return this.#pages.hints(work);
       case "count-hints":
         return this.#countHints();
       case "measure":
-        return this.#measure();
+        return this.#measureSize();
       case "checkpoint":
-        return this.#makeCheckpoint(work.name);
+        return this.#createCheckpoint(work.name);
       case "leaf":
         return this.#pages.leaf(work);
       case "by-token":
-        return this.#pages.byToken(work);
+        return this.#pages.readByToken(work);
       case "list":
         return this.#pages.list(work);
       case "load-meta":
@@ -217,40 +226,40 @@ export class Store {
       case "drop-partition":
         return this.#dropPartition(work.partition);
       case "cut":
-        return this.#cleanups.cut(work);
+        return this.#gc.readCut(work);
       case "loose":
-        return this.#cleanups.loose(work);
+        return this.#gc.checkPendingHandoff(work);
       case "promise":
-        return this.#cleanups.promise(work);
+        return this.#gc.promiseRound(work);
       case "raise-floor":
-        return this.#cleanups.raise(work);
+        return this.#gc.installWatermark(work);
       default:
         return unreachable(work);
     }
   }
 
-  #read(key: Key, targets: readonly NodeId[], done: Done): void {
+  #read(key: Key, targets: readonly NodeId[], done: OutcomeCallback): void {
     const isOwn = targets.length === 0;
-    const floor = this.#context.floors.of(partitionOf(key, this.#context.partitions));
-    const round = isOwn ? floor.round : anyRound;
-    const found = isOwn ? this.#copies.read(key, own) : this.#readHints(key, targets);
+    const watermark = this.#context.watermarks.get(partitionOf(key, this.#context.partitions));
+    const round = isOwn ? watermark.round : hintGcRound;
+    const found = isOwn ? this.#records.read(key, selfTarget) : this.#readHints(key, targets);
     found.then(
-      (held) => {
-        const versions = isOwn ? applyWatermark(held, floor) : held;
-        this.#answers.give(done, { kind: "versions", versions, round });
+      (stored) => {
+        const versions = isOwn ? applyWatermark(stored, watermark) : stored;
+        this.#outcomes.deliver(done, { kind: "versions", versions, round });
       },
-      (error: unknown) => this.#answers.give(done, failureOf(error)),
+      (error: unknown) => this.#outcomes.deliver(done, toFailedOutcome(error)),
     );
   }
 
   async #readHints(key: Key, targets: readonly NodeId[]): Promise<Versions> {
     let versions = noVersions;
-    for (const target of targets) versions = merge(versions, await this.#copies.read(key, target));
+    for (const target of targets) versions = merge(versions, await this.#records.read(key, target));
     return versions;
   }
 
   /** Includes hints, because measuring only the data range would require sorting a memtable. */
-  async #measure(): Promise<StoreOutcome> {
+  async #measureSize(): Promise<StoreOutcome> {
     const { levels, memtableBytes, diskFull } = this.#context.engine.stats();
     return {
       kind: "measured",
@@ -260,20 +269,20 @@ export class Store {
   }
 
   /** The checkpoint includes every write acknowledged before this call. */
-  async #makeCheckpoint(name: string): Promise<StoreOutcome> {
+  async #createCheckpoint(name: string): Promise<StoreOutcome> {
     if (this.#checkpoint === undefined) {
       throw new ClusterError("INVALID_ARGUMENT", "checkpoints are not enabled on this node");
     }
-    const made = await this.#checkpoint(name);
+    const checkpoint = await this.#checkpoint(name);
     let keys = 0;
     for (let partition = 0; partition < this.#context.partitions; partition++) {
-      keys += this.#context.census.of(partition).keys;
+      keys += this.#context.gcStats.get(partition).keys;
     }
-    return { kind: "checkpointed", ...made, keys };
+    return { kind: "checkpointed", ...checkpoint, keys };
   }
 
   async #countHints(): Promise<StoreOutcome> {
-    await this.#recount.hintsCounted;
+    await this.#startupScan.hintsCounted;
     return { kind: "counts", hints: this.#context.hints.list() };
   }
 
@@ -291,7 +300,7 @@ export class Store {
       if (name === "ring") await this.#context.engine.batch(ringWrites(bytes), options);
       else await this.#context.engine.put(metaKey(name), bytes, options);
     } catch (error) {
-      this.#failed(error);
+      this.#reportIfFatal(error);
       throw error;
     }
     return { kind: "durable" };
@@ -300,30 +309,32 @@ export class Store {
   /** Stops early if the node becomes a replica of the partition again. */
   async #dropPartition(partition: Partition): Promise<StoreOutcome> {
     this.#dropping.add(partition);
-    this.#context.incarnations.renew(partition, []);
-    const isMeant = (): boolean => this.#dropping.has(partition);
+    this.#context.dotAllocator.renew(partition, []);
+    const isStillDropping = (): boolean => this.#dropping.has(partition);
     const range = rangeOfPartition(partition, this.#context.partitions);
     const scan = this.#context.engine.scan({ ...range, values: false });
     try {
-      while (isMeant()) {
-        const pairs = await scan.nextMany(removedAtOnce);
+      while (isStillDropping()) {
+        const pairs = await scan.nextMany(dropBatchSize);
         const keys = pairs
-          .map(([engineKey]) => keyIn(engineKey))
+          .map(([engineKey]) => decodeRecordKey(engineKey))
           .filter((key) => key !== undefined);
-        const failure = await new Promise((resolve) => this.#writes.remove(keys, isMeant, resolve));
-        if (failure !== undefined) return failureOf(failure);
-        if (pairs.length < removedAtOnce) break;
+        const failure = await new Promise((resolve) =>
+          this.#writes.remove(keys, isStillDropping, resolve),
+        );
+        if (failure !== undefined) return toFailedOutcome(failure);
+        if (pairs.length < dropBatchSize) break;
       }
-      if (isMeant()) await this.#context.floors.forget(partition);
+      if (isStillDropping()) await this.#context.watermarks.remove(partition);
     } finally {
       this.#dropping.delete(partition);
       await scan.close();
     }
-    this.#context.incarnations.renew(partition, []);
+    this.#context.dotAllocator.renew(partition, []);
     return { kind: "durable" };
   }
 
-  #failed(error: unknown): void {
+  #reportIfFatal(error: unknown): void {
     if (this.#hasFailed || !isFatal(error)) return;
     this.#hasFailed = true;
     this.#onFatal(error);

@@ -22,195 +22,213 @@ import {
   noVersions,
   type Versions,
 } from "../core/versions/versions.ts";
-import type { Line } from "./key-queue.ts";
-import { own } from "./keyspace.ts";
-import { type Answers, type Done, failureOf, StoreError } from "./outcomes.ts";
-import type { Landing } from "./pending-writes.ts";
-import type { Copies } from "./record-store.ts";
+import type { KeyState } from "./key-queue.ts";
+import { selfTarget } from "./keyspace.ts";
+import {
+  type OutcomeCallback,
+  type OutcomeQueue,
+  StoreError,
+  toFailedOutcome,
+} from "./outcomes.ts";
+import type { CommitCallback } from "./pending-writes.ts";
+import type { RecordStore } from "./record-store.ts";
 import type { StoreContext } from "./store-context.ts";
 
-export interface WritesParts extends StoreContext {
-  readonly copies: Copies;
-  readonly answers: Answers;
+export interface StoreWriterDeps extends StoreContext {
+  readonly records: RecordStore;
+  readonly outcomes: OutcomeQueue;
   /** Longer version vectors lose their oldest entries. Undefined means no limit. */
   readonly vectorEntriesMax: number | undefined;
 }
 
 const noChanges: readonly Change[] = [];
-const ownOnly: readonly NodeId[] = [own];
+const selfOnly: readonly NodeId[] = [selfTarget];
 /** Hints take no part in tombstone GC, so they count as older than every GC round. */
-const anyRound = 0;
+const hintGcRound = 0;
 
-export class Writes {
-  readonly #parts: WritesParts;
+export class StoreWriter {
+  readonly #deps: StoreWriterDeps;
 
-  constructor(parts: WritesParts) {
-    this.#parts = parts;
+  constructor(deps: StoreWriterDeps) {
+    this.#deps = deps;
   }
 
-  write(work: StoreWorkOf<"write">, done: Done): void {
+  write(work: StoreWorkOf<"write">, done: OutcomeCallback): void {
     const { key, targets } = work;
-    this.#parts.copies.add({
+    this.#deps.records.enqueue({
       key,
-      targets: targets.length === 0 ? ownOnly : targets,
-      act: (line) => this.#coordinate(line, work, done),
-      fail: (error) => this.#parts.answers.give(done, failureOf(error)),
+      targets: targets.length === 0 ? selfOnly : targets,
+      run: (state) => this.#applyClientWrite(state, work, done),
+      fail: (error) => this.#deps.outcomes.deliver(done, toFailedOutcome(error)),
     });
   }
 
-  merge({ entries, round }: StoreWorkOf<"merge">, done: Done): void {
+  merge({ entries, round }: StoreWorkOf<"merge">, done: OutcomeCallback): void {
     let changed = 0;
     let stale = 0;
-    const land = this.#landings(entries.length, done, () => ({ kind: "merged", changed, stale }));
+    const onCommit = this.#deliverAfter(entries.length, done, () => ({
+      kind: "merged",
+      changed,
+      stale,
+    }));
     for (const { key, versions } of entries) {
-      this.#parts.copies.add({
+      this.#deps.records.enqueue({
         key,
-        targets: ownOnly,
-        act: (line) => {
-          const fresh = this.#fresh(line, versions, round);
-          if (fresh !== versions) stale += 1;
-          if (this.#join(line, own, fresh)) changed += 1;
-          whenDurable(line, ownOnly, land);
+        targets: selfOnly,
+        run: (state) => {
+          const filtered = this.#dropStale(state, versions, round);
+          if (filtered !== versions) stale += 1;
+          if (this.#mergeRecord(state, selfTarget, filtered)) changed += 1;
+          whenDurable(state, selfOnly, onCommit);
         },
-        fail: land,
+        fail: onCommit,
       });
     }
   }
 
-  keepHints({ targets, entry }: StoreWorkOf<"keep-hints">, done: Done): void {
-    const { copies } = this.#parts;
-    const land = this.#landings(1, done, () => ({ kind: "durable" }));
-    copies.add({
+  storeHints({ targets, entry }: StoreWorkOf<"keep-hints">, done: OutcomeCallback): void {
+    const { records } = this.#deps;
+    const onCommit = this.#deliverAfter(1, done, () => ({ kind: "durable" }));
+    records.enqueue({
       key: entry.key,
       targets,
-      act: (line) => {
-        this.#checkRoom(targets);
-        for (const target of targets) this.#join(line, target, entry.versions);
-        whenDurable(line, targets, land);
+      run: (state) => {
+        this.#checkHintCapacity(targets);
+        for (const target of targets) this.#mergeRecord(state, target, entry.versions);
+        whenDurable(state, targets, onCommit);
       },
-      fail: land,
+      fail: onCommit,
     });
   }
 
-  dropHints({ target, entries }: StoreWorkOf<"drop-hints">, done: Done): void {
-    const land = this.#landings(entries.length, done, () => ({ kind: "durable" }));
+  dropHints({ target, entries }: StoreWorkOf<"drop-hints">, done: OutcomeCallback): void {
+    const onCommit = this.#deliverAfter(entries.length, done, () => ({ kind: "durable" }));
     for (const { key, digest } of entries) {
-      const isSent = (held: Versions): boolean => isSameHash(digestOf(held), digest);
-      this.#drop(key, target, isSent, land);
+      const isUnchanged = (stored: Versions): boolean => isSameHash(digestOf(stored), digest);
+      this.#deleteIf(key, target, isUnchanged, onCommit);
     }
   }
 
   /** Applies `change` to the data records of `keys`. */
   rewrite(keys: readonly Key[], change: (versions: Versions) => Versions): Promise<void> {
-    const { copies } = this.#parts;
+    const { records } = this.#deps;
     return new Promise((resolve, reject) => {
-      const land = afterAll(keys.length, (failure) => {
+      const onCommit = countdown(keys.length, (failure) => {
         if (failure === undefined) resolve();
         else reject(failure);
       });
-      const act = (line: Line): void => {
-        const cell = line.cellOf(own);
-        const changed = change(cell.versions);
-        if (changed !== cell.versions) copies.write(line, cell, changed);
-        whenDurable(line, ownOnly, land);
+      const run = (state: KeyState): void => {
+        const cached = state.recordFor(selfTarget);
+        const changed = change(cached.versions);
+        if (changed !== cached.versions) records.write(state, cached, changed);
+        whenDurable(state, selfOnly, onCommit);
       };
-      for (const key of keys) copies.add({ key, targets: ownOnly, act, fail: land });
+      for (const key of keys) records.enqueue({ key, targets: selfOnly, run, fail: onCommit });
     });
   }
 
   /** Deletes the data records of `keys`, checking `shouldDelete` just before each one. */
-  remove(keys: readonly Key[], isMeant: () => boolean, landed: Landing): void {
-    const land = afterAll(keys.length, landed);
-    for (const key of keys) this.#drop(key, own, isMeant, land);
+  remove(keys: readonly Key[], shouldDelete: () => boolean, onDone: CommitCallback): void {
+    const onCommit = countdown(keys.length, onDone);
+    for (const key of keys) this.#deleteIf(key, selfTarget, shouldDelete, onCommit);
   }
 
-  #coordinate(line: Line, work: StoreWorkOf<"write">, done: Done): void {
-    const { answers, floors, incarnations, partitions, vectorEntriesMax } = this.#parts;
+  #applyClientWrite(state: KeyState, work: StoreWorkOf<"write">, done: OutcomeCallback): void {
+    const { outcomes, watermarks, dotAllocator, partitions, vectorEntriesMax } = this.#deps;
     const { key, context, change, olderChanges = noChanges, targets } = work;
-    const copies = targets.length === 0 ? ownOnly : targets;
-    if (targets.length > 0) this.#checkRoom(targets);
+    const recordTargets = targets.length === 0 ? selfOnly : targets;
+    if (targets.length > 0) this.#checkHintCapacity(targets);
     const partition = partitionOf(key, partitions);
-    const floor = floors.of(partition);
-    const held = currentOf(line, copies);
+    const watermark = watermarks.get(partition);
+    const stored = mergedVersions(state, recordTargets);
     // Peers assume that versions sent with a GC round already have that round's watermark applied.
-    const current = targets.length === 0 ? applyWatermark(held, floor) : held;
-    const round = targets.length === 0 ? floor.round : anyRound;
+    const current = targets.length === 0 ? applyWatermark(stored, watermark) : stored;
+    const round = targets.length === 0 ? watermark.round : hintGcRound;
     let base = current;
     for (const older of olderChanges) {
-      base = applyWrite(base, context, incarnations.next(partition, targets), older).versions;
+      base = applyWrite(base, context, dotAllocator.next(partition, targets), older).versions;
     }
-    const written = applyWrite(base, context, incarnations.next(partition, targets), change);
+    const written = applyWrite(base, context, dotAllocator.next(partition, targets), change);
     let { versions } = written;
     const siblings = versions.siblings.length;
     // A write that leaves only its own values is exempt, so any exported set can be imported.
     if (siblings > 1 + olderChanges.length && siblings > current.siblings.length) {
       const bytes = versions.siblings.reduce((sum, { value }) => sum + value.length, 0);
       if (siblings > work.siblingsMax || bytes > work.siblingBytesMax) {
-        answers.give(done, { kind: "too-many-siblings", siblings, bytes });
+        outcomes.deliver(done, { kind: "too-many-siblings", siblings, bytes });
         return;
       }
     }
     if (vectorEntriesMax !== undefined) {
       versions = { ...versions, vector: truncate(versions.vector, vectorEntriesMax) };
     }
-    for (const target of copies) {
-      const cell = line.cellOf(target);
-      if (!isNoOpMerge(cell.versions, versions)) this.#parts.copies.write(line, cell, versions);
+    for (const target of recordTargets) {
+      const cached = state.recordFor(target);
+      if (!isNoOpMerge(cached.versions, versions))
+        this.#deps.records.write(state, cached, versions);
     }
     const { isDuplicate, context: seen } = written;
-    answers.give(done, { kind: "written", versions, context: seen, isDuplicate, round });
-    whenDurable(line, copies, (failure) => {
+    outcomes.deliver(done, { kind: "written", versions, context: seen, isDuplicate, round });
+    whenDurable(state, recordTargets, (failure) => {
       if (failure === undefined) {
-        answers.give(done, { kind: "durable" });
+        outcomes.deliver(done, { kind: "durable" });
         return;
       }
       // Peers may have received the dot that this node failed to store, so stop using its actor.
-      incarnations.renew(partition, targets);
-      answers.give(done, failureOf(failure));
+      dotAllocator.renew(partition, targets);
+      outcomes.deliver(done, toFailedOutcome(failure));
     });
   }
 
   /** Filters versions from an older GC round, so that collected values cannot reappear. */
-  #fresh(line: Line, versions: Versions, round: number): Versions {
-    const guard = this.#parts.floors.guard(partitionOf(line.key, this.#parts.partitions));
-    if (round >= guard.round) return versions;
-    return dropStaleSiblings(versions, line.cellOf(own).versions, guard);
+  #dropStale(state: KeyState, versions: Versions, round: number): Versions {
+    const watermark = this.#deps.watermarks.pendingOrCurrent(
+      partitionOf(state.key, this.#deps.partitions),
+    );
+    if (round >= watermark.round) return versions;
+    return dropStaleSiblings(versions, state.recordFor(selfTarget).versions, watermark);
   }
 
   /** Returns true if the record changed. */
-  #join(line: Line, target: NodeId, versions: Versions): boolean {
-    const cell = line.cellOf(target);
-    const joined = merge(cell.versions, versions);
-    const merged = target === own ? applyWatermark(joined, this.#floorOf(line.key)) : joined;
-    if (isNoOpMerge(cell.versions, merged)) return false;
-    this.#parts.copies.write(line, cell, merged);
+  #mergeRecord(state: KeyState, target: NodeId, versions: Versions): boolean {
+    const cached = state.recordFor(target);
+    const joined = merge(cached.versions, versions);
+    const merged =
+      target === selfTarget ? applyWatermark(joined, this.#watermarkOf(state.key)) : joined;
+    if (isNoOpMerge(cached.versions, merged)) return false;
+    this.#deps.records.write(state, cached, merged);
     return true;
   }
 
-  #drop(key: Key, target: NodeId, isMeant: (held: Versions) => boolean, land: Landing): void {
-    const { copies, incarnations, partitions } = this.#parts;
-    copies.add({
+  #deleteIf(
+    key: Key,
+    target: NodeId,
+    shouldDelete: (stored: Versions) => boolean,
+    onCommit: CommitCallback,
+  ): void {
+    const { records, dotAllocator, partitions } = this.#deps;
+    records.enqueue({
       key,
       targets: [target],
-      act: (line) => {
-        const cell = line.cellOf(target);
-        if (!isEmpty(cell.versions) && isMeant(cell.versions)) {
-          copies.write(line, cell, noVersions);
+      run: (state) => {
+        const cached = state.recordFor(target);
+        if (!isEmpty(cached.versions) && shouldDelete(cached.versions)) {
+          records.write(state, cached, noVersions);
           const partition = partitionOf(key, partitions);
-          if (target !== own) incarnations.renewStandIns(partition, target);
+          if (target !== selfTarget) dotAllocator.renewFallbacks(partition, target);
         }
-        whenDurable(line, [target], land);
+        whenDurable(state, [target], onCommit);
       },
-      fail: land,
+      fail: onCommit,
     });
   }
 
-  #floorOf(key: Key): GcWatermark {
-    return this.#parts.floors.of(partitionOf(key, this.#parts.partitions));
+  #watermarkOf(key: Key): GcWatermark {
+    return this.#deps.watermarks.get(partitionOf(key, this.#deps.partitions));
   }
 
-  #checkRoom(targets: readonly NodeId[]): void {
-    const full = targets.find((target) => this.#parts.hints.isFull(target));
+  #checkHintCapacity(targets: readonly NodeId[]): void {
+    const full = targets.find((target) => this.#deps.hints.isFull(target));
     if (full === undefined) return;
     throw new StoreError(
       "HINTS_FULL",
@@ -218,38 +236,42 @@ export class Writes {
     );
   }
 
-  #landings(count: number, done: Done, outcome: () => Parameters<Done>[0]): Landing {
-    const { answers } = this.#parts;
-    return afterAll(count, (failure) => {
-      answers.give(done, failure === undefined ? outcome() : failureOf(failure));
+  #deliverAfter(
+    count: number,
+    done: OutcomeCallback,
+    outcome: () => Parameters<OutcomeCallback>[0],
+  ): CommitCallback {
+    const { outcomes } = this.#deps;
+    return countdown(count, (failure) => {
+      outcomes.deliver(done, failure === undefined ? outcome() : toFailedOutcome(failure));
     });
   }
 }
 
-function currentOf(line: Line, targets: readonly NodeId[]): Versions {
+function mergedVersions(state: KeyState, targets: readonly NodeId[]): Versions {
   let current = noVersions;
-  for (const target of targets) current = merge(current, line.cellOf(target).versions);
+  for (const target of targets) current = merge(current, state.recordFor(target).versions);
   return current;
 }
 
 /** Calls back when the latest writes of these records are durable or have failed. */
-function whenDurable(line: Line, targets: readonly NodeId[], landed: Landing): void {
-  const land = targets.length === 1 ? landed : afterAll(targets.length, landed);
+function whenDurable(state: KeyState, targets: readonly NodeId[], onDone: CommitCallback): void {
+  const onCommit = targets.length === 1 ? onDone : countdown(targets.length, onDone);
   for (const target of targets) {
-    const { flight } = line.cellOf(target);
-    if (flight === undefined) land(undefined);
-    else flight.onLanding(land);
+    const { pendingWrite } = state.recordFor(target);
+    if (pendingWrite === undefined) onCommit(undefined);
+    else pendingWrite.onComplete(onCommit);
   }
 }
 
 /** Returns a callback that invokes `onDone` on its `count`th call, with the first failure. */
-function afterAll(count: number, landed: Landing): Landing {
-  let left = count;
-  let first: unknown;
-  if (left === 0) landed(undefined);
+function countdown(count: number, onDone: CommitCallback): CommitCallback {
+  let remaining = count;
+  let firstFailure: unknown;
+  if (remaining === 0) onDone(undefined);
   return (failure) => {
-    first ??= failure;
-    left -= 1;
-    if (left === 0) landed(first);
+    firstFailure ??= failure;
+    remaining -= 1;
+    if (remaining === 0) onDone(firstFailure);
   };
 }

@@ -8,7 +8,7 @@ import type { Invocation } from "../../bin/lib/command.ts";
 import { openEngine } from "../../native-free-engine/index.ts";
 import { allVotesLostRecord } from "../../src/core/consensus/vote-recovery.ts";
 import { metaKey } from "../../src/store/keyspace.ts";
-import { checkFormat } from "../../src/store/store-format.ts";
+import { ensureStoreFormat } from "../../src/store/store-format.ts";
 
 const directories: string[] = [];
 afterEach(() => {
@@ -20,7 +20,7 @@ async function createDatabase({ isNode }: { readonly isNode: boolean }): Promise
   const directory = mkdtempSync(join(tmpdir(), "everwrite-salvaged-"));
   directories.push(directory);
   const engine = await openEngine(directory);
-  if (isNode) await checkFormat(engine);
+  if (isNode) await ensureStoreFormat(engine);
   for (const name of ["standing", "lives", "vote"]) await engine.put(metaKey(name), "as it was");
   for (let i = 0; i < 2_000; i++) await engine.put(`\u0003 key ${i}`, `value ${i}`);
   await engine.compact();

@@ -14,10 +14,10 @@ import { WireWriter } from "../../src/core/protocol/writer.ts";
 import { clusterCodes, isClusterError } from "../../src/errors.ts";
 import { decodeIdentity, encodeIdentity, newMacKey } from "../../src/server/membership/identity.ts";
 import { ActorTable } from "../../src/store/actor-table.ts";
-import { Floors } from "../../src/store/gc-watermarks.ts";
+import { GcWatermarks } from "../../src/store/gc-watermarks.ts";
 import { decodeRecord, encodeRecord } from "../../src/store/record.ts";
 import { RecordReader } from "../../src/store/record-io.ts";
-import { formatOf } from "../../src/store/store-format.ts";
+import { detectStoreFormat } from "../../src/store/store-format.ts";
 import { anyContext, anyMessageOf } from "../core/any-message.ts";
 import { type FuzzSample, mutateSample, type NumericField } from "./bytes-mutator.ts";
 import type { CaseGenerator, FuzzCase, FuzzTarget } from "./fuzzer.ts";
@@ -157,17 +157,17 @@ function recordCases(): CaseGenerator {
 /** Finds a record's varints by instrumenting RecordReader during `decode`. */
 function findRecordFields(bytes: Uint8Array, decode: () => unknown): readonly NumericField[] {
   const fields: NumericField[] = [];
-  const { number } = RecordReader.prototype;
-  RecordReader.prototype.number = function (this: RecordReader): number {
-    const at = bytes.length - this.left;
-    const value = number.call(this);
-    fields.push({ at, end: bytes.length - this.left, form: "varint" });
+  const { varint } = RecordReader.prototype;
+  RecordReader.prototype.varint = function (this: RecordReader): number {
+    const at = bytes.length - this.remaining;
+    const value = varint.call(this);
+    fields.push({ at, end: bytes.length - this.remaining, form: "varint" });
     return value;
   };
   try {
     decode();
   } finally {
-    RecordReader.prototype.number = number;
+    RecordReader.prototype.varint = varint;
   }
   return fields;
 }
@@ -188,9 +188,9 @@ function metadataCases(): CaseGenerator {
     // The metadata readers call only get().
     const engine = { get: async () => bytes } as Partial<Engine> as Engine;
     return bytesCase(bytes, async () => {
-      const { kind } = await formatOf(engine);
-      const watermarks = await Floors.load(engine, actors, 1);
-      return kind === "store" || watermarks.of(0).round > 0;
+      const { kind } = await detectStoreFormat(engine);
+      const watermarks = await GcWatermarks.load(engine, actors, 1);
+      return kind === "store" || watermarks.get(0).round > 0;
     });
   };
 }

@@ -8,7 +8,7 @@ import type { Engine } from "../../native-free-engine/index.ts";
 import { salvageDatabase } from "../../native-free-engine/repair/salvage.ts";
 import type { NodeId } from "../../src/core/base/ids.ts";
 import { type Random, seededRandom } from "../../src/core/base/random.ts";
-import { distrust } from "../../src/store/mark-incomplete.ts";
+import { markIncomplete } from "../../src/store/mark-incomplete.ts";
 import type { MemoryDisk } from "../support/memory-disk/disk.ts";
 import { EngineClock } from "./clocks.ts";
 import { SimCluster } from "./cluster.ts";
@@ -176,7 +176,7 @@ export class CorruptionSweep {
       newIdentity,
     );
     await this.#runToCompletion(salvaging);
-    await this.#withOfflineEngine(victim, distrust);
+    await this.#withOfflineEngine(victim, markIncomplete);
   }
 
   /** Opens the database of a node that is down. */

@@ -4,7 +4,7 @@ import { type Key, partitionOf } from "../../src/core/base/key.ts";
 import type { PartitionGcState, StoreOutcome, StoreWork } from "../../src/core/events.ts";
 import { digestOf } from "../../src/core/versions/digest.ts";
 import { contextOf } from "../../src/core/versions/versions.ts";
-import { copyKey, own } from "../../src/store/keyspace.ts";
+import { encodeRecordKey, selfTarget } from "../../src/store/keyspace.ts";
 import type { Store } from "../../src/store/store.ts";
 import { MemoryDisk } from "../support/memory-disk/disk.ts";
 import {
@@ -63,9 +63,9 @@ describe("below the floor", () => {
     await coordinate(store, cart, change("milk"));
     const seen = await heldOf(store, cart);
     await coordinate(store, cart, change(undefined), { context: contextOf(seen) });
-    expect(await engine.get(copyKey(cart, own))).toBeDefined();
+    expect(await engine.get(encodeRecordKey(cart, selfTarget))).toBeDefined();
     await cleanUp(store, 1);
-    expect(await engine.get(copyKey(cart, own))).toBeUndefined();
+    expect(await engine.get(encodeRecordKey(cart, selfTarget))).toBeUndefined();
     await coordinate(store, cart, change("eggs"));
     await cleanUp(store, 2);
     const { vector, dots, operations, siblings } = await heldOf(store, cart);
@@ -126,7 +126,8 @@ async function bytesOf(
   keys: readonly Key[],
 ): Promise<number> {
   let bytes = 0;
-  for (const key of keys) bytes += ((await engine.get(copyKey(key, own)))?.length ?? 0) - 1;
+  for (const key of keys)
+    bytes += ((await engine.get(encodeRecordKey(key, selfTarget)))?.length ?? 0) - 1;
   return bytes / keys.length;
 }
 
@@ -209,7 +210,7 @@ describe("a floor", () => {
       const again = await openStore(one);
       await again.store.ready();
       await swept(again.store);
-      const isThere = (await again.engine.get(copyKey(cart, own))) !== undefined;
+      const isThere = (await again.engine.get(encodeRecordKey(cart, selfTarget))) !== undefined;
       found.add(`round ${(await stateOf(again.store))?.round}: ${isThere ? "there" : "gone"}`);
       await closeStore(again);
     }

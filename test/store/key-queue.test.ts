@@ -8,12 +8,12 @@ test("keys with the same token have separate queues", async () => {
   const order: number[] = [];
   const queue = new KeyQueue({
     fetch: () => new Promise((resolve) => reads.push(resolve)),
-    loaded: () => ({ versions: noVersions, digest: undefined, bytes: 0 }),
-    correct: () => {},
+    decode: () => ({ versions: noVersions, digest: undefined, bytes: 0 }),
+    reconcile: () => {},
   });
   const add = (id: number): void => {
     const key = { bucket: "", bytes: Uint8Array.of(id), high: 0, low: 0xffffffff };
-    queue.add({ key, targets: [0], act: () => order.push(id), fail: () => {} });
+    queue.add({ key, targets: [0], run: () => order.push(id), fail: () => {} });
   };
   add(1);
   add(2);

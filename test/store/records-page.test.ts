@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { keyOf } from "../../src/core/base/key.ts";
 import type { Versions } from "../../src/core/versions/versions.ts";
-import { copyKey, metaKey, own } from "../../src/store/keyspace.ts";
+import { encodeRecordKey, metaKey, selfTarget } from "../../src/store/keyspace.ts";
 import { decodeRecord, encodeRecord } from "../../src/store/record.ts";
 import { bytesInPage, hex, textOfPage } from "../support/format-page.ts";
 import { readSources } from "../support/sources.ts";
@@ -53,9 +53,9 @@ const stripped: Versions = {
 };
 
 test("keys are as the page shows them", () => {
-  const data = copyKey(keyOf("", bytes("cart")), own).slice();
+  const data = encodeRecordKey(keyOf("", bytes("cart")), selfTarget).slice();
   expect(hex(data)).toBe(hex(bytesInPage("data-key", path)));
-  const hint = copyKey(keyOf("shop", bytes("cart")), 4).slice();
+  const hint = encodeRecordKey(keyOf("shop", bytes("cart")), 4).slice();
   expect(hex(hint)).toBe(hex(bytesInPage("hint-key", path)));
 });
 

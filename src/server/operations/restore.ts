@@ -25,7 +25,7 @@ import { checkRing } from "../../core/ring/check-ring.ts";
 import type { RingState } from "../../core/ring/ring-state.ts";
 import { ClusterError, messageOf } from "../../errors.ts";
 import { metaKey } from "../../store/keyspace.ts";
-import { distrust } from "../../store/mark-incomplete.ts";
+import { markIncomplete } from "../../store/mark-incomplete.ts";
 import { parseAddress } from "../../transport/address.ts";
 import { readIdentity } from "../data-directory.ts";
 import { prepareDirectory } from "../files.ts";
@@ -121,7 +121,7 @@ async function updateMetadata(path: string, options: RestoreOptions): Promise<Sa
   const engine = await openEngine(path, { createIfMissing: false, durability: "sync" });
   try {
     const saved = await readMembership(engine, options.checkpoint);
-    if (options.whole === undefined) await distrust(engine);
+    if (options.whole === undefined) await markIncomplete(engine);
     else return await assignNewCluster(engine, saved, { ...options, label: options.whole });
     return saved;
   } finally {
